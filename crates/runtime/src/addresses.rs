@@ -1,4 +1,4 @@
-//! Which of the machine's addresses a node uses, and what it does when they change.
+//! Selects the node's local addresses, and reacts when they change.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
@@ -6,7 +6,7 @@ use overlane_link::network::{Host, Network, primary_address};
 
 use crate::{Node, NodeBuilder, PeerState};
 
-/// What a builder was told about addresses.
+/// The builder's address settings.
 #[derive(Debug, Default)]
 pub(crate) struct Addresses {
     /// [`NodeBuilder::links_bind`] named one address.
@@ -59,7 +59,7 @@ impl Node {
         Some(moved().unwrap_or_else(|| url.to_owned()))
     }
 
-    /// Until the node ends, dials its unlinked peers whenever the machine gets a new address.
+    /// Redials unlinked peers whenever the machine gets a new address, until the node stops.
     pub(crate) fn watch_addresses(&self) {
         let network = self.interfaces().clone();
         let (supervisor, mut up) = (self.parts().supervisor.clone(), self.parts().up.clone());

@@ -1,4 +1,4 @@
-//! How a node is put together.
+//! Configures and starts a node.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;

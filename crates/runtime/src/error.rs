@@ -1,4 +1,4 @@
-//! Why a node did not start, or can no longer answer.
+//! Errors of starting and using a node.
 
 use std::net::SocketAddr;
 

@@ -28,7 +28,7 @@ pub use overlane_peer::groups::{
 
 use crate::node::Node;
 
-/// How long a link may take that is being made while a group is joined.
+/// How long joining a group waits for a link that is already being opened.
 const LINK_WITHIN: Duration = Duration::from_secs(2);
 
 /// How many posts a [`Follow`] recognises under a new number.
@@ -68,7 +68,8 @@ impl Node {
         name: Option<&str>,
     ) -> Result<Group, GroupsError> {
         if let Some(url) = &ticket.url {
-            // The ring may lead there without it, or a link that is being made already.
+            // The host may still be reachable through the ring, or through a link that is being
+            // opened.
             if let Err(error) = self.connect(url).await {
                 tracing::debug!(%error, "no link to where the ticket says");
                 let host = ticket.hosts.first().copied().unwrap_or(ticket.owner);
@@ -361,7 +362,7 @@ impl Follow {
                         | GroupEvent::Roster { group, .. },
                     ) => group == self.group.id,
                     Ok(GroupEvent::PostRefused { .. }) => false,
-                    // What it missed is read.
+                    // Missed events lose nothing: the posts are read from the store.
                     Err(RecvError::Lagged(_)) => true,
                     Err(RecvError::Closed) => return Err(GroupsError::Closed),
                 };

@@ -1,4 +1,5 @@
-//! Mail, for whoever embeds a node: sending to those who may be away, and taking what came while this node was.
+//! The mail API: sends to nodes that may be offline, and reads mail that arrived while this node
+//! was offline.
 
 use overlane_core::replay::CUSTODY_CAPACITY;
 use overlane_core::seal::{SealContext, SealError};
@@ -15,7 +16,7 @@ use crate::error::NodeError;
 use crate::node::Node;
 use crate::runtime::Command;
 
-/// Between two looks after what a probe left.
+/// The polling interval for a probe's test mail.
 const PROBE_EVERY: Duration = Duration::from_millis(250);
 
 /// The result of [`Node::send_or_hold`].
@@ -47,7 +48,7 @@ impl Node {
     /// Loses the mail if the program then fails; use [`receiver`](Self::receiver) instead.
     ///
     /// Takes the oldest unread mail, or the one with this digest. Each mail is returned at most
-    /// once, even across a crash, and its holders are told to delete it.
+    /// once, even across a crash, and its holders are asked to delete it.
     ///
     /// # Errors
     /// [`InboxError`] if there is no such mail.
@@ -118,7 +119,8 @@ impl Node {
         if let Some(cause) = status.failure {
             return Err(InboxError::StoreFailed { cause });
         }
-        // What is left would stay with its holders, and come as mail when there is room.
+        // With custody full, the test mail would stay with its holders and later arrive as ordinary
+        // mail.
         if status.custody >= CUSTODY_CAPACITY {
             return Err(InboxError::CustodyFull);
         }

@@ -1,4 +1,4 @@
-//! The application's end: admitted messages, each handed out once.
+//! Delivers admitted messages to the application, each at most once.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -31,15 +31,15 @@ pub struct Messages {
 struct Queues {
     state: Mutex<State>,
     changed: Notify,
-    /// A body came in a session, or nothing more will.
+    /// Signalled when a session message arrives or the queues close.
     in_session: Notify,
     taken: UnboundedSender<Taken>,
 }
 
-/// A body that came in a session, and its place.
+/// A session message's slot and body.
 type Body = (PlaceId, Zeroizing<Vec<u8>>);
 
-/// The place of a message that was handed out; it comes free when this is dropped.
+/// Holds a delivered message's slot in the peer. Dropping it releases the slot.
 #[derive(Debug)]
 pub(crate) struct Place {
     place: PlaceId,
@@ -49,18 +49,18 @@ pub(crate) struct Place {
     taken: UnboundedSender<Taken>,
 }
 
-/// What became of a message that was handed out.
+/// The outcome of delivering a message to the application.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Ended {
-    /// The application has it.
+    /// The application took it.
     Taken,
-    /// Its handler took longer than it may.
+    /// Its handler exceeded the deadline.
     Late,
     /// Its handler panicked.
     Broke,
 }
 
-/// A place that is free again.
+/// Notifies the driver that a slot was released.
 #[derive(Debug)]
 pub(crate) struct Taken {
     pub(crate) place: PlaceId,
@@ -68,7 +68,6 @@ pub(crate) struct Taken {
 }
 
 impl Place {
-    /// A place that nothing holds.
     #[cfg(test)]
     pub(crate) fn of_test(place: PlaceId, taken: UnboundedSender<Taken>) -> Self {
         Self {
@@ -79,7 +78,7 @@ impl Place {
         }
     }
 
-    /// Frees the place, and says how it came to that.
+    /// Releases the slot with this outcome.
     pub(crate) fn ended(mut self, ended: Ended) {
         self.ended = ended;
     }
@@ -93,7 +92,7 @@ impl Drop for Place {
                 return;
             }
         }
-        // A node that is gone has no places.
+        // If the node has stopped, there is no slot to release.
         let _ = self.taken.send(Taken {
             place: self.place,
             ended: self.ended,
@@ -110,7 +109,7 @@ struct State {
 }
 
 impl Messages {
-    /// Queues whose takers are reported to `taken`.
+    /// Creates empty queues that report released slots to `taken`.
     pub(crate) fn new(taken: UnboundedSender<Taken>) -> Self {
         Self {
             durable: None,
@@ -137,7 +136,7 @@ impl Messages {
         Some(delivery)
     }
 
-    /// As [`next`](Self::next), holding the message's place on.
+    /// Like [`next`](Self::next), but also returns the guard of the message's slot.
     pub(crate) async fn next_held(&self) -> Option<(Delivery, Place)> {
         if let Some(durable) = &self.durable
             && let Some((delivery, handed)) = durable.next().await
@@ -149,7 +148,7 @@ impl Messages {
         loop {
             let changed = self.queues.changed.notified();
             tokio::pin!(changed);
-            // Registered before looking, so that what arrives in between is not missed.
+            // Register before checking, so that an arrival in between is not missed.
             changed.as_mut().enable();
             match self.take() {
                 Ok(taken) => return Some(taken),
@@ -170,8 +169,7 @@ impl Messages {
         Some(delivery)
     }
 
-    /// Hands an admitted message to the application's side. The peer holds a place for it, so
-    /// the queue is bounded there.
+    /// Queues an admitted message for the application. The peer's slots bound the queue.
     pub(crate) fn push(&self, place: PlaceId, class: Class, delivery: Delivery) {
         let mut state = self.lock();
         if let Some(queue) = state.classes.get_mut(usize::from(class.index())) {
@@ -181,7 +179,7 @@ impl Messages {
         self.queues.changed.notify_one();
     }
 
-    /// Hands a body that came in a session to the application's side. The peer holds a place for it.
+    /// Queues a session message for the application. It also occupies a slot in the peer.
     pub(crate) fn push_in_session(&self, place: PlaceId, from: Did, body: Zeroizing<Vec<u8>>) {
         let mut state = self.lock();
         let queue = state.sessions.entry(from).or_default();
@@ -190,13 +188,13 @@ impl Messages {
         self.queues.in_session.notify_waiters();
     }
 
-    /// The next body that came in a session with this node. `None` once the node has shut down and every
-    /// one of them is taken. Dropping the future takes nothing.
+    /// Waits for the next session message from `with`. Returns `None` once the node has shut down
+    /// and none is left. This method is cancel safe.
     pub(crate) async fn next_in_session(&self, with: Did) -> Option<Zeroizing<Vec<u8>>> {
         loop {
             let changed = self.queues.in_session.notified();
             tokio::pin!(changed);
-            // Registered before looking, so that what arrives in between is not missed.
+            // Register before checking, so that an arrival in between is not missed.
             changed.as_mut().enable();
             {
                 let mut state = self.lock();
@@ -215,14 +213,15 @@ impl Messages {
         }
     }
 
-    /// Nothing more will come.
+    /// Closes the queues, and wakes all readers.
     pub(crate) fn close(&self) {
         self.lock().closed = true;
         self.queues.changed.notify_waiters();
         self.queues.in_session.notify_waiters();
     }
 
-    /// Takes from the classes in turn; the error says whether nothing more will come.
+    /// Takes the next message, round-robin across classes. If there is none, the error is whether
+    /// the queues are closed.
     fn take(&self) -> Result<(Delivery, Place), bool> {
         let mut state = self.lock();
         for step in 0..Class::ALL.len() {
@@ -233,7 +232,7 @@ impl Messages {
                 let more = state.classes.iter().any(|queue| !queue.is_empty());
                 drop(state);
                 if more {
-                    // A wake-up that two arrivals shared goes on to the next taker.
+                    // Two arrivals may have shared one wake-up, so wake the next reader.
                     self.queues.changed.notify_one();
                 }
                 return Ok((delivery, self.place(place)));
@@ -252,7 +251,8 @@ impl Messages {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, State> {
-        // A panic elsewhere cannot leave a queue half changed: each change is one call.
+        // Poisoning is harmless: each update is a single call, so a panic cannot leave one half
+        // done.
         let state = self.queues.state.lock();
         state.unwrap_or_else(PoisonError::into_inner)
     }

@@ -1,4 +1,4 @@
-//! A running node, to embed.
+//! The handle to a running node.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
@@ -24,7 +24,7 @@ use crate::status::{PeerStatus, QueueStatus, Status, StoreStatus};
 use crate::store_times::StoreTimes;
 use crate::watch::Watches;
 
-/// How long a link of the destination's own is waited for where another leads there.
+/// How long to wait for a direct link when the destination is already reachable through another.
 const LINK_OF_ITS_OWN: Duration = Duration::from_millis(500);
 
 /// How long an open link may take to reach the driver.
@@ -58,7 +58,7 @@ struct Shared {
     stop_listening: Mutex<Option<oneshot::Sender<()>>>,
 }
 
-/// What a node is made of.
+/// The components of a running node.
 pub(crate) struct Parts {
     pub(crate) identity: Arc<Identity>,
     pub(crate) clock: Clock,
@@ -99,7 +99,7 @@ impl Node {
         }
     }
 
-    // Who it is.
+    // Identity.
 
     /// The account's DID, which is its address on the ring.
     pub fn did(&self) -> Did {
@@ -156,8 +156,8 @@ impl Node {
         linked.await.is_ok()
     }
 
-    /// Waits until some link is up, so that messages to `peer` go somewhere: to it, or into the ring.
-    /// `false` once the node has shut down.
+    /// Waits until any link is open, so that messages to `peer` can be sent directly or through the
+    /// ring. Returns `false` if the node shuts down first.
     #[doc(hidden)]
     pub async fn reachable(&self, peer: Did) -> bool {
         let mut up = self.parts().up.clone();
@@ -165,7 +165,7 @@ impl Node {
         if some.await.is_err() {
             return false;
         }
-        // A link of its own may be a moment away.
+        // A direct link may be about to open.
         let _ = timeout(LINK_OF_ITS_OWN, self.linked(peer)).await;
         true
     }
@@ -268,7 +268,7 @@ impl Node {
         })
     }
 
-    /// What `look` makes of the node's protocol as it is now.
+    /// Runs `look` on the driver's current protocol state, and returns its result.
     #[doc(hidden)]
     pub async fn seen<T: Send + 'static>(
         &self,
@@ -282,7 +282,7 @@ impl Node {
         answer.await.map_err(|_| NodeError::Closed)
     }
 
-    // Its life.
+    // Lifecycle.
 
     /// Replaces the signing key with a new delegatee key. Streams, links and replay windows are not
     /// affected.
@@ -341,19 +341,19 @@ impl Node {
         self.parts().commands.closed().await;
     }
 
-    /// How long it has run, in milliseconds.
+    /// The time since the node started, in milliseconds.
     #[doc(hidden)]
     pub fn uptime_ms(&self) -> u64 {
         self.parts().clock.now().steady_ms
     }
 
-    /// Hands the driver a command.
+    /// Sends a command to the driver.
     pub(crate) async fn command(&self, command: Command) -> Result<(), NodeError> {
         let sent = self.parts().commands.send(command).await;
         sent.map_err(|_| NodeError::Closed)
     }
 
-    /// Returns the node for as long as another handle to it exists.
+    /// A weak handle: the function returns the node while another handle to it exists.
     #[cfg(feature = "postgres")]
     pub(crate) fn downgrade(&self) -> impl Fn() -> Option<Self> + Send + use<> {
         let weak = Arc::downgrade(&self.parts);
@@ -386,7 +386,7 @@ impl std::fmt::Debug for Node {
 }
 
 impl Shared {
-    /// Dials and listens no more.
+    /// Stops dialling and listening.
     fn stop(&self) {
         self.parts.supervisor.stop();
         let stop = self.stop_listening.lock();
@@ -400,7 +400,7 @@ impl Drop for Shared {
     }
 }
 
-/// What is seen of the peer at one instant.
+/// A snapshot of the peer's state.
 struct Seen {
     store: StoreStatus,
     links: Vec<(LinkId, Did)>,
@@ -417,7 +417,7 @@ struct Seen {
 }
 
 impl Seen {
-    /// With how messages go to those that are `known` from the configuration.
+    /// Includes the next hop towards each configured peer in `known`.
     fn of(peer: &Peer, known: &[Did]) -> Self {
         let queues = Class::ALL.into_iter().zip(peer.queues());
         let queue = |(class, (held, high_water))| QueueStatus {

@@ -1,10 +1,9 @@
-//! What became of a message after a lane took it, as far as its sender can know.
+//! Determines the outcome of a message after it was queued on a link, as far as its sender can.
 //!
-//! A link of the destination's own delivers what its lane took, or goes down. What goes by way of others may end
-//! on its way, and then a hop reports it. That nobody reports is no arrival: so the destination is asked
-//! whether it is there, by the same way, and what comes first ends the wait: a report of the message, an
-//! answer, or the time that an answer may take
-//! ([`REQUEST_MS`](overlane_core::ring::bounds::REQUEST_MS)).
+//! A direct link either delivers its queued messages or closes. A forwarded message may be dropped
+//! in transit, in which case a hop reports it. The absence of a report does not prove arrival, so
+//! the sender also pings the destination over the same route. It waits for a failure report, the
+//! reply, or the ping's timeout ([`REQUEST_MS`](overlane_core::ring::bounds::REQUEST_MS)).
 
 use overlane_core::Did;
 use overlane_core::ring::{RingError, WhyUnreachable};
@@ -67,7 +66,7 @@ impl Outcomes {
         tokio::pin!(ping);
         loop {
             tokio::select! {
-                // A report of the message says more than an answer that overtook it.
+                // A failure report for the message takes precedence over the ping's reply.
                 biased;
                 event = self.events.recv() => match event {
                     Ok(Event::Unreachable { digest, reporter, why, .. })
@@ -80,7 +79,8 @@ impl Outcomes {
                 },
                 pong = &mut ping => return match pong {
                     Ok(pong) => Outcome::PassedOn { hops: pong.hops },
-                    // Where the question ended, the message did: its own report may have been paced away.
+                    // The message failed where the ping did. Its own report may have been
+                    // rate-limited.
                     Err(NodeError::Ring(RingError::Unreachable { reporter, why, .. })) => {
                         Outcome::Unreachable { reporter, why }
                     }
@@ -90,7 +90,7 @@ impl Outcomes {
         }
     }
 
-    /// Whether the message went over a link of its destination's own.
+    /// Whether the message was sent on a direct link to its destination.
     fn is_direct(&self, receipt: &Receipt) -> bool {
         let destination = receipt.stream.destination;
         if let (1..=FRAME_MAX_BYTES, Ok(payload)) =
@@ -98,7 +98,7 @@ impl Outcomes {
         {
             return payload.relay().next_hop == destination;
         }
-        // A message in chunks names a next hop with each.
+        // Each chunk of a large message has its own next hop, so check the current links.
         let links = self.node.links();
         links
             .iter()

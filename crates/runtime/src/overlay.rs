@@ -1,4 +1,4 @@
-//! What a node does by way of the ring.
+//! Pings, route traces and signalling through the ring.
 
 use overlane_core::Did;
 use overlane_core::ring::{Path, RingAnswer, RingError};

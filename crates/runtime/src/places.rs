@@ -1,8 +1,8 @@
-//! Where sends wait for a place, each destination in its own order.
+//! Permits that bound pending sends, with a FIFO queue of waiters per destination.
 //!
-//! A send holds its place from here on until it has its result, whether or not anybody still waits for
-//! that. Law **share**, as in the peer: whoever is stuck keeps nobody else's sends out. When a place
-//! comes free, destinations take turns.
+//! A send holds its permit until it has a result, even if its caller has stopped waiting. As in the
+//! peer, each destination is limited to a share, so a stalled one cannot block the others. Released
+//! permits are granted round-robin across destinations.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
@@ -12,7 +12,7 @@ use overlane_core::Did;
 use overlane_peer::{PENDING_SENDS_MAX, Shares};
 use tokio::sync::oneshot;
 
-/// The places of all sends.
+/// The pool of send permits.
 #[derive(Debug)]
 pub(crate) struct Places {
     state: Mutex<State>,
@@ -22,7 +22,7 @@ pub(crate) struct Places {
 struct State {
     shares: Shares,
     waiting: BTreeMap<Did, VecDeque<Waiting>>,
-    /// Whose turn was last.
+    /// The destination that was served last.
     last: Option<Did>,
 }
 
@@ -32,7 +32,7 @@ struct Waiting {
     grant: oneshot::Sender<Place>,
 }
 
-/// The place of one send; it comes free when this is dropped.
+/// The permit of one send, released on drop.
 #[derive(Debug)]
 pub(crate) struct Place {
     of: Arc<Places>,
@@ -41,7 +41,7 @@ pub(crate) struct Place {
 }
 
 impl Places {
-    /// As many places as a peer has, and so many bytes.
+    /// Creates a pool with the peer's limit on pending sends and a budget of `max_bytes`.
     pub(crate) fn new(max_bytes: u64) -> Arc<Self> {
         let state = State {
             shares: Shares::new(PENDING_SENDS_MAX, max_bytes),
@@ -52,7 +52,7 @@ impl Places {
         Arc::new(Self { state })
     }
 
-    /// A place, if there is one for this destination now and nobody waits for one before.
+    /// Acquires a permit without waiting, if the destination has capacity and no earlier waiter.
     pub(crate) fn take_now(self: &Arc<Self>, destination: Did, bytes: u64) -> Option<Place> {
         let mut state = self.lock();
         let free = !state.waiting.contains_key(&destination);
@@ -60,7 +60,7 @@ impl Places {
         taken.then(|| self.place(destination, bytes))
     }
 
-    /// A place, once there is one. Dropping the future takes none.
+    /// Waits for a permit. This method is cancel safe.
     pub(crate) async fn take(self: &Arc<Self>, destination: Did, bytes: u64) -> Option<Place> {
         if let Some(place) = self.take_now(destination, bytes) {
             return Some(place);
@@ -73,10 +73,11 @@ impl Places {
         granted.await.ok()
     }
 
-    /// Gives free places to those who wait.
+    /// Grants free permits to waiters.
     fn serve(self: &Arc<Self>) {
         loop {
-            // Never sent under the lock: a place that nobody takes any more comes back at once.
+            // Send outside the lock: if the waiter is gone, dropping its permit takes the lock
+            // again.
             let Some((destination, waiting)) = self.lock().next_turn() else {
                 return;
             };
@@ -95,7 +96,8 @@ impl Places {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        // A panic elsewhere cannot leave it half changed: each change is one call.
+        // Poisoning is harmless: each update is a single call, so a panic cannot leave one half
+        // done.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -107,7 +109,7 @@ impl State {
         !queue.is_empty()
     }
 
-    /// Takes a place for the next destination after the last one whose share allows it.
+    /// Reserves a permit for the next destination in round-robin order whose share allows it.
     fn next_turn(&mut self) -> Option<(Did, Waiting)> {
         self.waiting.retain(|_, queue| {
             queue.retain(|waiting| !waiting.grant.is_closed());
@@ -166,12 +168,12 @@ mod tests {
         let mut second = pin!(places.take(stuck, 1));
         assert!(poll(first.as_mut()).is_pending());
         assert!(poll(second.as_mut()).is_pending());
-        // Nobody else waits for it.
+        // Other destinations are not blocked.
         assert!(matches!(
             poll(pin!(places.take(other, 1))),
             Poll::Ready(Some(_))
         ));
-        // Its own go on in their order, also past who asks without waiting.
+        // The stalled destination's waiters proceed in order, and `take_now` cannot overtake them.
         drop(held.pop());
         assert!(places.take_now(stuck, 1).is_none());
         let Poll::Ready(Some(taken)) = poll(first.as_mut()) else {

@@ -1,4 +1,4 @@
-//! What the defaults are made for.
+//! Default limits and ports for each kind of machine.
 
 use std::str::FromStr;
 
@@ -16,10 +16,10 @@ pub enum Profile {
     Server,
 }
 
-/// Links of a node at home.
+/// The link limit of the home profile.
 const HOME_LINKS_MAX: usize = 32;
 
-/// UDP ports of a node at home: below those that systems give out by themselves.
+/// The UDP ports of the home profile, below the operating systems' ephemeral ranges.
 const HOME_PORTS: (u16, u16) = (24_000, 25_023);
 
 const HOME_CHUNKS_MAX_BYTES: u64 = 128 << 20;

@@ -1,4 +1,4 @@
-//! Admission receipts for whoever embeds a node.
+//! Requests admission receipts.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::error::NodeError;
 use crate::node::Node;
 use crate::runtime::Command;
 
-/// How long an answer is waited for before it is asked for again.
+/// How long to wait for a receipt before requesting it again.
 const ASK_AGAIN: Duration = Duration::from_secs(2);
 
 impl Node {
@@ -43,7 +43,7 @@ impl Node {
             let until = deadline.min(Instant::now() + ASK_AGAIN);
             match timeout_at(until, answer).await {
                 Ok(Ok(receipt)) => return Ok(Some(*receipt)),
-                // As many are waited for as may be.
+                // The limit on awaited receipts is reached, so retry later.
                 Ok(Err(_)) => tokio::time::sleep_until(until).await,
                 Err(_) => {}
             }

@@ -1,4 +1,4 @@
-//! How an embedder's messages are sent: with a wait for their place, or without one.
+//! Sends that bypass the outbox, with or without waiting for queue capacity.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -44,9 +44,9 @@ impl Sending {
     /// [`SendError::Cancelled`] if the message will never arrive, or to the receipt if it was too
     /// late. Calling it again does nothing.
     pub fn cancel(&mut self) {
-        // Once a send, so that what waits for the driver stays bounded by the places.
+        // Cancel only once, so that the send permits also bound the driver's queue.
         if let Some(posts) = self.posts.take() {
-            // A node that shut down has given the result.
+            // If the node has shut down, the send already has its result.
             let _ = posts.send(Posted::Cancel(self.id));
         }
     }
@@ -198,7 +198,8 @@ impl Node {
     pub async fn learn(&self, account: AccountKey) -> Result<(), NodeError> {
         self.command(Command::host(move |it, now| it.learn(&account, now)))
             .await?;
-        // Noted once what was asked after it is answered: what is sent from now on finds the key.
+        // The driver handles commands in order, so once this one is answered, later sends find the
+        // key.
         self.seen(|_| ()).await
     }
 
@@ -217,12 +218,12 @@ impl Node {
             let outgoing = Outgoing::new(destination, data, identity.tx_id());
             return Ok(outgoing.sealed(identity.seal_seed()));
         }
-        // The node's one task need not read a large message for it.
+        // Hash here, so that a large message does not occupy the driver's task.
         data.hash();
         Ok(Outgoing::new(destination, data, identity.tx_id()))
     }
 
-    /// Waits for a place and gives the message to the driver.
+    /// Waits for a send permit, and submits the message to the driver.
     pub(crate) async fn send_outgoing(
         &self,
         outgoing: Outgoing,

@@ -1,4 +1,4 @@
-//! E2E sessions for whoever embeds a node.
+//! End-to-end encrypted sessions.
 
 use overlane_core::Did;
 use overlane_core::transaction::{Data, Message, SignError};

@@ -1,4 +1,4 @@
-//! What a node says of itself.
+//! The status that a node reports.
 
 use std::collections::BTreeMap;
 

@@ -1,13 +1,13 @@
-//! What the replay store's writes come to: how much a batch carries, how long its write takes, and how long
-//! what it decided waited to be durable.
+//! Histograms of replay store batches: their size, their commit time, and how long their operations
+//! waited to become durable.
 //!
-//! Times are of the driver, which hands a batch over and hears that it is done, so a write's time has the way
-//! to the store's thread in it.
+//! The driver measures from submitting a batch to receiving its result, so commit times include the
+//! round trip to the store's thread.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
-/// Upper ends of the buckets: of answers by doubling, of times in microseconds by one, two and five.
+/// Upper bounds of the buckets: powers of two for batch sizes, and a 1-2-5 series for microseconds.
 const ANSWERS: &[u64] = &[1, 2, 4, 8, 16, 32, 64, 128, 256, 512];
 const MICROS: &[u64] = &[
     100, 200, 500, 1_000, 2_000, 5_000, 10_000, 20_000, 50_000, 100_000, 200_000, 500_000,
@@ -64,11 +64,11 @@ impl Default for StoreTimes {
     }
 }
 
-/// The same, as it grows: the driver's end.
+/// Records [`StoreTimes`] on the driver.
 #[derive(Debug, Default)]
 pub(crate) struct StoreWatch {
     times: Arc<Mutex<StoreTimes>>,
-    /// When the open batch gathered its first answer.
+    /// When the open batch received its first operation.
     opened: Option<Instant>,
     in_flight: Option<InFlight>,
 }
@@ -81,12 +81,12 @@ struct InFlight {
 }
 
 impl StoreWatch {
-    /// What it adds up to, shared.
+    /// The shared histograms.
     pub(crate) fn times(&self) -> Arc<Mutex<StoreTimes>> {
         Arc::clone(&self.times)
     }
 
-    /// So many answers wait in the open batch.
+    /// Records the number of operations in the open batch.
     pub(crate) fn gathered(&mut self, answers: usize) {
         self.opened = match answers {
             0 => None,
@@ -94,7 +94,7 @@ impl StoreWatch {
         };
     }
 
-    /// A batch that so many answers wait for is handed over.
+    /// Records that a batch of `answers` operations was submitted.
     pub(crate) fn handed_over(&mut self, answers: usize) {
         let handed = Instant::now();
         self.in_flight = Some(InFlight {
@@ -104,7 +104,7 @@ impl StoreWatch {
         });
     }
 
-    /// It is done.
+    /// Records the result of the batch in flight. A failed batch is not counted.
     pub(crate) fn done(&mut self, durable: bool) {
         let Some(batch) = self.in_flight.take().filter(|_| durable) else {
             return;
@@ -143,7 +143,7 @@ mod tests {
         watch.gathered(1);
         watch.gathered(3);
         watch.handed_over(3);
-        // The next one gathers while this one is written.
+        // The next batch fills while this one is written.
         watch.gathered(2);
         watch.done(true);
         watch.handed_over(2);

@@ -1,6 +1,6 @@
-//! What a program watches of its node: values that are there at any time, and who waits for the next one is woken.
+//! Watch channels for a node's links, health and queue depths.
 //!
-//! Unlike events, nothing can be missed that matters: a watcher that is slow sees the value as it is by then.
+//! Unlike an event subscriber, a slow watcher cannot lag: it sees the latest value.
 
 use std::collections::BTreeMap;
 
@@ -48,17 +48,17 @@ pub struct Waiting {
     pub sends: usize,
 }
 
-/// Where watchers begin.
+/// The receivers from which new watchers are cloned.
 pub(crate) struct Watches {
     pub(crate) health: watch::Receiver<Health>,
     pub(crate) waiting: watch::Receiver<Waiting>,
 }
 
-/// Tells what changed to whoever watches.
+/// Publishes changes to the watchers.
 pub(crate) struct Teller {
     health: watch::Sender<Health>,
     waiting: watch::Sender<Waiting>,
-    /// As it was told last.
+    /// The values that were published last.
     told: (Failed, Waiting),
     /// Messages in the receive queue: all, and those that waited as mail.
     pub(crate) queued: (u64, u64),
@@ -66,7 +66,7 @@ pub(crate) struct Teller {
     pub(crate) groups_failed: Option<String>,
 }
 
-/// Which stores failed: what is compared instead of the words.
+/// Which stores have failed. Comparing these flags avoids comparing error messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Failed {
     records: bool,
@@ -76,7 +76,7 @@ struct Failed {
 }
 
 impl Teller {
-    /// Begins with the peer as it is.
+    /// Creates the channels with the peer's current state.
     pub(crate) fn new(peer: &Peer) -> (Self, Watches) {
         let (health, watched_health) = watch::channel(health(peer, None));
         let (waiting, watched_waiting) = watch::channel(waiting(peer));
@@ -95,7 +95,7 @@ impl Teller {
         (teller, watches)
     }
 
-    /// Tells what is otherwise than it was told last.
+    /// Publishes the values that have changed since the last call.
     pub(crate) fn look(&mut self, peer: &Peer) {
         let mut now = (failed(peer, self.groups_failed.is_some()), waiting(peer));
         now.0.mail |= self.queues_failed.is_some();
@@ -145,7 +145,7 @@ fn waiting(peer: &Peer) -> Waiting {
 }
 
 impl Node {
-    // What is watched: each ends (`changed` is an error) once the node has shut down, with its last value.
+    // After shutdown, each watch keeps its last value and `changed` returns an error.
 
     /// Watches the open links and their peers.
     pub fn watch_links(&self) -> watch::Receiver<BTreeMap<LinkId, Did>> {
@@ -163,7 +163,7 @@ impl Node {
     }
 }
 
-/// A watcher that has seen the value as it is now.
+/// Clones a receiver, with the current value marked as seen.
 fn fresh<T>(of: &watch::Receiver<T>) -> watch::Receiver<T> {
     let mut fresh = of.clone();
     fresh.mark_unchanged();

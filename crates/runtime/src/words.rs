@@ -1,12 +1,13 @@
-//! Instants and counts as people read them.
+//! Human-readable timestamps and counts.
 
 use std::fmt;
 use std::time::{Duration, UNIX_EPOCH};
 
-/// The last instant of the year 9999: what formats a time goes no further.
+/// The last millisecond of the year 9999, which is the formatter's limit.
 const LAST_MS: u64 = 253_402_300_799_999;
 
-/// An instant, in milliseconds of Unix time, as people read it; another node may have named any.
+/// Formats a Unix time in milliseconds. Any value is accepted, because it may come from another
+/// node.
 pub fn instant(unix_ms: u64) -> String {
     match unix_ms {
         ..=LAST_MS => httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_millis(unix_ms)),
@@ -14,7 +15,7 @@ pub fn instant(unix_ms: u64) -> String {
     }
 }
 
-/// So many of them, in words: `name` stands for one.
+/// Formats a count with its noun. `name` is the singular.
 pub fn counted(count: impl fmt::Display, name: &str) -> String {
     match count.to_string().as_str() {
         "1" => format!("1 {name}"),

@@ -115,7 +115,7 @@ impl Contacts {
         *self.0.list.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(list);
     }
 
-    /// Sets what the file does not hold. Called before the list is shared.
+    /// Applies the settings that are not in the file. Called before the list is shared.
     pub(crate) fn configure(&self, own: Did, accept: Accept) {
         let mut list = ContactList::clone(&self.list());
         (list.own, list.accept) = (Some(own), accept);
@@ -133,7 +133,7 @@ impl Policy for Contacts {
 }
 
 impl Home {
-    /// Where the contacts are.
+    /// The path of the contacts file.
     pub fn contacts_path(&self) -> PathBuf {
         self.dir().join("contacts.json")
     }

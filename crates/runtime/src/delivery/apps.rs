@@ -71,7 +71,7 @@ pub struct Apps(Backend);
 #[derive(Clone)]
 enum Backend {
     Running(QueueClient),
-    /// The queues of a stopped node, and what keeps it from starting.
+    /// The queues of a stopped node, and the lock that prevents it from starting.
     Stopped(Arc<Mutex<(Queues, Box<dyn Send>)>>),
 }
 

@@ -17,10 +17,10 @@ use tokio::sync::{Semaphore, oneshot};
 
 use crate::runtime::{QueueInput, Reply, Worker};
 
-/// Bodies on their way to the outbox. Further senders wait.
+/// The byte budget of bodies submitted to the outbox and not yet accepted. Further senders wait.
 const SUBMITTED_MAX_BYTES: u32 = 32 << 20;
 
-/// What a message counts towards that beyond its body.
+/// The overhead that each message counts towards that budget.
 const MESSAGE_BYTES: usize = 256;
 
 /// How long a shutdown waits for holders to take the acknowledgements that are owed.
@@ -145,7 +145,8 @@ impl QueueClient {
             .then_some(id)
     }
 
-    /// Submits a request at once. `convert` runs on the worker, even if nobody waits any more.
+    /// Submits a request immediately. `convert` runs on the worker, even if the caller has stopped
+    /// waiting.
     pub(super) fn ask_with<R: FromResponse, T: Send + 'static>(
         &self,
         request: Request,
@@ -226,7 +227,7 @@ impl QueueClient {
     }
 }
 
-/// The answer to a request that is already submitted. Dropping it ends a request that waits.
+/// The response to a submitted request. Dropping it cancels a request that is still waiting.
 #[derive(Debug)]
 pub(super) struct Pending<T> {
     client: QueueClient,
@@ -255,7 +256,7 @@ impl<T> Future for Pending<T> {
 }
 
 impl<T> Pending<T> {
-    /// Ends a request that waits. It then yields its answer if it had one, or else `Closed`.
+    /// Cancels a waiting request. It then yields its response if there is one, or else `Closed`.
     pub(super) fn abandon(&mut self) {
         if let Some(id) = self.abandon.take() {
             self.client.post(Request::Abandon(id), None);

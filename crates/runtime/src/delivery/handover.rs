@@ -28,7 +28,7 @@ pub(crate) struct HandOver {
     slots: Arc<Semaphore>,
 }
 
-/// A message that was handed over. Dropping this acknowledges it.
+/// A message that was given to the application. Dropping this acknowledges it.
 #[derive(Debug)]
 pub(crate) struct Handed {
     client: QueueClient,

@@ -64,7 +64,7 @@ impl Drop for Consumer {
 /// after an error. All of its futures can be dropped without losing a message.
 #[derive(Debug)]
 pub struct Receiver {
-    // Dropped before the consumer, so that messages nobody saw do not count as failed.
+    // Dropped before the consumer, so that unread messages do not count as failed.
     pending: Option<Pending<Unread>>,
     unread: Option<Unread>,
     consumer: Arc<Consumer>,
@@ -101,7 +101,7 @@ impl Receiver {
         &mut self.filter
     }
 
-    /// Goes on with a sender's later messages while one waits for a retry.
+    /// Continues with a sender's later messages while one waits for a retry.
     #[must_use]
     pub fn unordered(mut self) -> Self {
         self.filter.unordered = true;

@@ -1,4 +1,4 @@
-//! What the bridge to the SQL functions reports about itself.
+//! The status of the bridge to the SQL functions.
 
 use std::collections::BTreeMap;
 

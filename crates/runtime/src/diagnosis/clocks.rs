@@ -104,7 +104,7 @@ pub(super) fn issued_ms(error: LifeError, ttl_ms: u64) -> Option<u64> {
     }
 }
 
-/// What the dialled node's clock showed, if the dial failed because of it.
+/// The dialled node's wall-clock time, if the dial failed because of clock skew.
 pub(super) fn shown_by_failed_dial(error: &LinkError) -> Option<u64> {
     match error {
         LinkError::Signal(SignalError::Refused {

@@ -95,7 +95,7 @@ impl Observer {
                 witness,
                 ..
             } => {
-                // Only the side that dialled has a witness.
+                // Only the dialling side has a reading of the peer's clock.
                 self.lock()
                     .takeovers
                     .opened(*link, *peer, witness.is_some());

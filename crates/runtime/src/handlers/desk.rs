@@ -12,19 +12,19 @@ use overlane_core::StreamKey;
 /// The time limit for handling one message, in milliseconds.
 pub const HANDLER_DEADLINE_MS: u64 = 30_000;
 
-/// Names the handling of one message.
+/// Identifies one handler invocation.
 pub(super) type WorkId = u64;
 
-/// Something to do.
+/// An action for the task that runs the handlers.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Work<T> {
-    /// Handle this message, and say when it is done.
+    /// Starts a handler for this message. Report its completion with `handle_done`.
     Begin(WorkId, T),
-    /// Stop handling a message: its time is over.
+    /// Cancels a handler that has exceeded its deadline.
     End(WorkId),
 }
 
-/// Messages that are handled, and those behind them.
+/// Tracks each stream's running handler and the messages queued behind it.
 #[derive(Debug)]
 pub(super) struct Desk<T> {
     deadline_ms: u64,
@@ -42,7 +42,6 @@ struct Line<T> {
 }
 
 impl<T> Desk<T> {
-    /// A desk whose handlers may take so long.
     pub(super) fn new(deadline_ms: u64) -> Self {
         Self {
             deadline_ms,
@@ -54,12 +53,12 @@ impl<T> Desk<T> {
         }
     }
 
-    /// Whether nothing is handled.
+    /// Whether no handler is running and no action is pending.
     pub(super) fn is_idle(&self) -> bool {
         self.streams.is_empty() && self.work.is_empty()
     }
 
-    /// A message of this stream was admitted.
+    /// Starts an admitted message's handler, or queues the message if its stream is busy.
     pub(super) fn handle_message(&mut self, stream: StreamKey, message: T, now_ms: u64) {
         if let Some(line) = self.streams.get_mut(&stream) {
             return line.waiting.push_back(message);
@@ -69,14 +68,14 @@ impl<T> Desk<T> {
         self.streams.insert(stream, Line { under_way, waiting });
     }
 
-    /// A handler returned. What was ended before is nothing.
+    /// Records that a handler returned. One that was already cancelled is ignored.
     pub(super) fn handle_done(&mut self, id: WorkId, now_ms: u64) {
         if let Some(stream) = self.of.get(&id).copied() {
             self.go_on(stream, now_ms);
         }
     }
 
-    /// Time passed.
+    /// Cancels overdue handlers, and advances their streams.
     pub(super) fn handle_timeout(&mut self, now_ms: u64) {
         while let Some(&(due_ms, id)) = self.due.first() {
             if due_ms > now_ms {
@@ -92,12 +91,11 @@ impl<T> Desk<T> {
         }
     }
 
-    /// The next thing to do.
     pub(super) fn poll_work(&mut self) -> Option<Work<T>> {
         self.work.pop_front()
     }
 
-    /// When the next handler's time is over.
+    /// The earliest deadline of a running handler.
     pub(super) fn poll_timeout(&self) -> Option<u64> {
         self.due.first().map(|&(due_ms, _)| due_ms)
     }
@@ -112,7 +110,7 @@ impl<T> Desk<T> {
         under_way
     }
 
-    /// The stream's next message, if one waits.
+    /// Clears the stream's running handler, and starts its next message if there is one.
     fn go_on(&mut self, stream: StreamKey, now_ms: u64) {
         let Some(mut line) = self.streams.remove(&stream) else {
             return;
@@ -141,8 +139,8 @@ mod tests {
         }
     }
 
-    /// Handles three messages of each of three streams; the first message of one of them is never done.
-    /// Gives what was begun in its order, and when; `ends` tells the desk of the time that passed.
+    /// Schedules three messages on each of three streams. One stream's first handler never returns.
+    /// Returns the start time of each message, in order. `ends` enables timeouts.
     fn handled(ends: bool) -> Vec<(u64, &'static str)> {
         let mut desk = Desk::new(HANDLER_DEADLINE_MS);
         let stuck = stream(1, Class::Application);
@@ -181,7 +179,7 @@ mod tests {
         assert_eq!(others.count(), 1 + 2 * 3, "no other waits: {begun:?}");
         let late = HANDLER_DEADLINE_MS;
         assert_eq!(begun[7..], [(late, "behind it"), (late, "last of it")]);
-        // A desk that is never told of the time breaks it.
+        // Without timeouts, the stuck stream never advances.
         assert_eq!(handled(false).len(), 7);
     }
 

@@ -1,9 +1,8 @@
-//! Serves admitted messages with a handler of the application's, beside each other where streams
-//! differ.
+//! Runs an application's handler on admitted messages, concurrently across streams.
 //!
-//! The desk decides (law *handler deadline*); this task begins handlers, ends them, and holds each
-//! message's place on the application's side until its handler is done, so that what may be handled and
-//! may wait here is bounded there.
+//! The scheduler orders messages and enforces deadlines; this task spawns and aborts the handlers.
+//! Each message keeps its slot in the peer until its handler finishes, so the peer's limit bounds
+//! both running and queued messages.
 
 mod desk;
 
@@ -47,16 +46,15 @@ impl Messages {
     }
 }
 
-/// The time that handlers are held to.
+/// The clock for handler deadlines.
 trait Time {
-    /// Milliseconds since the serving began.
+    /// Milliseconds since serving started.
     fn now_ms(&self) -> u64;
 
-    /// Waits until then.
     fn until(&self, due_ms: u64) -> impl Future<Output = ()> + Send;
 }
 
-/// The system's steady clock.
+/// The system's monotonic clock.
 struct Steady(Instant);
 
 impl Default for Steady {
@@ -78,7 +76,8 @@ impl Time for Steady {
     }
 }
 
-/// Handles what `next` gives until it gives no more.
+/// Runs `handler` on each message from `next`, until that returns `None` and all handlers have
+/// finished.
 async fn serve<T, C, N, G, H, F>(deadline_ms: u64, time: C, next: N, handler: H)
 where
     C: Time,
@@ -92,7 +91,8 @@ where
     while open || !hands.desk.is_idle() {
         let due_ms = hands.desk.poll_timeout();
         tokio::select! {
-            // What is done is done, also if its time ran out while nobody looked.
+            // A handler that has returned counts as finished, even if its deadline has since
+            // passed.
             biased;
             Some(done) = hands.tasks.join_next_with_id() => hands.handle_done(&done),
             () = hands.time.until(due_ms.unwrap_or_default()), if due_ms.is_some() => {
@@ -115,7 +115,7 @@ where
     }
 }
 
-/// The handlers that run.
+/// The running handlers and their scheduler.
 struct Hands<T, C> {
     time: C,
     desk: Desk<(T, Place)>,
@@ -146,7 +146,7 @@ impl<T, C: Time> Hands<T, C> {
         self.running.insert(id, (task, place));
     }
 
-    /// A handler's time is over.
+    /// Aborts a handler that has exceeded its deadline.
     fn end(&mut self, id: WorkId) {
         if let Some((task, place)) = self.running.remove(&id) {
             task.abort();

@@ -1,4 +1,4 @@
-//! The task that runs handlers, on a clock that the test moves.
+//! Tests the handler task with a manual clock.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,8 +10,7 @@ use tokio::sync::{Mutex, Semaphore, mpsc};
 use super::*;
 use crate::messages::Taken;
 
-/// A clock that stands until what a test waits for was handled, and then is once at the instant that is
-/// waited for.
+/// A clock that jumps to the awaited instant once per permit, and is frozen otherwise.
 struct Standing {
     now_ms: Arc<AtomicU64>,
     goes: Arc<Semaphore>,
@@ -40,8 +39,8 @@ fn stream(origin: u8) -> StreamKey {
     }
 }
 
-/// Serves what is given, where "stuck" never returns and "broken" panics; the words that were handled,
-/// how each place came free, and how late it was then. Time stands until "other" was handled.
+/// Serves the given messages. "stuck" never returns, "broken" panics, and the clock is frozen until
+/// "other" is handled. Returns the handled messages, each slot's outcome and the final time.
 async fn served(given: &[(u8, &'static str)]) -> (Vec<&'static str>, Vec<(PlaceId, Ended)>, u64) {
     let (taken_out, mut taken) = mpsc::unbounded_channel();
     let (given_out, messages) = mpsc::unbounded_channel::<Source>();

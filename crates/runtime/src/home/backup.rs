@@ -31,10 +31,10 @@ use crate::words::instant;
 pub use tree::Piece;
 pub use writer::BackupWriter;
 
-/// The list of files; there once the copy is whole.
+/// The list of files. It exists only in a complete backup.
 const LIST: &str = "backup.json";
 
-/// Written by the `restore` of version 0.1.0, which had no fence: when the home may start.
+/// Holds the earliest start time. Written by `restore` in version 0.1.0, which had no fence.
 const RESTORED: &str = "restored.json";
 
 /// Files and folders of a home that are copied.
@@ -51,16 +51,16 @@ const COPIED: &[&str] = &[
     "queues",
 ];
 
-/// The files among them that let a node start.
+/// The key files among them. A node cannot start without one.
 const KEYS: &[&str] = &["account.key", "delegated.key"];
 
-/// How often a copy that does not restore is taken again: a store may write its next snapshot meanwhile.
+/// Attempts to get a restorable copy. One can fail if a store writes a snapshot during the copy.
 const TRIES: u32 = 3;
 
-/// The form of the list.
+/// The format version of the list.
 const FORM: u32 = 1;
 
-/// Pauses writes to the stores of a running node during a backup.
+/// A write barrier: pauses writes to the stores of a running node during a backup.
 #[derive(Debug, Clone, Default)]
 pub struct Stillness {
     calls: Arc<RwLock<Option<Arc<HomeLock>>>>,
@@ -516,7 +516,7 @@ pub fn check_start(home: &Home) -> Result<(), BackupError> {
 /// Like [`check_start`], and ends a waiting period that is over.
 ///
 /// # Errors
-/// As [`check_start`], and what the file system refuses.
+/// Those of [`check_start`], or an I/O error.
 pub fn check_ripe(home: &Home) -> Result<(), BackupError> {
     check_start(home)?;
     let path = home.dir().join(RESTORED);

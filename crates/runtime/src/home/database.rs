@@ -20,7 +20,7 @@ use zeroize::Zeroizing;
 use super::{Home, HomeError, HomeLock, StoreName, files};
 use crate::NodeError;
 
-/// What the marker of a home in PostgreSQL starts with, before its version.
+/// The prefix of a PostgreSQL home's marker. The version follows it.
 pub(super) const MARKER_PREFIX: &str = "overlane postgres marker ";
 
 /// The value of `postgres.url`. `Display` and `Debug` omit the password.
@@ -66,7 +66,7 @@ impl fmt::Debug for PostgresUrl {
     }
 }
 
-/// How a request contradicts the place of a home's data.
+/// How a request conflicts with the location of a home's data.
 #[derive(Debug, Clone, Copy)]
 #[cfg_attr(not(feature = "postgres"), expect(dead_code))]
 pub(super) enum Mismatch {
@@ -184,7 +184,7 @@ impl Home {
 
     /// Refuses `what` for a home in PostgreSQL.
     pub(super) fn require_embedded(&self, what: &str) -> Result<(), StoreError> {
-        // An unreadable marker is reported by whatever checks the replay store against it.
+        // An unreadable marker is reported later, when the replay store is checked against it.
         if !self.is_in_postgres().unwrap_or_default() {
             return Ok(());
         }

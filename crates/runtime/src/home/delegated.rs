@@ -1,13 +1,13 @@
-//! The key file of a home whose account is kept elsewhere: a delegatee's key, and the account's word on it.
+//! The key file of a home whose account key is kept elsewhere: a delegatee key and its delegation.
 //!
-//! Law (bounded): whoever gets hold of this file signs for the account no longer than the delegation in it
-//! lives, and its owner can bring no other without the account's key. Law (own seals): what is sealed to this
-//! node opens with a secret that is its own, which the account's contact card says; the account's key opens
-//! nothing and is not needed. An Ed25519 account is sealed to by its own key and by nothing else, so it cannot
-//! be kept away from its node.
+//! A thief of this file can sign for the account only until the delegation expires, because renewal
+//! needs the account key. Incoming messages are decrypted with the node's own secret, whose public
+//! key is on the account's contact card; the account key decrypts nothing. Senders always encrypt
+//! to an Ed25519 account's own key, so such an account cannot be kept off its node.
 //!
-//! Open, the file is `overlane delegated 1\n` and `[account, sealing seed, [] or [delegatee seed, delegation],
-//! [] or [delegatee seed that a delegation is asked for]]`; sealed, it is that as an account's key is.
+//! The unencrypted file is `overlane delegated 1\n` followed by
+//! `[account, sealing seed, [] or [delegatee seed, delegation], [] or [seed of the requested delegatee]]`.
+//! It is encrypted in the same way as an account key.
 
 use std::path::Path;
 
@@ -22,7 +22,7 @@ use zeroize::Zeroizing;
 use super::sealed::{self, KeyLock, LockError, form};
 use super::{HomeError, files, key};
 
-/// What the open file begins with. A key pair in protobuf begins otherwise.
+/// The prefix of an unencrypted file. No protobuf key pair starts with it.
 const MAGIC: &[u8] = b"overlane delegated 1\n";
 
 /// The document that shares the key with standbys, and the context of the secret that encrypts it.
@@ -198,7 +198,7 @@ pub(super) fn write(path: &Path, key: &DelegatedKey, lock: &KeyLock) -> Result<(
     files::replace(path, &bytes.map_err(HomeError::key(path))?, files::PRIVATE)
 }
 
-/// The key, opened with this lock if it is sealed.
+/// Reads the key, decrypting it with `lock` if it is sealed.
 pub(super) fn read(path: &Path, lock: &KeyLock) -> Result<DelegatedKey, HomeError> {
     let file = key::bytes(path)?;
     let opened = sealed::open_bytes(&file, lock).and_then(|(open, public)| {
@@ -211,7 +211,7 @@ pub(super) fn read(path: &Path, lock: &KeyLock) -> Result<DelegatedKey, HomeErro
     opened.map_err(HomeError::key(path))
 }
 
-/// Which account it is for, and what the key is sealed under.
+/// Reads the account's public key and the kind of secret that protects the file.
 pub(super) fn public(path: &Path) -> Result<(AccountKey, &'static str), HomeError> {
     let file = key::bytes(path)?;
     let read = |open: &Zeroizing<Vec<u8>>| Ok(DelegatedKey::of_open_form(open)?.account);
@@ -311,7 +311,7 @@ mod tests {
             refused(&key, NETWORK, NOW_MS + 60_001),
             "delegation/expired"
         );
-        // Asking again leaves what signs; what comes of it signs from then on.
+        // A new request keeps the current signer until its delegation is installed.
         let life = Life {
             issued_ms: NOW_MS + 60_001,
             ttl_ms: 1_000,
@@ -331,7 +331,7 @@ mod tests {
         let (mut other, others) = delegated();
         let refused = key.accept(others.clone(), NETWORK, NOW_MS);
         assert_eq!(refused.expect_err("another's").code(), "home/not_asked_for");
-        // A request that was followed by another is forgotten.
+        // A later request replaces an earlier one.
         key.ask(NETWORK, LIFE).expect("asked");
         let refused = key.accept(delegation, NETWORK, NOW_MS);
         assert_eq!(

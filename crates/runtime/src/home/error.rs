@@ -1,4 +1,4 @@
-//! What can be wrong with a home, each with words on how to mend it.
+//! Errors of using a home. Their messages suggest a remedy.
 
 use std::path::{Path, PathBuf};
 
@@ -200,7 +200,7 @@ pub enum HomeError {
 }
 
 impl HomeError {
-    /// Names the key file in what is wrong with it or its lock.
+    /// Converts a [`LockError`] into an error that names the key file.
     pub(super) fn key(path: &Path) -> impl FnOnce(LockError) -> Self {
         let path = path.to_owned();
         move |error| match error {
@@ -213,7 +213,7 @@ impl HomeError {
         }
     }
 
-    /// Names the file and the call in a refusal of the platform's.
+    /// Converts an I/O error into one that names the operation and the path.
     #[doc(hidden)]
     pub fn io(action: &'static str, path: &Path) -> impl FnOnce(std::io::Error) -> Self {
         let path = path.to_owned();
@@ -278,11 +278,11 @@ impl Coded for HomeError {
             | Self::SecretUnreadable { .. }
             | Self::SecretMode { .. }
             | Self::SocketPathTooLong { .. } => Fault::Usage,
-            // One daemon a home is a bound, and a held one refuses.
+            // One daemon per home is a limit, so a locked home counts as a refusal by a limit.
             Self::InUse { .. } | Self::Random { .. } => Fault::RefusedByBound,
             Self::Delegation(error) => error.fault(),
             Self::Store(error) => error.fault(),
-            // The key is durable state of this node's own that cannot be trusted or kept.
+            // The key is local durable state, and here it cannot be trusted or stored.
             Self::FolderOpen { .. }
             | Self::KeyMode { .. }
             | Self::KeyOwner { .. }

@@ -1,4 +1,4 @@
-//! Small files that are whole at their previous or their new value after any crash.
+//! Atomic writes of small files. After a crash, a file has either its old or its new contents.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{ErrorKind, Write};
@@ -7,10 +7,10 @@ use std::path::Path;
 
 use super::HomeError;
 
-/// Everybody's permission bits but the owner's.
+/// The permission bits of the group and of other users.
 pub(super) const OTHERS: u32 = 0o077;
 
-/// The mode of a file for its owner's eyes only.
+/// The mode of a file that only its owner can access.
 pub(super) const PRIVATE: u32 = 0o600;
 
 /// Durably creates `dir` and its missing parents, readable only by their owner. An existing
@@ -29,7 +29,7 @@ pub(super) fn private_dir(dir: &Path) -> Result<(), HomeError> {
     created.into_iter().try_for_each(flush_entry)
 }
 
-/// `path` and its parents as far as they do not exist, innermost first.
+/// The missing directories among `path` and its ancestors, innermost first.
 pub(super) fn missing(path: &Path) -> Vec<&Path> {
     let is_missing = |it: &&Path| !it.as_os_str().is_empty() && !it.exists();
     path.ancestors().take_while(is_missing).collect()
@@ -60,11 +60,11 @@ pub(super) fn other_owner(dir: &Path) -> Option<(u32, u32)> {
     (rustix::process::geteuid().is_root() && about.uid() != 0).then(|| (about.uid(), about.gid()))
 }
 
-/// Everybody's permission to write, beside that of the owner and its group.
+/// The write permission of other users.
 const OTHERS_WRITE: u32 = 0o002;
 
-/// Whether what is in a folder is its owner's alone to change: who may rename there puts other files under
-/// the names that are trusted.
+/// Checks that other users cannot modify `dir`. Anyone who can rename its entries can substitute
+/// trusted files.
 pub(super) fn check_folder(dir: &Path) -> Result<(), HomeError> {
     let about = fs::metadata(dir).map_err(HomeError::io("inspect", dir))?;
     let open = |cause: String| HomeError::FolderOpen {
@@ -72,7 +72,7 @@ pub(super) fn check_folder(dir: &Path) -> Result<(), HomeError> {
         cause,
     };
     let user = rustix::process::geteuid().as_raw();
-    // Root changes what it likes in any case.
+    // Root is trusted as an owner, because it can change any file anyway.
     if about.uid() != user && about.uid() != 0 {
         return Err(open(format!(
             "the directory belongs to user {}, but this process runs as user {user}",
@@ -88,7 +88,7 @@ pub(super) fn check_folder(dir: &Path) -> Result<(), HomeError> {
     Ok(())
 }
 
-/// Whether something is at `path`; only absence means no.
+/// Whether `path` exists. Any failure other than absence is an error.
 pub(super) fn exists(path: &Path) -> Result<bool, HomeError> {
     match fs::symlink_metadata(path) {
         Ok(_) => Ok(true),
@@ -104,7 +104,7 @@ pub(super) fn create_empty(path: &Path) -> std::io::Result<()> {
     options.open(path).map(drop)
 }
 
-/// The folder that a file is in; the current one for a bare name.
+/// The file's parent directory; the current directory for a bare name.
 fn folder_of(path: &Path) -> &Path {
     match path.parent() {
         Some(dir) if dir != Path::new("") => dir,
@@ -146,8 +146,8 @@ pub(super) fn create(path: &Path, bytes: &[u8]) -> Result<(), HomeError> {
     flush_entry(path)
 }
 
-/// Puts `bytes` at `path` in one step: a temporary file with its final mode from its first
-/// byte on, flushed, renamed, and the folder flushed.
+/// Replaces `path` atomically: creates a temporary file with its final mode, flushes it, renames it
+/// and flushes the directory.
 pub(super) fn replace(path: &Path, bytes: &[u8], mode: u32) -> Result<(), HomeError> {
     let temporary = path.with_extension("new");
     match fs::remove_file(&temporary) {

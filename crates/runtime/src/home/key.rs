@@ -1,4 +1,5 @@
-//! The account's key file: a libp2p key pair in protobuf, for its owner's eyes only, or sealed.
+//! The account's key file: a libp2p key pair in protobuf, private to its owner and optionally
+//! encrypted.
 
 use std::fs::File;
 use std::io::Read;
@@ -12,8 +13,8 @@ use super::HomeError;
 use super::files::{self, OTHERS, PRIVATE};
 use super::sealed::{self, KeyLock};
 
-/// The most a key file may hold. An Ed25519 key pair takes 68 bytes, sealed some 200; a delegatee's with its
-/// delegation some 450.
+/// The size limit of a key file. An Ed25519 key pair takes 68 bytes, or about 200 when sealed. A
+/// delegatee key with its delegation takes about 450.
 const KEY_FILE_MAX_BYTES: u64 = 1024;
 
 pub(super) fn write(path: &Path, account: &Account, lock: &KeyLock) -> Result<(), HomeError> {
@@ -21,19 +22,19 @@ pub(super) fn write(path: &Path, account: &Account, lock: &KeyLock) -> Result<()
     files::replace(path, &bytes, PRIVATE)
 }
 
-/// The account, opened with this lock if it is sealed.
+/// Reads the account, decrypting it with `lock` if it is sealed.
 pub(super) fn read(path: &Path, lock: &KeyLock) -> Result<Account, HomeError> {
     sealed::open(&bytes(path)?, lock).map_err(HomeError::key(path))
 }
 
-/// Who the account is, and what its key is sealed under.
+/// Reads the account's public key and the kind of secret that protects the file.
 pub(super) fn public(path: &Path) -> Result<(AccountKey, &'static str), HomeError> {
     sealed::public(&bytes(path)?).map_err(HomeError::key(path))
 }
 
 pub(super) fn bytes(path: &Path) -> Result<Zeroizing<Vec<u8>>, HomeError> {
-    // The checks are made on the open file, so what is checked is what is read; a link is not
-    // followed, as its target may be anybody's.
+    // Check the open file, so that it cannot be swapped between the check and the read. Symbolic
+    // links are not followed, because another user may control the target.
     let file = File::options()
         .read(true)
         .custom_flags(no_follow())
@@ -75,6 +76,6 @@ fn check(file: &File, path: &Path) -> Result<(), HomeError> {
 }
 
 fn no_follow() -> i32 {
-    // The flag's bits, in the type the standard library asks for.
+    // The standard library takes the flag as a signed integer.
     rustix::fs::OFlags::NOFOLLOW.bits().cast_signed()
 }

@@ -1,5 +1,5 @@
-//! One daemon a home. Law: the lock is the operating system's, so it ends with the process that
-//! holds it, however that ends; the file's content only says who.
+//! Allows one daemon per home. The operating system holds the lock, so it is released however the
+//! process exits. The file's contents only identify the holder.
 
 use std::fs::File;
 use std::io::ErrorKind::{QuotaExceeded, StorageFull};

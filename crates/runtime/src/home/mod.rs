@@ -105,7 +105,7 @@ impl Home {
     pub fn default_for_user() -> Result<Self, HomeError> {
         let named = |name| std::env::var_os(name).filter(|value| !value.is_empty());
         let data = named("XDG_DATA_HOME").map(PathBuf::from);
-        // The base-directory rules say: a relative path is to be ignored.
+        // The XDG base directory specification requires ignoring a relative path.
         let data = data.filter(|path| path.is_absolute());
         let data = data.or_else(|| Some(PathBuf::from(named("HOME")?).join(".local/share")));
         data.map(|data| Self::at(data.join("overlane")))
@@ -185,7 +185,7 @@ impl Home {
         files::replace(&self.dashboard_path(), page.as_bytes(), 0o600)
     }
 
-    /// Writes that token, for its owner's eyes only.
+    /// Writes the API token, readable only by its owner.
     #[doc(hidden)]
     pub fn write_token(&self, token: &str) -> Result<(), HomeError> {
         let line = zeroize::Zeroizing::new(format!("{token}\n"));
@@ -481,7 +481,7 @@ impl Home {
         files::check_folder(&self.dir)
     }
 
-    /// Edits the list if `url` is in it as `there` says; whether it did.
+    /// Applies `edit` if the presence of `url` in the list equals `there`. Returns whether it did.
     fn edit_peers(
         &self,
         edit: impl FnOnce(&mut Vec<String>),

@@ -1,4 +1,4 @@
-//! Where the neighbours of the last life took offers, in one small file.
+//! Saves the neighbours' signalling addresses for the next run.
 
 use std::fs::File;
 use std::io::Read;
@@ -12,7 +12,7 @@ use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_
 /// The longest address as text: IPv6 with a scope and a port.
 const ADDRESS_MAX_BYTES: usize = 64;
 
-/// No file of ours is longer.
+/// An upper bound on the size of a valid file.
 const FILE_MAX_BYTES: u64 = (NEIGHBOURS_MAX * (ADDRESS_MAX_BYTES + 32) + 16) as u64;
 
 /// `[[did, address], …]`.
@@ -49,7 +49,8 @@ impl<'a> Decode<'a> for Kept {
     }
 }
 
-/// What the file holds; nothing where there is none, or one that does not read: it is a help and no more.
+/// Loads the saved neighbours. They are only a hint, so a missing or unreadable file gives an empty
+/// list.
 pub(super) fn read(path: &Path) -> Vec<Neighbour> {
     let mut bytes = Vec::new();
     let read = match File::open(path) {

@@ -102,7 +102,7 @@ impl Databases {
         self.load(store, &path).map(|()| true)
     }
 
-    /// Replaces a database by one that holds whatever is intact in it.
+    /// Replaces a database with one that holds its intact rows.
     ///
     /// # Errors
     /// The disk has no room for the copy, the format is of a later release, or `store` is the replay

@@ -1,10 +1,10 @@
-//! The account's key at rest: open for its owner's eyes, or sealed under a passphrase or a key file.
+//! Stores the account key at rest, either unencrypted or sealed under a passphrase or a key file.
 //!
-//! A sealed key file is `overlane key 1\n` and the CBOR array `[head, sealed]`, each a byte string; the head is
-//! `[kind, memory_kib, passes, lanes, salt, nonce, public key]`. What is sealed is the key pair in protobuf, with
-//! ChaCha20-Poly1305 (RFC 8439), the head beside it as associated data. The key of kind 1 is Argon2id
-//! (RFC 9106) of the passphrase, of kind 2 BLAKE3 in derive-key mode over the salt and the key file. Who
-//! this is stays readable.
+//! A sealed file is `overlane key 1\n` followed by the CBOR array `[head, sealed]` of two byte
+//! strings. The head is `[kind, memory_kib, passes, lanes, salt, nonce, public key]`. The protobuf
+//! key pair is encrypted with ChaCha20-Poly1305 (RFC 8439), with the head as associated data. Kind
+//! 1 derives the encryption key from the passphrase with Argon2id (RFC 9106). Kind 2 derives it
+//! from the salt and the key file with BLAKE3 in derive-key mode. The public key stays readable.
 
 mod passphrase;
 
@@ -15,22 +15,23 @@ use overlane_core::identity::{Account, AccountKey};
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
 use zeroize::Zeroizing;
 
-/// What a sealed key file begins with. A key pair in protobuf begins otherwise.
+/// The prefix of a sealed file. No protobuf key pair starts with it.
 const MAGIC: &[u8] = b"overlane key 1\n";
 
-/// The context of the key that a key file gives.
+/// The BLAKE3 context for deriving a key from a key file.
 const KEY_FILE_CONTEXT: &str = "overlane account key file";
 
-/// Memory of Argon2id, in KiB: the second recommended choice of RFC 9106, section 4.
+/// Argon2id's memory cost: the second recommended option of RFC 9106, section 4.
 const MEMORY_KIB: u32 = 64 * 1024;
 
-/// Its passes.
+/// Argon2id's number of passes.
 const PASSES: u32 = 3;
 
-/// Its lanes.
+/// Argon2id's degree of parallelism.
 const LANES: u32 = 4;
 
-/// The most that a file may ask for: who put it there must not make a start take all memory, or for ever.
+/// Limits on the costs that a file may specify, so that a crafted file cannot exhaust memory or
+/// stall startup.
 const MEMORY_MAX_KIB: u32 = 1024 * 1024;
 const PASSES_MAX: u32 = 16;
 const LANES_MAX: u32 = 16;
@@ -129,7 +130,7 @@ pub enum LockError {
     Platform(String),
 }
 
-/// What a sealed file says in the clear.
+/// The unencrypted header of a sealed file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Head {
     kind: u8,
@@ -170,7 +171,7 @@ impl<'a> Decode<'a> for Head {
     }
 }
 
-/// A sealed file as it lies.
+/// A parsed sealed file.
 struct Parts<'a> {
     head: &'a [u8],
     sealed: &'a [u8],
@@ -192,13 +193,13 @@ impl<'a> Decode<'a> for Parts<'a> {
     }
 }
 
-/// The account's key pair as a file under this lock.
+/// Encodes the account's key pair as a file protected by `lock`.
 pub(super) fn seal(account: &Account, lock: &KeyLock) -> Result<Zeroizing<Vec<u8>>, LockError> {
     let open = account.to_protobuf().map_err(|error| form(&error))?;
     seal_bytes(open, account.key(), lock)
 }
 
-/// What is kept for this account, as a file under this lock.
+/// Encodes an account's secret bytes as a file protected by `lock`.
 pub(super) fn seal_bytes(
     open: Zeroizing<Vec<u8>>,
     public: &AccountKey,
@@ -244,7 +245,7 @@ pub(super) fn seal_bytes(
     Ok(file)
 }
 
-/// The account of a file, opened with this lock if it is sealed.
+/// Decodes the account in `file`, decrypting it with `lock` if it is sealed.
 pub(super) fn open(file: &Zeroizing<Vec<u8>>, lock: &KeyLock) -> Result<Account, LockError> {
     let (opened, public) = open_bytes(file, lock)?;
     let account = Account::from_protobuf(&opened).map_err(|error| form(&error))?;
@@ -254,10 +255,10 @@ pub(super) fn open(file: &Zeroizing<Vec<u8>>, lock: &KeyLock) -> Result<Account,
     }
 }
 
-/// What a file keeps, and the public key that a sealed one says.
+/// A file's plaintext, and the public key in its header if it was sealed.
 type Opened = (Zeroizing<Vec<u8>>, Option<Vec<u8>>);
 
-/// What a file keeps, opened with this lock if it is sealed, and the public key that a sealed one says.
+/// Decrypts `file` with `lock` if it is sealed.
 pub(super) fn open_bytes(file: &Zeroizing<Vec<u8>>, lock: &KeyLock) -> Result<Opened, LockError> {
     let Some((head, parts)) = sealed(file)? else {
         return Ok((file.clone(), None));
@@ -283,7 +284,7 @@ pub(super) fn open_bytes(file: &Zeroizing<Vec<u8>>, lock: &KeyLock) -> Result<Op
     Err(LockError::Wrong(lock.name()))
 }
 
-/// It says another public key than that of what is in it.
+/// The error for a header whose public key does not match the encrypted key.
 pub(super) fn other_key() -> LockError {
     LockError::Form("the public key does not match the private key".to_owned())
 }
@@ -292,8 +293,8 @@ pub(super) fn form(error: &dyn std::fmt::Display) -> LockError {
     LockError::Form(error.to_string())
 }
 
-/// Whose key a file holds, and what it is sealed under. A sealed one says so unproved: only opening it
-/// proves it.
+/// The file's public key and the kind of secret that protects it. A sealed file's header is not
+/// authenticated until the file is decrypted.
 pub(super) fn public(file: &Zeroizing<Vec<u8>>) -> Result<(AccountKey, &'static str), LockError> {
     public_of(file, |open| {
         let account = Account::from_protobuf(open).map_err(|error| form(&error))?;
@@ -301,7 +302,7 @@ pub(super) fn public(file: &Zeroizing<Vec<u8>>) -> Result<(AccountKey, &'static 
     })
 }
 
-/// The same of a file whose open form `read` reads.
+/// Like [`public`], with `read` to parse an unencrypted file.
 pub(super) fn public_of(
     file: &Zeroizing<Vec<u8>>,
     read: impl FnOnce(&Zeroizing<Vec<u8>>) -> Result<AccountKey, LockError>,
@@ -395,7 +396,7 @@ mod tests {
                     .any(|it| secret.windows(32).any(|of| of == it)
                         && !account().key().to_protobuf().windows(32).any(|of| of == it))
             );
-            // Twice the same is nowhere the same.
+            // Sealing the same key twice gives different files.
             assert_ne!(*seal(&account(), &lock).expect("sealed"), *file);
         }
         let [passphrase, file] = locks();

@@ -13,7 +13,8 @@ pub enum TextEncoding {
 }
 
 impl TextEncoding {
-    /// Goes by the byte-order mark, and then by `charset`, which is in lower case.
+    /// Detects the encoding from the byte-order mark, or else from `charset`, which is in lower
+    /// case.
     pub fn detect(start: &[u8], charset: Option<&str>) -> Result<Self, &'static str> {
         let ascii = |byte: &u8| byte.is_ascii_graphic() || byte.is_ascii_whitespace();
         let unmarked = "is UTF-16 or UTF-32 without a byte-order mark: save it as UTF-8";

@@ -75,7 +75,7 @@ impl Default for InviteOptions {
     }
 }
 
-/// What a builder knows about the node's overlay.
+/// The builder's settings for a private overlay.
 #[derive(Default)]
 pub(crate) struct OverlaySettings {
     store: Option<Box<dyn MembershipStore>>,

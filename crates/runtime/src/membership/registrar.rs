@@ -22,7 +22,7 @@ use tokio::time::timeout;
 use super::{Denied, Membership, MembershipError, MembershipStore, OverlaySettings, at_start};
 use crate::runtime::{Clock, Command, Identity};
 
-/// The pause before a failed save is retried.
+/// The delay before a failed save is retried.
 const SAVE_RETRY: Duration = Duration::from_secs(5);
 
 /// A handle to the membership of a running node.
@@ -48,7 +48,7 @@ struct Disk {
     is_closed: bool,
 }
 
-/// What becomes of a change that cannot be saved.
+/// The policy for a change that cannot be saved.
 #[derive(Clone, Copy, PartialEq)]
 enum IfUnsaved {
     Reject,
@@ -299,7 +299,7 @@ impl fmt::Debug for Registrar {
     }
 }
 
-/// What another node is told about `error`. Local paths are not its business.
+/// The refusal that another node receives for `error`. It omits local paths.
 fn denial(error: MembershipError) -> Denied {
     match error {
         MembershipError::Denied(denied) => denied,

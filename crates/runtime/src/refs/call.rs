@@ -50,7 +50,7 @@ impl Answer {
         Self::Refused(Bytes::copy_from_slice(why.as_bytes()))
     }
 
-    /// The outcome it stands for, and what must be held until that is told.
+    /// Converts it to an outcome, and the references that must stay alive until that is submitted.
     pub(super) fn into_outcome(self) -> (Outcome<Local>, Vec<Ref>) {
         match self {
             Self::Data(bytes, refs) => {
@@ -121,7 +121,7 @@ fn reply(outcome: Outcome<Ref>) -> Result<Reply, CallError> {
     }
 }
 
-/// The bytes of a body, and its references.
+/// Splits a body into its bytes and its references.
 pub(crate) fn spoken(body: Body<Ref>) -> (Bytes, Vec<Result<Ref, TakenBack>>) {
     let slots = body.slots.into_iter().map(|slot| match slot {
         Slot::Ref(of) => Ok(of),

@@ -1,4 +1,4 @@
-//! Handles of references.
+//! Reference handles.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -35,13 +35,13 @@ pub(crate) const STALE_HANDLE: &str = "the store was reopened; restore this refe
 pub(crate) struct Inner {
     local: Local,
     generation: u64,
-    /// Handles of the tables that this one stands for.
+    /// The number of handles in the reference tables that this one represents.
     handles: AtomicU32,
     state: watch::Sender<RefState>,
     shared: Arc<Shared>,
 }
 
-/// What all handles of a node share.
+/// The state that all of a node's handles share.
 pub(crate) struct Shared {
     refs: Mutex<BTreeMap<Local, Weak<Inner>>>,
     /// How often the store was reopened. Local names mean nothing across that.
@@ -89,7 +89,7 @@ impl Ref {
     pub async fn lost(&self) -> RefState {
         let mut state = self.inner.state.subscribe();
         let lost = state.wait_for(|state| *state != RefState::Live).await;
-        // The sender is this handle's own.
+        // This handle owns the sender, so the channel cannot close.
         lost.map_or_else(|_| self.state(), |state| state.clone())
     }
 
@@ -184,7 +184,7 @@ impl Drop for Inner {
             refs.remove(&self.local);
         }
         drop(refs);
-        // A node that is gone has let go of everything.
+        // A stopped node has already released everything.
         let _ = self.shared.dropped.send(Dropped {
             local: self.local,
             handles: *self.handles.get_mut(),
@@ -223,7 +223,7 @@ impl Shared {
         }
     }
 
-    /// One more handle of the tables, as a reference.
+    /// Wraps a handle from the reference tables. Handles of one object share a [`Ref`].
     pub(crate) fn hand(self: &Arc<Self>, handle: Handle) -> Ref {
         let Handle { local, state } = handle;
         let mut refs = self.lock();
@@ -243,7 +243,7 @@ impl Shared {
         Ref { inner }
     }
 
-    /// A reference is worth something else now.
+    /// Publishes a new state to the object's handles.
     pub(crate) fn state(&self, object: LocalObject, state: RefState) {
         let known = self.lock().get(&object.into()).and_then(Weak::upgrade);
         if let Some(inner) = known {
@@ -251,7 +251,7 @@ impl Shared {
         }
     }
 
-    /// Asks the node. What `holds` stands for is held until it has taken the request.
+    /// Submits a request to the driver. `holds` stay alive until the driver has accepted it.
     pub(crate) async fn ask(
         &self,
         ask: Ask,
@@ -263,7 +263,7 @@ impl Shared {
         self.ask_at_once(ask, service, holds).await
     }
 
-    /// As [`ask`](Self::ask), for what waits for no place among the requests.
+    /// Like [`ask`](Self::ask), but without waiting for a request permit.
     pub(crate) async fn ask_at_once(
         &self,
         ask: Ask,
@@ -285,7 +285,8 @@ impl Shared {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Local, Weak<Inner>>> {
-        // A panic elsewhere cannot leave an entry half changed: each change is one call.
+        // Poisoning is harmless: each update is a single call, so a panic cannot leave one half
+        // done.
         self.refs.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

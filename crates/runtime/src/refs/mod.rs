@@ -5,7 +5,7 @@
 //! response or through a [`Ticket`]. Calls arrive once and in order as long as both nodes keep
 //! their stores. A call that was in progress when its service's process ended is delivered again.
 //!
-//! Law **nothing from a destructor**: dropping the last clone of a [`Ref`] only queues its release.
+//! Dropping the last clone of a [`Ref`] only queues its release; the destructor does no other work.
 
 mod blocks;
 mod call;

@@ -1,4 +1,4 @@
-//! What a node does about references.
+//! The reference methods of [`Node`].
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::error::NodeError;
 use crate::node::Node;
 use crate::runtime::Given;
 
-/// How often a ticket's node is asked, when the link to it is lost just then.
+/// Attempts to redeem a ticket if the link to its node is lost during the request.
 const REACH_TRIES: u32 = 3;
 
 /// An error redeeming a ticket.
@@ -126,7 +126,7 @@ impl Node {
             .await
     }
 
-    /// Makes `secret` lead to a kept reference.
+    /// Registers `secret` as a ticket for a stored reference.
     pub(crate) async fn admit_ticket(
         &self,
         token: Token,
@@ -137,7 +137,7 @@ impl Node {
         Ok(self.ticket_with(secret))
     }
 
-    /// The ticket for a secret that was admitted before.
+    /// The ticket for a secret that is already registered.
     pub(crate) fn ticket_with(&self, secret: [u8; 32]) -> Ticket {
         let url = self
             .current_url()
@@ -197,8 +197,7 @@ impl Node {
         Ok(self.look(status).await?.unwrap_or_default())
     }
 
-    /// Asks at the door of a ticket's node. A link that gave way to another meanwhile is no reason to
-    /// give up: the other is waited for.
+    /// Sends the redeem request to the ticket's node. Retries if the link was replaced meanwhile.
     async fn knock(&self, ticket: &Ticket) -> Result<Pending, RedeemError> {
         let mut tries = 1;
         loop {

@@ -1,4 +1,4 @@
-//! Services: what answers calls.
+//! Services, which handle calls to references.
 
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
@@ -31,11 +31,11 @@ where
     }
 }
 
-/// Calls of one service, as they come.
+/// The incoming calls of one service.
 pub(crate) type Calls = mpsc::UnboundedReceiver<(CallId, Call)>;
 
-/// Has a service answer calls, until nobody can call it any more and every call is answered. How
-/// many are open the references bound.
+/// Runs a service until its channel closes and every call is answered. The reference layer bounds
+/// the number of open calls.
 pub(crate) async fn serve(service: Arc<dyn Service>, mut calls: Calls, shared: Arc<Shared>) {
     let mut open = FuturesUnordered::new();
     loop {
@@ -60,7 +60,7 @@ async fn answer(service: &dyn Service, id: CallId, call: Call, shared: &Shared) 
     });
     let (outcome, holds) = answer.into_outcome();
     let ask = Ask::Answer { call: id, outcome };
-    // A node that has shut down gives the call to the next one to be started.
+    // If the node has shut down, the call is delivered again after the next start.
     if let Err(error) = shared.ask_at_once(ask, None, holds).await {
         tracing::debug!(%error, "an answer was not taken");
     }

@@ -16,7 +16,7 @@ use super::suspends::Suspends;
 use super::worker::{BoxMachine, Machine, Output};
 use crate::error::NodeError;
 
-/// Takes the answer to a request, on the worker's thread.
+/// Receives the response to a request, on the worker's thread.
 pub(crate) type Reply = Box<dyn FnOnce(Result<Response, DeliveryError>) + Send>;
 
 pub(crate) enum QueueInput {
@@ -24,7 +24,7 @@ pub(crate) enum QueueInput {
     Request(RequestId, Request, Option<Reply>),
 }
 
-/// What one round has for the driver.
+/// One round's output for the driver.
 #[derive(Debug)]
 pub(crate) struct QueueOutput {
     pub(crate) actions: Vec<Action>,
@@ -56,7 +56,7 @@ impl Linked {
     }
 }
 
-/// What the successive machines of one queue store share.
+/// The state that the successive machines of one queue store share.
 #[derive(Clone)]
 pub(super) struct QueueSetup {
     own: Did,
@@ -100,7 +100,7 @@ impl QueueSetup {
     /// Failed queues without a store. They refuse requests, and tell senders to wait.
     pub(super) fn stand_in(&self, failure: &Failure, now: Now) -> BoxMachine<QueueInput> {
         let store = Box::new(Closed(failure.error()));
-        // Failed queues draw nothing at random.
+        // Failed queues need no randomness.
         let Ok(mut queues) = Queues::open(store, self.own, self.limits, [0; 32], now) else {
             return refusing(|_| None);
         };
@@ -191,7 +191,8 @@ impl Machine for QueueMachine {
         self.queues.flush(now);
     }
 
-    /// The driver hears of a round before its callers do, so that a status they ask for includes it.
+    /// Report a round to the driver before answering its callers, so that a later status includes
+    /// it.
     fn poll_output(&mut self) -> Option<Output> {
         let mut actions = std::mem::take(&mut self.actions);
         while let Some(output) = self.queues.poll_output() {

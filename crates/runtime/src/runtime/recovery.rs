@@ -26,7 +26,7 @@ use super::{AnyStore, InboxStore, OpenGroups};
 use crate::error::NodeError;
 use crate::home::StoreName;
 
-/// Between attempts to reopen a store.
+/// The backoff between attempts to reopen a store.
 const REOPEN: Backoff = Backoff::new(1_000, 30_000);
 
 /// The same for a store on a server, where an attempt costs little and is slow when it times out.
@@ -44,10 +44,10 @@ const STABLE_MS: u64 = 60_000;
 /// have filled the disk leave more.
 const ROOM_NEEDED_BYTES: u64 = 256 << 10;
 
-/// Between checks for free space, and between steps of a store's background work.
+/// The interval between checks for free space, and between steps of a store's background work.
 const TICK_MS: u64 = 1_000;
 
-/// Between checks whether the driver has seen a failure.
+/// The interval between checks whether the driver has seen a failure.
 const SEEN_CHECK_MS: u64 = 50;
 
 /// Opens one store of a home, as often as necessary.
@@ -99,7 +99,7 @@ pub(crate) struct HomeStores {
     pub(crate) queues: Option<Opener<Box<dyn QueueStore>>>,
 }
 
-/// What the peer needs from a store that was opened.
+/// The state that the peer needs from a newly opened store.
 #[derive(Debug)]
 pub(crate) enum Opened {
     Records(Scan),

@@ -1,4 +1,4 @@
-//! Tells the tasks that dial what the leaf role has made of each link.
+//! Publishes the leaf role's decision on each link to the dialling tasks.
 //!
 //! A leaf reports a link as up only once the other node has accepted its role. A refusal ends the
 //! dial with an error, and delays the next one.
@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::{Clock, LinksUp};
 use crate::NodeError;
 
-/// What the driver publishes.
+/// The state that the driver publishes.
 #[derive(Debug, Default)]
 pub(crate) struct Roles {
     /// Whether some link may lead into the ring. Links to leaves do not.
@@ -68,7 +68,7 @@ pub(crate) async fn clock_step(mut roles: watch::Receiver<Roles>, seen: u64) {
     }
 }
 
-/// The driver's side.
+/// The driver's end of the channel.
 #[derive(Debug, Default)]
 pub(crate) struct RoleWatch {
     roles: watch::Sender<Roles>,

@@ -1,4 +1,4 @@
-//! Tells a suspend of the machine from a step of its wall clock. The monotonic clock sees neither.
+//! Distinguishes a system suspend from a wall-clock step. The monotonic clock shows neither.
 
 use overlane_peer::Now;
 

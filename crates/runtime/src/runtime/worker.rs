@@ -60,12 +60,12 @@ pub(crate) trait Machine {
     /// Called at the start of every round, whether or not the timer is due.
     fn handle_timeout(&mut self, _now: Now) {}
 
-    /// Why its store has failed for good, if it has.
+    /// The error, if its store has failed permanently.
     fn failure(&self) -> Option<Failure> {
         None
     }
 
-    /// Does one step of the store's background work, and says whether more is left.
+    /// Runs one step of the store's background work. Returns whether more is left.
     fn maintain(&mut self) -> Result<bool, Failure> {
         Ok(false)
     }

@@ -25,7 +25,7 @@ pub enum ShareError {
     NoFile {
         /// The path.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The reason.
         what: &'static str,
     },
     /// The folder exceeds a limit of its manifest.
@@ -53,7 +53,7 @@ pub enum ShareError {
     /// The ticket's service does not behave as a shared file does.
     #[error("the ticket does not lead to a file: {what}")]
     NotAFile {
-        /// What is wrong.
+        /// The reason.
         what: &'static str,
     },
     /// The owner sent an invalid or unsafe manifest.

@@ -1,4 +1,4 @@
-//! The side that gets the file.
+//! Fetches a shared file.
 
 use bytes::Bytes;
 use futures_util::stream::{self, Stream, StreamExt};
@@ -64,7 +64,7 @@ impl Fetch {
         let file = (self.from, self.file);
         let parts = parts(self.node.clone(), file, at, self.about.size);
         let linked = stay_linked(self.node.clone(), self.from, self.url.clone());
-        // Nothing comes from the second; it ends with the first.
+        // The second stream only redials. It yields nothing, and ends with the first.
         stream::select(
             parts.map(Some).chain(stream::once(async { None })),
             stream::once(linked),
@@ -74,7 +74,7 @@ impl Fetch {
     }
 }
 
-/// The reference that was kept of what this ticket leads to.
+/// The reference stored by an earlier fetch of this ticket, if it is still usable.
 async fn kept(node: &Node, digest: [u8; 32]) -> Result<Option<(Ref, Token, About)>, ShareError> {
     for kept in node.kept().await? {
         if let Some(Note::Fetched { ticket, about, .. }) = Note::read(&kept.note)
@@ -85,7 +85,7 @@ async fn kept(node: &Node, digest: [u8; 32]) -> Result<Option<(Ref, Token, About
                     let file = node.restore(kept.id).await?;
                     return Ok(Some((file, kept.id, about)));
                 }
-                // It may be had again.
+                // Only the connection was lost, so the ticket can be redeemed again.
                 RefState::Broken(why) if why.reason == Reason::DISCONNECTED => {
                     node.forget(kept.id).await?;
                 }

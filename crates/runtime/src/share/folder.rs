@@ -14,7 +14,7 @@ use super::stamp::Stamp;
 use super::{About, ShareError};
 use crate::home::Home;
 
-/// What a shared folder contains.
+/// A summary of a shared folder's contents.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FolderSummary {
@@ -54,8 +54,9 @@ impl Listing {
         Ok(listing)
     }
 
-    /// Finds what was shared without an index, which a release or a restored home does not have.
-    /// Files that were added since are the youngest, and only one number of them gives the old size.
+    /// Reconstructs the shared listing without an index, which a home from an older release or a
+    /// backup lacks. Files added since are the newest, and only one count of them gives the old
+    /// size.
     pub(super) fn recover(
         root: &Path,
         stamp: Stamp,

@@ -31,7 +31,7 @@ impl Indexes {
     }
 }
 
-/// What inspecting a folder finds besides its note.
+/// The result of inspecting a folder, in addition to its note.
 pub(super) struct Inspected {
     pub(super) summary: FolderSummary,
     /// Its encoded [`Index`].

@@ -74,7 +74,7 @@ impl fmt::Display for Unservable {
 pub(super) struct Stamp {
     pub(super) size: u64,
     pub(super) modified_ns: u64,
-    /// Tells it from a file that a link put in its place later.
+    /// Distinguishes the file from one that a link later substituted.
     pub(super) inode: (u64, u64),
 }
 

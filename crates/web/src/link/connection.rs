@@ -1,7 +1,7 @@
 //! One running link: a task that drives a session over its transport.
 //!
-//! Invariants: the peer is told of a link before its frames, and of its end after them. A link that
-//! was replaced while it opened is announced only if it brings frames, as the session has
+//! Invariants: the peer is notified of a link before its frames, and of its closure after them. A
+//! link that was replaced while it opened is announced only if it brings frames, as the session has
 //! acknowledged those.
 
 use std::cell::RefCell;
@@ -102,7 +102,7 @@ impl Handle for Link {
     }
 }
 
-/// Told once that the link is open, or why not. Dropping the receiver before that ends the link.
+/// Receives the result of opening the link. Dropping the receiver earlier closes the link.
 pub(super) type Opened = oneshot::Sender<Result<(), DownReason>>;
 
 impl Links {
@@ -256,7 +256,7 @@ impl Task {
         self.link.0.session.borrow_mut().poll_event_together()
     }
 
-    /// Passes an event on. Returns the reason if the link has ended.
+    /// Forwards a session event. Returns the reason if the link has closed.
     fn report(&mut self, event: SessionEvent) -> Option<DownReason> {
         let id = self.link.id();
         match event {

@@ -22,7 +22,7 @@ const ASK_ID_FIRST: u64 = 1 << 62;
 
 type AskReply = oneshot::Sender<Result<RingAnswer, RingError>>;
 
-/// Something that the peer has yet to be told.
+/// An input that is queued for the peer.
 pub(super) enum Input {
     Up {
         link: Link,
@@ -159,7 +159,7 @@ impl Links {
         overlay_answer(peer, result.await.map_err(|_| LinkError::ShuttingDown)?)
     }
 
-    /// Waits until the peer has been told everything that has happened so far.
+    /// Waits until the peer has received every input queued so far.
     pub(super) async fn fed(&self) -> Result<(), LinkError> {
         let (barrier, fed) = oneshot::channel();
         self.push(Input::Barrier(barrier));

@@ -26,7 +26,7 @@ use super::transport::Transport;
 use super::webrtc::{Gather, WebRtc};
 use super::websocket::{self, Socket};
 
-/// Whom a dial is to reach.
+/// The target of a dial.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Target {
     /// The account that must sign the answer, if it is known.
@@ -108,7 +108,7 @@ impl Links {
         let credential = self.admit_offer(from, offer.sdp())?;
         let remote_sdp = self.read(offer.sdp())?;
         {
-            // The guard remembers what it admits, so the checks that keep nothing come first.
+            // The guard records each offer that it admits, so the stateless checks come first.
             let (mut registry, mut guard) =
                 (self.0.registry.borrow_mut(), self.0.guard.borrow_mut());
             registry.may_admit(slot.id, from, mark(&offer))?;

@@ -35,7 +35,7 @@ pub(crate) enum JoinError {
 impl Coded for JoinError {
     fn code(&self) -> &'static str {
         match self {
-            // The page can act on why an overlay refused it, so that code is passed on.
+            // Preserve an overlay's refusal code, because the page can act on it.
             Self::Link(error @ LinkError::RefusedByPeer { code, .. }) => {
                 let denials = [
                     Denied::NotMember(Did([0; 20])),

@@ -17,7 +17,7 @@ use super::Links;
 use super::feed::Input;
 use super::platform::{sleep, wall_ms};
 
-/// The pause before a failed save is retried.
+/// The delay before a failed save is retried.
 const SAVE_RETRY_MS: u64 = 5_000;
 
 pub(super) struct Registrar {
@@ -60,7 +60,8 @@ impl Links {
         Ok(())
     }
 
-    /// Judges the verified offer `sdp`, and returns the credential for the answer.
+    /// Checks the membership in the verified offer `sdp`, and returns the credential for the
+    /// answer.
     pub(super) fn admit_offer(
         &self,
         peer: Did,
@@ -70,7 +71,7 @@ impl Links {
         Ok(self.update(|it| it.handle_offer(peer, credential.as_ref(), &signer, wall_ms()))?)
     }
 
-    /// Judges the verified answer `sdp`.
+    /// Checks the membership in the verified answer `sdp`.
     pub(super) fn admit_answer(&self, peer: Did, sdp: &str) -> Result<(), PolicyRefusal> {
         self.update(|it| it.handle_answer(peer, extract(sdp).as_ref()))?;
         Ok(())

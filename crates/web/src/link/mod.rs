@@ -45,7 +45,7 @@ use membership::Registrar;
 use peers::Kept;
 use platform::{Listener, race};
 
-/// What links need from the node.
+/// The node's interface to its links.
 pub(crate) trait Host {
     /// The current delegatee.
     fn signer(&self) -> Signer;
@@ -60,7 +60,7 @@ pub(crate) trait Host {
     fn dial_failed(&self, _url: &str, _error: &JoinError) {}
 }
 
-/// How a tab links.
+/// A tab's link settings.
 #[derive(Debug, Default)]
 pub(crate) struct LinkOptions {
     pub(crate) ice_servers: Vec<IceServer>,
@@ -89,7 +89,7 @@ struct Shared {
     registrar: Registrar,
     registry: RefCell<Registry<Link>>,
     guard: RefCell<OfferGuard>,
-    /// What the peer has not been fed yet. The credit of each link bounds its frames here.
+    /// Inputs queued for the peer. Each link's credit bounds its frames here.
     inputs: RefCell<VecDeque<Input>>,
     asks: RefCell<Asks>,
     kept: RefCell<BTreeMap<String, Kept>>,

@@ -1,4 +1,5 @@
-//! Keeps a link to each joined node: redials with backoff, and retries WebRTC beside a WebSocket.
+//! Keeps a link to each joined node: redials with backoff, and retries WebRTC while a WebSocket is
+//! in use.
 
 use std::collections::btree_map::Entry;
 use std::rc::Rc;

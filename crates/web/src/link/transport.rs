@@ -1,4 +1,4 @@
-//! What a link needs from a connection: four ordered, reliable channels.
+//! The transport interface of a link: four ordered, reliable channels.
 
 use std::task::{Context, Poll};
 
@@ -12,7 +12,7 @@ use web_sys::{Event, MessageEvent};
 /// The bytes that the browser may buffer for a channel before its lane waits.
 pub(super) const SEND_BUFFER_MAX_BYTES: u32 = 256 * 1024;
 
-/// Something that happened on a transport.
+/// An event on a transport.
 pub(super) enum TransportEvent {
     /// The channel can send.
     Open(Class),

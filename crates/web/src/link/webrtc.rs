@@ -142,7 +142,7 @@ pub(super) struct WebRtc {
     has_servers: bool,
     trouble: Option<Trouble>,
     give_up: Option<Sleep>,
-    /// What the send buffers held at their last progress, plus what was sent since.
+    /// The size of the send buffers at their last progress, plus the bytes sent since.
     buffered_bytes: usize,
     received_bulk: bool,
     _listeners: Vec<Listener>,

@@ -116,7 +116,7 @@ impl Driver {
         }
     }
 
-    /// Whether nothing is on its way to a database.
+    /// Whether no database write is pending.
     pub(super) fn is_durable(&self) -> bool {
         self.stores.is_idle() && self.host.is_durable() && self.sealing.is_empty()
     }

@@ -44,7 +44,7 @@ pub(crate) use open::Options;
 /// How long closing waits for neighbours to be notified, and then for writes in flight.
 const CLOSE_STEP_MS: u64 = 2_000;
 
-/// What the application can watch.
+/// An event for the application.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Event {
     LinkUp(Did),
@@ -181,7 +181,8 @@ impl Node {
         stopped.unwrap_or_else(Error::closed)
     }
 
-    /// Shows the peer and the number of unacknowledged messages, unless the node has stopped.
+    /// Runs `look` on the peer and the number of unacknowledged messages, unless the node has
+    /// stopped.
     pub(crate) fn look<T>(&self, look: impl FnOnce(&Peer, u64) -> T) -> Option<T> {
         let driver = self.shared.driver.try_borrow().ok()?;
         driver.as_ref().map(|it| look(&it.host, it.stores.unread()))

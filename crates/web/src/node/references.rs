@@ -83,7 +83,7 @@ fn response(node: &Node, outcome: Outcome<Handle>) -> Response {
 }
 
 impl Node {
-    /// Makes a request that is answered with a promise, and returns a future for what the promise becomes.
+    /// Makes a request that is answered with a promise, and returns a future for its resolution.
     pub(super) fn call(&self, ask: Ask) -> impl Future<Output = Result<Response>> + use<> {
         let (id, node) = (AskId(self.shared.next_id()), self.clone());
         let answer = self.shared.ask(move |driver, reply| {

@@ -76,7 +76,7 @@ pub(crate) enum Output {
     Saved(u64),
 }
 
-/// What the machines need besides their rows.
+/// The machines' settings.
 pub(crate) struct Setup {
     pub(crate) own: Own,
     pub(crate) policies: Policies,
@@ -97,7 +97,7 @@ pub(crate) struct Stores {
     /// Pieces of groups messages that were handled and free no dispatch slot, because more follow.
     unfinished: usize,
     is_writing: bool,
-    /// The first round saves and reports what opening did.
+    /// The first round saves and reports the changes made while opening.
     has_run: bool,
     is_closing: bool,
 }

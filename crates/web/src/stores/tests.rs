@@ -11,7 +11,7 @@ const NOW: Now = Now {
     steady_ms: 0,
 };
 
-/// What IndexedDB would hold.
+/// An in-memory substitute for IndexedDB.
 #[derive(Default)]
 struct Database(BTreeMap<Vec<u8>, Vec<u8>>);
 

@@ -1,4 +1,4 @@
-//! Collects the failures of the bridge's threads, and watches the database for what slows them.
+//! Collects the failures of the bridge's threads, and monitors the database for causes of slowness.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -79,7 +79,7 @@ struct Failure {
     retried: Instant,
 }
 
-/// What the threads share with those who ask for the status.
+/// The state that the bridge's threads share with status queries.
 #[derive(Debug)]
 pub(crate) struct Health {
     url: DatabaseUrl,

@@ -23,7 +23,7 @@ use crate::delivery::client::{Pending, Unread};
 /// The budget of one namespace's table. A sender may use as much as it leaves free.
 const TABLE_MAX_BYTES: u64 = 256 << 20;
 
-/// What a message counts towards the budget beyond its body, which bounds the rows to 65,536.
+/// The overhead that each message counts towards the budget. It limits the table to 65,536 rows.
 const ROW_BYTES: u64 = 4_096;
 
 pub(super) const MOVE_MAX: usize = 4_096;
@@ -31,7 +31,8 @@ pub(super) const MOVE_MAX: usize = 4_096;
 /// A smaller message is never the reason why a connection or a statement fails.
 const SUSPECT_MIN_BYTES: u64 = 1 << 20;
 
-/// How often workers are notified again while messages wait: a rollback notifies nobody.
+/// How often workers are notified again while messages wait, because a rollback sends no
+/// notification.
 const REMIND: Duration = Duration::from_secs(1);
 
 /// How often the table is measured while it holds senders back. Measuring reads every row, so it
@@ -91,7 +92,8 @@ async fn lease(
     if let Ok(answer) = tokio::time::timeout(wait, &mut pending).await {
         return answer.map(Some);
     }
-    // The answer may be on its way. If it were dropped, the next request could overtake its messages.
+    // The response may be in flight. If it were dropped, the next request could overtake its
+    // messages.
     pending.abandon();
     match pending.await {
         Err(DeliveryError::Closed) => Ok(None),

@@ -36,7 +36,8 @@ pub(crate) struct SqlBridge {
 }
 
 impl SqlBridge {
-    /// Tells the database which namespaces go to SQL. Blocks. `doubt` is why the stores were fenced.
+    /// Registers the routed namespaces in the database. Blocks. `doubt` is the reason why the
+    /// stores were fenced.
     pub(crate) fn prepare(
         lease: &Lease,
         namespaces: Option<&[String]>,

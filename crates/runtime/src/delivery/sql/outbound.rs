@@ -76,7 +76,7 @@ impl Watched {
             self.counts.entry(lane).and_modify(|count| *count -= 1);
             match answer {
                 Ok(statuses) => ended.extend(statuses.iter().map(|it| Outcome::of(ticket, it))),
-                // No node ran until the outbox had forgotten how it ended.
+                // The outbox forgot the outcome before a node ran again to collect it.
                 Err(error @ DeliveryError::Unknown(_)) => ended.push(Outcome {
                     ticket,
                     to,
@@ -169,7 +169,7 @@ fn overdue(send: &PendingSend, inherited: i64) -> Option<Outcome> {
     Some(unsent(send, state, None))
 }
 
-/// The names of the node's applications; `None` while its queues cannot tell.
+/// The names of the node's applications; `None` while its queues are unavailable.
 fn app_names(queues: &QueueClient, runtime: &Runtime) -> Option<Vec<String>> {
     let stats = runtime.block_on(queues.ask::<Box<QueueStats>>(Request::Stats));
     let stats = stats.ok().filter(|it| it.failure.is_none())?;

@@ -1,4 +1,5 @@
-//! The table of every key: what `explain`, the written file and `docs/config.md` are made from.
+//! The table of configuration keys. `explain`, the generated file and `docs/config.md` derive from
+//! it.
 
 use super::http::TRUSTED_PROXIES_MAX;
 use super::quota;
@@ -17,20 +18,20 @@ use overlane_relay::log::Retention;
 
 use super::ALLOWED_MAX;
 
-/// What comes before a key's name in the environment.
+/// The prefix of environment variables that set keys.
 pub(super) const ENVIRONMENT_PREFIX: &str = "OVERLANE_";
 
-/// The most bytes that a bound may be set to.
+/// The largest value of a byte limit.
 const BYTES_MAX: u64 = 1 << 40;
 
-/// The shortest time that posts may be kept, and the longest: an hour, and ten years.
+/// The range of post retention: one hour to ten years.
 const KEEP_MIN_MS: u64 = 3_600 * 1_000;
 const KEEP_MAX_MS: u64 = 10 * 365 * 24 * KEEP_MIN_MS;
 
-/// The fewest posts that may be kept: a share of one for each member that a group may have.
+/// The smallest post limit, which leaves one post for each member of a full group.
 const KEEP_POSTS_MIN: u64 = GROUP_MEMBERS_MAX as u64;
 
-/// The fewest bytes that a bound of queues may be set to.
+/// The smallest value of the byte limits for sends, unread messages and posts.
 const BYTES_MIN: u64 = 1 << 20;
 
 /// Namespaces that go to SQL. Each takes a thread and a database connection.
@@ -591,24 +592,23 @@ pub const KEYS: &[KeySpec] = &[
 
 const _: () = assert!(PORTS_MIN == 64, "the text of links.ports says so");
 
-/// The key of this name.
 pub(super) fn named(name: &str) -> Option<&'static KeySpec> {
     KEYS.iter().find(|spec| spec.name == name)
 }
 
-/// The key that was probably meant by `typed`: by few changed letters, or by its name without its table.
+/// Suggests a key for `typed`, by edit distance or by matching the name without its table.
 pub(super) fn nearest(typed: &str) -> Option<&'static str> {
     nearest_of(typed, KEYS.iter().map(|spec| spec.name))
 }
 
-/// The nearest of `names` to `typed`, where one is near.
+/// The entry of `names` with the smallest edit distance to `typed`, if it is close enough.
 pub(super) fn nearest_of<'a>(typed: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    // A third of the letters, and two in a short word.
+    // Allow edits to a third of the characters, and at least two.
     let near = (typed.chars().count() / 3).max(2);
     let distance = |name: &str| {
         let whole = strsim::damerau_levenshtein(typed, name);
         let last = |text: &str| text.rsplit('.').next().unwrap_or_default().to_owned();
-        // Of another table, or of none: less likely than a word misspelt.
+        // A wrong or missing table costs one extra edit, because a misspelling is more likely.
         whole.min(1 + strsim::damerau_levenshtein(&last(typed), &last(name)))
     };
     names

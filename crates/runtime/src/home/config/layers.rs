@@ -1,4 +1,5 @@
-//! Who says what a value is: a flag over the environment over the file over the profile over the default.
+//! Merges configuration sources. From highest precedence to lowest: flags, the environment, the
+//! file, the profile and the defaults.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,7 +13,7 @@ use super::{Config, ExtendedConfig, Profile};
 use crate::home::HomeError;
 use overlane_link::config::HANDSHAKES_DEFAULT_MAX;
 
-/// Names of the environment that begin as keys do and are none.
+/// Environment variables that have the prefix but are not configuration keys.
 const NO_KEYS: &[&str] = &[
     "OVERLANE_HOME",
     "OVERLANE_ATTEMPT",
@@ -136,7 +137,7 @@ impl Settings {
         })
     }
 
-    /// Whether the credential of a server is in the file, and not only in the environment or a flag.
+    /// Whether the file, rather than the environment or a flag, supplies a credential.
     pub(super) fn file_says_credential(&self) -> bool {
         let mut servers = self.config.ice_servers.iter();
         let is_in_file = |key| matches!(self.origin(key), Origin::File { .. });
@@ -154,14 +155,14 @@ impl Settings {
     }
 }
 
-/// One value as somebody said it.
+/// An unvalidated value for a key, with its source.
 struct Said {
     spec: &'static KeySpec,
     value: Value,
     origin: Origin,
 }
 
-/// Collects what everybody says, and what is wrong with it.
+/// Collects values and errors from all sources.
 struct Reader<'a> {
     path: &'a Path,
     text: &'a str,
@@ -169,7 +170,7 @@ struct Reader<'a> {
     mistakes: Vec<HomeError>,
 }
 
-/// Reads what the file of this text says, and everybody else; or everything that is wrong with it.
+/// Merges the file's `text` with `sources`. On failure, returns every error.
 pub(super) fn resolve(
     text: &str,
     path: &Path,
@@ -250,7 +251,7 @@ impl Reader<'_> {
         self.in_file(at, error.message().to_owned());
     }
 
-    /// Takes the keys of one table of the file.
+    /// Reads the keys of one table of the file.
     fn table(&mut self, table: &dyn TableLike, prefix: &str) {
         for (name, item) in table.iter() {
             let dotted = format!("{prefix}{name}");
@@ -297,7 +298,8 @@ impl Reader<'_> {
         });
     }
 
-    /// What is wrong with a value. A value that was written as tables is nowhere in the file.
+    /// Records an invalid value. One written as TOML tables has no span, so its origin's line is
+    /// used.
     fn mistaken(&mut self, name: &str, origin: &Origin, Wrong { at, cause }: Wrong) {
         let cause = format!("{name}: {cause}");
         let mistake = match origin {
@@ -314,7 +316,7 @@ impl Reader<'_> {
         self.mistakes.push(mistake);
     }
 
-    /// Takes what the environment says; what begins as a key does and is none is told.
+    /// Reads the environment. Returns the variables that match no key, each with a suggestion.
     fn environment(&mut self, sources: &Sources) -> Vec<(String, Option<String>)> {
         let mut strays = Vec::new();
         for (name, text) in &sources.environment {
@@ -352,7 +354,7 @@ impl Reader<'_> {
         }
     }
 
-    /// What is wrong with values that are each right.
+    /// Checks constraints between values that are individually valid.
     fn together(&mut self, settings: &Settings) {
         let Config { links, limits, .. } = &settings.config;
         let needed = limits.links_max + 2 * HANDSHAKES_DEFAULT_MAX;
@@ -376,7 +378,7 @@ impl Reader<'_> {
     }
 }
 
-/// What is said of a key that there is not.
+/// The error message for an unknown key.
 pub(super) fn unknown(name: &str) -> String {
     let tables = KEYS
         .iter()

@@ -1,14 +1,14 @@
-//! What is logged.
+//! The log filter.
 
 use std::str::FromStr;
 
 use tracing_subscriber::filter::{LevelFilter, Targets};
 
-/// What the targets of this node's own crates begin with.
+/// The prefix of the log targets of Overlane's own crates.
 const OWN_TARGETS: &str = "overlane";
 
-/// A library's target that tells nothing unless it is named: ways that ICE tries by a TURN server and
-/// that lead nowhere are errors to it, and how the server fared the node says itself.
+/// A dependency's target that is silent unless the filter names it. It logs every failed ICE path
+/// through a TURN server as an error, and the node already reports the server's state.
 pub(super) const QUIET_TARGET: &str = "webrtc::peer_connection::transport::turn_relayer";
 
 /// A log filter: a level, or levels per target, as in `info,overlane_node::link=debug`.
@@ -18,7 +18,7 @@ pub(super) const QUIET_TARGET: &str = "webrtc::peer_connection::transport::turn_
 #[derive(Debug, Clone, PartialEq)]
 pub struct LogFilter {
     text: String,
-    /// Boxed, as it is some hundred bytes that few ask for.
+    /// Boxed, because it takes several hundred bytes and is rarely used.
     targets: Box<Targets>,
 }
 
@@ -48,7 +48,7 @@ impl FromStr for LogFilter {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let wrong = |cause: String| format!("invalid log filter \"{text}\": {cause}");
-        // A target without a level would be taken for a level misspelt, and silence all else.
+        // A bare target is more likely a misspelt level, and would silence every other target.
         let bare = |part: &&str| match part.rsplit_once('=') {
             Some((_, level)) => level.is_empty(),
             None => part.parse::<LevelFilter>().is_err(),
@@ -66,7 +66,7 @@ impl FromStr for LogFilter {
     }
 }
 
-/// The same, with the default level for this node's own targets, and errors only of all others.
+/// Applies the default level to Overlane's targets only. Other targets default to errors.
 fn own(targets: &Targets) -> Targets {
     let level = targets.default_level().unwrap_or(LevelFilter::OFF);
     Targets::new()

@@ -1,8 +1,7 @@
-//! The configuration: TOML, one table of every key, every mistake shown with its line.
+//! The TOML configuration. Every error in the file is reported with its line.
 //!
-//! Law (one table): what a key is called, may be, does and is by default is said in [`keys`](KeySpec)
-//! alone; reading, showing, explaining, the written file and the page of the documentation are made
-//! from it.
+//! Each key's name, range, description and default are defined once, in its [`KeySpec`]. Parsing,
+//! display, `explain`, the generated file and the reference page all derive from that table.
 
 mod advertise;
 mod extended;
@@ -49,14 +48,11 @@ pub(super) use write::{write_peers, write_value};
 /// The maximum number of entries in `api.hosts` and in `api.origins`.
 pub const ALLOWED_MAX: usize = 16;
 
-/// The network of a node whose operator chose none.
 const DEFAULT_NETWORK: NetworkId = NetworkId(1);
 
-/// Where other nodes post their offers unless the operator chose: loopback, so that nothing is
-/// open to others before somebody asked for it.
+/// Loopback, so that a node is not exposed until its operator chooses an address.
 const DEFAULT_LISTEN: ([u8; 4], u16) = ([127, 0, 0, 1], 7420);
 
-/// How replay records are kept unless the operator chose.
 const DEFAULT_STORE: StoreKind = StoreKind::Journal;
 
 /// A node's configuration.
@@ -201,8 +197,8 @@ impl Config {
         }
     }
 
-    /// What the file at `path` and everybody else says; or everything that is wrong with it. A
-    /// missing file says nothing; one that says a credential is its owner's alone.
+    /// Merges the file at `path` with `sources`, or returns every error. A missing file counts as
+    /// empty. A file that contains a credential must be private to its owner.
     pub(super) fn resolve(path: &Path, sources: &Sources) -> Result<Settings, Vec<HomeError>> {
         let Written { text, mode } = written(path).map_err(|error| vec![error])?;
         let settings = layers::resolve(&text, path, sources)?;
@@ -228,14 +224,14 @@ impl Config {
     }
 }
 
-/// The file as it is.
+/// The raw configuration file.
 struct Written {
     text: String,
-    /// Its permission bits: of the file that was read.
+    /// The permission bits of the file that was actually read.
     mode: u32,
 }
 
-/// A missing file is an empty one that its owner alone can read.
+/// Reads the file. A missing one counts as empty and private.
 fn written(path: &Path) -> Result<Written, HomeError> {
     let read = || -> io::Result<Written> {
         let mut file = File::open(path)?;
@@ -268,7 +264,7 @@ fn written(path: &Path) -> Result<Written, HomeError> {
     }
 }
 
-/// A file that is no text.
+/// The error for a file that cannot be decoded as text.
 #[derive(Debug, thiserror::Error)]
 #[error("the file is not valid UTF-8")]
 struct NotText {

@@ -1,4 +1,4 @@
-//! What is said of keys to people: one, or the page of all.
+//! Describes configuration keys to users, singly or as the reference page.
 
 use super::keys::{KEYS, Key, KeySpec, Kind, named};
 use super::layers::unknown;

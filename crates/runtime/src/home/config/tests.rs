@@ -1,4 +1,4 @@
-//! Reading, showing, writing.
+//! Tests of parsing, displaying and writing the configuration.
 
 use std::fs;
 
@@ -255,7 +255,7 @@ fn a_credential_is_read_from_a_file_of_its_owner_alone() {
         (&secret, 0o620, false),
     ] {
         files::replace(&path, config.to_toml().as_bytes(), mode).expect("written");
-        // Whatever the umask of whoever runs this takes away.
+        // Set the mode explicitly, because the umask may have cleared bits.
         let mode_of = std::os::unix::fs::PermissionsExt::from_mode(mode);
         fs::set_permissions(&path, mode_of).expect("set");
         match Config::resolve(&path, &Sources::default()).map(|it| it.config) {
@@ -377,7 +377,7 @@ fn a_flag_goes_before_the_environment_before_the_file_before_the_profile() {
     assert_eq!(of(&sources), said("60", "OVERLANE_LINKS_MAX"));
     sources.flag("--set", "links.max", "70");
     assert_eq!(of(&sources), said("70", "--set"));
-    // Also the profile itself, and with it what it gives.
+    // A flag can also override the profile, and with it the profile's defaults.
     sources.flag("--set", "profile", "home");
     let home = settings(file, &sources).expect("right");
     assert_eq!(home.config.limits.chunks_max_bytes, 128 << 20);

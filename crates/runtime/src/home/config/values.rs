@@ -1,4 +1,4 @@
-//! Between a value as it is written and what it means.
+//! Converts between TOML values and typed settings.
 
 use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
@@ -19,17 +19,17 @@ use super::keys::{Key, KeySpec, Kind, nearest_of};
 use super::url::peer_url;
 use super::{Config, ExtendedConfig, quota};
 
-/// What is shown in the place of a credential.
+/// The placeholder for a credential.
 pub(super) const HIDDEN: &str = "(hidden)";
 
-/// What is wrong with a value, and where in the file if it is of one.
+/// Why a value is invalid, with its byte offset if it came from the file.
 #[derive(Debug)]
 pub(super) struct Wrong {
     pub(super) at: Option<usize>,
     pub(super) cause: String,
 }
 
-/// Where a value begins in the file.
+/// The value's byte offset in the file.
 pub(super) fn start(value: &Value) -> Option<usize> {
     value.span().map(|span| span.start)
 }
@@ -39,7 +39,7 @@ pub(super) fn wrong(value: &Value, cause: impl Into<String>) -> Wrong {
     Wrong { at, cause }
 }
 
-/// Puts `value` in the place of the key's value.
+/// Validates `value` and assigns it to the key's setting.
 pub(super) fn set(
     config: &mut Config,
     extended: &mut ExtendedConfig,
@@ -133,7 +133,7 @@ pub(super) fn set(
     Ok(())
 }
 
-/// The key's value as it is written; `None` where it has none.
+/// The key's setting as a TOML value; `None` if it is unset.
 pub(super) fn written(config: &Config, extended: &ExtendedConfig, key: Key) -> Option<Value> {
     let Config {
         profile,
@@ -225,7 +225,7 @@ pub(super) fn written(config: &Config, extended: &ExtendedConfig, key: Key) -> O
     })
 }
 
-/// The same, without what is nobody's business.
+/// The key's setting for display, with credentials redacted.
 pub(super) fn shown(config: &Config, extended: &ExtendedConfig, key: Key) -> Option<Value> {
     let mut value = written(config, extended, key)?;
     for table in value.as_array_mut().into_iter().flat_map(Array::iter_mut) {
@@ -239,7 +239,7 @@ pub(super) fn shown(config: &Config, extended: &ExtendedConfig, key: Key) -> Opt
     Some(value)
 }
 
-/// The value that the environment or a flag says.
+/// Parses the text of an environment variable or a flag.
 pub(super) fn from_text(spec: &KeySpec, text: &str) -> Result<Value, Wrong> {
     let none = |cause: String| Wrong { at: None, cause };
     match spec.kind {
@@ -282,7 +282,7 @@ pub(super) fn parsed<T: FromStr<Err: ToString>>(value: &Value) -> Result<T, Wron
     parsed.map_err(|cause: T::Err| wrong(value, cause.to_string()))
 }
 
-/// As [`parsed`]; nothing where the text is empty.
+/// Like [`parsed`], but empty text gives `None`.
 fn optional<T: FromStr<Err: ToString>>(value: &Value) -> Result<Option<T>, Wrong> {
     match text(value)? {
         "" => Ok(None),
@@ -353,7 +353,7 @@ fn store(value: &Value) -> Result<StoreKind, Wrong> {
     })
 }
 
-/// Whether the value is the second word, and not the first.
+/// Parses a choice of two strings: `false` for `one`, `true` for `other`.
 fn word(value: &Value, one: &str, other: &str) -> Result<bool, Wrong> {
     match text(value)? {
         word if word == one => Ok(false),
@@ -386,7 +386,7 @@ pub(super) fn items(value: &Value) -> Result<&Array, Wrong> {
     value.as_array().ok_or_else(found)
 }
 
-/// Texts as they are, none of them empty.
+/// Parses a list of non-empty strings.
 fn texts(spec: &KeySpec, value: &Value) -> Result<Vec<String>, Wrong> {
     let list = items(value)?;
     if let Kind::List(_, most) = spec.kind
@@ -419,7 +419,7 @@ fn namespaces(spec: &KeySpec, value: &Value) -> Result<Vec<String>, Wrong> {
     Ok(names)
 }
 
-/// The URLs in their one form. None is left out without a word.
+/// Parses peer URLs into canonical form. An invalid URL is an error and is never skipped.
 fn peers(value: &Value) -> Result<Vec<String>, Wrong> {
     let list = items(value)?;
     if let Some(beyond) = list.get(PEERS_MAX) {
@@ -441,7 +441,7 @@ fn ice_servers(spec: &KeySpec, value: &Value) -> Result<Vec<IceServer>, Wrong> {
     list.iter().map(|it| ice_server(spec, it)).collect()
 }
 
-/// A table that was written in lines of its own is nowhere in the file, its values are.
+/// A table written with a `[header]` has no span, so its first value locates it in the file.
 pub(super) fn first_value(table: &Value) -> Option<&Value> {
     let mut values = table.as_inline_table()?.iter();
     values.next().map(|(_, value)| value)

@@ -1,4 +1,5 @@
-//! The file that is written: a word on every key, and edits that leave every other byte alone.
+//! Generates a commented configuration file, and edits an existing one without changing its other
+//! bytes.
 
 use std::path::Path;
 
@@ -8,10 +9,10 @@ use super::keys::{KEYS, Key, KeySpec, Kind};
 use super::{Config, ExtendedConfig, Written, values, written};
 use crate::home::{HomeError, files};
 
-/// How wide the words are.
+/// The line width of generated comments.
 const WIDTH: usize = 98;
 
-/// Keys that stand in the file also where they have their default.
+/// Keys that are written even when they have their default value.
 const WRITTEN: &[Key] = &[
     Key::Network,
     Key::Listen,
@@ -64,7 +65,7 @@ impl Config {
         file
     }
 
-    /// The tables of the servers, or how one is written.
+    /// Renders a commented example, followed by the servers' tables.
     fn servers(&self, spec: &KeySpec) -> String {
         let name = spec.name;
         let mut text = format!(
@@ -85,13 +86,13 @@ impl Config {
 }
 
 impl KeySpec {
-    /// A profile that is not the default is chosen.
+    /// A profile other than the default counts as an explicit choice.
     fn is_chosen(&self, config: &Config) -> bool {
         self.key == Key::Profile && config.profile != super::Profile::default()
     }
 }
 
-/// What is said of a key above it.
+/// The comment above a key.
 fn in_words(spec: &KeySpec) -> String {
     let default = spec.default_in_words();
     let words = format!("{} Default: {default}.", spec.what);
@@ -107,7 +108,7 @@ fn in_words(spec: &KeySpec) -> String {
     format!("{lines}{line}\n")
 }
 
-/// Puts `peers` in place of the list in the file, and keeps everything else, comments too.
+/// Replaces the file's `peers` list, and keeps everything else, including comments.
 pub(in crate::home) fn write_peers(path: &Path, peers: &[String]) -> Result<(), HomeError> {
     write_list(path, None, "peers", peers)
 }
@@ -161,7 +162,7 @@ pub(in crate::home) fn write_value(
         *value.decor_mut() = decor;
     }
     let value = Item::Value(value);
-    // Inserting would put a bare key in the place of one that has comments above it.
+    // Inserting would replace an existing key and lose the comments above it.
     match parent.get_mut(key) {
         Some(there) => *there = value,
         None => drop(parent.insert(key, value)),

@@ -1,4 +1,4 @@
-//! Makes a database safe to serve that has lost commits, or may have.
+//! Fences a database that may have lost commits, so that it is safe to serve.
 
 use std::sync::Arc;
 

@@ -58,7 +58,7 @@ struct Shared {
     home: Home,
     settings: Settings,
     database: Database,
-    /// As it was last saved.
+    /// The marker as last saved.
     marker: Mutex<Option<Marker>>,
     lock: Arc<HomeLock>,
 }
@@ -71,13 +71,13 @@ pub enum Mode {
     Standby(Holder),
 }
 
-/// What an [`OpenHome`] in PostgreSQL has beyond its stores.
+/// The additional state of an [`OpenHome`] in PostgreSQL.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct ActiveHome {
     /// The home, with access to its documents in the database.
     pub home: Home,
-    /// Tells why the node has shut down, if it has.
+    /// Reports why the node has shut down, if it has.
     pub lease: Lease,
 }
 
@@ -150,7 +150,7 @@ impl Home {
 }
 
 impl PostgresHome {
-    /// Where the database is.
+    /// The database's URL.
     pub fn url(&self) -> &DatabaseUrl {
         self.0.database.url()
     }

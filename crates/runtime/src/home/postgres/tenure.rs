@@ -1,4 +1,4 @@
-//! The time in which a home holds the lease of its database.
+//! The state of a home while it holds its database's lease.
 
 use std::io::ErrorKind;
 use std::panic::AssertUnwindSafe;

@@ -22,19 +22,19 @@ use shuttle::{Config, Runner, thread};
 use super::super::worker::{Next, Port, serve};
 use super::*;
 
-/// Decides every schedule.
+/// The seed of all schedules.
 const SEED: u64 = 0x6f76_6572_6c61_6e65;
-/// Schedules drawn of each kind.
+/// The number of schedules per scheduler.
 const SCHEDULES: usize = 200;
-/// Threads of the checker have this much stack; the engine's calls are deep in a debug build.
+/// The stack size of the checker's threads. The engine's calls are deep in a debug build.
 const STACK_BYTES: usize = 1 << 20;
-/// How many threads may be chosen at most against their turn, where that is bounded.
+/// The depth of the PCT scheduler, which bounds its priority changes.
 const CHANGES_OF_TURN: usize = 3;
 
 const CALLERS: u8 = 3;
 /// Transactions that each caller offers.
 const OFFERS: u64 = 2;
-/// This caller goes away without reading an answer.
+/// This caller exits without reading a reply.
 const LEAVES: u8 = 2;
 
 const NOW: Now = Now {
@@ -42,7 +42,7 @@ const NOW: Now = Now {
     steady_ms: 0,
 };
 
-/// What the store does when it is written to.
+/// The store's behaviour on writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Store {
     Works,
@@ -52,19 +52,19 @@ enum Store {
     PanicsAt(u64),
 }
 
-/// What is wrong.
+/// The injected fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fault {
     Nothing,
-    /// A batch is told to be durable as it is handed over.
+    /// A batch is reported as durable when it is submitted.
     TellsBeforeItWrites,
-    /// A batch that comes between the thread's look and its sleep wakes nobody.
+    /// A batch that arrives between the worker's check and its sleep does not wake it.
     LosesAWakeUp,
-    /// The thread ends without a word when the store panics.
+    /// The worker exits without reporting a panic of the store.
     PanicsUntold,
-    /// A shutdown does not wait for the batch in flight nor for the open one.
+    /// Shutdown waits for neither the batch in flight nor the open batch.
     HangsUpAtOnce,
-    /// The thread does not mark the end of what it wrote.
+    /// The worker does not seal the store.
     ClosesUnmarked,
 }
 
@@ -106,14 +106,14 @@ impl Candidate for Offer {
     }
 }
 
-/// What comes to the driver.
+/// An input of the driver.
 enum Told {
     Offer(Offer, mpsc::Sender<bool>),
     Done(BatchId, Result<(), StoreError>),
     Shutdown,
 }
 
-/// What the test sees of the store.
+/// The store's activity, as observed by the test.
 #[derive(Debug, Default)]
 struct Seen {
     writes: u64,
@@ -125,7 +125,7 @@ fn see(seen: &Mutex<Seen>) -> MutexGuard<'_, Seen> {
     seen.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A store that lets others run in the middle of a write.
+/// A store that yields to other threads in the middle of a write.
 #[derive(Debug)]
 struct Slow {
     memory: MemoryStore,
@@ -169,10 +169,10 @@ impl Drop for Slow {
     }
 }
 
-/// The driver's end, over the checker's channel.
+/// The driver's handle to the worker, over the checker's channel.
 struct ToThread {
     batches: mpsc::Sender<Batch>,
-    /// Where a faulty end tells too early.
+    /// The channel for premature reports, if that fault is injected.
     early: Option<mpsc::Sender<Told>>,
 }
 
@@ -233,7 +233,7 @@ impl Port<Batch> for CheckedPort {
     }
 }
 
-/// What a crash at this instant would leave of an offer.
+/// Whether the offer would survive a crash at this instant.
 fn is_durable(memory: &MemoryStore, offer: Offer) -> bool {
     let name = Table::Receiver.record_name(&offer.stream());
     let Some(Found::Bytes(bytes)) = memory.found(name) else {
@@ -245,7 +245,7 @@ fn is_durable(memory: &MemoryStore, offer: Offer) -> bool {
     left.window.at(offer.sequence) == Some(offer.digest())
 }
 
-/// A node's driver, as far as the store is concerned.
+/// The part of a node's driver that uses the store.
 struct Driver {
     engine: Engine<Offer>,
     memory: MemoryStore,
@@ -293,13 +293,13 @@ impl Driver {
                 self.admitted.insert(offer);
             }
             let admitted = matches!(outcome, Outcome::Admitted(_));
-            // Whoever asked may have gone.
+            // The caller may have exited.
             let _ = self.callers.remove(&ticket).unwrap().send(admitted);
         }
     }
 }
 
-/// A caller: offers, then waits for every answer, or goes away.
+/// A caller that submits its offers, then either waits for every reply or exits.
 fn call(caller: u8, driver: &mpsc::Sender<Told>) {
     let (reply, answers) = mpsc::channel();
     for sequence in 1..=OFFERS {
@@ -313,7 +313,7 @@ fn call(caller: u8, driver: &mpsc::Sender<Told>) {
     }
 }
 
-/// One run of a whole node's hand-off, from the first offer to the closed store.
+/// Runs the callers, the driver and the worker once, from the first offer until the store closes.
 fn world(does: Store, fault: Fault) {
     let memory = MemoryStore::new();
     let seen = Arc::new(Mutex::new(Seen::default()));
@@ -380,7 +380,7 @@ fn world(does: Store, fault: Fault) {
     }
 }
 
-/// Runs the world under both kinds of schedules.
+/// Runs the scenario under both schedulers.
 fn explore(does: Store, fault: Fault) {
     let random = RandomScheduler::new_from_seed(SEED, SCHEDULES);
     let bounded = PctScheduler::new_from_seed(SEED, CHANGES_OF_TURN, SCHEDULES);
@@ -407,7 +407,7 @@ fn law_fail_closed_holds_in_every_schedule_of_the_hand_off() {
     }
 }
 
-/// What the checker says of a fault.
+/// The checker's failure message for a fault.
 fn caught(does: Store, fault: Fault) -> String {
     let panic = catch_unwind(|| explore(does, fault));
     let said = panic.expect_err("the fault was not caught");

@@ -1,4 +1,4 @@
-//! Makes one store equal to another. Each is seen as rows of bytes in the order of their keys.
+//! Copies one store to another, treating both as byte rows in key order.
 //!
 //! Only differences are written, so an interrupted copy resumes where it stopped, even if the source
 //! has changed since. The verification is the same comparison, and must find none.
@@ -22,24 +22,25 @@ type Stored<T = ()> = Result<T, StoreError>;
 
 /// One end of a copy.
 pub(super) trait Side {
-    /// Some of the first rows from the key `from` on; none only if there are none.
+    /// The next page of rows, starting at key `from`. It is empty only at the end.
     fn page(&mut self, from: &[u8]) -> Stored<Vec<Row>>;
 
     /// Adds these rows, or removes them.
     fn apply(&mut self, rows: &[Row], add: bool) -> Stored;
 }
 
-/// What a comparison does about the differences.
+/// How a comparison handles differences.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Pass {
-    /// Removes what the source lacks. It comes first, because a log holds an envelope only once.
+    /// Removes rows that the source lacks. This pass runs first, because a log holds an envelope
+    /// only once.
     Remove,
     Add,
     Verify,
 }
 
-/// Compares two stores. `seen` is told the source's rows and bytes, and the rows written, page by page.
-/// Returns whether they were equal.
+/// Compares two stores, and returns whether they were equal. After each page, `seen` receives the
+/// source's rows and bytes, and the rows written.
 pub(super) fn compare(
     source: &mut dyn Side,
     target: &mut dyn Side,
@@ -81,7 +82,7 @@ fn without(mut rows: Vec<Row>, others: &[Row]) -> Vec<Row> {
     rows
 }
 
-/// For a store that is read whole.
+/// Pages a store that can only be read whole.
 fn starting_at(mut rows: Vec<Row>, from: &[u8]) -> Vec<Row> {
     rows.retain(|(key, _)| **key >= *from);
     rows.sort();
