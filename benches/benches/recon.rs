@@ -1,6 +1,7 @@
-//! Criterion benches of `overlane-recon`: what one operation costs. `recon-bench` measures whole exchanges.
+//! Criterion benches of single operations of `overlane-recon`. `recon-bench` measures whole
+//! exchanges.
 //!
-//! `cargo bench -p overlane-benches --bench recon`; with `-- --quick` a first look in seconds once it is built.
+//! `cargo bench -p overlane-benches --bench recon`; add `-- --quick` for a rough result in seconds.
 
 use std::hint::black_box;
 use std::time::Duration;

@@ -98,7 +98,8 @@ fn life_of_a_reference(c: &mut Criterion) {
             let other = pair.owner.export();
             let step = pair.mention(other.into());
             pair.importer.handle_frame(LINK, only_frame(&step), 0);
-            // Quiet frames are acknowledged with the next that goes the other way.
+            // Frames that need no response are acknowledged by the next frame in the other
+            // direction.
             acknowledge(&mut pair);
         }
         let object = Local::Object(pair.owner.export());

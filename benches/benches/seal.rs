@@ -1,7 +1,7 @@
-//! What sealing a message and opening it costs, by its size; beside the two signature checks that every message
-//! costs its destination.
+//! The cost of sealing and opening a message by size, compared with the two signature checks that
+//! every message costs its destination.
 //!
-//! `cargo bench -p overlane-benches --bench seal`; with `-- --quick` a first look in seconds once it is built.
+//! `cargo bench -p overlane-benches --bench seal`; add `-- --quick` for a rough result in seconds.
 
 #![allow(clippy::unwrap_used, reason = "a bench fails by panicking")]
 

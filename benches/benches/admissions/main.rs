@@ -1,4 +1,4 @@
-//! Criterion benches of admission: what each step costs, and how many a node makes durable.
+//! Criterion benches of admission: the cost of each step, and a node's durable admission rate.
 //!
 //! `cargo bench -p overlane-benches --bench admissions`
 //!
@@ -98,7 +98,7 @@ fn durable(c: &mut Criterion) {
         let mut group = c.benchmark_group(format!("admissions/{}", name(kind)));
         group.sample_size(10);
         let scratch = Scratch::new();
-        // Filling a store takes long: only where a row is asked for, and once for all rows.
+        // Filling a store is slow, so do it lazily and once for all rows.
         let mut filled = None;
         for in_flight in in_flights {
             group.throughput(Throughput::Elements(*in_flight as u64));
@@ -111,7 +111,7 @@ fn durable(c: &mut Criterion) {
     }
 }
 
-/// A real node, for one origin and for many, each after its yardstick.
+/// A real node with one origin and with many, each after its baseline.
 fn real_node(c: &mut Criterion) {
     const ROUND: usize = 8_192;
     let count = |iters: u64| ROUND * iters as usize;
@@ -140,7 +140,7 @@ fn or_panic<T>(result: anyhow::Result<T>) -> T {
     result.unwrap_or_else(|cause| panic!("{cause:#}"))
 }
 
-/// What a restart does with a full store: 16,384 receiver and 16,384 sender streams, decoded.
+/// Decoding a full store at a restart: 16,384 receiver and 16,384 sender streams.
 fn restore(c: &mut Criterion) {
     let mut group = c.benchmark_group("admissions/restore");
     group.sample_size(10);

@@ -28,13 +28,14 @@ use zeroize::Zeroizing;
 /// The network of a new home.
 const NETWORK: NetworkId = NetworkId(1);
 
-/// The links that forward for many origins. A node lets one link introduce only so many streams.
+/// The number of links that forward for many origins. A node limits the streams that one link may
+/// introduce.
 const RELAYS: usize = 32;
 
 /// A node that takes longer than this for one sample has refused a transaction.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// The yardstick: two calls of the library's strict check, `count` times, on every core.
+/// The baseline: two calls of the library's strict check, `count` times, on every core.
 pub(crate) fn verify_strict(count: usize) -> Duration {
     let (signer, message) = (SigningKey::from_bytes(&[1; 32]), [7; 32]);
     let (key, signature) = (signer.verifying_key(), signer.sign(&message));

@@ -127,7 +127,7 @@ impl Admissions {
         assert_eq!(self.engine.batch_done(id, written), Ok(()));
     }
 
-    /// How many were admitted since this was last asked.
+    /// The number admitted since the last call.
     pub(crate) fn poll_admitted(&mut self) -> usize {
         let outcomes = std::iter::from_fn(|| self.engine.poll_outcome());
         let admitted = |outcome: Outcome<Item>| matches!(outcome, Outcome::Admitted(_));
@@ -273,7 +273,7 @@ fn payload_of(origin: u16) -> Payload {
     Payload::from_frame(&carried.to_frame(|_| false)).unwrap_or_else(|cause| panic!("{cause}"))
 }
 
-/// The same payload with both delegations verified before.
+/// The same payload with both delegations already verified.
 pub(crate) fn known(payload: Payload) -> Payload {
     payload
         .verify(&verify_context())

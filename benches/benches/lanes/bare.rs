@@ -25,7 +25,7 @@ use super::Ends;
 use super::meter::Meter;
 use super::socket::Buffered;
 
-/// Tells when all candidates are there.
+/// Signals the end of candidate gathering.
 struct Gathering(watch::Sender<bool>);
 
 #[async_trait]
@@ -117,7 +117,7 @@ pub(crate) async fn open(meter: &Arc<Meter>, size: usize, most: Most) -> Bare {
         .set_remote_description(answer)
         .await
         .unwrap();
-    // What is sent before the other end opened may be lost.
+    // Data sent before the other end opens may be lost.
     tokio::join!(from.opened(), to.opened());
     let window = Arc::new(Window {
         most,
@@ -190,7 +190,7 @@ struct Window {
 }
 
 impl Window {
-    /// Waits until a message of this size may leave, and counts it.
+    /// Waits for credit for a message of this size, and consumes it.
     async fn leave(&self, bytes: usize) {
         loop {
             let granted = self.granted.notified();
@@ -209,7 +209,7 @@ impl Window {
     }
 }
 
-/// Messages of this size that leave together.
+/// How many messages of this size are batched together.
 fn together(size: usize) -> usize {
     (BATCH_MAX_BYTES / (size + 2)).clamp(1, BATCH_MAX_FRAMES)
 }

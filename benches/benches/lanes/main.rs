@@ -65,26 +65,26 @@ struct Args {
     /// Only this side.
     #[arg(long, value_enum)]
     only: Option<Side>,
-    /// Another window for the bare side: messages.
+    /// Overrides the bare channel's window, in messages.
     #[arg(long, value_name = "MESSAGES")]
     bare_messages: Option<u64>,
-    /// Another window for the bare side: KiB.
+    /// Overrides the bare channel's window, in KiB.
     #[arg(long, value_name = "KIB")]
     bare_kib: Option<u64>,
-    /// Only the resident memory of an idle link's end, by so many links.
+    /// Measure only the resident memory per idle link end, with this many links.
     #[arg(long, value_name = "LINKS")]
     idle: Option<usize>,
     /// A line a run.
     #[arg(long)]
     each: bool,
-    /// What cargo passes on.
+    /// Passed by cargo, and ignored.
     #[arg(long, hide = true)]
     bench: bool,
     #[arg(long, hide = true)]
     test: bool,
 }
 
-/// What carries the messages.
+/// The transport under test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Side {
     /// A channel of the library.
@@ -93,7 +93,7 @@ pub(crate) enum Side {
     Lane,
 }
 
-/// Both ends of one connection. Data flows while the [`Meter`] says so.
+/// Both ends of one connection. The [`Meter`] switches the data flow on and off.
 #[async_trait]
 pub(crate) trait Ends: Send + Sync {
     /// Sends a control message, which comes back.

@@ -1,4 +1,4 @@
-//! The table: medians over the runs, and the ratios that are asked for.
+//! Prints the medians of the runs and their ratios.
 
 use super::Side;
 use super::meter::Figures;
@@ -101,7 +101,7 @@ fn spread(mut of: Vec<f64>) -> Option<[f64; 3]> {
     Some([*of.first()?, of[of.len() / 2], *of.last()?])
 }
 
-/// The median of each figure; of the longest gap, the longest.
+/// The median of each figure, except the longest gap, which is the maximum.
 fn medians(runs: &[Figures]) -> Figures {
     let of = |figure: fn(&Figures) -> f64| spread(runs.iter().map(figure).collect()).unwrap();
     Figures {

@@ -1,13 +1,13 @@
-//! The two embedded databases that came into question for references, logs and mail: redb and
-//! SQLite, on rows as the index of a log has them.
+//! Compares redb and SQLite as stores for references, logs and mail, on rows like those of a log's
+//! index.
 //!
 //! `cargo run --release -p overlane-benches --bin embedded -- --rows 1000000`
 //!
-//! Each fills one table with rows of a 40-byte name and a value, is copied as it lies on the disk
-//! while it is open (what a kill leaves), opened again from the copy and after an orderly close,
-//! read cold and warm in 300 ranges of 16 rows, and written in transactions of several sizes, one
-//! flush each. Both may keep 16 MiB in memory. redb is measured three times: as it is, checking the whole file as
-//! it opens, and recording its allocator's state with every commit, which makes the open after a kill a short one.
+//! Each fills one table with rows of a 40-byte key and a value, and is copied while open to
+//! simulate a kill. It is then opened from the copy and after a clean close, read cold and warm in
+//! 300 ranges of 16 rows, and written in transactions of several sizes with one flush each. Both
+//! may cache 16 MiB. redb runs in three modes: the default, checking the whole file on open, and
+//! saving its allocator state with every commit, which makes opening after a kill fast.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -42,7 +42,7 @@ struct Args {
 
 trait Rows {
     fn put(&mut self, rows: &mut dyn Iterator<Item = u64>, value: &[u8]) -> anyhow::Result<()>;
-    /// How many rows it found from this one on.
+    /// Reads a range from this row on, and returns the number of rows found.
     fn range(&mut self, from: u64) -> anyhow::Result<usize>;
 }
 
@@ -126,7 +126,7 @@ fn timed<T>(what: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<(T, Dura
     Ok((value, begun.elapsed()))
 }
 
-/// The most memory that the process has had, where the platform says.
+/// The process's peak memory, if the platform reports it.
 fn peak_memory() -> Option<String> {
     let status = fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find(|line| line.starts_with("VmHWM"))?;

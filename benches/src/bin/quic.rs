@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout_at};
 /// Large enough that flow control never limits.
 const WINDOW_BYTES: u32 = 16 << 20;
 
-/// What a link's socket asks for.
+/// The receive buffer that a link's socket requests.
 const RECEIVE_BUFFER_BYTES: usize = 4 << 20;
 
 const SERVER_NAME: &str = "transfer.test";

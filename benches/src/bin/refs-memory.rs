@@ -1,11 +1,10 @@
-//! What one live reference costs in memory, by an allocator that counts.
+//! The memory cost of one live reference, measured with a counting allocator.
 //!
 //! `cargo run --release -p overlane-benches --bin refs-memory`
 //!
-//! A node exports objects, and another imports them: each has a c-list entry, found by either of
-//! its two names, and what is known of the object itself. Then the same with every second one
-//! dropped, in an order drawn from a seed, which leaves the tables with gaps. What is counted is
-//! all that the allocator gets back when the tables go.
+//! One node exports objects and another imports them. Each object has a c-list entry, indexed by
+//! both of its names, and its own state. A second run drops half of them in a seeded order, which
+//! leaves gaps in the tables. The result is the memory freed by dropping the tables.
 
 use std::collections::VecDeque;
 
@@ -27,7 +26,7 @@ struct Args {
     /// How many references are alive.
     #[arg(long, default_value_t = 100_000)]
     entries: u32,
-    /// What the order of the drops is drawn from.
+    /// The seed for the order of the drops.
     #[arg(long, default_value_t = 1)]
     seed: u64,
 }

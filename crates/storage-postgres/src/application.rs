@@ -26,7 +26,8 @@ type Stored<T = ()> = Result<T, StoreError>;
 /// Pending sends that are read at a time.
 const PENDING_MAX: i32 = 2_048;
 
-/// What is percent-encoded in a file name that the database cannot store, besides all that is not ASCII.
+/// The ASCII characters that are percent-encoded in a file name that the database cannot store.
+/// Non-ASCII characters always are.
 const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 
 fn damaged(cause: impl ToString) -> StoreError {
@@ -266,7 +267,8 @@ pub struct Outcome {
 }
 
 impl Outcome {
-    /// What the outbox reports. Only final states are kept up to date, so all others are `Queued`.
+    /// Converts the outbox's status. Only final states are kept up to date, so all others are
+    /// `Queued`.
     pub fn of(ticket: i64, status: &SendStatus) -> Self {
         let is_final = status.state.is_final();
         Self {

@@ -31,7 +31,7 @@ struct Sighting {
     is_own: bool,
 }
 
-/// What this process has seen of the database's service.
+/// This process's observations of the database in service.
 #[derive(Debug, Default)]
 pub(crate) struct Watched {
     sighting: Option<Sighting>,

@@ -112,7 +112,7 @@ pub enum Attempt {
     Held(Holder),
 }
 
-/// What a database says about itself.
+/// The status that a database records.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Status {
@@ -159,7 +159,7 @@ impl Database {
         &self.0.url
     }
 
-    /// What this process knows the database to contain. Save it outside the database.
+    /// The history that this process knows the database to contain. Save it outside the database.
     pub fn witness(&self) -> Option<Witness> {
         locked(&self.0.witness).clone()
     }

@@ -40,7 +40,7 @@ struct Held {
     is_vouched: AtomicBool,
 }
 
-/// What the renewing thread shares with the lease.
+/// The state that the renewal thread shares with the lease.
 #[derive(Debug)]
 struct Term {
     database: Database,
@@ -146,7 +146,7 @@ impl Lease {
         })
     }
 
-    /// Sets whether the database may be served. Those that it refuses are shown `note`.
+    /// Sets whether the database may be served. Refused nodes are shown `note`.
     ///
     /// # Errors
     /// The commit fails.

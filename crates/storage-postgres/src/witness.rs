@@ -1,4 +1,4 @@
-//! What a node remembers of its database, to notice when it has lost commits.
+//! A node's record of its database's history, used to detect lost commits.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Witness {
-    /// Tells the database from others of the same identity.
+    /// Distinguishes the database from others of the same identity.
     pub id: i64,
     /// When it was last recovered, in Unix milliseconds. A recovery fences everything before it.
     pub recovered_ms: u64,
@@ -15,7 +15,7 @@ pub struct Witness {
 }
 
 impl Witness {
-    /// What `found`, a later state of the same database, has lost.
+    /// Describes the history that `found`, a later state of the same database, has lost.
     pub(crate) fn loss(&self, found: &Self) -> Option<String> {
         if found.recovered_ms != self.recovered_ms {
             let is_older = found.recovered_ms < self.recovered_ms;
@@ -34,7 +34,7 @@ impl Witness {
         }
     }
 
-    /// Learns from a state that has lost nothing.
+    /// Advances the bound from a state that has lost nothing.
     pub(crate) fn observe(&mut self, found: &Self) {
         if (self.id, self.recovered_ms) != (found.id, found.recovered_ms) {
             (self.id, self.recovered_ms) = (found.id, found.recovered_ms);

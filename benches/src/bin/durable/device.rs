@@ -1,10 +1,10 @@
-//! Whether the device is asked to flush: a memory file system, or a disk that is told to
-//! ignore flushes, gives rates that mean nothing.
+//! Checks that flushes reach the device. Rates are meaningless on a memory file system, or on a
+//! disk that is configured to ignore flushes.
 
 use std::path::Path;
 
-/// The flush requests that the device under this folder has completed; `None` where the
-/// platform does not say, as for a partition.
+/// The flush requests completed by this folder's device; `None` if the platform does not report
+/// them, as for a partition.
 #[cfg(target_os = "linux")]
 pub(crate) fn flushes(folder: &Path) -> Option<u64> {
     use std::os::linux::fs::MetadataExt as _;

@@ -1,11 +1,11 @@
-//! What one durable admission costs: the journal and the files store beside fjall, redb, SQLite
-//! and the bare flush, in one run on one disk.
+//! The cost of one durable admission: the journal and the files store, compared with fjall, redb,
+//! SQLite and a bare flush, in one run on one disk.
 //!
-//! Each row keeps `in_flight` admissions waiting: they share a batch, and the next ones start
-//! when it is durable, each on another of 16,384 streams whose records are full. A store is
-//! given what the replay engine gives it: a whole record of about 1.2 KB, and for those that
-//! can use it the delta of about 60 bytes. Rates and latencies are of the time in the store:
-//! making the load is no store's work. Processor time is the whole process's, the load's too.
+//! Each row keeps `in_flight` admissions pending. They share a batch, and the next ones start when
+//! it is durable, each on a different one of 16,384 streams with full records. A store gets the
+//! same input as from the replay engine: a whole record of about 1.2 KB, and a delta of about 60
+//! bytes if it can use one. Rates and latencies count only time in the store. Processor time covers
+//! the whole process, including load generation.
 
 mod device;
 mod stores;

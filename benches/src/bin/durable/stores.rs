@@ -12,14 +12,14 @@ use overlane_storage_native::vfs::RealVfs;
 use overlane_storage_native::{FILES_BUDGET_BYTES, FilesStore, JournalConfig, JournalStore};
 use redb::{Durability, ReadableDatabase as _, TableDefinition};
 
-/// What is measured.
+/// The store under test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Kind {
-    /// One 4 KiB block written in place and flushed: what no store can beat one at a time.
+    /// One 4 KiB block written in place and flushed: the lower bound for a single commit.
     Flush,
     /// The journal, with segments that no run fills.
     Journal,
-    /// The journal as a node has it: at these rates a checkpoint is always running.
+    /// The journal with a node's settings. At these rates a checkpoint is always running.
     JournalCheckpointing,
     /// One file a record.
     Files,
@@ -91,7 +91,7 @@ impl<S: RecordStore> Store for Ours<S> {
     }
 }
 
-/// The records of a batch, whole: the stores of others know no deltas.
+/// The whole records of a batch, for third-party stores, which do not support deltas.
 fn wholes(batch: &[Change]) -> impl Iterator<Item = (&[u8; 20], Vec<u8>)> {
     batch.iter().filter_map(|change| match &change.effect {
         Effect::Write(image) => Some((&change.name.0, image.whole())),

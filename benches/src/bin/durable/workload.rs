@@ -133,7 +133,7 @@ impl Image for Admitted {
     }
 }
 
-/// Bytes that no compression shortens, cheap to make.
+/// Incompressible bytes that are cheap to generate.
 fn digest(stream: u64, sequence: u64) -> Digest {
     let mut random = Seeded::new(Seeded::new(stream).next_u64() ^ sequence);
     let mut digest = [0; 32];

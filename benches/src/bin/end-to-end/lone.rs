@@ -1,4 +1,4 @@
-//! What one message costs two idle daemons, from its send request to its consumer's ack.
+//! The cost of one message between two idle daemons, from its send request to its consumer's ack.
 
 use std::fs;
 use std::process::{Command, Stdio};

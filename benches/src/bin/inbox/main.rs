@@ -1,7 +1,9 @@
-//! Inboxes on a disk: mails a second with a durable receipt each, and an owner that comes back.
+//! Measures inboxes on disk: mails per second with a durable receipt each, and an owner that comes
+//! back online.
 //!
-//! `cargo run --release -p overlane-benches --bin inbox -- --dir DIR` prints all of it. Mails are real: signed,
-//! sealed, verified before the clock runs. What is measured is a holder: its checks, its proofs and its store.
+//! `cargo run --release -p overlane-benches --bin inbox -- --dir DIR` prints all results. Mails are
+//! signed, sealed and verified before timing starts, so the results cover only the holder's checks,
+//! proofs and store.
 
 #![allow(clippy::print_stdout, reason = "it prints its figures")]
 
@@ -17,7 +19,7 @@ use clap::Parser;
 #[derive(Debug, Parser)]
 #[command(about = "Measures inboxes on a disk.")]
 struct Args {
-    /// A folder on the disk to measure; emptied of what this program made before.
+    /// A folder on the disk to measure. Files from earlier runs are deleted.
     #[arg(long, default_value = "target/bench-inbox")]
     dir: PathBuf,
     /// Inboxes that the holder fills.

@@ -1,4 +1,4 @@
-//! The large log: its first answer after it was opened, the same when warm, and clients that catch up.
+//! Measures a large log: its first response when cold and when warm, and clients that catch up.
 
 use std::io::{BufReader, BufWriter, Write};
 use std::path::Path;
@@ -50,7 +50,7 @@ pub(crate) fn measure(args: &Args) -> Result<()> {
                 .collect::<ItemSet>()
         };
         let opening = opening(&mut set());
-        // One host at a time: the store is its own.
+        // Run one host at a time, because each locks the store.
         let mut colds = Vec::new();
         for _ in 1..args.starts {
             colds.push(Host::start(args)?.ask(&opening)?.0);
@@ -82,7 +82,8 @@ pub(crate) fn measure(args: &Args) -> Result<()> {
     Ok(())
 }
 
-/// The limit of a first answer, which hashes every record once, and those of ranges that differ twice. The median of five.
+/// The baseline for a first response, which hashes every record once, and those in differing ranges
+/// twice. The median of five runs.
 fn one_pass(items: &[Item]) -> Duration {
     let records: Vec<_> = items.iter().flat_map(Item::record).collect();
     let mut passes = [(); 5].map(|()| {
@@ -94,7 +95,7 @@ fn one_pass(items: &[Item]) -> Duration {
     passes[2]
 }
 
-/// Makes the log, unless it is there.
+/// Creates the log unless it exists.
 fn build(dir: &Path, args: &Args) -> Result<()> {
     let mut store = LogsStore::open(dir)?;
     let there = store
@@ -211,7 +212,7 @@ impl Host {
         })
     }
 
-    /// Asks, and gives how long the host took to its first frame, and the frames.
+    /// Sends a request. Returns the host's time to its first frame, and the frames.
     fn ask(&mut self, payload: &[u8]) -> Result<(Duration, Vec<Vec<u8>>)> {
         let frame = Frame::Recon {
             log: LOG,

@@ -1,7 +1,8 @@
-//! Logs on a disk: sends a second, the first answer on a large log, catching up, and memory.
+//! Measures logs on disk: sends per second, the first response on a large log, catching up, and
+//! memory.
 //!
-//! `cargo run --release -p overlane-benches --bin logs -- --dir DIR` prints all of it. The host of the
-//! large log is a process of its own, so that its memory is its own.
+//! `cargo run --release -p overlane-benches --bin logs -- --dir DIR` prints all results. The large
+//! log's host runs in a separate process, so that its memory can be measured.
 
 #![allow(clippy::print_stdout, reason = "it prints its figures")]
 
@@ -18,7 +19,7 @@ use clap::{Parser, Subcommand};
 #[derive(Debug, Parser)]
 #[command(about = "Measures logs on a disk.")]
 struct Args {
-    /// A folder on the disk to measure; emptied of what this program made before.
+    /// A folder on the disk to measure. Files from earlier runs are deleted.
     #[arg(long, default_value = "target/bench-logs")]
     dir: PathBuf,
     /// Envelopes of the large log.
@@ -30,7 +31,7 @@ struct Args {
     /// How many the client lacks.
     #[arg(long, default_value_t = 1_000)]
     behind: u64,
-    /// How often the host is started anew for its first answer.
+    /// How many cold starts of the host to measure.
     #[arg(long, default_value_t = 5)]
     starts: usize,
     #[command(subcommand)]
@@ -43,7 +44,7 @@ enum Part {
     Sends,
     /// The large log alone.
     Recon,
-    /// Serves the large log on its standard streams: what the program starts for itself.
+    /// Serves the large log on its standard streams. The program runs this as a subprocess.
     #[command(hide = true)]
     Host,
 }

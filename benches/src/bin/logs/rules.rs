@@ -1,5 +1,5 @@
-//! A log anyone may read and write, whose envelopes name their author in the clear: what is measured
-//! is the log and its store, and no signature.
+//! A log that anyone may read and write, with authors in plaintext, so that measurements cover the
+//! log and its store but no signatures.
 
 use overlane_core::Did;
 use overlane_relay::log::{Access, EnvelopeId, Judged, LogId, Peer, Refusal, Retention, Rules};

@@ -12,7 +12,7 @@ pub(crate) fn cpu() -> Duration {
     Duration::new(seconds, nanoseconds)
 }
 
-/// The most memory this process has had resident, in bytes; zero where the system does not tell.
+/// This process's peak resident memory, in bytes; zero if the system does not report it.
 pub(crate) fn peak_memory_bytes() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));

@@ -1,11 +1,10 @@
-//! What a restart costs with both tables full: time, and memory that stays resident.
+//! The time and resident memory that a restart needs with both tables full.
 //!
 //! `cargo run --release -p overlane-benches --bin restore`
 //!
-//! 16,384 receiver streams, each with 32 admitted transactions, and 16,384 sender streams are
-//! written to a journal by a process of its own, so that nothing it needed is counted here. Then
-//! the journal is opened and scanned, and the replay engine restored over the scan, as a node does
-//! when it starts.
+//! A subprocess, whose memory is not counted, writes a journal with 16,384 receiver streams of 32
+//! admitted transactions each, and 16,384 sender streams. This process then opens and scans the
+//! journal and restores the replay engine, as a node does at startup.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -98,7 +97,7 @@ fn main() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Fills the journal in another process: what it allocates stays there.
+/// Fills the journal in a subprocess, so that its allocations are not counted.
 fn fill_apart(folder: &Path) -> anyhow::Result<()> {
     let own = std::env::current_exe().context("where this program is")?;
     let filled = Command::new(own).arg("--fill").arg(folder).status()?;
@@ -127,7 +126,7 @@ fn open(folder: &Path) -> anyhow::Result<Box<dyn StoreAdmin>> {
     opened.with_context(|| format!("cannot open the journal in {}", folder.display()))
 }
 
-/// What of this process is in memory now; `None` where the system does not tell.
+/// This process's resident memory; `None` if the system does not report it.
 fn resident_bytes() -> Option<u64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = status

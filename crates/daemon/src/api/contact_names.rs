@@ -51,7 +51,7 @@ const SKIPPED: &[&str] = &[
     "/v1/request",
 ];
 
-/// A larger response is passed on as it is.
+/// A larger response is forwarded unchanged.
 const ANNOTATED_MAX_BYTES: usize = 8 << 20;
 
 /// Adds `FIELD_name` beside each contact's DID, a map `FIELD_names` beside each list with one, and

@@ -303,7 +303,7 @@ pub(super) async fn guard_page(
     guard.let_in(checked, request, next).await
 }
 
-/// Refuses requests that name the host otherwise than by an address of the loopback, or `localhost`.
+/// Refuses requests whose host is not a loopback address or `localhost`.
 pub(super) async fn by_address(request: Request, next: Next) -> Response {
     let host = request.headers().get(HOST).and_then(|it| it.to_str().ok());
     let host = host.and_then(|host| host.parse::<Authority>().ok());

@@ -552,7 +552,7 @@ pub(super) async fn leave(State(daemon): Shared, asked: Asked<GroupRequest>) -> 
     }))
 }
 
-/// What groups come to, for the status: why their store failed, and numbers by name.
+/// The groups' part of the status: their store's failure, and their counters by name.
 pub(super) fn numbers(
     numbers: Result<GroupNumbers, GroupsError>,
 ) -> (Option<String>, BTreeMap<String, u64>) {
@@ -618,7 +618,7 @@ pub(super) fn numbers(
     (None, named.collect())
 }
 
-/// The group of this name here, or on the network.
+/// Finds a group by its local name or its network-wide id.
 async fn named(node: &Node, text: &str) -> Result<(Group, GroupView), ApiError> {
     let groups = node.groups().await?;
     let found = groups

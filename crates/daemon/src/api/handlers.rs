@@ -1,4 +1,4 @@
-//! What is answered at each path, but for references and streams.
+//! Route handlers for the node's status, keys, peers and single transactions.
 
 use axum::extract::{Query, State};
 use axum::http::header::CONTENT_TYPE;
@@ -133,7 +133,7 @@ pub(super) async fn status(State(daemon): Shared) -> Answer<FullStatusReport> {
 pub(super) async fn metrics(State(daemon): Shared) -> Result<Response, ApiError> {
     let status = daemon.full_status().await?;
     let bounds = daemon.bounds().await?;
-    // An empty text would say that there is nothing to tell.
+    // Empty output would wrongly suggest that there are no metrics.
     let Ok(text) = status.metrics_text(bounds) else {
         return Ok(StatusCode::INTERNAL_SERVER_ERROR.into_response());
     };
@@ -249,7 +249,7 @@ pub(super) async fn offer_again(
     let Query(OfferParams { hold }) = params?;
     let Json(Object(asked)) = asked?;
     let signed = bytes("signed", &asked.signed)?;
-    // Bytes that are no payload are the node's to refuse.
+    // The node itself refuses bytes that do not parse.
     if let Ok(payload) = Payload::from_frame(&signed) {
         let destination = payload.transaction().destination();
         daemon.wait_for(destination, asked.wait_ms).await;
@@ -321,7 +321,7 @@ pub(super) async fn add_peer(
 ) -> Answer<PeerChanged> {
     let url = asked_url(asked)?;
     let _editing = daemon.editing.lock().await;
-    // What the node has no place for is not written down either.
+    // Add it to the node first, so that a peer over the limit is not saved.
     daemon.node.add_peer(&url)?;
     let edited = daemon.edit_peers(url.clone(), Edit::Add).await;
     if edited.is_err() {

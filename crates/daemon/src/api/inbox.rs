@@ -23,7 +23,7 @@ use super::report;
 use super::state::{Daemon, Shared};
 use super::types::{ArrivedReport, HoldReport, Refusal, TakenMessage};
 
-/// How long a probe waits for what it left.
+/// How long a probe waits for its test mail.
 const PROBE_WITHIN: Duration = Duration::from_secs(20);
 
 /// The state of this node's mail: messages that other nodes store for an offline destination.
@@ -134,7 +134,7 @@ pub struct TakeMailRequest {
     pub wait_ms: u64,
 }
 
-/// The longest that one request waits for a mail: a connection that is forgotten ends.
+/// The longest wait for mail in one request, so that abandoned connections close.
 const TAKE_WAIT_MAX_MS: u64 = 10_000;
 
 /// The result of probing the mail holders.
@@ -205,7 +205,7 @@ pub(super) async fn take(
         Duration::from_millis(wait_ms.min(TAKE_WAIT_MAX_MS)),
     )
     .await?;
-    // What does not open is shown as it came: it was taken all the same.
+    // The mail is already taken, so return it encrypted if decryption fails.
     let opened = daemon.node.open_mail(&delivery).ok();
     let mut taken = report::message(&delivery);
     if let Some(Message::Application { namespace, body }) = opened.as_ref().map(Data::message) {
@@ -217,13 +217,13 @@ pub(super) async fn take(
     Ok(Json(taken))
 }
 
-/// Takes a mail, and waits for one to come if that is asked for and the node goes on.
+/// Takes a mail. On request, waits for one until the timeout or shutdown.
 async fn take_within(
     daemon: &Daemon,
     digest: Option<TransactionDigest>,
     within: Duration,
 ) -> Result<Delivery, InboxError> {
-    // Before it is looked whether there is one, so that none comes unseen in between.
+    // Subscribe before checking, so that an arrival in between is not missed.
     let mut events = daemon.node.events();
     let mut stopping = daemon.stopping.clone();
     let until = Instant::now().checked_add(within);
@@ -237,7 +237,7 @@ async fn take_within(
             return taken;
         };
         let came = async {
-            // One that was missed may have been this.
+            // A missed event may have announced a mail.
             while matches!(events.recv().await, Ok(ref event) if !is_come(event)) {}
         };
         tokio::select! {
@@ -248,7 +248,7 @@ async fn take_within(
     }
 }
 
-/// Whether this says that a mail waits.
+/// Whether the event announces a waiting mail.
 fn is_come(event: &Event) -> bool {
     matches!(event, Event::Mail(MailEvent::Waits { .. }))
 }
@@ -267,7 +267,7 @@ pub(super) async fn probe(State(daemon): Shared) -> Answer<ProbeReport> {
     }))
 }
 
-/// Why the store of mail failed, and what mail comes to.
+/// The mail store's failure, and the mail counters by name.
 pub(super) fn numbers(status: &MailStatus) -> (Option<String>, BTreeMap<String, u64>) {
     let MailCounters {
         delivered,

@@ -4,7 +4,7 @@
 //! | request | answer |
 //! |---|---|
 //! | `GET /v1/status` | [`FullStatusReport`], which extends [`StatusReport`] |
-//! | `POST /v1/send` with [`SendRequest`] | [`SendReceipt`], once the lease is durable, the frame is in its lane and, where it goes by way of others, a report or an answer of its destination came |
+//! | `POST /v1/send` with [`SendRequest`] | [`SendReceipt`], once the lease is durable, the frame is in its lane and, if it is forwarded, a failure report or the destination's reply has arrived |
 //! | `/v1/messages`, `/v1/request`, `/v1/reply`, `/v1/outbox`, `/v1/receive`, `/v1/consumer`, `/v1/ack`, `/v1/nack`, `/v1/queue` | see [`delivery`] |
 //! | `POST /v1/sign` with [`SendRequest`] | [`SendReceipt`] of a transaction that is signed and not sent |
 //! | `POST /v1/offer_again` with [`OfferAgainRequest`] | [`SendReceipt`] of the bytes offered |
@@ -25,42 +25,42 @@
 //! | `GET /v1/mode` | [`ModeReport`] |
 //! | `GET /v1/links` | [`LinksReport`] |
 //! | `GET /v1/log`, `PUT /v1/log` with [`LogRequest`] | [`LogReport`] |
-//! | `POST /v1/backup` with [`BackupRequest`] | [`BackupReport`], once the copy is whole |
+//! | `POST /v1/backup` with [`BackupRequest`] | [`BackupReport`], once the backup is complete |
 //! | `POST /v1/backup/stream` with [`Nothing`] | the home's files at one instant |
 //! | `POST /v1/key/rotate` with [`Nothing`] | [`DelegateeReport`] of the key that signs from then on |
-//! | `POST /v1/key/renew` with [`Nothing`] | [`DelegateeReport`] of the key that an account kept elsewhere signed for |
+//! | `POST /v1/key/renew` with [`Nothing`] | [`DelegateeReport`] of the key that a remote account delegated to |
 //! | `GET /v1/streams` | [`StreamsReport`] |
 //! | `GET /v1/openapi.json` | all of this, as OpenAPI |
-//! | `GET /metrics` | the numbers of a node as OpenMetrics text; also on TCP, if switched on |
-//! | `GET /v1/events` | an [`EventLine`] a line, or as server-sent events where those are accepted |
+//! | `GET /metrics` | the node's metrics as OpenMetrics text; also on TCP, if enabled |
+//! | `GET /v1/events` | an [`EventLine`] per line, or as server-sent events where those are accepted |
 //! | `GET /v1/watch` | the same, and with it the right to take messages while it is read |
 //! | `GET /v1/refs` | [`ReferencesReport`] |
 //! | `POST /v1/refs/ticket` with [`TicketRequest`] | [`TicketReport`] |
-//! | `POST /v1/refs/revoke` with [`RevokeRequest`] | [`ReferenceReport`] as it is then |
-//! | `DELETE /v1/refs` with [`DropRequest`] | [`ReferenceReport`] as it was |
+//! | `POST /v1/refs/revoke` with [`RevokeRequest`] | [`ReferenceReport`] after the change |
+//! | `DELETE /v1/refs` with [`DropRequest`] | [`ReferenceReport`] before the deletion |
 //! | `POST /v1/share` with [`ShareRequest`] | [`SharedReport`] |
 //! | `POST /v1/share/copy` with the content | [`SharedContent`] |
-//! | `POST /v1/fetch` with [`FetchRequest`] | a [`FetchLine`] a line, the file's parts in order among them |
+//! | `POST /v1/fetch` with [`FetchRequest`] | a [`FetchLine`] per line, the file's parts in order among them |
 //! | `GET /v1/groups` | [`GroupsReport`] |
 //! | `POST /v1/groups` with [`CreateGroupRequest`] | [`GroupReport`] |
 //! | `POST /v1/groups/invite` with [`InviteGroupRequest`] | [`InvitedReport`] |
-//! | `POST /v1/groups/remove` with [`RemoveGroupRequest`] | [`GroupReport`] as it is then |
+//! | `POST /v1/groups/remove` with [`RemoveGroupRequest`] | [`GroupReport`] after the change |
 //! | `POST /v1/groups/join` with [`JoinGroupRequest`] | [`GroupReport`] |
 //! | `POST /v1/groups/post` with [`PostRequest`] | [`PostedReport`], once all is durable |
 //! | `POST /v1/groups/read` with [`ReadGroupRequest`] | [`PageReport`] |
-//! | `POST /v1/groups/follow` with [`ReadGroupRequest`] | a [`FollowLine`] a line, in order and without a gap |
+//! | `POST /v1/groups/follow` with [`ReadGroupRequest`] | a [`FollowLine`] per line, in order and without a gap |
 //! | `POST /v1/groups/sync` with [`GroupRequest`] | [`SyncedReport`] |
 //! | `POST /v1/groups/plan` with [`GroupRequest`] | [`PlanReport`] |
 //! | `POST /v1/groups/refused` with [`GroupRequest`] | [`RefusedPostsReport`] |
 //! | `POST /v1/groups/leave` with [`GroupRequest`] | [`LeftReport`] |
 //! | `GET /v1/inbox`, `POST /v1/inbox/fetch` | [`InboxReport`] |
-//! | `POST /v1/inbox/take` with [`TakeMailRequest`] | [`TakenMessage`], opened |
+//! | `POST /v1/inbox/take` with [`TakeMailRequest`] | [`TakenMessage`], decrypted |
 //! | `POST /v1/inbox/probe` | [`ProbeReport`] |
-//! | `GET /dashboard` | the page of the dashboard, on TCP alone; what it loads is beneath |
+//! | `GET /dashboard` | the dashboard page, only on TCP; its assets are below this path |
 //! | `POST /v1/take` with [`TakeRequest`] | [`TakenMessage`], once there is one |
 //!
-//! Everything else is answered with [`Refusal`]. The socket has mode 0600, and a process of
-//! another user is refused by its credentials. On TCP, if that is switched on, [`Gate`] stands before it.
+//! Any other request gets a [`Refusal`]. The socket has mode 0600, and peer credentials exclude
+//! other users' processes. If TCP is enabled, [`Gate`] controls access there.
 
 mod advertised;
 mod apps;

@@ -1,4 +1,4 @@
-//! Words of the local API that are the protocol's: whose fault, which class.
+//! The API's names for the protocol's fault categories and traffic classes.
 
 use std::fmt;
 use std::str::FromStr;

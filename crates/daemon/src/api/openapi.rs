@@ -1,4 +1,4 @@
-//! The OpenAPI document, made from what is answered.
+//! The OpenAPI document, generated from the routes.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use super::contact_names::FIELDS as DID_FIELDS;
 use super::json::{SUFFIX, WIDE_FIELDS};
 use super::types::{EventLine, Refusal, UploadLine, UploadRequest};
 
-/// The head of the document; paths and what they take come with the routes.
+/// The document's metadata. The routes supply the paths and their parameters.
 #[derive(OpenApi)]
 #[openapi(
     info(
@@ -30,7 +30,7 @@ use super::types::{EventLine, Refusal, UploadLine, UploadRequest};
 )]
 pub(super) struct ApiDoc;
 
-/// The token of TCP.
+/// The bearer token scheme of the TCP listener.
 struct Bearer;
 
 impl utoipa::Modify for Bearer {

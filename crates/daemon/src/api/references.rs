@@ -388,7 +388,7 @@ pub(super) async fn fetch(
     Ok(response)
 }
 
-/// What references come to, for the status: why their store failed, and numbers by name.
+/// The references' part of the status: their store's failure, and their counters by name.
 pub(super) fn numbers(status: &ReferenceStatus) -> (Option<String>, BTreeMap<String, u64>) {
     let ReferenceCounters {
         commits,

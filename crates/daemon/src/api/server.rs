@@ -1,4 +1,4 @@
-//! The daemon's end of the local API.
+//! The server of the local API.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -42,10 +42,10 @@ use super::{
 use crate::home::Home;
 use crate::logs::Logs;
 
-/// The longest upload: the largest message, and its line.
+/// The size limit of an upload: the largest message and its JSON header line.
 const UPLOAD_MAX_BYTES: usize = MESSAGE_MAX_BYTES + 4 * 1024;
 
-/// How long answers under way may take once the API is told to stop.
+/// How long responses in progress may take during shutdown.
 const STOP_WITHIN: Duration = Duration::from_secs(2);
 
 /// The local API of a running node.
@@ -134,7 +134,7 @@ impl LocalApi {
         if let Ok(address) = listener.local_addr() {
             let page = dashboard::routes::page_url(&format!("http://{address}"), &gate);
             let _ = self.daemon.dashboard.url.set(page);
-            // Once for a daemon.
+            // Only the first listener's URL is recorded.
             let _ = self.daemon.tcp.set(format!("http://{address}"));
         }
         serve_tcp(&self.daemon, listener, gate);
@@ -147,7 +147,7 @@ impl LocalApi {
 
     /// Sets the function with which `/v1/key/renew` reloads a delegated signer.
     pub fn renew_by(&self, renewal: Renewal) {
-        // Once for a daemon.
+        // Only the first call has an effect.
         let _ = self.daemon.renewal.set(renewal);
     }
 
@@ -166,7 +166,7 @@ impl LocalApi {
     }
 }
 
-/// What is answered, and the document of it: no path is in the one and not in the other.
+/// The routes and their OpenAPI document, built together so that they cannot diverge.
 fn routes() -> OpenApiRouter<Arc<Daemon>> {
     OpenApiRouter::with_openapi(ApiDoc::openapi())
         .routes(routes!(handlers::metrics))
@@ -243,7 +243,7 @@ fn routes() -> OpenApiRouter<Arc<Daemon>> {
         )
 }
 
-/// The dashboard's page, and what it loads: on TCP alone, without a token.
+/// The dashboard's page and assets, served only on TCP and without a token.
 fn pages() -> OpenApiRouter {
     OpenApiRouter::new()
         .routes(routes!(dashboard::page))
@@ -281,7 +281,7 @@ fn router(daemon: Arc<Daemon>) -> Router {
         .with_state(daemon)
 }
 
-/// Takes a request with an application's token away from the node's own routes.
+/// Diverts a request with an application's token from the node's own routes.
 async fn by_token(State(confiner): State<Arc<Confiner>>, request: Request, next: Next) -> Response {
     let token = gate::app_token(request.headers()).map(str::to_owned);
     match token {

@@ -1,4 +1,4 @@
-//! One transaction's story, from what the node remembers and what its stores hold, in the API's words.
+//! Traces a transaction, from the node's in-memory traces and its stores.
 
 use axum::extract::State;
 use overlane_core::{Class, Coded, Did, StreamKey, TransactionDigest};
@@ -16,7 +16,7 @@ use super::report::verdict_word;
 use super::state::Shared;
 use crate::words::instant;
 
-/// Facts that are answered at most; a sequence may be one of many streams.
+/// The most facts in a response. One sequence number can match many streams.
 const FACTS_MAX: usize = 64;
 
 /// Selects the transactions to trace.
@@ -183,7 +183,7 @@ fn fact(
     }
 }
 
-/// What the windows of replay protection hold.
+/// Adds the facts from the replay windows.
 fn windows(peer: &Peer, of: StoryOf, facts: &mut Vec<FactReport>) {
     for record in peer.engine().receivers() {
         let stream = Some(&record.stream);
@@ -210,7 +210,7 @@ fn windows(peer: &Peer, of: StoryOf, facts: &mut Vec<FactReport>) {
                 ));
             }
         }
-        // Of this node's own account every stream would be one.
+        // This node's own account would match every stream.
         let StoryOf::Sequence(did, sequence, class) = of else {
             continue;
         };
@@ -259,7 +259,7 @@ fn windows(peer: &Peer, of: StoryOf, facts: &mut Vec<FactReport>) {
     }
 }
 
-/// What the leases say of what was signed here.
+/// Adds the facts from the sequence leases, for transactions signed here.
 fn leases(peer: &Peer, of: StoryOf, stories: &[&Story], facts: &mut Vec<FactReport>) {
     for record in peer.engine().senders() {
         let of_stories = stories.iter().find(|it| it.stream == record.stream);
@@ -298,7 +298,7 @@ fn leases(peer: &Peer, of: StoryOf, stories: &[&Story], facts: &mut Vec<FactRepo
     }
 }
 
-/// Evidence that somebody signed twice under its sequence.
+/// Adds evidence that two transactions were signed with the same sequence number.
 fn forks(peer: &Peer, of: StoryOf, stories: &[&Story], facts: &mut Vec<FactReport>) {
     for fork in peer.engine().forks() {
         let asked = match of {
@@ -324,7 +324,7 @@ fn forks(peer: &Peer, of: StoryOf, stories: &[&Story], facts: &mut Vec<FactRepor
     }
 }
 
-/// What is known of mail.
+/// Adds the facts about mail.
 fn mail(peer: &Peer, of: StoryOf, stories: &[&Story], facts: &mut Vec<FactReport>) {
     let asked = |digest: TransactionDigest| {
         of == StoryOf::Digest(digest) || stories.iter().any(|it| it.digest == digest)

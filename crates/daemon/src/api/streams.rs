@@ -1,4 +1,4 @@
-//! Events, and the right to take messages, for as long as somebody reads.
+//! Streams events, and grants the right to take messages while the client stays connected.
 
 use std::sync::Arc;
 
@@ -86,7 +86,7 @@ impl Watcher {
             return Some(begin);
         }
         let event = tokio::select! {
-            // An event that is there goes out before the end.
+            // Send pending events before ending the stream.
             biased;
             event = self.events.recv() => event,
             _ = self.stopping.wait_for(|stopping| *stopping) => return None,

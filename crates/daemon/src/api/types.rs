@@ -1,5 +1,5 @@
-//! What the local API takes and answers. Dids, digests and signed bytes are hexadecimal; a
-//! stream is written `network:origin>destination/class`.
+//! The request and response types of the local API. DIDs, digests and signed bytes are hexadecimal;
+//! a stream is written `network:origin>destination/class`.
 
 mod events;
 mod sends;

@@ -1,5 +1,5 @@
-//! Large bodies: sent as they are, with a line for each step. Whoever leaves before the last line takes the
-//! message back: it is cancelled, unless its lane has all of it.
+//! Uploads a large raw body, and responds with a line per progress step. If the client disconnects
+//! before the last line, the message is cancelled, unless all of it is already queued on a link.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ use super::state::{Daemon, sealing};
 use super::streams::{line, lines};
 use super::types::{Refusal, UploadLine, UploadRequest};
 
-/// Steps that wait for whoever reads them; a slow reader holds nobody up but itself.
+/// The number of buffered progress lines. A slow client delays only itself.
 const LINES_MAX: usize = 16;
 
 /// Sends a large message. The request is an [`UploadRequest`] as one line of JSON, followed by the
@@ -128,7 +128,7 @@ pub(super) async fn upload(
             }
             Err(error) => UploadLine::Refused(Refusal::of(&ApiError::from(error))),
         };
-        // Whoever asked may have gone meanwhile: the message is sent.
+        // The message is sent even if the client has disconnected.
         let _ = steps.send(last).await;
     });
     let next = |mut reads: mpsc::Receiver<UploadLine>| async move {

@@ -94,7 +94,7 @@ impl Redactor {
             (Some(kind), Some((before, after))) => {
                 let _ = write!(out, "{before}<{kind} {}>{after}", self.pseudonym(core));
             }
-            // Of a pair such as origin>destination or peer:address each part is a word of its own.
+            // Redact each part of a pair such as origin>destination or peer:address separately.
             _ if core.contains(':') && !core.contains('[') && core.parse::<IpAddr>().is_err() => {
                 let parts = word.split(':').map(|part| match self::kind(part) {
                     Some(kind) => format!("<{kind} {}>", self.pseudonym(part)),

@@ -74,7 +74,7 @@ pub(super) fn backlog(of: &BacklogReport) -> String {
     format!("to {}: {}", of.to, messages(of.messages, of.oldest_age_ms))
 }
 
-/// What waits in the tables of the SQL functions.
+/// The backlog in the tables of the SQL functions.
 pub(super) fn in_sql(of: &SqlReport) -> String {
     format!(
         "to send: {}; to receive: {}; {} parked",

@@ -53,7 +53,7 @@ pub(super) fn has_failed(peer: &PeerReport) -> bool {
         .is_some_and(|it| it.error != "link/crossed")
 }
 
-/// What to do about a failed dial. The peer's own code is more specific than "refused".
+/// The remedy for a failed dial. The peer's own code is more specific than "refused".
 pub(super) fn remedy(cause: &Cause, output: &Output) -> Option<String> {
     let theirs = code_in(&cause.message).and_then(|code| to_do(code, &output.overlane));
     theirs.or_else(|| to_do(&cause.error, &output.overlane))

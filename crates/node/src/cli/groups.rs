@@ -219,7 +219,7 @@ struct Leaving {
     group: String,
     name: String,
     left: bool,
-    /// What is lost.
+    /// A description of the lost data.
     loses: String,
 }
 
@@ -353,7 +353,7 @@ struct Posted {
 /// The longest post and one more byte, so that the node refuses a longer one.
 const POST_READ_MAX_BYTES: u64 = overlane_node::groups::POST_BODY_MAX_BYTES as u64 + 1;
 
-/// What is to be posted.
+/// The source of the posts.
 enum Bodies {
     One(Option<Vec<u8>>),
     Lines {

@@ -149,7 +149,7 @@ pub(super) fn ping(home: &Home, did: String, output: &Output) -> Result<Done, Fa
     Ok(Done::Yes)
 }
 
-/// Shows the way that messages to a node take.
+/// Shows the route to a node.
 pub(super) fn route(home: &Home, did: String, output: &Output) -> Result<Done, Failure> {
     let route: RouteReport = ask_ring(home, "/v1/route", did)?;
     output.answer(&route, |route| {

@@ -30,9 +30,9 @@ struct Up {
     #[serde(flatten)]
     identity: Identity,
     url: Option<String>,
-    /// Where `GET /metrics` is answered, if that is switched on.
+    /// The metrics address, if enabled.
     metrics: Option<String>,
-    /// Where the local API is answered on TCP, if that is switched on.
+    /// The local API's TCP address, if enabled.
     api: Option<String>,
     home: String,
     store: StoreUp,
@@ -56,7 +56,7 @@ struct StoreUp {
     budget_bytes: u64,
 }
 
-/// Runs the node of this home until it is told to stop.
+/// Runs the node of this home until a signal stops it.
 pub(super) fn run(home: &Home, run: Run, output: &Output) -> Result<Done, Failure> {
     if let Some(address) = run.metrics {
         require_loopback(address)?;
@@ -131,7 +131,7 @@ enum Storage {
     Postgres(PostgresHome, KeyLock),
 }
 
-/// What a daemon keeps while its mode changes.
+/// The daemon's state across mode changes.
 pub(super) struct Daemon<'a> {
     pub(super) home: &'a Home,
     pub(super) output: &'a Output,
@@ -237,7 +237,7 @@ impl Daemon<'_> {
         told.map(|()| ended)
     }
 
-    /// Only the first output must succeed. Later, nobody may be reading any more.
+    /// Only the first output must succeed. The reader may have exited since.
     pub(super) fn announce(&mut self, told: Result<(), Failure>) -> Result<(), Failure> {
         match std::mem::replace(&mut self.has_started, true) {
             true => Ok(()),

@@ -35,7 +35,7 @@ struct Sent {
     disturbed: bool,
     arrived: Option<ArrivedReport>,
     outcome: Option<SendOutcome>,
-    /// How the destination admitted it, if that was asked for and its receipt came.
+    /// The destination's receipt, if one was requested and arrived.
     #[serde(skip_serializing_if = "Option::is_none")]
     receipt: Option<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -23,7 +23,7 @@ const RETRY_EVERY: Duration = Duration::from_secs(3);
 /// The code with which a standby refuses requests.
 pub(super) const REFUSAL: &str = "api/standby";
 
-/// Runs until the daemon is told to stop.
+/// Runs until a signal stops the daemon.
 ///
 /// Only an error of the first attempt that no retry can cure ends it. A daemon that has started
 /// reports later errors and keeps trying, because it may be the last one left.
@@ -74,7 +74,7 @@ async fn try_open(postgres: &PostgresHome, key_lock: &KeyLock) -> Result<Mode, N
 struct Standby<'a> {
     postgres: &'a PostgresHome,
     api: Option<StandbyApi>,
-    /// What was last printed in this mode.
+    /// The report last printed in this mode.
     shown: Option<ModeReport>,
 }
 

@@ -13,11 +13,11 @@ use super::output::notice;
 /// The delay before the first report, and the polling interval.
 const SAID_AFTER: Duration = Duration::from_secs(1);
 
-/// What a send may wait for.
+/// The conditions that a send may wait for.
 #[derive(Debug)]
 pub(super) struct Waits {
     link_s: u64,
-    /// What it waits for once there is a link.
+    /// The condition that follows once there is a link.
     then: Option<String>,
 }
 

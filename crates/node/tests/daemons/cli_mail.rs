@@ -377,7 +377,7 @@ async fn cli_mail_below_the_window_is_explained_as_admitted_or_in_a_gap() {
         &["send", &receiver.did_key, "mail", SINGLE, "--wait", "0"],
     );
     let mail = sent["sequence"].as_u64().expect("a number");
-    // What it signs next is a lease ahead.
+    // After a restart, its next sequence number skips a whole lease.
     sender.stop();
     sender.start().await;
     receiver.start().await;

@@ -151,7 +151,7 @@ fn cli_tickets_that_are_none_or_lead_elsewhere_are_refused() {
         .parse()
         .expect("a ticket");
     assert_eq!(several.urls, urls);
-    // Nobody reaches a node at 0.0.0.0, so no ticket leads there.
+    // 0.0.0.0 is not a dialable address, so no ticket may contain it.
     let everywhere = Place::new();
     let made = everywhere.overlane(["init", "--listen", "0.0.0.0:0"]);
     assert_eq!(made.code, 0, "{made:?}");
@@ -219,7 +219,7 @@ fn cli_who_cannot_be_reached_is_told_with_a_code_and_where_the_way_ends() {
     is_refused_in_words(&sent, 5, "route/destination_unreachable");
     let again = pair.here.overlane(["send", "--signed", keep, "--json"]);
     again.is_refused(5, "route/destination_unreachable");
-    // Who is linked has what its link took.
+    // A direct link delivers every message that it has queued.
     let sent = pair.send(&["somebody", "--no-hold"]);
     assert_eq!(sent["outcome"]["kind"], "placed");
 

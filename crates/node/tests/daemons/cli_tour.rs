@@ -10,7 +10,7 @@ const TOUR: &str = include_str!("../../../../docs/tour.md");
 const RECIPES: &str = include_str!("../../../../docs/recipes.md");
 const README: &str = include_str!("../../../../README.md");
 
-/// What follows each block of commands in their output.
+/// The marker that follows each block of commands in the output.
 const MARK: &str = "-- end of block --";
 
 /// Commands, and what they print if the page says so.
@@ -199,7 +199,7 @@ fn pages() -> BTreeSet<String> {
 fn prose(page: &str) -> String {
     let mut prose = String::new();
     for text in page.split("```").step_by(2) {
-        // What stands between backquotes is code too.
+        // Text between backquotes is code too.
         prose.extend(text.split('`').step_by(2));
         prose.push('\n');
     }
@@ -219,7 +219,7 @@ fn links(page: &str) -> Vec<String> {
         .collect()
 }
 
-/// What a page's headings are called in a link.
+/// The link anchors of a page's headings.
 fn anchors(page: &str) -> BTreeSet<String> {
     let text: String = page.split("```").step_by(2).collect();
     let headings = text.lines().filter(|line| line.starts_with('#'));

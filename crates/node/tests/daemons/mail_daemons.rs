@@ -92,7 +92,8 @@ fn letter(number: usize) -> String {
     format!("letter {number:06000}")
 }
 
-/// The sender's part of the queue is full: mail waits at its holders, and whoever asks is told until when.
+/// When the sender's share of the queue is full, mail waits at its holders, and the status reports
+/// until when.
 async fn says_until_when_mail_waits(node: &Node) {
     let run = |args: &[&str]| block_in_place(|| node.place.overlane(args));
     let says = |text: &str| {

@@ -20,7 +20,7 @@ use overlane_storage_native::LogsStore;
 use overlane_storage_native::testkit::MemoryStore;
 use zeroize::Zeroizing;
 
-/// Refuses links with one account, unsealed messages while told to, and all mail.
+/// Refuses links with one account, all mail, and optionally unsealed messages.
 struct Strict {
     shuns: Did,
     closed: Arc<AtomicBool>,

@@ -224,7 +224,7 @@ async fn with_neighbours(
     bootstrap: &str,
 ) -> (Node, mpsc::UnboundedReceiver<Vec<Neighbour>>) {
     let (told_out, told) = mpsc::unbounded_channel();
-    // Nobody listens any more when the test is over.
+    // The receiver is gone once the test is over.
     let keep = move |known: &[Neighbour]| drop(told_out.send(known.to_vec()));
     let node = builder(number).peer(bootstrap).neighbours(known, keep);
     (node.spawn().await.expect("a node"), told)

@@ -23,7 +23,7 @@ const SERVER_VERSION_MIN: u32 = 13;
 /// A busy pool could give two clients their previous sessions once by chance.
 const POOL_PROBES: usize = 3;
 
-/// What happens on a connection outside a response.
+/// A connection's asynchronous events.
 #[derive(Default)]
 pub(super) struct Signals {
     pub(super) notified: Notify,

@@ -19,7 +19,7 @@ use crate::{Lease, Params, Writer};
 /// The memory for cached indexes, beyond the one in use.
 pub const INDEXES_CACHE_BYTES: usize = 64 * 1024 * 1024;
 
-/// What an index costs even if it is empty, which also bounds their number.
+/// The fixed cost of a cached index, which also bounds their number.
 const INDEX_OVERHEAD_BYTES: usize = 16 * 1024;
 
 /// Entries that one query reads for an index.
@@ -83,7 +83,7 @@ impl Lease {
     }
 }
 
-/// What the checksums of an entry are bound to.
+/// The key that an entry's checksums are bound to.
 fn key(log: &LogId, seq: u64) -> Vec<u8> {
     [&log.0[..], &seq.to_be_bytes()].concat()
 }

@@ -16,7 +16,7 @@ use crate::{Lease, Writer};
 /// How much of the queues is cached in memory.
 pub const QUEUES_CACHE_BYTES: usize = 32 * 1024 * 1024;
 
-/// What a cached row or range costs beyond its bytes.
+/// The overhead of a cached row or range.
 const ENTRY_OVERHEAD_BYTES: usize = 96;
 
 /// Values up to this size are always fetched with their keys, and are evicted last.
@@ -46,7 +46,7 @@ struct Cache {
     budget_bytes: usize,
 }
 
-/// What the cache knows about the first row of a range.
+/// The result of looking up a range's first row in the cache.
 enum Lookup {
     Known(Option<Row>),
     FetchFrom(Vec<u8>),

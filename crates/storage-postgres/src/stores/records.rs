@@ -80,7 +80,7 @@ impl PostgresRecords {
         self.cleared
     }
 
-    /// What counts against the budget.
+    /// The bytes that count against the budget.
     pub fn held_bytes(&self) -> u64 {
         self.held_bytes
     }

@@ -1,5 +1,5 @@
-//! What libpq accepts or checks in certificates and the Web PKI rules do not: version 1, common names,
-//! the validity of trusted certificates, and revocation lists in local files.
+//! Certificate handling in which libpq differs from the Web PKI rules: version 1, common names, the
+//! validity of trusted certificates, and revocation lists in local files.
 
 use std::net::IpAddr;
 

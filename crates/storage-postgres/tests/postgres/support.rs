@@ -1,4 +1,4 @@
-//! What the tests share.
+//! Shared test fixtures.
 
 use std::fmt::Debug;
 use std::time::{Duration, Instant};

@@ -1,9 +1,8 @@
-//! The **dashboard**: one page that shows a node, served to browsers on this machine.
+//! The dashboard: a page that shows a node to browsers on this machine.
 //!
-//! Law (nothing in the page): what is served here is the same for everybody, and says nothing of any node. What the
-//! page shows it asks the API for, with the token that stands behind `#` in its address, which browsers
-//! send to nobody; it takes the token out of the address at once. Law (own code alone): the page may run,
-//! load and ask nothing that does not come from here ([`POLICY`]), and stands in no other page.
+//! The served files are static and contain no node data. The page reads its API token from the URL
+//! fragment, which browsers do not send, and immediately removes it from the address. [`POLICY`]
+//! restricts the page to this origin and forbids framing it.
 
 pub(super) mod routes;
 
@@ -19,8 +18,8 @@ use super::error::{ApiError, Refused};
 /// The URL path of the dashboard.
 pub const DASHBOARD_PATH: &str = "/dashboard";
 
-/// What the page may do: its scripts, style, icon and questions come from and go to here alone; no script, style or
-/// handler stands in the page itself.
+/// The content security policy: scripts, styles, the icon and requests are limited to this origin,
+/// and nothing may be inline.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
     base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'";
 
@@ -30,7 +29,7 @@ const SCRIPT: &str = "text/javascript; charset=utf-8";
 
 const PAGE: &str = include_str!("index.html");
 
-/// What the page loads: name, kind, text.
+/// The page's assets: name, media type and contents.
 const FILES: &[(&str, &str, &str)] = &[
     ("style.css", CSS, include_str!("style.css")),
     ("icon.svg", "image/svg+xml", include_str!("icon.svg")),
@@ -73,7 +72,7 @@ fn answer(kind: &'static str, text: &'static str) -> Response {
     (head, text).into_response()
 }
 
-/// What every answer on TCP says to a browser: it is data of this origin alone, and is not kept.
+/// Headers on every TCP response, which restrict it to this origin and disable caching.
 const FOR_BROWSERS: [(&str, &str); 6] = [
     ("cache-control", "no-store"),
     ("cross-origin-opener-policy", "same-origin"),
@@ -83,7 +82,7 @@ const FOR_BROWSERS: [(&str, &str); 6] = [
     ("x-frame-options", "DENY"),
 ];
 
-/// Says it.
+/// Middleware that adds the security headers.
 pub(super) async fn for_browsers(request: axum::extract::Request, next: Next) -> Response {
     let mut response = next.run(request).await;
     for (name, value) in FOR_BROWSERS {
@@ -99,7 +98,7 @@ pub(super) async fn for_browsers(request: axum::extract::Request, next: Next) ->
 mod tests {
     use super::*;
 
-    /// Names in quotes behind `before` in a text.
+    /// The quoted names that follow `before` in `text`.
     fn named<'a>(text: &'a str, before: &str) -> Vec<&'a str> {
         let rest = text.split(before).skip(1);
         rest.filter_map(|rest| rest.split('"').next()).collect()

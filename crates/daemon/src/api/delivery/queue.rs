@@ -175,7 +175,7 @@ pub(super) async fn receive(
     Ok(format.respond(&leased, bytes))
 }
 
-/// Leases messages, or else says what they wait for.
+/// Leases messages, or else reports why none is available.
 async fn poll(
     daemon: &Daemon,
     receiver: &mut Receiver,
@@ -190,7 +190,7 @@ async fn poll(
     if *daemon.stopping.borrow() {
         return Err(ApiError::Stopping);
     }
-    // Asked first, so that a retry that comes due meanwhile is in one of the two answers.
+    // Requested first, so that a retry that comes due meanwhile is in one of the two responses.
     let outlook = receiver.outlook();
     // This ends the waiting request, and keeps a slow disk from looking like an empty queue.
     let messages = receiver.batch(max, false).await?;

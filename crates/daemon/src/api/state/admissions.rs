@@ -1,7 +1,7 @@
-//! What was admitted and what was not, over the last half hour.
+//! The history of replay verdicts over the last half hour.
 //!
-//! Law (nothing is lost between spans): a span begins where the one before it ended, so what the spans say
-//! adds up to what was counted, however late a look comes.
+//! Invariant: each interval starts where the previous one ended, so no count is lost between
+//! intervals, however late a sample is.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, PoisonError};
@@ -20,7 +20,7 @@ pub const ADMISSION_SPANS_MAX: usize = 180;
 /// The nominal length of an interval.
 pub const ADMISSION_SPAN: Duration = Duration::from_secs(10);
 
-/// How many transactions came to each verdict since the node started, in the order of [`WORDS`].
+/// Transactions per verdict since the node started, in the order of [`WORDS`].
 type Counts = [u64; 6];
 
 const WORDS: [&str; 6] = ["first", "advance", "late", "replay", "fork", "stale"];
@@ -63,7 +63,7 @@ struct Span {
     counts: Counts,
 }
 
-/// Spans up to the latest look.
+/// The intervals up to the latest sample.
 #[derive(Debug, Default)]
 struct History {
     latest: Look,
@@ -145,10 +145,10 @@ impl Admissions {
         }
     }
 
-    /// Looks at the node again and again, until the API is told to stop or the node has ended.
+    /// Samples the node periodically, until the API or the node stops.
     pub(in crate::api) async fn follow(&self, node: &Node, mut stopping: watch::Receiver<bool>) {
         let mut next = interval(ADMISSION_SPAN);
-        // After a machine slept, one long span says more than many that are empty.
+        // After a system suspend, one long interval is more useful than many empty ones.
         next.set_missed_tick_behavior(MissedTickBehavior::Delay);
         next.tick().await;
         loop {
@@ -191,7 +191,7 @@ mod tests {
     fn what_the_spans_say_adds_up_to_what_was_counted() {
         let mut history = History::default();
         history.handle_look(look(10_000, 3, 0));
-        // Nobody looked for a while.
+        // A late sample.
         history.handle_look(look(95_000, 3, 2));
         let report = history.report(look(97_500, 8, 2));
         let times: Vec<_> = report
@@ -205,7 +205,7 @@ mod tests {
         assert_eq!((firsts, replays), (vec![3, 0, 5], vec![0, 2, 0]));
         assert_eq!(report.total.get("first"), Some(&8));
         assert_eq!(report.total.len(), WORDS.len());
-        // Asking changes nothing.
+        // Reporting does not change the history.
         assert_eq!(history.report(look(97_500, 8, 2)), report);
     }
 

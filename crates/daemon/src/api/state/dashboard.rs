@@ -1,4 +1,4 @@
-//! What the daemon keeps for its dashboard.
+//! The daemon's state for the dashboard.
 
 use std::sync::{Arc, OnceLock};
 
@@ -23,10 +23,10 @@ pub(in crate::api) struct Dashboard {
 pub struct Problem {
     /// `bad` if something does not work, otherwise `warning`.
     pub severity: String,
-    /// What was found.
+    /// The finding.
     pub summary: String,
-    /// What it means.
+    /// The meaning of the finding.
     pub explanation: Option<String>,
-    /// What to do.
+    /// The suggested action.
     pub remedy: Option<String>,
 }

@@ -33,10 +33,10 @@ use super::types::SendReceipt;
 use crate::home::{Home, Stillness};
 use crate::logs::Logs;
 
-/// The longest that a receipt is waited for.
+/// The longest wait for a receipt.
 const RECEIPT_WAIT_MAX_MS: u64 = 600_000;
 
-/// How long a request waits for a link at most: the longest that `send --wait` can name.
+/// The longest wait for a link, which is the maximum of `send --wait`.
 const LINK_WAIT_MAX_MS: u64 = 65_535_000;
 
 /// Loads the signer from a home whose account key is kept elsewhere.
@@ -58,7 +58,7 @@ impl OpenedStore {
     pub const POSTGRES: &str = "postgres";
 }
 
-/// What every answer is made from.
+/// The state behind every route.
 pub(super) struct Daemon {
     pub(super) node: Node,
     pub(super) home: Home,
@@ -72,9 +72,9 @@ pub(super) struct Daemon {
     pub(super) dashboard: Dashboard,
     /// Held while the configured peers are read, changed and written.
     pub(super) editing: Mutex<()>,
-    /// Where the API is answered on TCP, if it is.
+    /// The API's TCP address, if it has one.
     pub(super) tcp: OnceLock<String>,
-    /// What was refused there.
+    /// Counts of requests refused on TCP.
     pub(super) turned: Arc<Turned>,
     pub(super) admissions: Admissions,
     pub(super) renewal: OnceLock<Renewal>,
@@ -128,8 +128,8 @@ impl Daemon {
         (self.store.kind == OpenedStore::POSTGRES).then_some(&self.store.path)
     }
 
-    /// Waits until a link leads to `destination`, and at most `wait_ms`, [`LINK_WAIT_MAX_MS`] in any case. What comes of it the
-    /// node says when it is asked to send.
+    /// Waits up to `wait_ms`, capped at [`LINK_WAIT_MAX_MS`], for a route to `destination`. A
+    /// timeout is not an error here; the send that follows reports it.
     pub(super) async fn wait_for(&self, destination: Did, wait_ms: u64) {
         if destination == self.node.did() {
             return;
@@ -143,7 +143,7 @@ impl Daemon {
         }
     }
 
-    /// The destination that a request names. Who names an account by its key says the key, too.
+    /// Resolves a request's destination. If the text contains a public key, the node learns it.
     pub(super) async fn destination(&self, text: &str) -> Result<Did, ApiError> {
         let peer = self.node.resolve(text)?;
         // An unknown account may be a new member whose admission has yet to arrive.
@@ -161,7 +161,7 @@ impl Daemon {
         Ok(peer.did)
     }
 
-    /// What is known of a send: also what became of it, and whether its link had gone quiet.
+    /// Builds a send's report, including its outcome and whether its link had gone silent.
     pub(super) fn receipt(&self, receipt: Receipt, outcome: Option<Outcome>) -> SendReceipt {
         let to = receipt.stream.destination;
         let disturbed = self.node.link_disturbed(to) == Some(true);
@@ -177,7 +177,8 @@ impl Daemon {
         }
     }
 
-    /// The same, with the destination's receipt if it is asked for and comes within so long.
+    /// Builds a send's report with the destination's receipt, if one was requested and arrives in
+    /// time.
     pub(super) async fn with_receipt(
         &self,
         sent: Receipt,
@@ -204,7 +205,7 @@ impl Daemon {
         self.uploads.sweep(&self.home, &self.node).await;
     }
 
-    /// Signs with what the home holds since, read off the asynchronous workers.
+    /// Reloads the signer from the home, on a blocking thread.
     pub(super) async fn renew(&self) -> Result<(), ApiError> {
         let renewal = self.renewal.get().ok_or(ApiError::NoSuchRequest)?.clone();
         let signer = spawn_blocking(move || renewal());
@@ -212,8 +213,7 @@ impl Daemon {
         Ok(self.node.renew_delegatee(signer).await?)
     }
 
-    /// Changes the list in the configuration, off the asynchronous workers; whether it is
-    /// another list now.
+    /// Edits the configured peers on a blocking thread. Returns whether the list changed.
     pub(super) async fn edit_peers(&self, url: String, edit: Edit) -> Result<bool, ApiError> {
         let home = self.home.clone();
         let edited = spawn_blocking(move || match edit {
@@ -226,11 +226,11 @@ impl Daemon {
 }
 
 pub(super) async fn stopped(mut stopping: watch::Receiver<bool>) {
-    // Ends as well when nobody is left who could say so.
+    // Also returns if the sender is dropped.
     let _ = stopping.wait_for(|stopping| *stopping).await;
 }
 
-/// How a message is to travel.
+/// The sealing mode for a request's `plain` flag.
 pub(super) fn sealing(plain: bool) -> Sealing {
     match plain {
         true => Sealing::Plain,

@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use crate::api::error::ApiError;
 
-/// Who may take messages.
+/// Tracks the one client that may take messages.
 #[derive(Debug)]
 pub(in crate::api) struct Watching {
     right: Arc<Semaphore>,

@@ -1,4 +1,4 @@
-//! What the local API takes and answers: what happens, and messages as they are taken.
+//! API types for events and taken messages.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -172,7 +172,7 @@ pub enum EventLine {
 }
 
 impl EventLine {
-    /// What happened, in the word that its line says.
+    /// The event's name, as in its JSON line.
     pub(in crate::api) const fn name(&self) -> &'static str {
         match self {
             Self::Watching { .. } => "watching",

@@ -1,4 +1,4 @@
-//! What the local API takes and answers: what is sent, and what is known of it then.
+//! API types for sends and their outcomes.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -1,4 +1,4 @@
-//! What the local API takes and answers: a node at one instant.
+//! API types for a node's status.
 
 use std::collections::BTreeMap;
 

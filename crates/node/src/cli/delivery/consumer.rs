@@ -197,7 +197,7 @@ impl Consumer {
         Ok(extended.settled > 0)
     }
 
-    /// Returns messages that nobody saw.
+    /// Returns unprocessed messages to the queue.
     pub(super) async fn unread(&mut self, messages: &[ReceivedMessage]) -> Result<(), Failure> {
         let call = Call::post("/v1/nack?unread=true");
         settle(&mut self.settlements, call, messages).await

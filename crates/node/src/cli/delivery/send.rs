@@ -70,7 +70,7 @@ fn file_name(args: &Send) -> Option<String> {
     Some(name)
 }
 
-/// Tells a refusal from a lost response.
+/// Distinguishes a refusal from a lost response.
 pub(super) fn not_accepted(error: ClientError) -> Failure {
     match error {
         ClientError::Broken { .. } => {

@@ -24,7 +24,7 @@ pub(super) fn steps(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> 
         custody(&report, output),
     ];
     let tried = !report.holders.is_empty() && report.has_store && report.failed.is_none();
-    // Where nothing more may come, it proves nothing that what is left does not.
+    // With custody full, a probe would fail whatever the state of the holders.
     if tried && report.custody < report.custody_max && !is_full(&report) {
         steps.push(probe(&client, output));
     }

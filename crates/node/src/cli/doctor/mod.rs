@@ -311,7 +311,7 @@ pub(super) fn health(home: &Home, asked: &Health, output: &Output) -> Result<Don
     })
 }
 
-/// How often a node that is not up yet is asked.
+/// The polling interval while the node is not up yet.
 const HEALTH_EVERY: Duration = Duration::from_millis(50);
 
 fn is_healthy(home: &Home, asked: &Health) -> Result<FullHealthReport, Failure> {

@@ -70,8 +70,8 @@ pub(super) fn of_standby(report: &ModeReport, output: &Output) -> [Step; 2] {
     ]
 }
 
-/// What a stopped node's start would find, and whether its stores can be opened now. `None` for a
-/// home on embedded stores.
+/// Checks a stopped node's database as a start would, and returns whether its stores can be opened
+/// now. `None` for a home on embedded stores.
 pub(super) fn of_stopped(home: &Home, output: &Output) -> Option<(Step, bool)> {
     let settings = home.settings(&Sources::of_process()).ok()?;
     let inspected = home

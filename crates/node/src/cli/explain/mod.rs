@@ -21,7 +21,7 @@ struct Explained {
     to_do: &'static str,
 }
 
-/// How this home is meant on the command line, in what to do.
+/// The placeholder in a remedy for the command that selects this home.
 const COMMAND: &str = "{overlane}";
 
 fn entries() -> impl Iterator<Item = &'static Entry> {
@@ -40,20 +40,19 @@ fn entries() -> impl Iterator<Item = &'static Entry> {
     crates.flatten()
 }
 
-/// What to do about a code, in words or as a command to type; `overlane` is how this home is
-/// meant on the command line.
+/// The remedy for a code, as prose or a command. `overlane` is the command that selects this home.
 pub(super) fn to_do(code: &str, overlane: &str) -> Option<String> {
     let entry = entries().find(|entry| entry.code == code)?;
     let to_do = entry.to_do.replace(COMMAND, overlane);
     (!to_do.is_empty()).then_some(to_do)
 }
 
-/// What a code means.
+/// The meaning of a code.
 pub(super) fn meaning(code: &str) -> Option<&'static str> {
     Some(entries().find(|entry| entry.code == code)?.meaning)
 }
 
-/// Whether a running node is to be asked.
+/// Whether the arguments name a transaction, which needs a running node.
 pub(super) fn is_of_a_transaction(asked: &Explain) -> bool {
     story::asked(asked).is_some()
 }

@@ -21,7 +21,7 @@ use crate::cli::output::span;
 #[derive(Serialize)]
 struct Floor {
     record: String,
-    /// The largest instant at which a receiver stream retired, in milliseconds of Unix time.
+    /// The latest time at which a receiver stream retired, in Unix milliseconds.
     mail_ms: u64,
     /// The largest end of a retired sender stream.
     sender_end: u64,

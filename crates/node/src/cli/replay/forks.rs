@@ -23,7 +23,7 @@ struct ForkLine {
     sequence: u64,
     accepted: String,
     offered: String,
-    /// Whether the origin signed both; else the accepted one is the reporter's word.
+    /// Whether the origin signed both. Otherwise only the reporter attests to the accepted one.
     both_signed: bool,
     reporter: String,
     reported_ms: u64,
@@ -59,7 +59,7 @@ pub(super) fn forks(
     Ok(Done::Yes)
 }
 
-/// Checks one exported evidence by its signatures alone.
+/// Verifies one exported piece of evidence by its signatures alone.
 pub(in crate::cli) fn verify_fork(file: &Path, output: &Output) -> Result<Done, Failure> {
     let line = checked(&read(file, EVIDENCE_MAX_BYTES)?)?;
     output.answer(&line, |line| {

@@ -36,7 +36,7 @@ pub(super) fn replay(home: &Home, asked: &Replay, output: &Output) -> Result<Don
     }
 }
 
-/// A record, or what is wrong with it.
+/// A record, or the error from reading it.
 type Checked = (RecordName, Result<Record, Bad>);
 
 /// The store of a stopped node.

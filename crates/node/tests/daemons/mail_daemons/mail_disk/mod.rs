@@ -165,7 +165,7 @@ async fn mail_a_full_disk_under_a_holder_has_nothing_acknowledged_that_is_lost()
         .until(|seen| seen.holders == [sender.did.clone()])
         .await;
 
-    // What fits is held, and then nothing fits.
+    // Mail is held until the disk is full.
     let mut acknowledged = BTreeSet::new();
     for number in 0..3 {
         let text = format!("letter {number}");
