@@ -21,7 +21,7 @@ mod messages;
 mod node;
 mod outcome;
 mod overlay;
-mod places;
+mod permits;
 mod profile;
 mod quota;
 mod receipts;

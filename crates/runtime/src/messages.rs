@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 use tokio::sync::mpsc::UnboundedSender;
 use zeroize::Zeroizing;
 
-use crate::delivery::{HandOver, Handed};
+use crate::delivery::{AckGuard, HandOver};
 
 /// Reads admitted messages, each at most once. Several handles share the messages.
 ///
@@ -33,7 +33,7 @@ struct Queues {
     changed: Notify,
     /// Signalled when a session message arrives or the queues close.
     in_session: Notify,
-    taken: UnboundedSender<Taken>,
+    taken: UnboundedSender<SlotRelease>,
 }
 
 /// A session message's slot and body.
@@ -41,59 +41,59 @@ type Body = (PlaceId, Zeroizing<Vec<u8>>);
 
 /// Holds a delivered message's slot in the peer. Dropping it releases the slot.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct SlotGuard {
     place: PlaceId,
     /// Set instead of `place` for a message of the receive queue.
-    handed: Option<Handed>,
-    ended: Ended,
-    taken: UnboundedSender<Taken>,
+    ack: Option<AckGuard>,
+    ended: SlotOutcome,
+    taken: UnboundedSender<SlotRelease>,
 }
 
 /// The outcome of delivering a message to the application.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Ended {
+pub(crate) enum SlotOutcome {
     /// The application took it.
     Taken,
     /// Its handler exceeded the deadline.
     Late,
     /// Its handler panicked.
-    Broke,
+    Panicked,
 }
 
 /// Notifies the driver that a slot was released.
 #[derive(Debug)]
-pub(crate) struct Taken {
+pub(crate) struct SlotRelease {
     pub(crate) place: PlaceId,
-    pub(crate) ended: Ended,
+    pub(crate) ended: SlotOutcome,
 }
 
-impl Place {
+impl SlotGuard {
     #[cfg(test)]
-    pub(crate) fn of_test(place: PlaceId, taken: UnboundedSender<Taken>) -> Self {
+    pub(crate) fn of_test(place: PlaceId, taken: UnboundedSender<SlotRelease>) -> Self {
         Self {
             place,
-            handed: None,
-            ended: Ended::Taken,
+            ack: None,
+            ended: SlotOutcome::Taken,
             taken,
         }
     }
 
     /// Releases the slot with this outcome.
-    pub(crate) fn ended(mut self, ended: Ended) {
+    pub(crate) fn ended(mut self, ended: SlotOutcome) {
         self.ended = ended;
     }
 }
 
-impl Drop for Place {
+impl Drop for SlotGuard {
     fn drop(&mut self) {
-        if let Some(handed) = &mut self.handed {
-            handed.failed = self.ended != Ended::Taken;
-            if !handed.failed {
+        if let Some(ack) = &mut self.ack {
+            ack.failed = self.ended != SlotOutcome::Taken;
+            if !ack.failed {
                 return;
             }
         }
         // If the node has stopped, there is no slot to release.
-        let _ = self.taken.send(Taken {
+        let _ = self.taken.send(SlotRelease {
             place: self.place,
             ended: self.ended,
         });
@@ -110,7 +110,7 @@ struct State {
 
 impl Messages {
     /// Creates empty queues that report released slots to `taken`.
-    pub(crate) fn new(taken: UnboundedSender<Taken>) -> Self {
+    pub(crate) fn new(taken: UnboundedSender<SlotRelease>) -> Self {
         Self {
             durable: None,
             queues: Arc::new(Queues {
@@ -132,17 +132,17 @@ impl Messages {
     /// Waits for the next message. Returns `None` once the node has shut down and no message is
     /// left. This method is cancel safe.
     pub async fn next(&self) -> Option<Delivery> {
-        let (delivery, _) = self.next_held().await?;
+        let (delivery, _) = self.next_with_slot().await?;
         Some(delivery)
     }
 
     /// Like [`next`](Self::next), but also returns the guard of the message's slot.
-    pub(crate) async fn next_held(&self) -> Option<(Delivery, Place)> {
+    pub(crate) async fn next_with_slot(&self) -> Option<(Delivery, SlotGuard)> {
         if let Some(durable) = &self.durable
-            && let Some((delivery, handed)) = durable.next().await
+            && let Some((delivery, ack)) = durable.next().await
         {
             let mut place = self.place(PlaceId::QUEUED);
-            place.handed = Some(handed);
+            place.ack = Some(ack);
             return Some((delivery, place));
         }
         loop {
@@ -222,7 +222,7 @@ impl Messages {
 
     /// Takes the next message, round-robin across classes. If there is none, the error is whether
     /// the queues are closed.
-    fn take(&self) -> Result<(Delivery, Place), bool> {
+    fn take(&self) -> Result<(Delivery, SlotGuard), bool> {
         let mut state = self.lock();
         for step in 0..Class::ALL.len() {
             let index = (state.turn + step) % Class::ALL.len();
@@ -241,11 +241,11 @@ impl Messages {
         Err(state.closed)
     }
 
-    fn place(&self, place: PlaceId) -> Place {
-        Place {
+    fn place(&self, place: PlaceId) -> SlotGuard {
+        SlotGuard {
             place,
-            handed: None,
-            ended: Ended::Taken,
+            ack: None,
+            ended: SlotOutcome::Taken,
             taken: self.queues.taken.clone(),
         }
     }

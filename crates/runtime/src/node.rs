@@ -17,7 +17,7 @@ use crate::delivery::{Grant, QueueClient};
 use crate::error::NodeError;
 use crate::membership::Registrar;
 use crate::messages::Messages;
-use crate::places::Places;
+use crate::permits::SendPermits;
 use crate::refs::Shared as SharedRefs;
 use crate::runtime::{Clock, Command, GroupClient, Identity, LinksUp, Posted, Supervisor};
 use crate::status::{PeerStatus, QueueStatus, Status, StoreStatus};
@@ -66,7 +66,7 @@ pub(crate) struct Parts {
     pub(crate) links: Links,
     pub(crate) commands: mpsc::Sender<Command>,
     pub(crate) posts: mpsc::UnboundedSender<Posted>,
-    pub(crate) places: Arc<Places>,
+    pub(crate) permits: Arc<SendPermits>,
     pub(crate) next_send: AtomicU64,
     pub(crate) messages: Messages,
     pub(crate) queues: QueueClient,
@@ -225,7 +225,9 @@ impl Node {
         let parts = self.parts();
         let peers = self.peers();
         let known: Vec<Did> = peers.iter().filter_map(|peer| peer.did).collect();
-        let mut seen = self.seen(move |peer| Seen::of(peer, &known)).await?;
+        let mut seen = self
+            .seen(move |peer| PeerSnapshot::of(peer, &known))
+            .await?;
         for (&code, count) in parts.queues.refused().iter() {
             *seen.counters.sends_refused.entry(code).or_default() += count;
         }
@@ -401,7 +403,7 @@ impl Drop for Shared {
 }
 
 /// A snapshot of the peer's state.
-struct Seen {
+struct PeerSnapshot {
     store: StoreStatus,
     links: Vec<(LinkId, Did)>,
     slots: BTreeMap<LinkId, SlotUse>,
@@ -416,7 +418,7 @@ struct Seen {
     bounds: Vec<replay::Bound>,
 }
 
-impl Seen {
+impl PeerSnapshot {
     /// Includes the next hop towards each configured peer in `known`.
     fn of(peer: &Peer, known: &[Did]) -> Self {
         let queues = Class::ALL.into_iter().zip(peer.queues());

@@ -140,8 +140,8 @@ impl<What> SendBuilder<'_, What> {
         bytes: u64,
         posted: impl FnOnce(SendId, SendWaiter) -> Posted,
     ) -> Result<Sending, SendError> {
-        let place = self.node.parts().places.take(self.to, bytes).await;
-        self.node.give(place.ok_or(SendError::Closed)?, posted)
+        let permit = self.node.parts().permits.take(self.to, bytes).await;
+        self.node.give(permit.ok_or(SendError::Closed)?, posted)
     }
 
     async fn submit_held(
@@ -187,14 +187,14 @@ impl SendBuilder<'_, Single<'_>> {
     /// Like [`start`](Self::start), but fails with [`SendError::TooManyPending`] instead of waiting.
     pub fn try_start(self) -> Result<Sending, SendError> {
         let outgoing = self.outgoing()?;
-        let place = self
+        let permit = self
             .node
             .parts()
-            .places
+            .permits
             .take_now(self.to, outgoing.data_bytes());
         let posted = |id, awaited| Posted::Send(id, outgoing, self.what.progress, awaited);
         self.node
-            .give(place.ok_or(SendError::TooManyPending)?, posted)
+            .give(permit.ok_or(SendError::TooManyPending)?, posted)
     }
 
     /// Sends, and waits until the destination confirms the transaction or mail holders keep it.

@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::error::NodeError;
 use crate::node::Node;
-use crate::places::Place;
+use crate::permits::SendPermit;
 use crate::runtime::{Command, Posted, Progress, SendWaiter};
 
 /// Whether an application message is encrypted end to end.
@@ -230,22 +230,22 @@ impl Node {
         progress: Option<watch::Sender<Progress>>,
     ) -> Result<Sending, SendError> {
         let (destination, bytes) = (outgoing.destination, outgoing.data_bytes());
-        let place = self.parts().places.take(destination, bytes).await;
-        let place = place.ok_or(SendError::Closed)?;
-        self.give(place, |id, awaited| {
+        let permit = self.parts().permits.take(destination, bytes).await;
+        let permit = permit.ok_or(SendError::Closed)?;
+        self.give(permit, |id, awaited| {
             Posted::Send(id, outgoing, progress, awaited)
         })
     }
 
     pub(crate) fn give(
         &self,
-        place: Place,
+        permit: SendPermit,
         posted: impl FnOnce(SendId, SendWaiter) -> Posted,
     ) -> Result<Sending, SendError> {
         let parts = self.parts();
         let id = SendId(parts.next_send.fetch_add(1, Ordering::Relaxed));
         let (reply, result) = oneshot::channel();
-        let given = parts.posts.send(posted(id, SendWaiter { reply, place }));
+        let given = parts.posts.send(posted(id, SendWaiter { reply, permit }));
         given.map_err(|_| SendError::Closed)?;
         Ok(Sending {
             id,

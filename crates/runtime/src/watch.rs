@@ -55,11 +55,11 @@ pub(crate) struct Watches {
 }
 
 /// Publishes changes to the watchers.
-pub(crate) struct Teller {
+pub(crate) struct WatchPublisher {
     health: watch::Sender<Health>,
     waiting: watch::Sender<Waiting>,
     /// The values that were published last.
-    told: (Failed, Waiting),
+    published: (FailedStores, Waiting),
     /// Messages in the receive queue: all, and those that waited as mail.
     pub(crate) queued: (u64, u64),
     pub(crate) queues_failed: Option<String>,
@@ -68,22 +68,22 @@ pub(crate) struct Teller {
 
 /// Which stores have failed. Comparing these flags avoids comparing error messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Failed {
+struct FailedStores {
     records: bool,
     references: bool,
     mail: bool,
     groups: bool,
 }
 
-impl Teller {
+impl WatchPublisher {
     /// Creates the channels with the peer's current state.
     pub(crate) fn new(peer: &Peer) -> (Self, Watches) {
         let (health, watched_health) = watch::channel(health(peer, None));
         let (waiting, watched_waiting) = watch::channel(waiting(peer));
-        let teller = Self {
+        let publisher = Self {
             health,
             waiting,
-            told: (failed(peer, false), self::waiting(peer)),
+            published: (failed(peer, false), self::waiting(peer)),
             queued: (0, 0),
             queues_failed: None,
             groups_failed: None,
@@ -92,30 +92,30 @@ impl Teller {
             health: watched_health,
             waiting: watched_waiting,
         };
-        (teller, watches)
+        (publisher, watches)
     }
 
     /// Publishes the values that have changed since the last call.
-    pub(crate) fn look(&mut self, peer: &Peer) {
+    pub(crate) fn publish(&mut self, peer: &Peer) {
         let mut now = (failed(peer, self.groups_failed.is_some()), waiting(peer));
         now.0.mail |= self.queues_failed.is_some();
         let (all, mails) = self.queued;
         now.1.messages += all.saturating_sub(mails) as usize;
         now.1.mails += mails as usize;
-        if now.0 != self.told.0 {
+        if now.0 != self.published.0 {
             let mut health = health(peer, self.groups_failed.clone());
             health.mail_failed = health.mail_failed.or_else(|| self.queues_failed.clone());
             self.health.send_replace(health);
         }
-        if now.1 != self.told.1 {
+        if now.1 != self.published.1 {
             self.waiting.send_replace(now.1);
         }
-        self.told = now;
+        self.published = now;
     }
 }
 
-fn failed(peer: &Peer, groups: bool) -> Failed {
-    Failed {
+fn failed(peer: &Peer, groups: bool) -> FailedStores {
+    FailedStores {
         records: peer.engine().failure().is_some(),
         references: references_failure(peer).is_some(),
         mail: peer.mail_failure().is_some(),

@@ -26,10 +26,10 @@ const _: () = assert!(RENEW_EVERY.as_millis() + RENEW_DEADLINE.as_millis() < LEA
 
 /// The right to write. Dropping the last clone releases it.
 #[derive(Debug, Clone)]
-pub struct Lease(Arc<Held>);
+pub struct Lease(Arc<LeaseInner>);
 
 #[derive(Debug)]
-struct Held {
+struct LeaseInner {
     term: Arc<Term>,
     /// Dropping the sender wakes the thread.
     renewal: Mutex<Option<(mpsc::Sender<()>, JoinHandle<()>)>>,
@@ -69,7 +69,7 @@ impl Lease {
             .name("overlane-lease".to_owned())
             .spawn(move || shared.keep(&stopped))
             .map_err(|error| Cause::Failed.error(format_args!("cannot start a thread: {error}")))?;
-        Ok(Self(Arc::new(Held {
+        Ok(Self(Arc::new(LeaseInner {
             term,
             renewal: Mutex::new(Some((stop, thread))),
             open_writers: Mutex::default(),
@@ -221,7 +221,7 @@ impl Drop for Claim {
     }
 }
 
-impl Held {
+impl LeaseInner {
     fn release(&self) {
         let url = self.term.database.url();
         self.term
@@ -235,7 +235,7 @@ impl Held {
     }
 }
 
-impl Drop for Held {
+impl Drop for LeaseInner {
     fn drop(&mut self) {
         self.release();
     }

@@ -23,11 +23,11 @@ pub(crate) use parts::{Host, SslMode, TcpSettings, TlsSettings};
 #[derive(Clone)]
 pub struct DatabaseUrl {
     parts: Arc<Parts>,
-    learnt: Arc<Learnt>,
+    hints: Arc<HostHints>,
 }
 
 #[derive(Default)]
-struct Learnt {
+struct HostHints {
     /// The host to try first.
     preferred: AtomicUsize,
     /// The positions of the hosts that give each connection a session of its own.
@@ -43,11 +43,11 @@ impl DatabaseUrl {
 
     /// Why the latest connection is in plaintext although the server offered TLS, if it is.
     pub fn tls_failure(&self) -> Option<String> {
-        locked(&self.learnt.tls_failure).clone()
+        locked(&self.hints.tls_failure).clone()
     }
 
     pub(crate) fn set_tls_failure(&self, failure: Option<String>) {
-        let mut latest = locked(&self.learnt.tls_failure);
+        let mut latest = locked(&self.hints.tls_failure);
         if let Some(cause) = failure.as_deref().filter(|_| latest.is_none()) {
             tracing::warn!(
                 cause,
@@ -58,23 +58,23 @@ impl DatabaseUrl {
     }
 
     pub(crate) fn unpooled(&self) -> MutexGuard<'_, BTreeSet<usize>> {
-        locked(&self.learnt.unpooled)
+        locked(&self.hints.unpooled)
     }
 
     /// The hosts in the order to try them, each with its position in the URL.
     pub(crate) fn hosts(&self) -> impl Iterator<Item = (usize, &Host)> {
         let hosts = &self.parts.hosts;
-        let first = self.learnt.preferred.load(Ordering::Relaxed);
+        let first = self.hints.preferred.load(Ordering::Relaxed);
         let all = hosts.iter().enumerate().cycle();
         all.skip(first % hosts.len().max(1)).take(hosts.len())
     }
 
     pub(crate) fn prefer(&self, position: usize) {
-        self.learnt.preferred.store(position, Ordering::Relaxed);
+        self.hints.preferred.store(position, Ordering::Relaxed);
     }
 
     pub(crate) fn prefer_next(&self) {
-        self.learnt.preferred.fetch_add(1, Ordering::Relaxed);
+        self.hints.preferred.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Reads the password file at each connection, so a rotated password needs no restart.
@@ -124,7 +124,7 @@ impl FromStr for DatabaseUrl {
         let invalid = |why| Cause::BadUrl.error(format_args!("invalid PostgreSQL URL: {why}"));
         Ok(Self {
             parts: Arc::new(parse::parse(text).map_err(invalid)?),
-            learnt: Arc::default(),
+            hints: Arc::default(),
         })
     }
 }

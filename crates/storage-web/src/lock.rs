@@ -16,11 +16,11 @@ use crate::platform::{locks, object, signal_after};
 
 /// A lock guard. Dropping it releases the lock.
 #[derive(Debug)]
-pub(crate) struct Held {
+pub(crate) struct Lock {
     release: Function,
 }
 
-impl Held {
+impl Lock {
     /// Acquires the lock, waiting up to `wait_ms` for another page to release it. If the lock is
     /// stolen later, the store is poisoned.
     pub(crate) async fn take(
@@ -93,7 +93,7 @@ fn tell(told: &RefCell<Option<oneshot::Sender<Granted>>>, granted: Granted) {
     }
 }
 
-impl Drop for Held {
+impl Drop for Lock {
     fn drop(&mut self) {
         // Resolving a promise does not fail.
         let _ = self.release.call0(&JsValue::UNDEFINED);

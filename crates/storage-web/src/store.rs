@@ -20,7 +20,7 @@ use wasm_bindgen::JsValue;
 use web_sys::IdbObjectStore;
 
 use crate::idb::{Health, Idb, frame_key, frame_keys, record_key, value};
-use crate::lock::Held as Lock;
+use crate::lock::Lock;
 use crate::rows::directory::Directory;
 use crate::rows::frame::{self, Change as CellChange};
 use crate::rows::{self, ApplyDeltas, Base, DIRECTORIES, Loaded};
@@ -75,7 +75,7 @@ pub struct WebStore {
     health: Health,
     idb: Idb,
     /// Every record, including corrupt ones.
-    held: BTreeMap<RecordName, Held>,
+    held: BTreeMap<RecordName, CachedRecord>,
     /// Records deleted since the last fold that still have a row.
     removed: BTreeSet<RecordName>,
     frames: std::ops::Range<u64>,
@@ -93,7 +93,7 @@ pub struct WebStore {
 
 /// The in-memory state of one record.
 #[derive(Debug)]
-struct Held {
+struct CachedRecord {
     base: Base,
     state: State,
 }
@@ -392,7 +392,7 @@ impl WebStore {
                 Some(image) => {
                     self.removed.remove(name);
                     let state = State::Newest(Arc::clone(image));
-                    self.held.insert(*name, Held { base, state });
+                    self.held.insert(*name, CachedRecord { base, state });
                 }
                 None => {
                     self.held.remove(name);
@@ -423,7 +423,7 @@ impl WebStore {
                 _ => State::Bad(entry.bad_by_frame),
             };
             let base = entry.base;
-            self.held.insert(name, Held { base, state });
+            self.held.insert(name, CachedRecord { base, state });
             scan.records.push((name, entry.found));
         }
         scan
@@ -433,7 +433,7 @@ impl WebStore {
 /// Encodes a record's change, as a delta if possible.
 fn cell(
     name: RecordName,
-    held: Option<&Held>,
+    held: Option<&CachedRecord>,
     image: &Arc<dyn Image>,
 ) -> Result<CellChange, StoreError> {
     let delta = held.and_then(|_| image.delta());

@@ -12,7 +12,7 @@ use wasm_bindgen_futures::JsFuture;
 use web_sys::{Event, IdbKeyRange, IdbObjectStore};
 
 use crate::idb::{Health, Idb, answer, value, words};
-use crate::lock::Held as Lock;
+use crate::lock::Lock;
 use crate::platform::indexed_db;
 use crate::store::database_name;
 

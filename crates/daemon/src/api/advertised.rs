@@ -7,7 +7,7 @@ use tokio::task::spawn_blocking;
 use utoipa::ToSchema;
 
 use super::error::{ApiError, Refused};
-use super::extract::{Answer, Asked};
+use super::extract::{Answer, JsonRequest};
 use super::json::Json;
 use super::object::Object;
 use super::state::Shared;
@@ -29,7 +29,7 @@ pub struct AdvertisedReport {
     responses((status = 200, description = "success", body = AdvertisedReport), Refused))]
 pub(super) async fn advertise(
     State(daemon): Shared,
-    asked: Asked<PeerRequest>,
+    asked: JsonRequest<PeerRequest>,
 ) -> Answer<AdvertisedReport> {
     let Json(Object(PeerRequest { url })) = asked?;
     let urls = peer_url(&url).map_err(|cause| ApiError::BadPeerUrl { cause })?;

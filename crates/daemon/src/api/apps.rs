@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::error::{ApiError, Refused};
-use super::extract::{Answer, Asked, bad_request};
+use super::extract::{Answer, JsonRequest, bad_request};
 use super::json::Json;
 use super::object::Object;
 use super::queue_status::AppReport;
@@ -135,7 +135,7 @@ pub(super) async fn list_apps(State(daemon): Shared) -> Answer<AppsReport> {
     responses((status = 200, description = "the declaration is durable", body = AppChanged), Refused))]
 pub(super) async fn add_app(
     State(daemon): Shared,
-    asked: Asked<AddAppRequest>,
+    asked: JsonRequest<AddAppRequest>,
 ) -> Answer<AppChanged> {
     let Json(Object(request)) = asked?;
     let apps = daemon.node.apps();
@@ -147,7 +147,7 @@ pub(super) async fn add_app(
     responses((status = 200, description = "the removal is durable", body = AppChanged), Refused))]
 pub(super) async fn remove_app(
     State(daemon): Shared,
-    asked: Asked<AppNameRequest>,
+    asked: JsonRequest<AppNameRequest>,
 ) -> Answer<AppChanged> {
     let Json(Object(AppNameRequest { name })) = asked?;
     daemon.node.apps().remove(&name).await?;
@@ -159,7 +159,7 @@ pub(super) async fn remove_app(
     responses((status = 200, description = "the old token no longer works", body = AppChanged), Refused))]
 pub(super) async fn replace_app_token(
     State(daemon): Shared,
-    asked: Asked<AppNameRequest>,
+    asked: JsonRequest<AppNameRequest>,
 ) -> Answer<AppChanged> {
     let Json(Object(AppNameRequest { name })) = asked?;
     let token = daemon.node.apps().replace_token(&name).await?;

@@ -15,7 +15,7 @@ use tokio::task::spawn_blocking;
 
 use super::caller::Caller;
 use super::error::{ApiError, Refused};
-use super::extract::{Answer, Asked};
+use super::extract::{Answer, JsonRequest};
 use super::json::Json;
 use super::object::Object;
 use super::state::{Shared, stopped};
@@ -84,7 +84,7 @@ impl BackupLine {
 pub(super) async fn backup(
     State(daemon): Shared,
     caller: Caller,
-    asked: Asked<BackupRequest>,
+    asked: JsonRequest<BackupRequest>,
 ) -> Answer<BackupReport> {
     let Json(Object(BackupRequest { path })) = asked?;
     let to = PathBuf::from(&path);
@@ -107,7 +107,7 @@ pub(super) async fn backup(
         body = String, content_type = "application/octet-stream"), Refused))]
 pub(super) async fn stream_backup(
     State(daemon): Shared,
-    asked: Asked<Nothing>,
+    asked: JsonRequest<Nothing>,
 ) -> Result<Response, ApiError> {
     let Json(Object(Nothing {})) = asked?;
     let (sender, mut pieces) = mpsc::channel(PIECES_MAX);

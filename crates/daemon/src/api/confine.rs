@@ -118,7 +118,7 @@ impl Confiner {
         let app = match self.daemon.node.app_of_token(token).await {
             Ok(Some(app)) => app,
             Ok(None) => {
-                self.daemon.turned.count(&ApiError::NoToken);
+                self.daemon.refusals.count(&ApiError::NoToken);
                 return Err(ApiError::NoToken);
             }
             // The caller is not known yet, so it learns no details.

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::error::{ApiError, Refused};
-use super::extract::{Answer, Asked};
+use super::extract::{Answer, JsonRequest};
 use super::handlers;
 use super::json::Json;
 use super::object::Object;
@@ -189,7 +189,10 @@ pub(super) async fn list(State(daemon): Shared) -> Answer<ContactsReport> {
 /// Adds or renames a contact.
 #[utoipa::path(post, path = "/v1/contacts", operation_id = "add_contact", request_body = AddContactRequest,
     responses((status = 200, description = "the contact", body = ContactChanged), Refused))]
-pub(super) async fn add(daemon: Shared, asked: Asked<AddContactRequest>) -> Answer<ContactChanged> {
+pub(super) async fn add(
+    daemon: Shared,
+    asked: JsonRequest<AddContactRequest>,
+) -> Answer<ContactChanged> {
     let Json(Object(AddContactRequest {
         name,
         mut peer,
@@ -215,7 +218,10 @@ pub(super) async fn add(daemon: Shared, asked: Asked<AddContactRequest>) -> Answ
 /// Removes a contact's name. A blocked account stays blocked.
 #[utoipa::path(delete, path = "/v1/contacts", operation_id = "remove_contact", request_body = ContactRequest,
     responses((status = 200, description = "the account", body = ContactChanged), Refused))]
-pub(super) async fn remove(daemon: Shared, asked: Asked<ContactRequest>) -> Answer<ContactChanged> {
+pub(super) async fn remove(
+    daemon: Shared,
+    asked: JsonRequest<ContactRequest>,
+) -> Answer<ContactChanged> {
     let Json(Object(ContactRequest { peer })) = asked?;
     daemon.edit_contact(ContactEdit::Remove, &peer).await
 }
@@ -223,7 +229,10 @@ pub(super) async fn remove(daemon: Shared, asked: Asked<ContactRequest>) -> Answ
 /// Refuses an account's messages, mail and reference calls, and hides its group posts.
 #[utoipa::path(post, path = "/v1/contacts/block", request_body = ContactRequest,
     responses((status = 200, description = "the account", body = ContactChanged), Refused))]
-pub(super) async fn block(daemon: Shared, asked: Asked<ContactRequest>) -> Answer<ContactChanged> {
+pub(super) async fn block(
+    daemon: Shared,
+    asked: JsonRequest<ContactRequest>,
+) -> Answer<ContactChanged> {
     let Json(Object(ContactRequest { peer })) = asked?;
     daemon.edit_contact(ContactEdit::Block, &peer).await
 }
@@ -233,7 +242,7 @@ pub(super) async fn block(daemon: Shared, asked: Asked<ContactRequest>) -> Answe
     responses((status = 200, description = "the account", body = ContactChanged), Refused))]
 pub(super) async fn unblock(
     daemon: Shared,
-    asked: Asked<ContactRequest>,
+    asked: JsonRequest<ContactRequest>,
 ) -> Answer<ContactChanged> {
     let Json(Object(ContactRequest { peer })) = asked?;
     daemon.edit_contact(ContactEdit::Unblock, &peer).await

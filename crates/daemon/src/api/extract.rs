@@ -20,7 +20,7 @@ pub(super) const REQUEST_MAX_BYTES: usize = 256 << 10;
 pub(super) type Answer<T> = Result<Json<T>, ApiError>;
 
 /// A request's body, or why it is invalid.
-pub(super) type Asked<T> = Result<Json<Object<T>>, ApiError>;
+pub(super) type JsonRequest<T> = Result<Json<Object<T>>, ApiError>;
 
 pub(super) type Params<T> = Result<Query<T>, QueryRejection>;
 

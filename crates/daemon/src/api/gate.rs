@@ -223,13 +223,13 @@ fn from_other_site(headers: &HeaderMap) -> bool {
 
 /// Counts of the requests that a gate has refused since the node started.
 #[derive(Debug, Default)]
-pub(super) struct Turned {
+pub(super) struct RefusalCounts {
     host: AtomicU64,
     origin: AtomicU64,
     token: AtomicU64,
 }
 
-impl Turned {
+impl RefusalCounts {
     pub(super) fn count(&self, refused: &ApiError) {
         let counter = match refused {
             ApiError::HostNotAllowed => &self.host,
@@ -256,7 +256,7 @@ impl Turned {
 #[derive(Debug, Clone)]
 pub(super) struct Guard {
     pub(super) gate: Arc<Gate>,
-    pub(super) turned: Arc<Turned>,
+    pub(super) refusals: Arc<RefusalCounts>,
     /// Whether the routes behind it check applications' tokens. A standby cannot.
     pub(super) confines_apps: bool,
 }
@@ -271,7 +271,7 @@ impl Guard {
         match checked {
             Ok(()) => next.run(request).await,
             Err(refused) => {
-                self.turned.count(&refused);
+                self.refusals.count(&refused);
                 refused.into_response()
             }
         }

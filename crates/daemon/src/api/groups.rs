@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use utoipa::ToSchema;
 
 use super::error::{ApiError, Refused};
-use super::extract::{Answer, Asked, bytes, idempotency_key};
+use super::extract::{Answer, JsonRequest, bytes, idempotency_key};
 use super::json::Json;
 use super::object::Object;
 use super::state::Shared;
@@ -328,7 +328,7 @@ pub(super) async fn list(State(daemon): Shared) -> Answer<GroupsReport> {
     responses((status = 200, description = "success", body = GroupReport), Refused))]
 pub(super) async fn create(
     State(daemon): Shared,
-    asked: Asked<CreateGroupRequest>,
+    asked: JsonRequest<CreateGroupRequest>,
 ) -> Answer<GroupReport> {
     let Json(Object(CreateGroupRequest { name, hosts })) = asked?;
     let hosts: Result<Vec<_>, _> = hosts.iter().map(|host| daemon.resolve(host)).collect();
@@ -341,7 +341,7 @@ pub(super) async fn create(
     responses((status = 200, description = "success", body = InvitedReport), Refused))]
 pub(super) async fn invite(
     State(daemon): Shared,
-    asked: Asked<InviteGroupRequest>,
+    asked: JsonRequest<InviteGroupRequest>,
 ) -> Answer<InvitedReport> {
     let Json(Object(asked)) = asked?;
     let (group, _) = named(&daemon.node, &asked.group).await?;
@@ -377,7 +377,7 @@ pub(super) async fn invite(
     responses((status = 200, description = "success", body = GroupReport), Refused))]
 pub(super) async fn remove(
     State(daemon): Shared,
-    asked: Asked<RemoveGroupRequest>,
+    asked: JsonRequest<RemoveGroupRequest>,
 ) -> Answer<GroupReport> {
     let Json(Object(asked)) = asked?;
     let (group, _) = named(&daemon.node, &asked.group).await?;
@@ -390,7 +390,7 @@ pub(super) async fn remove(
     responses((status = 200, description = "success", body = GroupReport), Refused))]
 pub(super) async fn join(
     State(daemon): Shared,
-    asked: Asked<JoinGroupRequest>,
+    asked: JsonRequest<JoinGroupRequest>,
 ) -> Answer<GroupReport> {
     let Json(Object(JoinGroupRequest { ticket, name })) = asked?;
     let ticket: GroupTicket = ticket.parse().map_err(ApiError::GroupTicket)?;
@@ -409,7 +409,7 @@ pub(super) async fn join(
 pub(super) async fn post(
     State(daemon): Shared,
     headers: HeaderMap,
-    asked: Asked<PostRequest>,
+    asked: JsonRequest<PostRequest>,
 ) -> Answer<PostedReport> {
     let Json(Object(PostRequest { group, bodies })) = asked?;
     let (group, _) = named(&daemon.node, &group).await?;
@@ -431,7 +431,7 @@ pub(super) async fn post(
     responses((status = 200, description = "success", body = PageReport), Refused))]
 pub(super) async fn read(
     State(daemon): Shared,
-    asked: Asked<ReadGroupRequest>,
+    asked: JsonRequest<ReadGroupRequest>,
 ) -> Answer<PageReport> {
     let Json(Object(ReadGroupRequest { group, from, most })) = asked?;
     let (group, _) = named(&daemon.node, &group).await?;
@@ -447,7 +447,7 @@ pub(super) async fn read(
     responses((status = 200, description = "success", body = FollowLine, content_type = "application/x-ndjson"), Refused))]
 pub(super) async fn follow(
     State(daemon): Shared,
-    asked: Asked<ReadGroupRequest>,
+    asked: JsonRequest<ReadGroupRequest>,
 ) -> Result<Response, ApiError> {
     let Json(Object(ReadGroupRequest { group, from, .. })) = asked?;
     let (group, _) = named(&daemon.node, &group).await?;
@@ -467,7 +467,7 @@ pub(super) async fn follow(
     responses((status = 200, description = "success", body = SyncedReport), Refused))]
 pub(super) async fn sync(
     State(daemon): Shared,
-    asked: Asked<GroupRequest>,
+    asked: JsonRequest<GroupRequest>,
 ) -> Answer<SyncedReport> {
     let Json(Object(GroupRequest { group, host })) = asked?;
     let (group, _) = named(&daemon.node, &group).await?;
@@ -500,7 +500,10 @@ pub(super) async fn sync(
 /// Estimates the cost of a sync without transferring posts.
 #[utoipa::path(post, path = "/v1/groups/plan", request_body = GroupRequest,
     responses((status = 200, description = "success", body = PlanReport), Refused))]
-pub(super) async fn plan(State(daemon): Shared, asked: Asked<GroupRequest>) -> Answer<PlanReport> {
+pub(super) async fn plan(
+    State(daemon): Shared,
+    asked: JsonRequest<GroupRequest>,
+) -> Answer<PlanReport> {
     let Json(Object(GroupRequest { group, host })) = asked?;
     let (group, _) = named(&daemon.node, &group).await?;
     let host = host.as_deref().map(|it| daemon.resolve(it)).transpose()?;
@@ -524,7 +527,7 @@ pub(super) async fn plan(State(daemon): Shared, asked: Asked<GroupRequest>) -> A
     responses((status = 200, description = "success", body = RefusedPostsReport), Refused))]
 pub(super) async fn refused(
     State(daemon): Shared,
-    asked: Asked<GroupRequest>,
+    asked: JsonRequest<GroupRequest>,
 ) -> Answer<RefusedPostsReport> {
     let Json(Object(GroupRequest { group, .. })) = asked?;
     let (group, _) = named(&daemon.node, &group).await?;
@@ -541,7 +544,10 @@ pub(super) async fn refused(
 /// Leaves a group and deletes its local posts.
 #[utoipa::path(post, path = "/v1/groups/leave", request_body = GroupRequest,
     responses((status = 200, description = "success", body = LeftReport), Refused))]
-pub(super) async fn leave(State(daemon): Shared, asked: Asked<GroupRequest>) -> Answer<LeftReport> {
+pub(super) async fn leave(
+    State(daemon): Shared,
+    asked: JsonRequest<GroupRequest>,
+) -> Answer<LeftReport> {
     let Json(Object(GroupRequest { group, .. })) = asked?;
     let (group, view) = named(&daemon.node, &group).await?;
     group.leave().await?;

@@ -12,7 +12,7 @@ use utoipa::IntoParams;
 
 use super::delivery::keyed;
 use super::error::{ApiError, Refused};
-use super::extract::{Answer, Asked, Params, bytes, idempotency_key};
+use super::extract::{Answer, JsonRequest, Params, bytes, idempotency_key};
 use super::json::Json;
 use super::metrics::METRICS_CONTENT_TYPE;
 use super::mode::{FullHealthReport, ModeName};
@@ -64,7 +64,7 @@ pub(super) async fn log(State(daemon): Shared) -> Answer<LogReport> {
 /// Changes the log filter until the node restarts.
 #[utoipa::path(put, path = "/v1/log", request_body = LogRequest,
     responses((status = 200, description = "success", body = LogReport), Refused))]
-pub(super) async fn set_log(state: Shared, asked: Asked<LogRequest>) -> Answer<LogReport> {
+pub(super) async fn set_log(state: Shared, asked: JsonRequest<LogRequest>) -> Answer<LogReport> {
     let Json(Object(LogRequest { filter })) = asked?;
     let filter = filter
         .parse()
@@ -78,7 +78,7 @@ pub(super) async fn set_log(state: Shared, asked: Asked<LogRequest>) -> Answer<L
     responses((status = 200, description = "success", body = DelegateeReport), Refused))]
 pub(super) async fn rotate(
     State(daemon): Shared,
-    asked: Asked<Nothing>,
+    asked: JsonRequest<Nothing>,
 ) -> Answer<DelegateeReport> {
     let Json(Object(Nothing {})) = asked?;
     daemon.node.rotate_delegatee().await?;
@@ -88,7 +88,10 @@ pub(super) async fn rotate(
 /// Loads the delegation that `overlane key accept` installed, and signs with it from now on.
 #[utoipa::path(post, path = "/v1/key/renew", request_body = Nothing,
     responses((status = 200, description = "success", body = DelegateeReport), Refused))]
-pub(super) async fn renew(State(daemon): Shared, asked: Asked<Nothing>) -> Answer<DelegateeReport> {
+pub(super) async fn renew(
+    State(daemon): Shared,
+    asked: JsonRequest<Nothing>,
+) -> Answer<DelegateeReport> {
     let Json(Object(Nothing {})) = asked?;
     daemon.renew().await?;
     Ok(Json(delegatee(&daemon)))
@@ -157,7 +160,7 @@ pub(super) async fn bounds(State(daemon): Shared) -> Answer<BoundsReport> {
 pub(super) async fn send(
     State(daemon): Shared,
     headers: HeaderMap,
-    asked: Asked<SendRequest>,
+    asked: JsonRequest<SendRequest>,
 ) -> Result<Response, ApiError> {
     let Json(Object(asked)) = asked?;
     let Some(key) = idempotency_key(&headers)? else {
@@ -179,7 +182,10 @@ pub(super) async fn send(
 /// `/v1/offer_again`; `hold` and `receipt_ms` belong in that request.
 #[utoipa::path(post, path = "/v1/sign", request_body = SendRequest,
     responses((status = 200, description = "the signed transaction", body = SendReceipt), Refused))]
-pub(super) async fn sign(State(daemon): Shared, asked: Asked<SendRequest>) -> Answer<SendReceipt> {
+pub(super) async fn sign(
+    State(daemon): Shared,
+    asked: JsonRequest<SendRequest>,
+) -> Answer<SendReceipt> {
     let Json(Object(asked)) = asked?;
     let destination = daemon.destination(&asked.destination).await?;
     let body = bytes("body", &asked.body)?;
@@ -244,7 +250,7 @@ pub(super) struct OfferParams {
 pub(super) async fn offer_again(
     State(daemon): Shared,
     params: Params<OfferParams>,
-    asked: Asked<OfferAgainRequest>,
+    asked: JsonRequest<OfferAgainRequest>,
 ) -> Answer<SendReceipt> {
     let Query(OfferParams { hold }) = params?;
     let Json(Object(asked)) = asked?;
@@ -287,7 +293,7 @@ pub(super) async fn peers(State(daemon): Shared) -> Answer<FullPeersReport> {
     responses((status = 200, description = "success", body = PingReport), Refused))]
 pub(super) async fn ping(
     State(daemon): Shared,
-    asked: Asked<DestinationRequest>,
+    asked: JsonRequest<DestinationRequest>,
 ) -> Answer<PingReport> {
     let Json(Object(asked)) = asked?;
     let to = daemon.resolve(&asked.destination)?;
@@ -304,7 +310,7 @@ pub(super) async fn ping(
     responses((status = 200, description = "success", body = RouteReport), Refused))]
 pub(super) async fn route(
     State(daemon): Shared,
-    asked: Asked<DestinationRequest>,
+    asked: JsonRequest<DestinationRequest>,
 ) -> Answer<RouteReport> {
     let Json(Object(asked)) = asked?;
     let to = daemon.resolve(&asked.destination)?;
@@ -317,7 +323,7 @@ pub(super) async fn route(
     responses((status = 200, description = "success", body = PeerChanged), Refused))]
 pub(super) async fn add_peer(
     State(daemon): Shared,
-    asked: Asked<PeerRequest>,
+    asked: JsonRequest<PeerRequest>,
 ) -> Answer<PeerChanged> {
     let url = asked_url(asked)?;
     let _editing = daemon.editing.lock().await;
@@ -336,7 +342,7 @@ pub(super) async fn add_peer(
     responses((status = 200, description = "success", body = PeerChanged), Refused))]
 pub(super) async fn drop_peer(
     State(daemon): Shared,
-    asked: Asked<PeerRequest>,
+    asked: JsonRequest<PeerRequest>,
 ) -> Answer<PeerChanged> {
     let url = asked_url(asked)?;
     let _editing = daemon.editing.lock().await;
@@ -346,7 +352,7 @@ pub(super) async fn drop_peer(
     Ok(Json(PeerChanged { url, changed }))
 }
 
-fn asked_url(asked: Asked<PeerRequest>) -> Result<String, ApiError> {
+fn asked_url(asked: JsonRequest<PeerRequest>) -> Result<String, ApiError> {
     let Json(Object(PeerRequest { url })) = asked?;
     peer_url(&url).map_err(|cause| ApiError::BadPeerUrl { cause })
 }

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep_until};
 use utoipa::ToSchema;
 
 use super::error::{ApiError, Refused};
-use super::extract::{Answer, Asked};
+use super::extract::{Answer, JsonRequest};
 use super::json::Json;
 use super::object::Object;
 use super::report;
@@ -195,7 +195,7 @@ pub(super) async fn fetch(State(daemon): Shared) -> Answer<InboxReport> {
     responses((status = 200, description = "success", body = TakenMessage), Refused))]
 pub(super) async fn take(
     State(daemon): Shared,
-    asked: Asked<TakeMailRequest>,
+    asked: JsonRequest<TakeMailRequest>,
 ) -> Answer<TakenMessage> {
     let Json(Object(TakeMailRequest { digest, wait_ms })) = asked?;
     let digest = digest.map(|text| parse_digest(&text)).transpose()?;

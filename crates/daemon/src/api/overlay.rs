@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::error::{ApiError, Refused};
-use super::extract::{Answer, Asked};
+use super::extract::{Answer, JsonRequest};
 use super::json::Json;
 use super::object::Object;
 use super::state::{Daemon, Edit, Shared};
@@ -200,7 +200,7 @@ pub(super) async fn show_overlay(State(daemon): Shared) -> Json<OverlayReport> {
     responses((status = 200, description = "The invitation is saved", body = InviteReport), Refused))]
 pub(super) async fn invite_member(
     State(daemon): Shared,
-    asked: Asked<InviteRequest>,
+    asked: JsonRequest<InviteRequest>,
 ) -> Answer<InviteReport> {
     let Json(Object(request)) = asked?;
     let mut options = InviteOptions::default();
@@ -222,7 +222,7 @@ pub(super) async fn invite_member(
     responses((status = 200, description = "The node is dialling the owner", body = PeerChanged), Refused))]
 pub(super) async fn join_overlay(
     State(daemon): Shared,
-    asked: Asked<JoinOverlayRequest>,
+    asked: JsonRequest<JoinOverlayRequest>,
 ) -> Answer<PeerChanged> {
     let Json(Object(JoinOverlayRequest { ticket })) = asked?;
     let invitation = ticket.parse::<Invitation>();
@@ -241,7 +241,7 @@ pub(super) async fn join_overlay(
     responses((status = 200, description = "The overlay after the removal", body = OverlayReport), Refused))]
 pub(super) async fn remove_member(
     State(daemon): Shared,
-    asked: Asked<RemoveMemberRequest>,
+    asked: JsonRequest<RemoveMemberRequest>,
 ) -> Answer<OverlayReport> {
     let Json(Object(RemoveMemberRequest { member })) = asked?;
     let member = daemon.node.resolve(&member)?.did;
@@ -254,7 +254,7 @@ pub(super) async fn remove_member(
     responses((status = 200, description = "The overlay after the revocation", body = OverlayReport), Refused))]
 pub(super) async fn revoke_invitation(
     State(daemon): Shared,
-    asked: Asked<RevokeInvitationRequest>,
+    asked: JsonRequest<RevokeInvitationRequest>,
 ) -> Answer<OverlayReport> {
     let Json(Object(RevokeInvitationRequest { id })) = asked?;
     let id = id.parse().map_err(|_| ApiError::BadRequest {

@@ -18,7 +18,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::caller::Caller;
 use super::error::{ApiError, Refused};
-use super::extract::{Answer, Asked, Params};
+use super::extract::{Answer, JsonRequest, Params};
 use super::json::Json;
 use super::object::Object;
 use super::state::Shared;
@@ -243,7 +243,7 @@ pub(super) async fn list(State(daemon): Shared) -> Answer<ReferencesReport> {
     responses((status = 200, description = "success", body = ReferenceReport), Refused))]
 pub(super) async fn revoke(
     State(daemon): Shared,
-    asked: Asked<RevokeRequest>,
+    asked: JsonRequest<RevokeRequest>,
 ) -> Answer<ReferenceReport> {
     let Json(Object(asked)) = asked?;
     let of = daemon.node.restore(Token(asked.number)).await?;
@@ -262,7 +262,7 @@ pub(super) async fn revoke(
     responses((status = 200, description = "success", body = ReferenceReport), Refused))]
 pub(super) async fn drop(
     State(daemon): Shared,
-    asked: Asked<DropRequest>,
+    asked: JsonRequest<DropRequest>,
 ) -> Answer<ReferenceReport> {
     let Json(Object(DropRequest { number })) = asked?;
     let was = one(&daemon.node, number).await?;
@@ -278,7 +278,7 @@ pub(super) async fn share(
     State(daemon): Shared,
     caller: Caller,
     params: Params<ShareParams>,
-    asked: Asked<ShareRequest>,
+    asked: JsonRequest<ShareRequest>,
 ) -> Answer<SharedContent> {
     let Query(ShareParams { identity }) = params?;
     let Json(Object(ShareRequest { path })) = asked?;
@@ -320,7 +320,7 @@ pub(super) async fn offer(
     responses((status = 200, description = "success", body = TicketReport), Refused))]
 pub(super) async fn share_ticket(
     State(daemon): Shared,
-    asked: Asked<TicketRequest>,
+    asked: JsonRequest<TicketRequest>,
 ) -> Answer<TicketReport> {
     let Json(Object(TicketRequest { number })) = asked?;
     let ticket = share::ticket(&daemon.node, Token(number)).await?;
@@ -339,7 +339,7 @@ pub(super) async fn share_ticket(
 pub(super) async fn fetch(
     State(daemon): Shared,
     params: Params<FetchParams>,
-    asked: Asked<FetchRequest>,
+    asked: JsonRequest<FetchRequest>,
 ) -> Result<Response, ApiError> {
     let Query(params) = params?;
     let raw = params.raw.unwrap_or_default();

@@ -85,7 +85,7 @@ impl LocalApi {
             dashboard: Default::default(),
             editing: Mutex::new(()),
             tcp: OnceLock::new(),
-            turned: Arc::default(),
+            refusals: Arc::default(),
             admissions: Admissions::new(),
             renewal: OnceLock::new(),
             serve_tcp,
@@ -315,7 +315,7 @@ fn serve_tcp(daemon: &Arc<Daemon>, listener: TcpListener, gate: Gate) {
     let stopping = daemon.stopping.clone();
     let guard = Guard {
         gate: Arc::new(gate),
-        turned: Arc::clone(&daemon.turned),
+        refusals: Arc::clone(&daemon.refusals),
         confines_apps: true,
     };
     let guarded = middleware::from_fn_with_state(guard.clone(), gate::guard);

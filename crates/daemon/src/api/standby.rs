@@ -57,7 +57,7 @@ impl StandbyApi {
     pub fn serve_tcp(&self, listener: TcpListener, gate: Gate) {
         let guard = Guard {
             gate: Arc::new(gate),
-            turned: Arc::default(),
+            refusals: Arc::default(),
             confines_apps: false,
         };
         let guarded = middleware::from_fn_with_state(guard, gate::guard);

@@ -32,7 +32,7 @@ impl Daemon {
             mail_failed,
             mail,
             api: self.tcp.get().cloned(),
-            api_refused: self.turned.counts(),
+            api_refused: self.refusals.counts(),
             ..report::status(&account, home, store, &links, &status)
         })
     }

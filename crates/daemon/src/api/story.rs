@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::error::{ApiError, Refused};
-use super::extract::{Answer, Asked};
+use super::extract::{Answer, JsonRequest};
 use super::json::Json;
 use super::names::ClassName;
 use super::object::Object;
@@ -105,7 +105,7 @@ pub struct FactReport {
     responses((status = 200, description = "success", body = TransactionReport), Refused))]
 pub(super) async fn explain(
     State(daemon): Shared,
-    asked: Asked<ExplainRequest>,
+    asked: JsonRequest<ExplainRequest>,
 ) -> Answer<TransactionReport> {
     let Json(Object(ExplainRequest {
         of,

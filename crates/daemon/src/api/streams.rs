@@ -15,7 +15,7 @@ use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{broadcast, watch};
 
 use super::error::{ApiError, Refused};
-use super::extract::Asked;
+use super::extract::JsonRequest;
 use super::json::{Json, to_json};
 use super::object::Object;
 use super::report;
@@ -107,7 +107,7 @@ impl Watcher {
     responses((status = 200, description = "success", body = Option<TakenMessage>), Refused))]
 pub(super) async fn take(
     State(daemon): State<Arc<Daemon>>,
-    asked: Asked<TakeRequest>,
+    asked: JsonRequest<TakeRequest>,
 ) -> Result<Json<Option<TakenMessage>>, ApiError> {
     let Json(Object(TakeRequest { watch })) = asked?;
     daemon.watching.check(watch)?;

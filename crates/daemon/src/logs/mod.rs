@@ -32,7 +32,7 @@ pub const LINES_KEPT_MAX_BYTES: usize = 256 * 1024;
 pub struct Logs {
     reload: reload::Handle<Targets, Registry>,
     filter: Arc<Mutex<LogFilter>>,
-    kept: Arc<Mutex<Kept>>,
+    kept: Arc<Mutex<RecentLines>>,
     redactor: Arc<Redactor>,
 }
 
@@ -44,12 +44,12 @@ impl std::fmt::Debug for Logs {
 
 /// The latest lines. They are always redacted, even if standard error is not.
 #[derive(Debug, Default)]
-struct Kept {
+struct RecentLines {
     lines: VecDeque<String>,
     bytes: usize,
 }
 
-impl Kept {
+impl RecentLines {
     fn keep(&mut self, line: String) {
         self.bytes = self.bytes.saturating_add(line.len());
         self.lines.push_back(line);
@@ -71,7 +71,7 @@ impl Logs {
         let key = getrandom::fill(&mut key).is_ok().then_some(key);
         let folder = std::env::var("HOME").ok();
         let redactor = Arc::new(Redactor::new(key, folder));
-        let kept: Arc<Mutex<Kept>> = Arc::default();
+        let kept: Arc<Mutex<RecentLines>> = Arc::default();
         let writer = Writer {
             kept: Arc::clone(&kept),
             redactor: Arc::clone(&redactor),
@@ -125,7 +125,7 @@ fn held<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
 /// Makes a line for each event.
 #[derive(Debug)]
 struct Writer {
-    kept: Arc<Mutex<Kept>>,
+    kept: Arc<Mutex<RecentLines>>,
     redactor: Arc<Redactor>,
     shows_all: bool,
     json: bool,
@@ -199,7 +199,7 @@ mod tests {
 
     #[test]
     fn kept_lines_are_bounded_in_number_and_bytes() {
-        let mut kept = Kept::default();
+        let mut kept = RecentLines::default();
         for number in 0..LINES_KEPT_MAX + 5 {
             kept.keep(number.to_string());
         }

@@ -19,7 +19,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use super::args::Run;
 use super::config::sources_with;
 use super::output::{Done, Failure, Output, Text, size};
-use super::service::{self, Told};
+use super::service::{self, ReadyGuard};
 use super::{identity, keys, no_runtime, standby};
 
 /// The daemon's startup report.
@@ -141,7 +141,7 @@ pub(super) struct Daemon<'a> {
     config: Config,
     tcp: Tcp,
     logs: Logs,
-    manager: Option<Told>,
+    manager: Option<ReadyGuard>,
 }
 
 /// A running node whose API is not served yet.
@@ -221,7 +221,7 @@ impl Daemon<'_> {
         };
         let mut ended = Ended::Asked;
         if told.is_ok() {
-            let manager = self.manager.get_or_insert_with(Told::up);
+            let manager = self.manager.get_or_insert_with(ReadyGuard::up);
             tokio::select! {
                 () = self.stop.asked() => self.manager = None,
                 () = node.ended() => ended = Ended::ByItself,

@@ -9,9 +9,9 @@ use sd_notify::NotifyState;
 use super::output::Failure;
 
 /// A guard for the running node, which reports shutdown to the manager when dropped.
-pub(super) struct Told;
+pub(super) struct ReadyGuard;
 
-impl Told {
+impl ReadyGuard {
     /// Reports that the node is ready.
     pub(super) fn up() -> Self {
         say(&[NotifyState::Ready]);
@@ -35,7 +35,7 @@ impl Told {
     }
 }
 
-impl Drop for Told {
+impl Drop for ReadyGuard {
     fn drop(&mut self) {
         say(&[NotifyState::Stopping]);
     }

@@ -30,7 +30,7 @@ pub(crate) struct HandOver {
 
 /// A message that was given to the application. Dropping this acknowledges it.
 #[derive(Debug)]
-pub(crate) struct Handed {
+pub(crate) struct AckGuard {
     client: QueueClient,
     id: MessageId,
     /// Its handler did not finish, so it stays in the queue for a consumer that acknowledges.
@@ -38,7 +38,7 @@ pub(crate) struct Handed {
     _slot: Option<OwnedSemaphorePermit>,
 }
 
-impl Drop for Handed {
+impl Drop for AckGuard {
     fn drop(&mut self) {
         let how = if self.failed {
             Disposition::Fail
@@ -80,9 +80,9 @@ impl HandOver {
         &self,
         message: &QueuedMessage,
         slot: Option<OwnedSemaphorePermit>,
-    ) -> Option<(Delivery, Handed)> {
+    ) -> Option<(Delivery, AckGuard)> {
         let (id, delivery) = (message.id, message.to_delivery());
-        let handed = Handed {
+        let handed = AckGuard {
             client: self.client.clone(),
             id,
             failed: delivery.is_err(),
@@ -95,7 +95,7 @@ impl HandOver {
     }
 
     /// `None` once the node has stopped. It waits while the queue store has failed.
-    pub(crate) async fn next(&self) -> Option<(Delivery, Handed)> {
+    pub(crate) async fn next(&self) -> Option<(Delivery, AckGuard)> {
         loop {
             let slot = Arc::clone(&self.slots).acquire_owned().await.ok();
             let request = self.request(filter(false, None), true);

@@ -4,7 +4,7 @@
 //! Each message keeps its slot in the peer until its handler finishes, so the peer's limit bounds
 //! both running and queued messages.
 
-mod desk;
+mod scheduler;
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -14,10 +14,10 @@ use overlane_peer::Delivery;
 use tokio::task::{AbortHandle, Id, JoinError, JoinSet};
 use tokio::time::{Duration, Instant, sleep_until};
 
-use crate::messages::{Ended, Messages, Place};
+use crate::messages::{Messages, SlotGuard, SlotOutcome};
 
-pub use desk::HANDLER_DEADLINE_MS;
-use desk::{Desk, Work, WorkId};
+pub use scheduler::HANDLER_DEADLINE_MS;
+use scheduler::{Scheduler, Work, WorkId};
 
 impl Messages {
     /// Loses a message whose handler fails; use [`Receiver`](crate::delivery::Receiver) instead.
@@ -39,15 +39,15 @@ impl Messages {
         F: Future<Output = ()> + Send + 'static,
     {
         let next = || async {
-            let (delivery, place) = self.next_held().await?;
+            let (delivery, place) = self.next_with_slot().await?;
             Some((delivery.item().stream(), delivery, place))
         };
-        serve(HANDLER_DEADLINE_MS, Steady::default(), next, handler).await;
+        serve(HANDLER_DEADLINE_MS, Monotonic::default(), next, handler).await;
     }
 }
 
 /// The clock for handler deadlines.
-trait Time {
+trait Clock {
     /// Milliseconds since serving started.
     fn now_ms(&self) -> u64;
 
@@ -55,15 +55,15 @@ trait Time {
 }
 
 /// The system's monotonic clock.
-struct Steady(Instant);
+struct Monotonic(Instant);
 
-impl Default for Steady {
+impl Default for Monotonic {
     fn default() -> Self {
         Self(Instant::now())
     }
 }
 
-impl Time for Steady {
+impl Clock for Monotonic {
     fn now_ms(&self) -> u64 {
         u64::try_from(self.0.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
@@ -80,55 +80,55 @@ impl Time for Steady {
 /// finished.
 async fn serve<T, C, N, G, H, F>(deadline_ms: u64, time: C, next: N, handler: H)
 where
-    C: Time,
+    C: Clock,
     N: Fn() -> G,
-    G: Future<Output = Option<(StreamKey, T, Place)>>,
+    G: Future<Output = Option<(StreamKey, T, SlotGuard)>>,
     H: Fn(T) -> F,
     F: Future<Output = ()> + Send + 'static,
 {
-    let mut hands = Hands::new(deadline_ms, time);
+    let mut runner = Runner::new(deadline_ms, time);
     let mut open = true;
-    while open || !hands.desk.is_idle() {
-        let due_ms = hands.desk.poll_timeout();
+    while open || !runner.scheduler.is_idle() {
+        let due_ms = runner.scheduler.poll_timeout();
         tokio::select! {
             // A handler that has returned counts as finished, even if its deadline has since
             // passed.
             biased;
-            Some(done) = hands.tasks.join_next_with_id() => hands.handle_done(&done),
-            () = hands.time.until(due_ms.unwrap_or_default()), if due_ms.is_some() => {
-                hands.handle_timeout();
+            Some(done) = runner.tasks.join_next_with_id() => runner.handle_done(&done),
+            () = runner.time.until(due_ms.unwrap_or_default()), if due_ms.is_some() => {
+                runner.handle_timeout();
             }
             next = next(), if open => match next {
                 Some((stream, message, place)) => {
-                    let now_ms = hands.time.now_ms();
-                    hands.desk.handle_message(stream, (message, place), now_ms);
+                    let now_ms = runner.time.now_ms();
+                    runner.scheduler.handle_message(stream, (message, place), now_ms);
                 }
                 None => open = false,
             },
         }
-        while let Some(work) = hands.desk.poll_work() {
+        while let Some(work) = runner.scheduler.poll_work() {
             match work {
-                Work::Begin(id, (message, place)) => hands.begin(id, place, handler(message)),
-                Work::End(id) => hands.end(id),
+                Work::Start(id, (message, place)) => runner.begin(id, place, handler(message)),
+                Work::Cancel(id) => runner.end(id),
             }
         }
     }
 }
 
 /// The running handlers and their scheduler.
-struct Hands<T, C> {
+struct Runner<T, C> {
     time: C,
-    desk: Desk<(T, Place)>,
+    scheduler: Scheduler<(T, SlotGuard)>,
     tasks: JoinSet<()>,
-    running: BTreeMap<WorkId, (AbortHandle, Place)>,
+    running: BTreeMap<WorkId, (AbortHandle, SlotGuard)>,
     of: BTreeMap<Id, WorkId>,
 }
 
-impl<T, C: Time> Hands<T, C> {
+impl<T, C: Clock> Runner<T, C> {
     fn new(deadline_ms: u64, time: C) -> Self {
         Self {
             time,
-            desk: Desk::new(deadline_ms),
+            scheduler: Scheduler::new(deadline_ms),
             tasks: JoinSet::new(),
             running: BTreeMap::new(),
             of: BTreeMap::new(),
@@ -138,7 +138,7 @@ impl<T, C: Time> Hands<T, C> {
     fn begin(
         &mut self,
         id: WorkId,
-        place: Place,
+        place: SlotGuard,
         handling: impl Future<Output = ()> + Send + 'static,
     ) {
         let task = self.tasks.spawn(handling);
@@ -151,17 +151,17 @@ impl<T, C: Time> Hands<T, C> {
         if let Some((task, place)) = self.running.remove(&id) {
             task.abort();
             tracing::warn!("a message handler timed out and was cancelled");
-            place.ended(Ended::Late);
+            place.ended(SlotOutcome::Late);
         }
     }
 
     fn handle_timeout(&mut self) {
         let now_ms = self.time.now_ms();
-        self.desk.handle_timeout(now_ms);
+        self.scheduler.handle_timeout(now_ms);
     }
 
     fn handle_done(&mut self, done: &Result<(Id, ()), JoinError>) {
-        let (task, broke) = match done {
+        let (task, panicked) = match done {
             Ok((task, ())) => (*task, false),
             Err(error) => (error.id(), error.is_panic()),
         };
@@ -169,13 +169,17 @@ impl<T, C: Time> Hands<T, C> {
             return;
         };
         if let Some((_, place)) = self.running.remove(&id) {
-            if broke {
+            if panicked {
                 tracing::error!("a message handler panicked; its message is not retried");
             }
-            place.ended(if broke { Ended::Broke } else { Ended::Taken });
+            place.ended(if panicked {
+                SlotOutcome::Panicked
+            } else {
+                SlotOutcome::Taken
+            });
         }
         let now_ms = self.time.now_ms();
-        self.desk.handle_done(id, now_ms);
+        self.scheduler.handle_done(id, now_ms);
     }
 }
 

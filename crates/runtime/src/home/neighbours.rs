@@ -17,9 +17,9 @@ const FILE_MAX_BYTES: u64 = (NEIGHBOURS_MAX * (ADDRESS_MAX_BYTES + 32) + 16) as 
 
 /// `[[did, address], …]`.
 #[derive(Debug, PartialEq, Eq)]
-struct Kept(Vec<Neighbour>);
+struct SavedNeighbours(Vec<Neighbour>);
 
-impl Encode for Kept {
+impl Encode for SavedNeighbours {
     fn encode(&self, writer: &mut Writer) {
         writer.array(self.0.len());
         for neighbour in &self.0 {
@@ -29,7 +29,7 @@ impl Encode for Kept {
     }
 }
 
-impl<'a> Decode<'a> for Kept {
+impl<'a> Decode<'a> for SavedNeighbours {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
         let at = reader.at();
         let count = reader.array()?;
@@ -58,10 +58,10 @@ pub(super) fn read(path: &Path) -> Vec<Neighbour> {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Vec::new(),
         Err(error) => Err(error),
     };
-    let kept = read.map_err(|error| error.to_string());
-    let kept = kept.and_then(|_| from_slice(&bytes).map_err(|error| error.to_string()));
-    match kept {
-        Ok(Kept(neighbours)) => neighbours,
+    let saved = read.map_err(|error| error.to_string());
+    let saved = saved.and_then(|_| from_slice(&bytes).map_err(|error| error.to_string()));
+    match saved {
+        Ok(SavedNeighbours(neighbours)) => neighbours,
         Err(cause) => {
             tracing::warn!(path = %path.display(), cause, "cannot load the saved neighbour addresses");
             Vec::new()
@@ -70,7 +70,7 @@ pub(super) fn read(path: &Path) -> Vec<Neighbour> {
 }
 
 pub(super) fn encode(neighbours: &[Neighbour]) -> Vec<u8> {
-    to_vec(&Kept(
+    to_vec(&SavedNeighbours(
         neighbours.iter().take(NEIGHBOURS_MAX).copied().collect(),
     ))
 }

@@ -113,16 +113,16 @@ fn reply(outcome: Outcome<Ref>) -> Result<Reply, CallError> {
             refs: vec![Ok(of)],
         }),
         Outcome::Data(body) => {
-            let (bytes, refs) = spoken(body);
+            let (bytes, refs) = split_body(body);
             Ok(Reply { bytes, refs })
         }
-        Outcome::Rejected(body) => Err(CallError::Refused(spoken(body).0)),
+        Outcome::Rejected(body) => Err(CallError::Refused(split_body(body).0)),
         Outcome::Broken { reason, error } => Err(CallError::Broken(TakenBack::new(reason, &error))),
     }
 }
 
 /// Splits a body into its bytes and its references.
-pub(crate) fn spoken(body: Body<Ref>) -> (Bytes, Vec<Result<Ref, TakenBack>>) {
+pub(crate) fn split_body(body: Body<Ref>) -> (Bytes, Vec<Result<Ref, TakenBack>>) {
     let slots = body.slots.into_iter().map(|slot| match slot {
         Slot::Ref(of) => Ok(of),
         Slot::Broken(reason) => Err(TakenBack::new(reason, &[])),

@@ -13,7 +13,7 @@ use overlane_relay::refs::wire::{Hardness, Reason};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 use super::{ASKS_MAX, Pending, RefState, ReferenceError, Service, Token};
-use crate::runtime::{Command, Given};
+use crate::runtime::{Command, ReferenceReply};
 
 /// A reference to a local or remote service. Clones share it, and it is released when the last
 /// clone is dropped.
@@ -75,7 +75,7 @@ impl Ref {
         let mut holds = refs.to_vec();
         holds.push(self.clone());
         match self.inner.shared.ask(ask, None, holds).await? {
-            Given::Pending(pending) => Ok(pending),
+            ReferenceReply::Pending(pending) => Ok(pending),
             _ => Err(ReferenceError::Closed),
         }
     }
@@ -122,7 +122,7 @@ impl Ref {
             note: note.to_vec(),
         };
         match self.inner.shared.ask(ask, None, vec![self.clone()]).await? {
-            Given::Token(token) => Ok(token),
+            ReferenceReply::Token(token) => Ok(token),
             _ => Err(ReferenceError::Closed),
         }
     }
@@ -257,7 +257,7 @@ impl Shared {
         ask: Ask,
         service: Option<Arc<dyn Service>>,
         holds: Vec<Ref>,
-    ) -> Result<Given, ReferenceError> {
+    ) -> Result<ReferenceReply, ReferenceError> {
         let place = self.asks.acquire().await;
         let _place = place.map_err(|_| ReferenceError::Closed)?;
         self.ask_at_once(ask, service, holds).await
@@ -269,7 +269,7 @@ impl Shared {
         ask: Ask,
         service: Option<Arc<dyn Service>>,
         holds: Vec<Ref>,
-    ) -> Result<Given, ReferenceError> {
+    ) -> Result<ReferenceReply, ReferenceError> {
         let (reply, answer) = oneshot::channel();
         let commands = self.commands.upgrade().ok_or(ReferenceError::Closed)?;
         let command = Command::References(Box::new(crate::runtime::Request {

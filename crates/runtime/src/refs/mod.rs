@@ -27,7 +27,7 @@ pub use overlane_peer::refs::{
 pub use overlane_relay::refs::wire::{FRAME_MAX_BYTES, REFS_PER_BODY_MAX, Reason};
 
 pub(crate) use blocks::{Blocks, SendBlocks};
-pub(crate) use call::spoken;
+pub(crate) use call::split_body;
 pub(crate) use handle::{Dropped, STALE_HANDLE, Shared};
 pub(crate) use service::serve;
 

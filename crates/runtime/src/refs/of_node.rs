@@ -11,7 +11,7 @@ use super::{
 };
 use crate::error::NodeError;
 use crate::node::Node;
-use crate::runtime::Given;
+use crate::runtime::ReferenceReply;
 
 /// Attempts to redeem a ticket if the link to its node is lost during the request.
 const REACH_TRIES: u32 = 3;
@@ -154,7 +154,7 @@ impl Node {
         if ticket.peer == self.did() {
             return Err(ReferenceError::ToItself { did: ticket.peer }.into());
         }
-        let pending = self.knock(ticket).await?;
+        let pending = self.request_redeem(ticket).await?;
         let mut reply = pending.await?;
         match reply.refs.pop() {
             Some(Ok(of)) => Ok(of),
@@ -198,13 +198,13 @@ impl Node {
     }
 
     /// Sends the redeem request to the ticket's node. Retries if the link was replaced meanwhile.
-    async fn knock(&self, ticket: &Ticket) -> Result<Pending, RedeemError> {
+    async fn request_redeem(&self, ticket: &Ticket) -> Result<Pending, RedeemError> {
         let mut tries = 1;
         loop {
             self.reach(ticket.peer, ticket.url.as_deref()).await?;
             let ask = Ask::Redeem(ticket.peer, ticket.secret());
             match self.parts().refs.ask(ask, None, Vec::new()).await {
-                Ok(Given::Pending(pending)) => return Ok(pending),
+                Ok(ReferenceReply::Pending(pending)) => return Ok(pending),
                 Ok(_) => return Err(ReferenceError::Closed.into()),
                 Err(ReferenceError::Unreachable { .. }) if tries < REACH_TRIES => tries += 1,
                 Err(error) => return Err(error.into()),
@@ -218,7 +218,7 @@ impl Node {
         service: Option<Arc<dyn Service>>,
     ) -> Result<Ref, ReferenceError> {
         match self.parts().refs.ask(ask, service, Vec::new()).await? {
-            Given::Ref(of) => Ok(of),
+            ReferenceReply::Ref(of) => Ok(of),
             _ => Err(ReferenceError::Closed),
         }
     }

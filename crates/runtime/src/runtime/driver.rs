@@ -37,11 +37,11 @@ use super::worker::Output;
 use crate::diagnosis::Observer;
 use crate::error::NodeError;
 use crate::membership::Registrar;
-use crate::messages::{Ended, Messages, Taken};
-use crate::places::Place;
+use crate::messages::{Messages, SlotOutcome, SlotRelease};
+use crate::permits::SendPermit;
 use crate::refs::{Dropped, ReferenceError, STALE_HANDLE, SendBlocks};
 use crate::store_times::StoreWatch;
-use crate::watch::Teller;
+use crate::watch::WatchPublisher;
 
 /// How often to check whether the delegatee is due for rotation.
 const ROTATION_CHECK: Duration = Duration::from_secs(60);
@@ -94,7 +94,7 @@ pub(crate) enum Posted {
 /// The caller of a send, and the permit that it holds until the result.
 pub(crate) struct SendWaiter {
     pub(crate) reply: SendReply,
-    pub(crate) place: Place,
+    pub(crate) permit: SendPermit,
 }
 
 pub(crate) type ReceiptReply = oneshot::Sender<ReceivedReceipt>;
@@ -139,7 +139,7 @@ pub(crate) struct Inbox {
     pub(crate) links: mpsc::Receiver<LinkEvent>,
     pub(crate) worked: mpsc::UnboundedReceiver<JobResult>,
     pub(crate) stored: mpsc::UnboundedReceiver<Output>,
-    pub(crate) taken: mpsc::UnboundedReceiver<Taken>,
+    pub(crate) taken: mpsc::UnboundedReceiver<SlotRelease>,
     pub(crate) dropped: mpsc::UnboundedReceiver<Dropped>,
 }
 
@@ -157,7 +157,7 @@ pub(crate) struct Driver {
     pub(crate) events: broadcast::Sender<Event>,
     pub(crate) up: watch::Sender<LinksUp>,
     pub(crate) roles: super::roles::RoleWatch,
-    pub(crate) teller: Teller,
+    pub(crate) publisher: WatchPublisher,
     pub(crate) courier: Signalling,
     pub(crate) observer: Observer,
     pub(crate) registrar: Registrar,
@@ -253,7 +253,7 @@ impl Driver {
             let waiting = self.host.queued_frames() + inbox.links.len() + inbox.posted.len();
             self.workers.begin_turn(waiting > 1);
             self.drain();
-            self.teller.look(&self.host);
+            self.publisher.publish(&self.host);
             if let Some(closing) = &mut closing {
                 closing.close_links_if_due(self.host.has_left(), &self.links);
             }
@@ -347,7 +347,7 @@ impl Driver {
                 match &report {
                     Report::Replay(_, result) => self.store_watch.done(result.is_ok()),
                     Report::Groups(groups::Effect::Failed { cause }) => {
-                        self.teller.groups_failed = Some(cause.clone());
+                        self.publisher.groups_failed = Some(cause.clone());
                     }
                     _ => {}
                 }
@@ -356,7 +356,7 @@ impl Driver {
             Output::Outage(outage) => self.handle_outage(outage),
             Output::Reopened(opened) => self.handle_reopened(opened),
             Output::Queues(output) => {
-                self.teller.queued = output.unread;
+                self.publisher.queued = output.unread;
                 if let Some(error) = output.failure {
                     self.queues_failed(error.to_string());
                 }
@@ -522,12 +522,12 @@ impl Driver {
         }
     }
 
-    fn handle_taken(&mut self, taken: &Taken) {
+    fn handle_taken(&mut self, taken: &SlotRelease) {
         let (place, now) = (taken.place, self.clock.now());
         match taken.ended {
-            Ended::Taken => self.host.handle_dispatch_taken(place, now),
-            Ended::Late => self.host.handle_handler_late(place, now),
-            Ended::Broke => self.host.handle_handler_broke(place, now),
+            SlotOutcome::Taken => self.host.handle_dispatch_taken(place, now),
+            SlotOutcome::Late => self.host.handle_handler_late(place, now),
+            SlotOutcome::Panicked => self.host.handle_handler_broke(place, now),
         }
     }
 
@@ -676,10 +676,10 @@ impl Driver {
                 if result.is_err() {
                     self.mail.not_sent(id);
                 }
-                if let Some(SendWaiter { reply, place }) = self.replies.remove(&id) {
+                if let Some(SendWaiter { reply, permit }) = self.replies.remove(&id) {
                     // A caller that stopped waiting has not cancelled its send.
                     let _ = reply.send(result);
-                    drop(place);
+                    drop(permit);
                 }
             }
             Notice::Receipt(of, receipt) => {

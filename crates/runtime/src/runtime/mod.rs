@@ -46,10 +46,10 @@ use crate::error::NodeError;
 use crate::membership::Registrar;
 use crate::messages::Messages;
 use crate::node::{Node, Parts};
-use crate::places::Places;
+use crate::permits::SendPermits;
 use crate::refs::Shared;
 use crate::store_times::StoreWatch;
-use crate::watch::Teller;
+use crate::watch::WatchPublisher;
 
 pub(crate) use clock::Clock;
 pub use driver::Progress;
@@ -63,7 +63,7 @@ pub use neighbours::{NEIGHBOURS_MAX, Neighbour};
 pub(crate) use queues::{QueueInput, Reply};
 pub(crate) use recovery::{HomeStores, Opener};
 pub(crate) use reference_store::AnyStore;
-pub(crate) use references::{Given, Request};
+pub(crate) use references::{ReferenceReply, Request};
 pub use supervisor::PEERS_MAX;
 pub(crate) use supervisor::{LinksUp, Supervisor};
 pub(crate) use worker::Worker;
@@ -209,10 +209,10 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     let (dropped_out, dropped) = mpsc::unbounded_channel();
     let refs = Shared::new(dropped_out, commands.downgrade());
     let groups = stores.groups.clone();
-    let (teller, watches) = Teller::new(&peer);
+    let (publisher, watches) = WatchPublisher::new(&peer);
     let mut driver = Driver {
         host: Host::new(peer),
-        teller,
+        publisher,
         clock,
         identity: Arc::clone(&identity),
         links: links.clone(),
@@ -239,7 +239,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         store_watch: StoreWatch::default(),
     };
     outages.into_iter().for_each(|it| driver.handle_outage(it));
-    driver.teller.look(&driver.host);
+    driver.publisher.publish(&driver.host);
     let store_times = driver.store_watch.times();
     let inbox = Inbox {
         commands: commands_in,
@@ -266,7 +266,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         links,
         commands,
         posts,
-        places: Places::new(limits.sends_max_bytes),
+        permits: SendPermits::new(limits.sends_max_bytes),
         next_send: AtomicU64::new(0),
         messages,
         queues,

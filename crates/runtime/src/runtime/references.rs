@@ -20,12 +20,12 @@ pub(crate) struct Request {
     pub(crate) service: Option<Arc<dyn Service>>,
     /// Keeps the request's references alive until the host has it.
     pub(crate) holds: Vec<Ref>,
-    pub(crate) reply: oneshot::Sender<Result<Given, ReferenceError>>,
+    pub(crate) reply: oneshot::Sender<Result<ReferenceReply, ReferenceError>>,
 }
 
 /// The result of a request.
 #[derive(Debug)]
-pub(crate) enum Given {
+pub(crate) enum ReferenceReply {
     Done,
     Ref(Ref),
     Pending(Pending),
@@ -33,14 +33,14 @@ pub(crate) enum Given {
 }
 
 /// A request that awaits its answer.
-struct Asked {
+struct PendingRequest {
     service: Option<Arc<dyn Service>>,
-    reply: oneshot::Sender<Result<Given, ReferenceError>>,
+    reply: oneshot::Sender<Result<ReferenceReply, ReferenceError>>,
 }
 
 pub(crate) struct ReferenceWaiters {
     shared: Arc<Shared>,
-    asked: BTreeMap<AskId, Asked>,
+    asked: BTreeMap<AskId, PendingRequest>,
     next_ask: u64,
     awaited: BTreeMap<LocalPromise, oneshot::Sender<Outcome<Ref>>>,
     services: BTreeMap<LocalObject, mpsc::UnboundedSender<(CallId, Call)>>,
@@ -99,11 +99,11 @@ impl ReferenceWaiters {
     pub(crate) fn note(
         &mut self,
         service: Option<Arc<dyn Service>>,
-        reply: oneshot::Sender<Result<Given, ReferenceError>>,
+        reply: oneshot::Sender<Result<ReferenceReply, ReferenceError>>,
     ) -> AskId {
         let id = AskId(self.next_ask);
         self.next_ask += 1;
-        self.asked.insert(id, Asked { service, reply });
+        self.asked.insert(id, PendingRequest { service, reply });
         id
     }
 
@@ -159,17 +159,17 @@ impl ReferenceWaiters {
     }
 
     fn answer(&mut self, id: AskId, answer: Result<Reply, ReferenceError>) {
-        let Some(Asked { service, reply }) = self.asked.remove(&id) else {
+        let Some(PendingRequest { service, reply }) = self.asked.remove(&id) else {
             return;
         };
         let given = answer.map(|answer| match answer {
-            Reply::Done => Given::Done,
-            Reply::Kept(token) => Given::Token(token),
+            Reply::Done => ReferenceReply::Done,
+            Reply::Kept(token) => ReferenceReply::Token(token),
             Reply::Handle(handle) => {
                 if let (Local::Object(object), Some(service)) = (handle.local, service) {
                     self.attach(object, service);
                 }
-                Given::Ref(self.shared.hand(handle))
+                ReferenceReply::Ref(self.shared.hand(handle))
             }
             Reply::Promise(promise) => {
                 let (tell, answer) = oneshot::channel();
@@ -178,7 +178,7 @@ impl ReferenceWaiters {
                     local: promise.into(),
                     state: crate::refs::RefState::Live,
                 });
-                Given::Pending(Pending::new(promise, answer))
+                ReferenceReply::Pending(Pending::new(promise, answer))
             }
         });
         // If the caller has stopped waiting, dropping the result releases its reference.
@@ -200,7 +200,7 @@ impl ReferenceWaiters {
             body,
             again,
         } = call;
-        let (bytes, refs) = crate::refs::spoken(self.body(body));
+        let (bytes, refs) = crate::refs::split_body(self.body(body));
         let call = Call {
             from,
             bytes,

@@ -42,7 +42,7 @@ pub(crate) use webrtc::IceServer;
 use connection::Link;
 use feed::{Asks, Input};
 use membership::Registrar;
-use peers::Kept;
+use peers::JoinedPeer;
 use platform::{Listener, race};
 
 /// The node's interface to its links.
@@ -92,7 +92,7 @@ struct Shared {
     /// Inputs queued for the peer. Each link's credit bounds its frames here.
     inputs: RefCell<VecDeque<Input>>,
     asks: RefCell<Asks>,
-    kept: RefCell<BTreeMap<String, Kept>>,
+    kept: RefCell<BTreeMap<String, JoinedPeer>>,
     /// Whether the application named a node on this machine. Only then may peers direct
     /// connectivity checks to loopback.
     uses_loopback: Cell<bool>,

@@ -32,7 +32,7 @@ pub(crate) struct PeerStatus {
 }
 
 /// The state of a joined node. Dropping it ends its task.
-pub(super) struct Kept {
+pub(super) struct JoinedPeer {
     /// The node that last answered, and at which URL.
     dialled: Option<(Did, NodeUrl)>,
     last_error: Option<JoinError>,
@@ -45,7 +45,7 @@ pub(super) struct Kept {
     task: AbortHandle,
 }
 
-impl Drop for Kept {
+impl Drop for JoinedPeer {
     fn drop(&mut self) {
         self.task.abort();
     }
@@ -73,7 +73,7 @@ impl Links {
 
     /// The joined nodes.
     pub(crate) fn peers(&self) -> Vec<PeerStatus> {
-        let status = |(url, kept): (&String, &Kept)| {
+        let status = |(url, kept): (&String, &JoinedPeer)| {
             let did = kept.dialled.as_ref().map(|it| it.0);
             let linked = did.is_some_and(|did| self.link_to_peer(did).is_some());
             PeerStatus {
@@ -171,7 +171,7 @@ impl Links {
             }
             Entry::Vacant(entry) => {
                 let (task, registration) = AbortHandle::new_pair();
-                entry.insert(Kept {
+                entry.insert(JoinedPeer {
                     is_dialling: dialled.is_none(),
                     dialled,
                     last_error: None,
@@ -266,7 +266,7 @@ impl Links {
         self.with_kept(url, |it| it.dialled.clone())?
     }
 
-    fn with_kept<T>(&self, url: &str, access: impl FnOnce(&mut Kept) -> T) -> Option<T> {
+    fn with_kept<T>(&self, url: &str, access: impl FnOnce(&mut JoinedPeer) -> T) -> Option<T> {
         self.0.kept.borrow_mut().get_mut(url).map(access)
     }
 }

@@ -84,7 +84,7 @@ struct Shared {
     /// Callers that wait for the stores to be released; `None` once they are.
     releases: RefCell<Option<Vec<Reply<()>>>>,
     /// The URLs that are redialled, and why.
-    kept: RefCell<BTreeMap<String, peers::Kept>>,
+    kept: RefCell<BTreeMap<String, peers::LinkReasons>>,
     on_event: Box<dyn Fn(Event)>,
 }
 

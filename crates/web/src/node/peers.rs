@@ -19,7 +19,7 @@ const ACCEPT_MS: u64 = 15_000;
 
 /// The reasons to stay linked to a URL.
 #[derive(Debug, Default)]
-pub(super) struct Kept {
+pub(super) struct LinkReasons {
     is_saved: bool,
     dials: usize,
 }
@@ -145,7 +145,7 @@ impl Node {
     }
 
     /// Changes the reasons to stay linked to `url`, and closes its link if none is left.
-    fn change_kept<T>(&self, url: &str, change: impl FnOnce(&mut Kept) -> T) -> T {
+    fn change_kept<T>(&self, url: &str, change: impl FnOnce(&mut LinkReasons) -> T) -> T {
         let mut all = self.shared.kept.borrow_mut();
         let kept = all.entry(url.to_owned()).or_default();
         let result = change(kept);

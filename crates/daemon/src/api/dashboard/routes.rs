@@ -14,7 +14,7 @@ use zeroize::Zeroizing;
 
 use super::DASHBOARD_PATH;
 use crate::api::error::{ApiError, Refused};
-use crate::api::extract::{Answer, Asked};
+use crate::api::extract::{Answer, JsonRequest};
 use crate::api::gate::Gate;
 use crate::api::json::Json;
 use crate::api::object::Object;
@@ -56,7 +56,7 @@ pub(in crate::api) fn page_url(api: &str, gate: &Gate) -> Zeroizing<String> {
     responses((status = 200, description = "the address", body = DashboardReport), Refused))]
 pub(in crate::api) async fn open(
     State(daemon): Shared,
-    asked: Asked<Nothing>,
+    asked: JsonRequest<Nothing>,
 ) -> Answer<DashboardReport> {
     let Json(Object(Nothing {})) = asked?;
     let url = daemon
@@ -114,7 +114,7 @@ pub(in crate::api) async fn problems(State(daemon): Shared) -> Answer<ProblemsRe
     responses((status = 200, description = "the ticket", body = NodeTicketReport), Refused))]
 pub(in crate::api) async fn invite(
     State(daemon): Shared,
-    asked: Asked<Nothing>,
+    asked: JsonRequest<Nothing>,
 ) -> Answer<NodeTicketReport> {
     let Json(Object(Nothing {})) = asked?;
     if daemon.node.membership().is_some() {

@@ -51,7 +51,7 @@ pub struct AdmissionSpan {
 }
 
 #[derive(Debug, Clone, Copy, Default)]
-struct Look {
+struct Sample {
     at_ms: u64,
     counts: Counts,
 }
@@ -66,44 +66,44 @@ struct Span {
 /// The intervals up to the latest sample.
 #[derive(Debug, Default)]
 struct History {
-    latest: Look,
+    latest: Sample,
     spans: VecDeque<Span>,
 }
 
 impl History {
-    fn since(&self, look: Look) -> Span {
+    fn since(&self, sample: Sample) -> Span {
         let before = self.latest.counts;
         let counts = std::array::from_fn(|at| {
             let count = |of: &Counts| of.get(at).copied().unwrap_or_default();
-            count(&look.counts).saturating_sub(count(&before))
+            count(&sample.counts).saturating_sub(count(&before))
         });
         Span {
             from_ms: self.latest.at_ms,
-            to_ms: look.at_ms,
+            to_ms: sample.at_ms,
             counts,
         }
     }
 
-    fn handle_look(&mut self, look: Look) {
-        let span = self.since(look);
+    fn handle_sample(&mut self, sample: Sample) {
+        let span = self.since(sample);
         if self.spans.len() >= ADMISSION_SPANS_MAX {
             self.spans.pop_front();
         }
         self.spans.push_back(span);
-        self.latest = look;
+        self.latest = sample;
     }
 
-    fn report(&self, look: Look) -> AdmissionsReport {
-        let spans = self.spans.iter().copied().chain([self.since(look)]);
+    fn report(&self, sample: Sample) -> AdmissionsReport {
+        let spans = self.spans.iter().copied().chain([self.since(sample)]);
         let spans = spans.map(|span| AdmissionSpan {
-            ago_ms: look.at_ms.saturating_sub(span.to_ms),
+            ago_ms: sample.at_ms.saturating_sub(span.to_ms),
             lasted_ms: span.to_ms.saturating_sub(span.from_ms),
             verdicts: named(span.counts).filter(|(_, count)| *count > 0).collect(),
         });
         AdmissionsReport {
             span_ms: u64::try_from(ADMISSION_SPAN.as_millis()).unwrap_or(u64::MAX),
             spans_max: ADMISSION_SPANS_MAX,
-            total: named(look.counts).collect(),
+            total: named(sample.counts).collect(),
             spans: spans.collect(),
         }
     }
@@ -129,7 +129,7 @@ impl Admissions {
         }
     }
 
-    fn look(&self, counters: &Counters) -> Look {
+    fn sample(&self, counters: &Counters) -> Sample {
         let elapsed = self.started.elapsed().as_millis();
         let counts = [
             counters.first,
@@ -139,7 +139,7 @@ impl Admissions {
             counters.fork,
             counters.stale,
         ];
-        Look {
+        Sample {
             at_ms: u64::try_from(elapsed).unwrap_or(u64::MAX),
             counts,
         }
@@ -159,14 +159,14 @@ impl Admissions {
             let Ok(counters) = node.seen(|peer| *peer.engine().counters()).await else {
                 return;
             };
-            let look = self.look(&counters);
-            self.locked(|history| history.handle_look(look));
+            let sample = self.sample(&counters);
+            self.locked(|history| history.handle_sample(sample));
         }
     }
 
     pub(in crate::api) fn report(&self, counters: &Counters) -> AdmissionsReport {
-        let look = self.look(counters);
-        self.locked(|history| history.report(look))
+        let sample = self.sample(counters);
+        self.locked(|history| history.report(sample))
     }
 
     fn locked<T>(&self, on: impl FnOnce(&mut History) -> T) -> T {
@@ -178,9 +178,9 @@ impl Admissions {
 mod tests {
     use super::*;
 
-    fn look(at_ms: u64, first: u64, replay: u64) -> Look {
+    fn sample(at_ms: u64, first: u64, replay: u64) -> Sample {
         let counts = [first, 0, 0, replay, 0, 0];
-        Look { at_ms, counts }
+        Sample { at_ms, counts }
     }
 
     fn of(span: &AdmissionSpan, word: &str) -> u64 {
@@ -190,10 +190,10 @@ mod tests {
     #[test]
     fn what_the_spans_say_adds_up_to_what_was_counted() {
         let mut history = History::default();
-        history.handle_look(look(10_000, 3, 0));
+        history.handle_sample(sample(10_000, 3, 0));
         // A late sample.
-        history.handle_look(look(95_000, 3, 2));
-        let report = history.report(look(97_500, 8, 2));
+        history.handle_sample(sample(95_000, 3, 2));
+        let report = history.report(sample(97_500, 8, 2));
         let times: Vec<_> = report
             .spans
             .iter()
@@ -206,17 +206,17 @@ mod tests {
         assert_eq!(report.total.get("first"), Some(&8));
         assert_eq!(report.total.len(), WORDS.len());
         // Reporting does not change the history.
-        assert_eq!(history.report(look(97_500, 8, 2)), report);
+        assert_eq!(history.report(sample(97_500, 8, 2)), report);
     }
 
     #[test]
     fn spans_are_bounded_and_the_oldest_go() {
         let mut history = History::default();
         for at in 1..=2 * ADMISSION_SPANS_MAX as u64 {
-            history.handle_look(look(at * 10_000, at, 0));
+            history.handle_sample(sample(at * 10_000, at, 0));
         }
         let last = 2 * ADMISSION_SPANS_MAX as u64;
-        let report = history.report(look(last * 10_000, last, 0));
+        let report = history.report(sample(last * 10_000, last, 0));
         assert_eq!(report.spans.len(), ADMISSION_SPANS_MAX + 1);
         let said: u64 = report.spans.iter().map(|it| of(it, "first")).sum();
         assert_eq!(said, ADMISSION_SPANS_MAX as u64);

@@ -27,7 +27,7 @@ use self::keys::RecentKeys;
 use self::uploads::Uploads;
 use self::watching::Watching;
 use super::error::ApiError;
-use super::gate::{Gate, Turned};
+use super::gate::{Gate, RefusalCounts};
 use super::report;
 use super::types::SendReceipt;
 use crate::home::{Home, Stillness};
@@ -75,7 +75,7 @@ pub(super) struct Daemon {
     /// The API's TCP address, if it has one.
     pub(super) tcp: OnceLock<String>,
     /// Counts of requests refused on TCP.
-    pub(super) turned: Arc<Turned>,
+    pub(super) refusals: Arc<RefusalCounts>,
     pub(super) admissions: Admissions,
     pub(super) renewal: OnceLock<Renewal>,
     /// Serves the API on one more listener. The router that it needs depends on every route.
@@ -106,7 +106,7 @@ impl Daemon {
             dashboard: Dashboard::default(),
             editing: Mutex::new(()),
             tcp: OnceLock::new(),
-            turned: Arc::clone(&self.turned),
+            refusals: Arc::clone(&self.refusals),
             admissions: Admissions::new(),
             renewal: OnceLock::new(),
             serve_tcp: self.serve_tcp,

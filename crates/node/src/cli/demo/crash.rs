@@ -10,7 +10,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::cast::{ANSWER_WITHIN, Actor};
-use super::tell::Teller;
+use super::tell::Narrator;
 use crate::cli::output::Failure;
 
 const TEXT: &str = "order 1042";
@@ -28,7 +28,7 @@ pub(super) struct Recovered {
 pub(super) async fn survive(
     sender: &mut Actor,
     receiver: &mut Actor,
-    teller: &Teller<'_>,
+    narrator: &Narrator<'_>,
 ) -> Result<Recovered, Failure> {
     let (from, to) = (sender.name, receiver.name);
     let (daemon, url) = Daemon::start(&receiver.home).map_err(|cause| {
@@ -36,18 +36,18 @@ pub(super) async fn survive(
         Failure::new("demo/daemon", Fault::Unreachable, message)
     })?;
     let pid = daemon.0.id();
-    teller.say(&format!("\n{to} runs again, as process {pid}"))?;
+    narrator.say(&format!("\n{to} runs again, as process {pid}"))?;
     sender.node()?.connect(&url).await?;
     let handle = sender.node()?.message(receiver.did(), TEXT).await?;
     let sent = in_time("the delivery", handle.finished()).await??;
-    teller.say(&format!(
+    narrator.say(&format!(
         "{from} sends {TEXT:?}: {} as {}",
         sent.state, sent.id
     ))?;
 
     sender.stop().await;
     drop(daemon);
-    teller.say(&format!(
+    narrator.say(&format!(
         "{from} goes offline, and {to} is killed before reading it: kill -9 {pid}"
     ))?;
 
@@ -55,7 +55,7 @@ pub(super) async fn survive(
     let message = in_time("the stored message", receiver.node()?.receiver().recv()).await??;
     let (id, text) = (message.id, message.text().unwrap_or_default().to_owned());
     message.ack().await?;
-    teller.say(&format!(
+    narrator.say(&format!(
         "{to} restarts and finds {text:?} in the receive queue, as {id}"
     ))?;
     sender.restart().await?;

@@ -17,7 +17,7 @@ use overlane_node::Receipt;
 
 use cast::{Actor, Answer};
 use forge::{Forger, tampered};
-use tell::{Expected, Line, Teller};
+use tell::{Expected, Line, Narrator};
 
 use super::output::{Done, Failure, Output};
 
@@ -40,14 +40,14 @@ pub(super) fn demo(output: &Output) -> Result<Done, Failure> {
         .enable_all()
         .build();
     let runtime = runtime.map_err(super::no_runtime)?;
-    let mut teller = Teller::new(output);
+    let mut narrator = Narrator::new(output);
     runtime.block_on(async {
-        let mut story = Story::begin(folder.path(), &mut teller).await?;
-        let told = story.tell(&mut teller).await;
+        let mut story = Story::begin(folder.path(), &mut narrator).await?;
+        let told = story.tell(&mut narrator).await;
         story.end().await;
         told
     })?;
-    teller.end()
+    narrator.end()
 }
 
 struct Story {
@@ -66,18 +66,18 @@ struct Signed {
 }
 
 impl Story {
-    async fn begin(folder: &std::path::Path, teller: &mut Teller<'_>) -> Result<Self, Failure> {
+    async fn begin(folder: &std::path::Path, narrator: &mut Narrator<'_>) -> Result<Self, Failure> {
         let alice = Actor::start("alice", folder).await?;
         let bob = Actor::start("bob", folder).await?;
         let carol = Actor::start("carol", folder).await?;
-        teller.say("started three nodes, each with its own account and store:")?;
+        narrator.say("started three nodes, each with its own account and store:")?;
         for actor in [&alice, &bob, &carol] {
-            teller.say(&format!("  {:<6} {}", actor.name, actor.did()))?;
-            teller.name(actor.did(), actor.name);
+            narrator.say(&format!("  {:<6} {}", actor.name, actor.did()))?;
+            narrator.name(actor.did(), actor.name);
         }
         alice.link_to(&bob).await?;
         alice.link_to(&carol).await?;
-        teller.say("alice links to bob and carol over WebRTC on loopback\n")?;
+        narrator.say("alice links to bob and carol over WebRTC on loopback\n")?;
         let forger = Forger::for_account(&alice.account, NETWORK)?;
         Ok(Self {
             alice,
@@ -87,35 +87,40 @@ impl Story {
         })
     }
 
-    async fn tell(&mut self, teller: &mut Teller<'_>) -> Result<(), Failure> {
-        let signed = self.honest(teller).await?;
-        self.dishonest(&signed, teller).await?;
-        self.restart(&signed, teller).await
+    async fn tell(&mut self, narrator: &mut Narrator<'_>) -> Result<(), Failure> {
+        let signed = self.honest(narrator).await?;
+        self.dishonest(&signed, narrator).await?;
+        self.restart(&signed, narrator).await
     }
 
     /// The steps with an honest sender on an unreliable network.
-    async fn honest(&mut self, teller: &mut Teller<'_>) -> Result<Signed, Failure> {
+    async fn honest(&mut self, narrator: &mut Narrator<'_>) -> Result<Signed, Failure> {
         let first = self
-            .send("alice sends bob a message", "hello", "First", teller)
+            .send("alice sends bob a message", "hello", "First", narrator)
             .await?;
         let second = self
             .send(
                 "alice sends a second message",
                 "how are you",
                 "Advance",
-                teller,
+                narrator,
             )
             .await?;
-        self.send("alice sends a third message", "see you", "Advance", teller)
-            .await?;
+        self.send(
+            "alice sends a third message",
+            "see you",
+            "Advance",
+            narrator,
+        )
+        .await?;
         let step = "the first message is replayed";
         let again = first.signed.to_vec();
-        self.offer(step, again, Expected::verdict("Replay"), teller)
+        self.offer(step, again, Expected::verdict("Replay"), narrator)
             .await?;
         let for_carol = send(&self.alice, self.carol.did(), "hello carol").await?;
         let answer = self.carol.answer().await?;
         let line = Line::of("alice sends carol a message", &for_carol, answer);
-        teller.tell(line, Expected::verdict("First"))?;
+        narrator.tell(line, Expected::verdict("First"))?;
         Ok(Signed {
             first,
             second,
@@ -124,20 +129,24 @@ impl Story {
     }
 
     /// The steps with a key thief, an attacker in transit, or a restored backup.
-    async fn dishonest(&mut self, signed: &Signed, teller: &mut Teller<'_>) -> Result<(), Failure> {
+    async fn dishonest(
+        &mut self,
+        signed: &Signed,
+        narrator: &mut Narrator<'_>,
+    ) -> Result<(), Failure> {
         let bob = self.bob.did();
         let (first, used) = (signed.first.sequence, signed.second.sequence);
         let forged = self.forger.sign(bob, used, b"something else")?;
         let step = "a different message reuses the second one's sequence number";
-        self.offer(step, forged, Expected::verdict("Fork"), teller)
+        self.offer(step, forged, Expected::verdict("Fork"), narrator)
             .await?;
         let stale = self.forger.sign(bob, first - STALE_BELOW, b"long ago")?;
         let step = "a message is far older than the replay window";
-        self.offer(step, stale, Expected::verdict("Stale"), teller)
+        self.offer(step, stale, Expected::verdict("Stale"), narrator)
             .await?;
         let late = self.forger.sign(bob, first - LATE_BELOW, b"sorry, late")?;
         let step = "a new message arrives out of order";
-        self.offer(step, late, Expected::verdict("Late"), teller)
+        self.offer(step, late, Expected::verdict("Late"), narrator)
             .await?;
         let body = b"give bob one coin";
         let whole = self.forger.sign(bob, signed.second.sequence + 100, body)?;
@@ -147,7 +156,7 @@ impl Story {
             step,
             tampered,
             Expected::error("payload/bad_signature"),
-            teller,
+            narrator,
         )
         .await?;
         let astray = self
@@ -160,18 +169,22 @@ impl Story {
             &astray,
             self.bob.answer().await?,
         );
-        teller.tell(line, Expected::error("payload/wrong_destination"))
+        narrator.tell(line, Expected::error("payload/wrong_destination"))
     }
 
     /// The steps that show that a restart loses no replay state.
-    async fn restart(&mut self, signed: &Signed, teller: &mut Teller<'_>) -> Result<(), Failure> {
+    async fn restart(
+        &mut self,
+        signed: &Signed,
+        narrator: &mut Narrator<'_>,
+    ) -> Result<(), Failure> {
         self.bob.stop().await;
-        teller.say("\nbob stops his node")?;
+        narrator.say("\nbob stops his node")?;
         let line = self.evidence(signed)?;
-        teller.tell(line, Expected::verdict("Fork"))?;
-        let recovered = crash::survive(&mut self.alice, &mut self.bob, teller).await?;
+        narrator.tell(line, Expected::verdict("Fork"))?;
+        let recovered = crash::survive(&mut self.alice, &mut self.bob, narrator).await?;
         self.alice.link_to(&self.bob).await?;
-        teller.say("alice restarts and links to bob\n")?;
+        narrator.say("alice restarts and links to bob\n")?;
         let step = "the first message is replayed after the crash";
         let again = self
             .alice
@@ -180,7 +193,7 @@ impl Story {
             .await?;
         let mut line = Line::of(step, &again, self.bob.answer().await?);
         line.recovered = Some(recovered);
-        teller.tell(line, Expected::verdict("Replay"))
+        narrator.tell(line, Expected::verdict("Replay"))
     }
 
     /// Reads the fork evidence from the stopped node's store, and verifies its signatures.
@@ -200,11 +213,11 @@ impl Story {
         step: &'static str,
         text: &str,
         expected: &'static str,
-        teller: &mut Teller<'_>,
+        narrator: &mut Narrator<'_>,
     ) -> Result<Receipt, Failure> {
         let receipt = send(&self.alice, self.bob.did(), text).await?;
         let line = Line::of(step, &receipt, self.bob.answer().await?);
-        teller.tell(line, Expected::verdict(expected))?;
+        narrator.tell(line, Expected::verdict(expected))?;
         Ok(receipt)
     }
 
@@ -214,11 +227,11 @@ impl Story {
         step: &'static str,
         signed: Vec<u8>,
         expected: Expected,
-        teller: &mut Teller<'_>,
+        narrator: &mut Narrator<'_>,
     ) -> Result<(), Failure> {
         let receipt = self.alice.node()?.offer_again(signed).await?;
         let line = Line::of(step, &receipt, self.bob.answer().await?);
-        teller.tell(line, expected)
+        narrator.tell(line, expected)
     }
 
     async fn end(self) {

@@ -153,7 +153,7 @@ fn evidence_in(refusal: &Refusal) -> Option<Evidence> {
 }
 
 /// Prints the steps, and counts the unexpected results.
-pub(super) struct Teller<'a> {
+pub(super) struct Narrator<'a> {
     output: &'a Output,
     /// Each DID with the name that is printed for it.
     names: Vec<(String, &'static str)>,
@@ -161,7 +161,7 @@ pub(super) struct Teller<'a> {
     unexpected: usize,
 }
 
-impl<'a> Teller<'a> {
+impl<'a> Narrator<'a> {
     pub(super) fn new(output: &'a Output) -> Self {
         Self {
             output,

@@ -6,7 +6,7 @@ use overlane_link::http::{Client, Roots};
 use overlane_link::{TrustedProxies, WebConfig, WebSocketMode};
 use toml_edit::Value;
 
-use super::values::{Wrong, items, parsed, wrong};
+use super::values::{InvalidValue, items, parsed, wrong};
 
 /// The most entries of `http.trusted_proxies`.
 pub(super) const TRUSTED_PROXIES_MAX: usize = 64;
@@ -44,7 +44,7 @@ impl HttpConfig {
     }
 }
 
-pub(super) fn read_proxies(value: &Value) -> Result<TrustedProxies, Wrong> {
+pub(super) fn read_proxies(value: &Value) -> Result<TrustedProxies, InvalidValue> {
     let list = items(value)?;
     if let Some(excess) = list.get(TRUSTED_PROXIES_MAX) {
         return Err(wrong(

@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 use toml_edit::{Document, Item, TableLike, TomlError, Value};
 
 use super::keys::{ENVIRONMENT_PREFIX, KEYS, Key, KeySpec, named, nearest, nearest_of};
-use super::values::{self, Wrong, start};
+use super::values::{self, InvalidValue, start};
 use super::{Config, ExtendedConfig, Profile};
 use crate::home::HomeError;
 use overlane_link::config::HANDSHAKES_DEFAULT_MAX;
 
 /// Environment variables that have the prefix but are not configuration keys.
-const NO_KEYS: &[&str] = &[
+const NON_KEY_VARIABLES: &[&str] = &[
     "OVERLANE_HOME",
     "OVERLANE_ATTEMPT",
     "OVERLANE_FILE_NAME",
@@ -55,7 +55,7 @@ impl Sources {
     pub fn of_environment(all: impl IntoIterator<Item = (String, String)>) -> Self {
         let ours = |(name, _): &(String, String)| {
             name.starts_with(ENVIRONMENT_PREFIX)
-                && !NO_KEYS.contains(&name.as_str())
+                && !NON_KEY_VARIABLES.contains(&name.as_str())
                 && !name.starts_with("OVERLANE_HEADER")
         };
         Self {
@@ -138,7 +138,7 @@ impl Settings {
     }
 
     /// Whether the file, rather than the environment or a flag, supplies a credential.
-    pub(super) fn file_says_credential(&self) -> bool {
+    pub(super) fn file_has_credential(&self) -> bool {
         let mut servers = self.config.ice_servers.iter();
         let is_in_file = |key| matches!(self.origin(key), Origin::File { .. });
         let url = self.extended.postgres_url.as_ref();
@@ -147,16 +147,16 @@ impl Settings {
     }
 
     fn origin(&self, key: Key) -> Origin {
-        let unsaid = || match KEYS.iter().find(|spec| spec.key == key) {
+        let fallback = || match KEYS.iter().find(|spec| spec.key == key) {
             Some(spec) if spec.is_of_profile() => Origin::Profile(self.config.profile),
             _ => Origin::Default,
         };
-        self.origins.get(&key).cloned().unwrap_or_else(unsaid)
+        self.origins.get(&key).cloned().unwrap_or_else(fallback)
     }
 }
 
 /// An unvalidated value for a key, with its source.
-struct Said {
+struct Assignment {
     spec: &'static KeySpec,
     value: Value,
     origin: Origin,
@@ -166,8 +166,8 @@ struct Said {
 struct Reader<'a> {
     path: &'a Path,
     text: &'a str,
-    said: Vec<Said>,
-    mistakes: Vec<HomeError>,
+    assignments: Vec<Assignment>,
+    errors: Vec<HomeError>,
 }
 
 /// Merges the file's `text` with `sources`. On failure, returns every error.
@@ -179,33 +179,33 @@ pub(super) fn resolve(
     let mut reader = Reader {
         path,
         text,
-        said: Vec::new(),
-        mistakes: Vec::new(),
+        assignments: Vec::new(),
+        errors: Vec::new(),
     };
     match Document::parse(text) {
         Ok(document) => reader.table(document.as_table(), ""),
-        Err(error) => reader.unread(&error),
+        Err(error) => reader.record_syntax_error(&error),
     }
     let strays = reader.environment(sources);
     for (flag, name, value) in &sources.flags {
         reader.flag(flag, name, value);
     }
-    let profiles = reader.said.iter().rev();
+    let profiles = reader.assignments.iter().rev();
     let profile = profiles
-        .filter(|said| said.spec.key == Key::Profile)
-        .find_map(|said| said.value.as_str()?.trim().parse().ok());
+        .filter(|assignment| assignment.spec.key == Key::Profile)
+        .find_map(|assignment| assignment.value.as_str()?.trim().parse().ok());
     let mut config = Config::of(profile.unwrap_or_default());
     let mut extended = ExtendedConfig::default();
     let mut origins = BTreeMap::new();
-    for Said {
+    for Assignment {
         spec,
         value,
         origin,
-    } in std::mem::take(&mut reader.said)
+    } in std::mem::take(&mut reader.assignments)
     {
         match values::set(&mut config, &mut extended, spec, &value) {
             Ok(()) => drop(origins.insert(spec.key, origin)),
-            Err(wrong) => reader.mistaken(spec.name, &origin, wrong),
+            Err(wrong) => reader.record_invalid(spec.name, &origin, wrong),
         }
     }
     let mut settings = Settings {
@@ -216,19 +216,19 @@ pub(super) fn resolve(
     };
     if let Err(cause) = settings.extended.http.load_ca_file() {
         let origin = settings.origin(Key::HttpCaFile);
-        reader.mistaken("http.ca_file", &origin, Wrong { at: None, cause });
+        reader.record_invalid("http.ca_file", &origin, InvalidValue { at: None, cause });
     }
-    if reader.mistakes.is_empty() {
-        reader.together(&settings);
+    if reader.errors.is_empty() {
+        reader.check_constraints(&settings);
     }
-    if reader.mistakes.is_empty() {
+    if reader.errors.is_empty() {
         return Ok(settings);
     }
-    reader.mistakes.sort_by_key(|mistake| match mistake {
+    reader.errors.sort_by_key(|mistake| match mistake {
         HomeError::Config { line, .. } => *line,
         _ => usize::MAX,
     });
-    Err(reader.mistakes)
+    Err(reader.errors)
 }
 
 impl Reader<'_> {
@@ -243,10 +243,10 @@ impl Reader<'_> {
             line: self.line(at),
             cause,
         };
-        self.mistakes.push(mistake);
+        self.errors.push(mistake);
     }
 
-    fn unread(&mut self, error: &TomlError) {
+    fn record_syntax_error(&mut self, error: &TomlError) {
         let at = error.span().map(|span| span.start);
         self.in_file(at, error.message().to_owned());
     }
@@ -291,7 +291,7 @@ impl Reader<'_> {
         let line = self.line(start(&value).or(at));
         let path = self.path.to_owned();
         let origin = Origin::File { path, line };
-        self.said.push(Said {
+        self.assignments.push(Assignment {
             spec,
             value,
             origin,
@@ -300,7 +300,12 @@ impl Reader<'_> {
 
     /// Records an invalid value. One written as TOML tables has no span, so its origin's line is
     /// used.
-    fn mistaken(&mut self, name: &str, origin: &Origin, Wrong { at, cause }: Wrong) {
+    fn record_invalid(
+        &mut self,
+        name: &str,
+        origin: &Origin,
+        InvalidValue { at, cause }: InvalidValue,
+    ) {
         let cause = format!("{name}: {cause}");
         let mistake = match origin {
             Origin::File { path, line } => HomeError::Config {
@@ -313,7 +318,7 @@ impl Reader<'_> {
                 cause,
             },
         };
-        self.mistakes.push(mistake);
+        self.errors.push(mistake);
     }
 
     /// Reads the environment. Returns the variables that match no key, each with a suggestion.
@@ -336,7 +341,7 @@ impl Reader<'_> {
         let origin = Origin::Flag(flag.to_owned());
         match named(name) {
             Some(spec) => self.text(spec, text, origin),
-            None => self.mistakes.push(HomeError::Setting {
+            None => self.errors.push(HomeError::Setting {
                 origin: origin.to_string(),
                 cause: unknown(name),
             }),
@@ -345,17 +350,17 @@ impl Reader<'_> {
 
     fn text(&mut self, spec: &'static KeySpec, text: &str, origin: Origin) {
         match values::from_text(spec, text) {
-            Ok(value) => self.said.push(Said {
+            Ok(value) => self.assignments.push(Assignment {
                 spec,
                 value,
                 origin,
             }),
-            Err(wrong) => self.mistaken(spec.name, &origin, wrong),
+            Err(wrong) => self.record_invalid(spec.name, &origin, wrong),
         }
     }
 
     /// Checks constraints between values that are individually valid.
-    fn together(&mut self, settings: &Settings) {
+    fn check_constraints(&mut self, settings: &Settings) {
         let Config { links, limits, .. } = &settings.config;
         let needed = limits.links_max + 2 * HANDSHAKES_DEFAULT_MAX;
         if let Some(count) = links
@@ -373,7 +378,7 @@ impl Reader<'_> {
                 (Key::LinksMax, "links.max")
             };
             let origin = settings.origin(spec.0);
-            self.mistaken(spec.1, &origin, Wrong { at: None, cause });
+            self.record_invalid(spec.1, &origin, InvalidValue { at: None, cause });
         }
     }
 }

@@ -200,9 +200,9 @@ impl Config {
     /// Merges the file at `path` with `sources`, or returns every error. A missing file counts as
     /// empty. A file that contains a credential must be private to its owner.
     pub(super) fn resolve(path: &Path, sources: &Sources) -> Result<Settings, Vec<HomeError>> {
-        let Written { text, mode } = written(path).map_err(|error| vec![error])?;
+        let RawFile { text, mode } = written(path).map_err(|error| vec![error])?;
         let settings = layers::resolve(&text, path, sources)?;
-        if mode & OTHERS != 0 && settings.file_says_credential() {
+        if mode & OTHERS != 0 && settings.file_has_credential() {
             let path = path.to_owned();
             return Err(vec![HomeError::ConfigMode { path, mode }]);
         }
@@ -225,15 +225,15 @@ impl Config {
 }
 
 /// The raw configuration file.
-struct Written {
+struct RawFile {
     text: String,
     /// The permission bits of the file that was actually read.
     mode: u32,
 }
 
 /// Reads the file. A missing one counts as empty and private.
-fn written(path: &Path) -> Result<Written, HomeError> {
-    let read = || -> io::Result<Written> {
+fn written(path: &Path) -> Result<RawFile, HomeError> {
+    let read = || -> io::Result<RawFile> {
         let mut file = File::open(path)?;
         let mode = file.metadata()?.mode() & 0o7777;
         let mut bytes = Vec::new();
@@ -244,7 +244,7 @@ fn written(path: &Path) -> Result<Written, HomeError> {
             let line = 1 + before.iter().filter(|byte| **byte == b'\n').count();
             io::Error::new(ErrorKind::InvalidData, NotText { line })
         })?;
-        Ok(Written { text, mode })
+        Ok(RawFile { text, mode })
     };
     let not_text = |error: &io::Error| {
         let cause = error.get_ref()?.downcast_ref::<NotText>()?;
@@ -255,7 +255,7 @@ fn written(path: &Path) -> Result<Written, HomeError> {
         })
     };
     match read() {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Written {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(RawFile {
             text: String::new(),
             mode: PRIVATE,
         }),

@@ -6,7 +6,7 @@ use std::num::NonZeroU32;
 use overlane_core::Did;
 use toml_edit::{Array, InlineTable, Value};
 
-use super::values::{Wrong, first_value, items, parsed, quantity, wrong};
+use super::values::{InvalidValue, first_value, items, parsed, quantity, wrong};
 use crate::Quota;
 
 /// The most entries in `quota.peers`.
@@ -20,7 +20,7 @@ pub(super) const PEER_EXAMPLE: &str = "# [[quota.peers]]\n\
     # did = \"0f1e2d3c4b5a69788796a5b4c3d2e1f00f1e2d3c\"\n\
     # messages_per_s = 1000\n# bytes_per_s = 0\n";
 
-pub(super) fn read_rate(value: &Value, unit: &str) -> Result<Option<NonZeroU32>, Wrong> {
+pub(super) fn read_rate(value: &Value, unit: &str) -> Result<Option<NonZeroU32>, InvalidValue> {
     let rate = u32::try_from(quantity(value, unit)?).ok();
     let cause = || {
         format!(
@@ -36,7 +36,7 @@ pub(super) fn write_rate(rate: Option<NonZeroU32>) -> Value {
     i64::from(rate.map_or(0, NonZeroU32::get)).into()
 }
 
-pub(super) fn read_peers(value: &Value) -> Result<BTreeMap<Did, Quota>, Wrong> {
+pub(super) fn read_peers(value: &Value) -> Result<BTreeMap<Did, Quota>, InvalidValue> {
     let mut peers = BTreeMap::new();
     for entry in items(value)? {
         let invalid = |cause: String| wrong(first_value(entry).unwrap_or(entry), cause);

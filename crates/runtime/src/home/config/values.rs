@@ -24,7 +24,7 @@ pub(super) const HIDDEN: &str = "(hidden)";
 
 /// Why a value is invalid, with its byte offset if it came from the file.
 #[derive(Debug)]
-pub(super) struct Wrong {
+pub(super) struct InvalidValue {
     pub(super) at: Option<usize>,
     pub(super) cause: String,
 }
@@ -34,9 +34,9 @@ pub(super) fn start(value: &Value) -> Option<usize> {
     value.span().map(|span| span.start)
 }
 
-pub(super) fn wrong(value: &Value, cause: impl Into<String>) -> Wrong {
+pub(super) fn wrong(value: &Value, cause: impl Into<String>) -> InvalidValue {
     let (at, cause) = (start(value), cause.into());
-    Wrong { at, cause }
+    InvalidValue { at, cause }
 }
 
 /// Validates `value` and assigns it to the key's setting.
@@ -45,7 +45,7 @@ pub(super) fn set(
     extended: &mut ExtendedConfig,
     spec: &KeySpec,
     value: &Value,
-) -> Result<(), Wrong> {
+) -> Result<(), InvalidValue> {
     // The error of another key would repeat the password.
     let is_url = |text: &str| {
         ["postgres://", "postgresql://"]
@@ -240,8 +240,8 @@ pub(super) fn shown(config: &Config, extended: &ExtendedConfig, key: Key) -> Opt
 }
 
 /// Parses the text of an environment variable or a flag.
-pub(super) fn from_text(spec: &KeySpec, text: &str) -> Result<Value, Wrong> {
-    let none = |cause: String| Wrong { at: None, cause };
+pub(super) fn from_text(spec: &KeySpec, text: &str) -> Result<Value, InvalidValue> {
+    let none = |cause: String| InvalidValue { at: None, cause };
     match spec.kind {
         Kind::Text(..) | Kind::Word(_) | Kind::Number(..) => Ok(text.trim().into()),
         Kind::List(..) if !text.trim_start().starts_with('[') => {
@@ -255,7 +255,7 @@ pub(super) fn from_text(spec: &KeySpec, text: &str) -> Result<Value, Wrong> {
     }
 }
 
-fn text(value: &Value) -> Result<&str, Wrong> {
+fn text(value: &Value) -> Result<&str, InvalidValue> {
     let found = || {
         wrong(
             value,
@@ -277,13 +277,13 @@ fn kind_of(value: &Value) -> &'static str {
     }
 }
 
-pub(super) fn parsed<T: FromStr<Err: ToString>>(value: &Value) -> Result<T, Wrong> {
+pub(super) fn parsed<T: FromStr<Err: ToString>>(value: &Value) -> Result<T, InvalidValue> {
     let parsed = text(value)?.parse();
     parsed.map_err(|cause: T::Err| wrong(value, cause.to_string()))
 }
 
 /// Like [`parsed`], but empty text gives `None`.
-fn optional<T: FromStr<Err: ToString>>(value: &Value) -> Result<Option<T>, Wrong> {
+fn optional<T: FromStr<Err: ToString>>(value: &Value) -> Result<Option<T>, InvalidValue> {
     match text(value)? {
         "" => Ok(None),
         _ => parsed(value).map(Some),
@@ -291,7 +291,7 @@ fn optional<T: FromStr<Err: ToString>>(value: &Value) -> Result<Option<T>, Wrong
 }
 
 /// Reads a whole number, which may be quoted. Sizes and durations may have a unit, as in "64MiB".
-pub(super) fn quantity(value: &Value, unit: &str) -> Result<i64, Wrong> {
+pub(super) fn quantity(value: &Value, unit: &str) -> Result<i64, InvalidValue> {
     let not_whole = |found: &str| format!("invalid type: expected a whole number, found {found}");
     let from_text = |text: &str| match (text.trim().parse(), unit) {
         (Ok(number), _) => Ok(number),
@@ -309,7 +309,7 @@ pub(super) fn quantity(value: &Value, unit: &str) -> Result<i64, Wrong> {
     number.map_err(|cause| wrong(value, cause))
 }
 
-fn number(spec: &KeySpec, value: &Value) -> Result<u64, Wrong> {
+fn number(spec: &KeySpec, value: &Value) -> Result<u64, InvalidValue> {
     let number = quantity(value, spec.unit)?;
     let Kind::Number(least, most) = spec.kind else {
         return Err(wrong(value, "this key does not take a number"));
@@ -330,7 +330,7 @@ fn size(number: u64) -> usize {
 }
 
 /// An optional address that only this machine can reach.
-fn loopback(value: &Value) -> Result<Option<SocketAddr>, Wrong> {
+fn loopback(value: &Value) -> Result<Option<SocketAddr>, InvalidValue> {
     let address = match text(value)? {
         "" => return Ok(None),
         text => parse_local_address(text).map_err(|cause| wrong(value, cause))?,
@@ -345,7 +345,7 @@ fn loopback(value: &Value) -> Result<Option<SocketAddr>, Wrong> {
     Ok(Some(address))
 }
 
-fn store(value: &Value) -> Result<StoreKind, Wrong> {
+fn store(value: &Value) -> Result<StoreKind, InvalidValue> {
     let name = text(value)?;
     StoreKind::from_name(name).ok_or_else(|| {
         let cause = format!("unknown store \"{name}\"; use \"journal\" or \"files\"");
@@ -354,7 +354,7 @@ fn store(value: &Value) -> Result<StoreKind, Wrong> {
 }
 
 /// Parses a choice of two strings: `false` for `one`, `true` for `other`.
-fn word(value: &Value, one: &str, other: &str) -> Result<bool, Wrong> {
+fn word(value: &Value, one: &str, other: &str) -> Result<bool, InvalidValue> {
     match text(value)? {
         word if word == one => Ok(false),
         word if word == other => Ok(true),
@@ -365,7 +365,7 @@ fn word(value: &Value, one: &str, other: &str) -> Result<bool, Wrong> {
     }
 }
 
-fn direct(value: &Value) -> Result<bool, Wrong> {
+fn direct(value: &Value) -> Result<bool, InvalidValue> {
     match text(value)? {
         "any" => Ok(false),
         "direct" => Ok(true),
@@ -376,7 +376,7 @@ fn direct(value: &Value) -> Result<bool, Wrong> {
     }
 }
 
-pub(super) fn items(value: &Value) -> Result<&Array, Wrong> {
+pub(super) fn items(value: &Value) -> Result<&Array, InvalidValue> {
     let found = || {
         wrong(
             value,
@@ -387,7 +387,7 @@ pub(super) fn items(value: &Value) -> Result<&Array, Wrong> {
 }
 
 /// Parses a list of non-empty strings.
-fn texts(spec: &KeySpec, value: &Value) -> Result<Vec<String>, Wrong> {
+fn texts(spec: &KeySpec, value: &Value) -> Result<Vec<String>, InvalidValue> {
     let list = items(value)?;
     if let Kind::List(_, most) = spec.kind
         && let Some(beyond) = list.get(most)
@@ -405,7 +405,7 @@ fn texts(spec: &KeySpec, value: &Value) -> Result<Vec<String>, Wrong> {
 }
 
 /// Namespaces that an application may use.
-fn namespaces(spec: &KeySpec, value: &Value) -> Result<Vec<String>, Wrong> {
+fn namespaces(spec: &KeySpec, value: &Value) -> Result<Vec<String>, InvalidValue> {
     let names = texts(spec, value)?;
     for (name, item) in names.iter().zip(items(value)?) {
         if name.len() > NAMESPACE_MAX_BYTES {
@@ -420,7 +420,7 @@ fn namespaces(spec: &KeySpec, value: &Value) -> Result<Vec<String>, Wrong> {
 }
 
 /// Parses peer URLs into canonical form. An invalid URL is an error and is never skipped.
-fn peers(value: &Value) -> Result<Vec<String>, Wrong> {
+fn peers(value: &Value) -> Result<Vec<String>, InvalidValue> {
     let list = items(value)?;
     if let Some(beyond) = list.get(PEERS_MAX) {
         let count = list.len();
@@ -431,7 +431,7 @@ fn peers(value: &Value) -> Result<Vec<String>, Wrong> {
     list.iter().map(form).collect()
 }
 
-fn ice_servers(spec: &KeySpec, value: &Value) -> Result<Vec<IceServer>, Wrong> {
+fn ice_servers(spec: &KeySpec, value: &Value) -> Result<Vec<IceServer>, InvalidValue> {
     let list = items(value)?;
     if list.len() > ICE_SERVERS_MAX {
         let beyond = list.get(ICE_SERVERS_MAX).and_then(first_value);
@@ -447,7 +447,7 @@ pub(super) fn first_value(table: &Value) -> Option<&Value> {
     values.next().map(|(_, value)| value)
 }
 
-fn ice_server(spec: &KeySpec, value: &Value) -> Result<IceServer, Wrong> {
+fn ice_server(spec: &KeySpec, value: &Value) -> Result<IceServer, InvalidValue> {
     let Some(table) = value.as_inline_table() else {
         let found = kind_of(value);
         return Err(wrong(
@@ -466,7 +466,7 @@ fn ice_server(spec: &KeySpec, value: &Value) -> Result<IceServer, Wrong> {
             let at = at.map(|span| span.start).or_else(|| start(written));
             let expected = keys.join(", ");
             let cause = format!("unknown server key \"{name}\": expected {expected}{meant}");
-            return Err(Wrong { at, cause });
+            return Err(InvalidValue { at, cause });
         }
     }
     let named = |name: &str| table.get(name).map(text).transpose();

@@ -40,7 +40,7 @@ impl Config {
                 file += &format!("\n[{of}]");
             }
             file += "\n";
-            file += &in_words(spec);
+            file += &key_comment(spec);
             if spec.key == Key::QuotaPeers {
                 file += super::quota::PEER_EXAMPLE;
                 continue;
@@ -93,7 +93,7 @@ impl KeySpec {
 }
 
 /// The comment above a key.
-fn in_words(spec: &KeySpec) -> String {
+fn key_comment(spec: &KeySpec) -> String {
     let default = spec.default_in_words();
     let words = format!("{} Default: {default}.", spec.what);
     let mut lines = String::new();

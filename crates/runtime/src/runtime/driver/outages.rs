@@ -21,14 +21,14 @@ impl Driver {
                 self.host.detach_keeper(Keeper::Groups, now);
                 self.host
                     .attach_keeper(Keeper::Groups, self.identity.nonce());
-                self.teller.groups_failed = Some(cause);
+                self.publisher.groups_failed = Some(cause);
             }
         }
     }
 
     pub(super) fn queues_failed(&mut self, cause: String) {
         self.host.handle_queues_failed(cause.clone());
-        self.teller.queues_failed = Some(cause);
+        self.publisher.queues_failed = Some(cause);
     }
 
     pub(super) fn handle_reopened(&mut self, opened: Opened) {
@@ -43,10 +43,10 @@ impl Driver {
                 }
             }
             Opened::Mail(held) => self.host.handle_mail_reopened(held, now),
-            Opened::Groups => self.teller.groups_failed = None,
+            Opened::Groups => self.publisher.groups_failed = None,
             Opened::Queues(stored, keys) => {
                 keys.iter().for_each(|key| self.host.learn(key, now));
-                self.teller.queues_failed = None;
+                self.publisher.queues_failed = None;
                 self.host.handle_queues_reopened(stored, now);
             }
         }

@@ -52,7 +52,7 @@ impl TestDriver {
         }
         let peer = Peer::new(identity.signer(), None, clock.now());
         let driver = Driver {
-            teller: Teller::new(&peer).0,
+            publisher: WatchPublisher::new(&peer).0,
             host: Host::new(peer),
             clock,
             identity: Arc::clone(identity),

@@ -29,7 +29,7 @@ const SCHEDULES: usize = 200;
 /// The stack size of the checker's threads. The engine's calls are deep in a debug build.
 const STACK_BYTES: usize = 1 << 20;
 /// The depth of the PCT scheduler, which bounds its priority changes.
-const CHANGES_OF_TURN: usize = 3;
+const PCT_DEPTH: usize = 3;
 
 const CALLERS: u8 = 3;
 /// Transactions that each caller offers.
@@ -107,7 +107,7 @@ impl Candidate for Offer {
 }
 
 /// An input of the driver.
-enum Told {
+enum DriverInput {
     Offer(Offer, mpsc::Sender<bool>),
     Done(BatchId, Result<(), StoreError>),
     Shutdown,
@@ -115,13 +115,13 @@ enum Told {
 
 /// The store's activity, as observed by the test.
 #[derive(Debug, Default)]
-struct Seen {
+struct StoreActivity {
     writes: u64,
     unmarked: bool,
     closed: bool,
 }
 
-fn see(seen: &Mutex<Seen>) -> MutexGuard<'_, Seen> {
+fn see(seen: &Mutex<StoreActivity>) -> MutexGuard<'_, StoreActivity> {
     seen.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -129,7 +129,7 @@ fn see(seen: &Mutex<Seen>) -> MutexGuard<'_, Seen> {
 #[derive(Debug)]
 struct Slow {
     memory: MemoryStore,
-    seen: Arc<Mutex<Seen>>,
+    seen: Arc<Mutex<StoreActivity>>,
     does: Store,
     marks: bool,
 }
@@ -173,13 +173,13 @@ impl Drop for Slow {
 struct ToThread {
     batches: mpsc::Sender<Batch>,
     /// The channel for premature reports, if that fault is injected.
-    early: Option<mpsc::Sender<Told>>,
+    early: Option<mpsc::Sender<DriverInput>>,
 }
 
 impl ToThread {
     fn send(&self, batch: Batch) -> bool {
         if let Some(driver) = &self.early {
-            driver.send(Told::Done(batch.id, Ok(()))).unwrap();
+            driver.send(DriverInput::Done(batch.id, Ok(()))).unwrap();
         }
         self.batches.send(batch).is_ok()
     }
@@ -188,7 +188,7 @@ impl ToThread {
 /// The worker's end. The checker decides whether a timeout fires.
 struct CheckedPort {
     batches: mpsc::Receiver<Batch>,
-    driver: mpsc::Sender<Told>,
+    driver: mpsc::Sender<DriverInput>,
     elapsed: Cell<Duration>,
     fault: Fault,
 }
@@ -228,7 +228,7 @@ impl Port<Batch> for CheckedPort {
         match self.fault {
             Fault::TellsBeforeItWrites => {}
             Fault::PanicsUntold if result.is_err() => {}
-            _ => drop(self.driver.send(Told::Done(id, result))),
+            _ => drop(self.driver.send(DriverInput::Done(id, result))),
         }
     }
 }
@@ -255,7 +255,7 @@ struct Driver {
 }
 
 impl Driver {
-    fn run(&mut self, told: &mpsc::Receiver<Told>, outbox: &ToThread, fault: Fault) {
+    fn run(&mut self, inputs: &mpsc::Receiver<DriverInput>, outbox: &ToThread, fault: Fault) {
         let mut closing = false;
         loop {
             while let Some(batch) = self.engine.take_batch() {
@@ -269,17 +269,17 @@ impl Driver {
             if closing && settled {
                 return;
             }
-            match told
+            match inputs
                 .recv()
                 .expect("law told: somebody still has something to say")
             {
-                Told::Offer(offer, caller) => {
+                DriverInput::Offer(offer, caller) => {
                     let ticket = self.engine.stage_admission(offer, Introducer::Own, NOW);
                     self.callers.insert(ticket, caller);
                     self.staged.push_back(ticket);
                 }
-                Told::Done(id, result) => self.engine.batch_done(id, result).unwrap(),
-                Told::Shutdown => closing = true,
+                DriverInput::Done(id, result) => self.engine.batch_done(id, result).unwrap(),
+                DriverInput::Shutdown => closing = true,
             }
         }
     }
@@ -300,11 +300,13 @@ impl Driver {
 }
 
 /// A caller that submits its offers, then either waits for every reply or exits.
-fn call(caller: u8, driver: &mpsc::Sender<Told>) {
+fn call(caller: u8, driver: &mpsc::Sender<DriverInput>) {
     let (reply, answers) = mpsc::channel();
     for sequence in 1..=OFFERS {
         let offer = Offer { caller, sequence };
-        driver.send(Told::Offer(offer, reply.clone())).unwrap();
+        driver
+            .send(DriverInput::Offer(offer, reply.clone()))
+            .unwrap();
     }
     drop(reply);
     if caller != LEAVES {
@@ -314,10 +316,10 @@ fn call(caller: u8, driver: &mpsc::Sender<Told>) {
 }
 
 /// Runs the callers, the driver and the worker once, from the first offer until the store closes.
-fn world(does: Store, fault: Fault) {
+fn scenario(does: Store, fault: Fault) {
     let memory = MemoryStore::new();
-    let seen = Arc::new(Mutex::new(Seen::default()));
-    let (driver_out, told) = mpsc::channel();
+    let seen = Arc::new(Mutex::new(StoreActivity::default()));
+    let (driver_out, inputs) = mpsc::channel();
     let (batches, inbox) = mpsc::channel();
     let store = Slow {
         memory: memory.clone(),
@@ -347,7 +349,7 @@ fn world(does: Store, fault: Fault) {
         admitted: BTreeSet::new(),
     };
     let driving = thread::spawn(move || {
-        driver.run(&told, &outbox, fault);
+        driver.run(&inputs, &outbox, fault);
         drop(outbox);
         driver.admitted
     });
@@ -360,7 +362,7 @@ fn world(does: Store, fault: Fault) {
     for caller in callers {
         caller.join().unwrap();
     }
-    driver_out.send(Told::Shutdown).unwrap();
+    driver_out.send(DriverInput::Shutdown).unwrap();
     let admitted = driving.join().unwrap();
     thread.join().unwrap();
 
@@ -383,7 +385,7 @@ fn world(does: Store, fault: Fault) {
 /// Runs the scenario under both schedulers.
 fn explore(does: Store, fault: Fault) {
     let random = RandomScheduler::new_from_seed(SEED, SCHEDULES);
-    let bounded = PctScheduler::new_from_seed(SEED, CHANGES_OF_TURN, SCHEDULES);
+    let bounded = PctScheduler::new_from_seed(SEED, PCT_DEPTH, SCHEDULES);
     explore_by(random, does, fault);
     explore_by(bounded, does, fault);
 }
@@ -391,7 +393,7 @@ fn explore(does: Store, fault: Fault) {
 fn explore_by(scheduler: impl Scheduler + 'static, does: Store, fault: Fault) {
     let mut config = Config::new();
     config.stack_size = STACK_BYTES;
-    Runner::new(scheduler, config).run(move || world(does, fault));
+    Runner::new(scheduler, config).run(move || scenario(does, fault));
 }
 
 #[test]

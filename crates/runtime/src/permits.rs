@@ -14,33 +14,33 @@ use tokio::sync::oneshot;
 
 /// The pool of send permits.
 #[derive(Debug)]
-pub(crate) struct Places {
+pub(crate) struct SendPermits {
     state: Mutex<State>,
 }
 
 #[derive(Debug)]
 struct State {
     shares: Shares,
-    waiting: BTreeMap<Did, VecDeque<Waiting>>,
+    waiting: BTreeMap<Did, VecDeque<Waiter>>,
     /// The destination that was served last.
     last: Option<Did>,
 }
 
 #[derive(Debug)]
-struct Waiting {
+struct Waiter {
     bytes: u64,
-    grant: oneshot::Sender<Place>,
+    grant: oneshot::Sender<SendPermit>,
 }
 
 /// The permit of one send, released on drop.
 #[derive(Debug)]
-pub(crate) struct Place {
-    of: Arc<Places>,
+pub(crate) struct SendPermit {
+    pool: Arc<SendPermits>,
     destination: Did,
     bytes: u64,
 }
 
-impl Places {
+impl SendPermits {
     /// Creates a pool with the peer's limit on pending sends and a budget of `max_bytes`.
     pub(crate) fn new(max_bytes: u64) -> Arc<Self> {
         let state = State {
@@ -53,20 +53,20 @@ impl Places {
     }
 
     /// Acquires a permit without waiting, if the destination has capacity and no earlier waiter.
-    pub(crate) fn take_now(self: &Arc<Self>, destination: Did, bytes: u64) -> Option<Place> {
+    pub(crate) fn take_now(self: &Arc<Self>, destination: Did, bytes: u64) -> Option<SendPermit> {
         let mut state = self.lock();
         let free = !state.waiting.contains_key(&destination);
         let taken = free && state.shares.take(destination, bytes);
-        taken.then(|| self.place(destination, bytes))
+        taken.then(|| self.permit(destination, bytes))
     }
 
     /// Waits for a permit. This method is cancel safe.
-    pub(crate) async fn take(self: &Arc<Self>, destination: Did, bytes: u64) -> Option<Place> {
-        if let Some(place) = self.take_now(destination, bytes) {
-            return Some(place);
+    pub(crate) async fn take(self: &Arc<Self>, destination: Did, bytes: u64) -> Option<SendPermit> {
+        if let Some(permit) = self.take_now(destination, bytes) {
+            return Some(permit);
         }
         let (grant, granted) = oneshot::channel();
-        let waiting = Waiting { bytes, grant };
+        let waiting = Waiter { bytes, grant };
         let waits = self.lock().wait(destination, waiting);
         debug_assert!(waits, "a wait joins its destination's");
         self.serve();
@@ -81,15 +81,15 @@ impl Places {
             let Some((destination, waiting)) = self.lock().next_turn() else {
                 return;
             };
-            let place = self.place(destination, waiting.bytes);
-            drop(waiting.grant.send(place));
+            let permit = self.permit(destination, waiting.bytes);
+            drop(waiting.grant.send(permit));
         }
     }
 
-    fn place(self: &Arc<Self>, destination: Did, bytes: u64) -> Place {
-        let of = Arc::clone(self);
-        Place {
-            of,
+    fn permit(self: &Arc<Self>, destination: Did, bytes: u64) -> SendPermit {
+        let pool = Arc::clone(self);
+        SendPermit {
+            pool,
             destination,
             bytes,
         }
@@ -103,14 +103,14 @@ impl Places {
 }
 
 impl State {
-    fn wait(&mut self, destination: Did, waiting: Waiting) -> bool {
+    fn wait(&mut self, destination: Did, waiting: Waiter) -> bool {
         let queue = self.waiting.entry(destination).or_default();
         queue.push_back(waiting);
         !queue.is_empty()
     }
 
     /// Reserves a permit for the next destination in round-robin order whose share allows it.
-    fn next_turn(&mut self) -> Option<(Did, Waiting)> {
+    fn next_turn(&mut self) -> Option<(Did, Waiter)> {
         self.waiting.retain(|_, queue| {
             queue.retain(|waiting| !waiting.grant.is_closed());
             !queue.is_empty()
@@ -120,7 +120,7 @@ impl State {
             None => (Bound::Unbounded, Bound::Unbounded),
         };
         let shares = &mut self.shares;
-        let mut may = |(&did, queue): (&Did, &VecDeque<Waiting>)| {
+        let mut may = |(&did, queue): (&Did, &VecDeque<Waiter>)| {
             let bytes = queue.front()?.bytes;
             shares.take(did, bytes).then_some(did)
         };
@@ -136,12 +136,12 @@ impl State {
     }
 }
 
-impl Drop for Place {
+impl Drop for SendPermit {
     fn drop(&mut self) {
-        let mut state = self.of.lock();
+        let mut state = self.pool.lock();
         state.shares.give_back(self.destination, self.bytes);
         drop(state);
-        self.of.serve();
+        self.pool.serve();
     }
 }
 
@@ -160,22 +160,22 @@ mod tests {
 
     #[test]
     fn law_share_a_stuck_destination_leaves_places_to_other_sends() {
-        let places = Places::new(PENDING_SENDS_MAX_BYTES);
+        let permits = SendPermits::new(PENDING_SENDS_MAX_BYTES);
         let (stuck, other) = (Did([1; 20]), Did([2; 20]));
-        let mut held: Vec<_> = std::iter::from_fn(|| places.take_now(stuck, 1)).collect();
+        let mut held: Vec<_> = std::iter::from_fn(|| permits.take_now(stuck, 1)).collect();
         assert_eq!(held.len(), PENDING_SENDS_MAX / 2);
-        let mut first = pin!(places.take(stuck, 1));
-        let mut second = pin!(places.take(stuck, 1));
+        let mut first = pin!(permits.take(stuck, 1));
+        let mut second = pin!(permits.take(stuck, 1));
         assert!(poll(first.as_mut()).is_pending());
         assert!(poll(second.as_mut()).is_pending());
         // Other destinations are not blocked.
         assert!(matches!(
-            poll(pin!(places.take(other, 1))),
+            poll(pin!(permits.take(other, 1))),
             Poll::Ready(Some(_))
         ));
         // The stalled destination's waiters proceed in order, and `take_now` cannot overtake them.
         drop(held.pop());
-        assert!(places.take_now(stuck, 1).is_none());
+        assert!(permits.take_now(stuck, 1).is_none());
         let Poll::Ready(Some(taken)) = poll(first.as_mut()) else {
             panic!("the first has the place")
         };
@@ -186,14 +186,14 @@ mod tests {
 
     #[test]
     fn a_wait_that_was_dropped_takes_no_place() {
-        let places = Places::new(PENDING_SENDS_MAX_BYTES);
+        let permits = SendPermits::new(PENDING_SENDS_MAX_BYTES);
         let to = Did([1; 20]);
-        let mut held: Vec<_> = std::iter::from_fn(|| places.take_now(to, 1)).collect();
+        let mut held: Vec<_> = std::iter::from_fn(|| permits.take_now(to, 1)).collect();
         {
-            let mut gone = pin!(places.take(to, 1));
+            let mut gone = pin!(permits.take(to, 1));
             assert!(poll(gone.as_mut()).is_pending());
         }
-        let mut stays = pin!(places.take(to, 1));
+        let mut stays = pin!(permits.take(to, 1));
         assert!(poll(stays.as_mut()).is_pending());
         drop(held.pop());
         assert!(matches!(poll(stays.as_mut()), Poll::Ready(Some(_))));

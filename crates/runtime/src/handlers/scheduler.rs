@@ -19,16 +19,16 @@ pub(super) type WorkId = u64;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Work<T> {
     /// Starts a handler for this message. Report its completion with `handle_done`.
-    Begin(WorkId, T),
+    Start(WorkId, T),
     /// Cancels a handler that has exceeded its deadline.
-    End(WorkId),
+    Cancel(WorkId),
 }
 
 /// Tracks each stream's running handler and the messages queued behind it.
 #[derive(Debug)]
-pub(super) struct Desk<T> {
+pub(super) struct Scheduler<T> {
     deadline_ms: u64,
-    streams: BTreeMap<StreamKey, Line<T>>,
+    streams: BTreeMap<StreamKey, StreamQueue<T>>,
     of: BTreeMap<WorkId, StreamKey>,
     due: BTreeSet<(u64, WorkId)>,
     next: WorkId,
@@ -36,12 +36,12 @@ pub(super) struct Desk<T> {
 }
 
 #[derive(Debug)]
-struct Line<T> {
-    under_way: (u64, WorkId),
+struct StreamQueue<T> {
+    running: (u64, WorkId),
     waiting: VecDeque<T>,
 }
 
-impl<T> Desk<T> {
+impl<T> Scheduler<T> {
     pub(super) fn new(deadline_ms: u64) -> Self {
         Self {
             deadline_ms,
@@ -60,18 +60,19 @@ impl<T> Desk<T> {
 
     /// Starts an admitted message's handler, or queues the message if its stream is busy.
     pub(super) fn handle_message(&mut self, stream: StreamKey, message: T, now_ms: u64) {
-        if let Some(line) = self.streams.get_mut(&stream) {
-            return line.waiting.push_back(message);
+        if let Some(queue) = self.streams.get_mut(&stream) {
+            return queue.waiting.push_back(message);
         }
-        let under_way = self.begin(stream, message, now_ms);
+        let running = self.begin(stream, message, now_ms);
         let waiting = VecDeque::new();
-        self.streams.insert(stream, Line { under_way, waiting });
+        self.streams
+            .insert(stream, StreamQueue { running, waiting });
     }
 
     /// Records that a handler returned. One that was already cancelled is ignored.
     pub(super) fn handle_done(&mut self, id: WorkId, now_ms: u64) {
         if let Some(stream) = self.of.get(&id).copied() {
-            self.go_on(stream, now_ms);
+            self.advance(stream, now_ms);
         }
     }
 
@@ -81,9 +82,9 @@ impl<T> Desk<T> {
             if due_ms > now_ms {
                 return;
             }
-            self.work.push_back(Work::End(id));
+            self.work.push_back(Work::Cancel(id));
             match self.of.get(&id).copied() {
-                Some(stream) => self.go_on(stream, now_ms),
+                Some(stream) => self.advance(stream, now_ms),
                 None => {
                     self.due.pop_first();
                 }
@@ -103,23 +104,23 @@ impl<T> Desk<T> {
     fn begin(&mut self, stream: StreamKey, message: T, now_ms: u64) -> (u64, WorkId) {
         let id = self.next;
         self.next += 1;
-        let under_way = (now_ms.saturating_add(self.deadline_ms), id);
+        let running = (now_ms.saturating_add(self.deadline_ms), id);
         self.of.insert(id, stream);
-        self.due.insert(under_way);
-        self.work.push_back(Work::Begin(id, message));
-        under_way
+        self.due.insert(running);
+        self.work.push_back(Work::Start(id, message));
+        running
     }
 
     /// Clears the stream's running handler, and starts its next message if there is one.
-    fn go_on(&mut self, stream: StreamKey, now_ms: u64) {
-        let Some(mut line) = self.streams.remove(&stream) else {
+    fn advance(&mut self, stream: StreamKey, now_ms: u64) {
+        let Some(mut queue) = self.streams.remove(&stream) else {
             return;
         };
-        self.of.remove(&line.under_way.1);
-        self.due.remove(&line.under_way);
-        if let Some(message) = line.waiting.pop_front() {
-            line.under_way = self.begin(stream, message, now_ms);
-            self.streams.insert(stream, line);
+        self.of.remove(&queue.running.1);
+        self.due.remove(&queue.running);
+        if let Some(message) = queue.waiting.pop_front() {
+            queue.running = self.begin(stream, message, now_ms);
+            self.streams.insert(stream, queue);
         }
     }
 }
@@ -142,33 +143,33 @@ mod tests {
     /// Schedules three messages on each of three streams. One stream's first handler never returns.
     /// Returns the start time of each message, in order. `ends` enables timeouts.
     fn handled(ends: bool) -> Vec<(u64, &'static str)> {
-        let mut desk = Desk::new(HANDLER_DEADLINE_MS);
+        let mut scheduler = Scheduler::new(HANDLER_DEADLINE_MS);
         let stuck = stream(1, Class::Application);
         let others = [stream(1, Class::E2e), stream(2, Class::Application)];
         for message in ["stuck", "behind it", "last of it"] {
-            desk.handle_message(stuck, message, 0);
+            scheduler.handle_message(stuck, message, 0);
         }
         for other in others {
             for message in ["one", "two", "three"] {
-                desk.handle_message(other, message, 0);
+                scheduler.handle_message(other, message, 0);
             }
         }
         let mut begun = Vec::new();
         let mut now_ms = 0;
         loop {
-            while let Some(work) = desk.poll_work() {
-                if let Work::Begin(id, message) = work {
+            while let Some(work) = scheduler.poll_work() {
+                if let Work::Start(id, message) = work {
                     begun.push((now_ms, message));
                     if message != "stuck" {
-                        desk.handle_done(id, now_ms);
+                        scheduler.handle_done(id, now_ms);
                     }
                 }
             }
-            match desk.poll_timeout() {
+            match scheduler.poll_timeout() {
                 Some(due_ms) if ends => now_ms = due_ms,
                 _ => return begun,
             }
-            desk.handle_timeout(now_ms);
+            scheduler.handle_timeout(now_ms);
         }
     }
 
@@ -185,24 +186,24 @@ mod tests {
 
     #[test]
     fn a_handler_that_returns_after_its_deadline_ends_nothing_else() {
-        let mut desk = Desk::new(10);
+        let mut scheduler = Scheduler::new(10);
         let stream = stream(1, Class::Storage);
-        desk.handle_message(stream, "late", 0);
-        desk.handle_message(stream, "next", 0);
-        desk.handle_message(stream, "after", 0);
-        assert_eq!(desk.poll_work(), Some(Work::Begin(0, "late")));
-        desk.handle_timeout(9);
-        assert_eq!(desk.poll_work(), None);
-        desk.handle_timeout(10);
-        assert_eq!(desk.poll_work(), Some(Work::End(0)));
-        assert_eq!(desk.poll_work(), Some(Work::Begin(1, "next")));
-        desk.handle_done(0, 11);
-        assert_eq!(desk.poll_work(), None);
-        assert_eq!(desk.poll_timeout(), Some(20));
-        desk.handle_done(1, 11);
-        assert_eq!(desk.poll_work(), Some(Work::Begin(2, "after")));
-        desk.handle_done(2, 12);
-        assert!(desk.is_idle());
-        assert_eq!(desk.poll_timeout(), None);
+        scheduler.handle_message(stream, "late", 0);
+        scheduler.handle_message(stream, "next", 0);
+        scheduler.handle_message(stream, "after", 0);
+        assert_eq!(scheduler.poll_work(), Some(Work::Start(0, "late")));
+        scheduler.handle_timeout(9);
+        assert_eq!(scheduler.poll_work(), None);
+        scheduler.handle_timeout(10);
+        assert_eq!(scheduler.poll_work(), Some(Work::Cancel(0)));
+        assert_eq!(scheduler.poll_work(), Some(Work::Start(1, "next")));
+        scheduler.handle_done(0, 11);
+        assert_eq!(scheduler.poll_work(), None);
+        assert_eq!(scheduler.poll_timeout(), Some(20));
+        scheduler.handle_done(1, 11);
+        assert_eq!(scheduler.poll_work(), Some(Work::Start(2, "after")));
+        scheduler.handle_done(2, 12);
+        assert!(scheduler.is_idle());
+        assert_eq!(scheduler.poll_timeout(), None);
     }
 }
