@@ -1,4 +1,4 @@
-//! Applications of one's own on simulated nodes: what a program does with its node, under every fault there is.
+//! User-supplied applications that run on simulated nodes, under the configured faults.
 
 use overlane_core::Did;
 use overlane_core::identity::Verified;
@@ -7,20 +7,20 @@ use overlane_core::wire::cbor::to_vec;
 
 use super::world::World;
 
-/// The namespace of what applications say to each other in a simulation.
+/// The namespace of application messages in a simulation.
 pub const APPLICATIONS_NAMESPACE: &str = "application";
 
-/// What one node's application does. It outlives the crashes of its node, as if everything it knows were
-/// durable at once: what a simulation asks of it is to bear messages that are lost, late, and sent again.
+/// The application of one node. Its state survives crashes of the node, as if it were always durable. It
+/// must tolerate lost, delayed and resent messages.
 pub trait Application {
-    /// Its node is up, and it may send.
+    /// Called periodically while the node is up, so that the application can send.
     fn handle_time(&mut self, _outbox: &mut Outbox) {}
 
-    /// A message of another node's application was handed to this one: admitted, durably, and once.
+    /// Handles a message from another node's application. The message was admitted durably, and once.
     fn handle_message(&mut self, from: Did, body: &[u8], outbox: &mut Outbox);
 }
 
-/// What an application sends when it is asked, and what it knows of where it is.
+/// The context of an application callback: collects messages to send and describes the simulation.
 #[derive(Debug)]
 pub struct Outbox {
     own: Did,
@@ -35,7 +35,7 @@ impl Outbox {
         self.own
     }
 
-    /// All nodes of the simulation, this one too, in the order of their numbers.
+    /// All nodes of the simulation in index order, including this one.
     pub fn nodes(&self) -> &[Did] {
         &self.nodes
     }
@@ -45,13 +45,13 @@ impl Outbox {
         self.now_ms
     }
 
-    /// Sends a message to another node's application. Whether it leaves, and arrives, is as on any network.
+    /// Sends a message to another node's application. Delivery is not guaranteed.
     pub fn send(&mut self, to: Did, body: impl Into<Vec<u8>>) {
         self.sends.push((to, body.into()));
     }
 }
 
-/// The applications of a simulation, one a node, by its number; none unless it was given some.
+/// One application per node, by index. Empty unless the user supplied applications.
 #[derive(Default)]
 pub(super) struct Applications<'t>(Vec<Box<dyn Application + 't>>);
 
@@ -62,7 +62,6 @@ impl std::fmt::Debug for Applications<'_> {
 }
 
 impl<'t> World<'t> {
-    /// Gives every node an application.
     pub(super) fn give_applications(
         &mut self,
         mut make: impl FnMut(Did) -> Box<dyn Application + 't>,
@@ -71,14 +70,14 @@ impl<'t> World<'t> {
         self.applications = Applications(nodes.map(|node| make(node.did)).collect());
     }
 
-    /// The node's application may send.
+    /// Lets the application of a running node send.
     pub(super) fn application_time(&mut self, node: usize) {
         if self.nodes.get(node).is_some_and(|it| it.running.is_some()) {
             self.ask_application(node, |application, outbox| application.handle_time(outbox));
         }
     }
 
-    /// The node's application is handed a message, if it is one of an application.
+    /// Passes a message to the node's application if it is in [`APPLICATIONS_NAMESPACE`].
     pub(super) fn application_hears(&mut self, node: usize, payload: &Verified<Payload>) {
         let message = payload.message();
         if let Message::Application { namespace, body } = message

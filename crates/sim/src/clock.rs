@@ -1,30 +1,29 @@
-//! A node's two clocks, as the simulated time moves them.
+//! A node's wall clock and monotonic clock, derived from simulated time.
 
 use overlane_peer::Now;
 
-/// When every simulation begins, in milliseconds of Unix time.
+/// The start of every simulation, in Unix milliseconds.
 pub(super) const START_MS: u64 = 1_900_000_000_000;
 
 pub(super) const DAY_MS: u64 = 24 * 3_600_000;
 
-/// One in a million: the unit of a clock's rate.
+/// Clock rates are in parts per million.
 const MILLION: u64 = 1_000_000;
 
-/// A node's clocks. The steady one starts with the node, and runs a little fast or slow.
+/// A node's clocks. The monotonic clock starts with the node, and drifts slightly.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Clock {
     /// When the node started, in simulated time.
     pub(super) started_ms: u64,
-    /// How many millionths faster than the simulated time its steady clock runs; the whole rate is
-    /// a million and these, less [`SLOWEST`].
+    /// The monotonic clock's drift in parts per million, offset by [`SLOWEST`].
     pub(super) rate_ppm: u64,
-    /// How far its wall clock is ahead, within the allowed skew.
+    /// The wall clock's offset within the allowed skew.
     pub(super) ahead_ms: i64,
-    /// How far it is ahead beside that, while it is wrong.
+    /// The wall clock's additional offset during a clock fault.
     pub(super) wrong_by_ms: i64,
 }
 
-/// What is taken off a rate, so that it is a number without a sign.
+/// The bias that makes a drift unsigned.
 pub(super) const SLOWEST: u64 = 200;
 
 impl Clock {
@@ -44,8 +43,7 @@ impl Clock {
         elapsed.saturating_mul(rate) / MILLION
     }
 
-    /// The first simulated instant, not before `at_ms`, at which the steady clock shows
-    /// `steady_ms`.
+    /// The first simulated instant, not before `at_ms`, at which the monotonic clock shows `steady_ms`.
     pub(super) fn when(&self, steady_ms: u64, at_ms: u64) -> u64 {
         let rate = MILLION + self.rate_ppm - SLOWEST;
         let elapsed = steady_ms.saturating_mul(MILLION).div_ceil(rate);

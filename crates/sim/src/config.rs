@@ -1,57 +1,56 @@
-//! What a simulation is run with: its size, its seed, its faults, what is broken on purpose.
+//! The configuration of a simulation: size, seed, faults and injected defects.
 
 use super::names::{Acts, Broken, Faults, Topology};
 
-/// Nodes that one simulation drives at most.
+/// Maximum number of nodes.
 pub const NODES_MAX: usize = 4_096;
 
-/// Simulated minutes of one run at most: a week.
+/// Maximum length of a run in simulated minutes: a week.
 pub const MINUTES_MAX: u64 = 7 * 24 * 60;
 
-/// Messages that one node's application sends in a simulated minute at most.
+/// Maximum messages per node and simulated minute.
 pub const MESSAGES_PER_MINUTE_MAX: u64 = 60_000;
 
-/// Mails that one node's application sends in a simulated minute at most.
+/// Maximum mails per node and simulated minute.
 pub const MAILS_PER_MINUTE_MAX: u64 = 600;
 
-/// Groups of one simulation at most.
+/// Maximum number of groups.
 pub const GROUPS_MAX: usize = 64;
 
-/// What one node's application does with references in a simulated minute at most.
+/// Maximum reference operations per node and simulated minute.
 pub const REFERENCES_PER_MINUTE_MAX: u64 = 600;
 
-/// One node in so many is hostile, where any are.
+/// One node in this many is hostile, if hostile acts are enabled.
 pub const HOSTILE_ONE_IN: usize = 8;
 
-/// What a simulation is run with. The same configuration gives the same run, to the byte.
+/// The configuration of a simulation. Equal configurations give byte-identical runs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SimConfig {
     /// How many nodes, from 2 to [`NODES_MAX`].
     pub nodes: usize,
-    /// How long faults may come, in simulated minutes, up to [`MINUTES_MAX`]. What heals and the
-    /// test that everything was healed come after.
+    /// The length of the fault phase in simulated minutes, up to [`MINUTES_MAX`]. Healing and the
+    /// liveness checks follow it.
     pub minutes: u64,
-    /// What everything is drawn from.
+    /// The seed of all randomness.
     pub seed: u64,
-    /// Who links to whom.
+    /// How nodes link to each other.
     pub topology: Topology,
-    /// What goes wrong.
+    /// The faults to inject.
     pub faults: Faults,
-    /// What hostile nodes do: one node in [`HOSTILE_ONE_IN`], if they do anything. While faults come
-    /// they break the protocol; then they are as any other.
+    /// The misbehaviour of hostile nodes. Unless this is empty, one node in [`HOSTILE_ONE_IN`] violates
+    /// the protocol during the fault phase, and behaves correctly afterwards.
     pub hostile: Acts,
     /// Messages that each node's application sends in a simulated minute, on average.
     pub messages_per_minute: u64,
-    /// Mails that each node's application sends in a simulated minute, on average, to nodes that are away
-    /// where any are. With none, nodes have no store of mail; and they hold it for each other on a ring
-    /// alone.
+    /// Mean mails per node and simulated minute, mostly to offline nodes. Needs the ring topology. Zero
+    /// disables the mail stores.
     pub mails_per_minute: u64,
-    /// Groups, on a ring of four nodes or more. With none, nodes have no store of groups.
+    /// The number of groups. Needs a ring of at least four nodes. Zero disables the group stores.
     pub groups: usize,
-    /// How often each node's application shares, fetches, calls, lets go of or takes back a reference in a simulated
-    /// minute, on average, on a ring. With none, nodes have no store of references.
+    /// Mean reference operations (share, fetch, call, release, revoke) per node and simulated minute.
+    /// Needs the ring topology. Zero disables the reference stores.
     pub references_per_minute: u64,
-    /// What is broken on purpose, for the checkers to notice.
+    /// A deliberate defect that the checkers must find.
     pub broken: Option<Broken>,
 }
 
@@ -76,49 +75,49 @@ impl Default for SimConfig {
 /// A configuration that cannot be run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
-    /// Too few nodes, or too many.
+    /// The number of nodes is out of range.
     #[error("{nodes} nodes: give 2 to {NODES_MAX}")]
     Nodes {
-        /// What was asked for.
+        /// The requested value.
         nodes: usize,
     },
-    /// No time, or too long.
+    /// The duration is out of range.
     #[error("{minutes} minutes: give 1 to {MINUTES_MAX}")]
     Minutes {
-        /// What was asked for.
+        /// The requested value.
         minutes: u64,
     },
-    /// More messages than may be.
+    /// The message rate is too high.
     #[error("{messages} messages a minute: give at most {MESSAGES_PER_MINUTE_MAX}")]
     Messages {
-        /// What was asked for.
+        /// The requested value.
         messages: u64,
     },
-    /// More mails than may be.
+    /// The mail rate is too high.
     #[error("{mails} mails a minute: give at most {MAILS_PER_MINUTE_MAX}")]
     Mails {
-        /// What was asked for.
+        /// The requested value.
         mails: u64,
     },
-    /// More groups than may be.
+    /// There are too many groups.
     #[error("{groups} groups: give at most {GROUPS_MAX}")]
     Groups {
-        /// What was asked for.
+        /// The requested value.
         groups: usize,
     },
-    /// More to do with references than may be.
+    /// The rate of reference operations is too high.
     #[error("{references} references a minute: give at most {REFERENCES_PER_MINUTE_MAX}")]
     References {
-        /// What was asked for.
+        /// The requested value.
         references: u64,
     },
 }
 
 impl SimConfig {
-    /// Whether it can be run.
+    /// Validates the configuration.
     ///
     /// # Errors
-    /// The first thing that is out of its bounds.
+    /// The first value that is out of range.
     pub fn check(&self) -> Result<(), ConfigError> {
         let (nodes, minutes, messages) = (self.nodes, self.minutes, self.messages_per_minute);
         if !(2..=NODES_MAX).contains(&nodes) {
@@ -150,7 +149,7 @@ impl SimConfig {
         self.mails_per_minute > 0 && self.topology == Topology::Ring
     }
 
-    /// Whether nodes keep groups.
+    /// Whether nodes store groups.
     pub fn has_groups(&self) -> bool {
         self.groups > 0 && self.topology == Topology::Ring
     }
@@ -160,12 +159,12 @@ impl SimConfig {
         self.references_per_minute > 0 && self.topology == Topology::Ring
     }
 
-    /// Whether nodes say something to each other from time to time that no application sent.
+    /// Whether storage workers exchange periodic background traffic.
     pub(super) fn has_keepers(&self) -> bool {
         self.has_mail() || self.has_groups() || self.has_references()
     }
 
-    /// The command that runs it again.
+    /// The command that reproduces this run.
     pub fn command(&self) -> String {
         let Self {
             nodes,

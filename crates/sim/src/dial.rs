@@ -1,5 +1,5 @@
-//! Who links to whom: the wanted peers, signed offers and answers, and the registry's rule. The
-//! simulated twin of `link::handshake` and `runtime::supervisor`.
+//! Link establishment: configured peers, signed offers and answers, and the registry's tie-break.
+//! Simulates `link::handshake` and `runtime::supervisor`.
 
 use overlane_core::identity::{Life as Lifetime, Verified, VerifyContext};
 use overlane_core::lane::{LaneMutant, SessionConfig};
@@ -17,22 +17,22 @@ use super::names::{Broken, BrokenDelivery, Topology};
 use super::node::{EndId, NETWORK, SimHandle, Wanted, seed_of};
 use super::world::{Answered, Event, Life, Offered, World};
 
-/// What a description of a simulated answer begins with; the link's number follows.
+/// The prefix of a simulated answer's SDP. The link's number follows it.
 pub(super) const ANSWER_SDP: &str = "simulated answer ";
 
-/// The code of a node that is down.
+/// The error code for a node that is down.
 const GONE: &str = "link/shutting_down";
 
-/// An offer, and who brought it.
+/// A received offer and its source.
 #[derive(Debug)]
 pub(super) struct Brought {
-    /// Who is to have signed it, where that is known.
+    /// The expected signer, if known.
     pub(super) from: Option<Did>,
     pub(super) offer: Offer,
     pub(super) source: Source,
 }
 
-/// A link that waits for the end of who dialled.
+/// A link that is open at the answering end only.
 #[derive(Debug)]
 pub(super) struct Made {
     pub(super) link: usize,
@@ -40,7 +40,7 @@ pub(super) struct Made {
     pub(super) answer: Signed,
 }
 
-/// An answer, and which offer it is to.
+/// A signed answer, and the digest of its offer.
 #[derive(Debug)]
 pub(super) struct Signed {
     pub(super) offer: OfferDigest,
@@ -48,8 +48,8 @@ pub(super) struct Signed {
 }
 
 impl World<'_> {
-    /// Chooses whom a node is configured with, and so keeps a link to. In a mesh the two after it,
-    /// and one at random; on a ring those who invited it: two at random of those before it.
+    /// Chooses a node's configured peers, which it keeps linked. In a mesh these are the next two nodes
+    /// and a random one. On a ring they are two random earlier nodes, which stand for its inviters.
     pub(super) fn want(&mut self, node: usize) {
         let count = self.nodes.len();
         let mut wanted = match self.config.topology {
@@ -66,7 +66,7 @@ impl World<'_> {
         }
     }
 
-    /// Dials every wanted node that is not linked, soon.
+    /// Schedules a dial to every configured peer that is not already being dialled.
     pub(super) fn dial_all(&mut self, node: usize) {
         let wanted: Vec<usize> = self
             .nodes
@@ -102,7 +102,7 @@ impl World<'_> {
         }
     }
 
-    /// A wanted node is linked.
+    /// Resets the dial state of a configured peer once it is linked.
     pub(super) fn linked(&mut self, node: usize, to: usize) {
         let wanted = self
             .nodes
@@ -114,14 +114,14 @@ impl World<'_> {
         }
     }
 
-    /// A link to a node is gone: one that is wanted is dialled at once.
+    /// Redials a configured peer immediately after its link closes.
     pub(super) fn unlinked(&mut self, node: usize, to: usize) {
         if !self.is_broken(Broken::NoRedial) {
             self.dial_after(node, to, 0);
         }
     }
 
-    /// A dial ended without a link: the next comes after a pause.
+    /// Retries a failed dial after a backoff.
     pub(super) fn dial_came_to_nothing(&mut self, node: usize, to: usize) {
         if self.is_broken(Broken::NoRedial) {
             return;
@@ -167,7 +167,7 @@ impl World<'_> {
         if self.net.blocked(node, to, self.now_ms).is_some() {
             return self.after(SIGNAL_DEADLINE_MS, Event::DialFails(life, id, to));
         }
-        // A connection is made first, then asked on.
+        // One round trip to connect, then one way for the offer.
         let takes_ms = 3 * self.net.latency_ms(node, to);
         let from = life;
         let offered = Offered {
@@ -186,7 +186,7 @@ impl World<'_> {
         }
     }
 
-    /// An offer is judged, and answered.
+    /// Handles a directly dialled offer, and schedules the answer or the failure.
     pub(super) fn offered(&mut self, offered: Offered) {
         let Offered {
             from,
@@ -232,10 +232,10 @@ impl World<'_> {
         }
     }
 
-    /// As a node answers an offer, whichever way it came. A link is made that is open at this end.
+    /// Answers an offer, whether direct or routed, and opens this end of the link.
     ///
     /// # Errors
-    /// The code of what refuses it; nothing of the offer is kept but that it came.
+    /// The refusal's code. Only the replay guard retains a trace of the offer.
     pub(super) fn answer(&mut self, to: usize, brought: Brought) -> Result<Made, &'static str> {
         let Brought {
             from,
@@ -250,7 +250,7 @@ impl World<'_> {
         let nonce = *seed_of(&mut self.chance);
         let jitter = self.chance.next_u64();
         let link = self.next_link;
-        // Whoever answers names its end of the connection, as a description does.
+        // Like real SDP, the answer identifies its end of the connection.
         let sdp = format!("{ANSWER_SDP}{link}");
         let by_ring = from.is_some();
         let running = self.running(to).ok_or(GONE)?;
@@ -312,7 +312,7 @@ impl World<'_> {
         Ok(Made { link, mark, answer })
     }
 
-    /// An answer is judged: the link begins.
+    /// Verifies an answer and opens the link.
     pub(super) fn answered(&mut self, answered: Answered) {
         let Answered {
             to,
@@ -342,7 +342,7 @@ impl World<'_> {
         }
     }
 
-    /// The end of who dialled; `false` if the other one is gone.
+    /// Opens the dialler's end. Returns `false` if the link no longer exists.
     pub(super) fn begin_link(
         &mut self,
         node: usize,
@@ -382,13 +382,13 @@ impl World<'_> {
         running.far.extend(far.map(|far| (id, far)));
         let handle = SimHandle::new(at, &running.ended);
         if running.registry.attach(id, peer, handle).is_err() {
-            // It gave way while the answer was on its way.
+            // Another link superseded it while the answer was in flight.
             let words = "another link took its place";
             self.transport_over(at, words);
         }
     }
 
-    /// The transport is made: the channels come up one after the other.
+    /// Schedules the opening of each channel of a connected transport.
     fn open_channels(&mut self, at: EndId) {
         let nodes = self.links.get(&at.0).map(|link| link.nodes);
         let [one, other] = nodes.unwrap_or_default();

@@ -1,4 +1,4 @@
-//! A reader that is broken: whatever a host hands on is a post to it, whoever wrote it.
+//! A deliberately broken reader that accepts every post from a host, whoever wrote it.
 
 use overlane_core::group::{GroupId, Post};
 use overlane_core::wire::cbor::from_slice;
@@ -9,12 +9,12 @@ use overlane_relay::log::{Frame, LogId, address};
 use super::check::Read;
 use super::node::NETWORK;
 
-/// What was handed on that nobody in the group wrote, as it reads.
+/// Received posts that no group member wrote.
 #[derive(Debug, Default)]
 pub(super) struct Forged(Vec<(GroupId, Read)>);
 
 impl Forged {
-    /// Keeps what is forged of what was said. The node's own code takes none of it.
+    /// Records the forged posts in a group message. The production code rejects all of them.
     pub(super) fn look(&mut self, body: &[u8], rules: &GroupRules) {
         let Ok(Said::Frames(frames)) = Said::read(body) else {
             return;
@@ -37,14 +37,14 @@ impl Forged {
         }
     }
 
-    /// What is forged of a group's posts.
+    /// The forged posts of one group.
     pub(super) fn of(&self, group: GroupId) -> impl Iterator<Item = Read> {
         let of = self.0.iter().filter(move |it| it.0 == group);
         of.map(|it| it.1.clone())
     }
 }
 
-/// Whether nobody in the group signed it.
+/// Whether the envelope lacks a valid signature of a group member.
 fn is_forged(log: &LogId, envelope: &[u8], rules: &GroupRules) -> bool {
     let post = Post::read(envelope, NETWORK, GroupId(log.0));
     let post = post.ok().zip(rules.roster(log));

@@ -1,4 +1,4 @@
-//! Hostile holders of mail: they drop it, hide it, bring it again, and lie about when they took it.
+//! Hostile mail holders, which drop, hide, replay and misdate mail.
 
 use overlane_core::TransactionDigest;
 use overlane_core::identity::{Verified, VerifyContext};
@@ -13,23 +13,23 @@ use super::names::Act;
 use super::node::NETWORK;
 use super::world::World;
 
-/// Mails that a hostile node remembers.
+/// How many mails a hostile node remembers.
 const REMEMBERED: usize = 32;
 
-/// How often it brings one in an act.
+/// Mails replayed per act.
 const VOLLEY: u64 = 4;
 
-/// What a hostile node has seen of mail, and has to do yet.
+/// Mail that a hostile node has intercepted.
 #[derive(Debug, Default)]
 pub(super) struct Seized {
     mails: Vec<Verified<Payload>>,
-    /// To be dropped once its receipt is out.
+    /// Mail to delete once its receipt has been sent.
     drops: Vec<(LogId, TransactionDigest)>,
 }
 
 impl World<'_> {
-    /// A hostile node's keeper is about to work: it hides mail from its owner, and remembers what it is
-    /// given.
+    /// Tampers with a hostile node's queued mail jobs: hides inboxes from their owners, and copies
+    /// deposits.
     pub(super) fn withhold_mail(&mut self, node: usize) {
         let [drops, old, dates] =
             [Act::Drops, Act::OldMail, Act::BackDates].map(|act| self.does(node, act));
@@ -87,7 +87,7 @@ impl World<'_> {
         kept.mails.drain(..over);
     }
 
-    /// It has said that it holds them.
+    /// Deletes the mail for which a hostile node has just sent receipts.
     pub(super) fn drop_deposits(&mut self, node: usize) {
         let drops = self.seized.get_mut(&node).map(|it| &mut it.drops);
         let drops = drops.map(std::mem::take).unwrap_or_default();
@@ -97,14 +97,14 @@ impl World<'_> {
         let logs = room.keeper.inboxes().logs();
         let mut dropped = 0;
         for (log, digest) in drops {
-            // A store that fails says so at the next flush.
+            // The next flush reports a store failure.
             let held = logs.remove(&log, &overlane_recon::Id(digest.0));
             dropped += u64::from(held.unwrap_or_default());
         }
         self.counts.mail.dropped += dropped;
     }
 
-    /// A hostile node brings mail again that it was given once.
+    /// Replays intercepted mail.
     pub(super) fn bring_old_mail(&mut self, node: usize) {
         for _ in 0..VOLLEY {
             let now_ms = self.now_at(node).wall_ms;
@@ -112,7 +112,7 @@ impl World<'_> {
         }
     }
 
-    /// It says that it holds mail since before it was written, or from a time that is not yet.
+    /// Replays intercepted mail with a hold time in the past or the future.
     pub(super) fn back_date(&mut self, node: usize) {
         for _ in 0..VOLLEY {
             let now_ms = self.now_at(node).wall_ms;
@@ -125,7 +125,7 @@ impl World<'_> {
         }
     }
 
-    /// Brings a mail that it holds since `held_ms`, as it says, to its owner, to a holder, or to anybody.
+    /// Sends an intercepted mail, claimed as held since `held_ms`, to its owner or to a random node.
     fn bring(&mut self, node: usize, held_ms: u64) {
         let count = self.seized.get(&node).map_or(0, |it| it.mails.len());
         let drawn = self.any_of(count);
@@ -164,7 +164,7 @@ impl World<'_> {
     }
 }
 
-/// The log that a question is about.
+/// The log that a reconciliation request concerns.
 fn asks(frame: &[u8]) -> Option<LogId> {
     match LogFrame::from_bytes(frame).ok()? {
         LogFrame::Recon {

@@ -1,9 +1,8 @@
-//! Hostile nodes: what they do to others while faults come.
+//! Hostile nodes, which violate the protocol during the fault phase.
 //!
-//! A hostile node runs the production code as any does, and so has its place on the ring, links and
-//! streams. Beside that it does what that code never would: it answers with what is not so, sends what it
-//! should not, and takes nothing. Everything it signs it signs as itself: it has nobody else's key. Once
-//! no fault comes any more it is as any other, and what it left behind must heal.
+//! A hostile node runs the production code, so it has a ring position, links and streams. In addition it
+//! gives false answers, sends invalid frames and withholds credit. It has no other node's key. After the
+//! fault phase it behaves correctly, and the network must recover from the damage.
 
 use overlane_core::identity::{Account, Delegatee, Life as Lifetime, Signer};
 use overlane_core::ring::{Distance, RequestId, RingMessage, RingRefusal, WhyUnreachable};
@@ -26,14 +25,14 @@ use super::node::{EndId, NETWORK, seed_of};
 use super::report::Phase;
 use super::world::{Event, Life, World};
 
-/// Offers of a flood.
+/// Offers per flood.
 const FLOOD: u64 = 24;
 
-/// Reports and frames of an act.
+/// Reports or frames per act.
 const VOLLEY: u64 = 4;
 
 impl World<'_> {
-    /// Chooses who is hostile.
+    /// Chooses the hostile nodes.
     pub(super) fn begin_hostility(&mut self) {
         if self.config.hostile.iter().next().is_none() {
             return;
@@ -58,13 +57,13 @@ impl World<'_> {
         self.after(wait_ms, Event::Act(node));
     }
 
-    /// Whether a node does this now.
+    /// Whether a node currently performs this act.
     pub(super) fn does(&self, node: usize, act: Act) -> bool {
         let now = self.phase == Phase::Faults && self.hostile.contains(&node);
         now && self.config.hostile.has(act)
     }
 
-    /// A hostile node does one of the things that it does.
+    /// Performs a random enabled act, and schedules the next.
     pub(super) fn act(&mut self, node: usize) {
         if self.phase != Phase::Faults {
             return;
@@ -84,7 +83,7 @@ impl World<'_> {
             format!("node {node} is hostile: {act}")
         });
         match act {
-            // They are done where its frames leave.
+            // These apply when the node sends frames or stores mail.
             Act::Lies | Act::Loops | Act::Drops => {}
             Act::OldMail => self.bring_old_mail(node),
             Act::BackDates => self.back_date(node),
@@ -97,7 +96,7 @@ impl World<'_> {
         }
     }
 
-    // What it says by way of its own ring.
+    // Forged ring messages, sent through the node's own router.
 
     fn report_what_was_not_sent(&mut self, node: usize) {
         for _ in 0..VOLLEY {
@@ -147,7 +146,7 @@ impl World<'_> {
         }
     }
 
-    // What it sends beside it.
+    // Invalid frames, injected directly into a session.
 
     fn name_unknown_delegations(&mut self, node: usize) {
         for _ in 0..VOLLEY {
@@ -204,7 +203,7 @@ impl World<'_> {
         self.put(at, class, frame);
     }
 
-    /// A message of an application, under a sequence that its stream does not come to.
+    /// An application payload with a random sequence that the real stream never reaches.
     pub(super) fn payload(
         &mut self,
         to: Did,
@@ -233,15 +232,15 @@ impl World<'_> {
 
     fn put(&mut self, at: EndId, class: Class, frame: Vec<u8>) {
         if let Some(end) = self.end(at) {
-            // A lane that is full takes no more of it.
+            // A full lane drops the frame.
             let _ = end.session.send(class, frame);
             self.dirty_ends.insert(at);
         }
     }
 
-    // What it does to what it would send.
+    // Tampering with outgoing frames.
 
-    /// What a node puts in a lane instead of what its own code would; `None` for nothing.
+    /// The frame that a node sends in place of `frame`, or `None` to drop it.
     pub(super) fn twisted(&mut self, node: usize, frame: Vec<u8>) -> Option<Vec<u8>> {
         if !self.hostile.contains(&node) {
             return Some(frame);
@@ -252,11 +251,12 @@ impl World<'_> {
             Some(true) if self.config.hostile.has(Act::Lies) => {
                 let digest = signed.map_or(TransactionDigest([0; 32]), |it| it.digest);
                 if !self.lies.contains_key(&digest) {
-                    // What it said once it says again, whichever way that goes: it signs nothing twice.
+                    // Every copy of a message gets the same lie, so the node never signs a sequence
+                    // twice.
                     let lies = self.does(node, Act::Lies) && self.permille(500);
                     let lie = lies.then(|| self.lie(node, &frame)).flatten();
                     if let Some((_, lied)) = lie.as_ref().and_then(|it| it.claims().ok()) {
-                        // It may come back to who said it.
+                        // The lie may be routed back through its author.
                         self.lies.insert(lied, None);
                     }
                     self.lies.insert(digest, lie);
@@ -270,7 +270,7 @@ impl World<'_> {
         }
     }
 
-    /// The same answer of the ring, and not true.
+    /// A falsified version of a ring response.
     fn lie(&mut self, node: usize, frame: &[u8]) -> Option<Transaction> {
         let payload = Payload::from_frame(frame).ok()?;
         let transaction = payload.into_transaction();
@@ -329,7 +329,7 @@ impl World<'_> {
         Transaction::sign(&draft, &signer).ok()
     }
 
-    /// What was said instead of a message, on the way of this frame of it.
+    /// The recorded lie for a message, wrapped in this frame's relay fields.
     fn lied(&mut self, node: usize, digest: TransactionDigest, frame: &[u8]) -> Option<Vec<u8>> {
         let lie = self.lies.get(&digest).cloned().flatten()?;
         let relay = *Payload::from_frame(frame).ok()?.relay();
@@ -339,10 +339,11 @@ impl World<'_> {
         Some(payload.to_frame(|_| false))
     }
 
-    /// A message of another's is dropped, sent back, or marked as crossed and spent.
+    /// Drops a forwarded message, sends it backwards, or marks it as handed off with its budget
+    /// exhausted.
     fn misroute(&mut self, node: usize, frame: Vec<u8>) -> Option<Vec<u8>> {
         let digest = signed(&frame)?.digest;
-        // Where it went from here, no rule says.
+        // Exempt the message from the route and order checks.
         self.see(&Seen::OfferedAgain(digest));
         let own = self.nodes.get(node)?.did;
         let payload = Payload::from_frame(&frame).ok()?;
@@ -383,7 +384,7 @@ impl World<'_> {
         }
     }
 
-    // What it does not take.
+    // Withholding credit.
 
     fn mute(&mut self, number: usize) {
         let for_ms = self.between(10_000, 60_000);
@@ -394,14 +395,14 @@ impl World<'_> {
         }
     }
 
-    /// Keeps what was taken of a lane from whoever sent it; `false` if the node does not do that.
+    /// Withholds the credit for a consumed frame. Returns `false` if the node is not muted.
     pub(super) fn withhold(&mut self, node: usize, link: LinkId, class: Class) -> bool {
         let now_ms = self.now_ms;
         let mute = self.running(node).filter(|it| it.mute_until_ms > now_ms);
         mute.map(|it| it.withheld.push((link, class))).is_some()
     }
 
-    /// A node takes again what it is sent, and what it was.
+    /// Ends an expired mute, and returns the withheld credit.
     pub(super) fn unmute(&mut self, life: Life) {
         let healed = self.phase != Phase::Faults;
         let now_ms = self.now_ms;
@@ -417,11 +418,11 @@ impl World<'_> {
         }
     }
 
-    // What is not to be held against those who are honest.
+    // Attributing refusals to hostile nodes.
 
-    /// A link was ended for what its peer sent.
+    /// Reports a link that was closed for a protocol violation, unless its peer is hostile.
     pub(super) fn blamed(&mut self, node: usize, link: LinkId, words: &str) {
-        // What came over it may be judged once it is gone.
+        // A frame may be verified after its link has closed.
         let far = self.running(node);
         let far = far.and_then(|it| it.far.get(&link).copied());
         if far.is_none_or(|far| !self.hostile.contains(&far)) {
@@ -429,7 +430,7 @@ impl World<'_> {
         }
     }
 
-    /// Whether a hostile node refused something, or brought or signed what was refused.
+    /// Whether the refusing node, the sending peer or the signer is hostile.
     pub(super) fn is_of_hostile(&self, node: usize, peer: Did, refusal: &Refusal) -> bool {
         let is_hostile = |did: &Did| {
             let number = self.by_did.get(did);
@@ -449,7 +450,7 @@ impl World<'_> {
         hostile || signer.as_ref().is_some_and(is_hostile)
     }
 
-    // Whom and what it names.
+    // Random identities and targets.
 
     fn any_did(&mut self) -> Did {
         let drawn = self.any_of(self.nodes.len());
@@ -457,7 +458,7 @@ impl World<'_> {
         node.map_or(Did([0; 20]), |node| node.did)
     }
 
-    /// A place that is nobody's.
+    /// A random ring ID that belongs to no node.
     fn nobody(&mut self) -> Did {
         let drawn = seed_of(&mut self.chance);
         let mut place = Did([0; 20]);
@@ -467,14 +468,14 @@ impl World<'_> {
         place
     }
 
-    /// Somebody who has no node.
+    /// A signer for a new account that has no node.
     pub(super) fn stranger(&mut self, now_ms: u64) -> Option<Signer> {
         let account = Account::ed25519(seed_of(&mut self.chance)).ok()?;
         let delegatee = Delegatee::from_seed(seed_of(&mut self.chance));
         super::node::delegated(&account, delegatee, NETWORK, now_ms)
     }
 
-    /// One of a node's links, and who is at its other end.
+    /// A random link of the node, and its peer.
     fn any_link(&mut self, node: usize) -> Option<(EndId, Did)> {
         let links = self.running(node)?.links.values().copied();
         let links: Vec<EndId> = links.collect();

@@ -1,8 +1,8 @@
-//! Hostile hosts of groups: they number as they like, keep posts back, answer without end, make up posts, bring old ones
-//! and say what nobody asked for.
+//! Hostile group hosts, which misnumber, withhold, forge and replay posts, prolong reconciliation and
+//! send unsolicited messages.
 //!
-//! Such a host runs the keeper that any host does. Beside that it changes what its keeper hears and says, in the way of one
-//! trick for a while; which, is drawn at each act.
+//! A hostile host runs the production group worker, and tampers with its input and output. Each act
+//! draws one attack, which lasts for a limited time.
 
 use overlane_core::Did;
 use overlane_core::group::{GroupId, GroupKey, Post};
@@ -18,35 +18,35 @@ use super::names::Act;
 use super::node::seed_of;
 use super::world::World;
 
-/// How long one trick is played.
+/// The minimum and maximum duration of an attack.
 const TRICK_MS: (u64, u64) = (5_000, 20_000);
 
-/// How often what it hears or says meanwhile is changed, in a thousand.
+/// Messages per thousand that an attack tampers with.
 const PLAYS: u64 = 700;
 
-/// Posts that a hostile host remembers.
+/// How many posts a hostile host remembers.
 const REMEMBERED: usize = 32;
 
-/// Posts that it brings at once, and messages that nobody asked for.
+/// Posts or unsolicited messages per burst.
 const VOLLEY: u64 = 4;
 
-/// How far from now it dates what it makes up, at most: longer than a host would still take it.
+/// The maximum date offset of a forged post. It exceeds the age that a host accepts.
 const DATED_WITHIN_MS: u64 = 40 * 24 * 3_600 * 1_000;
 
-/// What a hostile host does for a while.
+/// An attack of a hostile host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Trick {
-    /// It gives numbers that other posts have, or that nobody comes to.
+    /// Assigns duplicate or extremely large sequence numbers.
     Numbers,
-    /// It says that it has what it lets go of, or refuses it; and that it holds nothing more.
+    /// Acknowledges or refuses posts without storing them, and claims to have nothing new.
     Keeps,
-    /// Its every answer is new and leads nowhere, or is none.
+    /// Answers reconciliation with malformed responses, or with ones that never converge.
     Endless,
-    /// It hands on posts that nobody in the group wrote, and such as were changed; dated now, long ago or ahead.
+    /// Pushes forged and altered posts, dated in the past, present or future.
     MadeUp,
-    /// It hands on what it was given before, again and again, under other numbers.
+    /// Replays earlier posts under new sequence numbers.
     Old,
-    /// It says what nobody asked for.
+    /// Sends unsolicited messages.
     Noise,
 }
 
@@ -61,18 +61,18 @@ impl Trick {
     ];
 }
 
-/// What a hostile host is up to, and what it remembers.
+/// A hostile host's current attack and recorded traffic.
 #[derive(Debug, Default)]
 pub(super) struct Liar {
     trick: Option<Trick>,
     until_ms: u64,
     posts: Vec<(LogId, u64, Vec<u8>)>,
-    /// The first roster that it gave.
+    /// The first roster that it sent.
     roster: Option<Vec<u8>>,
 }
 
 impl World<'_> {
-    /// A hostile host begins another trick.
+    /// Starts a random attack.
     pub(super) fn lie_as_host(&mut self, node: usize) {
         let for_ms = self.between(TRICK_MS.0, TRICK_MS.1);
         let drawn = self.any_of(Trick::ALL.len());
@@ -87,7 +87,7 @@ impl World<'_> {
         }
     }
 
-    /// The trick that it plays now.
+    /// The attack to apply to the current message, if any.
     fn plays(&mut self, node: usize) -> Option<Trick> {
         let lies = self.does(node, Act::Hosts);
         let liar = self.liars.get(&node).filter(|_| lies)?;
@@ -95,7 +95,8 @@ impl World<'_> {
         self.permille(PLAYS).then_some(trick)
     }
 
-    /// What a hostile host's keeper hears instead of what was said to it, and who said it; none if just that.
+    /// Filters a hostile host's input. Returns the sender and the replacement body, or `None` to leave
+    /// the message unchanged.
     pub(super) fn misheard(&mut self, node: usize, heard: &Heard) -> Option<(Did, Vec<u8>)> {
         let Heard::Message { delivery, .. } = heard else {
             return None;
@@ -122,7 +123,7 @@ impl World<'_> {
         Some((from, to_vec(&Said::Frames(left))))
     }
 
-    /// Whether its keeper hears a frame; what is said at once because of it goes to `answers`.
+    /// Whether a frame reaches the group worker. Forged responses are appended to `answers`.
     fn is_heard(
         &mut self,
         node: usize,
@@ -158,7 +159,7 @@ impl World<'_> {
                 },
             ) if turn == asks => {
                 let payload = match (trick, self.chance.below(8)) {
-                    // It says nothing.
+                    // No response.
                     (Trick::Keeps, 0) => return false,
                     (Trick::Keeps, _) => settled(),
                     (_, 0) => vec![0xff],
@@ -192,7 +193,7 @@ impl World<'_> {
         }
     }
 
-    /// What a hostile host says instead of what its keeper would; none for nothing.
+    /// Tampers with a hostile host's output. `None` drops the message.
     pub(super) fn misspoken(&mut self, node: usize, data: Data) -> Option<Data> {
         if !self.does(node, Act::Hosts) {
             return Some(data);
@@ -234,11 +235,11 @@ impl World<'_> {
             }
             _ => return Some(data),
         };
-        // What is too long for one message is said as it was.
+        // If the result exceeds the message size limit, send the original.
         Some(changed.unwrap_or(data))
     }
 
-    /// A frame that its keeper says, as it goes out: not at all, changed, or twice.
+    /// Passes, drops, alters or duplicates an outgoing frame.
     fn twist(&mut self, trick: Option<Trick>, frame: &Frame<'_>) -> Vec<Vec<u8>> {
         let twisted = match (trick, *frame) {
             (Some(Trick::Numbers), Frame::SendAck { log, id, .. }) => {
@@ -330,7 +331,7 @@ impl World<'_> {
         }
     }
 
-    // What it remembers and makes up.
+    // Recording and forging posts.
 
     fn remember(&mut self, node: usize, frame: &Frame<'_>) {
         let post = match *frame {
@@ -353,7 +354,8 @@ impl World<'_> {
         (post.0 == log).then(|| post.2.clone())
     }
 
-    /// One that nobody in the group wrote: of somebody who is in no group, of its own, or a member's with a byte changed.
+    /// A forged post: signed by a stranger or by the host itself, or a member's post with one bit
+    /// flipped.
     fn made_up(&mut self, node: usize, log: LogId) -> Option<Vec<u8>> {
         let now_ms = self.now_at(node).wall_ms;
         let by_ms = self.between(0, DATED_WITHIN_MS);
@@ -385,7 +387,7 @@ impl World<'_> {
         Frame::Push { log, seq, envelope }.to_bytes()
     }
 
-    /// One that another post may have, or that nobody comes to.
+    /// A sequence number that is likely a duplicate, or extremely large.
     fn any_number(&mut self) -> u64 {
         match self.chance.below(8) {
             0 => NUMBER_MAX - self.chance.below(3),
@@ -396,7 +398,7 @@ impl World<'_> {
         }
     }
 
-    /// An answer that says of everything that it differs, never in the same way.
+    /// A reconciliation response with random ranges and fingerprints, so everything seems to differ.
     fn cover(&mut self) -> Vec<u8> {
         let mut cover = Writer::new();
         cover.array(2).uint(1).array(2);
@@ -408,7 +410,7 @@ impl World<'_> {
     }
 }
 
-/// An answer that leaves nothing open.
+/// A reconciliation response that reports no differences.
 fn settled() -> Vec<u8> {
     let mut settled = Writer::new();
     let ranges = settled.array(2).uint(1).array(1);
@@ -416,7 +418,7 @@ fn settled() -> Vec<u8> {
     settled.into_bytes()
 }
 
-/// An answer that names one post, which nobody has.
+/// A reconciliation response that lists one nonexistent post.
 fn of_nobody(id: [u8; 32]) -> Vec<u8> {
     let mut ids = Writer::new();
     let ranges = ids.array(2).uint(1).array(1);

@@ -1,17 +1,14 @@
-//! Many nodes of the production code in one thread, on a virtual clock, network and disk.
+//! A deterministic simulator: many production nodes in one thread, on a virtual clock, network and disk.
 //!
-//! A simulation drives [`Peer`](overlane_peer::Peer)s, the sessions of
-//! [`core::lane`](overlane_core::lane) on every link, the registry that decides which link stands,
-//! signed offers and answers, and the journal of every node's records, all of them the code that a
-//! daemon runs. Simulated are the clock, the paths between nodes, the disk under the journal, the
-//! workers and the applications. One seed decides everything: the same [`SimConfig`] gives the same
-//! run, down to the hash over all that happened ([`Report::trace`]).
+//! It runs the daemon's own code for each [`Peer`](overlane_peer::Peer), the
+//! [`core::lane`](overlane_core::lane) sessions, the link registry, signed offers and answers, and the
+//! record journal. Clocks, network paths, disks, workers and applications are simulated. The same
+//! [`SimConfig`] always gives the same run and the same hash of all events ([`Report::trace`]).
 //!
-//! A run has two phases. While faults come and go (`weather`), **safety** must hold: at most once,
-//! order per class, no sequence signed twice, nothing honest refused, no table over its bound.
-//! Then everything heals, and **liveness** must: every link comes back, and what is sent from then on
-//! arrives. Each law has a checker of its own (`check`) that knows only what can be seen from
-//! outside; for each there are [`Broken`] variants that it must catch.
+//! A run has two phases. During faults, **safety** must hold: at-most-once delivery, order per class, no
+//! sequence signed twice, no honest message refused and no table over its limit. After healing,
+//! **liveness** must hold too: every link recovers, and new messages arrive. Each invariant has a
+//! checker that sees only external behaviour, and [`Broken`] variants that the checker must catch.
 
 mod apps;
 mod channel;
@@ -64,7 +61,7 @@ pub use tiny::TinyLimits;
 use trace::Trace;
 use world::World;
 
-/// A simulation that is to be run.
+/// A configured simulation, ready to run.
 ///
 /// ```
 /// use overlane_sim::{Sim, SimConfig};
@@ -79,27 +76,27 @@ pub struct Sim<'t> {
 }
 
 impl<'t> Sim<'t> {
-    /// A simulation of this configuration.
+    /// Creates a simulation.
     ///
     /// # Errors
-    /// [`ConfigError`]: it cannot be run.
+    /// [`ConfigError`] if the configuration is invalid.
     pub fn new(config: SimConfig) -> Result<Self, ConfigError> {
         config.check()?;
         let world = World::new(config, Trace::new(None));
         Ok(Self { world })
     }
 
-    /// The same, and `tracer` is told of everything that happens, a line each.
+    /// Creates a simulation that passes `tracer` one line per event.
     ///
     /// # Errors
-    /// As [`new`](Self::new).
+    /// As for [`new`](Self::new).
     pub fn traced(config: SimConfig, tracer: impl FnMut(&str) + 't) -> Result<Self, ConfigError> {
         config.check()?;
         let world = World::new(config, Trace::new(Some(Box::new(tracer))));
         Ok(Self { world })
     }
 
-    /// The same, with an application on every node: `make` makes the one of each, by its node's Did.
+    /// Runs an application on every node. `make` builds each from its node's DID.
     #[must_use]
     pub fn with_applications(
         mut self,
@@ -109,7 +106,7 @@ impl<'t> Sim<'t> {
         self
     }
 
-    /// The same, with an outbox and a receive queue on most nodes, and programs that use them.
+    /// Adds an outbox and a receive queue to most nodes, and programs that use them.
     ///
     /// # Errors
     /// The workload cannot be run on this network.
@@ -119,14 +116,14 @@ impl<'t> Sim<'t> {
         Ok(self)
     }
 
-    /// The same, with tiny limits for every store, drawn from the seed, and outages that last for months.
+    /// Gives every store tiny limits drawn from the seed, and adds outages that last for months.
     #[must_use]
     pub fn with_tiny_limits(mut self, limits: TinyLimits) -> Self {
         self.world.draw_tiny_limits(limits);
         self
     }
 
-    /// Runs it to its end; `minute` is told of each simulated minute.
+    /// Runs to completion, calling `minute` after each simulated minute.
     pub fn run(self, minute: impl FnMut(&Minute)) -> Report {
         self.run_with_delivery_counts(minute).0
     }

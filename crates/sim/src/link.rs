@@ -7,18 +7,18 @@ use overlane_core::lane::{ControlFrame, Numbered, PerLane, Session, SessionConfi
 use overlane_core::wire::frame::CONTROL_MARKER;
 use overlane_peer::LinkId;
 
-/// Messages that a channel's send buffer takes.
+/// The capacity of a channel's send buffer, in messages.
 const SEND_BUFFER: usize = 64;
 
-/// A link, until both its ends are over.
+/// A link. It exists until both ends have closed.
 #[derive(Debug)]
 pub(super) struct SimLink {
     pub(super) ends: [Option<End>; 2],
-    /// What is under way from each side.
+    /// The outgoing channels of each side.
     pub(super) ways: [PerLane<Channel>; 2],
-    /// The nodes at its ends; the first dialled.
+    /// The nodes at its ends, dialler first.
     pub(super) nodes: [usize; 2],
-    /// The offer came by way of the ring.
+    /// Whether the offer was routed over the ring.
     pub(super) by_ring: bool,
     /// The side whose answers to HELLOs and probes are late, and by how much. The other side
     /// therefore measures a longer round trip.
@@ -28,31 +28,31 @@ pub(super) struct SimLink {
 /// One end of a link.
 #[derive(Debug)]
 pub(super) struct End {
-    /// Its number at its node.
+    /// The node's local ID for the link.
     pub(super) id: LinkId,
     pub(super) session: Session,
-    /// The node was told that it is up.
+    /// Whether the node has been notified that the link is up.
     pub(super) told: bool,
-    /// Channels that this end has opened; what comes before vanishes.
+    /// The channels that this end has opened. Messages that arrive earlier are dropped.
     pub(super) opened: PerLane<bool>,
-    /// When it is next woken, if it is.
+    /// The next scheduled wake-up.
     pub(super) wake_ms: Option<u64>,
-    /// What the other side's clock showed, and when by this node's steady clock that was heard.
+    /// A sample of the peer's wall clock, and the local monotonic time of its receipt.
     pub(super) witness: Option<(u64, u64)>,
-    /// Why its node ended it.
+    /// Why the node closed this end.
     pub(super) fate: Option<String>,
 }
 
 /// One class's channel in one direction.
 #[derive(Debug, Default)]
 pub(super) struct Channel {
-    /// Messages that the send buffer has not taken.
+    /// Messages waiting for room in the send buffer.
     pub(super) offered: VecDeque<Vec<u8>>,
-    /// Messages under way, and when each arrives.
+    /// Messages in flight, with their arrival times.
     pub(super) under_way: VecDeque<(u64, Vec<u8>)>,
-    /// An arrival is scheduled.
+    /// Whether an arrival event is scheduled.
     pub(super) scheduled: bool,
-    /// The transport gave a message up. The channel is ordered, so nothing behind that one arrives.
+    /// Whether the transport abandoned a message. The channel is ordered, so no later message arrives.
     pub(super) given_up: bool,
 }
 
@@ -107,7 +107,7 @@ impl SimLink {
         late.map_or(0, |(_, by_ms)| by_ms)
     }
 
-    /// Nothing of what this side sent arrives any more.
+    /// Discards all queued and in-flight messages from this side.
     pub(super) fn drop_way(&mut self, from: usize) {
         for class in Class::ALL {
             let channel = self.channel(from, class);
@@ -122,7 +122,7 @@ impl SimLink {
 }
 
 impl Channel {
-    /// Whether the send buffer takes another message.
+    /// Whether the send buffer accepts another message.
     pub(super) fn has_room(&self) -> bool {
         !self.given_up && self.under_way.len() < SEND_BUFFER
     }

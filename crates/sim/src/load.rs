@@ -1,4 +1,4 @@
-//! What applications do: they send, in bursts of every class and size, and offer again.
+//! The message workload: bursts of every class and size, and duplicate offers.
 
 use overlane_core::transaction::{Data, Message, Namespace};
 use overlane_core::wire::cbor::to_vec;
@@ -11,29 +11,29 @@ use super::node::Asked;
 use super::report::Phase;
 use super::world::{Event, World};
 
-/// Messages of an average burst.
+/// Mean messages per burst.
 const BURST_MEAN: u64 = 8;
 
 /// Longest wait before signed bytes are offered again.
 const AGAIN_WITHIN_MS: u64 = 120_000;
 
-/// Messages to one destination that an application may offer again once its link is back.
+/// Recent messages per destination that an application may offer again after a reconnect.
 const RECENT_MAX: usize = 12;
 
-/// Nodes anywhere on the ring that each node sends to once everything is healed.
+/// Random destinations that each node probes after healing.
 const PROBES: usize = 4;
 
-/// Times that a message's way may be congested once everything is healed, the messages sent in its place with it.
+/// How often a message may be replaced because of congestion after healing.
 const CONGESTED_MAX: u8 = 3;
 
-/// From which node to which, its class, and how often the way was congested.
+/// Sender, destination, class, and the number of congestion failures so far.
 pub(super) type SentAgain = (usize, usize, Class, u8);
 
-/// How long applications go on sending once everything is healed.
+/// How long applications continue to send after healing.
 const LOAD_AFTER_MS: u64 = 20_000;
 
 impl World<'_> {
-    /// The node's application sends some time later.
+    /// Schedules the node's next burst.
     pub(super) fn load_later(&mut self, node: usize) {
         let a_minute = self.config.messages_per_minute;
         if let Some(mean_ms) = (60_000 * BURST_MEAN).checked_div(a_minute) {
@@ -42,7 +42,7 @@ impl World<'_> {
         }
     }
 
-    /// Whom an application sends to: any other node on a ring, one that it is linked to in a mesh.
+    /// A random destination: any other node on a ring, or a linked peer in a mesh.
     fn destination(&mut self, node: usize) -> Option<Did> {
         let state = self.nodes.get(node)?;
         let own = state.did;
@@ -54,7 +54,7 @@ impl World<'_> {
         candidates.get(drawn).copied().filter(|&to| to != own)
     }
 
-    /// The node's application sends a burst to another.
+    /// Sends a burst to a random destination.
     pub(super) fn load(&mut self, node: usize) {
         let rests_ms = self.healed_ms.map(|healed_ms| healed_ms + LOAD_AFTER_MS);
         if rests_ms.is_some_and(|rests_ms| self.now_ms > rests_ms) {
@@ -82,7 +82,7 @@ impl World<'_> {
         }
     }
 
-    /// Every node sends on every class of every link, and on a ring to some nodes wherever they are.
+    /// Sends from every node in every class, to each linked peer and, on a ring, to random nodes.
     pub(super) fn probe(&mut self) {
         for node in 0..self.nodes.len() {
             let linked = self.nodes.get(node).map(|it| it.linked());
@@ -142,8 +142,8 @@ impl World<'_> {
         self.dirty_nodes.insert(from);
     }
 
-    /// The way of a message was congested, as its sender was told: once everything is healed it sends another in its
-    /// place some time later, up to a bound.
+    /// Handles a congestion report. After healing, schedules a replacement up to [`CONGESTED_MAX`]
+    /// times.
     pub(super) fn congested(&mut self, node: usize, stream: StreamKey, digest: TransactionDigest) {
         let before = self.congested.remove(&digest).unwrap_or_default();
         let Some(&to) = self.by_did.get(&stream.destination) else {
@@ -157,7 +157,7 @@ impl World<'_> {
         }
     }
 
-    /// A node sends what it was told does not arrive.
+    /// Sends the replacement for a message that failed through congestion.
     pub(super) fn send_again(&mut self, (node, to, class, congested): SentAgain) {
         self.sent_later = self.sent_later.saturating_sub(1);
         let Some(to) = self.nodes.get(to).map(|it| it.did) else {
@@ -173,7 +173,7 @@ impl World<'_> {
         }
     }
 
-    /// A message is signed: it may be offered again some time later, by anyone.
+    /// Randomly schedules duplicate offers of a signed message, by its origin or any other node.
     pub(super) fn maybe_again(&mut self, origin: usize, receipt: &Receipt) {
         if !self.duplicates() {
             return;
@@ -198,7 +198,8 @@ impl World<'_> {
         }
     }
 
-    /// A link is back: its node's application does not know what became of what it sent last.
+    /// After a reconnect, the application does not know which recent messages arrived, and may offer
+    /// them again.
     pub(super) fn not_sure(&mut self, origin: usize, to: Did) {
         if !self.duplicates() || !self.permille(700) {
             return;
@@ -217,7 +218,7 @@ impl World<'_> {
         self.phase == Phase::Faults && self.config.faults.has(Fault::Duplicate)
     }
 
-    /// Signed bytes are offered again by a node that may be linked to their destination.
+    /// Offers signed bytes again from `carrier`.
     pub(super) fn again(&mut self, carrier: usize, signed: &[u8]) {
         if self.phase != Phase::Faults {
             return;
@@ -251,7 +252,7 @@ impl World<'_> {
     }
 }
 
-/// A message of this class and about this size, unlike any other of its node.
+/// A message of this class and about this size, made unique by `number`.
 pub(super) fn data(class: Class, number: u64, size_bytes: u64) -> Option<Data> {
     let mut body = number.to_be_bytes().to_vec();
     let size = usize::try_from(size_bytes).ok()?;

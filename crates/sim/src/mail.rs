@@ -1,5 +1,5 @@
-//! Mail: what applications send to those who are away, the store's thread of each node, and what
-//! applications take. The simulated twin of `runtime::mailroom`.
+//! The mail workload: sending to offline nodes, each node's storage worker, and taking mail. Simulates
+//! `runtime::mailroom`.
 
 use std::sync::Arc;
 
@@ -22,17 +22,17 @@ use super::node::{Asked, seed_of};
 use super::report::Phase;
 use super::world::{Event, Life, World};
 
-/// How long an application lets a mail wait at most.
+/// The longest delay before an application takes a mail.
 const TAKEN_WITHIN_MS: u64 = 40_000;
 
-/// Of so many mails an application leaves one where it is.
+/// Applications leave one mail in this many untaken.
 const ALONE_ONE_IN: u8 = 24;
 
 impl World<'_> {
-    /// Opens a node's store of mail.
+    /// Opens a node's mail store.
     ///
     /// # Errors
-    /// As the store says.
+    /// The store does not open.
     pub(super) fn open_mail(&mut self, number: usize) -> Result<Option<Keeper<LogsStore>>, String> {
         if !self.config.has_mail() {
             return Ok(None);
@@ -44,7 +44,7 @@ impl World<'_> {
         node.mail.open_mail(node.did, mails, now_ms).map(Some)
     }
 
-    /// A node that has just started keeps mail.
+    /// Attaches the mail worker to a node that has just started.
     pub(super) fn begin_mail(&mut self, number: usize, keeper: Option<Keeper<LogsStore>>) {
         let Some(keeper) = keeper else {
             return;
@@ -66,7 +66,7 @@ impl World<'_> {
             mails.started(did);
         }
         self.look_at_store(number, true);
-        // What is known is told before anybody can ask for it.
+        // Report the stored state before any request can arrive.
         let room = self.running(number).and_then(|it| it.mail.as_mut());
         let told = room.map(|room| {
             room.keeper.handle_clock(now);
@@ -75,7 +75,7 @@ impl World<'_> {
         self.hear_keeper(life, told.unwrap_or_default());
     }
 
-    /// A process ended: what it was given it hands over no more.
+    /// Notifies the mail checker that a process has ended.
     pub(super) fn mail_ended(&mut self, number: usize, in_order: bool) {
         let did = self.nodes.get(number).map(|it| it.did);
         if let Some((mails, did)) = self.checks.mail.as_mut().zip(did) {
@@ -83,9 +83,9 @@ impl World<'_> {
         }
     }
 
-    // What applications send.
+    // Sending.
 
-    /// The node's application sends mail some time later.
+    /// Schedules the node's next mail.
     pub(super) fn mail_later(&mut self, node: usize) {
         if !self.config.has_mail() {
             return;
@@ -96,7 +96,7 @@ impl World<'_> {
         }
     }
 
-    /// The node's application sends mail, in most cases to one that is away.
+    /// Sends a mail, usually to an offline node.
     pub(super) fn send_mail(&mut self, node: usize) {
         if self.phase != Phase::Faults {
             return;
@@ -150,14 +150,14 @@ impl World<'_> {
         }
         let tx_id = TxId(name.first_chunk().copied().unwrap_or_default());
         let outgoing = Outgoing::new(destination, data, tx_id).sealed(SealSeed::new(seed));
-        // Its user has the contact of whom it writes to.
+        // The sender has the recipient's contact, and therefore its key.
         running.host.learn(&key, now);
         running.host.send_or_hold(id, outgoing, now);
         self.counts.mail.sent += 1;
         self.dirty_nodes.insert(from);
     }
 
-    /// The result of a send: a mail that is signed may come by other ways than its own.
+    /// Records a send result. Signed mail may also arrive via holders, so it counts as offered again.
     pub(super) fn mail_signed(&mut self, node: usize, id: SendId, receipt: Option<&Receipt>) {
         let room = self.running(node).and_then(|it| it.mail.as_mut());
         let Some(room) = room.filter(|room| room.sending.contains_key(&id)) else {
@@ -177,9 +177,9 @@ impl World<'_> {
         self.see(&Seen::OfferedAgain(receipt.digest));
     }
 
-    // The store's thread.
+    // The storage worker.
 
-    /// A node gives its keeper of mail something to do.
+    /// Queues a job for the node's mail worker.
     pub(super) fn keep(&mut self, node: usize, work: Work) {
         let (life, dropped) = (self.life(node), self.is_broken(Broken::DroppedInbox));
         let did = self.nodes.get(node).map(|it| it.did);
@@ -213,23 +213,23 @@ impl World<'_> {
         }
     }
 
-    /// What a node does that forgets to hand on.
+    /// An injected defect: deletes an inbox without handing it off.
     fn drop_inbox(&mut self, node: usize, owner: Did) {
         let room = self.running(node).and_then(|it| it.mail.as_mut());
         if let Some(room) = room {
-            // Looked at for what is there now, and again for what is missing then.
+            // Invalidate the snapshot twice: to list the mail now, and to detect its loss later.
             room.looked_at = None;
             let held = room.look().unwrap_or_default();
             room.looked_at = None;
             let logs = room.keeper.inboxes().logs();
             for (digest, _) in held.iter().filter(|it| it.1.owner == owner) {
-                // A store that fails says so at the next flush.
+                // The next flush reports a store failure.
                 let _ = logs.remove(&LogId::inbox(&owner), &overlane_recon::Id(digest.0));
             }
         }
     }
 
-    /// The store's thread looks at what waits, and makes it durable.
+    /// Runs a batch of the mail worker's jobs and commits it.
     pub(super) fn kept(&mut self, life: Life) {
         let node = life.node;
         if self.living(life).is_none() {
@@ -255,7 +255,7 @@ impl World<'_> {
         self.drop_deposits(node);
     }
 
-    /// The peer hears what came of its keeper's work.
+    /// Passes the mail worker's output to the peer.
     fn hear_keeper(&mut self, life: Life, told: Vec<Told>) {
         let node = life.node;
         let mut failed = false;
@@ -292,7 +292,7 @@ impl World<'_> {
         *self.counts.mail.refused.entry(code.to_owned()).or_default() += 1;
     }
 
-    /// The checker looks at what a node has stored.
+    /// Gives the mail checker a snapshot of the node's store.
     pub(super) fn look_at_store(&mut self, number: usize, at_start: bool) {
         let true_ms = self.true_ms();
         let Some(node) = self.nodes.get_mut(number) else {
@@ -325,7 +325,7 @@ impl World<'_> {
         }
     }
 
-    // What mail tells the application.
+    // Results and events for the application.
 
     pub(super) fn mail_did(&mut self, node: usize, effect: Effect) {
         match effect {
@@ -374,7 +374,7 @@ impl World<'_> {
         }
     }
 
-    /// What is told of mail to whoever watches.
+    /// Handles a mail event.
     pub(super) fn mail_told(&mut self, node: usize, event: MailEvent) {
         match event {
             // The receive queue has taken it already.
@@ -405,7 +405,7 @@ impl World<'_> {
         }
     }
 
-    /// A mail waits to be taken: most are, some time later.
+    /// Handles a mail that is ready. Most are taken after a random delay.
     fn waits(&mut self, node: usize, digest: TransactionDigest) {
         self.counts.mail.waited += 1;
         let number = node.to_be_bytes();
@@ -421,7 +421,7 @@ impl World<'_> {
         if self.is_broken(Broken::EarlyRemoval) {
             self.remove_early(node, digest);
         }
-        // The same in every life of the node.
+        // The choice depends on the digest, so it is stable across restarts.
         if digest.0.first().is_some_and(|it| it % ALONE_ONE_IN == 0) {
             self.counts.mail.left_alone += 1;
             if let Some(mails) = &mut self.checks.mail {
@@ -448,7 +448,7 @@ impl World<'_> {
         }
     }
 
-    /// The application takes a mail.
+    /// Takes a mail, once the application is not stalled.
     pub(super) fn take_mail(&mut self, life: Life, digest: TransactionDigest) {
         let wait_ms = self.app_idle_ms(life.node);
         if wait_ms > 0 {
@@ -500,7 +500,8 @@ impl World<'_> {
                 self.trace.note(self.now_ms, &noted, || {
                     format!("node {node} could not take mail {digest}: {code}")
                 });
-                // What a write that failed may have left on the disk counts as taken: it waits again, or is gone.
+                // A failed write may have reached the disk, so the mail is either pending again or
+                // taken. Count it as taken.
                 let unsure = matches!(error, InboxError::Replay(Refusal::StoreFailed { .. }));
                 if let Some(mails) = self.checks.mail.as_mut().filter(|_| !unsure) {
                     mails.not_taken(digest);
@@ -509,7 +510,7 @@ impl World<'_> {
         }
     }
 
-    /// Mail that is to be taken still, once everything is healed.
+    /// The number of mails that must still be taken after healing.
     pub(super) fn mail_owed(&self) -> usize {
         let owed = self.checks.mail.as_ref().map(|mails| mails.owed().len());
         owed.unwrap_or_default()

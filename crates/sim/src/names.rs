@@ -1,4 +1,4 @@
-//! What a simulation is told by name: its topology, its faults, what hostile nodes do, what is broken.
+//! Named simulation options: topologies, faults, hostile acts and injected defects.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use overlane_core::ring::RingMutant;
 
-/// An enumeration that is typed and shown by name.
+/// Defines an enum that is parsed and displayed by name.
 macro_rules! named {
     ($(#[$meta:meta])* $type:ident, $unknown:ident, $what:literal {
         $($(#[$doc:meta])* $variant:ident = $name:literal,)*
@@ -18,10 +18,10 @@ macro_rules! named {
         }
 
         impl $type {
-            /// All of them.
+            /// All variants.
             pub const ALL: &'static [Self] = &[$(Self::$variant,)*];
 
-            /// Its one name.
+            /// The name used on the command line.
             pub const fn name(self) -> &'static str {
                 match self {
                     $(Self::$variant => $name,)*
@@ -56,43 +56,43 @@ macro_rules! named {
 }
 
 named! {
-    /// Who links to whom.
+    /// How nodes link to each other.
     Topology, UnknownTopology, "topology" {
-        /// Nodes join the ring by way of nodes that they are configured with, link to whom their
-        /// place needs by offers that others carry, and send to any node over several hops.
+        /// Nodes join the ring via configured peers, link to their ring neighbours through routed
+        /// offers, and send to any node over several hops.
         Ring = "ring",
-        /// Each node keeps links to the two after it and to one more, joins no ring, and sends
-        /// to those it is linked to.
+        /// Each node links to the next two nodes and a random one, joins no ring, and sends only to
+        /// linked peers.
         Mesh = "mesh",
     }
 }
 
 named! {
-    /// A kind of what goes wrong.
+    /// A kind of injected fault.
     Fault, UnknownFault, "fault" {
-        /// Nodes stop in order, or are killed, and come back some time later.
+        /// Nodes shut down gracefully or are killed, and restart later.
         Churn = "churn",
-        /// The power fails: a node stops at any effect of its store, and what was not durable is
-        /// torn, reordered or lost.
+        /// Power cuts: a node stops at any disk operation, and unsynced writes are torn, reordered or
+        /// lost.
         Crash = "crash",
-        /// Messages are lost and sent again, so that channels stand still; many losses break a link.
+        /// Packet loss: retransmissions stall channels, and repeated loss breaks a link.
         Loss = "loss",
-        /// The network falls into parts, or nothing passes in one direction, for some time.
+        /// The network is partitioned, or blocked in one direction, for some time.
         Partition = "partition",
-        /// An application, a worker or a disk does nothing for some time.
+        /// An application, a worker or a disk stalls for some time.
         Stall = "stall",
-        /// Calls to a disk fail, and the store with them.
+        /// Disk calls fail, which fails the store.
         Disk = "disk",
         /// A wall clock is wrong by more than the allowed skew, ahead or behind, for some time.
         Clock = "clock",
-        /// Signed messages are offered again, by their origin or by another, and link control
-        /// frames come twice.
+        /// Signed messages are offered again by their origin or another node, and link control frames
+        /// are duplicated.
         Duplicate = "duplicate",
     }
 }
 
 named! {
-    /// A condition of ordinary life that the delivery workload meets, in addition to the faults.
+    /// An operating condition that the delivery workload meets, in addition to the faults.
     #[non_exhaustive]
     Condition, UnknownCondition, "condition" {
         /// Some paths take at most a millisecond, and the two ends of a link measure different round trips.
@@ -113,93 +113,94 @@ named! {
 }
 
 named! {
-    /// What a hostile node does while faults come.
+    /// A misbehaviour of hostile nodes during the fault phase.
     Act, UnknownAct, "hostile act" {
-        /// It names neighbours that it does not have, owners that own nothing, and nodes that
-        /// nobody is.
+        /// Reports false neighbours, false owners and nonexistent nodes.
         Lies = "lies",
-        /// It reports messages that nobody sent as not arriving.
+        /// Reports messages that were never sent as undeliverable.
         Reports = "reports",
-        /// It offers links by the dozen: half of them it never opens, some another node signed.
+        /// Floods a node with link offers, including ones that it never opens or that another account
+        /// signed.
         Offers = "offers",
-        /// As a hop it drops messages, sends them back, or marks them as having crossed and spent.
+        /// Drops forwarded messages, sends them backwards, or marks them as handed off with their budget
+        /// exhausted.
         Loops = "loops",
-        /// It takes nothing of what it is sent for a while.
+        /// Withholds flow-control credit for some time.
         Mute = "mute",
-        /// It names delegations that it never showed.
+        /// Refers to delegations that it never presented.
         Delegations = "delegations",
-        /// It sends frames that are none, on lanes that are not theirs, and for others.
+        /// Sends frames that are malformed, on the wrong lane, or addressed to another hop.
         Garbage = "garbage",
-        /// As a holder it gives receipts for mail and drops it, or tells its owner that it holds none.
+        /// Issues receipts for mail and drops it, or hides mail from its owner.
         Drops = "drops",
-        /// It brings mail again that it once held, to holders and to its owner.
+        /// Replays mail that it once held, to holders and to the owner.
         OldMail = "old-mail",
-        /// It says that it holds mail since before it was written, or from a time that is not yet.
+        /// Claims a hold time before the mail was written, or in the future.
         BackDates = "back-dates",
-        /// As the host of a group it numbers as it likes, keeps posts back, answers without end, makes up posts, brings old
-        /// ones and says what nobody asked for.
+        /// As a group host, misnumbers, withholds, forges and replays posts, prolongs reconciliation and
+        /// sends unsolicited messages.
         Hosts = "hosts",
     }
 }
 
 named! {
-    /// A part of a simulation that is broken on purpose. A run with one must end with violations.
+    /// A deliberate defect (mutant). A run with one must end with violations.
     Broken, UnknownBroken, "broken variant" {
-        /// A crash takes back what the disk had flushed.
+        /// A crash loses flushed writes of the record store.
         ForgetfulDisk = "forgetful-disk",
-        /// A batch is told to be durable before it is written.
+        /// A batch is reported as durable before it is written.
         EarlyRelease = "early-release",
-        /// A store's failure is told as a success.
+        /// A store failure is reported as a success.
         SwallowedFailure = "swallowed-failure",
-        /// A node starts over what its store held one life before, so that its leases come again.
+        /// A node restarts from an earlier incarnation's store, and so reuses its sequence leases.
         OldLease = "old-lease",
         /// A node dispatches what its receiver window refused as a replay.
         OpenWindow = "open-window",
         /// A channel swaps two messages.
         SwappedMessages = "swapped-messages",
-        /// A message is held back for a window's worth of others.
+        /// A message is delayed behind a whole replay window of others.
         HeldMessage = "held-message",
-        /// A worker's answer goes to another frame than the one it checked.
+        /// A verification result is applied to the wrong frame.
         SwappedAnswers = "swapped-answers",
-        /// The network loses a message for good.
+        /// The network loses a message permanently.
         LostMessage = "lost-message",
-        /// The places of messages are free before the application took them.
+        /// Queue slots are released before the application has taken their messages.
         EarlyPlace = "early-place",
-        /// The credit of a refused frame does not go back.
+        /// The credit of a refused frame is not returned.
         LostCredit = "lost-credit",
-        /// A link that ended is dialled no more.
+        /// A closed link is never redialled.
         NoRedial = "no-redial",
-        /// A nearer successor is put before the old list, whose members it may skip.
+        /// A closer successor is prepended to the old list, which may skip members.
         OldTail = "old-tail",
-        /// A list of successors goes on past its own node.
+        /// A successor list wraps past its own node.
         RoundList = "round-list",
-        /// A dead first successor takes the others with it.
+        /// A failed first successor clears the whole list.
         NoSuccessors = "no-successors",
-        /// Nobody is told who takes it for its successor.
+        /// Nodes never notify their successor.
         NoNotify = "no-notify",
-        /// A dead predecessor stays.
+        /// A failed predecessor is never removed.
         DeadPredecessor = "dead-predecessor",
-        /// Nearer successors are not asked for.
+        /// Nodes never look for closer successors.
         NoCandidates = "no-candidates",
-        /// A crash takes back what the disk under a store of mail had flushed.
+        /// A crash loses flushed writes of the mail store.
         ForgetfulInbox = "forgetful-inbox",
-        /// A holder that leaves a chain lets go of its mail before the chain has it.
+        /// A holder that leaves a replica chain deletes its mail before the handoff.
         DroppedInbox = "dropped-inbox",
-        /// Holders are told to let go of mail that waits to be taken.
+        /// Holders are asked to delete mail before it is taken.
         EarlyRemoval = "early-removal",
-        /// An application is handed a mail that waits, and takes it when it has dealt with it.
+        /// Mail is dispatched to the application before it is durably taken.
         EarlyTake = "early-take",
-        /// A node that was started again does not hear what is said of groups.
+        /// A restarted node ignores group messages.
         DeafKeeper = "deaf-keeper",
-        /// Who is to be removed from a group stays on its roster.
+        /// A removed member stays on the group's roster.
         ForgottenRemoval = "forgotten-removal",
-        /// Whatever a host hands on is taken for a post, whoever wrote it.
+        /// Readers accept every post from a host, whoever wrote it.
         AnyPost = "any-post",
-        /// A crash takes back what the disk under a store of references had flushed.
+        /// A crash loses flushed writes of the reference store.
         ForgetfulReferences = "forgetful-references",
-        /// A nearer successor is taken before it was asked.
+        /// A closer successor is adopted without being queried.
         Unasked = "unasked",
-        /// Who is in no ring yet is taken for a successor, with its empty list.
+        /// A node that has not joined is adopted as a successor, with its empty list.
         NoRing = "no-ring",
     }
 }
@@ -232,7 +233,7 @@ named! {
         EarlyExpiry = "early-expiry",
         /// Messages get the default time to live instead of their own.
         NoExpiry = "no-expiry",
-        /// A restored outbox is not told of the restore.
+        /// A restored outbox is not marked as restored.
         UnmarkedRestore = "unmarked-restore",
         /// The queue store does not report how much room its volume has.
         BlindDisk = "blind-disk",
@@ -249,13 +250,13 @@ named! {
         EvictedReturn = "evicted-return",
         /// Nodes forget which posts a peer has evicted, and offer them in every reconciliation.
         EndlessOffers = "endless-offers",
-        /// Authors are not told of refused posts.
+        /// Authors are not notified of refused posts.
         SilentRefusal = "silent-refusal",
     }
 }
 
 impl Broken {
-    /// What of the ring's own code is broken, if it is that.
+    /// The corresponding ring mutant, if the defect is in the ring.
     pub(super) const fn of_ring(self) -> Option<RingMutant> {
         Some(match self {
             Self::OldTail => RingMutant::KeepsItsOldTail,
@@ -271,42 +272,42 @@ impl Broken {
     }
 }
 
-/// An enumeration of named things.
+/// An enum whose variants have names.
 pub trait Named: Copy + Ord + fmt::Display + 'static {
-    /// All of them.
+    /// All variants.
     const EVERY: &'static [Self];
 }
 
-/// Some of the things of one kind.
+/// A set of variants of one enum.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Chosen<T: Named>(BTreeSet<T>);
 
-/// Which faults may come.
+/// The faults to inject.
 pub type Faults = Chosen<Fault>;
 
 /// Which conditions the delivery workload meets.
 pub type Conditions = Chosen<Condition>;
 
-/// What hostile nodes do.
+/// The misbehaviours of hostile nodes.
 pub type Acts = Chosen<Act>;
 
 impl<T: Named> Chosen<T> {
-    /// All of them.
+    /// The set of all variants.
     pub fn all() -> Self {
         Self(T::EVERY.iter().copied().collect())
     }
 
-    /// None.
+    /// The empty set.
     pub fn none() -> Self {
         Self(BTreeSet::new())
     }
 
-    /// Whether this one is among them.
+    /// Whether the set contains this variant.
     pub fn has(&self, one: T) -> bool {
         self.0.contains(&one)
     }
 
-    /// Each of them, in order.
+    /// Iterates in declaration order.
     pub fn iter(&self) -> impl Iterator<Item = T> {
         self.0.iter().copied()
     }

@@ -1,17 +1,17 @@
-//! The network: how long messages take, what is lost and sent again, who cannot reach whom.
+//! The network model: latency, loss, bandwidth and partitions.
 //!
-//! A link's channels are ordered and reliable, so what a network does to them is delay: a lost
-//! message is sent again after a while, and those behind it on its channel wait; where too many
-//! are lost in a row, or nothing passes for too long, the transport ends.
+//! Channels are ordered and reliable, so loss appears as delay: a lost message is retransmitted, and
+//! blocks the messages behind it. The transport closes after too many consecutive losses or too long a
+//! silence.
 
 use std::collections::BTreeMap;
 
 use overlane_storage_native::disk::Seeded;
 
-/// The wait before a lost message is sent again; it doubles with each loss.
+/// The initial retransmission timeout. It doubles with each loss.
 const RESEND_MS: u64 = 200;
 
-/// Losses in a row at which a transport gives up.
+/// Consecutive losses after which a transport closes.
 const LOSSES_MAX: u32 = 8;
 
 /// A line has a backlog if a message takes longer than this.
@@ -21,12 +21,11 @@ const BACKLOG_MS: u64 = 1_000;
 #[derive(Debug)]
 pub(super) struct Net {
     seed: u64,
-    /// Messages of a thousand that are lost.
     loss_permille: u64,
-    /// Which part of the network a node is in; all in one where it is whole.
+    /// The partition of each node. Empty while the network is whole.
     parts: BTreeMap<usize, u64>,
     parted_until_ms: u64,
-    /// Directions in which nothing passes, and until when.
+    /// Blocked directions, and when each reopens.
     one_way: BTreeMap<(usize, usize), u64>,
     /// Whether half of the paths take at most a millisecond.
     near_paths: bool,
@@ -43,12 +42,12 @@ struct Line {
     backlog_until_ms: Option<u64>,
 }
 
-/// What becomes of a message that is sent.
+/// The outcome of a transmission.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Way {
-    /// It takes this long.
+    /// The message arrives after this delay.
     Takes(u64),
-    /// The transport gives up.
+    /// The transport closes.
     Breaks,
 }
 
@@ -65,8 +64,8 @@ impl Net {
         }
     }
 
-    /// How long a message takes on this path when nothing goes wrong: 1 to 120 ms, always the same
-    /// for two nodes, near ones being more frequent.
+    /// The base latency of a path: 1 to 120 ms, fixed for each pair of nodes, and skewed towards low
+    /// values.
     pub(super) fn latency_ms(&self, one: usize, other: usize) -> u64 {
         let (low, high) = (one.min(other) as u64, one.max(other) as u64);
         let path = self.seed ^ (low << 32 | high).wrapping_mul(0x9e37_79b9_7f4a_7c15);
@@ -125,7 +124,7 @@ impl Net {
         blocked.is_none().then(|| now_ms.saturating_sub(until_ms))
     }
 
-    /// A message leaves now.
+    /// Draws the outcome of a transmission, including jitter and retransmissions.
     pub(super) fn send(&self, from: usize, to: usize, chance: &mut Seeded) -> Way {
         let latency_ms = self.latency_ms(from, to);
         let jitter_ms = chance.below(latency_ms / 4 + 2);
@@ -141,7 +140,7 @@ impl Net {
         Way::Takes(took_ms)
     }
 
-    /// Until when nothing passes in this direction; `None` where it does.
+    /// When this direction reopens, or `None` if it is open.
     pub(super) fn blocked(&self, from: usize, to: usize, at_ms: u64) -> Option<u64> {
         let apart = self.parts.get(&from) != self.parts.get(&to);
         let parted_ms = if apart { self.parted_until_ms } else { 0 };
@@ -150,24 +149,24 @@ impl Net {
         (until_ms > at_ms).then_some(until_ms)
     }
 
-    /// Messages are lost from now on, of a thousand so many.
+    /// Sets the loss rate.
     pub(super) fn lose(&mut self, permille: u64) {
         self.loss_permille = permille;
     }
 
-    /// The network falls into two or three parts.
+    /// Splits the network into two or three partitions.
     pub(super) fn part(&mut self, nodes: usize, until_ms: u64, chance: &mut Seeded) {
         let parts = 2 + chance.below(2);
         self.parts = (0..nodes).map(|node| (node, chance.below(parts))).collect();
         self.parted_until_ms = until_ms;
     }
 
-    /// Nothing passes from one node to the other.
+    /// Blocks one direction between two nodes.
     pub(super) fn cut(&mut self, from: usize, to: usize, until_ms: u64) {
         self.one_way.insert((from, to), until_ms);
     }
 
-    /// All paths are whole, and lose nothing.
+    /// Ends all loss, partitions and one-way blocks.
     pub(super) fn heal(&mut self) {
         self.loss_permille = 0;
         self.parts.clear();

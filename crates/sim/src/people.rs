@@ -1,4 +1,4 @@
-//! What the people of groups do: make one, invite, join, remove, post, and read what their nodes have.
+//! The group workload: users create groups, invite, join, remove, post and read.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use super::names::{Broken, BrokenRetention};
 use super::report::Phase;
 use super::world::{Event, World};
 
-/// Between two things that the people of a group do.
+/// The minimum and maximum time between two steps of a group.
 const STEP_MS: (u64, u64) = (1_000, 5_000);
 
 impl World<'_> {
@@ -23,7 +23,7 @@ impl World<'_> {
         self.after(wait_ms, Event::Group(group));
     }
 
-    /// The people of a group do the next thing.
+    /// Performs the next user actions in a group.
     pub(super) fn group_step(&mut self, number: usize) {
         if matches!(self.phase, Phase::Healed | Phase::Over) {
             return;
@@ -40,7 +40,7 @@ impl World<'_> {
         let outside: Vec<usize> = people
             .filter(|it| group.invited.contains(it) && !group.joined.contains(it))
             .collect();
-        // The owner is in it from the start; the host joins too.
+        // `joined` excludes the owner and includes the host, so the counts match.
         let all = group.joined.len() == group.members.len();
         let may_remove = all && group.removed_at.is_none() && self.now_ms > self.remove_ms();
         match (group.ticket.clone(), uninvited) {
@@ -62,8 +62,8 @@ impl World<'_> {
         }
     }
 
-    /// Whether what a node signs is of this time, and so its delegation: what is dated ahead is refused until
-    /// then, by each node at another time.
+    /// Whether a node's clock and delegation are correctly dated. Each node refuses a future-dated
+    /// signature until a different time.
     fn is_dated_right(&self, node: usize) -> bool {
         let Some(node) = self.nodes.get(node) else {
             return false;
@@ -92,7 +92,7 @@ impl World<'_> {
     fn invite(&mut self, number: usize, owner: usize, who: usize, ticket: &GroupTicket) {
         let host = self.groups.get(number).is_some_and(|it| it.host == who);
         if host {
-            // It was named when the group was made.
+            // The host was named when the group was created.
             if let Some(group) = self.groups.get_mut(number) {
                 group.invited.insert(who);
             }
@@ -176,9 +176,9 @@ impl World<'_> {
         self.ask_groups(who, ask, Doing::Post(number, bodies));
     }
 
-    /// Everything healed: members read what they have, from the first post.
+    /// After healing, makes all members read their groups from the first post.
     pub(super) fn read_groups(&mut self) {
-        // The host too, which reads nothing: it is its numbers that others have.
+        // Include the host: it cannot decrypt posts, but members must match its order.
         let people = self
             .groups
             .iter()
@@ -193,7 +193,7 @@ impl World<'_> {
         }
     }
 
-    /// What members lack of posts.
+    /// Describes the first post that a member is missing.
     pub(super) fn groups_lack(&self) -> Option<String> {
         if self.tiny.is_some() {
             // Logs evict, so `tiny_continues` judges what members must have had.
@@ -257,7 +257,7 @@ impl World<'_> {
             (Doing::Join(number), Ok(Reply::Group(view))) => {
                 self.joined(node, number, view.revision);
             }
-            // It looks whether the roster has come meanwhile.
+            // Check whether the roster has arrived since.
             (Doing::Join(_), Err(GroupsError::KnownAlready { .. })) => {
                 self.ask_groups(node, Ask::List, Doing::Look);
             }
@@ -267,7 +267,7 @@ impl World<'_> {
                     group.removed_at.get_or_insert(view.revision);
                 }
             }
-            // It was done before the process ended that was asked.
+            // An earlier incarnation completed the removal before it could answer.
             (Doing::Remove(number), Err(GroupsError::NotIn { .. })) => {
                 if let Some(group) = self.groups.get_mut(number) {
                     group.removed_at.get_or_insert(u64::MAX);
@@ -275,7 +275,7 @@ impl World<'_> {
             }
             (Doing::Post(number, bodies), Ok(Reply::Posted(posted))) => {
                 let now_ms = self.now_ms;
-                // It was written at this instant: its clock may have become wrong since it was asked to.
+                // Use the current time: the clock may have stepped since the request.
                 let written_ms = self.now_at(node).wall_ms;
                 for (post, body) in posted.iter().zip(&bodies) {
                     self.counts.groups.posts += 1;
@@ -311,7 +311,8 @@ impl World<'_> {
         }
     }
 
-    /// A node is in a group once it has a roster: with it come the keys, of the epoch that it is of and no earlier.
+    /// Counts a node as joined once it has a roster, which carries the keys of its own epoch and no
+    /// earlier one.
     fn joined(&mut self, node: usize, number: usize, revision: u64) {
         let group = self.groups.get_mut(number).filter(|_| revision > 0);
         let Some(group) = group.filter(|it| it.members.first() != Some(&node)) else {

@@ -1,20 +1,21 @@
-//! What will happen, in the order of virtual time; at one instant, in an order the seed decides.
+//! The event queue, ordered by simulated time. The seed breaks ties.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::{BTreeMap, BinaryHeap};
 
 use overlane_storage_native::disk::Seeded;
 
-/// How much of the time to come is kept in order: most events are timers that wait for seconds.
+/// The width of a time bucket. Only the current bucket is sorted, because most events are timers that
+/// are seconds away.
 const SOON_MS: u64 = 16;
 
-/// Events to come.
+/// Pending events.
 #[derive(Debug)]
 pub(super) struct Queue<E> {
-    /// Those before [`soon_ms`](Self::soon_ms), the next first.
+    /// Events before [`soon_ms`](Self::soon_ms), earliest first.
     soon: BinaryHeap<Reverse<Entry<E>>>,
     soon_ms: u64,
-    /// Those from then on, by the multiple of [`SOON_MS`].
+    /// Later events, in buckets of [`SOON_MS`].
     later: BTreeMap<u64, Vec<Reverse<Entry<E>>>>,
     order: Seeded,
     pushed: u64,
@@ -39,7 +40,6 @@ impl<E> Queue<E> {
         }
     }
 
-    /// Lets `event` happen at `at_ms`.
     pub(super) fn push(&mut self, at_ms: u64, event: E) {
         self.pushed += 1;
         let entry = Entry {
@@ -56,7 +56,7 @@ impl<E> Queue<E> {
         }
     }
 
-    /// The next event, and when.
+    /// Removes the next event and returns it with its time.
     pub(super) fn pop(&mut self) -> Option<(u64, E)> {
         if self.soon.is_empty() {
             let (number, entries) = self.later.pop_first()?;

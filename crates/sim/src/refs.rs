@@ -1,5 +1,5 @@
-//! References: what applications share, fetch, call, let go of and take back, and the store's thread of each node. The
-//! simulated twin of `runtime::references` and `runtime::reference_store`.
+//! The reference workload: applications share, fetch, call, release and revoke objects. Simulates
+//! `runtime::references` and `runtime::reference_store`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,58 +21,57 @@ use super::node::seed_of;
 use super::report::Phase;
 use super::world::{Event, Life, World};
 
-/// Objects that one node's application has shared and not taken back, at most.
+/// Maximum unrevoked objects that one application shares.
 const SHARED_MAX: usize = 2;
 
-/// References of others that one node's application holds at most.
+/// Maximum remote references that one application holds.
 const HELD_MAX: usize = 4;
 
-/// What an application wrote down of an object that it shares: it outlives its node's process.
+/// An application's record of an object that it shares. It survives restarts.
 #[derive(Debug)]
 pub(super) struct Offered {
-    /// Which object of the simulation.
     pub(super) number: Shared,
     secret: [u8; 32],
-    /// Under which it is kept, once that was answered.
+    /// The object's persistent token, once the node has returned it.
     token: Option<Token>,
-    /// Whoever shows the secret gets it.
+    /// Whether the secret can be redeemed for the object.
     is_admitted: bool,
     is_taken_back: bool,
 }
 
-/// A reference that an application holds while its process lives.
+/// A remote reference that an application holds until its process ends.
 #[derive(Debug)]
 struct Held {
     of: Shared,
     local: Local,
 }
 
-/// What a request was asked for.
+/// The purpose of a pending request.
 #[derive(Debug, Clone, Copy)]
 enum Asked {
     Export(Shared),
     Keep(Shared),
     Admit(Shared),
     Attach(Shared),
-    /// When it was asked, an owner had been answered that it took it back.
+    /// The flag says whether the object's revocation was confirmed before the request.
     Fetch(Shared, bool),
     Call(Shared, u64),
     Answer,
     Revoke(Shared),
 }
 
-/// What a process has of references.
+/// The reference state of one process.
 #[derive(Debug)]
 pub(super) struct RefsRoom {
     store: RefsStore,
-    /// The commit on its way to the store.
+    /// The commit in flight.
     writing: Option<Commit>,
     asked: BTreeMap<AskId, Asked>,
     next_ask: u64,
     promises: BTreeMap<LocalPromise, Asked>,
     objects: BTreeMap<LocalObject, Shared>,
     held: Vec<Held>,
-    /// Calls that were handed over in this life.
+    /// Calls dispatched in this incarnation.
     given: BTreeSet<CallId>,
 }
 
@@ -83,17 +82,17 @@ impl StoreWorker for RefsRoom {
 
     fn finish(&mut self) {
         if let Some(commit) = self.writing.take() {
-            // A failure here is the next opening's to find.
+            // The next open detects a failure here.
             let _ = self.store.commit(commit.changes);
         }
     }
 }
 
 impl World<'_> {
-    /// Opens a node's store of references, and what it holds.
+    /// Opens a node's reference store and loads its state.
     ///
     /// # Errors
-    /// As the store says, or what is in it.
+    /// The store does not open, or its rows are invalid.
     pub(super) fn open_references(
         &mut self,
         number: usize,
@@ -112,7 +111,7 @@ impl World<'_> {
         Ok(Some((store, references)))
     }
 
-    /// A node that has just started carries references, and its application answers for what it shared.
+    /// Enables references on a node that has just started, and reattaches its shared objects.
     pub(super) fn begin_references(
         &mut self,
         number: usize,
@@ -143,7 +142,7 @@ impl World<'_> {
         let Some(node) = self.nodes.get_mut(number) else {
             return;
         };
-        // Of what was not answered to be kept nobody knows under which number it is.
+        // An object without a token cannot be reattached.
         node.offered.retain(|it| it.token.is_some());
         let kept = node.offered.iter();
         let kept: Vec<_> = kept.filter_map(|it| Some((it.number, it.token?))).collect();
@@ -152,7 +151,7 @@ impl World<'_> {
         }
     }
 
-    /// The node's application does something with references some time later.
+    /// Schedules the node's next reference operation.
     pub(super) fn references_later(&mut self, node: usize) {
         if !self.config.has_references() {
             return;
@@ -164,8 +163,7 @@ impl World<'_> {
         }
     }
 
-    /// The node's application shares something, fetches what another shares, calls it, lets go of it, or takes back what
-    /// it shares.
+    /// Performs a random operation: share, fetch, call, release or revoke.
     pub(super) fn use_references(&mut self, node: usize) {
         if self.phase != Phase::Faults {
             return;
@@ -208,7 +206,7 @@ impl World<'_> {
         self.ask_references(node, Asked::Export(number), Ask::Export);
     }
 
-    /// Fetches something of a node that this one is linked to, with its secret, which came some other way.
+    /// Fetches an object from a linked peer, with a secret obtained out of band.
     fn fetch(&mut self, node: usize) {
         let linked = self.nodes.get(node).map(|it| it.linked());
         let linked = linked.unwrap_or_default();
@@ -320,9 +318,9 @@ impl World<'_> {
         self.dirty_nodes.insert(node);
     }
 
-    // The store's thread.
+    // The storage worker.
 
-    /// A node gives its store of references a commit.
+    /// Starts a commit to the node's reference store.
     pub(super) fn commit_references(&mut self, node: usize, commit: Commit) {
         let slow = self.permille(20);
         let wait_ms = self.idle_ms(node) + self.chance.below(if slow { 200 } else { 4 });
@@ -336,7 +334,7 @@ impl World<'_> {
         self.after(wait_ms, Event::Committed(life));
     }
 
-    /// The commit is durable, or not.
+    /// Performs the commit in flight and reports its result.
     pub(super) fn committed(&mut self, life: Life) {
         let node = life.node;
         let forgetful = self.is_broken(Broken::ForgetfulReferences);
@@ -364,7 +362,7 @@ impl World<'_> {
         }
     }
 
-    // What references tell the application.
+    // Results and events for the application.
 
     pub(super) fn references_did(&mut self, node: usize, effect: Effect) {
         match effect {
@@ -383,7 +381,7 @@ impl World<'_> {
             Effect::Call(call) => self.called(node, &call),
             Effect::Became { promise, outcome } => self.became(node, promise, outcome),
             Effect::State { object, state } if state != RefState::Live => {
-                // What works no longer is let go of.
+                // Release a reference that is no longer live.
                 let local = Local::Object(object);
                 let room = self.running(node).and_then(|it| it.refs.as_ref());
                 if room.is_some_and(|room| room.held.iter().any(|held| held.local == local)) {
@@ -438,7 +436,7 @@ impl World<'_> {
                 if let Some(room) = self.running(node).and_then(|it| it.refs.as_mut()) {
                     room.objects.insert(object, of);
                 }
-                // What was asked for in an earlier life, and nobody knows what came of it, is asked for again.
+                // Repeat requests whose outcome was lost in a restart.
                 let known = self.offered_as(of).filter(|_| live);
                 match known.map(|it| (it.token, it.secret, it.is_admitted, it.is_taken_back)) {
                     Some((Some(token), secret, false, _)) => {
@@ -474,9 +472,9 @@ impl World<'_> {
         use refs::ReferenceError::{ExportsFull, StoreFailed};
         let code = error.code();
         *self.counts.references.refused.entry(code).or_default() += 1;
-        // Neither a store that failed nor a table that is full says what is kept.
+        // These errors do not show whether the object is still stored.
         let unsaid = matches!(error, StoreFailed { .. } | ExportsFull);
-        // Of what was taken back for good there may be nothing to answer for.
+        // A revoked object may have been deleted.
         if let (Asked::Attach(of), false) = (asked, unsaid)
             && !self.is_to_be_taken_back(of)
         {
@@ -488,7 +486,7 @@ impl World<'_> {
         }
     }
 
-    /// The node's application answers a call with what it says.
+    /// Answers a call by echoing its body.
     fn called(&mut self, node: usize, call: &Call) {
         let room = self.running(node).and_then(|it| it.refs.as_mut());
         let Some(room) = room else {
@@ -539,7 +537,7 @@ impl World<'_> {
                         known
                     });
                 if known || !live {
-                    // One handle of it is enough.
+                    // Release the duplicate or dead handle.
                     let now = self.now_at(node);
                     if let Some(running) = self.running(node) {
                         running.host.let_go_of(local, 1, now);

@@ -1,4 +1,4 @@
-//! What a simulation tells: a minute at a time, and at its end.
+//! Simulation reports: one per simulated minute, and a final one.
 
 use std::collections::BTreeMap;
 
@@ -6,14 +6,14 @@ use super::check::Violation;
 use super::config::SimConfig;
 use super::world::World;
 
-/// How far a run came.
+/// The phase of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Phase {
-    /// Faults come and go.
+    /// Faults are being injected.
     Faults,
-    /// No fault comes any more; links come back.
+    /// Faults have ended, and links are recovering.
     Healing,
-    /// Every link is back: what is sent now must arrive.
+    /// Every link has recovered, and new messages must arrive.
     Healed,
     /// The run is over.
     Over,
@@ -31,12 +31,12 @@ impl Phase {
     }
 }
 
-/// What happened so far.
+/// Cumulative event counts.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Messages that nodes signed.
     pub signed: u64,
-    /// Messages that nodes handed to their applications.
+    /// Messages that nodes dispatched to their applications.
     pub dispatched: u64,
     /// Signed messages that were offered again.
     pub offered_again: u64,
@@ -44,25 +44,25 @@ pub struct Counts {
     pub refused: BTreeMap<&'static str, u64>,
     /// Sends refused, by code.
     pub sends_refused: BTreeMap<&'static str, u64>,
-    /// Messages of others that nodes passed on.
+    /// Messages that nodes forwarded.
     pub forwarded: u64,
-    /// Messages whose origin was told that they do not arrive, by code.
+    /// Messages reported to their origin as undeliverable, by code.
     pub unreachable: BTreeMap<&'static str, u64>,
-    /// Messages that were sent in place of such as met a congested way, once everything was healed.
+    /// Replacements sent after healing for messages that failed through congestion.
     pub sent_in_place: u64,
-    /// Offers of links that the ring brought, and that were answered.
+    /// Link offers that were routed over the ring and answered.
     pub offers_answered: u64,
-    /// The same, refused or without an answer, by code.
+    /// Routed link offers that were refused or unanswered, by code.
     pub offers_failed: BTreeMap<&'static str, u64>,
-    /// Links that were cut at once for what their peer sent, by code.
+    /// Links closed immediately for a protocol violation, by code.
     pub cut: BTreeMap<&'static str, u64>,
-    /// What hostile nodes did.
+    /// Acts of hostile nodes.
     pub hostile_acts: u64,
-    /// Times at which Zave's invariants were looked at.
+    /// Checks of Zave's ring invariants.
     pub rings_checked: u64,
     /// Starts of nodes.
     pub starts: u64,
-    /// Nodes that stopped in order.
+    /// Graceful shutdowns.
     pub stops: u64,
     /// Processes that were killed.
     pub kills: u64,
@@ -78,61 +78,61 @@ pub struct Counts {
     pub partitions: u64,
     /// Wall clocks that were set wrong.
     pub clocks_set: u64,
-    /// What became of mail.
+    /// Mail counts.
     pub mail: MailCounts,
-    /// What became of groups.
+    /// Group counts.
     pub groups: GroupCounts,
-    /// What became of references.
+    /// Reference counts.
     pub references: ReferenceCounts,
 }
 
-/// What became of references so far.
+/// Cumulative counts of the reference workload.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ReferenceCounts {
     /// Objects that applications shared.
     pub shared: u64,
-    /// References that applications were given for a secret.
+    /// References obtained by redeeming a secret.
     pub fetched: u64,
     /// Calls that applications made.
     pub calls: u64,
-    /// Calls that were handed to the application they are for.
+    /// Calls dispatched to the owning application.
     pub served: u64,
-    /// Answers of theirs that are durable.
+    /// Answers that became durable.
     pub answered: u64,
-    /// Answers that came to who called.
+    /// Answers that reached the caller.
     pub heard_back: u64,
-    /// References that applications let go of.
+    /// References that applications released.
     pub let_go: u64,
-    /// Objects that their owners took back.
+    /// Objects that their owners revoked.
     pub taken_back: u64,
-    /// References of which their holder heard that they work no longer.
+    /// References whose holder was notified that they are no longer live.
     pub heard: u64,
-    /// Calls and fetches that came to nothing, by reason.
+    /// Failed calls and fetches, by reason.
     pub broken: BTreeMap<u32, u64>,
-    /// What was shared with a node and is lost, by code.
+    /// Reference sessions with a peer that were lost, by code.
     pub ended: BTreeMap<&'static str, u64>,
     /// Requests of applications that were refused, by code.
     pub refused: BTreeMap<&'static str, u64>,
 }
 
-/// What became of groups so far.
+/// Cumulative counts of the group workload.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct GroupCounts {
-    /// Groups that were made.
+    /// Groups created.
     pub groups: u64,
     /// Members and hosts that joined one.
     pub joined: u64,
     /// Members that were removed from one.
     pub removed: u64,
-    /// Posts that were durable with who wrote them.
+    /// Posts that became durable at their author.
     pub posts: u64,
-    /// Posts that came to another than who wrote them, each counted.
+    /// Posts received by nodes other than their author, counted per node.
     pub came: u64,
-    /// Of them, those that were written before the node that they came to was started.
+    /// Received posts that were written before the receiving node started.
     pub caught_up: u64,
-    /// What hostile hosts said that was not so, or kept to themselves.
+    /// Messages that hostile hosts forged, altered or withheld.
     pub lies: u64,
-    /// Envelopes that members and hosts did not take.
+    /// Envelopes that members and hosts rejected.
     pub not_taken: u64,
     /// Posts that a host refused, by code.
     pub posts_refused: BTreeMap<String, u64>,
@@ -140,81 +140,81 @@ pub struct GroupCounts {
     pub refused: BTreeMap<&'static str, u64>,
 }
 
-/// What became of mail so far.
+/// Cumulative counts of the mail workload.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MailCounts {
     /// Mails that nodes sent.
     pub sent: u64,
-    /// Of them, those that their destination said it admitted.
+    /// Sent mails that their destination confirmed as admitted.
     pub delivered: u64,
-    /// Those whose sender was given holders' receipts.
+    /// Sent mails for which the sender received holders' receipts.
     pub held: u64,
-    /// Those that are neither, by code.
+    /// Sent mails that were neither delivered nor held, by code.
     pub not_held: BTreeMap<&'static str, u64>,
-    /// Mails that came from holders and wait to be taken; again after a restart, counted again.
+    /// Mails fetched from holders and ready to take. A mail counts again after a restart.
     pub waited: u64,
     /// Mails that applications took.
     pub taken: u64,
-    /// Mails that applications leave where they are.
+    /// Mails that applications left untaken.
     pub left_alone: u64,
-    /// Mails that a holder let go of as its owner asked, each holder counted.
+    /// Mails deleted at their owner's request, counted per holder.
     pub let_go: u64,
-    /// Mails that a holder left to the holders after it.
+    /// Mails that a holder handed off to new replicas.
     pub handed_on: u64,
-    /// Mails that can be admitted no more, by code.
+    /// Mails that can no longer be admitted, by code.
     pub lost: BTreeMap<&'static str, u64>,
-    /// What hostile holders dropped, and questions of owners to which they hid it.
+    /// Mails that hostile holders dropped, plus owners' queries that they refused.
     pub dropped: u64,
-    /// Mails that hostile nodes brought again or under another time, and said to hold.
+    /// Mails that hostile nodes replayed or misdated.
     pub brought: u64,
-    /// What holders refused, by code.
+    /// Refusals by holders, by code.
     pub refused: BTreeMap<String, u64>,
 }
 
-/// A simulated minute.
+/// The state of a run after a simulated minute.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Minute {
     /// The seed of the run.
     pub seed: u64,
-    /// Which one, from 1.
+    /// The number of the minute, from 1.
     pub minute: u64,
-    /// What the run is about at its end.
+    /// The phase at the end of the minute.
     pub phase: Phase,
     /// Nodes that are up.
     pub nodes_up: usize,
     /// Links that are up, both ends counted.
     pub links: usize,
-    /// What happened since the run began.
+    /// Event counts since the run began.
     pub counts: Counts,
     /// Violations since the run began.
     pub violations: u64,
 }
 
-/// A run at its end.
+/// The final report of a run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Report {
-    /// What was run.
+    /// The run's configuration.
     pub config: SimConfig,
-    /// How long it was, in simulated milliseconds.
+    /// The run's duration in simulated milliseconds.
     pub simulated_ms: u64,
-    /// How long links took to come back after the last fault; `None` if they did not.
+    /// How long links took to recover after the fault phase, or `None` if they did not.
     pub healed_after_ms: Option<u64>,
-    /// What happened.
+    /// Event counts.
     pub counts: Counts,
-    /// How many times a law did not hold.
+    /// The number of invariant violations.
     pub violations: u64,
-    /// The same by law.
+    /// Violation counts by invariant.
     pub by_law: BTreeMap<&'static str, u64>,
-    /// The first of them.
+    /// The first violations, with their descriptions.
     pub first: Vec<Violation>,
-    /// Things that happened, and a hash over all of them: two runs of one configuration agree.
+    /// The number of traced events.
     pub steps: u64,
-    /// The hash.
+    /// The hash of all traced events. Runs with equal configurations have equal hashes.
     pub trace: String,
 }
 
 impl World<'_> {
-    /// The minute that is over.
+    /// The report of the minute that has just ended.
     pub(super) fn minute(&self) -> Minute {
         let running = self.nodes.iter().filter_map(|node| node.running.as_ref());
         let links = running.clone().map(|it| it.host.links().count()).sum();
@@ -229,7 +229,6 @@ impl World<'_> {
         }
     }
 
-    /// The run, at its end.
     pub(super) fn report(self) -> Report {
         Report {
             config: self.config,

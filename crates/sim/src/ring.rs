@@ -1,4 +1,4 @@
-//! Nodes in the ring: how they join it, what it lacks, and when its invariants are to hold.
+//! Joins nodes to the ring, and decides when the ring's invariants must hold.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,30 +12,29 @@ use super::names::Topology;
 use super::node::{SimNode, seed_of};
 use super::world::World;
 
-/// When Zave's invariants are looked at.
+/// Tracks whether the preconditions of Zave's invariants hold.
 #[derive(Debug, Default)]
 pub(super) struct RingWatch {
-    /// The ring was as it should be, and since then nothing happened to it but that nodes joined, failed or left,
-    /// one after the other.
+    /// Whether the ring was ideal, and has since seen only joins, failures and departures, one at a
+    /// time.
     calm: bool,
-    /// Until when nodes that are up may be taken for gone.
+    /// Until this time, failure detection may mistake running nodes for failed ones.
     disturbed_until_ms: u64,
-    /// Changes of all neighbours that were looked at, by node.
+    /// Each node's neighbour change counter at its last check.
     changes: BTreeMap<usize, u64>,
-    /// Nodes that have had a successor in this life.
+    /// Nodes that have had a successor in their current incarnation.
     placed: BTreeSet<usize>,
 }
 
-/// How long a fault other than a node's going may last, with all that comes of it: the longest is a clock
-/// that is wrong.
+/// How long a fault other than a node's departure may affect the ring. Clock faults last longest.
 const DISTURBED_FOR_MS: u64 = 180_000;
 
-/// How long a node that is gone may be a neighbour's: a link that is found to be dead, and the tries
-/// that whoever was linked to it is given; twice over.
+/// How long a failed node may remain a neighbour: twice the time to detect a dead link and exhaust the
+/// retries.
 const FORGOTTEN_WITHIN_MS: u64 = 2 * (LINK_DEAD_WITHIN_MS + REQUEST_MS * NEIGHBOUR_TRIES as u64);
 
 impl World<'_> {
-    /// A node that has just started joins the ring.
+    /// Joins a node that has just started to the ring.
     pub(super) fn join(&mut self, number: usize) {
         if self.config.topology != Topology::Ring {
             return;
@@ -58,8 +57,8 @@ impl World<'_> {
         self.ring_watch.placed.remove(&number);
     }
 
-    /// Whether this is a join that Zave's proof is of: all others are members, enough of them are known to all before
-    /// them, and to none of them is the newcomer a neighbour still, from an earlier life.
+    /// Whether Zave's proof covers this join: all other nodes are members, enough are principals, and
+    /// none still lists an earlier incarnation of the newcomer as a neighbour.
     fn joins_by_the_ring(&self, number: usize) -> bool {
         let own = self.nodes.get(number).map(|it| it.did);
         let mut others = self.members();
@@ -71,28 +70,28 @@ impl World<'_> {
         known && lets_another_join(&others)
     }
 
-    /// Something happened after which nodes that are up may be taken for gone.
+    /// Suspends the ring checks after a fault that can make running nodes appear failed.
     pub(super) fn ring_disturbed(&mut self) {
         self.ring_watch.calm = false;
         self.ring_watch.disturbed_until_ms = self.now_ms + DISTURBED_FOR_MS;
     }
 
-    /// Nothing of that kind is on any more.
+    /// Shortens the suspension once such faults have ended.
     pub(super) fn ring_left_alone(&mut self) {
         let until_ms = self.now_ms + FORGOTTEN_WITHIN_MS;
         let disturbed_ms = self.ring_watch.disturbed_until_ms;
         self.ring_watch.disturbed_until_ms = disturbed_ms.min(until_ms);
     }
 
-    /// A node is gone, or leaves. Zave's proof allows that only where every member still has a successor
-    /// that is up, and enough others.
+    /// Handles a failure or departure. Zave's proof covers it only if every member keeps a live
+    /// successor and enough principals remain.
     pub(super) fn ring_lost_a_node(&mut self) {
         if self.ring_watch.calm && of_ring(&self.members()).is_err() {
             self.ring_watch.calm = false;
         }
     }
 
-    /// A node may have other neighbours now: looks at all of them, where it has.
+    /// Checks the ring if this node's neighbours have changed.
     pub(super) fn look_at_neighbours(&mut self, number: usize) {
         let node = self.nodes.get(number).and_then(|it| it.running.as_ref());
         let Some(ring) = node.and_then(|it| it.host.ring()) else {
@@ -119,7 +118,8 @@ impl World<'_> {
         }
     }
 
-    /// Looks whether the ring is as it should be, and where it was, whether it still is a ring.
+    /// Checks the invariants while their preconditions hold, and otherwise waits for the ring to become
+    /// ideal.
     pub(super) fn look_at_ring(&mut self) {
         if self.config.topology != Topology::Ring {
             return;
@@ -142,8 +142,8 @@ impl World<'_> {
         }
     }
 
-    /// Looks whether somebody has a nearest neighbour that is long gone. Farther successors are heard of from
-    /// one another, a round each.
+    /// Checks that no node's first successor or predecessor failed long ago. Later successors are
+    /// exempt, because updates propagate one node per round.
     fn look_for_the_gone(&mut self, members: &BTreeMap<Did, Member>) {
         let gone = |node: &&SimNode| {
             let long = node.down_since_ms.map(|since_ms| self.now_ms - since_ms);
@@ -162,7 +162,7 @@ impl World<'_> {
         }
     }
 
-    /// What the ring lacks: neighbours that are wrong, and links to them.
+    /// Describes wrong neighbours, and missing links to neighbours.
     pub(super) fn ring_lacks(&self) -> Vec<String> {
         if self.config.topology != Topology::Ring {
             return Vec::new();
@@ -183,7 +183,7 @@ impl World<'_> {
         lacks
     }
 
-    /// The nodes that are up and do not leave.
+    /// The running nodes that are not leaving.
     fn members(&self) -> BTreeMap<Did, Member> {
         let members = self.nodes.iter().filter_map(member);
         members.map(|member| (member.did, member)).collect()

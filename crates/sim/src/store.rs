@@ -1,4 +1,4 @@
-//! A node's record store: the production journal on a disk in memory that crashes.
+//! A node's record store: the production journal on an in-memory disk that can crash.
 
 use std::path::Path;
 
@@ -8,14 +8,13 @@ use overlane_storage_native::disk::{Disk, FaultKind, FaultPlan, Image, Seeded};
 use overlane_storage_native::fence::fence_store;
 use overlane_storage_native::{JOURNAL_BUDGET_BYTES, JournalConfig, JournalStore, Pace};
 
-/// Where the store lies.
 const FOLDER: &str = "/home/replay";
 
-/// Short segments, so that a run of some minutes turns them and compacts them.
+/// Small segments, so that a run of a few minutes rotates and compacts them.
 const SEGMENT_BYTES: usize = 64 * 1024;
 const SEGMENTS: usize = 3;
 
-/// Effects after which the disk forgets what no crash can lose.
+/// After this many recorded operations, the disk discards the history that no crash can undo.
 const EFFECTS_KEPT: usize = 256;
 
 /// A store, open or closed, and its disk.
@@ -23,13 +22,13 @@ const EFFECTS_KEPT: usize = 256;
 pub(super) struct SimStore {
     disk: Disk,
     journal: Option<JournalStore>,
-    /// What the disk held some batches ago; `None` where nobody will ask.
+    /// A disk image from a few batches ago. Kept only for the forgetful-disk defect.
     earlier: Option<Image>,
     batches: u64,
 }
 
 impl SimStore {
-    /// `forgetful`: the disk will once have lied about what it flushed.
+    /// `forgetful` keeps older images, so that a crash can lose flushed writes.
     pub(super) fn new(forgetful: bool) -> Self {
         Self {
             disk: Disk::new(),
@@ -39,10 +38,10 @@ impl SimStore {
         }
     }
 
-    /// Opens the store and reads everything once.
+    /// Opens and scans the store.
     ///
     /// # Errors
-    /// As the journal says.
+    /// The journal fails.
     pub(super) fn open(&mut self) -> Result<Scan, StoreError> {
         let config = JournalConfig {
             budget_bytes: JOURNAL_BUDGET_BYTES,
@@ -61,7 +60,7 @@ impl SimStore {
     /// Makes a batch durable.
     ///
     /// # Errors
-    /// As the journal says.
+    /// The store is closed, or the journal fails.
     pub(super) fn write(&mut self, batch: &Batch) -> Result<(), StoreError> {
         let Some(journal) = &mut self.journal else {
             let cause = "the store is closed".to_owned();
@@ -69,7 +68,7 @@ impl SimStore {
         };
         journal.write(&batch.changes)?;
         self.batches += 1;
-        // Files of which there is a second image are copied by the next write.
+        // Snapshot rarely: images are copy-on-write, so each makes the next write copy its files.
         if let Some(earlier) = self
             .earlier
             .as_mut()
@@ -103,15 +102,15 @@ impl SimStore {
         })
     }
 
-    /// The process ends in order.
+    /// Closes the store gracefully.
     pub(super) fn close(&mut self) {
         if let Some(mut journal) = self.journal.take() {
-            // A failure here is the next opening's to find.
+            // The next open detects a failure here.
             let _ = journal.seal();
         }
     }
 
-    /// The process ends at once; the system goes on. `batch`, if any, was handed to the platform.
+    /// Kills the process but not the operating system, which completes the write of `batch`.
     pub(super) fn kill(&mut self, batch: Option<&Batch>) {
         if let Some(batch) = batch {
             let _ = self.write(batch);
@@ -119,7 +118,7 @@ impl SimStore {
         self.journal = None;
     }
 
-    /// The power fails, at some effect of writing `batch` if one was on its way, and else at rest.
+    /// Cuts the power at a random operation of writing `batch`, or while idle if there is none.
     pub(super) fn cut(&mut self, batch: Option<&Batch>, chance: &mut Seeded) {
         let from = self.disk.position();
         if let (Some(batch), Some(journal)) = (batch, &mut self.journal) {
@@ -128,15 +127,14 @@ impl SimStore {
         self.crash(from, chance);
     }
 
-    /// The power fails while the store is being opened.
+    /// Cuts the power while the store is being opened.
     pub(super) fn cut_while_opening(&mut self, chance: &mut Seeded) {
         let from = self.disk.position();
         let _ = self.open();
         self.crash(from, chance);
     }
 
-    /// As [`cut`](Self::cut), and the disk had lied: what it flushed some batches ago is all there
-    /// is.
+    /// Like [`cut`](Self::cut), but the disk reverts to its state of a few batches ago.
     pub(super) fn cut_with_a_forgetful_disk(&mut self) {
         self.journal = None;
         if let Some(earlier) = &self.earlier {
@@ -149,18 +147,18 @@ impl SimStore {
         self.disk = crashed(&self.disk, from, chance);
     }
 
-    /// Lets a call of the disk fail, soon.
+    /// Makes one of the next disk calls fail.
     pub(super) fn fail(&mut self, chance: &mut Seeded) {
         self.disk.fail(plan(chance));
     }
 
-    /// The disk fails no more; whether it had.
+    /// Clears the injected fault, and returns whether it had fired.
     pub(super) fn heal(&mut self) -> bool {
         self.disk.heal()
     }
 }
 
-/// What the disk shows after the power failed at some effect from this one on.
+/// The disk after a power cut at a random operation at or after `from`.
 pub(super) fn crashed(disk: &Disk, from: usize, chance: &mut Seeded) -> Disk {
     let effects = disk.position().saturating_sub(from);
     let count = u64::try_from(effects).unwrap_or(u64::MAX);
@@ -168,7 +166,7 @@ pub(super) fn crashed(disk: &Disk, from: usize, chance: &mut Seeded) -> Disk {
     Disk::from_image(&disk.recording().crash_image(from + at, chance))
 }
 
-/// A call that will fail, soon.
+/// A random fault for one of the next disk calls.
 pub(super) fn plan(chance: &mut Seeded) -> FaultPlan {
     let kinds = [
         FaultKind::Io,

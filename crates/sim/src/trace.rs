@@ -1,14 +1,14 @@
-//! What happened, as one hash and, on demand, in words.
+//! The event trace: a running hash and, optionally, human-readable lines.
 
 use std::fmt;
 
-/// Takes a line for each thing that happens. A run with a tracer is the run without one.
+/// Receives one line per event. Tracing does not affect the run.
 pub(super) type Tracer<'t> = dyn FnMut(&str) + 't;
 
-/// The hash over everything that happened, in its order.
+/// The hash of all events, in order.
 pub(super) struct Trace<'t> {
     hasher: blake3::Hasher,
-    /// Things that happened.
+    /// The number of events.
     pub(super) steps: u64,
     tracer: Option<Box<Tracer<'t>>>,
 }
@@ -22,7 +22,7 @@ impl<'t> Trace<'t> {
         }
     }
 
-    /// Something happened: `bytes` say what exactly, `words` what to people.
+    /// Records an event. `bytes` are hashed, and the closure describes the event for the tracer.
     pub(super) fn note(&mut self, at_ms: u64, bytes: &[&[u8]], words: impl FnOnce() -> String) {
         self.steps += 1;
         self.hasher.update(&at_ms.to_be_bytes());

@@ -1,4 +1,4 @@
-//! What goes wrong, when, and how it heals.
+//! The fault schedule, healing, and the liveness checks that end a run.
 
 use overlane_core::Class;
 
@@ -8,51 +8,49 @@ use super::node::{EndId, Running};
 use super::report::Phase;
 use super::world::{Event, Life, World};
 
-/// How often each node meets a fault of its own, on average.
+/// The mean time between faults of each kind, per node.
 const CHURN_EVERY_MS: u64 = 180_000;
 const CRASH_EVERY_MS: u64 = 240_000;
 const STALL_EVERY_MS: u64 = 120_000;
 const DISK_EVERY_MS: u64 = 360_000;
 const CLOCK_EVERY_MS: u64 = 300_000;
-/// How long after the end of the faults a process is ended whose disk still fails, or one begun that is down.
+/// Delay after the fault phase before restarting nodes that are down or have a failed store.
 const MEND_AFTER_MS: u64 = 1_000;
-/// How often the network changes.
+/// The mean time between network faults of each kind.
 const LOSS_EVERY_MS: u64 = 45_000;
 const PARTITION_EVERY_MS: u64 = 90_000;
 
-/// How long links may take to come back: the slowest redial, a peer that is found to be gone, and
-/// some handshakes; on a ring, some rounds until rings that met are one, and the links of those who
-/// are neighbours only then.
+/// The deadline for links to recover: the longest redial backoff, failure detection and a few
+/// handshakes. A ring also needs time to merge partitions and link the new neighbours.
 const HEAL_WITHIN_MS: u64 = 9 * 60_000;
 const RING_HEALS_WITHIN_MS: u64 = 18 * 60_000;
-/// How long what is sent then may take.
+/// The deadline for messages sent after healing.
 pub(super) const DELIVER_WITHIN_MS: u64 = 90_000;
 
-/// How long after the healing what is held may take to be taken, and what was posted to come: an inbox
-/// and a group's host are asked every minute, holders reconcile every minute, and who is new among them
-/// is asked for it then.
+/// The deadline after healing for mail to be taken and posts to arrive. Inbox polls, group polls and
+/// holder reconciliation each run once a minute, and a new holder is polled only after that.
 const KEEPERS_WITHIN_MS: u64 = 5 * 60_000;
 
 /// The time for members to answer a read. The delivery stages can use up the limits above.
 const READ_MS: u64 = 10_000;
 
-/// How long a node may have something on its way that comes again and again.
+/// How long periodic traffic may keep a node continuously busy.
 const SETTLED_WITHIN_MS: u64 = 30_000;
 
-/// A change of the weather.
+/// An event of the fault schedule.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Weather {
-    /// The next fault of this kind.
+    /// Injects the next fault of this kind.
     Next(Fault),
-    /// The network loses no more.
+    /// Stops dropping packets.
     Dry,
-    /// The power of a node fails.
+    /// Cuts a node's power.
     PowerCut(Life),
-    /// A node's store failed: whoever runs it starts it again.
+    /// Restarts a node whose store has failed, as its operator would.
     Mend(Life),
-    /// A node's wall clock is set right.
+    /// Corrects a node's wall clock.
     ClockRight(usize),
-    /// No fault comes any more.
+    /// Ends the fault phase.
     Heal,
 }
 
@@ -75,7 +73,7 @@ impl World<'_> {
             Fault::Clock => CLOCK_EVERY_MS / nodes,
             Fault::Loss => LOSS_EVERY_MS,
             Fault::Partition => PARTITION_EVERY_MS,
-            // It happens to messages, not at instants.
+            // Duplicates are drawn per message, not scheduled.
             Fault::Duplicate => return,
         };
         let wait_ms = self.between(mean_ms / 4, mean_ms * 7 / 4).max(1);
@@ -141,7 +139,7 @@ impl World<'_> {
         }
     }
 
-    /// An application takes nothing for a while; or a machine does nothing at all.
+    /// Stalls a node's application or its whole machine.
     fn stall(&mut self, number: usize) {
         let for_ms = self.between(500, 35_000);
         let until_ms = self.now_ms + for_ms;
@@ -184,7 +182,7 @@ impl World<'_> {
         self.break_blocked_links(until_ms);
     }
 
-    /// What cannot pass for long ends the transport, in most cases before the session notices.
+    /// Schedules transport timeouts for blocked links. They usually fire before the session's own.
     fn break_blocked_links(&mut self, until_ms: u64) {
         let blocked: Vec<usize> = self
             .links
@@ -207,7 +205,7 @@ impl World<'_> {
         }
     }
 
-    /// Nothing came for too long on this end of a link, unless something passes again.
+    /// Closes this end after a transport timeout, unless the path has reopened.
     pub(super) fn silent(&mut self, at: EndId) {
         let Some([one, other]) = self.links.get(&at.0).map(|link| link.nodes) else {
             return;
@@ -218,7 +216,7 @@ impl World<'_> {
         }
     }
 
-    /// What could not pass is sent again now that it can, and not when its way would have been free.
+    /// Retransmits on blocked channels now, instead of at the partition's scheduled end.
     fn send_what_was_blocked(&mut self) {
         let mut blocked = Vec::new();
         for (&number, link) in &mut self.links {
@@ -257,12 +255,12 @@ impl World<'_> {
         self.after(for_ms, Event::Weather(Weather::ClockRight(node)));
     }
 
-    /// Whether some clock was wrong by more than the allowed skew so far.
+    /// Whether any clock has exceeded the allowed skew during this run.
     pub(super) fn clocks_were_wrong(&self) -> bool {
         self.clocks_wrong
     }
 
-    // How it ends.
+    // Healing.
 
     fn heal(&mut self) {
         self.note_fault("heal", || "no fault comes any more".to_owned());
@@ -301,12 +299,12 @@ impl World<'_> {
         }
     }
 
-    /// Once every wanted link is back, everything that is sent must arrive.
+    /// Advances the phase: first every configured link must recover, and then every message must arrive.
     pub(super) fn look_at_healing(&mut self) {
         let since_heal_ms = self.now_ms.saturating_sub(self.config.minutes * 60_000);
         match self.phase {
             Phase::Faults | Phase::Over => {}
-            // Who is to be mended goes down first, and until then seems to be linked.
+            // A node that awaits its restart still appears linked.
             Phase::Healing if since_heal_ms <= MEND_AFTER_MS => {}
             Phase::Healing => {
                 let missing = self.missing();
@@ -360,7 +358,7 @@ impl World<'_> {
         }
     }
 
-    /// Nodes that are down, wanted links that are not up at both ends, and what the ring lacks.
+    /// Describes nodes that are down, configured links that are not up at both ends, and ring defects.
     fn missing(&self) -> Vec<String> {
         let mut missing = self.ring_lacks();
         for node in &self.nodes {
@@ -380,7 +378,7 @@ impl World<'_> {
         missing
     }
 
-    /// Notes who has nothing on its way that it should not.
+    /// Records the current time for each idle node.
     fn note_settled(&mut self) {
         let now_ms = self.now_ms;
         for node in &mut self.nodes {
@@ -391,8 +389,8 @@ impl World<'_> {
         }
     }
 
-    /// Whether no node has had something on its way all the time that it should not. Where mail is held, a
-    /// word about it may be on its way at any instant.
+    /// Checks that every node has recently been idle. Storage workers send periodic traffic, so runs
+    /// with them get a grace period.
     fn all_settled(&self) -> Result<(), String> {
         let settled_within_ms = match self.config.has_keepers() {
             true => SETTLED_WITHIN_MS,

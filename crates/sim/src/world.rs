@@ -1,8 +1,8 @@
-//! The world of a simulation: the nodes, the links between them, the time.
+//! The simulation's state and event loop.
 //!
-//! Events happen one at a time, in the order of [`Queue`]; after each, every node and every link
-//! that it touched does what it wants done until nothing more is. Nothing reads a clock, a thread
-//! or a source of randomness, so that a seed decides everything.
+//! Events run one at a time, in the order of [`Queue`]. After each, the affected nodes and links are
+//! polled until they have no more output. Nothing uses real clocks, threads or entropy, so the seed
+//! determines the run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -39,55 +39,55 @@ use super::tiny::Tiny;
 use super::trace::Trace;
 use super::weather::Weather;
 
-/// A node in one of its lives.
+/// One incarnation of a node: the process between a start and the next stop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Life {
     pub(super) node: usize,
     pub(super) life: u32,
 }
 
-/// What happens at an instant.
+/// A scheduled event.
 #[derive(Debug)]
 pub(super) enum Event {
     /// Messages arrive on a channel.
     Arrive(usize, usize, Class),
-    /// An end of a link can use a channel.
+    /// A channel opens at one end of a link.
     OpenChannel(EndId, Class),
-    /// An end's session is due.
+    /// A session's timer fires.
     WakeEnd(EndId),
-    /// The transport under an end is over.
+    /// The transport closes at one end.
     TransportOver(EndId, &'static str),
-    /// Nothing came for too long on an end of a link, if it still does not.
+    /// A transport timeout fires, if the path is still blocked.
     Silent(EndId),
-    /// A peer is due.
+    /// A peer's timer fires.
     WakeNode(Life),
-    /// A node looks whether its wall clock has stepped.
+    /// A node checks whether its wall clock has stepped.
     ReadClock(usize),
-    /// A worker is done.
+    /// A verification job completes.
     Verified(Life, VerifyTicket),
-    /// The store's thread is done.
+    /// A write to the record store completes.
     Written(Life),
     /// The application takes a message.
     Take(Life, Class),
     /// A node starts.
     Start(usize),
-    /// A node that leaves looks whether it may end.
+    /// A leaving node checks whether it can exit.
     Stop(Life),
     /// A node dials another.
     Dial(Life, usize),
-    /// A dial came to nothing.
+    /// A dial fails.
     DialFails(Life, LinkId, usize),
-    /// A node makes an offer that the ring is to bring.
+    /// A node creates an offer to route over the ring.
     Connect(Life, Did),
-    /// A node looks at an offer that the ring brought.
+    /// A node handles an offer that was routed over the ring.
     Carried(Life, Box<Carried>),
-    /// A node whose offer crossed another looks for the link that stands, until then.
+    /// After simultaneous offers, a node checks for the winning link until this deadline.
     Crossed(Life, Did, u64),
-    /// A node that leaves ends its links.
+    /// A leaving node closes its links.
     EndLinks(Life),
-    /// A hostile node does something.
+    /// A hostile node acts.
     Act(usize),
-    /// A hostile node takes again what it is sent.
+    /// A hostile node stops withholding credit.
     Unmute(Life),
     /// An offer arrives.
     Offered(Box<Offered>),
@@ -97,21 +97,21 @@ pub(super) enum Event {
     Load(usize),
     /// A node's application sends mail.
     Mail(usize),
-    /// A node's keeper of mail is to work.
+    /// A node's mail worker runs.
     Kept(Life),
     /// The application takes a mail.
     TakeMail(Life, TransactionDigest),
-    /// The people of a group do something.
+    /// The users of a group act.
     Group(usize),
-    /// A node's keeper of groups is to work.
+    /// A node's group worker runs.
     Keeper(Life),
-    /// A keeper of groups is due.
+    /// A group worker's timer fires.
     KeeperDue(Life),
-    /// A node's application does something with references.
+    /// A node's application performs a reference operation.
     Reference(usize),
-    /// A commit of references is durable.
+    /// A commit to the reference store completes.
     Committed(Life),
-    /// A node sends what it was told does not arrive.
+    /// A node replaces a message that failed through congestion.
     SendAgain(SentAgain),
     /// Signed bytes are offered again, by this node.
     Again(usize, Bytes),
@@ -121,15 +121,15 @@ pub(super) enum Event {
     Condition(Change),
     /// All nodes are switched off for months.
     Outage,
-    /// The weather changes.
+    /// An event of the fault schedule.
     Weather(Weather),
-    /// A few seconds are over: the bounds are looked at.
+    /// The periodic checks run.
     Look,
-    /// A minute is over.
+    /// A simulated minute ends.
     Minute,
 }
 
-/// An offer on its way.
+/// An offer in flight.
 #[derive(Debug)]
 pub(super) struct Offered {
     pub(super) from: Life,
@@ -138,7 +138,7 @@ pub(super) struct Offered {
     pub(super) offer: Offer,
 }
 
-/// An answer on its way.
+/// An answer in flight.
 #[derive(Debug)]
 pub(super) struct Answered {
     pub(super) to: Life,
@@ -150,7 +150,7 @@ pub(super) struct Answered {
     pub(super) answer: Answer,
 }
 
-/// Everything there is.
+/// The complete state of a simulation.
 #[derive(Debug)]
 pub(super) struct World<'t> {
     pub(super) config: SimConfig,
@@ -158,7 +158,7 @@ pub(super) struct World<'t> {
     /// How long all nodes have been switched off. Only wall clocks count this time.
     pub(super) skipped_ms: u64,
     pub(super) queue: Queue<Event>,
-    /// What nodes, paths and people draw from.
+    /// The PRNG of nodes, paths and workloads.
     pub(super) chance: Seeded,
     pub(super) nodes: Vec<SimNode>,
     pub(super) by_did: BTreeMap<Did, usize>,
@@ -167,13 +167,14 @@ pub(super) struct World<'t> {
     pub(super) links: BTreeMap<usize, SimLink>,
     pub(super) next_link: usize,
     pub(super) net: Net,
-    /// Nodes that are hostile while faults come.
+    /// Nodes that are hostile during the fault phase.
     pub(super) hostile: BTreeSet<usize>,
-    /// What hostile nodes said instead of their messages; none where they said the truth.
+    /// The falsified replacement of each message from a hostile node, or `None` if it was sent
+    /// unchanged.
     pub(super) lies: BTreeMap<TransactionDigest, Option<Transaction>>,
-    /// What hostile nodes have seen of mail.
+    /// Mail that each hostile node has intercepted.
     pub(super) seized: BTreeMap<usize, Seized>,
-    /// What hostile hosts of groups are up to.
+    /// The state of each hostile group host.
     pub(super) liars: BTreeMap<usize, Liar>,
     /// Mail, by its digest.
     pub(super) mails: BTreeMap<TransactionDigest, Signed>,
@@ -187,24 +188,24 @@ pub(super) struct World<'t> {
     pub(super) applications: Applications<'t>,
     pub(super) counts: Counts,
     pub(super) phase: Phase,
-    /// Some wall clock was wrong by more than the allowed skew.
+    /// Whether any wall clock has exceeded the allowed skew.
     pub(super) clocks_wrong: bool,
-    /// When every link was back, and how long after the last fault that was.
+    /// When all links had recovered, and how long after the fault phase that was.
     pub(super) healed_ms: Option<u64>,
     pub(super) healed_after_ms: Option<u64>,
     /// When members were first asked to read their groups for the final check.
     pub(super) first_read_ms: Option<u64>,
-    /// What a mutant without a receiver window dispatches again.
+    /// Message digests by stream and sequence, for the mutant that dispatches replays.
     pub(super) named: BTreeMap<(StreamKey, u64), TransactionDigest>,
     /// Delegations that nodes signed under.
     pub(super) shown: BTreeMap<DelegationDigest, Arc<Verified<Delegation>>>,
-    /// Messages that were sent in place of such as met a congested way, and how many did one after the other.
+    /// For each replacement message, the number of consecutive congestion failures before it.
     pub(super) congested: BTreeMap<TransactionDigest, u8>,
-    /// Such that are still to be sent.
+    /// Replacement messages that are scheduled but not yet sent.
     pub(super) sent_later: usize,
     pub(super) dirty_nodes: BTreeSet<usize>,
     pub(super) dirty_ends: BTreeSet<EndId>,
-    /// What a mutant holds back of a channel, and for how many messages more.
+    /// The message that a mutant delays on each channel, and how many more may overtake it.
     pub(super) held_back: BTreeMap<(usize, usize, Class), (Vec<u8>, u32)>,
 }
 
@@ -262,7 +263,7 @@ impl<'t> World<'t> {
         }
     }
 
-    /// One event after the other, until the run is over; `minute` is told of each minute.
+    /// Runs events to the end, calling `minute` after each simulated minute.
     pub(super) fn run(&mut self, minute: &mut dyn FnMut(&Self)) {
         self.begin();
         while self.phase != Phase::Over {
@@ -344,7 +345,7 @@ impl<'t> World<'t> {
         }
     }
 
-    /// Lets everything that was touched do what it wants done.
+    /// Polls all affected link ends and nodes until none has output.
     pub(super) fn settle(&mut self) {
         loop {
             if let Some(end) = self.dirty_ends.pop_first() {
@@ -357,23 +358,23 @@ impl<'t> World<'t> {
         }
     }
 
-    // What the other parts of the world use.
+    // Helpers for the other modules.
 
     pub(super) fn after(&mut self, wait_ms: u64, event: Event) {
         self.queue.push(self.now_ms.saturating_add(wait_ms), event);
     }
 
-    /// A drawn number from `low` to `high`.
+    /// A random number from `low` to `high`, inclusive.
     pub(super) fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.chance.below(high.saturating_sub(low) + 1)
     }
 
-    /// Whether a thing that happens `permille` times in a thousand does.
+    /// Returns true with a probability of `permille` in 1,000.
     pub(super) fn permille(&mut self, permille: u64) -> bool {
         self.chance.below(1_000) < permille
     }
 
-    /// One of so many, drawn.
+    /// A random index below `count`.
     pub(super) fn any_of(&mut self, count: usize) -> usize {
         let drawn = self.chance.below(count.try_into().unwrap_or(1).max(1));
         usize::try_from(drawn).unwrap_or_default()
@@ -383,12 +384,12 @@ impl<'t> World<'t> {
         self.config.broken == Some(broken)
     }
 
-    /// What a wall clock shows that is exactly right.
+    /// The time on a perfectly accurate wall clock.
     pub(super) fn true_ms(&self) -> u64 {
         START_MS + self.now_ms + self.skipped_ms
     }
 
-    /// This instant by the clocks of one node.
+    /// The current time on one node's clocks.
     pub(super) fn now_at(&self, node: usize) -> Now {
         let clock = self.nodes.get(node).map(|node| node.clock);
         clock.map_or(
@@ -400,18 +401,18 @@ impl<'t> World<'t> {
         )
     }
 
-    /// A node that is up.
+    /// The node's process, if it is running.
     pub(super) fn running(&mut self, node: usize) -> Option<&mut Running> {
         self.nodes.get_mut(node)?.running.as_mut()
     }
 
-    /// A node that is up, in the life that an event was meant for.
+    /// The node's process, if this incarnation is still running.
     pub(super) fn living(&mut self, life: Life) -> Option<&mut Running> {
         let node = self.nodes.get_mut(life.node)?;
         node.running.as_mut().filter(|_| node.life == life.life)
     }
 
-    /// A node as it lives now.
+    /// The node's current incarnation.
     pub(super) fn life(&self, node: usize) -> Life {
         let life = self.nodes.get(node).map_or(0, |node| node.life);
         Life { node, life }
@@ -475,7 +476,7 @@ impl<'t> World<'t> {
     }
 }
 
-/// How often the bounds are looked at.
+/// The interval of the periodic checks.
 pub(super) const LOOK_MS: u64 = 5_000;
 
 #[cfg(test)]
@@ -501,7 +502,7 @@ mod tests {
         far.extend([(of_hostile, 1), (of_honest, 2)]);
         world.blamed(0, of_hostile, "payload/wrong_next_hop");
         assert_eq!(world.checks.violations, 0);
-        // Of an honest node, and of one that nobody knows.
+        // Blaming an honest or unknown peer is a violation.
         for (link, violations) in [(of_honest, 1), (LinkId(9), 2)] {
             world.blamed(0, link, "payload/wrong_next_hop");
             assert_eq!(world.checks.violations, violations);

@@ -1,4 +1,4 @@
-//! Law **bounds**: no table of a node is ever fuller than its named bound.
+//! Invariant **bounds**: no table of a node exceeds its named limit.
 
 use overlane_core::lane::SessionStatus;
 use overlane_core::lane::bounds::{
@@ -13,17 +13,17 @@ use overlane_peer::{DISPATCH_QUEUE_MAX, PENDING_SENDS_MAX, Peer};
 
 use overlane_recon::bounds::ROUNDS_MAX;
 
-/// What a session may hold: what came and was not taken, and what waits to be sent.
+/// A session's memory limit: unconsumed received frames plus queued outgoing frames.
 const SESSION_MAX_BYTES: u64 = HELD_FAR_MAX_BYTES + QUEUED_MAX_BYTES as u64;
 
-/// What a far peer's lane may hold.
+/// Maximum unconsumed frames in the lane of a high-latency peer.
 const UNTAKEN_MAX: usize = LANE_WINDOW_FRAMES as usize * WINDOW_SCALE_MAX as usize;
 
-/// Streams that one slot may be charged: its floor, and all of the pool.
+/// Maximum streams charged to one slot: its floor plus the whole pool.
 const SLOT_MAX: u64 = (SLOT_FLOOR + SLOT_POOL) as u64;
 
-/// The first of a node's tables that is over its bound. `jobs` are with workers, `waiting` with
-/// the application, by class; `links` have an end here.
+/// Reports the first table of a node that exceeds its limit. `jobs` counts frames in verification, and
+/// `waiting` counts messages queued for the application, by class.
 pub(crate) fn of_node(
     peer: &Peer,
     jobs: usize,
@@ -35,7 +35,7 @@ pub(crate) fn of_node(
         false => Err(format!("{name}: {level} of {bound}")),
     };
     for bound in peer.engine().bounds() {
-        // A slot at its floor goes on, and takes of the pool.
+        // A slot that reaches its floor continues to draw from the pool.
         let (name, level) = (bound.name, bound.high_water);
         let limit = match name {
             "replay_slot_floor" => SLOT_MAX,
@@ -57,7 +57,7 @@ pub(crate) fn of_node(
     within("links", links, links_max)
 }
 
-/// The first of a keeper of groups' tables that is over its bound.
+/// Reports the first table of a group worker that exceeds its limit.
 pub(crate) fn of_groups(numbers: &GroupNumbers) -> Result<(), String> {
     let tables = [
         ("lines of groups", numbers.lines, LINES_MAX),
@@ -74,7 +74,7 @@ pub(crate) fn of_groups(numbers: &GroupNumbers) -> Result<(), String> {
     }
 }
 
-/// Whether so many questions may be one reconciliation, however its host answers.
+/// Checks the round limit of one reconciliation, which holds however the host answers.
 pub(crate) fn of_rounds(rounds: u32) -> Result<(), String> {
     match rounds <= ROUNDS_MAX {
         true => Ok(()),
@@ -84,7 +84,7 @@ pub(crate) fn of_rounds(rounds: u32) -> Result<(), String> {
     }
 }
 
-/// The first of a session's tables that is over its bound.
+/// Reports the first table of a session that exceeds its limit.
 pub(crate) fn of_session(status: &SessionStatus, held_bytes: u64) -> Result<(), String> {
     let mut queued = 0;
     for (class, lane) in status.lanes.each() {

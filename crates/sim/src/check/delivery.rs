@@ -1,7 +1,7 @@
-//! Law **delivery after healing**: once nothing goes wrong any more, what a node answered its
-//! application to be signed and in a lane is handed to the application it is for; or its sender is told that the
-//! way was congested, and sends it again. A destination may also refuse it by name, because its receive queue is
-//! full or it was restored.
+//! Invariant **delivery after healing**: once faults have ended, every message that a node reports as
+//! signed and queued reaches its destination's application. The exceptions are reported congestion,
+//! after which the sender resends, and an explicit refusal by a destination that was restored or whose
+//! receive queue is full.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ use super::{Checker, Seen, Signed};
 pub(super) struct Delivery {
     healed_ms: Option<u64>,
     due: BTreeMap<TransactionDigest, Signed>,
-    /// Handed over before the answer that they are signed.
+    /// Messages that were dispatched before their sender reported them as signed.
     early: BTreeSet<TransactionDigest>,
     /// How many transactions each destination has refused since healing because its queue was full.
     turned_away: BTreeMap<Did, usize>,
@@ -26,7 +26,7 @@ impl Delivery {
         self.healed_ms.get_or_insert(at_ms);
     }
 
-    /// The sender of this message was told that it does not arrive, for a reason that passes; whether it was due.
+    /// Excuses a message whose sender was notified of a transient failure. Returns whether it was due.
     pub(super) fn told(&mut self, digest: TransactionDigest) -> bool {
         self.due.remove(&digest).is_some()
     }

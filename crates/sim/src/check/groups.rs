@@ -1,13 +1,16 @@
-//! Laws **every member has every post**, **who was removed reads nothing later** and **a post is its author's**: what was
-//! posted to a group, each of its members has once everything healed, once, in the order of the host whose numbers it has;
-//! what was posted by one that knew that a member was removed, that member never reads; and what is read as somebody's that
-//! one's application wrote so. A host that lies may hand on posts of epochs that are over by accounts that were in no group:
-//! they are read by nobody.
+//! Invariants of groups, checked against the posts that applications write and read.
 //!
-//! Seen are what applications posted, and what they read.
+//! **Every member has every post**: after healing, each member has each post once, in the order of the
+//! host that it follows.
 //!
-//! What is dated in a time to come, by a clock that was wrong when it was written, others take once that has come, and its
-//! author has it until then: so it is with its author that it must be, and with others from its date on.
+//! **Who was removed reads nothing later**: a removed member never reads a post whose author knew of the
+//! removal.
+//!
+//! **A post is its author's**: every readable post was written by the application of its named author. A
+//! hostile host may forward posts by non-members in past epochs, but nobody can read those.
+//!
+//! A wrong clock can date a post in the future. Its author must always have it; other members need it
+//! only from that date on.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,15 +18,15 @@ use overlane_core::Did;
 use overlane_core::identity::CLOCK_SKEW_MS;
 use overlane_relay::log::EnvelopeId;
 
-/// A member lacks a post, has one twice, or in another order than its host.
+/// Violated by a missing or duplicate post, or by an order that differs from the host's.
 const EVERY: &str = "every member has every post";
-/// One that was removed reads what was posted to the others.
+/// Violated when a removed member reads a later post.
 const REMOVED: &str = "who was removed reads nothing later";
 
-/// One reads what its author did not write, or has what nobody in the group wrote.
+/// Violated by a post that its named author did not write, or that no member wrote.
 const AUTHORS: &str = "a post is its author's";
 
-/// A law that did not hold, and what was seen.
+/// The name of a violated invariant, and a description.
 type Broke = (&'static str, String);
 
 /// A post as an application reads it.
@@ -32,15 +35,15 @@ pub(crate) struct Read {
     pub(crate) seq: u64,
     pub(crate) id: EnvelopeId,
     pub(crate) author: Did,
-    /// Zero if it does not read as a post.
+    /// Zero if the envelope does not parse as a post.
     pub(crate) epoch: u64,
-    /// None if it cannot be read.
+    /// `None` if it cannot be decrypted.
     pub(crate) body: Option<Vec<u8>>,
     /// By its author's clock.
     pub(crate) written_ms: u64,
 }
 
-/// What an application was told to be durable.
+/// A post that was reported to its author as durable.
 #[derive(Debug)]
 struct Durable {
     by: Did,
@@ -49,40 +52,40 @@ struct Durable {
     written_ms: u64,
 }
 
-/// What one member read, from the first post to the last.
+/// All posts that one member read, in order.
 #[derive(Debug, Default)]
 struct Reader {
     posts: Vec<Read>,
-    /// Whose numbers they have; none for its own.
+    /// The host whose sequence numbers the posts carry, or `None` for the reader's own.
     follows: Option<Did>,
 }
 
-/// What is known of one group from outside.
+/// The externally observed state of one group.
 #[derive(Debug, Default)]
 struct Group {
-    /// Posts that are durable with who wrote them, by their names.
+    /// Posts that are durable at their author.
     posted: BTreeMap<EnvelopeId, Durable>,
-    /// What was posted by one that knew that somebody was removed.
+    /// Bodies of posts whose author knew of the removal.
     later: BTreeSet<Vec<u8>>,
     removed: Option<Did>,
     readers: BTreeMap<Did, Reader>,
-    /// What applications wrote, each once, durable or not.
+    /// The author of each submitted body, durable or not. Bodies are unique.
     written: BTreeMap<Vec<u8>, Did>,
-    /// What each node told its application to have, and did not tell it later to be refused.
+    /// Posts that each node reported as stored and has not since reported as refused.
     kept: BTreeSet<(Did, EnvelopeId)>,
-    /// Its host lies, and may have handed on what it does not have itself.
+    /// Whether the host is hostile, and so may have forwarded posts that it does not store.
     liar: bool,
 }
 
-/// All groups, in the order they were made.
+/// The checker of all groups, indexed in creation order.
 #[derive(Debug, Default)]
 pub(crate) struct GroupWatch {
     groups: BTreeMap<usize, Group>,
 }
 
 impl GroupWatch {
-    /// An application was told that a post is durable, when its node's clock showed `written_ms`. One of who is removed may
-    /// be refused by all.
+    /// Records a post as durable at `written_ms` on its author's clock. Posts by the removed member are
+    /// ignored, because every node may refuse them.
     pub(crate) fn posted(
         &mut self,
         group: usize,
@@ -102,18 +105,18 @@ impl GroupWatch {
         }
     }
 
-    /// An application that knows of the removal posts this.
+    /// Records a post whose author knows of the removal.
     pub(crate) fn posts_later(&mut self, group: usize, body: &[u8]) {
         let group = self.groups.entry(group).or_default();
         group.later.insert(body.to_vec());
     }
 
-    /// The host of this group lies while faults come.
+    /// Marks the group's host as hostile during the fault phase.
     pub(crate) fn is_hosted_by_a_liar(&mut self, group: usize) {
         self.groups.entry(group).or_default().liar = true;
     }
 
-    /// An application posts this.
+    /// Records submitted posts.
     pub(crate) fn posts(&mut self, group: usize, by: Did, bodies: &[Vec<u8>]) {
         let group = self.groups.entry(group).or_default();
         group
@@ -121,17 +124,17 @@ impl GroupWatch {
             .extend(bodies.iter().map(|it| (it.clone(), by)));
     }
 
-    /// An application was told that the host refused a post.
+    /// Records that the host refused a post.
     pub(crate) fn refused(&mut self, group: usize, by: Did, id: EnvelopeId) {
         let group = self.groups.entry(group).or_default();
         group.posted.remove(&id);
         group.kept.remove(&(by, id));
     }
 
-    /// An application was told that a post is there which was not before.
+    /// Records that a node reported a new post.
     ///
     /// # Errors
-    /// It was told before.
+    /// The node has reported it before.
     pub(crate) fn kept(&mut self, group: usize, by: Did, id: EnvelopeId) -> Result<(), Broke> {
         let number = group;
         match self.groups.entry(group).or_default().kept.insert((by, id)) {
@@ -143,10 +146,10 @@ impl GroupWatch {
         }
     }
 
-    /// What one read last is what those wrote whom it names.
+    /// Checks the authorship of the posts that a member last read.
     ///
     /// # Errors
-    /// A post of another's, one that its author did not sign, or one of nobody in the group in an epoch that is not over.
+    /// A post's named author did not write or sign it, or a non-member wrote it in the current epoch.
     pub(crate) fn are_signed(
         &self,
         number: usize,
@@ -159,7 +162,7 @@ impl GroupWatch {
         }) else {
             return Ok(());
         };
-        // The first, and the one that a removal begins.
+        // Epochs start at 1, and a removal begins the second.
         let newest = 1 + u64::from(group.removed.is_some());
         let read = reader.posts.iter().filter(|it| it.body.is_some());
         let has_key: BTreeSet<u64> = read.map(|it| it.epoch).collect();
@@ -183,17 +186,17 @@ impl GroupWatch {
         Ok(())
     }
 
-    /// A member is taken away: what it wrote and the others have not may be lost.
+    /// Records a removal. Posts that the removed member wrote may be lost from now on.
     pub(crate) fn removes(&mut self, group: usize, who: Did, wrote: &BTreeSet<EnvelopeId>) {
         let group = self.groups.entry(group).or_default();
         group.removed = Some(who);
         group.posted.retain(|id, _| !wrote.contains(id));
     }
 
-    /// An application read all that its node has of a group.
+    /// Records all posts that an application read from a group.
     ///
     /// # Errors
-    /// Something twice or in disorder, something else than was posted, or what is not for it.
+    /// A post is duplicated, out of order, altered, or readable by a member that was removed before it.
     pub(crate) fn read(
         &mut self,
         group: usize,
@@ -229,7 +232,8 @@ impl GroupWatch {
         Ok(())
     }
 
-    /// What members lack of a group, by what they read last, when clocks that are right show `wall_ms`.
+    /// Describes the first missing or misordered post in the members' latest reads, at true time
+    /// `wall_ms`.
     pub(crate) fn lacks(&self, number: usize, members: &[Did], wall_ms: u64) -> Option<String> {
         let group = self.groups.get(&number)?;
         let is_ahead = |written_ms: u64| written_ms > wall_ms.saturating_add(CLOCK_SKEW_MS);
@@ -251,7 +255,7 @@ impl GroupWatch {
                 return Some(format!("{member} {lack} post {id} of group {number}"));
             }
             let host = reader.follows.and_then(|host| group.readers.get(&host));
-            // What a lying host handed on it may not have.
+            // A hostile host may not store everything that it forwarded.
             let counts = |it: &&Read| {
                 (!group.liar || group.posted.contains_key(&it.id)) && !is_ahead(it.written_ms)
             };
@@ -278,7 +282,7 @@ impl GroupWatch {
         due.map(|(id, _)| *id).collect()
     }
 
-    /// The law that a lack breaks.
+    /// The invariant that a missing post violates.
     pub(crate) const fn law_of_lacks() -> &'static str {
         EVERY
     }
@@ -301,8 +305,8 @@ mod tests {
         }
     }
 
-    /// One group of a host and a member; the host posted what is dated so, and both read it, but for what the member
-    /// lacks; what is missing then.
+    /// Checks a host and a member that read the given posts. The second of three posts is dated
+    /// `dated_ms`.
     fn lacks(dated_ms: u64, host: &[u8], member: &[u8]) -> Option<String> {
         let (author, other) = (Did([1; 20]), Did([2; 20]));
         let mut watch = GroupWatch::default();
@@ -327,7 +331,7 @@ mod tests {
         assert_eq!(lacks(ahead_ms, &[1, 2, 3], &[1, 2, 3]), None);
         assert!(lacks(ahead_ms, &[1, 3], &[1, 3]).is_some(), "it is lost");
         assert!(lacks(ahead_ms, &[1, 2, 3], &[1, 2]).is_some());
-        // Its time has come.
+        // The date is now within the allowed skew.
         assert!(lacks(ahead_ms - 1, &[1, 2, 3], &[1, 3]).is_some());
         assert_eq!(lacks(ahead_ms - 1, &[1, 2, 3], &[1, 2, 3]), None);
     }

@@ -1,13 +1,11 @@
-//! Law **no honest refusal**: what an honest node signed and offered once is not refused as stale,
-//! as a replay, as a fork or for a quota, no record is lost, and nobody is blamed. Every node of a
-//! simulation is honest.
+//! Invariant **no honest refusal**: a message that an honest node signed and offered once is never
+//! refused as stale, replayed, forked or over quota. No record is lost, and no honest peer is blamed.
 //!
-//! What is held where it was signed is on no wire before it is fetched, and may be offered again when its destination
-//! has it already: that it is signed is known by the answer to who sent it as well.
+//! Mail that its sender holds is on no link until it is fetched, and may be offered again after its
+//! destination has it. The checker therefore also learns of signed messages from send results.
 //!
-//! A message that is offered again may take another way, and come a window's worth before its turn:
-//! what it overtook so is stale, and that is no fault. So may one whose route was another than those before
-//! it had; over one route nothing is overtaken.
+//! A message that is offered again or rerouted may arrive a whole replay window early, which
+//! legitimately makes the overtaken messages stale. Messages on one route never overtake each other.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,21 +22,21 @@ use super::{Checker, Map, Seen, Set, Signed};
 #[derive(Default)]
 pub(super) struct Honest {
     again: Map<StreamKey, BTreeSet<u64>>,
-    /// Where each stream is in `streams`: a message that was signed is kept by that, and its sequence.
+    /// Each stream's index in `streams`. `signed` stores that index and the sequence.
     numbers: Map<StreamKey, u32>,
     streams: Vec<StreamKey>,
     signed: Map<TransactionDigest, (u32, u64)>,
-    /// Offered again before it was known what they are.
+    /// Digests that were offered again before their stream and sequence were known.
     early: Set<TransactionDigest>,
     paths: Map<StreamKey, BTreeMap<u64, Path>>,
     arrived: Map<StreamKey, BTreeSet<u64>>,
-    /// Whether nodes pass messages on.
+    /// Whether nodes forward messages.
     routes: bool,
-    /// Whether nodes say something of mail or groups.
+    /// Whether nodes exchange mail or group protocol messages.
     keepers: bool,
 }
 
-/// What a node that refuses something has gone through.
+/// The faults that a refusing node has experienced.
 #[derive(Debug, Clone, Copy)]
 struct Circumstances {
     wrong_clock: bool,
@@ -49,8 +47,6 @@ struct Circumstances {
 }
 
 impl Honest {
-    /// `routes`: whether nodes pass messages on for others; `keepers`: whether they say something of mail or
-    /// groups.
     pub(super) fn new(routes: bool, keepers: bool) -> Self {
         Self {
             routes,
@@ -78,7 +74,7 @@ impl Honest {
         })
     }
 
-    /// Which message this is, if it is known to be signed.
+    /// The stream and sequence of a message that is known to be signed.
     fn named(&self, digest: &TransactionDigest) -> Option<(StreamKey, u64)> {
         let &(number, sequence) = self.signed.get(digest)?;
         let stream = self.streams.get(usize::try_from(number).ok()?)?;
@@ -90,7 +86,8 @@ impl Honest {
         !again.is_some_and(|again| again.contains(&sequence))
     }
 
-    /// Whether a message of the stream that was offered again is a window above this sequence.
+    /// Whether a re-offered or rerouted message of the stream is at least a window ahead of this
+    /// sequence.
     fn overtaken(&self, stream: StreamKey, sequence: u64) -> bool {
         let highest = self.again.get(&stream).and_then(BTreeSet::last);
         let window = u64::try_from(WINDOW_SLOTS).unwrap_or(u64::MAX);
@@ -98,7 +95,7 @@ impl Honest {
             || self.took_another_way(stream, sequence)
     }
 
-    /// Whether a message of the stream that is a window above this sequence came by another way.
+    /// Whether a message at least a window ahead of this sequence took a different route.
     fn took_another_way(&self, stream: StreamKey, sequence: u64) -> bool {
         let window = u64::try_from(WINDOW_SLOTS).unwrap_or(u64::MAX);
         let paths = self.paths.get(&stream);
@@ -107,7 +104,7 @@ impl Honest {
         let from = sequence.saturating_add(window);
         let kept = matches!(stream.class, Class::Storage | Class::Application);
         if stream.class == Class::Control || self.keepers && kept {
-            // What the ring says to itself arrives unseen, and what is said of mail and groups.
+            // Ring, mail and group messages are not dispatched, so their arrival is not observed.
             let mut above = paths.into_iter().flat_map(|paths| paths.range(from..));
             return above.any(|(_, path)| Some(path) != own);
         }
@@ -116,7 +113,7 @@ impl Honest {
         above.any(|&of| path_of(of) != own)
     }
 
-    /// Whether an honest network has no other way to come to this refusal.
+    /// Whether this refusal is impossible in a correct network under these circumstances.
     fn is_wrong(&self, refusal: &Refusal, at: Circumstances) -> bool {
         let Circumstances {
             wrong_clock,
@@ -136,21 +133,21 @@ impl Honest {
                 replay::Refusal::StoreFailed { .. } => !store_failed,
                 replay::Refusal::ClockSuspect { .. } => !wrong_clock,
                 replay::Refusal::Fenced { .. } => !restored,
-                // A message that waited for an application that did not take.
+                // A message can expire while it waits for a stalled application.
                 replay::Refusal::Expired { .. } => false,
                 _ => true,
             },
-            // A route may end, or be full, while the ring is not settled; what is sent after the healing
-            // must arrive. Who is in no ring gives a message to nobody but whom it is for.
+            // Routes can fail or congest until the ring stabilises; the delivery checker covers the time
+            // after healing. Without a ring, nodes send only directly.
             Refusal::Route { .. } => !self.routes,
-            // A request that was given up long ago, or in an earlier life.
+            // Legitimate for a request that timed out long ago, or came from an earlier incarnation.
             Refusal::Ring(RingRefusal::Unasked { .. }) => !earlier_life && gave_up <= LATE_MAX,
-            // What was sent in an earlier life, or reported by two who passed on a copy each.
+            // Legitimate for a message of an earlier incarnation, or when two relays each report a copy.
             Refusal::UnknownReport { .. } => !earlier_life && self.again.is_empty(),
             Refusal::Verify(VerifyError::Life { .. } | VerifyError::Delegation { .. }) => {
                 !wrong_clock
             }
-            // What a link that went brought whole, beyond what is kept of it.
+            // A closed link delivered more complete frames than the node retains for it.
             Refusal::Orphaned => false,
             // A sender of single transactions cannot be told to wait.
             Refusal::QueueFull => false,
@@ -228,7 +225,7 @@ mod tests {
 
     use super::*;
 
-    /// What a checker says of the second copy of a message, after this was seen of it.
+    /// The verdict on a replay refusal of `signed`, after the given observations.
     fn judged(seen: &[Seen<'_>], signed: Signed) -> Result<(), String> {
         let mut honest = Honest::new(true, true);
         for seen in seen {
@@ -252,9 +249,8 @@ mod tests {
         honest.see(2, &refused)
     }
 
-    /// A mail that its sender holds is on no wire before it is fetched. Its application, which is not sure, offers
-    /// the same bytes again once its link is back, and the destination has them: it refuses them, as it must.
-    /// (`sim --nodes 16 --minutes 10 --seed 304 --hostile all` blamed it.)
+    /// Mail that its sender holds is on no link until it is fetched. When the link returns, the
+    /// application offers the same bytes again, and the destination correctly refuses the duplicate.
     #[test]
     fn law_a_second_copy_of_what_was_held_is_refused_and_blames_nobody() {
         let signed = Signed {
@@ -274,7 +270,7 @@ mod tests {
         let handed = Seen::Dispatched { node: 1, signed };
         assert_eq!(judged(&[held(), handed, again()], signed), Ok(()));
         assert_eq!(judged(&[again(), held()], signed), Ok(()));
-        // Nobody offered it again: there is no second copy to refuse.
+        // Without a second offer, there is no duplicate to refuse.
         assert!(judged(&[held()], signed).is_err());
         let other = Seen::OfferedAgain(TransactionDigest([4; 32]));
         assert!(judged(&[other, held()], signed).is_err());

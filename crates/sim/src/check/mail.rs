@@ -1,11 +1,11 @@
-//! Laws **mail is kept** and **mail is let go of when taken**: what an honest node has stored for somebody
-//! who is away it lets go of when the application that it is for took it, when its time is over, or when
-//! every honest node has it that by its view holds that inbox; never because a process ended. What is
-//! held so is taken in the end.
+//! Invariants **mail is kept** and **mail is let go of when taken**. An honest holder deletes mail only
+//! when the recipient's application has taken it, when it expires or is evicted, or when every honest
+//! replica in the holder's view has had it. A restart never deletes mail, and all stored mail is
+//! eventually taken.
 //!
-//! What is in the stores is looked at from outside, after each step and at each start. A step may see more than one
-//! view of a chain: each that was in force since the look before last counts. Nobody speaks for a hostile holder, nor
-//! for a chain that is hostile whole.
+//! The checker inspects stores after each step and each start. One step may span several views of a
+//! replica chain, so every view in force since the second-last inspection counts. Nothing is guaranteed
+//! for a hostile holder or an entirely hostile chain.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -17,20 +17,20 @@ use overlane_relay::inbox::bounds::INBOX_MAILS;
 use super::Seen;
 use super::queues::DOWNTIME_TRUSTED_MS;
 
-/// What holders have promised is not there any more, and was not taken.
+/// Violated when mail that holders acknowledged disappears without being taken.
 pub(crate) const KEPT: &str = "mail is kept";
-/// A holder of an inbox let go of what its owner did not take.
+/// Violated when a holder deletes mail that its owner has not taken.
 pub(crate) const LET_GO: &str = "mail is let go of when taken";
 
-/// A hold instant that is so far ahead of the time is of a clock that is wrong.
+/// A hold time further in the future than this indicates a wrong clock.
 const AHEAD_MAX_MS: u64 = 5_000;
 
 /// A mail in a store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Kept {
-    /// Whose it is.
+    /// The recipient.
     pub(crate) owner: Did,
-    /// The last instant at which it is kept, by the clock of who holds it.
+    /// The expiry time, on the holder's clock.
     pub(crate) until_ms: u64,
 }
 
@@ -46,13 +46,14 @@ impl Kept {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Start {
     No,
-    /// Its last process ended with nothing on its way to the store.
+    /// The previous process ended with no write in flight.
     AfterRest,
-    /// Something was on its way there, or had failed on it and may have arrived.
+    /// The previous process ended with a write in flight, or after a failed write that may have taken
+    /// effect.
     AfterWork,
 }
 
-/// What a node's store has of mail, and when.
+/// A snapshot of a node's mail store.
 #[derive(Debug)]
 pub(crate) struct Stored {
     pub(crate) node: Did,
@@ -62,10 +63,10 @@ pub(crate) struct Stored {
     pub(crate) start: Start,
 }
 
-/// A law that did not hold, and what was seen.
+/// The name of a violated invariant, and a description.
 type Broke = (&'static str, String);
 
-/// What came of a look at a store.
+/// The result of inspecting a store.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Looked {
     pub(crate) broke: Vec<Broke>,
@@ -73,13 +74,13 @@ pub(crate) struct Looked {
     pub(crate) let_go: u64,
 }
 
-/// Who holds an inbox, by the views of one that knows it: each with how often that node's store had been looked at when
-/// it came, the earliest first.
+/// One node's successive views of an inbox's replica chain, oldest first. Each carries the node's
+/// inspection count at the time it was adopted.
 #[derive(Debug, Default)]
 struct Views(VecDeque<(u64, Vec<Did>)>);
 
 impl Views {
-    /// A view comes. What was not in force any more at the look before last is let go of.
+    /// Adds a view, and drops those superseded before the second-last inspection.
     fn set(&mut self, looks: u64, chain: &[Did]) {
         if self.0.back().is_none_or(|last| last.1 != chain) {
             self.0.push_back((looks, chain.to_vec()));
@@ -89,7 +90,7 @@ impl Views {
         }
     }
 
-    /// The views that were in force since the look before last, the latest first.
+    /// The views in force since the second-last inspection, newest first.
     fn in_force(&self, looks: u64) -> impl Iterator<Item = &[Did]> {
         let next = self.0.iter().skip(1);
         let over = next.take_while(|next| is_past(next.0, looks)).count();
@@ -97,42 +98,42 @@ impl Views {
     }
 }
 
-/// Whether what came at this count of looks had come before the look before last.
+/// Whether an event at inspection count `came` preceded the second-last inspection.
 fn is_past(came: u64, looks: u64) -> bool {
     came.saturating_add(1) < looks
 }
 
-/// All that is known of mail from outside.
+/// The mail checker, with the externally observed state of all mail.
 #[derive(Default)]
 pub(crate) struct Mails {
-    /// The true time of the latest look.
+    /// The true time of the latest inspection.
     true_ms: u64,
     hostile: BTreeSet<Did>,
     stores: BTreeMap<Did, BTreeMap<TransactionDigest, Kept>>,
-    /// Mails in one inbox, at the nodes that keep fewer than the default.
+    /// Inbox capacities in mails, for nodes that do not use the default.
     capacities: BTreeMap<Did, u64>,
-    /// Who has ever stored what.
+    /// Every mail that each node has ever stored.
     ever: BTreeSet<(Did, TransactionDigest)>,
-    /// What anybody has ever stored.
+    /// Every mail that any node has ever stored.
     seen: BTreeSet<TransactionDigest>,
-    /// What somebody let go of because its time was over.
+    /// Mail that some holder deleted through expiry or eviction.
     over: BTreeSet<TransactionDigest>,
-    /// By who has the views, and whose the inbox is.
+    /// Keyed by observing node and inbox owner.
     chains: BTreeMap<(Did, Did), Views>,
-    /// How often a node's store was looked at.
+    /// The number of inspections of each node's store.
     looks: BTreeMap<Did, u64>,
-    /// What its application may have.
+    /// Mail that its recipient's application may already have.
     gone: BTreeSet<TransactionDigest>,
-    /// An application leaves it where it is.
+    /// Mail that an application deliberately leaves untaken.
     alone: BTreeSet<TransactionDigest>,
-    /// Its hold instant was not yet when it was first stored.
+    /// Mail whose hold time was in the future when it was first stored.
     ahead: BTreeSet<TransactionDigest>,
-    /// What was given to nodes over their own links and they have not handed over, in this life.
+    /// Messages that each node's current incarnation received over a direct link and has not dispatched.
     near: BTreeMap<Did, BTreeSet<TransactionDigest>>,
 }
 
 impl Mails {
-    /// Nobody speaks for these.
+    /// Exempts these nodes from the invariants.
     pub(crate) fn hostile(&mut self, hostile: BTreeSet<Did>) {
         self.hostile = hostile;
     }
@@ -164,8 +165,8 @@ impl Mails {
         }
     }
 
-    /// A process ended; `in_order` with everything admitted handed over. What it was given and did not hand
-    /// over otherwise may have been admitted, and is then lost with it: at most once.
+    /// Records the end of a process. A graceful shutdown dispatches every admitted message. Otherwise,
+    /// undispatched messages may have been admitted, and at-most-once delivery allows their loss.
     pub(crate) fn ended(&mut self, node: Did, in_order: bool) {
         let near = self.near.remove(&node).unwrap_or_default();
         if !in_order {
@@ -173,37 +174,37 @@ impl Mails {
         }
     }
 
-    /// A process begins.
+    /// Records the start of a process.
     pub(crate) fn started(&mut self, node: Did) {
         self.near.remove(&node);
     }
 
-    /// By its ring, a node thinks that these hold an inbox.
+    /// Records a node's view of an inbox's replica chain.
     pub(crate) fn chain(&mut self, node: Did, owner: Did, chain: &[Did]) {
         let looks = self.looks.get(&node).copied().unwrap_or_default();
         let views = self.chains.entry((node, owner)).or_default();
         views.set(looks, chain);
     }
 
-    /// An application asked for a mail: it may have it from now on.
+    /// Records a request to take a mail. The application may have it from now on.
     pub(crate) fn asked(&mut self, digest: TransactionDigest) {
         self.gone.insert(digest);
     }
 
-    /// It was told that it has not.
+    /// Records that the request to take a mail failed.
     pub(crate) fn not_taken(&mut self, digest: TransactionDigest) {
         self.gone.remove(&digest);
     }
 
-    /// An application leaves a mail where it is.
+    /// Records that an application leaves a mail untaken.
     pub(crate) fn left_alone(&mut self, digest: TransactionDigest) {
         self.alone.insert(digest);
     }
 
-    /// A sender was told that a mail is held by this node.
+    /// Checks a holder's receipt.
     ///
     /// # Errors
-    /// It never stored it.
+    /// The holder never stored the mail.
     pub(crate) fn told(&self, by: Did, digest: TransactionDigest) -> Result<(), Broke> {
         if self.hostile.contains(&by) || self.ever.contains(&(by, digest)) {
             return Ok(());
@@ -214,11 +215,11 @@ impl Mails {
         ))
     }
 
-    /// A node says that a mail of its own can be admitted no more: it is spent, by a clock
-    /// that was wrong. Whether its application never had it.
+    /// Records that a mail can no longer be admitted, and returns whether its application never had it.
+    /// The only legitimate cause is that a wrong clock made it count as spent.
     ///
     /// # Errors
-    /// It has another reason: no live message makes a mail stale.
+    /// The cause is different. In particular, live messages must not make mail stale.
     pub(crate) fn lost(
         &mut self,
         (stream, sequence, digest): (StreamKey, u64, TransactionDigest),
@@ -235,7 +236,7 @@ impl Mails {
         ))
     }
 
-    /// What a node's store has now.
+    /// Compares a store with its previous snapshot, and checks each deletion.
     pub(crate) fn look(&mut self, stored: Stored) -> Looked {
         let mut looked = Looked::default();
         self.true_ms = stored.true_ms;
@@ -276,7 +277,7 @@ impl Mails {
         looked
     }
 
-    /// Whether a node may have let go of a mail because others hold it.
+    /// Checks that a deletion was a valid handoff to other holders.
     fn handed_on(&self, digest: TransactionDigest, mail: &Kept, at: &Stored) -> Result<(), Broke> {
         let (node, owner) = (at.node, mail.owner);
         if at.start == Start::AfterRest {
@@ -286,7 +287,7 @@ impl Mails {
         let looks = self.looks.get(&node).copied().unwrap_or_default();
         let views = self.chains.get(&(node, owner)).into_iter();
         let views = views.flat_map(|it| it.in_force(looks));
-        // Those by which this node had left.
+        // The views in which this node is no longer a replica.
         let mut left = views.filter(|chain| !chain.is_empty() && !chain.contains(&node));
         let without = |chain: &[Did]| {
             let mut honest = chain.iter().filter(|it| !self.hostile.contains(it));
@@ -311,7 +312,7 @@ impl Mails {
         }
     }
 
-    /// Mail that honest nodes hold and that is to be taken.
+    /// Mail that honest nodes hold and that must still be taken.
     pub(crate) fn owed(&self) -> BTreeSet<TransactionDigest> {
         let honest = self.stores.iter();
         let honest = honest.filter(|it| !self.hostile.contains(it.0));
@@ -325,10 +326,10 @@ impl Mails {
         owed.map(|it| *it.0).collect()
     }
 
-    /// The run is over, and everything had healed.
+    /// The final check, after healing.
     ///
     /// # Errors
-    /// Some mail was not taken, or is not there for one that would not take it.
+    /// A mail was never taken, or one that was left untaken has disappeared.
     pub(crate) fn end(&self) -> Result<(), Broke> {
         let owed = self.owed();
         if let Some(first) = owed.first() {
@@ -371,7 +372,7 @@ mod tests {
         Did([first; 20])
     }
 
-    /// A look at a node's store, with the mail or without it.
+    /// A snapshot of a node's store, with or without the mail.
     fn stored(node: u8, has: bool) -> Stored {
         let until_ms = MAIL_LIFE_DEFAULT_MS;
         let kept = Kept {
@@ -391,7 +392,7 @@ mod tests {
         mails.chain(did(node), OWNER, &members);
     }
 
-    /// Nodes `have` the mail, and node 1 is of the chain by its view.
+    /// The nodes in `have` store the mail, and each sees the chain as nodes 1, 2 and 3.
     fn held(have: &[u8]) -> Mails {
         let mut mails = Mails::default();
         for &node in have {
@@ -401,7 +402,7 @@ mod tests {
         mails
     }
 
-    /// What is said of node 1, which has the mail no more.
+    /// The verdict when node 1 has deleted the mail.
     fn let_go(mails: &mut Mails) -> Result<(), &'static str> {
         let looked = mails.look(stored(1, false));
         match looked.broke.as_slice() {
@@ -420,7 +421,7 @@ mod tests {
         chain(&mut mails, 1, &[2, 3, 4]);
         chain(&mut mails, 1, &[1, 2, 3]);
         assert_eq!(let_go(&mut mails), Ok(()));
-        // Neither order nor what came between them matters.
+        // Neither the order of the views nor intermediate views matter.
         let mut mails = held(&[1, 2, 3, 4]);
         chain(&mut mails, 1, &[1, 2, 4]);
         chain(&mut mails, 1, &[2, 3, 4]);
@@ -461,7 +462,7 @@ mod tests {
         mails.hostile([did(4)].into_iter().collect());
         views(&mut mails);
         assert_eq!(let_go(&mut mails), Ok(()));
-        // One view is enough, also where another asks for one that never had it.
+        // One valid view suffices, even if another includes a node that never had the mail.
         let mut mails = held(&[1, 2, 3, 4]);
         chain(&mut mails, 1, &[2, 3, 4]);
         chain(&mut mails, 1, &[2, 3, 5]);

@@ -1,7 +1,8 @@
-//! The checkers: each owns one law and judges it by what can be seen from outside a node.
+//! The invariant checkers.
 //!
-//! They share nothing with the code they judge: bytes on the wire, what an application was handed,
-//! what a node answered its user. A violation is kept with its instant; the run goes on.
+//! They share no logic with the code under test, and see only external behaviour: bytes on the wire,
+//! dispatched messages and responses to the user. A violation is recorded with its time, and the run
+//! continues.
 
 mod bounds;
 mod delivery;
@@ -29,25 +30,25 @@ pub(super) use mail::{Kept, Looked, Mails, Start, Stored};
 pub(super) use refs::{Shared, SharedWatch};
 pub(super) use ring::{Member, is_ideal, lets_another_join, of_ring};
 
-/// Where something is looked up by its name, and nothing depends on an order.
+/// For lookups only: nothing may depend on iteration order.
 type Map<K, V> = HashMap<K, V, FixedState>;
 type Set<K> = HashSet<K, FixedState>;
 
-/// Violations that are kept in words; all are counted.
+/// How many violations are kept with their description. All are counted.
 pub const VIOLATIONS_KEPT_MAX: usize = 32;
 
-/// A law that did not hold.
+/// A violation of an invariant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
-    /// The law.
+    /// The name of the invariant.
     pub law: &'static str,
     /// When, in simulated milliseconds.
     pub at_ms: u64,
-    /// What was seen.
+    /// A human-readable description.
     pub words: String,
 }
 
-/// A signed message, as its bytes say.
+/// The identity of a signed message, parsed from its bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Signed {
     pub(super) stream: StreamKey,
@@ -55,28 +56,27 @@ pub(super) struct Signed {
     pub(super) digest: TransactionDigest,
 }
 
-/// What is seen from outside.
+/// An externally observable event.
 #[derive(Debug)]
 pub(super) enum Seen<'a> {
-    /// A node put a message on a link: one of its own, or one that it passes on.
+    /// A node sent or forwarded a message on a link.
     OnTheWire {
         signed: Signed,
         link: usize,
         node: usize,
         relay: RelayFields,
     },
-    /// Somebody is about to offer a message again.
+    /// A message is about to be offered again.
     OfferedAgain(TransactionDigest),
-    /// A node answered its application that a message is signed, and in its lane or to be held.
+    /// A node reported a message as signed, and either queued in its lane or about to be held as mail.
     Receipt(Signed),
     /// An outbox had a message signed, which may never be on a link.
     Presigned(Signed),
-    /// A node handed a message to its application.
+    /// A node dispatched a message to its application.
     Dispatched { node: usize, signed: Signed },
-    /// A node refused a frame. `wrong_clock` says whether its clock, or the clock of who signed
-    /// or carried it, was wrong by more than the allowed skew; `earlier_life` whether the node was
-    /// started before, and may have asked or sent then what it does not know now; `gave_up` how many
-    /// requests of its ring had no answer so far, or one too many.
+    /// A node refused a frame. `wrong_clock`: the clock of the node, the signer or a relay exceeded the
+    /// allowed skew. `earlier_life`: the node has restarted, and may have forgotten requests and sends.
+    /// `gave_up`: how many of its ring requests went unanswered or were answered twice.
     Refused {
         node: usize,
         peer: Did,
@@ -89,33 +89,33 @@ pub(super) enum Seen<'a> {
         restored: bool,
         gave_up: usize,
     },
-    /// A link was ended because its peer broke the link protocol, or the payload protocol.
+    /// A node closed a link because its peer violated the link or payload protocol.
     PeerBlamed { node: usize, words: &'a str },
-    /// A node signed evidence that an origin signed twice.
+    /// A node signed evidence that an origin signed one sequence twice.
     Evidence { node: usize },
 }
 
-/// One law's checker.
+/// The checker of one invariant.
 trait Checker {
-    /// The law's name.
+    /// The name of the invariant.
     fn law(&self) -> &'static str;
 
-    /// Judges what was seen.
+    /// Checks an event.
     ///
     /// # Errors
-    /// What broke the law, in words.
+    /// A description of the violation.
     fn see(&mut self, at_ms: u64, seen: &Seen<'_>) -> Result<(), String>;
 
-    /// Judges at the end of a run that had healed and rested.
+    /// The final check, after the network has healed and settled.
     ///
     /// # Errors
-    /// What broke the law, in words.
+    /// A description of the violation.
     fn end(&mut self) -> Result<(), String> {
         Ok(())
     }
 }
 
-/// All checkers, and what they found.
+/// All checkers, and the violations that they found.
 pub(super) struct Checks {
     checkers: Vec<Box<dyn Checker>>,
     pub(super) violations: u64,
@@ -123,15 +123,14 @@ pub(super) struct Checks {
     by_law: BTreeMap<&'static str, u64>,
     healed_ms: Option<u64>,
     delivery: delivery::Delivery,
-    /// Where nodes hold mail for each other.
+    /// Present if the run has mail.
     pub(super) mail: Option<Mails>,
-    /// What applications know of references.
     pub(super) references: SharedWatch,
 }
 
 impl Checks {
-    /// `routes`: whether nodes pass messages on for others; `mail`: whether they hold mail; `keepers`: whether
-    /// they say something of mail or groups.
+    /// `routes`: nodes forward messages. `mail`: nodes hold mail. `keepers`: nodes exchange mail or
+    /// group protocol messages.
     pub(super) fn new(routes: bool, mail: bool, keepers: bool) -> Self {
         Self {
             checkers: vec![
@@ -169,13 +168,13 @@ impl Checks {
         }
     }
 
-    /// From now on nothing goes wrong: what is signed must arrive.
+    /// Marks the network as healed: every message signed from now on must arrive.
     pub(super) fn healed(&mut self, at_ms: u64) {
         self.healed_ms.get_or_insert(at_ms);
         self.delivery.healed(at_ms);
     }
 
-    /// A sender was told that the way of this message was congested; whether it was due to arrive.
+    /// Excuses a message whose sender was notified of congestion. Returns whether it was due.
     pub(super) fn congested(&mut self, digest: TransactionDigest) -> bool {
         self.delivery.told(digest)
     }
@@ -185,12 +184,12 @@ impl Checks {
         self.delivery.turned_away(by);
     }
 
-    /// Messages signed after the healing that were not dispatched.
+    /// The number of messages signed after healing and not yet dispatched.
     pub(super) fn undelivered(&self) -> usize {
         self.delivery.undelivered()
     }
 
-    /// The run is over.
+    /// Runs the final checks.
     pub(super) fn end(&mut self, at_ms: u64) {
         let mut found = Vec::new();
         for checker in &mut self.checkers {
@@ -207,7 +206,7 @@ impl Checks {
         }
     }
 
-    /// A law did not hold.
+    /// Records a violation.
     pub(super) fn broke(&mut self, law: &'static str, at_ms: u64, words: String) {
         self.violations += 1;
         *self.by_law.entry(law).or_default() += 1;
@@ -216,7 +215,7 @@ impl Checks {
         }
     }
 
-    /// Violations by law.
+    /// Violation counts by invariant.
     pub(super) fn by_law(&self) -> &BTreeMap<&'static str, u64> {
         &self.by_law
     }

@@ -1,5 +1,5 @@
-//! Law **at most once**: no application is handed the same message twice, over all lives of its
-//! node, and none is handed a message that nobody signed.
+//! Invariant **at most once**: no message is dispatched twice, across all restarts of its destination,
+//! and every dispatched message was signed by some node.
 
 use overlane_core::TransactionDigest;
 
@@ -18,7 +18,7 @@ impl Checker for Once {
 
     fn see(&mut self, _: u64, seen: &Seen<'_>) -> Result<(), String> {
         match *seen {
-            // What is held where it was signed is on no wire before it is fetched.
+            // Mail that its sender holds is on no link until it is fetched.
             Seen::OnTheWire { signed, .. } | Seen::Receipt(signed) | Seen::Presigned(signed) => {
                 self.signed.insert(signed.digest);
                 Ok(())

@@ -1,7 +1,7 @@
-//! Law **order per class**: of the messages of one stream that took the same links, hop by hop, and
-//! were offered once, the later one is never handed over first.
+//! Invariant **order per class**: messages of one stream that were offered once and took the same links
+//! are dispatched in sequence order.
 //!
-//! Over other links a message may overtake another: a route changes when the ring does.
+//! Routes change with the ring, so a message may overtake one that took other links.
 
 use overlane_core::{StreamKey, TransactionDigest};
 
@@ -9,13 +9,13 @@ use super::{Checker, Map, Seen, Set};
 
 #[derive(Default)]
 pub(super) struct Order {
-    /// Which links a message took.
+    /// The links that each message has crossed.
     took: Map<TransactionDigest, Path>,
     again: Set<TransactionDigest>,
     last: Map<(StreamKey, Path), u64>,
 }
 
-/// The links of a way, told apart from any other's.
+/// A hash of a route's links.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub(super) struct Path(u64);
 

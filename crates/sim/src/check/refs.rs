@@ -1,6 +1,8 @@
-//! Laws of references, judged by what applications asked, were answered and were handed: **nothing is served once it
-//! was taken back**, over all lives of its owner; **a call is served once**, and again only after a restart; **an answer
-//! is its call's**.
+//! Invariants of references, checked against the applications' requests and responses.
+//!
+//! **Nothing is served once it was taken back**: a revocation holds across restarts of the owner. **A
+//! call is served once**, and again only after a restart. **An answer is its call's**: calls and answers
+//! are never mismatched.
 
 use std::collections::BTreeSet;
 
@@ -9,30 +11,30 @@ use super::Map;
 /// An object that an application shares.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Shared {
-    /// Whose.
+    /// The owner.
     pub(crate) node: usize,
-    /// Which one of the simulation.
+    /// Unique within the simulation.
     pub(crate) number: u64,
 }
 
-/// A law that did not hold, and what broke it.
+/// The name of a violated invariant, and a description.
 type Broke = (&'static str, String);
 
 const SERVED: &str = "nothing is served once it was taken back";
 const ONCE: &str = "a call is served once";
 const ANSWER: &str = "an answer is its call's";
 
-/// What applications know of what they share.
+/// The checker of references.
 #[derive(Debug, Default)]
 pub(crate) struct SharedWatch {
-    /// Its owner was answered that it is taken back.
+    /// Objects whose revocation was confirmed to their owner.
     taken_back: BTreeSet<Shared>,
     called: Map<u64, Shared>,
     served: BTreeSet<u64>,
 }
 
 impl SharedWatch {
-    /// An owner was answered that it took this back.
+    /// Records a confirmed revocation.
     pub(crate) fn taken_back(&mut self, of: Shared) {
         self.taken_back.insert(of);
     }
@@ -41,12 +43,12 @@ impl SharedWatch {
         self.taken_back.contains(&of)
     }
 
-    /// Somebody calls it.
+    /// Records a call to an object.
     pub(crate) fn called(&mut self, number: u64, of: Shared) {
         self.called.insert(number, of);
     }
 
-    /// Its owner answers for it again, in another life; `live` for one that works.
+    /// Checks an object that its owner reattached after a restart. A revoked object must not be `live`.
     pub(crate) fn attached(&self, of: Shared, live: bool) -> Result<(), Broke> {
         match live && self.is_taken_back(of) {
             true => Err((SERVED, format!("{of:?} works again after a restart"))),
@@ -54,8 +56,8 @@ impl SharedWatch {
         }
     }
 
-    /// A call with these bytes is handed to who answers for `of`; whether for the first time in this life, and as one
-    /// that may have been handed over before.
+    /// Checks a call that was dispatched to the object `of`. `first`: this incarnation has not seen the
+    /// call. `again`: the call is flagged as a possible redelivery.
     pub(crate) fn served(
         &mut self,
         of: Option<Shared>,
@@ -75,14 +77,14 @@ impl SharedWatch {
         if !first || before && !again {
             return Err((ONCE, format!("call {number} is handed over twice")));
         }
-        // What was handed over before it was taken back may be handed over again, to be answered.
+        // A call dispatched before the revocation may be redelivered, so that it gets an answer.
         match of.filter(|of| !before && self.is_taken_back(*of)) {
             Some(of) => Err((SERVED, format!("call {number} to {of:?} is handed over"))),
             None => Ok(()),
         }
     }
 
-    /// A call was answered with data.
+    /// Checks the data with which a call was answered.
     pub(crate) fn answered(&self, number: u64, of: Shared, bytes: &[u8]) -> Result<(), Broke> {
         let own = bytes == number.to_be_bytes() && self.served.contains(&number);
         match own && self.called.get(&number) == Some(&of) {

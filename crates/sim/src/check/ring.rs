@@ -1,9 +1,9 @@
-//! Laws **ordered lists** and **one ordered ring**: Zave's invariants of Chord, judged by what nodes
-//! say of their neighbours ("How to make Chord correct", 2017).
+//! Invariants **ordered lists** and **one ordered ring**: Zave's invariants of Chord ("How to make Chord
+//! correct", 2017), checked against the neighbours that nodes report.
 //!
-//! A list of successors is ordered and bounded whatever happens. That the nodes form one ring, in the order
-//! of their places, which every other member leads to, holds as long as failures come one after another and are
-//! found out without error; whoever asks sees to that.
+//! Successor lists are always ordered and bounded. The nodes form one ring in ID order, reachable from
+//! every member, only while failures occur one at a time and are detected accurately. The caller must
+//! ensure that precondition.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use overlane_core::Did;
 use overlane_core::ring::bounds::SUCCESSORS_KEPT;
 use overlane_core::ring::{Distance, is_between};
 
-/// A node that is up, as it says itself.
+/// The neighbours that a running node reports.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Member {
     pub(crate) did: Did,
@@ -20,7 +20,7 @@ pub(crate) struct Member {
 }
 
 impl Member {
-    /// Whether its list is in the order of the ring after it, without it, and within its bound.
+    /// Whether the successor list is in ring order, within its limit, and excludes the node itself.
     pub(crate) fn is_ordered(&self) -> bool {
         let reach = |node: &Did| Distance::between(self.did, *node);
         let ordered = self.successors.iter().map(reach).is_sorted_by(|a, b| a < b);
@@ -28,10 +28,10 @@ impl Member {
     }
 }
 
-/// Zave's invariants over the nodes that are up. Those without a successor are in no ring yet.
+/// Checks Zave's invariants over the running nodes. A node without successors has not joined yet.
 ///
 /// # Errors
-/// The first that does not hold, in words.
+/// A description of the first violated invariant.
 pub(crate) fn of_ring(up: &BTreeMap<Did, Member>) -> Result<(), String> {
     let members: Vec<&Member> = up.values().filter(|it| !it.successors.is_empty()).collect();
     let best = |member: &Member| {
@@ -50,7 +50,7 @@ pub(crate) fn of_ring(up: &BTreeMap<Did, Member>) -> Result<(), String> {
         .iter()
         .filter_map(|member| Some((member.did, best(member)?)))
         .collect();
-    // After as many steps as there are nodes, everybody is on a ring.
+    // After as many steps as there are nodes, every walk has reached a cycle.
     let rings = members.iter().map(|member| {
         let mut at = member.did;
         for _ in 0..next.len() {
@@ -77,14 +77,14 @@ pub(crate) fn of_ring(up: &BTreeMap<Did, Member>) -> Result<(), String> {
     }
 }
 
-/// Whether the proof is of one more that joins: as many members as are wanted then are skipped by nobody. Who has joined
-/// and is not in the lists of all before it yet is skipped: in a ring of few the next comes too soon then.
+/// Whether Zave's proof covers another join, which needs enough principals afterwards. A new member is
+/// skipped until its predecessors list it, so in a small ring the next join must wait for that.
 pub(crate) fn lets_another_join(up: &BTreeMap<Did, Member>) -> bool {
     let members: Vec<&Member> = up.values().filter(|it| !it.successors.is_empty()).collect();
     members.len() > SUCCESSORS_KEPT || principals(&members) >= members.len()
 }
 
-/// Members that no member's list, itself before it, skips.
+/// Counts the principals: members that no extended successor list (a node, then its successors) skips.
 fn principals(members: &[&Member]) -> usize {
     let pairs = members.iter().flat_map(|member| {
         let list = std::iter::once(member.did).chain(member.successors.iter().copied());
@@ -102,7 +102,7 @@ fn principals(members: &[&Member]) -> usize {
     members.iter().filter(|member| !skipped(member.did)).count()
 }
 
-/// The nodes whose neighbours are not those that they should be.
+/// Describes each difference between the reported neighbours and the ideal ring.
 pub(crate) fn is_ideal(up: &BTreeMap<Did, Member>) -> Vec<String> {
     let all: Vec<Did> = up.keys().copied().collect();
     let count = all.len();
@@ -160,7 +160,7 @@ mod tests {
             member.successors = successors.iter().map(|&of| did(of)).collect();
             (member.is_ordered(), of_ring(&ring).unwrap_err())
         };
-        // Its only successor is none that is up.
+        // Its only successor is down.
         let (_, words) = broken(10, &[15]);
         assert!(words.starts_with("one live successor"), "{words}");
         let (_, words) = broken(50, &[40]);
@@ -184,7 +184,7 @@ mod tests {
     fn in_a_ring_of_few_one_joins_after_the_other() {
         let two = ring(&[(10, &[20], Some(20)), (20, &[10], Some(10))]);
         assert!(lets_another_join(&two));
-        // The third is in nobody's list yet, and both skip it.
+        // No list contains the third node yet, so both skip it.
         let mut three = two;
         three.extend(ring(&[(15, &[20, 10], None)]));
         assert_eq!(of_ring(&three), Ok(()));
@@ -196,7 +196,7 @@ mod tests {
                 .unwrap_err()
                 .starts_with("sufficient principals")
         );
-        // Its predecessor knows it; the other's list ends before it.
+        // Both lists now contain it.
         three.extend(ring(&[(10, &[15, 20], Some(20))]));
         three.extend(ring(&[(20, &[10, 15], Some(15))]));
         assert!(lets_another_join(&three));

@@ -1,5 +1,5 @@
-//! Law **a route ends**: each hop takes one from a message's hop budget, and comes nearer to where it is
-//! routed; but once, marked, it may cross it.
+//! Invariant **a route ends**: each hop decrements the hop budget and moves the message closer to its
+//! destination. One hop may overshoot, and must then mark the message as handed off.
 
 use overlane_core::TransactionDigest;
 use overlane_core::ring::Distance;
@@ -7,14 +7,14 @@ use overlane_core::transaction::{HOP_BUDGET_MAX, RelayFields};
 
 use super::{Checker, Map, Seen, Set};
 
-/// Messages whose way is remembered; what was long on its way is forgotten.
+/// Maximum number of tracked messages. Beyond it, the older half is forgotten.
 const REMEMBERED: usize = 65_536;
 
 #[derive(Default)]
 pub(super) struct Routes {
-    /// How each message travelled last.
+    /// The time and relay fields of each message's latest hop.
     last: Map<TransactionDigest, (u64, RelayFields)>,
-    /// Offered again: copies of it take ways of their own.
+    /// Messages that were offered again, whose copies take independent routes.
     again: Set<TransactionDigest>,
 }
 
@@ -45,7 +45,7 @@ impl Checker for Routes {
                 self.forget(at_ms);
                 let before = self.last.insert(signed.digest, (at_ms, relay));
                 let at = before.map(|(_, relay)| relay.next_hop);
-                // Who offers it, or offers it again, begins a route.
+                // A full budget marks the start of a route.
                 if relay.hop_budget == HOP_BUDGET_MAX {
                     return Ok(());
                 }
@@ -71,7 +71,7 @@ impl Checker for Routes {
     }
 }
 
-/// Whether a hop follows the last one.
+/// Checks that a hop validly follows the previous one.
 fn goes_on(before: &RelayFields, now: &RelayFields) -> Result<(), &'static str> {
     if now.hop_budget >= before.hop_budget {
         return Err("and took nothing from its budget");
@@ -120,7 +120,7 @@ mod tests {
         assert_eq!(goes_on(&crossed, &hop(20, 50, 59, true)), Ok(()));
         assert!(goes_on(&crossed, &hop(80, 50, 59, true)).is_err());
         assert!(goes_on(&crossed, &hop(20, 50, 59, false)).is_err());
-        // By way of 50, then to 30: another destination.
+        // Via 50, then to 30: the destination changes.
         assert_eq!(
             goes_on(&hop(50, 50, 60, true), &hop(70, 30, 59, false)),
             Ok(())

@@ -1,5 +1,5 @@
-//! Law **no sequence twice**: no two messages are ever signed under one sequence of a stream, over
-//! all lives of the node that signs.
+//! Invariant **no sequence twice**: a node never signs two messages with the same stream and sequence,
+//! even across restarts.
 
 use overlane_core::{StreamKey, TransactionDigest};
 

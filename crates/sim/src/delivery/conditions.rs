@@ -1,4 +1,4 @@
-//! The conditions of ordinary life: when each strikes during the fault period, and how it ends.
+//! Schedules the operating conditions of the delivery workload during the fault phase, and ends them.
 
 use super::Budgets;
 use crate::check::queues::Sent;
@@ -6,7 +6,7 @@ use crate::clock::{DAY_MS, START_MS};
 use crate::world::{Event, Life, World};
 use crate::{Condition, Phase};
 
-/// The mean time between two strikes of one condition.
+/// The mean time between two occurrences of one condition.
 const STRIKE_EVERY_MS: u64 = 50_000;
 
 /// Large enough for a sender to fill the window of a link several times.

@@ -1,4 +1,4 @@
-//! Tells the timing checkers which flows must move and which messages must have expired.
+//! Determines for the timing checkers which flows must move and which messages must have expired.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use crate::check::queues::{DOWNTIME_TRUSTED_MS, EXPIRY, Flow, STALL, Sent};
 use crate::world::{Event, World};
 
 impl World<'_> {
-    /// Runs at every look.
+    /// Runs with every periodic check.
     pub(crate) fn look_at_deliveries(&mut self) {
         if self.delivery.config.per_minute == 0 {
             return;

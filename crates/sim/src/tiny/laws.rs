@@ -1,7 +1,8 @@
-//! The laws of logs at their limits: readers see each post once, no post is lost unnoticed, and traffic falls to idle.
+//! Invariants of logs at their limits: readers see each post once, no post is lost unnoticed, and
+//! traffic falls to idle.
 //!
-//! Each member has a reader that follows its groups and keeps its position over restarts. Whether a node has had a post is
-//! read from its store, because a crash can swallow the event.
+//! Each member has a reader that follows its groups and keeps its position over restarts. Whether a node
+//! has had a post is read from its store, because a crash can swallow the event.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,7 +33,7 @@ type Violation = (&'static str, String);
 pub(super) struct Watch {
     /// By node and group.
     readers: BTreeMap<(usize, usize), Reader>,
-    /// The last envelope on the wire: when, from which node, and of what.
+    /// The time, sender and kind of the last envelope on the wire.
     transfer: (u64, usize, &'static str),
     ending_since_ms: Option<u64>,
     done: bool,
@@ -70,7 +71,7 @@ impl World<'_> {
     }
 
     pub(crate) fn followed(&mut self, node: usize, number: usize, posts: &[PostView]) {
-        // A host that lies may give a post a second number.
+        // A hostile host may give a post a second sequence number.
         let honest = self
             .groups
             .get(number)
@@ -107,7 +108,8 @@ impl World<'_> {
             && let Ok(Frame::Send { envelope, .. } | Frame::Push { envelope, .. }) =
                 Frame::from_bytes(frame)
         {
-            // What a wrong clock dated ahead is retried until the other holders accept its date.
+            // An envelope that a wrong clock dated ahead is retried until the other holders accept its
+            // date.
             if from_slice::<Post>(envelope).is_ok_and(|it| it.life().issued_ms > accepted_to_ms) {
                 return;
             }
@@ -200,7 +202,7 @@ impl World<'_> {
                     format!("post {id} reached no host, and was not refused"),
                 ));
             }
-            // What one host holds reaches the other, and what both hold reaches every member.
+            // A post at one host must reach the other, and a post at both must reach every member.
             let reaches = match states.iter().filter(|it| **it == Some(true)).count() {
                 0 => &[][..],
                 holding if holding < hosts.len() => &hosts,

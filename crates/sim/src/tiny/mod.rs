@@ -1,4 +1,4 @@
-//! Runs in which every store lives at its limits, and months pass.
+//! Runs in which every store operates at its limits, and months pass.
 //!
 //! Without [`TinyLimits`], nothing here draws a random number or schedules an event.
 
@@ -47,7 +47,8 @@ pub(crate) struct NodeLimits {
     pub(crate) mails: u64,
     pub(crate) references: Limits,
     pub(crate) quota: Option<Quota>,
-    /// The capacity of the replay table while faults come. A full table refuses senders for good, so healing lifts it.
+    /// The capacity of the replay table during the fault phase. A full table refuses senders
+    /// permanently, so healing lifts it.
     pub(crate) streams: Option<usize>,
 }
 

@@ -29,7 +29,7 @@ fn sim_the_laws_hold_at_tiny_limits_and_after_months() {
     }
 }
 
-/// Runs until the law is violated, or to the end.
+/// Runs until the invariant is violated, or to the end.
 fn violates(Sim { mut world }: Sim<'_>, law: &str) -> bool {
     world.begin();
     while world.phase != Phase::Over && !world.checks.by_law().contains_key(law) {

@@ -254,7 +254,7 @@ impl QueueChecks {
         self.undone.insert(node, Undone::default());
     }
 
-    /// Takes back exactly what happened at a node since its backup.
+    /// Rolls back exactly the events at a node since its backup.
     pub(crate) fn restore(&mut self, node: usize) {
         let undone = self.undone.remove(&node).unwrap_or_default();
         for (_, invariant) in &mut self.invariants {
@@ -269,7 +269,7 @@ impl QueueChecks {
         }
     }
 
-    /// Records what a restore would take back.
+    /// Records the events that a restore would roll back.
     fn note_undone(&mut self, observed: &Observed<'_>) -> Option<bool> {
         let sent = observed.serial().and_then(|serial| self.sent.get(&serial));
         Some(match *observed {
