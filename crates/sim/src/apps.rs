@@ -78,7 +78,7 @@ impl<'t> World<'t> {
     }
 
     /// Passes a message to the node's application if it is in [`APPLICATIONS_NAMESPACE`].
-    pub(super) fn application_hears(&mut self, node: usize, payload: &Verified<Payload>) {
+    pub(super) fn deliver_to_application(&mut self, node: usize, payload: &Verified<Payload>) {
         let message = payload.message();
         if let Message::Application { namespace, body } = message
             && namespace.as_str() == APPLICATIONS_NAMESPACE

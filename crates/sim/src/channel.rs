@@ -6,10 +6,10 @@ use overlane_core::lane::{CloseReason, SessionEvent};
 use overlane_core::wire::frame::{BATCH_MARKER, CONTROL_MARKER, PAYLOAD_MARKER};
 use overlane_host::NewLink;
 
-use super::check::Seen;
+use super::check::Observation;
 use super::link::End;
 use super::names::{Broken, Fault};
-use super::net::Way;
+use super::net::Transmission;
 use super::node::EndId;
 use super::report::Phase;
 use super::world::{Event, World};
@@ -74,17 +74,17 @@ impl World<'_> {
             if let Some(end) = state.end(side) {
                 end.session.handle_accepted(class, steady_ms);
             }
-            match self.net.send(from, to, &mut self.chance) {
-                Way::Takes(ms) => {
+            match self.net.send(from, to, &mut self.rng) {
+                Transmission::Takes(ms) => {
                     let late_ms = state.lateness_ms(side, &message);
                     let line_ms = self.net.occupy(from, to, message.len(), self.now_ms);
                     if self.phase == Phase::Faults {
                         // A lost message is retransmitted with backoff, however soon the loss ends.
                         self.fault_lasts_until(self.now_ms + ms);
                     }
-                    self.under_way((link, side), class, ms + late_ms + line_ms, message);
+                    self.in_flight((link, side), class, ms + late_ms + line_ms, message);
                 }
-                Way::Breaks => {
+                Transmission::Breaks => {
                     state.channel(side, class).given_up = true;
                     self.trace.note(self.now_ms, &[b"given up"], || {
                         format!(
@@ -102,7 +102,7 @@ impl World<'_> {
     }
 
     /// Schedules the arrival of a message. A channel delivers in order.
-    fn under_way(&mut self, (link, side): EndId, class: Class, takes_ms: u64, message: Vec<u8>) {
+    fn in_flight(&mut self, (link, side): EndId, class: Class, takes_ms: u64, message: Vec<u8>) {
         let payload = is_payload(&message);
         if payload && self.is_broken(Broken::LostMessage) && self.permille(20) {
             return;
@@ -116,17 +116,17 @@ impl World<'_> {
             return;
         };
         let channel = state.channel(side, class);
-        let before_ms = channel.under_way.back().map_or(0, |&(at_ms, _)| at_ms);
+        let before_ms = channel.in_flight.back().map_or(0, |&(at_ms, _)| at_ms);
         let at_ms = before_ms.max(now_ms + takes_ms);
         let last = channel
-            .under_way
+            .in_flight
             .back_mut()
             .filter(|(_, last)| swap && is_payload(last));
         let message = match last {
             Some((_, last)) => std::mem::replace(last, message),
             None => message,
         };
-        channel.under_way.push_back((at_ms, message));
+        channel.in_flight.push_back((at_ms, message));
         if !std::mem::replace(&mut channel.scheduled, true) {
             self.queue.push(at_ms, Event::Arrive(link, side, class));
         }
@@ -138,9 +138,9 @@ impl World<'_> {
         let soon_ms = self.now_ms + self.net.latency_ms(one, other);
         let on_line = |nodes: [usize; 2]| nodes == [one, other] || nodes == [other, one];
         for (&number, link) in self.links.iter_mut().filter(|(_, it)| on_line(it.nodes)) {
-            for (side, way) in link.ways.iter_mut().enumerate() {
+            for (side, way) in link.directions.iter_mut().enumerate() {
                 for (class, channel) in way.each_mut().filter(|(_, it)| it.scheduled) {
-                    for (at_ms, _) in &mut channel.under_way {
+                    for (at_ms, _) in &mut channel.in_flight {
                         *at_ms = soon_ms.min(*at_ms);
                     }
                     self.queue.push(soon_ms, Event::Arrive(number, side, class));
@@ -162,7 +162,7 @@ impl World<'_> {
         let starts = self.permille(20);
         match self.held_back.remove(&at) {
             Some((held, 0)) => {
-                self.under_way((at.0, at.1), at.2, 1, message);
+                self.in_flight((at.0, at.1), at.2, 1, message);
                 Some(held)
             }
             Some((held, left)) => {
@@ -208,7 +208,7 @@ impl World<'_> {
         let mut next_ms = None;
         if let Some(state) = self.links.get_mut(&link) {
             let channel = state.channel(from, class);
-            next_ms = channel.under_way.front().map(|&(at_ms, _)| at_ms);
+            next_ms = channel.in_flight.front().map(|&(at_ms, _)| at_ms);
             channel.scheduled = next_ms.is_some();
             if !channel.offered.is_empty() {
                 self.dirty_ends.insert((link, from));
@@ -224,10 +224,10 @@ impl World<'_> {
         let now_ms = self.now_ms;
         let channel = self.links.get_mut(&link)?.channel(from, class);
         channel
-            .under_way
+            .in_flight
             .front()
             .filter(|(at_ms, _)| *at_ms <= now_ms)?;
-        channel.under_way.pop_front().map(|(_, message)| message)
+        channel.in_flight.pop_front().map(|(_, message)| message)
     }
 
     pub(super) fn open_channel(&mut self, at: EndId, class: Class) {
@@ -284,14 +284,14 @@ impl World<'_> {
 
     fn session_event(&mut self, at: EndId, node: usize, event: SessionEvent) {
         let now = self.now_at(node);
-        let Some((id, told)) = self.end(at).map(|end| (end.id, end.told)) else {
+        let Some((id, notified)) = self.end(at).map(|end| (end.id, end.notified)) else {
             return;
         };
         match event {
             SessionEvent::Open { .. } => self.session_open(at, node),
             SessionEvent::Closed { reason } => self.session_closed(at, node, &reason),
             // The host does not know this link.
-            SessionEvent::Room { .. } if !told => {}
+            SessionEvent::Room { .. } if !notified => {}
             SessionEvent::Frames { class, frames } => {
                 // A superseded link is reported late, because it has delivered frames.
                 self.report_link_up(at, node, true);
@@ -331,10 +331,10 @@ impl World<'_> {
             return;
         };
         let now = self.now_at(node);
-        let Some(end) = self.end(at).filter(|end| !end.told) else {
+        let Some(end) = self.end(at).filter(|end| !end.notified) else {
             return;
         };
-        end.told = true;
+        end.notified = true;
         let id = end.id;
         let witness_ms = end.witness.map(|(wall_ms, heard_ms)| {
             wall_ms.saturating_add(now.steady_ms.saturating_sub(heard_ms))
@@ -369,7 +369,7 @@ impl World<'_> {
             state.node(1 - side),
             self.net.latency_ms(node, state.node(1 - side)),
         );
-        state.drop_way(side);
+        state.drop_outgoing(side);
         let by_ring = state.by_ring;
         let Some(end) = state.ends.get_mut(side).and_then(Option::take) else {
             return;
@@ -383,7 +383,7 @@ impl World<'_> {
         if let CloseReason::Violation(violation) = reason {
             let words = violation.to_string();
             if !self.hostile.contains(&far) {
-                self.see(&Seen::PeerBlamed {
+                self.check(&Observation::PeerBlamed {
                     node,
                     words: &words,
                 });
@@ -394,7 +394,7 @@ impl World<'_> {
         if let Some(running) = self.running(node) {
             running.registry.remove(end.id);
             running.links.remove(&end.id);
-            if let (true, Some(far)) = (end.told, far_did) {
+            if let (true, Some(far)) = (end.notified, far_did) {
                 running.host.unpin(far);
                 running.host.link_down(end.id, far, &words, now);
                 self.dirty_nodes.insert(node);
@@ -402,9 +402,9 @@ impl World<'_> {
         }
         // Side 0 dialled.
         match far_did {
-            _ if end.told || side != 0 => {}
+            _ if end.notified || side != 0 => {}
             Some(far) if by_ring => self.connect_failed(node, far, "link/not_opened"),
-            _ => self.dial_came_to_nothing(node, far),
+            _ => self.retry_dial(node, far),
         }
     }
 
@@ -498,17 +498,17 @@ mod tests {
     fn a_channel_that_gave_a_message_up_carries_nothing_behind_it() {
         let (mut world, (link, side)) = linked();
         let class = Class::Application;
-        let mut under_way = Vec::new();
+        let mut in_flight = Vec::new();
         for loss_permille in [0, 1_000, 0] {
             world.net.lose(loss_permille);
             let channel = world.links.get_mut(&link).unwrap().channel(side, class);
-            channel.under_way.clear();
+            channel.in_flight.clear();
             channel.offered.push_back(PAYLOAD_MARKER.to_vec());
             world.accept((link, side), class, 0);
             let channel = world.links.get_mut(&link).unwrap().channel(side, class);
-            under_way.push(channel.under_way.len());
+            in_flight.push(channel.in_flight.len());
         }
-        assert_eq!(under_way, [1, 0, 0]);
+        assert_eq!(in_flight, [1, 0, 0]);
     }
 
     /// As in `runtime::driver`, the limit on outstanding verifications applies within one batch of frames.
@@ -516,7 +516,7 @@ mod tests {
     #[test]
     fn law_a_simulated_node_reads_no_frame_of_many_at_the_bound_of_outstanding_checks() {
         let (mut world, end) = linked();
-        let (life, to) = (world.life(0), world.nodes[0].did);
+        let (incarnation, to) = (world.incarnation(0), world.nodes[0].did);
         let signer = world.nodes[1].running.as_ref().unwrap().signer.clone();
         let sent = world.payload(to, RelayFields::direct(to), &signer, &signer);
         let frame: Bytes = sent.unwrap().to_frame(|_| false).into();
@@ -532,7 +532,7 @@ mod tests {
             let ticket = *running.jobs.keys().next().unwrap();
             // Pumping the link meanwhile takes no event from its session.
             world.dirty_ends.insert(end);
-            world.verified(life, ticket);
+            world.verified(incarnation, ticket);
             world.settle();
         }
         let running = world.running(0).unwrap();

@@ -160,7 +160,7 @@ impl SimConfig {
     }
 
     /// Whether storage workers exchange periodic background traffic.
-    pub(super) fn has_keepers(&self) -> bool {
+    pub(super) fn has_storage_workers(&self) -> bool {
         self.has_mail() || self.has_groups() || self.has_references()
     }
 

@@ -15,7 +15,7 @@ use overlane_peer::{LinkId, Quota};
 use super::link::{End, SimLink};
 use super::names::{Broken, BrokenDelivery, Topology};
 use super::node::{EndId, NETWORK, SimHandle, Wanted, seed_of};
-use super::world::{Answered, Event, Life, Offered, World};
+use super::world::{AnswerInFlight, Event, Incarnation, OfferInFlight, World};
 
 /// The prefix of a simulated answer's SDP. The link's number follows it.
 pub(super) const ANSWER_SDP: &str = "simulated answer ";
@@ -25,7 +25,7 @@ const GONE: &str = "link/shutting_down";
 
 /// A received offer and its source.
 #[derive(Debug)]
-pub(super) struct Brought {
+pub(super) struct IncomingOffer {
     /// The expected signer, if known.
     pub(super) from: Option<Did>,
     pub(super) offer: Offer,
@@ -34,15 +34,15 @@ pub(super) struct Brought {
 
 /// A link that is open at the answering end only.
 #[derive(Debug)]
-pub(super) struct Made {
+pub(super) struct HalfOpenLink {
     pub(super) link: usize,
     pub(super) mark: Mark,
-    pub(super) answer: Signed,
+    pub(super) answer: SignedAnswer,
 }
 
 /// A signed answer, and the digest of its offer.
 #[derive(Debug)]
-pub(super) struct Signed {
+pub(super) struct SignedAnswer {
     pub(super) offer: OfferDigest,
     pub(super) answer: Answer,
 }
@@ -91,14 +91,14 @@ impl World<'_> {
     }
 
     fn dial_after(&mut self, node: usize, to: usize, wait_ms: u64) {
-        let life = self.life(node);
+        let incarnation = self.incarnation(node);
         let wanted = self
             .nodes
             .get_mut(node)
             .and_then(|it| it.wanted.get_mut(&to));
         if let Some(wanted) = wanted.filter(|wanted| !wanted.dialling) {
             wanted.dialling = true;
-            self.after(wait_ms, Event::Dial(life, to));
+            self.after(wait_ms, Event::Dial(incarnation, to));
         }
     }
 
@@ -122,11 +122,11 @@ impl World<'_> {
     }
 
     /// Retries a failed dial after a backoff.
-    pub(super) fn dial_came_to_nothing(&mut self, node: usize, to: usize) {
+    pub(super) fn retry_dial(&mut self, node: usize, to: usize) {
         if self.is_broken(Broken::NoRedial) {
             return;
         }
-        let random = self.chance.next_u64();
+        let random = self.rng.next_u64();
         let wanted = self
             .nodes
             .get_mut(node)
@@ -139,10 +139,11 @@ impl World<'_> {
         }
     }
 
-    pub(super) fn dial(&mut self, life: Life, to: usize) {
-        let node = life.node;
+    pub(super) fn dial(&mut self, incarnation: Incarnation, to: usize) {
+        let node = incarnation.node;
         let did = self.nodes.get(to).map(|it| it.did);
-        let Some(did) = did.filter(|_| self.living(life).is_some_and(|it| !it.leaving)) else {
+        let Some(did) = did.filter(|_| self.process_of(incarnation).is_some_and(|it| !it.leaving))
+        else {
             return;
         };
         if self
@@ -152,43 +153,43 @@ impl World<'_> {
         {
             return self.linked(node, to);
         }
-        let (nonce, now) = (*seed_of(&mut self.chance), self.now_at(node));
-        let sdp = format!("simulated offer {}", self.chance.next_u64());
-        let Some(running) = self.living(life) else {
+        let (nonce, now) = (*seed_of(&mut self.rng), self.now_at(node));
+        let sdp = format!("simulated offer {}", self.rng.next_u64());
+        let Some(running) = self.process_of(incarnation) else {
             return;
         };
         let Ok(id) = running.registry.begin(Direction::Outbound) else {
-            return self.dial_came_to_nothing(node, to);
+            return self.retry_dial(node, to);
         };
         let lifetime = lifetime(now.wall_ms);
         let Ok(offer) = Offer::sign(sdp, nonce, lifetime, &running.signer) else {
-            return self.dial_fails(life, id, to);
+            return self.dial_fails(incarnation, id, to);
         };
         if self.net.blocked(node, to, self.now_ms).is_some() {
-            return self.after(SIGNAL_DEADLINE_MS, Event::DialFails(life, id, to));
+            return self.after(SIGNAL_DEADLINE_MS, Event::DialFails(incarnation, id, to));
         }
         // One round trip to connect, then one way for the offer.
         let takes_ms = 3 * self.net.latency_ms(node, to);
-        let from = life;
-        let offered = Offered {
+        let from = incarnation;
+        let offered = OfferInFlight {
             from,
             to,
             id,
             offer,
         };
-        self.after(takes_ms, Event::Offered(Box::new(offered)));
+        self.after(takes_ms, Event::OfferArrives(Box::new(offered)));
     }
 
-    pub(super) fn dial_fails(&mut self, life: Life, id: LinkId, to: usize) {
-        if let Some(running) = self.living(life) {
+    pub(super) fn dial_fails(&mut self, incarnation: Incarnation, id: LinkId, to: usize) {
+        if let Some(running) = self.process_of(incarnation) {
             running.registry.remove(id);
-            self.dial_came_to_nothing(life.node, to);
+            self.retry_dial(incarnation.node, to);
         }
     }
 
     /// Handles a directly dialled offer, and schedules the answer or the failure.
-    pub(super) fn offered(&mut self, offered: Offered) {
-        let Offered {
+    pub(super) fn offered(&mut self, offered: OfferInFlight) {
+        let OfferInFlight {
             from,
             to,
             id,
@@ -196,19 +197,19 @@ impl World<'_> {
         } = offered;
         let back_ms = self.net.latency_ms(from.node, to);
         let address = u32::try_from(from.node).unwrap_or_default().to_be_bytes();
-        let brought = Brought {
+        let brought = IncomingOffer {
             from: None,
             offer,
             source: Source::V4(address),
         };
         match self.answer(to, brought) {
-            Ok(Made { link, mark, answer }) => {
+            Ok(HalfOpenLink { link, mark, answer }) => {
                 let lost = self.net.blocked(to, from.node, self.now_ms).is_some();
                 if lost {
                     return self.after(SIGNAL_DEADLINE_MS, Event::DialFails(from, id, to));
                 }
                 let digest = answer.offer;
-                let answered = Answered {
+                let answered = AnswerInFlight {
                     to: from,
                     from: to,
                     id,
@@ -217,7 +218,7 @@ impl World<'_> {
                     digest,
                     answer: answer.answer,
                 };
-                self.after(back_ms, Event::Answered(Box::new(answered)));
+                self.after(back_ms, Event::AnswerArrives(Box::new(answered)));
             }
             Err(code) => {
                 let dialler = self.nodes.get_mut(from.node);
@@ -236,8 +237,12 @@ impl World<'_> {
     ///
     /// # Errors
     /// The refusal's code. Only the replay guard retains a trace of the offer.
-    pub(super) fn answer(&mut self, to: usize, brought: Brought) -> Result<Made, &'static str> {
-        let Brought {
+    pub(super) fn answer(
+        &mut self,
+        to: usize,
+        brought: IncomingOffer,
+    ) -> Result<HalfOpenLink, &'static str> {
+        let IncomingOffer {
             from,
             offer,
             source,
@@ -247,8 +252,8 @@ impl World<'_> {
             network: NETWORK,
             now_ms: now.wall_ms,
         };
-        let nonce = *seed_of(&mut self.chance);
-        let jitter = self.chance.next_u64();
+        let nonce = *seed_of(&mut self.rng);
+        let jitter = self.rng.next_u64();
         let link = self.next_link;
         // Like real SDP, the answer identifies its end of the connection.
         let sdp = format!("{ANSWER_SDP}{link}");
@@ -276,7 +281,7 @@ impl World<'_> {
             Ok((
                 peer,
                 mark,
-                Signed {
+                SignedAnswer {
                     offer: digest,
                     answer,
                 },
@@ -301,7 +306,7 @@ impl World<'_> {
         let end = End::new(id, self.session_config(to, jitter), now.steady_ms);
         let state = SimLink {
             ends: [None, Some(end)],
-            ways: Default::default(),
+            directions: Default::default(),
             nodes: [far, to],
             by_ring,
             late_side: self.draw_late_side(),
@@ -309,12 +314,12 @@ impl World<'_> {
         self.links.insert(link, state);
         self.attach((link, 1), to, id, peer);
         self.open_channels((link, 1));
-        Ok(Made { link, mark, answer })
+        Ok(HalfOpenLink { link, mark, answer })
     }
 
     /// Verifies an answer and opens the link.
-    pub(super) fn answered(&mut self, answered: Answered) {
-        let Answered {
+    pub(super) fn answered(&mut self, answered: AnswerInFlight) {
+        let AnswerInFlight {
             to,
             from,
             id,
@@ -327,7 +332,7 @@ impl World<'_> {
             network: NETWORK,
             now_ms: self.now_at(to.node).wall_ms,
         };
-        let Some(running) = self.living(to) else {
+        let Some(running) = self.process_of(to) else {
             return;
         };
         let answer = answer.verify(digest, &context).ok();
@@ -350,7 +355,7 @@ impl World<'_> {
         link: usize,
         answer: &Verified<Answer>,
     ) -> bool {
-        let (now, jitter) = (self.now_at(node), self.chance.next_u64());
+        let (now, jitter) = (self.now_at(node), self.rng.next_u64());
         let config = self.session_config(node, jitter);
         let Some(state) = self.links.get_mut(&link).filter(|it| it.node(0) == node) else {
             return false;

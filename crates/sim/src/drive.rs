@@ -10,15 +10,15 @@ use overlane_host::{Job, JobResult, LinkCommand, Notice, Output, Report, StoreIn
 use overlane_peer::LinkId;
 use overlane_peer::driver::registry::EndReason;
 use overlane_peer::{
-    DISPATCH_QUEUE_MAX, Delivery, Event as Told, LaneAnswer, Now, PlaceId, Receipt, Refusal,
+    DISPATCH_QUEUE_MAX, Delivery, Event as PeerEvent, LaneAnswer, Now, PlaceId, Receipt, Refusal,
     SendError, SendId, VerifyTicket,
 };
 
-use super::check::{Seen, Signed};
-use super::courier::Carried;
+use super::check::{Observation, Signed};
 use super::names::Broken;
-use super::node::Asked;
-use super::world::{Event, Life, World};
+use super::node::PendingSend;
+use super::signalling::RoutedOffer;
+use super::world::{Event, Incarnation, World};
 
 /// How long a link counts as backlogged after its line's last progress, as in a daemon.
 const BACKLOGGED_FOR_MS: u64 = 7_000;
@@ -36,7 +36,7 @@ impl World<'_> {
             let ends: Vec<_> = running.links.values().copied().collect();
             self.dirty_ends.extend(ends);
         }
-        self.look_at_neighbours(node);
+        self.check_neighbours(node);
         self.schedule_node(node);
     }
 
@@ -49,8 +49,8 @@ impl World<'_> {
                     Output::Job(job) => self.run_job(node, job),
                     Output::Store(StoreInput::Replay(batch)) => self.write_batch(node, batch),
                     Output::Store(StoreInput::References(it)) => self.commit_references(node, it),
-                    Output::Store(StoreInput::Mail(work)) => self.keep(node, work),
-                    Output::Store(StoreInput::Groups(heard)) => self.hear(node, heard),
+                    Output::Store(StoreInput::Mail(work)) => self.queue_mail_job(node, work),
+                    Output::Store(StoreInput::Groups(heard)) => self.queue_group_input(node, heard),
                     Output::Store(StoreInput::Queues(input)) => self.feed_queues(node, input),
                     Output::Notice(notice) => self.notify(node, notice),
                     _ => self.unexpected(node),
@@ -72,9 +72,9 @@ impl World<'_> {
     }
 
     fn command_link(&mut self, node: usize, command: LinkCommand) {
-        let life = self.life(node);
+        let incarnation = self.incarnation(node);
         match command {
-            LinkCommand::Send(link, class, frame) => self.place(node, link, class, frame),
+            LinkCommand::Send(link, class, frame) => self.queue_frame(node, link, class, frame),
             LinkCommand::Credit(link, class) => {
                 let lost = self.is_broken(Broken::LostCredit) && self.permille(500);
                 if !lost && !self.withhold(node, link, class) {
@@ -92,7 +92,7 @@ impl World<'_> {
             }
             LinkCommand::Connect(peer) => {
                 let wait_ms = self.between(1, SIGNALLING_DELAY_MAX_MS);
-                self.after(wait_ms, Event::Connect(life, peer));
+                self.after(wait_ms, Event::Connect(incarnation, peer));
             }
             LinkCommand::Answer {
                 offer,
@@ -101,13 +101,16 @@ impl World<'_> {
                 bytes,
             } => {
                 let wait_ms = self.between(1, SIGNALLING_DELAY_MAX_MS);
-                let carried = Carried {
+                let carried = RoutedOffer {
                     offer,
                     from,
                     by,
                     bytes,
                 };
-                self.after(wait_ms, Event::Carried(life, Box::new(carried)));
+                self.after(
+                    wait_ms,
+                    Event::RoutedOfferArrives(incarnation, Box::new(carried)),
+                );
             }
         }
     }
@@ -118,8 +121,8 @@ impl World<'_> {
         match (job, self.running(node)) {
             (Job::Verify(ticket, job), Some(running)) => {
                 running.jobs.insert(ticket, job);
-                let wait_ms = self.idle_ms(node) + self.chance.below(3);
-                self.after(wait_ms, Event::Verified(self.life(node), ticket));
+                let wait_ms = self.idle_ms(node) + self.rng.below(3);
+                self.after(wait_ms, Event::Verified(self.incarnation(node), ticket));
             }
             (job, Some(running)) => running.host.handle_job(job.run(), now),
             (_, None) => {}
@@ -127,16 +130,16 @@ impl World<'_> {
     }
 
     fn write_batch(&mut self, node: usize, batch: Batch) {
-        let (life, slow) = (self.life(node), self.permille(20));
-        let wait_ms = self.idle_ms(node) + self.chance.below(if slow { 200 } else { 4 });
-        self.maybe_cut_power(life, wait_ms);
+        let (incarnation, slow) = (self.incarnation(node), self.permille(20));
+        let wait_ms = self.idle_ms(node) + self.rng.below(if slow { 200 } else { 4 });
+        self.maybe_cut_power(incarnation, wait_ms);
         if self.is_broken(Broken::EarlyRelease) {
             self.report_store(node, Report::Replay(batch.id, Ok(())));
         }
         if let Some(running) = self.running(node) {
             running.writing.push_back(batch);
         }
-        self.after(wait_ms, Event::Written(life));
+        self.after(wait_ms, Event::Written(incarnation));
     }
 
     fn notify(&mut self, node: usize, notice: Notice) {
@@ -144,9 +147,9 @@ impl World<'_> {
             Notice::Message(place, class, delivery) => self.dispatch(node, place, class, &delivery),
             Notice::Answer(id, result) => self.asked(node, id, result),
             Notice::Sent(id, result) => self.sent(node, id, result),
-            Notice::References(effect) => self.references_did(node, effect),
-            Notice::Mail(effect) => self.mail_did(node, effect),
-            Notice::Event(event) => self.told(node, event),
+            Notice::References(effect) => self.handle_reference_effect(node, effect),
+            Notice::Mail(effect) => self.handle_mail_effect(node, effect),
+            Notice::Event(event) => self.handle_peer_event(node, event),
             Notice::Block(_) | Notice::Roster(..) => {}
             Notice::SessionMessage(..) | Notice::Receipt(..) => self.unexpected(node),
         }
@@ -154,7 +157,7 @@ impl World<'_> {
 
     fn unexpected(&mut self, node: usize) {
         let words = format!("node {node} does what it was not asked for");
-        self.broke("nothing that was not asked for", words);
+        self.record_violation("nothing that was not asked for", words);
     }
 
     /// Returns the credit of one frame.
@@ -180,9 +183,9 @@ impl World<'_> {
     }
 
     /// Queues a frame on its lane, and shows it to the checkers.
-    fn place(&mut self, node: usize, link: LinkId, class: Class, frame: Vec<u8>) {
+    fn queue_frame(&mut self, node: usize, link: LinkId, class: Class, frame: Vec<u8>) {
         let now = self.now_at(node);
-        let Some(frame) = self.twisted(node, frame) else {
+        let Some(frame) = self.tamper_with_frame(node, frame) else {
             // A hostile node dropped the frame. Its peer believes that it was sent.
             if let Some(running) = self.running(node) {
                 running
@@ -191,7 +194,7 @@ impl World<'_> {
             }
             return;
         };
-        let seen = self.seen(node, &frame);
+        let seen = self.decode_outgoing(node, &frame);
         let at = self
             .running(node)
             .and_then(|it| it.links.get(&link).copied());
@@ -212,7 +215,7 @@ impl World<'_> {
             if self.by_did.get(&signed.stream.origin) != Some(&node) {
                 self.counts.forwarded += 1;
             }
-            self.see(&Seen::OnTheWire {
+            self.check(&Observation::OnTheWire {
                 signed,
                 link,
                 node,
@@ -226,13 +229,13 @@ impl World<'_> {
     }
 
     /// Decodes an outgoing frame for the checkers. Known delegations are not decoded again.
-    fn seen(&mut self, node: usize, frame: &[u8]) -> Option<(Signed, RelayFields)> {
+    fn decode_outgoing(&mut self, node: usize, frame: &[u8]) -> Option<(Signed, RelayFields)> {
         if let Some(running) = self.running(node) {
             let own = Arc::clone(running.signer.delegation());
             self.shown.entry(own.digest()).or_insert(own);
         }
         let known = |digest| self.shown.get(&digest).map(Arc::clone);
-        says(Payload::from_frame_knowing(frame, known).ok()?)
+        claims_of(Payload::from_frame_knowing(frame, known).ok()?)
     }
 
     fn dispatch(&mut self, node: usize, place: PlaceId, class: Class, delivery: &Delivery) {
@@ -242,9 +245,9 @@ impl World<'_> {
             sequence: payload.sequence(),
             digest: payload.digest(),
         };
-        self.handed_over(node, signed);
-        self.application_hears(node, payload);
-        let wait_ms = self.app_idle_ms(node) + self.chance.below(20);
+        self.record_dispatch(node, signed);
+        self.deliver_to_application(node, payload);
+        let wait_ms = self.app_idle_ms(node) + self.rng.below(20);
         let (early, now) = (self.is_broken(Broken::EarlyPlace), self.now_at(node));
         if let Some(running) = self.running(node) {
             let waiting = running.waiting.get_mut(usize::from(class.index()));
@@ -257,15 +260,15 @@ impl World<'_> {
             }
             if held > DISPATCH_QUEUE_MAX {
                 let words = format!("node {node}: {held} {class} messages wait to be taken");
-                self.broke("bounds", words);
+                self.record_violation("bounds", words);
             }
         }
-        let life = self.life(node);
-        self.after(wait_ms, Event::Take(life, class));
+        let incarnation = self.incarnation(node);
+        self.after(wait_ms, Event::Take(incarnation, class));
     }
 
     /// Records that a message has reached its application.
-    pub(super) fn handed_over(&mut self, node: usize, signed: Signed) {
+    pub(super) fn record_dispatch(&mut self, node: usize, signed: Signed) {
         self.counts.dispatched += 1;
         let number = node.to_be_bytes();
         let noted: [&[u8]; 3] = [b"dispatched", &number, &signed.digest.0];
@@ -273,20 +276,20 @@ impl World<'_> {
             let (stream, sequence) = (signed.stream, signed.sequence);
             format!("node {node} dispatched {sequence} of {stream}")
         });
-        self.see(&Seen::Dispatched { node, signed });
+        self.check(&Observation::Dispatched { node, signed });
         self.single_dispatched(node, signed.digest);
     }
 
     fn sent(&mut self, node: usize, id: SendId, result: Result<Receipt, SendError>) {
         let asked = self.running(node).and_then(|it| it.asked.remove(&id));
-        let Some(Asked {
+        let Some(PendingSend {
             again,
             to,
             congested,
         }) = asked
         else {
             let words = format!("node {node} answered a send twice");
-            return self.broke("one result a send", words);
+            return self.record_violation("one result a send", words);
         };
         let number = node.to_be_bytes();
         self.mail_signed(node, id, result.as_ref().ok());
@@ -309,8 +312,8 @@ impl World<'_> {
                     if congested > 0 {
                         self.congested.insert(signed.digest, congested);
                     }
-                    self.see(&Seen::Receipt(signed));
-                    self.maybe_again(node, &receipt);
+                    self.check(&Observation::Receipt(signed));
+                    self.maybe_offer_again(node, &receipt);
                 }
             }
             Err(error) => {
@@ -324,19 +327,19 @@ impl World<'_> {
         }
     }
 
-    fn told(&mut self, node: usize, event: Told) {
-        if let Told::Unreachable { why, .. } = &event {
+    fn handle_peer_event(&mut self, node: usize, event: PeerEvent) {
+        if let PeerEvent::Unreachable { why, .. } = &event {
             *self.counts.unreachable.entry(why.code()).or_default() += 1;
         }
         match event {
-            Told::LinkUp { peer, .. } => {
+            PeerEvent::LinkUp { peer, .. } => {
                 self.counts.links_up += 1;
                 if let Some(&to) = self.by_did.get(&peer) {
                     self.linked(node, to);
-                    self.not_sure(node, peer);
+                    self.offer_recent_again(node, peer);
                 }
             }
-            Told::LinkDown { peer, reason, .. } => {
+            PeerEvent::LinkDown { peer, reason, .. } => {
                 self.counts.links_down += 1;
                 let number = node.to_be_bytes();
                 self.trace.note(self.now_ms, &[b"down", &number], || {
@@ -346,15 +349,17 @@ impl World<'_> {
                     self.unlinked(node, to);
                 }
             }
-            Told::Unreachable {
+            PeerEvent::Unreachable {
                 stream,
                 digest,
                 why: WhyUnreachable::Congested,
                 ..
             } => self.congested(node, stream, digest),
-            Told::Admitted { .. } | Told::Unreachable { .. } | Told::SendProgress { .. } => {}
-            Told::Mail(event) => self.mail_told(node, event),
-            Told::Refused {
+            PeerEvent::Admitted { .. }
+            | PeerEvent::Unreachable { .. }
+            | PeerEvent::SendProgress { .. } => {}
+            PeerEvent::Mail(event) => self.handle_mail_event(node, event),
+            PeerEvent::Refused {
                 peer,
                 class,
                 refusal,
@@ -366,34 +371,34 @@ impl World<'_> {
                     .note(self.now_ms, &[b"refused", &number, code.as_bytes()], || {
                         format!("node {node} refused a frame of {peer}: {refusal}")
                     });
-                if !self.is_of_hostile(node, peer, &refusal)
-                    && !self.is_of_tiny_table(node, &refusal)
+                if !self.involves_hostile(node, peer, &refusal)
+                    && !self.is_caused_by_tiny_table(node, &refusal)
                 {
                     let state = self.nodes.get(node);
                     let ring = state.and_then(|it| it.running.as_ref()?.host.ring());
                     let gave_up = ring.map_or(0, |ring| {
                         ring.counters().unanswered + ring.counters().late_answers
                     });
-                    let seen = Seen::Refused {
+                    let seen = Observation::Refused {
                         node,
                         peer,
                         class,
                         refusal: &refusal,
                         wrong_clock: self.clocks_were_wrong(),
                         store_failed: state.is_some_and(|it| it.store_failed),
-                        earlier_life: state.is_some_and(|it| it.life > 1),
+                        restarted: state.is_some_and(|it| it.incarnation > 1),
                         restored: state.is_some_and(|it| it.restored),
                         gave_up: usize::try_from(gave_up).unwrap_or(usize::MAX),
                     };
-                    self.checks.see(self.now_ms, &seen);
+                    self.checks.check(self.now_ms, &seen);
                 }
                 if let (Refusal::QueueFull, Some(state)) = (&refusal, self.nodes.get(node)) {
-                    self.checks.turned_away(state.did);
+                    self.checks.record_queue_full(state.did);
                 }
                 self.maybe_open_window(node, &refusal);
             }
-            Told::SessionLost { .. } => {}
-            Told::StoreFailed { error } => {
+            PeerEvent::SessionLost { .. } => {}
+            PeerEvent::StoreFailed { error } => {
                 self.counts.stores_failed += 1;
                 let number = node.to_be_bytes();
                 self.trace
@@ -419,18 +424,18 @@ impl World<'_> {
                 sequence,
                 digest,
             };
-            self.handed_over(node, signed);
+            self.record_dispatch(node, signed);
         }
     }
 
     // Scheduled events.
 
     /// Finishes a verification.
-    pub(super) fn verified(&mut self, life: Life, mut ticket: VerifyTicket) {
+    pub(super) fn verified(&mut self, incarnation: Incarnation, mut ticket: VerifyTicket) {
         let swap = self.is_broken(Broken::SwappedAnswers);
         let cache = self.signatures.clone();
-        let now = self.now_at(life.node);
-        let Some(running) = self.living(life) else {
+        let now = self.now_at(incarnation.node);
+        let Some(running) = self.process_of(incarnation) else {
             return;
         };
         let Some(job) = running.jobs.remove(&ticket) else {
@@ -444,18 +449,22 @@ impl World<'_> {
         running
             .host
             .handle_job(JobResult::Verified(ticket, result), now);
-        self.dirty_nodes.insert(life.node);
+        self.dirty_nodes.insert(incarnation.node);
     }
 
     /// Finishes the write of a replay batch, which may fail.
-    pub(super) fn written(&mut self, life: Life) {
-        let now = self.now_at(life.node);
+    pub(super) fn written(&mut self, incarnation: Incarnation) {
+        let now = self.now_at(incarnation.node);
         let early = self.is_broken(Broken::EarlyRelease);
         let swallowed = self.is_broken(Broken::SwallowedFailure);
-        let Some(node) = self.nodes.get_mut(life.node) else {
+        let Some(node) = self.nodes.get_mut(incarnation.node) else {
             return;
         };
-        let Some(running) = node.running.as_mut().filter(|_| node.life == life.life) else {
+        let Some(running) = node
+            .running
+            .as_mut()
+            .filter(|_| node.incarnation == incarnation.incarnation)
+        else {
             return;
         };
         let Some(batch) = running.writing.pop_front() else {
@@ -472,21 +481,21 @@ impl World<'_> {
                 .host
                 .handle_report(Report::Replay(batch.id, result), now);
         }
-        self.dirty_nodes.insert(life.node);
+        self.dirty_nodes.insert(incarnation.node);
         if failed {
-            self.restart_later(life);
+            self.restart_later(incarnation);
         }
     }
 
     /// The application takes a message.
-    pub(super) fn take(&mut self, life: Life, class: Class) {
+    pub(super) fn take(&mut self, incarnation: Incarnation, class: Class) {
         let early = self.is_broken(Broken::EarlyPlace);
-        let now = self.now_at(life.node);
-        let wait_ms = self.app_idle_ms(life.node);
+        let now = self.now_at(incarnation.node);
+        let wait_ms = self.app_idle_ms(incarnation.node);
         if wait_ms > 0 {
-            return self.after(wait_ms, Event::Take(life, class));
+            return self.after(wait_ms, Event::Take(incarnation, class));
         }
-        let Some(running) = self.living(life) else {
+        let Some(running) = self.process_of(incarnation) else {
             return;
         };
         let waiting = running.waiting.get_mut(usize::from(class.index()));
@@ -494,18 +503,18 @@ impl World<'_> {
             && !early
         {
             running.host.handle_dispatch_taken(place, now);
-            self.dirty_nodes.insert(life.node);
+            self.dirty_nodes.insert(incarnation.node);
         }
     }
 
     /// Fires a peer's timer.
-    pub(super) fn wake_node(&mut self, life: Life) {
-        if self.living(life).is_none() {
+    pub(super) fn wake_node(&mut self, incarnation: Incarnation) {
+        if self.process_of(incarnation).is_none() {
             return;
         }
-        let now = self.read_clock(life.node);
-        self.report_backlogs(life.node, now);
-        let Some(running) = self.running(life.node) else {
+        let now = self.read_clock(incarnation.node);
+        self.report_backlogs(incarnation.node, now);
+        let Some(running) = self.running(incarnation.node) else {
             return;
         };
         running.wake_ms = None;
@@ -516,7 +525,7 @@ impl World<'_> {
         {
             running.host.handle_timeout(now);
         }
-        self.dirty_nodes.insert(life.node);
+        self.dirty_nodes.insert(incarnation.node);
     }
 
     /// Reads a node's clocks. After a step, the node signs and dials by the new date.
@@ -527,7 +536,7 @@ impl World<'_> {
             .is_some_and(|it| it.host.has_clock_stepped(now))
         {
             if let Some(state) = self.nodes.get_mut(node) {
-                state.rotate(self.now_ms, &mut self.chance);
+                state.rotate(self.now_ms, &mut self.rng);
             }
             self.redial_all(node);
             self.dirty_nodes.insert(node);
@@ -553,7 +562,7 @@ impl World<'_> {
     }
 
     fn schedule_node(&mut self, node: usize) {
-        let (life, now_ms) = (self.life(node), self.now_ms);
+        let (incarnation, now_ms) = (self.incarnation(node), self.now_ms);
         let clock = self.nodes.get(node).map(|it| it.clock);
         let Some((running, clock)) = self.running(node).zip(clock) else {
             return;
@@ -564,7 +573,7 @@ impl World<'_> {
             .map(|due| clock.when(due, now_ms));
         if let Some(due_ms) = due_ms.filter(|due| running.wake_ms.is_none_or(|at| *due < at)) {
             running.wake_ms = Some(due_ms);
-            self.queue.push(due_ms, Event::WakeNode(life));
+            self.queue.push(due_ms, Event::WakeNode(incarnation));
         }
     }
 
@@ -584,11 +593,11 @@ impl World<'_> {
 /// The unverified stream, sequence and digest of a payload frame.
 pub(super) fn signed(frame: &[u8]) -> Option<Signed> {
     let payload = Payload::from_frame(frame).or_else(|_| Payload::from_whole(frame));
-    says(payload.ok()?).map(|(signed, _)| signed)
+    claims_of(payload.ok()?).map(|(signed, _)| signed)
 }
 
 /// The unverified identity and the relay fields of a payload.
-fn says(payload: Payload) -> Option<(Signed, RelayFields)> {
+fn claims_of(payload: Payload) -> Option<(Signed, RelayFields)> {
     let relay = *payload.relay();
     let transaction = payload.into_transaction();
     // A chunk is not a message, and shares the sequence of the message that it belongs to.

@@ -15,7 +15,7 @@ pub(super) struct Forged(Vec<(GroupId, Read)>);
 
 impl Forged {
     /// Records the forged posts in a group message. The production code rejects all of them.
-    pub(super) fn look(&mut self, body: &[u8], rules: &GroupRules) {
+    pub(super) fn inspect(&mut self, body: &[u8], rules: &GroupRules) {
         let Ok(Said::Frames(frames)) = Said::read(body) else {
             return;
         };

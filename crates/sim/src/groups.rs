@@ -12,12 +12,12 @@ use overlane_peer::{Heard, Keeper, Now};
 use overlane_relay::log::{EnvelopeId, Frame, LogId, Turn};
 use overlane_storage_native::LogsStore;
 
-use super::check::{Read, of_groups, of_rounds};
+use super::check::{Read, check_group_bounds, check_round_bound};
 use super::forged::Forged;
 use super::mailbox::StoreWorker;
 use super::names::{Act, Broken, BrokenRetention};
 use super::node::seed_of;
-use super::world::{Event, Life, World};
+use super::world::{Event, Incarnation, World};
 
 /// The members of a group, including its owner. One more node hosts it and cannot read it.
 const MEMBERS: usize = 5;
@@ -45,13 +45,13 @@ pub(super) struct SimGroup {
 
 /// The purpose of a pending request.
 #[derive(Debug)]
-pub(super) enum Doing {
+pub(super) enum GroupRequest {
     Create(usize),
     Invite(usize, usize),
     Join(usize),
     Remove(usize),
     Post(usize, Vec<Vec<u8>>),
-    Look,
+    List,
     Read(usize, Option<Did>),
     Follow(usize),
 }
@@ -61,7 +61,7 @@ pub(super) enum Doing {
 enum Input {
     Heard(Heard),
     /// A message from this node, as rewritten by a hostile host.
-    Misheard(Did, Vec<u8>),
+    Tampered(Did, Vec<u8>),
     Ask(AskId, Box<Ask>),
 }
 
@@ -72,7 +72,7 @@ pub(super) struct GroupWorker {
     inputs: VecDeque<Input>,
     due: bool,
     wake_ms: Option<u64>,
-    pub(super) doing: BTreeMap<AskId, Doing>,
+    pub(super) requested: BTreeMap<AskId, GroupRequest>,
     next_ask: u64,
     /// The posts read so far, by group.
     pub(super) pages: BTreeMap<usize, Vec<Read>>,
@@ -98,11 +98,11 @@ impl GroupWorker {
                     let (from, message) = (payload.origin(), payload.message());
                     let body = if self.deaf { &[][..] } else { message.body() };
                     if let Some(forged) = &mut self.forged {
-                        forged.look(body, self.groups.logs().rules());
+                        forged.inspect(body, self.groups.logs().rules());
                     }
                     self.groups.handle_message(from, body, now);
                 }
-                Input::Misheard(from, body) => self.groups.handle_message(from, &body, now),
+                Input::Tampered(from, body) => self.groups.handle_message(from, &body, now),
                 Input::Heard(heard) => feed_groups(&mut self.groups, heard, now),
                 Input::Ask(id, ask) => self.groups.ask(id, *ask, now),
             }
@@ -116,11 +116,11 @@ impl GroupWorker {
 
     /// Fails with the first table that exceeds its limit.
     pub(super) fn check_bounds(&self) -> Result<(), String> {
-        of_groups(&self.groups.numbers())
+        check_group_bounds(&self.groups.numbers())
     }
 
     /// Counts an outgoing message's reconciliation rounds, and fails if there are too many.
-    fn note_said(&mut self, to: Did, data: &Data) -> Result<(), String> {
+    fn count_rounds(&mut self, to: Did, data: &Data) -> Result<(), String> {
         match Said::read(data.message().body()) {
             Ok(Said::Greet { log, .. }) => drop(self.rounds.insert((to, log), 0)),
             Ok(Said::Frames(frames)) => {
@@ -131,7 +131,7 @@ impl GroupWorker {
                     {
                         let rounds = self.rounds.entry((to, log)).or_default();
                         *rounds += 1;
-                        of_rounds(*rounds)?;
+                        check_round_bound(*rounds)?;
                     }
                 }
             }
@@ -140,10 +140,10 @@ impl GroupWorker {
         Ok(())
     }
 
-    fn ask(&mut self, ask: Ask, doing: Doing) {
+    fn ask(&mut self, ask: Ask, requested: GroupRequest) {
         self.next_ask += 1;
         let id = AskId(self.next_ask);
-        self.doing.insert(id, doing);
+        self.requested.insert(id, requested);
         self.inputs.push_back(Input::Ask(id, Box::new(ask)));
     }
 }
@@ -175,27 +175,27 @@ impl World<'_> {
             return;
         }
         for number in 0..self.config.groups {
-            let mut people = Vec::new();
+            let mut participants = Vec::new();
             let honest = self.nodes.len() - self.hostile.len();
             let lies = self.config.hostile.has(Act::Hosts);
             let hosts = usize::from(!lies);
-            while people.len() < honest.min(MEMBERS + hosts) {
+            while participants.len() < honest.min(MEMBERS + hosts) {
                 let drawn = self.any_of(self.nodes.len());
-                if !people.contains(&drawn) && !self.hostile.contains(&drawn) {
-                    people.push(drawn);
+                if !participants.contains(&drawn) && !self.hostile.contains(&drawn) {
+                    participants.push(drawn);
                 }
             }
             let host = match lies {
                 true => {
                     let drawn = self.any_of(self.hostile.len());
-                    self.group_watch.is_hosted_by_a_liar(number);
+                    self.group_checker.set_hostile_host(number);
                     self.hostile.iter().nth(drawn).copied()
                 }
-                false => people.pop(),
+                false => participants.pop(),
             };
             let host = host.unwrap_or_default();
             self.groups.push(SimGroup {
-                members: people,
+                members: participants,
                 host,
                 ticket: None,
                 invited: BTreeSet::new(),
@@ -233,12 +233,12 @@ impl World<'_> {
         );
         let retention = self.limits_of(number).retention;
         let forgets = self.breaks_retention(BrokenRetention::EvictedReturn);
-        let (seed, names) = (seed_of(&mut self.chance), *seed_of(&mut self.chance));
+        let (seed, names) = (seed_of(&mut self.rng), *seed_of(&mut self.rng));
         let now = self.now_at(number);
         let Some(node) = self.nodes.get_mut(number) else {
             return Ok(());
         };
-        let (secret, life) = (node.sealing(), node.life);
+        let (secret, incarnation) = (node.sealing(), node.incarnation);
         let Some(running) = &mut node.running else {
             return Ok(());
         };
@@ -258,13 +258,13 @@ impl World<'_> {
             inputs: VecDeque::new(),
             due: false,
             wake_ms: None,
-            doing: BTreeMap::new(),
+            requested: BTreeMap::new(),
             next_ask: 0,
             pages: BTreeMap::new(),
             revisions: BTreeMap::new(),
             rounds: BTreeMap::new(),
             now,
-            deaf: deaf && life > 1,
+            deaf: deaf && incarnation > 1,
             forged: any_post.then(Forged::default),
         });
         if !self.breaks_retention(BrokenRetention::SilentRefusal) {
@@ -277,64 +277,64 @@ impl World<'_> {
     // The worker's thread.
 
     /// Queues an input from the peer.
-    pub(super) fn hear(&mut self, node: usize, heard: Heard) {
-        let input = match self.misheard(node, &heard) {
-            Some((from, body)) => Input::Misheard(from, body),
+    pub(super) fn queue_group_input(&mut self, node: usize, heard: Heard) {
+        let input = match self.tamper_with_input(node, &heard) {
+            Some((from, body)) => Input::Tampered(from, body),
             None => Input::Heard(heard),
         };
-        let Some(room) = self.running(node).and_then(|it| it.groups.as_mut()) else {
-            return self.broke("one keeper of groups", format!("node {node} has none"));
+        let Some(worker) = self.running(node).and_then(|it| it.groups.as_mut()) else {
+            return self.record_violation("one keeper of groups", format!("node {node} has none"));
         };
-        room.inputs.push_back(input);
+        worker.inputs.push_back(input);
         self.schedule_group_round(node);
     }
 
-    pub(super) fn ask_groups(&mut self, node: usize, ask: Ask, doing: Doing) {
+    pub(super) fn ask_groups(&mut self, node: usize, ask: Ask, requested: GroupRequest) {
         let running = self.running(node).filter(|it| !it.leaving);
-        if let Some(room) = running.and_then(|it| it.groups.as_mut()) {
-            room.ask(ask, doing);
+        if let Some(worker) = running.and_then(|it| it.groups.as_mut()) {
+            worker.ask(ask, requested);
             self.schedule_group_round(node);
         }
     }
 
     fn schedule_group_round(&mut self, node: usize) {
-        let life = self.life(node);
-        let room = self.running(node).and_then(|it| it.groups.as_mut());
-        if room.is_some_and(|room| !std::mem::replace(&mut room.due, true)) {
+        let incarnation = self.incarnation(node);
+        let worker = self.running(node).and_then(|it| it.groups.as_mut());
+        if worker.is_some_and(|worker| !std::mem::replace(&mut worker.due, true)) {
             let slow = self.permille(20);
-            let wait_ms = self.idle_ms(node) + self.chance.below(if slow { 200 } else { 4 });
-            self.maybe_cut_power(life, wait_ms);
-            self.after(wait_ms, Event::Keeper(life));
+            let wait_ms = self.idle_ms(node) + self.rng.below(if slow { 200 } else { 4 });
+            self.maybe_cut_power(incarnation, wait_ms);
+            self.after(wait_ms, Event::RunGroupWorker(incarnation));
         }
     }
 
     /// Runs a round of the group worker.
-    pub(super) fn run_group_worker(&mut self, life: Life) {
-        let node = life.node;
+    pub(super) fn run_group_worker(&mut self, incarnation: Incarnation) {
+        let node = incarnation.node;
         let now = self.now_at(node);
         let forgets = self.breaks_retention(BrokenRetention::EndlessOffers);
-        let Some(running) = self.living(life) else {
+        let Some(running) = self.process_of(incarnation) else {
             return;
         };
-        let Some(room) = &mut running.groups else {
+        let Some(worker) = &mut running.groups else {
             return;
         };
-        room.due = false;
-        room.wake_ms = None;
+        worker.due = false;
+        worker.wake_ms = None;
         if forgets {
-            room.groups.logs().retain_differences(|_, _| false);
+            worker.groups.logs().retain_differences(|_, _| false);
         }
-        room.groups.sign_with(Arc::clone(&running.signer));
-        let refused = room.groups.numbers().logs.refused;
-        let effects = room.work(now);
-        let refused = room.groups.numbers().logs.refused.saturating_sub(refused);
-        let more = !room.inputs.is_empty();
+        worker.groups.sign_with(Arc::clone(&running.signer));
+        let refused = worker.groups.numbers().logs.refused;
+        let effects = worker.work(now);
+        let refused = worker.groups.numbers().logs.refused.saturating_sub(refused);
+        let more = !worker.inputs.is_empty();
         self.counts.groups.not_taken += refused;
         if let Some(node) = self.nodes.get_mut(node) {
             node.group_disk.wrote(false);
         }
         for effect in effects {
-            self.handle_group_output(life, effect);
+            self.handle_group_output(incarnation, effect);
         }
         if more {
             self.schedule_group_round(node);
@@ -344,84 +344,87 @@ impl World<'_> {
     }
 
     /// Fires the group worker's timer.
-    pub(super) fn group_timer_fired(&mut self, life: Life) {
-        let now = self.now_at(life.node);
-        let room = self.living(life).and_then(|it| it.groups.as_mut());
-        let Some(room) = room else {
+    pub(super) fn group_timer_fired(&mut self, incarnation: Incarnation) {
+        let now = self.now_at(incarnation.node);
+        let worker = self
+            .process_of(incarnation)
+            .and_then(|it| it.groups.as_mut());
+        let Some(worker) = worker else {
             return;
         };
-        room.wake_ms = None;
-        let due = room.groups.poll_timeout();
+        worker.wake_ms = None;
+        let due = worker.groups.poll_timeout();
         if due.is_some_and(|due_ms| due_ms <= now.steady_ms) {
-            self.schedule_group_round(life.node);
+            self.schedule_group_round(incarnation.node);
         } else {
-            self.schedule_group_timer(life.node);
+            self.schedule_group_timer(incarnation.node);
         }
     }
 
     fn schedule_group_timer(&mut self, node: usize) {
-        let (life, now_ms) = (self.life(node), self.now_ms);
+        let (incarnation, now_ms) = (self.incarnation(node), self.now_ms);
         let clock = self.nodes.get(node).map(|it| it.clock);
-        let room = self.running(node).and_then(|it| it.groups.as_mut());
-        let Some((room, clock)) = room.zip(clock).filter(|it| !it.0.due) else {
+        let worker = self.running(node).and_then(|it| it.groups.as_mut());
+        let Some((worker, clock)) = worker.zip(clock).filter(|it| !it.0.due) else {
             return;
         };
-        let due_ms = room
+        let due_ms = worker
             .groups
             .poll_timeout()
             .map(|due| clock.when(due, now_ms));
-        if let Some(due_ms) = due_ms.filter(|due| room.wake_ms.is_none_or(|at| *due < at)) {
-            room.wake_ms = Some(due_ms);
-            self.queue.push(due_ms, Event::KeeperDue(life));
+        if let Some(due_ms) = due_ms.filter(|due| worker.wake_ms.is_none_or(|at| *due < at)) {
+            worker.wake_ms = Some(due_ms);
+            self.queue
+                .push(due_ms, Event::GroupWorkerTimer(incarnation));
         }
     }
 
-    fn handle_group_output(&mut self, life: Life, effect: Effect) {
-        let node = life.node;
+    fn handle_group_output(&mut self, incarnation: Incarnation, effect: Effect) {
+        let node = incarnation.node;
         match effect {
             Effect::Say { to, data } => self.send_group_message(node, to, data),
             Effect::Taken => self.report_store(node, Report::Groups(effect)),
             Effect::Answer(id, result) => {
-                let room = self.running(node).and_then(|it| it.groups.as_mut());
-                match room.and_then(|room| room.doing.remove(&id)) {
-                    Some(doing) => self.group_answered(node, doing, result),
+                let worker = self.running(node).and_then(|it| it.groups.as_mut());
+                match worker.and_then(|worker| worker.requested.remove(&id)) {
+                    Some(requested) => self.group_answered(node, requested, result),
                     None => {
                         let words = format!("node {node} answered a request twice");
-                        self.broke("one result a request", words);
+                        self.record_violation("one result a request", words);
                     }
                 }
             }
-            Effect::Event(event) => self.group_told(node, event),
+            Effect::Event(event) => self.handle_group_event(node, event),
             Effect::Failed { .. } => {
                 self.counts.stores_failed += 1;
                 if let Some(state) = self.nodes.get_mut(node) {
                     state.store_failed = true;
                 }
-                self.restart_later(life);
+                self.restart_later(incarnation);
             }
         }
     }
 
     fn send_group_message(&mut self, node: usize, to: Did, data: Data) {
         self.note_group_traffic(node, &data);
-        let data = self.misspoken(node, data);
+        let data = self.tamper_with_output(node, data);
         let watched = self.config.hostile.has(Act::Hosts) && !self.hostile.contains(&node);
         let Some(running) = self.running(node) else {
             return;
         };
-        let room = running.groups.as_mut().filter(|_| watched);
-        let noted = room.zip(data.as_ref());
-        let noted = noted.map(|(room, data)| room.note_said(to, data));
+        let worker = running.groups.as_mut().filter(|_| watched);
+        let noted = worker.zip(data.as_ref());
+        let noted = noted.map(|(worker, data)| worker.count_rounds(to, data));
         match data {
             Some(data) => self.report_store(node, Report::Groups(Effect::Say { to, data })),
             // A hostile node dropped the message. Its groups believe that it was sent.
             None => {
                 let result = Ok(());
-                self.hear(node, Heard::Said { to, result });
+                self.queue_group_input(node, Heard::Said { to, result });
             }
         }
         if let Some(Err(words)) = noted {
-            self.broke("bounds", format!("node {node}: {words}"));
+            self.record_violation("bounds", format!("node {node}: {words}"));
         }
     }
 }

@@ -21,7 +21,7 @@ const VOLLEY: u64 = 4;
 
 /// Mail that a hostile node has intercepted.
 #[derive(Debug, Default)]
-pub(super) struct Seized {
+pub(super) struct Intercepted {
     mails: Vec<Verified<Payload>>,
     /// Mail to delete once its receipt has been sent.
     drops: Vec<(LogId, TransactionDigest)>,
@@ -42,11 +42,11 @@ impl World<'_> {
             now_ms: now.wall_ms,
         };
         let (hides, mut told) = (drops && self.permille(500), Vec::new());
-        let Some(room) = self.running(node).and_then(|it| it.mail.as_mut()) else {
+        let Some(worker) = self.running(node).and_then(|it| it.mail.as_mut()) else {
             return;
         };
-        let mut seized = Vec::new();
-        let work = std::mem::take(&mut room.work);
+        let mut intercepted = Vec::new();
+        let work = std::mem::take(&mut worker.work);
         for work in work {
             match &work.job {
                 Job::Log { by, frame }
@@ -64,20 +64,20 @@ impl World<'_> {
                 }
                 Job::Deposit { payload, .. } => {
                     let payload = Payload::from_frame(payload).ok();
-                    seized.extend(payload.and_then(|it| it.verify(&context).ok()));
+                    intercepted.extend(payload.and_then(|it| it.verify(&context).ok()));
                 }
                 _ => {}
             }
-            room.work.push_back(work);
+            worker.work.push_back(work);
         }
         let hidden = told.iter().filter(|it| matches!(it, Told::SayLog(..)));
         self.counts.mail.dropped += hidden.count() as u64;
         self.report_store(node, Report::Mail(told));
-        let dropped: Vec<_> = (0..seized.len())
+        let dropped: Vec<_> = (0..intercepted.len())
             .map(|_| drops && self.permille(700))
             .collect();
-        let kept = self.seized.entry(node).or_default();
-        for (payload, dropped) in seized.into_iter().zip(dropped) {
+        let kept = self.intercepted.entry(node).or_default();
+        for (payload, dropped) in intercepted.into_iter().zip(dropped) {
             let log = LogId::inbox(&payload.stream().destination);
             kept.drops
                 .extend(dropped.then_some((log, payload.digest())));
@@ -89,12 +89,12 @@ impl World<'_> {
 
     /// Deletes the mail for which a hostile node has just sent receipts.
     pub(super) fn drop_deposits(&mut self, node: usize) {
-        let drops = self.seized.get_mut(&node).map(|it| &mut it.drops);
+        let drops = self.intercepted.get_mut(&node).map(|it| &mut it.drops);
         let drops = drops.map(std::mem::take).unwrap_or_default();
-        let Some(room) = self.running(node).and_then(|it| it.mail.as_mut()) else {
+        let Some(worker) = self.running(node).and_then(|it| it.mail.as_mut()) else {
             return;
         };
-        let logs = room.keeper.inboxes().logs();
+        let logs = worker.keeper.inboxes().logs();
         let mut dropped = 0;
         for (log, digest) in drops {
             // The next flush reports a store failure.
@@ -105,10 +105,10 @@ impl World<'_> {
     }
 
     /// Replays intercepted mail.
-    pub(super) fn bring_old_mail(&mut self, node: usize) {
+    pub(super) fn replay_old_mail(&mut self, node: usize) {
         for _ in 0..VOLLEY {
             let now_ms = self.now_at(node).wall_ms;
-            self.bring(node, now_ms);
+            self.replay_mail(node, now_ms);
         }
     }
 
@@ -121,17 +121,20 @@ impl World<'_> {
                 true => now_ms.saturating_sub(by_ms),
                 false => now_ms.saturating_add(by_ms),
             };
-            self.bring(node, held_ms);
+            self.replay_mail(node, held_ms);
         }
     }
 
     /// Sends an intercepted mail, claimed as held since `held_ms`, to its owner or to a random node.
-    fn bring(&mut self, node: usize, held_ms: u64) {
-        let count = self.seized.get(&node).map_or(0, |it| it.mails.len());
+    fn replay_mail(&mut self, node: usize, held_ms: u64) {
+        let count = self.intercepted.get(&node).map_or(0, |it| it.mails.len());
         let drawn = self.any_of(count);
-        let (kind, anybody) = (self.chance.below(4), self.any_of(self.nodes.len()));
-        let seized = self.seized.get(&node).and_then(|it| it.mails.get(drawn));
-        let Some(payload) = seized.cloned() else {
+        let (kind, anybody) = (self.rng.below(4), self.any_of(self.nodes.len()));
+        let intercepted = self
+            .intercepted
+            .get(&node)
+            .and_then(|it| it.mails.get(drawn));
+        let Some(payload) = intercepted.cloned() else {
             return;
         };
         let owner = payload.stream().destination;

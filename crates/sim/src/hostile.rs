@@ -16,14 +16,14 @@ use overlane_core::{Class, Did, TransactionDigest, TxId};
 use overlane_peer::LinkId;
 use overlane_peer::Refusal;
 
-use super::check::Seen;
+use super::check::Observation;
 use super::config::HOSTILE_ONE_IN;
 use super::dial::lifetime;
 use super::drive::signed;
 use super::names::Act;
 use super::node::{EndId, NETWORK, seed_of};
 use super::report::Phase;
-use super::world::{Event, Life, World};
+use super::world::{Event, Incarnation, World};
 
 /// Offers per flood.
 const FLOOD: u64 = 24;
@@ -85,10 +85,10 @@ impl World<'_> {
         match act {
             // These apply when the node sends frames or stores mail.
             Act::Lies | Act::Loops | Act::Drops => {}
-            Act::OldMail => self.bring_old_mail(node),
+            Act::OldMail => self.replay_old_mail(node),
             Act::BackDates => self.back_date(node),
             Act::Hosts => self.lie_as_host(node),
-            Act::Reports => self.report_what_was_not_sent(node),
+            Act::Reports => self.send_false_reports(node),
             Act::Offers => self.flood_with_offers(node),
             Act::Mute => self.mute(node),
             Act::Delegations => self.name_unknown_delegations(node),
@@ -98,17 +98,17 @@ impl World<'_> {
 
     // Forged ring messages, sent through the node's own router.
 
-    fn report_what_was_not_sent(&mut self, node: usize) {
+    fn send_false_reports(&mut self, node: usize) {
         for _ in 0..VOLLEY {
             let (to, destination) = (self.any_did(), self.any_did());
-            let digest = TransactionDigest(*seed_of(&mut self.chance));
+            let digest = TransactionDigest(*seed_of(&mut self.rng));
             let why = WhyUnreachable::NoRoute;
             let report = RingMessage::Unreachable {
                 digest,
                 destination,
                 why,
             };
-            self.say(node, to, &report);
+            self.send_ring_message(node, to, &report);
         }
     }
 
@@ -116,8 +116,8 @@ impl World<'_> {
         let (to, now) = (self.any_did(), self.now_at(node));
         let mut last = Vec::new();
         for _ in 0..FLOOD {
-            let (nonce, kind) = (*seed_of(&mut self.chance), self.chance.below(8));
-            let sdp = format!("simulated offer {}", self.chance.next_u64());
+            let (nonce, kind) = (*seed_of(&mut self.rng), self.rng.below(8));
+            let sdp = format!("simulated offer {}", self.rng.next_u64());
             let another = self.stranger(now.wall_ms);
             let own = self.running(node).map(|it| &it.signer);
             let signer = match kind {
@@ -134,12 +134,12 @@ impl World<'_> {
                 _ => made.unwrap_or_default(),
             };
             last.clone_from(&offer);
-            let id = RequestId(self.chance.next_u64() >> 1);
-            self.say(node, to, &RingMessage::Offer { id, offer });
+            let id = RequestId(self.rng.next_u64() >> 1);
+            self.send_ring_message(node, to, &RingMessage::Offer { id, offer });
         }
     }
 
-    fn say(&mut self, node: usize, to: Did, message: &RingMessage) {
+    fn send_ring_message(&mut self, node: usize, to: Did, message: &RingMessage) {
         let body = message.to_body();
         if let Ok(data) = Data::parse(to_vec(&Message::Control(&body))) {
             self.send_data(node, to, data);
@@ -150,11 +150,11 @@ impl World<'_> {
 
     fn name_unknown_delegations(&mut self, node: usize) {
         for _ in 0..VOLLEY {
-            let (now, chance) = (self.now_at(node), &mut self.chance);
+            let (now, rng) = (self.now_at(node), &mut self.rng);
             let fresh = self
                 .nodes
                 .get(node)
-                .and_then(|it| it.signer(now.wall_ms, chance));
+                .and_then(|it| it.signer(now.wall_ms, rng));
             let Some((at, peer)) = self.any_link(node) else {
                 return;
             };
@@ -182,7 +182,7 @@ impl World<'_> {
             next_hop: nobody,
             ..direct
         };
-        let (class, payload) = match self.chance.below(4) {
+        let (class, payload) = match self.rng.below(4) {
             0 => (Class::Storage, self.payload(peer, direct, &own, &own)),
             1 => (
                 Class::Application,
@@ -219,7 +219,7 @@ impl World<'_> {
         let draft = Draft {
             destination: to,
             tx_id: TxId([0x66; 16]),
-            sequence: self.chance.next_u64() >> 1,
+            sequence: self.rng.next_u64() >> 1,
             message: Message::Application {
                 namespace: Namespace::new("sim").ok()?,
                 body: b"hostile",
@@ -241,7 +241,7 @@ impl World<'_> {
     // Tampering with outgoing frames.
 
     /// The frame that a node sends in place of `frame`, or `None` to drop it.
-    pub(super) fn twisted(&mut self, node: usize, frame: Vec<u8>) -> Option<Vec<u8>> {
+    pub(super) fn tamper_with_frame(&mut self, node: usize, frame: Vec<u8>) -> Option<Vec<u8>> {
         if !self.hostile.contains(&node) {
             return Some(frame);
         }
@@ -255,13 +255,13 @@ impl World<'_> {
                     // twice.
                     let lies = self.does(node, Act::Lies) && self.permille(500);
                     let lie = lies.then(|| self.lie(node, &frame)).flatten();
-                    if let Some((_, lied)) = lie.as_ref().and_then(|it| it.claims().ok()) {
+                    if let Some((_, falsified)) = lie.as_ref().and_then(|it| it.claims().ok()) {
                         // The lie may be routed back through its author.
-                        self.lies.insert(lied, None);
+                        self.lies.insert(falsified, None);
                     }
                     self.lies.insert(digest, lie);
                 }
-                Some(self.lied(node, digest, &frame).unwrap_or(frame))
+                Some(self.falsified(node, digest, &frame).unwrap_or(frame))
             }
             Some(false) if self.does(node, Act::Loops) && self.permille(500) => {
                 self.misroute(node, frame)
@@ -279,7 +279,7 @@ impl World<'_> {
             return None;
         };
         let told = RingMessage::from_body(body).ok()?;
-        let (nobody, kind) = (self.nobody(), self.chance.below(3));
+        let (nobody, kind) = (self.nobody(), self.rng.below(3));
         let lie = match told {
             RingMessage::State {
                 id,
@@ -330,7 +330,12 @@ impl World<'_> {
     }
 
     /// The recorded lie for a message, wrapped in this frame's relay fields.
-    fn lied(&mut self, node: usize, digest: TransactionDigest, frame: &[u8]) -> Option<Vec<u8>> {
+    fn falsified(
+        &mut self,
+        node: usize,
+        digest: TransactionDigest,
+        frame: &[u8],
+    ) -> Option<Vec<u8>> {
         let lie = self.lies.get(&digest).cloned().flatten()?;
         let relay = *Payload::from_frame(frame).ok()?.relay();
         let life = lie.proof().life();
@@ -344,7 +349,7 @@ impl World<'_> {
     fn misroute(&mut self, node: usize, frame: Vec<u8>) -> Option<Vec<u8>> {
         let digest = signed(&frame)?.digest;
         // Exempt the message from the route and order checks.
-        self.see(&Seen::OfferedAgain(digest));
+        self.check(&Observation::OfferedAgain(digest));
         let own = self.nodes.get(node)?.did;
         let payload = Payload::from_frame(&frame).ok()?;
         let mut relay = *payload.relay();
@@ -354,7 +359,7 @@ impl World<'_> {
             ttl_ms: PROOF_TTL_DEFAULT_MS,
         };
         let signer = self.running(node)?.signer.clone();
-        match self.chance.below(3) {
+        match self.rng.below(3) {
             0 => {
                 let reach = |from| Distance::between(from, relay.destination);
                 let (at, back) = self.any_link(node)?;
@@ -388,10 +393,10 @@ impl World<'_> {
 
     fn mute(&mut self, number: usize) {
         let for_ms = self.between(10_000, 60_000);
-        let (until_ms, life) = (self.now_ms + for_ms, self.life(number));
+        let (until_ms, incarnation) = (self.now_ms + for_ms, self.incarnation(number));
         if let Some(running) = self.running(number) {
             running.mute_until_ms = until_ms;
-            self.after(for_ms, Event::Unmute(life));
+            self.after(for_ms, Event::Unmute(incarnation));
         }
     }
 
@@ -403,18 +408,18 @@ impl World<'_> {
     }
 
     /// Ends an expired mute, and returns the withheld credit.
-    pub(super) fn unmute(&mut self, life: Life) {
+    pub(super) fn unmute(&mut self, incarnation: Incarnation) {
         let healed = self.phase != Phase::Faults;
         let now_ms = self.now_ms;
         let over = self
-            .living(life)
+            .process_of(incarnation)
             .filter(|it| healed || it.mute_until_ms <= now_ms);
         let withheld = over.map(|running| {
             running.mute_until_ms = 0;
             std::mem::take(&mut running.withheld)
         });
         for (link, class) in withheld.unwrap_or_default() {
-            self.taken(life.node, link, class);
+            self.taken(incarnation.node, link, class);
         }
     }
 
@@ -426,12 +431,12 @@ impl World<'_> {
         let far = self.running(node);
         let far = far.and_then(|it| it.far.get(&link).copied());
         if far.is_none_or(|far| !self.hostile.contains(&far)) {
-            self.see(&Seen::PeerBlamed { node, words });
+            self.check(&Observation::PeerBlamed { node, words });
         }
     }
 
     /// Whether the refusing node, the sending peer or the signer is hostile.
-    pub(super) fn is_of_hostile(&self, node: usize, peer: Did, refusal: &Refusal) -> bool {
+    pub(super) fn involves_hostile(&self, node: usize, peer: Did, refusal: &Refusal) -> bool {
         let is_hostile = |did: &Did| {
             let number = self.by_did.get(did);
             number.is_some_and(|number| self.hostile.contains(number))
@@ -460,7 +465,7 @@ impl World<'_> {
 
     /// A random ring ID that belongs to no node.
     fn nobody(&mut self) -> Did {
-        let drawn = seed_of(&mut self.chance);
+        let drawn = seed_of(&mut self.rng);
         let mut place = Did([0; 20]);
         for (byte, drawn) in place.0.iter_mut().zip(drawn.iter()) {
             *byte = *drawn;
@@ -470,8 +475,8 @@ impl World<'_> {
 
     /// A signer for a new account that has no node.
     pub(super) fn stranger(&mut self, now_ms: u64) -> Option<Signer> {
-        let account = Account::ed25519(seed_of(&mut self.chance)).ok()?;
-        let delegatee = Delegatee::from_seed(seed_of(&mut self.chance));
+        let account = Account::ed25519(seed_of(&mut self.rng)).ok()?;
+        let delegatee = Delegatee::from_seed(seed_of(&mut self.rng));
         super::node::delegated(&account, delegatee, NETWORK, now_ms)
     }
 

@@ -19,10 +19,10 @@ use super::node::seed_of;
 use super::world::World;
 
 /// The minimum and maximum duration of an attack.
-const TRICK_MS: (u64, u64) = (5_000, 20_000);
+const ATTACK_MS: (u64, u64) = (5_000, 20_000);
 
 /// Messages per thousand that an attack tampers with.
-const PLAYS: u64 = 700;
+const TAMPER_PERMILLE: u64 = 700;
 
 /// How many posts a hostile host remembers.
 const REMEMBERED: usize = 32;
@@ -35,7 +35,7 @@ const DATED_WITHIN_MS: u64 = 40 * 24 * 3_600 * 1_000;
 
 /// An attack of a hostile host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Trick {
+enum Attack {
     /// Assigns duplicate or extremely large sequence numbers.
     Numbers,
     /// Acknowledges or refuses posts without storing them, and claims to have nothing new.
@@ -50,7 +50,7 @@ enum Trick {
     Noise,
 }
 
-impl Trick {
+impl Attack {
     const ALL: [Self; 6] = [
         Self::Numbers,
         Self::Keeps,
@@ -63,8 +63,8 @@ impl Trick {
 
 /// A hostile host's current attack and recorded traffic.
 #[derive(Debug, Default)]
-pub(super) struct Liar {
-    trick: Option<Trick>,
+pub(super) struct HostileHost {
+    attack: Option<Attack>,
     until_ms: u64,
     posts: Vec<(LogId, u64, Vec<u8>)>,
     /// The first roster that it sent.
@@ -74,34 +74,38 @@ pub(super) struct Liar {
 impl World<'_> {
     /// Starts a random attack.
     pub(super) fn lie_as_host(&mut self, node: usize) {
-        let for_ms = self.between(TRICK_MS.0, TRICK_MS.1);
-        let drawn = self.any_of(Trick::ALL.len());
+        let for_ms = self.between(ATTACK_MS.0, ATTACK_MS.1);
+        let drawn = self.any_of(Attack::ALL.len());
         let until_ms = self.now_ms + for_ms;
-        let liar = self.liars.entry(node).or_default();
-        liar.trick = Trick::ALL.get(drawn).copied();
+        let liar = self.hostile_hosts.entry(node).or_default();
+        liar.attack = Attack::ALL.get(drawn).copied();
         liar.until_ms = until_ms;
-        if liar.trick == Some(Trick::Noise) {
+        if liar.attack == Some(Attack::Noise) {
             for _ in 0..VOLLEY {
-                self.say_unasked(node);
+                self.send_unsolicited(node);
             }
         }
     }
 
     /// The attack to apply to the current message, if any.
-    fn plays(&mut self, node: usize) -> Option<Trick> {
+    fn active_attack(&mut self, node: usize) -> Option<Attack> {
         let lies = self.does(node, Act::Hosts);
-        let liar = self.liars.get(&node).filter(|_| lies)?;
-        let trick = liar.trick.filter(|_| self.now_ms < liar.until_ms)?;
-        self.permille(PLAYS).then_some(trick)
+        let liar = self.hostile_hosts.get(&node).filter(|_| lies)?;
+        let attack = liar.attack.filter(|_| self.now_ms < liar.until_ms)?;
+        self.permille(TAMPER_PERMILLE).then_some(attack)
     }
 
     /// Filters a hostile host's input. Returns the sender and the replacement body, or `None` to leave
     /// the message unchanged.
-    pub(super) fn misheard(&mut self, node: usize, heard: &Heard) -> Option<(Did, Vec<u8>)> {
+    pub(super) fn tamper_with_input(
+        &mut self,
+        node: usize,
+        heard: &Heard,
+    ) -> Option<(Did, Vec<u8>)> {
         let Heard::Message { delivery, .. } = heard else {
             return None;
         };
-        let trick = self.plays(node)?;
+        let attack = self.active_attack(node)?;
         let payload = delivery.item();
         let Message::Application { body, .. } = payload.message() else {
             return None;
@@ -114,29 +118,29 @@ impl World<'_> {
             let frame = Frame::from_bytes(bytes.0);
             let heard = frame.is_ok_and(|frame| {
                 self.remember(node, &frame);
-                self.is_heard(node, trick, &frame, &mut answers)
+                self.reaches_worker(node, attack, &frame, &mut answers)
             });
             left.extend(heard.then_some(bytes));
         }
         let from = payload.origin();
-        self.say_frames(node, from, &answers);
+        self.send_group_frames(node, from, &answers);
         Some((from, to_vec(&Said::Frames(left))))
     }
 
     /// Whether a frame reaches the group worker. Forged responses are appended to `answers`.
-    fn is_heard(
+    fn reaches_worker(
         &mut self,
         node: usize,
-        trick: Trick,
+        attack: Attack,
         frame: &Frame<'_>,
         answers: &mut Vec<Vec<u8>>,
     ) -> bool {
         let asks = Turn::Ask;
-        match (trick, *frame) {
-            (Trick::Keeps, Frame::Send { log, envelope }) => {
+        match (attack, *frame) {
+            (Attack::Keeps, Frame::Send { log, envelope }) => {
                 let (id, code, retry_ms) = (address(envelope), "log/too_old", 0);
                 let what = Refused::Envelope(id);
-                let answer = match self.chance.below(8) {
+                let answer = match self.rng.below(8) {
                     0 => Frame::Refuse {
                         log,
                         what,
@@ -153,17 +157,17 @@ impl World<'_> {
                 false
             }
             (
-                Trick::Keeps | Trick::Endless,
+                Attack::Keeps | Attack::Endless,
                 Frame::Recon {
                     log, space, turn, ..
                 },
             ) if turn == asks => {
-                let payload = match (trick, self.chance.below(8)) {
+                let payload = match (attack, self.rng.below(8)) {
                     // No response.
-                    (Trick::Keeps, 0) => return false,
-                    (Trick::Keeps, _) => settled(),
+                    (Attack::Keeps, 0) => return false,
+                    (Attack::Keeps, _) => settled(),
                     (_, 0) => vec![0xff],
-                    (_, 1) => of_nobody(*seed_of(&mut self.chance)),
+                    (_, 1) => nonexistent_post(*seed_of(&mut self.rng)),
                     _ => self.cover(),
                 };
                 let answer = Frame::Recon {
@@ -175,14 +179,14 @@ impl World<'_> {
                 answers.push(answer.to_bytes());
                 false
             }
-            (Trick::MadeUp, Frame::Recon { log, turn, .. }) if turn == asks => {
+            (Attack::MadeUp, Frame::Recon { log, turn, .. }) if turn == asks => {
                 for _ in 0..VOLLEY {
-                    let envelope = self.made_up(node, log);
+                    let envelope = self.forged_post(node, log);
                     answers.extend(envelope.map(|it| self.push(log, &it)));
                 }
                 true
             }
-            (Trick::Old, Frame::Recon { log, turn, .. }) if turn == asks => {
+            (Attack::Old, Frame::Recon { log, turn, .. }) if turn == asks => {
                 for _ in 0..VOLLEY {
                     let post = self.any_remembered(node, log);
                     answers.extend(post.map(|it| self.push(log, &it)));
@@ -194,20 +198,20 @@ impl World<'_> {
     }
 
     /// Tampers with a hostile host's output. `None` drops the message.
-    pub(super) fn misspoken(&mut self, node: usize, data: Data) -> Option<Data> {
+    pub(super) fn tamper_with_output(&mut self, node: usize, data: Data) -> Option<Data> {
         if !self.does(node, Act::Hosts) {
             return Some(data);
         }
-        let trick = self.plays(node);
+        let attack = self.active_attack(node);
         let body = data.message().body().to_vec();
-        let changed = match (trick, Said::read(&body)) {
+        let changed = match (attack, Said::read(&body)) {
             (_, Ok(Said::Frames(frames))) => {
                 let mut said = Vec::new();
                 for bytes in frames {
                     match Frame::from_bytes(bytes.0) {
                         Ok(frame) => {
                             self.remember(node, &frame);
-                            said.extend(self.twist(trick, &frame));
+                            said.extend(self.tamper_with_log_frame(attack, &frame));
                         }
                         Err(_) => said.push(bytes.0.to_vec()),
                     }
@@ -218,7 +222,7 @@ impl World<'_> {
                 let frames = said.iter().map(|it| FrameBytes(it)).collect();
                 Said::Frames(frames).to_data()
             }
-            (Some(Trick::Numbers), Ok(Said::Greeted { log, .. })) => {
+            (Some(Attack::Numbers), Ok(Said::Greeted { log, .. })) => {
                 self.counts.groups.lies += 1;
                 let said = Said::Greeted {
                     log,
@@ -228,10 +232,10 @@ impl World<'_> {
                 };
                 said.to_data()
             }
-            (trick, Ok(Said::Roster(roster))) => {
-                let liar = self.liars.entry(node).or_default();
+            (attack, Ok(Said::Roster(roster))) => {
+                let liar = self.hostile_hosts.entry(node).or_default();
                 liar.roster.get_or_insert_with(|| roster.to_vec());
-                return Some(data).filter(|_| trick != Some(Trick::Keeps));
+                return Some(data).filter(|_| attack != Some(Attack::Keeps));
             }
             _ => return Some(data),
         };
@@ -240,28 +244,28 @@ impl World<'_> {
     }
 
     /// Passes, drops, alters or duplicates an outgoing frame.
-    fn twist(&mut self, trick: Option<Trick>, frame: &Frame<'_>) -> Vec<Vec<u8>> {
-        let twisted = match (trick, *frame) {
-            (Some(Trick::Numbers), Frame::SendAck { log, id, .. }) => {
+    fn tamper_with_log_frame(&mut self, attack: Option<Attack>, frame: &Frame<'_>) -> Vec<Vec<u8>> {
+        let tampered = match (attack, *frame) {
+            (Some(Attack::Numbers), Frame::SendAck { log, id, .. }) => {
                 let seq = self.any_number();
                 vec![Frame::SendAck { log, id, seq }.to_bytes()]
             }
-            (Some(Trick::Numbers), Frame::Push { log, envelope, .. }) => {
+            (Some(Attack::Numbers), Frame::Push { log, envelope, .. }) => {
                 vec![self.push(log, envelope)]
             }
-            (Some(Trick::Keeps), Frame::Push { .. }) => Vec::new(),
-            (Some(Trick::Old), _) => vec![frame.to_bytes(); 2],
+            (Some(Attack::Keeps), Frame::Push { .. }) => Vec::new(),
+            (Some(Attack::Old), _) => vec![frame.to_bytes(); 2],
             _ => return vec![frame.to_bytes()],
         };
         self.counts.groups.lies += 1;
-        twisted
+        tampered
     }
 
-    fn say_unasked(&mut self, node: usize) {
+    fn send_unsolicited(&mut self, node: usize) {
         let hosted = self.groups.iter();
         let hosted = hosted.filter_map(|it| it.hosted_by(node));
         let hosted: Vec<(LogId, Vec<usize>)> = hosted.map(|(log, to)| (log, to.to_vec())).collect();
-        let (group, whom) = (self.any_of(hosted.len()), self.chance.next_u64());
+        let (group, whom) = (self.any_of(hosted.len()), self.rng.next_u64());
         let Some((log, members)) = hosted.get(group) else {
             return;
         };
@@ -272,11 +276,14 @@ impl World<'_> {
             return;
         };
         let (kind, number, drawn) = (
-            self.chance.below(8),
+            self.rng.below(8),
             self.any_number(),
-            *seed_of(&mut self.chance),
+            *seed_of(&mut self.rng),
         );
-        let roster = self.liars.get(&node).and_then(|it| it.roster.clone());
+        let roster = self
+            .hostile_hosts
+            .get(&node)
+            .and_then(|it| it.roster.clone());
         let roster = roster.unwrap_or_else(|| drawn.to_vec());
         let said = match kind {
             0 => Said::News(log),
@@ -291,10 +298,10 @@ impl World<'_> {
             4 => Said::Earlier(&roster),
             5 => Said::NoEarlier {
                 log,
-                epoch: self.chance.below(3),
+                epoch: self.rng.below(3),
             },
             6 => {
-                let made_up = self.made_up(node, log).unwrap_or_default();
+                let forged_post = self.forged_post(node, log).unwrap_or_default();
                 let (id, seq) = (Id(drawn), number);
                 let (what, code, retry_ms) = (Refused::Envelope(id), "log/too_old", 0);
                 let refuse = Frame::Refuse {
@@ -304,25 +311,25 @@ impl World<'_> {
                     retry_ms,
                 };
                 let frames = [
-                    self.push(log, &made_up),
+                    self.push(log, &forged_post),
                     Frame::SendAck { log, id, seq }.to_bytes(),
                     refuse.to_bytes(),
                 ];
-                return self.say_frames(node, to, &frames);
+                return self.send_group_frames(node, to, &frames);
             }
-            _ => return self.say_body(node, to, &drawn),
+            _ => return self.send_group_body(node, to, &drawn),
         };
-        self.say_body(node, to, &to_vec(&said));
+        self.send_group_body(node, to, &to_vec(&said));
     }
 
-    fn say_frames(&mut self, node: usize, to: Did, frames: &[Vec<u8>]) {
+    fn send_group_frames(&mut self, node: usize, to: Did, frames: &[Vec<u8>]) {
         if !frames.is_empty() {
             let frames = frames.iter().map(|it| FrameBytes(it)).collect();
-            self.say_body(node, to, &to_vec(&Said::Frames(frames)));
+            self.send_group_body(node, to, &to_vec(&Said::Frames(frames)));
         }
     }
 
-    fn say_body(&mut self, node: usize, to: Did, body: &[u8]) {
+    fn send_group_body(&mut self, node: usize, to: Did, body: &[u8]) {
         let namespace = Namespace::new(GROUPS_NAMESPACE).unwrap_or_default();
         let message = Message::Application { namespace, body };
         if let Ok(data) = Data::parse(to_vec(&message)) {
@@ -339,7 +346,7 @@ impl World<'_> {
             Frame::Push { log, seq, envelope } => (log, seq, envelope.to_vec()),
             _ => return,
         };
-        let posts = &mut self.liars.entry(node).or_default().posts;
+        let posts = &mut self.hostile_hosts.entry(node).or_default().posts;
         if posts.iter().all(|it| it.2 != post.2) {
             posts.push(post);
             let over = posts.len().saturating_sub(REMEMBERED);
@@ -348,23 +355,23 @@ impl World<'_> {
     }
 
     fn any_remembered(&mut self, node: usize, log: LogId) -> Option<Vec<u8>> {
-        let count = self.liars.get(&node).map_or(0, |it| it.posts.len());
+        let count = self.hostile_hosts.get(&node).map_or(0, |it| it.posts.len());
         let drawn = self.any_of(count);
-        let post = self.liars.get(&node)?.posts.get(drawn)?;
+        let post = self.hostile_hosts.get(&node)?.posts.get(drawn)?;
         (post.0 == log).then(|| post.2.clone())
     }
 
     /// A forged post: signed by a stranger or by the host itself, or a member's post with one bit
     /// flipped.
-    fn made_up(&mut self, node: usize, log: LogId) -> Option<Vec<u8>> {
+    fn forged_post(&mut self, node: usize, log: LogId) -> Option<Vec<u8>> {
         let now_ms = self.now_at(node).wall_ms;
         let by_ms = self.between(0, DATED_WITHIN_MS);
-        let at_ms = match self.chance.below(3) {
+        let at_ms = match self.rng.below(3) {
             0 => now_ms,
             1 => now_ms.saturating_sub(by_ms),
             _ => now_ms.saturating_add(by_ms),
         };
-        let whose = self.chance.below(3);
+        let whose = self.rng.below(3);
         if whose == 0 {
             let mut changed = self.any_remembered(node, log)?;
             let at = self.any_of(changed.len());
@@ -373,8 +380,8 @@ impl World<'_> {
             }
             return Some(changed);
         }
-        let key = GroupKey::new(self.chance.below(4), seed_of(&mut self.chance));
-        let nonce = *seed_of(&mut self.chance).first_chunk()?;
+        let key = GroupKey::new(self.rng.below(4), seed_of(&mut self.rng));
+        let nonce = *seed_of(&mut self.rng).first_chunk()?;
         let stranger = self.stranger(at_ms)?;
         let own = self.running(node)?.signer.clone();
         let author = if whose == 1 { &own } else { &stranger };
@@ -389,12 +396,12 @@ impl World<'_> {
 
     /// A sequence number that is likely a duplicate, or extremely large.
     fn any_number(&mut self) -> u64 {
-        match self.chance.below(8) {
-            0 => NUMBER_MAX - self.chance.below(3),
+        match self.rng.below(8) {
+            0 => NUMBER_MAX - self.rng.below(3),
             1 => NUMBER_MAX + 1,
             2 => u64::MAX - 1,
             3 => u64::MAX,
-            _ => self.chance.below(64),
+            _ => self.rng.below(64),
         }
     }
 
@@ -402,9 +409,9 @@ impl World<'_> {
     fn cover(&mut self) -> Vec<u8> {
         let mut cover = Writer::new();
         cover.array(2).uint(1).array(2);
-        for upper in [self.chance.below(1 << 20) + 1, u64::MAX] {
+        for upper in [self.rng.below(1 << 20) + 1, u64::MAX] {
             let range = cover.array(3).uint(upper).uint(1);
-            range.bytes(&*seed_of(&mut self.chance));
+            range.bytes(&*seed_of(&mut self.rng));
         }
         cover.into_bytes()
     }
@@ -419,7 +426,7 @@ fn settled() -> Vec<u8> {
 }
 
 /// A reconciliation response that lists one nonexistent post.
-fn of_nobody(id: [u8; 32]) -> Vec<u8> {
+fn nonexistent_post(id: [u8; 32]) -> Vec<u8> {
     let mut ids = Writer::new();
     let ranges = ids.array(2).uint(1).array(1);
     ranges.array(3).uint(u64::MAX).uint(2).array(1).bytes(&id);

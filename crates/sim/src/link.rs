@@ -15,7 +15,7 @@ const SEND_BUFFER: usize = 64;
 pub(super) struct SimLink {
     pub(super) ends: [Option<End>; 2],
     /// The outgoing channels of each side.
-    pub(super) ways: [PerLane<Channel>; 2],
+    pub(super) directions: [PerLane<Channel>; 2],
     /// The nodes at its ends, dialler first.
     pub(super) nodes: [usize; 2],
     /// Whether the offer was routed over the ring.
@@ -32,7 +32,7 @@ pub(super) struct End {
     pub(super) id: LinkId,
     pub(super) session: Session,
     /// Whether the node has been notified that the link is up.
-    pub(super) told: bool,
+    pub(super) notified: bool,
     /// The channels that this end has opened. Messages that arrive earlier are dropped.
     pub(super) opened: PerLane<bool>,
     /// The next scheduled wake-up.
@@ -49,7 +49,7 @@ pub(super) struct Channel {
     /// Messages waiting for room in the send buffer.
     pub(super) offered: VecDeque<Vec<u8>>,
     /// Messages in flight, with their arrival times.
-    pub(super) under_way: VecDeque<(u64, Vec<u8>)>,
+    pub(super) in_flight: VecDeque<(u64, Vec<u8>)>,
     /// Whether an arrival event is scheduled.
     pub(super) scheduled: bool,
     /// Whether the transport abandoned a message. The channel is ordered, so no later message arrives.
@@ -61,7 +61,7 @@ impl End {
         Self {
             id,
             session: Session::new(config, steady_ms),
-            told: false,
+            notified: false,
             opened: PerLane::default(),
             wake_ms: None,
             witness: None,
@@ -81,7 +81,7 @@ impl SimLink {
     }
 
     pub(super) fn channel(&mut self, from: usize, class: Class) -> &mut Channel {
-        let [one, other] = &mut self.ways;
+        let [one, other] = &mut self.directions;
         let way = if from == 0 { one } else { other };
         way.of_mut(class)
     }
@@ -108,11 +108,11 @@ impl SimLink {
     }
 
     /// Discards all queued and in-flight messages from this side.
-    pub(super) fn drop_way(&mut self, from: usize) {
+    pub(super) fn drop_outgoing(&mut self, from: usize) {
         for class in Class::ALL {
             let channel = self.channel(from, class);
             channel.offered.clear();
-            channel.under_way.clear();
+            channel.in_flight.clear();
         }
     }
 
@@ -124,6 +124,6 @@ impl SimLink {
 impl Channel {
     /// Whether the send buffer accepts another message.
     pub(super) fn has_room(&self) -> bool {
-        !self.given_up && self.under_way.len() < SEND_BUFFER
+        !self.given_up && self.in_flight.len() < SEND_BUFFER
     }
 }

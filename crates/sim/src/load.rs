@@ -5,9 +5,9 @@ use overlane_core::wire::cbor::to_vec;
 use overlane_core::{Class, Did, StreamKey, TransactionDigest, TxId};
 use overlane_peer::{Outgoing, Receipt, SendId};
 
-use super::check::Seen;
+use super::check::Observation;
 use super::names::{Fault, Topology};
-use super::node::Asked;
+use super::node::PendingSend;
 use super::report::Phase;
 use super::world::{Event, World};
 
@@ -66,14 +66,14 @@ impl World<'_> {
             return;
         };
         let class = self.class();
-        let count = match self.chance.below(100) {
+        let count = match self.rng.below(100) {
             0..70 => 1,
             70..90 => self.between(2, 8),
             90..98 => self.between(20, 60),
             _ => self.between(100, 240),
         };
         for _ in 0..count {
-            let size_bytes = match self.chance.below(100) {
+            let size_bytes = match self.rng.below(100) {
                 0..80 => self.between(16, 200),
                 80..97 => self.between(200, 2_000),
                 _ => self.between(8_000, 60_000),
@@ -114,7 +114,7 @@ impl World<'_> {
         let Some(&number) = self.by_did.get(&to) else {
             return;
         };
-        let name = [self.chance.next_u64(), self.chance.next_u64()];
+        let name = [self.rng.next_u64(), self.rng.next_u64()];
         let now = self.now_at(from);
         let Some(node) = self.nodes.get_mut(from) else {
             return;
@@ -126,7 +126,7 @@ impl World<'_> {
         let id = SendId(running.next_send);
         running.asked.insert(
             id,
-            Asked {
+            PendingSend {
                 to: number,
                 again: false,
                 congested: 0,
@@ -174,7 +174,7 @@ impl World<'_> {
     }
 
     /// Randomly schedules duplicate offers of a signed message, by its origin or any other node.
-    pub(super) fn maybe_again(&mut self, origin: usize, receipt: &Receipt) {
+    pub(super) fn maybe_offer_again(&mut self, origin: usize, receipt: &Receipt) {
         if !self.duplicates() {
             return;
         }
@@ -190,17 +190,17 @@ impl World<'_> {
         }
         for _ in 0..self.between(1, 2) {
             let by_origin = self.permille(500);
-            let any = self.chance.below(self.nodes.len().try_into().unwrap_or(1));
+            let any = self.rng.below(self.nodes.len().try_into().unwrap_or(1));
             let any = usize::try_from(any).unwrap_or_default();
             let carrier = if by_origin { origin } else { any };
             let wait_ms = self.between(0, AGAIN_WITHIN_MS);
-            self.after(wait_ms, Event::Again(carrier, receipt.signed.clone()));
+            self.after(wait_ms, Event::OfferAgain(carrier, receipt.signed.clone()));
         }
     }
 
     /// After a reconnect, the application does not know which recent messages arrived, and may offer
     /// them again.
-    pub(super) fn not_sure(&mut self, origin: usize, to: Did) {
+    pub(super) fn offer_recent_again(&mut self, origin: usize, to: Did) {
         if !self.duplicates() || !self.permille(700) {
             return;
         }
@@ -210,7 +210,7 @@ impl World<'_> {
             .and_then(|it| it.recent.remove(&to));
         for signed in recent.unwrap_or_default() {
             let wait_ms = self.between(0, 3_000);
-            self.after(wait_ms, Event::Again(origin, signed));
+            self.after(wait_ms, Event::OfferAgain(origin, signed));
         }
     }
 
@@ -230,13 +230,13 @@ impl World<'_> {
             return;
         };
         let now = self.now_at(carrier);
-        self.see(&Seen::OfferedAgain(message.digest));
+        self.check(&Observation::OfferedAgain(message.digest));
         let Some(running) = self.running(carrier).filter(|it| !it.leaving) else {
             return;
         };
         running.next_send += 1;
         let id = SendId(running.next_send);
-        let asked = Asked {
+        let asked = PendingSend {
             to,
             again: true,
             congested: 0,
@@ -247,7 +247,7 @@ impl World<'_> {
     }
 
     fn class(&mut self) -> Class {
-        let drawn = u8::try_from(self.chance.below(4)).unwrap_or_default();
+        let drawn = u8::try_from(self.rng.below(4)).unwrap_or_default();
         Class::from_index(drawn).unwrap_or(Class::Application)
     }
 }

@@ -14,13 +14,13 @@ use overlane_peer::{Delivery, Outgoing, Receipt, SealSeed, SendId};
 use overlane_relay::log::{Frame as LogFrame, LogId};
 use overlane_storage_native::LogsStore;
 
-use super::check::{Looked, Seen, Signed, Start, Stored};
+use super::check::{Inspection, Observation, Signed, Start, StoreSnapshot};
 use super::load::data;
 use super::mailbox::MailWorker;
 use super::names::Broken;
-use super::node::{Asked, seed_of};
+use super::node::{PendingSend, seed_of};
 use super::report::Phase;
-use super::world::{Event, Life, World};
+use super::world::{Event, Incarnation, World};
 
 /// The longest delay before an application takes a mail.
 const TAKEN_WITHIN_MS: u64 = 40_000;
@@ -49,7 +49,7 @@ impl World<'_> {
         let Some(keeper) = keeper else {
             return;
         };
-        let (seed, now) = (*seed_of(&mut self.chance), self.now_at(number));
+        let (seed, now) = (*seed_of(&mut self.rng), self.now_at(number));
         let Some(node) = self.nodes.get_mut(number) else {
             return;
         };
@@ -61,25 +61,25 @@ impl World<'_> {
             running.host.open_inbox(seed, now);
             running.mail = Some(MailWorker::new(keeper));
         }
-        let (did, life) = (node.did, self.life(number));
+        let (did, incarnation) = (node.did, self.incarnation(number));
         if let Some(mails) = &mut self.checks.mail {
             mails.started(did);
         }
-        self.look_at_store(number, true);
+        self.inspect_mail_store(number, true);
         // Report the stored state before any request can arrive.
-        let room = self.running(number).and_then(|it| it.mail.as_mut());
-        let told = room.map(|room| {
-            room.keeper.handle_clock(now);
-            room.keeper.flush(now.wall_ms)
+        let worker = self.running(number).and_then(|it| it.mail.as_mut());
+        let told = worker.map(|worker| {
+            worker.keeper.handle_clock(now);
+            worker.keeper.flush(now.wall_ms)
         });
-        self.hear_keeper(life, told.unwrap_or_default());
+        self.handle_mail_worker_output(incarnation, told.unwrap_or_default());
     }
 
     /// Notifies the mail checker that a process has ended.
-    pub(super) fn mail_ended(&mut self, number: usize, in_order: bool) {
+    pub(super) fn mail_ended(&mut self, number: usize, graceful: bool) {
         let did = self.nodes.get(number).map(|it| it.did);
         if let Some((mails, did)) = self.checks.mail.as_mut().zip(did) {
-            mails.ended(did, in_order);
+            mails.ended(did, graceful);
         }
     }
 
@@ -109,7 +109,7 @@ impl World<'_> {
             Some(&away) if self.permille(700) => away,
             _ => drawn,
         };
-        let size_bytes = match self.chance.below(100) {
+        let size_bytes = match self.rng.below(100) {
             0..90 => self.between(16, 400),
             _ => self.between(2_000, 30_000),
         };
@@ -119,7 +119,7 @@ impl World<'_> {
     }
 
     fn send_one(&mut self, from: usize, to: usize, size_bytes: u64) {
-        let (name, seed) = (*seed_of(&mut self.chance), seed_of(&mut self.chance));
+        let (name, seed) = (*seed_of(&mut self.rng), seed_of(&mut self.rng));
         let now = self.now_at(from);
         let Some((destination, key)) = self.nodes.get(to).map(|it| (it.did, it.key())) else {
             return;
@@ -139,14 +139,14 @@ impl World<'_> {
         let id = SendId(running.next_send);
         running.asked.insert(
             id,
-            Asked {
+            PendingSend {
                 to,
                 again: false,
                 congested: 0,
             },
         );
-        if let Some(room) = &mut running.mail {
-            room.sending.insert(id, None);
+        if let Some(worker) = &mut running.mail {
+            worker.sending.insert(id, None);
         }
         let tx_id = TxId(name.first_chunk().copied().unwrap_or_default());
         let outgoing = Outgoing::new(destination, data, tx_id).sealed(SealSeed::new(seed));
@@ -159,29 +159,29 @@ impl World<'_> {
 
     /// Records a send result. Signed mail may also arrive via holders, so it counts as offered again.
     pub(super) fn mail_signed(&mut self, node: usize, id: SendId, receipt: Option<&Receipt>) {
-        let room = self.running(node).and_then(|it| it.mail.as_mut());
-        let Some(room) = room.filter(|room| room.sending.contains_key(&id)) else {
+        let worker = self.running(node).and_then(|it| it.mail.as_mut());
+        let Some(worker) = worker.filter(|worker| worker.sending.contains_key(&id)) else {
             return;
         };
         let Some(receipt) = receipt else {
-            room.sending.remove(&id);
+            worker.sending.remove(&id);
             return;
         };
-        room.sending.insert(id, Some(receipt.digest));
+        worker.sending.insert(id, Some(receipt.digest));
         let signed = Signed {
             stream: receipt.stream,
             sequence: receipt.sequence,
             digest: receipt.digest,
         };
         self.mails.insert(receipt.digest, signed);
-        self.see(&Seen::OfferedAgain(receipt.digest));
+        self.check(&Observation::OfferedAgain(receipt.digest));
     }
 
     // The storage worker.
 
     /// Queues a job for the node's mail worker.
-    pub(super) fn keep(&mut self, node: usize, work: Work) {
-        let (life, dropped) = (self.life(node), self.is_broken(Broken::DroppedInbox));
+    pub(super) fn queue_mail_job(&mut self, node: usize, work: Work) {
+        let (incarnation, dropped) = (self.incarnation(node), self.is_broken(Broken::DroppedInbox));
         let did = self.nodes.get(node).map(|it| it.did);
         if let (Some(did), Job::Chain { owner, chain, .. } | Job::Deposit { owner, chain, .. }) =
             (did, &work.job)
@@ -199,29 +199,29 @@ impl World<'_> {
             && let Some(signed) = super::drive::signed(payload)
             && signed.stream.origin == by.account
         {
-            self.see(&Seen::Presigned(signed));
+            self.check(&Observation::Presigned(signed));
         }
-        let Some(room) = self.running(node).and_then(|it| it.mail.as_mut()) else {
-            return self.broke("one keeper of mail", format!("node {node} has none"));
+        let Some(worker) = self.running(node).and_then(|it| it.mail.as_mut()) else {
+            return self.record_violation("one keeper of mail", format!("node {node} has none"));
         };
-        room.work.push_back(work);
-        if !std::mem::replace(&mut room.due, true) {
+        worker.work.push_back(work);
+        if !std::mem::replace(&mut worker.due, true) {
             let slow = self.permille(20);
-            let wait_ms = self.idle_ms(node) + self.chance.below(if slow { 200 } else { 4 });
-            self.maybe_cut_power(life, wait_ms);
-            self.after(wait_ms, Event::Kept(life));
+            let wait_ms = self.idle_ms(node) + self.rng.below(if slow { 200 } else { 4 });
+            self.maybe_cut_power(incarnation, wait_ms);
+            self.after(wait_ms, Event::RunMailWorker(incarnation));
         }
     }
 
     /// An injected defect: deletes an inbox without handing it off.
     fn drop_inbox(&mut self, node: usize, owner: Did) {
-        let room = self.running(node).and_then(|it| it.mail.as_mut());
-        if let Some(room) = room {
+        let worker = self.running(node).and_then(|it| it.mail.as_mut());
+        if let Some(worker) = worker {
             // Invalidate the snapshot twice: to list the mail now, and to detect its loss later.
-            room.looked_at = None;
-            let held = room.look().unwrap_or_default();
-            room.looked_at = None;
-            let logs = room.keeper.inboxes().logs();
+            worker.inspected_at = None;
+            let held = worker.inspect().unwrap_or_default();
+            worker.inspected_at = None;
+            let logs = worker.keeper.inboxes().logs();
             for (digest, _) in held.iter().filter(|it| it.1.owner == owner) {
                 // The next flush reports a store failure.
                 let _ = logs.remove(&LogId::inbox(&owner), &overlane_recon::Id(digest.0));
@@ -230,34 +230,34 @@ impl World<'_> {
     }
 
     /// Runs a batch of the mail worker's jobs and commits it.
-    pub(super) fn kept(&mut self, life: Life) {
-        let node = life.node;
-        if self.living(life).is_none() {
+    pub(super) fn run_mail_worker(&mut self, incarnation: Incarnation) {
+        let node = incarnation.node;
+        if self.process_of(incarnation).is_none() {
             return;
         }
         self.withhold_mail(node);
         let (forgetful, now) = (self.is_broken(Broken::ForgetfulInbox), self.now_at(node));
-        let Some(room) = self.living(life).and_then(|it| it.mail.as_mut()) else {
+        let Some(worker) = self.process_of(incarnation).and_then(|it| it.mail.as_mut()) else {
             return;
         };
-        room.due = false;
-        room.keeper.handle_clock(now);
-        let told = room.work(GATHERED_MAX);
-        if !room.work.is_empty() {
-            room.due = true;
-            self.after(1, Event::Kept(life));
+        worker.due = false;
+        worker.keeper.handle_clock(now);
+        let told = worker.work(GATHERED_MAX);
+        if !worker.work.is_empty() {
+            worker.due = true;
+            self.after(1, Event::RunMailWorker(incarnation));
         }
         if let Some(state) = self.nodes.get_mut(node) {
             state.mail.wrote(forgetful);
         }
-        self.look_at_store(node, false);
-        self.hear_keeper(life, told);
+        self.inspect_mail_store(node, false);
+        self.handle_mail_worker_output(incarnation, told);
         self.drop_deposits(node);
     }
 
     /// Passes the mail worker's output to the peer.
-    fn hear_keeper(&mut self, life: Life, told: Vec<Told>) {
-        let node = life.node;
+    fn handle_mail_worker_output(&mut self, incarnation: Incarnation, told: Vec<Told>) {
+        let node = incarnation.node;
         let mut failed = false;
         for told in &told {
             match told {
@@ -284,7 +284,7 @@ impl World<'_> {
             self.trace.note(self.now_ms, &noted, || {
                 format!("node {node}: the store of mail failed")
             });
-            self.restart_later(life);
+            self.restart_later(incarnation);
         }
     }
 
@@ -293,16 +293,16 @@ impl World<'_> {
     }
 
     /// Gives the mail checker a snapshot of the node's store.
-    pub(super) fn look_at_store(&mut self, number: usize, at_start: bool) {
+    pub(super) fn inspect_mail_store(&mut self, number: usize, at_start: bool) {
         let true_ms = self.true_ms();
         let Some(node) = self.nodes.get_mut(number) else {
             return;
         };
-        let room = node.running.as_mut().and_then(|it| it.mail.as_mut());
-        let Some(mails) = room.and_then(MailWorker::look) else {
+        let worker = node.running.as_mut().and_then(|it| it.mail.as_mut());
+        let Some(mails) = worker.and_then(MailWorker::inspect) else {
             return;
         };
-        let stored = Stored {
+        let stored = StoreSnapshot {
             node: node.did,
             mails,
             true_ms,
@@ -312,22 +312,22 @@ impl World<'_> {
                 (true, false) => Start::AfterWork,
             },
         };
-        let looked = self.checks.mail.as_mut().map(|mails| mails.look(stored));
-        let Looked {
-            broke,
+        let inspection = self.checks.mail.as_mut().map(|mails| mails.inspect(stored));
+        let Inspection {
+            failures,
             handed_on,
             let_go,
-        } = looked.unwrap_or_default();
+        } = inspection.unwrap_or_default();
         self.counts.mail.handed_on += handed_on;
         self.counts.mail.let_go += let_go;
-        for (law, words) in broke {
-            self.broke(law, words);
+        for (law, words) in failures {
+            self.record_violation(law, words);
         }
     }
 
     // Results and events for the application.
 
-    pub(super) fn mail_did(&mut self, node: usize, effect: Effect) {
+    pub(super) fn handle_mail_effect(&mut self, node: usize, effect: Effect) {
         match effect {
             Effect::Arrived(id, result) => self.arrived(node, id, result),
             Effect::Taken(id, result) => self.taken_mail(node, id, result.map(|it| *it)),
@@ -335,8 +335,10 @@ impl World<'_> {
     }
 
     fn arrived(&mut self, node: usize, id: SendId, result: Result<Arrived, InboxError>) {
-        let room = self.running(node).and_then(|it| it.mail.as_mut());
-        let digest = room.and_then(|room| room.sending.remove(&id)).flatten();
+        let worker = self.running(node).and_then(|it| it.mail.as_mut());
+        let digest = worker
+            .and_then(|worker| worker.sending.remove(&id))
+            .flatten();
         let code = match &result {
             Ok(Arrived::Delivered) => {
                 self.counts.mail.delivered += 1;
@@ -364,18 +366,18 @@ impl World<'_> {
         for proof in proofs {
             if Some(proof.digest()) != digest {
                 let words = format!("node {node} has a receipt for another mail");
-                self.broke("one receipt a mail", words);
+                self.record_violation("one receipt a mail", words);
             }
             let mails = self.checks.mail.as_ref();
-            let told = mails.map(|it| it.told(proof.signer(), proof.digest()));
+            let told = mails.map(|it| it.check_receipt(proof.signer(), proof.digest()));
             if let Some(Err((law, words))) = told {
-                self.broke(law, words);
+                self.record_violation(law, words);
             }
         }
     }
 
     /// Handles a mail event.
-    pub(super) fn mail_told(&mut self, node: usize, event: MailEvent) {
+    pub(super) fn handle_mail_event(&mut self, node: usize, event: MailEvent) {
         match event {
             // The receive queue has taken it already.
             MailEvent::Waits { .. } if self.delivery.has_queues(node) => {}
@@ -398,7 +400,7 @@ impl World<'_> {
                 match lost.map(|(mails, of)| mails.lost(of, code, wrong)) {
                     Some(Ok(false)) | None => {}
                     Some(Ok(true)) => *self.counts.mail.lost.entry(code).or_default() += 1,
-                    Some(Err((law, words))) => self.broke(law, words),
+                    Some(Err((law, words))) => self.record_violation(law, words),
                 }
             }
             MailEvent::Ended { .. } | MailEvent::Holds { .. } | MailEvent::Holders(_) => {}
@@ -416,7 +418,7 @@ impl World<'_> {
         if self.is_broken(Broken::EarlyTake)
             && let Some(&signed) = self.mails.get(&digest)
         {
-            self.handed_over(node, signed);
+            self.record_dispatch(node, signed);
         }
         if self.is_broken(Broken::EarlyRemoval) {
             self.remove_early(node, digest);
@@ -430,7 +432,7 @@ impl World<'_> {
             return;
         }
         let wait_ms = self.between(10, TAKEN_WITHIN_MS);
-        self.after(wait_ms, Event::TakeMail(self.life(node), digest));
+        self.after(wait_ms, Event::TakeMail(self.incarnation(node), digest));
     }
 
     fn remove_early(&mut self, node: usize, digest: TransactionDigest) {
@@ -444,38 +446,38 @@ impl World<'_> {
                 now_ms,
                 holds_place: false,
             };
-            self.keep(node, work);
+            self.queue_mail_job(node, work);
         }
     }
 
     /// Takes a mail, once the application is not stalled.
-    pub(super) fn take_mail(&mut self, life: Life, digest: TransactionDigest) {
-        let wait_ms = self.app_idle_ms(life.node);
+    pub(super) fn take_mail(&mut self, incarnation: Incarnation, digest: TransactionDigest) {
+        let wait_ms = self.app_idle_ms(incarnation.node);
         if wait_ms > 0 {
-            return self.after(wait_ms, Event::TakeMail(life, digest));
+            return self.after(wait_ms, Event::TakeMail(incarnation, digest));
         }
-        let now = self.now_at(life.node);
-        let Some(running) = self.living(life) else {
+        let now = self.now_at(incarnation.node);
+        let Some(running) = self.process_of(incarnation) else {
             return;
         };
-        let Some(room) = &mut running.mail else {
+        let Some(worker) = &mut running.mail else {
             return;
         };
-        room.next_take += 1;
-        let id = TakeId(room.next_take);
-        room.takes.insert(id, digest);
+        worker.next_take += 1;
+        let id = TakeId(worker.next_take);
+        worker.takes.insert(id, digest);
         running.host.take_mail(id, Some(digest), now);
         if let Some(mails) = &mut self.checks.mail {
             mails.asked(digest);
         }
-        self.dirty_nodes.insert(life.node);
+        self.dirty_nodes.insert(incarnation.node);
     }
 
     fn taken_mail(&mut self, node: usize, id: TakeId, result: Result<Delivery, InboxError>) {
-        let room = self.running(node).and_then(|it| it.mail.as_mut());
-        let Some(digest) = room.and_then(|room| room.takes.remove(&id)) else {
+        let worker = self.running(node).and_then(|it| it.mail.as_mut());
+        let Some(digest) = worker.and_then(|worker| worker.takes.remove(&id)) else {
             let words = format!("node {node} answered a taking twice");
-            return self.broke("one result a taking", words);
+            return self.record_violation("one result a taking", words);
         };
         match result {
             Ok(delivery) => {
@@ -488,10 +490,10 @@ impl World<'_> {
                 };
                 if signed.digest != digest {
                     let words = format!("node {node} was given another mail than it asked for");
-                    self.broke("one result a taking", words);
+                    self.record_violation("one result a taking", words);
                 }
                 if !self.is_broken(Broken::EarlyTake) {
-                    self.handed_over(node, signed);
+                    self.record_dispatch(node, signed);
                 }
             }
             Err(error) => {

@@ -10,7 +10,7 @@ use overlane_relay::log::{LogId, LogStore as _};
 use overlane_storage_native::disk::{Disk, Image, Seeded};
 use overlane_storage_native::{LogsStore, RefsStore};
 
-use super::check::Kept;
+use super::check::StoredMail;
 use super::node::NETWORK;
 use super::store::{crashed, plan};
 
@@ -47,7 +47,7 @@ pub(super) struct MailWorker {
     /// A round is scheduled.
     pub(super) due: bool,
     /// The store's flush count at the last inspection.
-    pub(super) looked_at: Option<u64>,
+    pub(super) inspected_at: Option<u64>,
     pub(super) takes: BTreeMap<TakeId, TransactionDigest>,
     pub(super) next_take: u64,
     /// The mails in flight, with their digests once they are signed.
@@ -62,7 +62,7 @@ impl MailWorker {
             keeper,
             work: VecDeque::new(),
             due: false,
-            looked_at: None,
+            inspected_at: None,
             takes: BTreeMap::new(),
             next_take: 0,
             sending: BTreeMap::new(),
@@ -83,10 +83,10 @@ impl MailWorker {
     }
 
     /// The stored mails. `None` if nothing has changed since the last call, or the store has failed.
-    pub(super) fn look(&mut self) -> Option<BTreeMap<TransactionDigest, Kept>> {
+    pub(super) fn inspect(&mut self) -> Option<BTreeMap<TransactionDigest, StoredMail>> {
         let inboxes = self.keeper.inboxes();
         let flushes = inboxes.logs().counters().flushes;
-        if self.looked_at.replace(flushes) == Some(flushes) {
+        if self.inspected_at.replace(flushes) == Some(flushes) {
             return None;
         }
         let mut mails = BTreeMap::new();
@@ -95,7 +95,7 @@ impl MailWorker {
             let entries = store.entries(&LogId::inbox(&owner), 0, usize::MAX).ok()?;
             mails.extend(entries.into_iter().map(|it| {
                 let until_ms = it.expires_ms;
-                (TransactionDigest(it.id.0), Kept { owner, until_ms })
+                (TransactionDigest(it.id.0), StoredMail { owner, until_ms })
             }));
         }
         Some(mails)
@@ -147,52 +147,52 @@ impl LogsDisk {
     }
 
     /// Shuts down gracefully.
-    pub(super) fn close(&mut self, mut room: impl StoreWorker) {
-        room.finish();
-        self.ended_at_rest = room.rests();
+    pub(super) fn close(&mut self, mut worker: impl StoreWorker) {
+        worker.finish();
+        self.ended_at_rest = worker.rests();
     }
 
     /// Kills the process. With `handed`, its pending writes have reached the operating system.
-    pub(super) fn kill(&mut self, mut room: impl StoreWorker, handed: bool) {
-        self.ended_at_rest = room.rests();
+    pub(super) fn kill(&mut self, mut worker: impl StoreWorker, handed: bool) {
+        self.ended_at_rest = worker.rests();
         if handed {
-            room.finish();
+            worker.finish();
         }
-        self.disk.cut_off(|| drop(room));
+        self.disk.cut_off(|| drop(worker));
     }
 
     /// Cuts the power at a random point of the pending writes, if there are any.
-    pub(super) fn cut(&mut self, mut room: impl StoreWorker, chance: &mut Seeded) {
-        self.ended_at_rest = room.rests();
+    pub(super) fn cut(&mut self, mut worker: impl StoreWorker, rng: &mut Seeded) {
+        self.ended_at_rest = worker.rests();
         let from = self.disk.position();
-        room.finish();
-        self.disk.cut_off(|| drop(room));
-        self.disk = crashed(&self.disk, from, chance);
+        worker.finish();
+        self.disk.cut_off(|| drop(worker));
+        self.disk = crashed(&self.disk, from, rng);
         if let Some(earlier) = &self.earlier {
             self.disk = Disk::from_image(earlier);
         }
     }
 
     /// Cuts the power while the store is being opened.
-    pub(super) fn cut_while_opening(&mut self, chance: &mut Seeded) {
-        self.cut_while(Self::open_store, chance);
+    pub(super) fn cut_while_opening(&mut self, rng: &mut Seeded) {
+        self.cut_while(Self::open_store, rng);
     }
 
     /// The same for a reference store.
-    pub(super) fn cut_while_opening_references(&mut self, chance: &mut Seeded) {
-        self.cut_while(Self::open_references, chance);
+    pub(super) fn cut_while_opening_references(&mut self, rng: &mut Seeded) {
+        self.cut_while(Self::open_references, rng);
     }
 
-    fn cut_while<S>(&mut self, open: impl FnOnce(&mut Self) -> S, chance: &mut Seeded) {
+    fn cut_while<S>(&mut self, open: impl FnOnce(&mut Self) -> S, rng: &mut Seeded) {
         let from = self.disk.position();
         let opened = open(self);
         self.disk.cut_off(|| drop(opened));
-        self.disk = crashed(&self.disk, from, chance);
+        self.disk = crashed(&self.disk, from, rng);
     }
 
     /// Makes one of the next disk operations fail.
-    pub(super) fn fail(&mut self, chance: &mut Seeded) {
-        self.disk.fail(plan(chance));
+    pub(super) fn fail(&mut self, rng: &mut Seeded) {
+        self.disk.fail(plan(rng));
     }
 
     /// Removes the injected fault, and returns whether there was one.
@@ -214,7 +214,7 @@ mod tests {
     fn a_process_whose_transaction_failed_does_not_end_at_rest() {
         for fails in [false, true] {
             let mut disk = LogsDisk::default();
-            let mut room = MailWorker::new(disk.open_mail(Did([1; 20]), 64, 1).unwrap());
+            let mut worker = MailWorker::new(disk.open_mail(Did([1; 20]), 64, 1).unwrap());
             if fails {
                 disk.disk.fail(FaultPlan {
                     kind: FaultKind::FileFlush,
@@ -222,12 +222,12 @@ mod tests {
                     for_good: false,
                 });
             }
-            room.work.push_back(Work {
+            worker.work.push_back(Work {
                 job: Job::Taken(TransactionDigest([2; 32])),
                 now_ms: 1,
                 holds_place: false,
             });
-            disk.close(room);
+            disk.close(worker);
             assert_eq!(disk.ended_at_rest, !fails);
         }
     }

@@ -257,7 +257,7 @@ named! {
 
 impl Broken {
     /// The corresponding ring mutant, if the defect is in the ring.
-    pub(super) const fn of_ring(self) -> Option<RingMutant> {
+    pub(super) const fn ring_mutant(self) -> Option<RingMutant> {
         Some(match self {
             Self::OldTail => RingMutant::KeepsItsOldTail,
             Self::RoundList => RingMutant::ListsRoundTheRing,

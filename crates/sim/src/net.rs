@@ -44,7 +44,7 @@ struct Line {
 
 /// The outcome of a transmission.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Way {
+pub(super) enum Transmission {
     /// The message arrives after this delay.
     Takes(u64),
     /// The transport closes.
@@ -125,19 +125,19 @@ impl Net {
     }
 
     /// Draws the outcome of a transmission, including jitter and retransmissions.
-    pub(super) fn send(&self, from: usize, to: usize, chance: &mut Seeded) -> Way {
+    pub(super) fn send(&self, from: usize, to: usize, rng: &mut Seeded) -> Transmission {
         let latency_ms = self.latency_ms(from, to);
-        let jitter_ms = chance.below(latency_ms / 4 + 2);
+        let jitter_ms = rng.below(latency_ms / 4 + 2);
         let (mut took_ms, mut wait_ms, mut losses) = (latency_ms + jitter_ms, RESEND_MS, 0);
-        while chance.below(1_000) < self.loss_permille {
+        while rng.below(1_000) < self.loss_permille {
             losses += 1;
             if losses >= LOSSES_MAX {
-                return Way::Breaks;
+                return Transmission::Breaks;
             }
             took_ms += wait_ms;
             wait_ms *= 2;
         }
-        Way::Takes(took_ms)
+        Transmission::Takes(took_ms)
     }
 
     /// When this direction reopens, or `None` if it is open.
@@ -155,9 +155,9 @@ impl Net {
     }
 
     /// Splits the network into two or three partitions.
-    pub(super) fn part(&mut self, nodes: usize, until_ms: u64, chance: &mut Seeded) {
-        let parts = 2 + chance.below(2);
-        self.parts = (0..nodes).map(|node| (node, chance.below(parts))).collect();
+    pub(super) fn part(&mut self, nodes: usize, until_ms: u64, rng: &mut Seeded) {
+        let parts = 2 + rng.below(2);
+        self.parts = (0..nodes).map(|node| (node, rng.below(parts))).collect();
         self.parted_until_ms = until_ms;
     }
 
@@ -186,8 +186,8 @@ mod tests {
         assert_eq!(net.blocked(1, 2, 499), Some(500));
         assert_eq!(net.blocked(1, 2, 500), None);
         assert_eq!(net.blocked(2, 1, 0), None);
-        let mut chance = Seeded::new(5);
-        net.part(40, 900, &mut chance);
+        let mut rng = Seeded::new(5);
+        net.part(40, 900, &mut rng);
         let apart = |net: &Net| {
             (1..40)
                 .filter(|&to| net.blocked(0, to, 0).is_some())
@@ -202,17 +202,18 @@ mod tests {
     #[test]
     fn what_is_lost_takes_longer_and_what_is_lost_always_breaks_the_link() {
         let mut net = Net::new(3);
-        let mut chance = Seeded::new(5);
+        let mut rng = Seeded::new(5);
         assert_eq!(net.latency_ms(4, 9), net.latency_ms(9, 4));
         let whole = net.latency_ms(4, 9) + net.latency_ms(4, 9) / 4 + 1;
         for _ in 0..100 {
-            assert!(matches!(net.send(4, 9, &mut chance), Way::Takes(ms) if ms <= whole));
+            assert!(matches!(net.send(4, 9, &mut rng), Transmission::Takes(ms) if ms <= whole));
         }
         net.lose(500);
-        let late = |way: &Way| matches!(way, Way::Takes(ms) if *ms >= whole + RESEND_MS);
-        let ways: Vec<_> = (0..400).map(|_| net.send(4, 9, &mut chance)).collect();
-        assert!(ways.iter().any(late));
+        let late =
+            |way: &Transmission| matches!(way, Transmission::Takes(ms) if *ms >= whole + RESEND_MS);
+        let outcomes: Vec<_> = (0..400).map(|_| net.send(4, 9, &mut rng)).collect();
+        assert!(outcomes.iter().any(late));
         net.lose(1_000);
-        assert_eq!(net.send(4, 9, &mut chance), Way::Breaks);
+        assert_eq!(net.send(4, 9, &mut rng), Transmission::Breaks);
     }
 }

@@ -26,11 +26,11 @@ use overlane_storage_native::disk::Seeded;
 use zeroize::Zeroizing;
 
 use super::clock::{Clock, SLOWEST};
-use super::courier::RingDial;
 use super::delivery::Worker;
 use super::groups::GroupWorker;
 use super::mailbox::{LogsDisk, MailWorker};
-use super::refs::{Offered, RefsRoom};
+use super::refs::{RefsWorker, SharedObject};
+use super::signalling::RingDial;
 use super::store::SimStore;
 
 /// The network of every simulation.
@@ -49,9 +49,9 @@ pub(super) struct SimNode {
     pub(super) group_disk: LogsDisk,
     pub(super) refs_disk: LogsDisk,
     /// The objects that its application shares.
-    pub(super) offered: Vec<Offered>,
+    pub(super) offered: Vec<SharedObject>,
     /// The number of times that it has started.
-    pub(super) life: u32,
+    pub(super) incarnation: u32,
     /// `None` while it is down.
     pub(super) running: Option<Running>,
     /// When it last went down.
@@ -108,11 +108,11 @@ pub(super) struct Running {
     /// It is shutting down gracefully, and takes no new work.
     pub(super) leaving: bool,
     pub(super) next_send: u64,
-    pub(super) asked: BTreeMap<SendId, Asked>,
+    pub(super) asked: BTreeMap<SendId, PendingSend>,
     pub(super) mail: Option<MailWorker>,
     pub(super) groups: Option<GroupWorker>,
     /// Its reference store, and the state of the application that uses it.
-    pub(super) refs: Option<RefsRoom>,
+    pub(super) refs: Option<RefsWorker>,
     /// Its outbox and receive queue.
     pub(super) queues: Option<Worker>,
     /// Its offers in flight through the ring.
@@ -127,7 +127,7 @@ pub(super) struct Running {
 
 /// A send that awaits its result.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Asked {
+pub(super) struct PendingSend {
     pub(super) to: usize,
     pub(super) again: bool,
     /// How many earlier attempts met congestion.
@@ -174,12 +174,12 @@ impl SimNode {
         number: usize,
         forgetful: bool,
         signatures: &SignatureCache,
-        chance: &mut Seeded,
+        rng: &mut Seeded,
     ) -> Option<Self> {
-        let account = Account::ed25519(seed_of(chance)).ok()?;
+        let account = Account::ed25519(seed_of(rng)).ok()?;
         // Two honest clocks differ by the allowed skew at most.
         let half_skew_ms = overlane_core::identity::CLOCK_SKEW_MS / 2;
-        let ahead_ms = chance.below(2 * half_skew_ms + 1);
+        let ahead_ms = rng.below(2 * half_skew_ms + 1);
         let ahead_ms = i64::try_from(ahead_ms).ok()? - i64::try_from(half_skew_ms).ok()?;
         Some(Self {
             number,
@@ -188,7 +188,7 @@ impl SimNode {
             signatures: signatures.clone(),
             clock: Clock {
                 started_ms: 0,
-                rate_ppm: chance.below(2 * SLOWEST + 1),
+                rate_ppm: rng.below(2 * SLOWEST + 1),
                 ahead_ms,
                 wrong_by_ms: 0,
             },
@@ -197,7 +197,7 @@ impl SimNode {
             group_disk: LogsDisk::default(),
             refs_disk: LogsDisk::default(),
             offered: Vec::new(),
-            life: 0,
+            incarnation: 0,
             running: None,
             down_since_ms: None,
             wanted: BTreeMap::new(),
@@ -214,12 +214,12 @@ impl SimNode {
     }
 
     /// Starts the process from a scan of its replay store.
-    pub(super) fn start(&mut self, scan: Scan, at_ms: u64, chance: &mut Seeded) -> Option<()> {
+    pub(super) fn start(&mut self, scan: Scan, at_ms: u64, rng: &mut Seeded) -> Option<()> {
         self.clock.started_ms = at_ms;
         let now = self.clock.now(at_ms);
-        let signer = Arc::new(self.signer(now.wall_ms, chance)?);
+        let signer = Arc::new(self.signer(now.wall_ms, rng)?);
         let peer = Peer::new(Arc::clone(&signer), Some(scan), now);
-        self.life += 1;
+        self.incarnation += 1;
         self.store_failed = false;
         self.doomed = false;
         for wanted in self.wanted.values_mut() {
@@ -263,13 +263,13 @@ impl SimNode {
     }
 
     /// Rotates the delegatee if that is due.
-    pub(super) fn rotate(&mut self, at_ms: u64, chance: &mut Seeded) -> Option<()> {
+    pub(super) fn rotate(&mut self, at_ms: u64, rng: &mut Seeded) -> Option<()> {
         let now_ms = self.clock.now(at_ms).wall_ms;
         let life = self.running.as_ref()?.signer.delegation().life();
         if !overlane_peer::driver::is_rotation_due(life, now_ms) {
             return None;
         }
-        let signer = Arc::new(self.signer(now_ms, chance)?);
+        let signer = Arc::new(self.signer(now_ms, rng)?);
         let running = self.running.as_mut()?;
         running.signer = signer;
         running
@@ -279,8 +279,8 @@ impl SimNode {
     }
 
     /// A signer with a new delegatee.
-    pub(super) fn signer(&self, now_ms: u64, chance: &mut Seeded) -> Option<Signer> {
-        let delegatee = Delegatee::from_seed(seed_of(chance));
+    pub(super) fn signer(&self, now_ms: u64, rng: &mut Seeded) -> Option<Signer> {
+        let delegatee = Delegatee::from_seed(seed_of(rng));
         let signer = delegated(&self.account, delegatee, NETWORK, now_ms)?;
         Some(signer.recording_in(&self.signatures))
     }
@@ -309,10 +309,10 @@ pub(super) fn delegated(
     Signer::new(delegatee, delegation).ok()
 }
 
-pub(super) fn seed_of(chance: &mut Seeded) -> Zeroizing<[u8; 32]> {
+pub(super) fn seed_of(rng: &mut Seeded) -> Zeroizing<[u8; 32]> {
     let mut seed = Zeroizing::new([0; 32]);
     for bytes in seed.chunks_mut(8) {
-        bytes.copy_from_slice(&chance.next_u64().to_le_bytes());
+        bytes.copy_from_slice(&rng.next_u64().to_le_bytes());
     }
     seed
 }

@@ -101,12 +101,12 @@ mod tests {
     #[test]
     fn events_come_in_the_order_of_time_and_at_one_instant_in_an_order_that_is_drawn() {
         let run = |seed| {
-            let (mut queue, mut chance) = (Queue::new(seed), Seeded::new(3));
+            let (mut queue, mut rng) = (Queue::new(seed), Seeded::new(3));
             let (mut now_ms, mut came) = (0, Vec::new());
             for number in 0..2_000_u64 {
                 let far =
                     [1, 3, SOON_MS, 20 * SOON_MS, 5_000][usize::try_from(number % 5).unwrap()];
-                queue.push(now_ms + chance.below(far), number);
+                queue.push(now_ms + rng.below(far), number);
                 if number % 3 == 2 {
                     let (at_ms, event) = queue.pop().unwrap();
                     assert!(at_ms >= now_ms, "{event}");

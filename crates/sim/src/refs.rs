@@ -19,7 +19,7 @@ use super::mailbox::StoreWorker;
 use super::names::Broken;
 use super::node::seed_of;
 use super::report::Phase;
-use super::world::{Event, Life, World};
+use super::world::{Event, Incarnation, World};
 
 /// Maximum unrevoked objects that one application shares.
 const SHARED_MAX: usize = 2;
@@ -29,26 +29,26 @@ const HELD_MAX: usize = 4;
 
 /// An application's record of an object that it shares. It survives restarts.
 #[derive(Debug)]
-pub(super) struct Offered {
+pub(super) struct SharedObject {
     pub(super) number: Shared,
     secret: [u8; 32],
     /// The object's persistent token, once the node has returned it.
     token: Option<Token>,
     /// Whether the secret can be redeemed for the object.
     is_admitted: bool,
-    is_taken_back: bool,
+    is_revoked: bool,
 }
 
 /// A remote reference that an application holds until its process ends.
 #[derive(Debug)]
-struct Held {
+struct RemoteRef {
     of: Shared,
     local: Local,
 }
 
 /// The purpose of a pending request.
 #[derive(Debug, Clone, Copy)]
-enum Asked {
+enum Purpose {
     Export(Shared),
     Keep(Shared),
     Admit(Shared),
@@ -62,20 +62,20 @@ enum Asked {
 
 /// The reference state of one process.
 #[derive(Debug)]
-pub(super) struct RefsRoom {
+pub(super) struct RefsWorker {
     store: RefsStore,
     /// The commit in flight.
     writing: Option<Commit>,
-    asked: BTreeMap<AskId, Asked>,
+    asked: BTreeMap<AskId, Purpose>,
     next_ask: u64,
-    promises: BTreeMap<LocalPromise, Asked>,
+    promises: BTreeMap<LocalPromise, Purpose>,
     objects: BTreeMap<LocalObject, Shared>,
-    held: Vec<Held>,
+    held: Vec<RemoteRef>,
     /// Calls dispatched in this incarnation.
     given: BTreeSet<CallId>,
 }
 
-impl StoreWorker for RefsRoom {
+impl StoreWorker for RefsWorker {
     fn rests(&self) -> bool {
         self.writing.is_none()
     }
@@ -120,7 +120,7 @@ impl World<'_> {
         let Some((store, references)) = opened else {
             return;
         };
-        let seed = *seed_of(&mut self.chance);
+        let seed = *seed_of(&mut self.rng);
         let secret = self.nodes.get(number).and_then(|node| node.sealing());
         let Some(running) = self.running(number) else {
             return;
@@ -129,7 +129,7 @@ impl World<'_> {
             running.host.open_with(secret.into());
         }
         running.host.carry(references, seed);
-        running.refs = Some(RefsRoom {
+        running.refs = Some(RefsWorker {
             store,
             writing: None,
             asked: BTreeMap::new(),
@@ -147,7 +147,7 @@ impl World<'_> {
         let kept = node.offered.iter();
         let kept: Vec<_> = kept.filter_map(|it| Some((it.number, it.token?))).collect();
         for (shared, token) in kept {
-            self.ask_references(number, Asked::Attach(shared), Ask::Attach(token));
+            self.ask_references(number, Purpose::Attach(shared), Ask::Attach(token));
         }
     }
 
@@ -173,17 +173,17 @@ impl World<'_> {
         let Some(held) = up.and_then(|it| Some(it.refs.as_ref()?.held.len())) else {
             return;
         };
-        match self.chance.below(10) {
+        match self.rng.below(10) {
             0..2 => self.share(node),
             2..5 if held < HELD_MAX => self.fetch(node),
-            8 => self.let_go_of_one(node),
-            9 => self.take_back(node),
+            8 => self.release_one(node),
+            9 => self.revoke_one(node),
             _ => self.call_one(node),
         }
     }
 
     fn share(&mut self, node: usize) {
-        let secret = *seed_of(&mut self.chance);
+        let secret = *seed_of(&mut self.rng);
         let number = Shared {
             node,
             number: self.counts.references.shared,
@@ -191,19 +191,19 @@ impl World<'_> {
         let Some(state) = self.nodes.get_mut(node) else {
             return;
         };
-        let shares = state.offered.iter().filter(|it| !it.is_taken_back);
+        let shares = state.offered.iter().filter(|it| !it.is_revoked);
         if shares.count() >= SHARED_MAX {
             return;
         }
-        state.offered.push(Offered {
+        state.offered.push(SharedObject {
             number,
             secret,
             token: None,
             is_admitted: false,
-            is_taken_back: false,
+            is_revoked: false,
         });
         self.counts.references.shared += 1;
-        self.ask_references(node, Asked::Export(number), Ask::Export);
+        self.ask_references(node, Purpose::Export(number), Ask::Export);
     }
 
     /// Fetches an object from a linked peer, with a secret obtained out of band.
@@ -220,7 +220,7 @@ impl World<'_> {
         let Some(&(owner, of, secret)) = offered.get(drawn) else {
             return;
         };
-        let asked = Asked::Fetch(of, self.checks.references.is_taken_back(of));
+        let asked = Purpose::Fetch(of, self.checks.references.is_revoked(of));
         self.ask_references(node, asked, Ask::Redeem(owner, secret));
     }
 
@@ -236,39 +236,39 @@ impl World<'_> {
             refs: Vec::new(),
         };
         self.checks.references.called(number, of);
-        self.ask_references(node, Asked::Call(of, number), ask);
+        self.ask_references(node, Purpose::Call(of, number), ask);
     }
 
     fn one_held(&mut self, node: usize) -> Option<(Shared, Local)> {
         let held = self.running(node)?.refs.as_ref()?.held.len();
         let drawn = self.any_of(held);
-        let room = self.running(node)?.refs.as_ref()?;
-        room.held.get(drawn).map(|held| (held.of, held.local))
+        let worker = self.running(node)?.refs.as_ref()?;
+        worker.held.get(drawn).map(|held| (held.of, held.local))
     }
 
-    fn let_go_of_one(&mut self, node: usize) {
+    fn release_one(&mut self, node: usize) {
         if let Some((_, local)) = self.one_held(node) {
             self.counts.references.let_go += 1;
-            self.let_go(node, local);
+            self.release(node, local);
         }
     }
 
-    fn let_go(&mut self, node: usize, local: Local) {
+    fn release(&mut self, node: usize, local: Local) {
         let now = self.now_at(node);
         let Some(running) = self.running(node) else {
             return;
         };
-        if let Some(room) = &mut running.refs {
-            room.held.retain(|held| held.local != local);
+        if let Some(worker) = &mut running.refs {
+            worker.held.retain(|held| held.local != local);
         }
         running.host.let_go_of(local, 1, now);
         self.dirty_nodes.insert(node);
     }
 
-    fn take_back(&mut self, node: usize) {
-        let room = self.running(node).and_then(|it| it.refs.as_ref());
-        let objects: Vec<(LocalObject, Shared)> = room
-            .map(|room| room.objects.iter().map(|(&at, &of)| (at, of)).collect())
+    fn revoke_one(&mut self, node: usize) {
+        let worker = self.running(node).and_then(|it| it.refs.as_ref());
+        let objects: Vec<(LocalObject, Shared)> = worker
+            .map(|worker| worker.objects.iter().map(|(&at, &of)| (at, of)).collect())
             .unwrap_or_default();
         let drawn = self.any_of(objects.len());
         if let Some(&(object, of)) = objects.get(drawn) {
@@ -281,39 +281,39 @@ impl World<'_> {
             true => Hardness::Soft,
             false => Hardness::Hard,
         };
-        let Some(offered) = self.offered_as(of).filter(|it| it.is_admitted) else {
+        let Some(offered) = self.shared_object(of).filter(|it| it.is_admitted) else {
             return;
         };
-        offered.is_taken_back = true;
+        offered.is_revoked = true;
         let ask = Ask::Revoke {
             object,
             hardness,
             reason: Reason::FIRST_FREE,
             text: "taken back".to_owned(),
         };
-        self.ask_references(node, Asked::Revoke(of), ask);
+        self.ask_references(node, Purpose::Revoke(of), ask);
     }
 
-    fn offered_as(&mut self, of: Shared) -> Option<&mut Offered> {
+    fn shared_object(&mut self, of: Shared) -> Option<&mut SharedObject> {
         let mut offered = self.nodes.get_mut(of.node)?.offered.iter_mut();
         offered.find(|it| it.number == of)
     }
 
-    fn is_to_be_taken_back(&mut self, of: Shared) -> bool {
-        self.offered_as(of).is_some_and(|it| it.is_taken_back)
+    fn is_revocation_requested(&mut self, of: Shared) -> bool {
+        self.shared_object(of).is_some_and(|it| it.is_revoked)
     }
 
-    fn ask_references(&mut self, node: usize, asked: Asked, ask: Ask) {
+    fn ask_references(&mut self, node: usize, asked: Purpose, ask: Ask) {
         let now = self.now_at(node);
         let Some(running) = self.running(node) else {
             return;
         };
-        let Some(room) = &mut running.refs else {
+        let Some(worker) = &mut running.refs else {
             return;
         };
-        room.next_ask += 1;
-        let id = AskId(room.next_ask);
-        room.asked.insert(id, asked);
+        worker.next_ask += 1;
+        let id = AskId(worker.next_ask);
+        worker.asked.insert(id, asked);
         running.host.ask_references(id, ask, now);
         self.dirty_nodes.insert(node);
     }
@@ -323,31 +323,31 @@ impl World<'_> {
     /// Starts a commit to the node's reference store.
     pub(super) fn commit_references(&mut self, node: usize, commit: Commit) {
         let slow = self.permille(20);
-        let wait_ms = self.idle_ms(node) + self.chance.below(if slow { 200 } else { 4 });
-        let life = self.life(node);
-        self.maybe_cut_power(life, wait_ms);
-        let room = self.running(node).and_then(|it| it.refs.as_mut());
-        let Some(room) = room.filter(|room| room.writing.is_none()) else {
-            return self.broke("one commit at a time", format!("node {node} has two"));
+        let wait_ms = self.idle_ms(node) + self.rng.below(if slow { 200 } else { 4 });
+        let incarnation = self.incarnation(node);
+        self.maybe_cut_power(incarnation, wait_ms);
+        let worker = self.running(node).and_then(|it| it.refs.as_mut());
+        let Some(worker) = worker.filter(|worker| worker.writing.is_none()) else {
+            return self.record_violation("one commit at a time", format!("node {node} has two"));
         };
-        room.writing = Some(commit);
-        self.after(wait_ms, Event::Committed(life));
+        worker.writing = Some(commit);
+        self.after(wait_ms, Event::Committed(incarnation));
     }
 
     /// Performs the commit in flight and reports its result.
-    pub(super) fn committed(&mut self, life: Life) {
-        let node = life.node;
+    pub(super) fn committed(&mut self, incarnation: Incarnation) {
+        let node = incarnation.node;
         let forgetful = self.is_broken(Broken::ForgetfulReferences);
-        let Some(running) = self.living(life) else {
+        let Some(running) = self.process_of(incarnation) else {
             return;
         };
-        let Some(room) = &mut running.refs else {
+        let Some(worker) = &mut running.refs else {
             return;
         };
-        let Some(commit) = room.writing.take() else {
+        let Some(commit) = worker.writing.take() else {
             return;
         };
-        let result = room.store.commit(commit.changes);
+        let result = worker.store.commit(commit.changes);
         let failed = result.is_err();
         let result = result.map_err(|error| error.to_string());
         self.report_store(node, Report::References(commit.id, result));
@@ -358,35 +358,35 @@ impl World<'_> {
         }
         if failed {
             self.counts.stores_failed += 1;
-            self.restart_later(life);
+            self.restart_later(incarnation);
         }
     }
 
     // Results and events for the application.
 
-    pub(super) fn references_did(&mut self, node: usize, effect: Effect) {
+    pub(super) fn handle_reference_effect(&mut self, node: usize, effect: Effect) {
         match effect {
             Effect::Answer(id, answer) => {
-                let room = self.running(node).and_then(|it| it.refs.as_mut());
-                let asked = room.and_then(|room| room.asked.remove(&id));
+                let worker = self.running(node).and_then(|it| it.refs.as_mut());
+                let asked = worker.and_then(|worker| worker.asked.remove(&id));
                 match (asked, answer) {
                     (None, _) => {
                         let words = format!("node {node} answered a request twice");
-                        self.broke("one result a request", words);
+                        self.record_violation("one result a request", words);
                     }
                     (Some(asked), Ok(reply)) => self.replied(node, asked, reply),
                     (Some(asked), Err(error)) => self.refused_reference(node, asked, &error),
                 }
             }
             Effect::Call(call) => self.called(node, &call),
-            Effect::Became { promise, outcome } => self.became(node, promise, outcome),
+            Effect::Became { promise, outcome } => self.promise_resolved(node, promise, outcome),
             Effect::State { object, state } if state != RefState::Live => {
                 // Release a reference that is no longer live.
                 let local = Local::Object(object);
-                let room = self.running(node).and_then(|it| it.refs.as_ref());
-                if room.is_some_and(|room| room.held.iter().any(|held| held.local == local)) {
+                let worker = self.running(node).and_then(|it| it.refs.as_ref());
+                if worker.is_some_and(|worker| worker.held.iter().any(|held| held.local == local)) {
                     self.counts.references.heard += 1;
-                    self.let_go(node, local);
+                    self.release(node, local);
                 }
             }
             Effect::Ended { code, .. } => {
@@ -400,101 +400,101 @@ impl World<'_> {
         }
     }
 
-    fn replied(&mut self, node: usize, asked: Asked, reply: Reply) {
+    fn replied(&mut self, node: usize, asked: Purpose, reply: Reply) {
         match (asked, reply) {
-            (Asked::Export(of), Reply::Handle(handle)) => {
-                if let Some(room) = self.running(node).and_then(|it| it.refs.as_mut())
+            (Purpose::Export(of), Reply::Handle(handle)) => {
+                if let Some(worker) = self.running(node).and_then(|it| it.refs.as_mut())
                     && let Local::Object(object) = handle.local
                 {
-                    room.objects.insert(object, of);
+                    worker.objects.insert(object, of);
                 }
                 let local = handle.local;
                 let note = of.number.to_be_bytes().to_vec();
-                self.ask_references(node, Asked::Keep(of), Ask::Keep { local, note });
+                self.ask_references(node, Purpose::Keep(of), Ask::Keep { local, note });
             }
-            (Asked::Keep(of), Reply::Kept(token)) => {
-                let Some(offered) = self.offered_as(of) else {
+            (Purpose::Keep(of), Reply::Kept(token)) => {
+                let Some(offered) = self.shared_object(of) else {
                     return;
                 };
                 offered.token = Some(token);
                 let digest = ticket_digest(&offered.secret);
-                self.ask_references(node, Asked::Admit(of), Ask::Admit(token, digest));
+                self.ask_references(node, Purpose::Admit(of), Ask::Admit(token, digest));
             }
-            (Asked::Admit(of), Reply::Done) => {
-                if let Some(offered) = self.offered_as(of) {
+            (Purpose::Admit(of), Reply::Done) => {
+                if let Some(offered) = self.shared_object(of) {
                     offered.is_admitted = true;
                 }
             }
-            (Asked::Attach(of), Reply::Handle(handle)) => {
+            (Purpose::Attach(of), Reply::Handle(handle)) => {
                 let live = handle.state == RefState::Live;
                 if let Err((law, words)) = self.checks.references.attached(of, live) {
-                    self.broke(law, words);
+                    self.record_violation(law, words);
                 }
                 let Local::Object(object) = handle.local else {
                     return;
                 };
-                if let Some(room) = self.running(node).and_then(|it| it.refs.as_mut()) {
-                    room.objects.insert(object, of);
+                if let Some(worker) = self.running(node).and_then(|it| it.refs.as_mut()) {
+                    worker.objects.insert(object, of);
                 }
                 // Repeat requests whose outcome was lost in a restart.
-                let known = self.offered_as(of).filter(|_| live);
-                match known.map(|it| (it.token, it.secret, it.is_admitted, it.is_taken_back)) {
+                let known = self.shared_object(of).filter(|_| live);
+                match known.map(|it| (it.token, it.secret, it.is_admitted, it.is_revoked)) {
                     Some((Some(token), secret, false, _)) => {
                         let ask = Ask::Admit(token, ticket_digest(&secret));
-                        self.ask_references(node, Asked::Admit(of), ask);
+                        self.ask_references(node, Purpose::Admit(of), ask);
                     }
                     Some((.., true, true)) => self.revoke(node, object, of),
                     _ => {}
                 }
             }
-            (Asked::Fetch(..) | Asked::Call(..), Reply::Promise(promise)) => {
-                if let Some(room) = self.running(node).and_then(|it| it.refs.as_mut()) {
-                    room.promises.insert(promise, asked);
+            (Purpose::Fetch(..) | Purpose::Call(..), Reply::Promise(promise)) => {
+                if let Some(worker) = self.running(node).and_then(|it| it.refs.as_mut()) {
+                    worker.promises.insert(promise, asked);
                 }
             }
-            (Asked::Revoke(of), Reply::Done) => {
+            (Purpose::Revoke(of), Reply::Done) => {
                 self.counts.references.taken_back += 1;
-                self.checks.references.taken_back(of);
+                self.checks.references.revoked(of);
                 let number = of.number.to_be_bytes();
                 self.trace.note(self.now_ms, &[b"taken back", &number], || {
                     format!("node {node} took back what it shared as {}", of.number)
                 });
             }
-            (Asked::Answer, Reply::Done) => self.counts.references.answered += 1,
+            (Purpose::Answer, Reply::Done) => self.counts.references.answered += 1,
             (asked, reply) => {
                 let words = format!("node {node} was answered {reply:?} for {asked:?}");
-                self.broke("one result a request", words);
+                self.record_violation("one result a request", words);
             }
         }
     }
 
-    fn refused_reference(&mut self, node: usize, asked: Asked, error: &refs::ReferenceError) {
+    fn refused_reference(&mut self, node: usize, asked: Purpose, error: &refs::ReferenceError) {
         use refs::ReferenceError::{ExportsFull, StoreFailed};
         let code = error.code();
         *self.counts.references.refused.entry(code).or_default() += 1;
         // These errors do not show whether the object is still stored.
         let unsaid = matches!(error, StoreFailed { .. } | ExportsFull);
         // A revoked object may have been deleted.
-        if let (Asked::Attach(of), false) = (asked, unsaid)
-            && !self.is_to_be_taken_back(of)
+        if let (Purpose::Attach(of), false) = (asked, unsaid)
+            && !self.is_revocation_requested(of)
         {
             let words = format!(
                 "node {node} does not have what it shared as {}: {code}",
                 of.number
             );
-            self.broke("what is kept survives", words);
+            self.record_violation("what is kept survives", words);
         }
     }
 
     /// Answers a call by echoing its body.
     fn called(&mut self, node: usize, call: &Call) {
-        let room = self.running(node).and_then(|it| it.refs.as_mut());
-        let Some(room) = room else {
+        let worker = self.running(node).and_then(|it| it.refs.as_mut());
+        let Some(worker) = worker else {
             return;
         };
         let (of, first) = (
-            room.objects.get(&call.target).copied(),
-            room.given.insert(call.id),
+            worker.objects.get(&call.target).copied(),
+            worker.given.insert(call.id),
         );
         let bytes = call.body.bytes.to_vec();
         let judged = self
@@ -503,36 +503,41 @@ impl World<'_> {
             .served(of, &bytes, (first, call.again));
         self.counts.references.served += 1;
         if let Err((law, words)) = judged {
-            self.broke(law, format!("node {node}: {words}"));
+            self.record_violation(law, format!("node {node}: {words}"));
         }
         let outcome = Outcome::Data(Body::data(&bytes));
         let call = call.id;
-        self.ask_references(node, Asked::Answer, Ask::Answer { call, outcome });
+        self.ask_references(node, Purpose::Answer, Ask::Answer { call, outcome });
     }
 
-    fn became(&mut self, node: usize, promise: LocalPromise, outcome: Outcome<refs::Handle>) {
-        let room = self.running(node).and_then(|it| it.refs.as_mut());
-        let asked = room.and_then(|room| room.promises.remove(&promise));
+    fn promise_resolved(
+        &mut self,
+        node: usize,
+        promise: LocalPromise,
+        outcome: Outcome<refs::Handle>,
+    ) {
+        let worker = self.running(node).and_then(|it| it.refs.as_mut());
+        let asked = worker.and_then(|worker| worker.promises.remove(&promise));
         let Some(asked) = asked else {
             let words = format!("node {node} was told an outcome that it did not wait for");
-            return self.broke("one result a request", words);
+            return self.record_violation("one result a request", words);
         };
         match (asked, outcome) {
-            (Asked::Fetch(of, gone), Outcome::Reference(handle)) => {
+            (Purpose::Fetch(of, gone), Outcome::Reference(handle)) => {
                 self.counts.references.fetched += 1;
                 let live = handle.state == RefState::Live;
                 if gone && live {
                     let words = format!("node {node} was given {} of node {}", of.number, of.node);
-                    self.broke("nothing is served once it was taken back", words);
+                    self.record_violation("nothing is served once it was taken back", words);
                 }
                 let local = handle.local;
                 let known = self
                     .running(node)
                     .and_then(|it| it.refs.as_mut())
-                    .is_some_and(|room| {
-                        let known = room.held.iter().any(|held| held.local == local);
+                    .is_some_and(|worker| {
+                        let known = worker.held.iter().any(|held| held.local == local);
                         if live && !known {
-                            room.held.push(Held { of, local });
+                            worker.held.push(RemoteRef { of, local });
                         }
                         known
                     });
@@ -544,11 +549,11 @@ impl World<'_> {
                     }
                 }
             }
-            (Asked::Call(of, number), Outcome::Data(body)) => {
+            (Purpose::Call(of, number), Outcome::Data(body)) => {
                 self.counts.references.heard_back += 1;
                 let judged = self.checks.references.answered(number, of, &body.bytes);
                 if let Err((law, words)) = judged {
-                    self.broke(law, format!("node {node}: {words}"));
+                    self.record_violation(law, format!("node {node}: {words}"));
                 }
             }
             (_, Outcome::Broken { reason, .. }) => {
@@ -556,9 +561,9 @@ impl World<'_> {
             }
             (asked, outcome) => {
                 let words = format!("node {node} was told {outcome:?} for {asked:?}");
-                self.broke("one result a request", words);
+                self.record_violation("one result a request", words);
             }
         }
-        self.let_go(node, promise.into());
+        self.release(node, promise.into());
     }
 }

@@ -6,18 +6,18 @@ use overlane_core::Did;
 use overlane_core::ring::RingMutant;
 use overlane_core::ring::bounds::{NEIGHBOUR_TRIES, REQUEST_MS};
 
-use super::check::{Member, is_ideal, lets_another_join, of_ring};
-use super::lives::LINK_DEAD_WITHIN_MS;
+use super::check::{Member, allows_another_join, check_ring_invariants, is_ideal};
+use super::lifecycle::LINK_DEAD_WITHIN_MS;
 use super::names::Topology;
 use super::node::{SimNode, seed_of};
 use super::world::World;
 
 /// Tracks whether the preconditions of Zave's invariants hold.
 #[derive(Debug, Default)]
-pub(super) struct RingWatch {
+pub(super) struct RingChecker {
     /// Whether the ring was ideal, and has since seen only joins, failures and departures, one at a
     /// time.
-    calm: bool,
+    preconditions_hold: bool,
     /// Until this time, failure detection may mistake running nodes for failed ones.
     disturbed_until_ms: u64,
     /// Each node's neighbour change counter at its last check.
@@ -39,27 +39,27 @@ impl World<'_> {
         if self.config.topology != Topology::Ring {
             return;
         }
-        let (seed, now) = (*seed_of(&mut self.chance), self.now_at(number));
-        if self.ring_watch.calm && !self.joins_by_the_ring(number) {
-            self.ring_watch.calm = false;
+        let (seed, now) = (*seed_of(&mut self.rng), self.now_at(number));
+        if self.ring_checker.preconditions_hold && !self.join_is_covered_by_proof(number) {
+            self.ring_checker.preconditions_hold = false;
         }
         let mutant = self
             .config
             .broken
-            .and_then(crate::Broken::of_ring)
+            .and_then(crate::Broken::ring_mutant)
             .or_else(RingMutant::scoped);
         if let Some(running) = self.running(number) {
             running
                 .host
                 .join_ring_with(seed, now, |ring| ring.with_mutant(mutant));
         }
-        self.ring_watch.changes.remove(&number);
-        self.ring_watch.placed.remove(&number);
+        self.ring_checker.changes.remove(&number);
+        self.ring_checker.placed.remove(&number);
     }
 
     /// Whether Zave's proof covers this join: all other nodes are members, enough are principals, and
     /// none still lists an earlier incarnation of the newcomer as a neighbour.
-    fn joins_by_the_ring(&self, number: usize) -> bool {
+    fn join_is_covered_by_proof(&self, number: usize) -> bool {
         let own = self.nodes.get(number).map(|it| it.did);
         let mut others = self.members();
         others.retain(|did, _| Some(*did) != own);
@@ -67,84 +67,85 @@ impl World<'_> {
             let mut neighbours = member.successors.iter().chain(&member.predecessor);
             !member.successors.is_empty() && neighbours.all(|&of| Some(of) != own)
         });
-        known && lets_another_join(&others)
+        known && allows_another_join(&others)
     }
 
     /// Suspends the ring checks after a fault that can make running nodes appear failed.
     pub(super) fn ring_disturbed(&mut self) {
-        self.ring_watch.calm = false;
-        self.ring_watch.disturbed_until_ms = self.now_ms + DISTURBED_FOR_MS;
+        self.ring_checker.preconditions_hold = false;
+        self.ring_checker.disturbed_until_ms = self.now_ms + DISTURBED_FOR_MS;
     }
 
     /// Shortens the suspension once such faults have ended.
-    pub(super) fn ring_left_alone(&mut self) {
+    pub(super) fn end_ring_disturbance(&mut self) {
         let until_ms = self.now_ms + FORGOTTEN_WITHIN_MS;
-        let disturbed_ms = self.ring_watch.disturbed_until_ms;
-        self.ring_watch.disturbed_until_ms = disturbed_ms.min(until_ms);
+        let disturbed_ms = self.ring_checker.disturbed_until_ms;
+        self.ring_checker.disturbed_until_ms = disturbed_ms.min(until_ms);
     }
 
     /// Handles a failure or departure. Zave's proof covers it only if every member keeps a live
     /// successor and enough principals remain.
     pub(super) fn ring_lost_a_node(&mut self) {
-        if self.ring_watch.calm && of_ring(&self.members()).is_err() {
-            self.ring_watch.calm = false;
+        if self.ring_checker.preconditions_hold && check_ring_invariants(&self.members()).is_err() {
+            self.ring_checker.preconditions_hold = false;
         }
     }
 
     /// Checks the ring if this node's neighbours have changed.
-    pub(super) fn look_at_neighbours(&mut self, number: usize) {
+    pub(super) fn check_neighbours(&mut self, number: usize) {
         let node = self.nodes.get(number).and_then(|it| it.running.as_ref());
         let Some(ring) = node.and_then(|it| it.host.ring()) else {
             return;
         };
         let changes = ring.counters().changes;
-        if self.ring_watch.changes.insert(number, changes) == Some(changes) {
+        if self.ring_checker.changes.insert(number, changes) == Some(changes) {
             return;
         }
         let mine = self.nodes.get(number).and_then(member);
         if let Some(mine) = mine.as_ref().filter(|mine| !mine.is_ordered()) {
             let words = format!("node {number} has {:?}", mine.successors);
-            self.broke("ordered lists", words);
+            self.record_violation("ordered lists", words);
         }
         let alone = mine.as_ref().is_some_and(|mine| mine.successors.is_empty());
         if !alone {
-            self.ring_watch.placed.insert(number);
-        } else if self.ring_watch.calm && self.ring_watch.placed.contains(&number) {
+            self.ring_checker.placed.insert(number);
+        } else if self.ring_checker.preconditions_hold && self.ring_checker.placed.contains(&number)
+        {
             let words = format!("node {number} has no successor any more");
-            self.broke("one ordered ring", words);
+            self.record_violation("one ordered ring", words);
         }
-        if self.ring_watch.calm {
-            self.look_at_ring();
+        if self.ring_checker.preconditions_hold {
+            self.check_ring();
         }
     }
 
     /// Checks the invariants while their preconditions hold, and otherwise waits for the ring to become
     /// ideal.
-    pub(super) fn look_at_ring(&mut self) {
+    pub(super) fn check_ring(&mut self) {
         if self.config.topology != Topology::Ring {
             return;
         }
         let members = self.members();
-        if self.now_ms >= self.ring_watch.disturbed_until_ms {
-            self.look_for_the_gone(&members);
+        if self.now_ms >= self.ring_checker.disturbed_until_ms {
+            self.check_departed_neighbours(&members);
         }
-        if self.ring_watch.calm {
+        if self.ring_checker.preconditions_hold {
             self.counts.rings_checked += 1;
-            if let Err(words) = of_ring(&members) {
-                self.ring_watch.calm = false;
-                self.broke("one ordered ring", words);
+            if let Err(words) = check_ring_invariants(&members) {
+                self.ring_checker.preconditions_hold = false;
+                self.record_violation("one ordered ring", words);
             }
-        } else if self.now_ms >= self.ring_watch.disturbed_until_ms
+        } else if self.now_ms >= self.ring_checker.disturbed_until_ms
             && members.len() > 1
             && is_ideal(&members).is_empty()
         {
-            self.ring_watch.calm = true;
+            self.ring_checker.preconditions_hold = true;
         }
     }
 
     /// Checks that no node's first successor or predecessor failed long ago. Later successors are
     /// exempt, because updates propagate one node per round.
-    fn look_for_the_gone(&mut self, members: &BTreeMap<Did, Member>) {
+    fn check_departed_neighbours(&mut self, members: &BTreeMap<Did, Member>) {
         let gone = |node: &&SimNode| {
             let long = node.down_since_ms.map(|since_ms| self.now_ms - since_ms);
             node.running.is_none() && long.is_some_and(|ms| ms > FORGOTTEN_WITHIN_MS)
@@ -158,12 +159,12 @@ impl World<'_> {
         });
         if let Some((keeper, gone)) = keeps {
             let words = format!("{keeper} has {gone} for a neighbour, which is long gone");
-            self.broke("who is gone is forgotten", words);
+            self.record_violation("who is gone is forgotten", words);
         }
     }
 
     /// Describes wrong neighbours, and missing links to neighbours.
-    pub(super) fn ring_lacks(&self) -> Vec<String> {
+    pub(super) fn ring_defects(&self) -> Vec<String> {
         if self.config.topology != Topology::Ring {
             return Vec::new();
         }

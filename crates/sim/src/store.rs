@@ -119,19 +119,19 @@ impl SimStore {
     }
 
     /// Cuts the power at a random operation of writing `batch`, or while idle if there is none.
-    pub(super) fn cut(&mut self, batch: Option<&Batch>, chance: &mut Seeded) {
+    pub(super) fn cut(&mut self, batch: Option<&Batch>, rng: &mut Seeded) {
         let from = self.disk.position();
         if let (Some(batch), Some(journal)) = (batch, &mut self.journal) {
             let _ = journal.write(&batch.changes);
         }
-        self.crash(from, chance);
+        self.crash(from, rng);
     }
 
     /// Cuts the power while the store is being opened.
-    pub(super) fn cut_while_opening(&mut self, chance: &mut Seeded) {
+    pub(super) fn cut_while_opening(&mut self, rng: &mut Seeded) {
         let from = self.disk.position();
         let _ = self.open();
-        self.crash(from, chance);
+        self.crash(from, rng);
     }
 
     /// Like [`cut`](Self::cut), but the disk reverts to its state of a few batches ago.
@@ -142,14 +142,14 @@ impl SimStore {
         }
     }
 
-    fn crash(&mut self, from: usize, chance: &mut Seeded) {
+    fn crash(&mut self, from: usize, rng: &mut Seeded) {
         self.journal = None;
-        self.disk = crashed(&self.disk, from, chance);
+        self.disk = crashed(&self.disk, from, rng);
     }
 
     /// Makes one of the next disk calls fail.
-    pub(super) fn fail(&mut self, chance: &mut Seeded) {
-        self.disk.fail(plan(chance));
+    pub(super) fn fail(&mut self, rng: &mut Seeded) {
+        self.disk.fail(plan(rng));
     }
 
     /// Clears the injected fault, and returns whether it had fired.
@@ -159,15 +159,15 @@ impl SimStore {
 }
 
 /// The disk after a power cut at a random operation at or after `from`.
-pub(super) fn crashed(disk: &Disk, from: usize, chance: &mut Seeded) -> Disk {
+pub(super) fn crashed(disk: &Disk, from: usize, rng: &mut Seeded) -> Disk {
     let effects = disk.position().saturating_sub(from);
     let count = u64::try_from(effects).unwrap_or(u64::MAX);
-    let at = usize::try_from(chance.below(count.saturating_add(1))).unwrap_or(effects);
-    Disk::from_image(&disk.recording().crash_image(from + at, chance))
+    let at = usize::try_from(rng.below(count.saturating_add(1))).unwrap_or(effects);
+    Disk::from_image(&disk.recording().crash_image(from + at, rng))
 }
 
 /// A random fault for one of the next disk calls.
-pub(super) fn plan(chance: &mut Seeded) -> FaultPlan {
+pub(super) fn plan(rng: &mut Seeded) -> FaultPlan {
     let kinds = [
         FaultKind::Io,
         FaultKind::NoSpace,
@@ -175,11 +175,11 @@ pub(super) fn plan(chance: &mut Seeded) -> FaultPlan {
         FaultKind::Short,
         FaultKind::Interrupted,
     ];
-    let drawn = usize::try_from(chance.below(5)).unwrap_or_default();
+    let drawn = usize::try_from(rng.below(5)).unwrap_or_default();
     let kind = kinds.get(drawn).copied().unwrap_or(FaultKind::Io);
     FaultPlan {
         kind,
-        at: 1 + chance.below(3),
+        at: 1 + rng.below(3),
         for_good: matches!(kind, FaultKind::Io | FaultKind::NoSpace),
     }
 }

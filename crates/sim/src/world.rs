@@ -19,14 +19,16 @@ use overlane_peer::{Now, VerifyTicket};
 use overlane_storage_native::disk::Seeded;
 
 use super::apps::Applications;
-use super::check::{Checks, GroupWatch, Seen, Signed, of_node, of_session};
+use super::check::{
+    Checks, GroupChecker, Observation, Signed, check_node_bounds, check_session_bounds,
+};
 use super::clock::START_MS;
 use super::config::SimConfig;
-use super::courier::Carried;
 use super::delivery::{Change, Step, Workload};
+use super::fault_schedule::FaultEvent;
 use super::groups::{GroupWorker, SimGroup};
-use super::holders::Seized;
-use super::hosts::Liar;
+use super::holders::Intercepted;
+use super::hosts::HostileHost;
 use super::link::SimLink;
 use super::load::SentAgain;
 use super::names::{Broken, Topology};
@@ -34,16 +36,16 @@ use super::net::Net;
 use super::node::{EndId, Running, SimNode};
 use super::queue::Queue;
 use super::report::{Counts, Phase};
-use super::ring::RingWatch;
+use super::ring::RingChecker;
+use super::signalling::RoutedOffer;
 use super::tiny::Tiny;
 use super::trace::Trace;
-use super::weather::Weather;
 
 /// One incarnation of a node: the process between a start and the next stop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Life {
+pub(super) struct Incarnation {
     pub(super) node: usize,
-    pub(super) life: u32,
+    pub(super) incarnation: u32,
 }
 
 /// A scheduled event.
@@ -58,81 +60,81 @@ pub(super) enum Event {
     /// The transport closes at one end.
     TransportOver(EndId, &'static str),
     /// A transport timeout fires, if the path is still blocked.
-    Silent(EndId),
+    TransportTimeout(EndId),
     /// A peer's timer fires.
-    WakeNode(Life),
+    WakeNode(Incarnation),
     /// A node checks whether its wall clock has stepped.
     ReadClock(usize),
     /// A verification job completes.
-    Verified(Life, VerifyTicket),
+    Verified(Incarnation, VerifyTicket),
     /// A write to the record store completes.
-    Written(Life),
+    Written(Incarnation),
     /// The application takes a message.
-    Take(Life, Class),
+    Take(Incarnation, Class),
     /// A node starts.
     Start(usize),
     /// A leaving node checks whether it can exit.
-    Stop(Life),
+    Stop(Incarnation),
     /// A node dials another.
-    Dial(Life, usize),
+    Dial(Incarnation, usize),
     /// A dial fails.
-    DialFails(Life, LinkId, usize),
+    DialFails(Incarnation, LinkId, usize),
     /// A node creates an offer to route over the ring.
-    Connect(Life, Did),
+    Connect(Incarnation, Did),
     /// A node handles an offer that was routed over the ring.
-    Carried(Life, Box<Carried>),
+    RoutedOfferArrives(Incarnation, Box<RoutedOffer>),
     /// After simultaneous offers, a node checks for the winning link until this deadline.
-    Crossed(Life, Did, u64),
+    Crossed(Incarnation, Did, u64),
     /// A leaving node closes its links.
-    EndLinks(Life),
+    EndLinks(Incarnation),
     /// A hostile node acts.
     Act(usize),
     /// A hostile node stops withholding credit.
-    Unmute(Life),
+    Unmute(Incarnation),
     /// An offer arrives.
-    Offered(Box<Offered>),
+    OfferArrives(Box<OfferInFlight>),
     /// An answer arrives.
-    Answered(Box<Answered>),
+    AnswerArrives(Box<AnswerInFlight>),
     /// A node's application sends.
     Load(usize),
     /// A node's application sends mail.
     Mail(usize),
     /// A node's mail worker runs.
-    Kept(Life),
+    RunMailWorker(Incarnation),
     /// The application takes a mail.
-    TakeMail(Life, TransactionDigest),
+    TakeMail(Incarnation, TransactionDigest),
     /// The users of a group act.
     Group(usize),
     /// A node's group worker runs.
-    Keeper(Life),
+    RunGroupWorker(Incarnation),
     /// A group worker's timer fires.
-    KeeperDue(Life),
+    GroupWorkerTimer(Incarnation),
     /// A node's application performs a reference operation.
     Reference(usize),
     /// A commit to the reference store completes.
-    Committed(Life),
+    Committed(Incarnation),
     /// A node replaces a message that failed through congestion.
     SendAgain(SentAgain),
     /// Signed bytes are offered again, by this node.
-    Again(usize, Bytes),
+    OfferAgain(usize, Bytes),
     /// A step of the delivery workload.
-    Delivery(Life, Step),
+    Delivery(Incarnation, Step),
     /// The conditions of the delivery workload change.
     Condition(Change),
     /// All nodes are switched off for months.
     Outage,
     /// An event of the fault schedule.
-    Weather(Weather),
+    Fault(FaultEvent),
     /// The periodic checks run.
-    Look,
+    PeriodicCheck,
     /// A simulated minute ends.
     Minute,
 }
 
 /// An offer in flight.
 #[derive(Debug)]
-pub(super) struct Offered {
-    pub(super) from: Life,
+pub(super) struct OfferInFlight {
+    pub(super) from: Incarnation,
     pub(super) to: usize,
     pub(super) id: LinkId,
     pub(super) offer: Offer,
@@ -140,8 +142,8 @@ pub(super) struct Offered {
 
 /// An answer in flight.
 #[derive(Debug)]
-pub(super) struct Answered {
-    pub(super) to: Life,
+pub(super) struct AnswerInFlight {
+    pub(super) to: Incarnation,
     pub(super) from: usize,
     pub(super) id: LinkId,
     pub(super) link: usize,
@@ -159,7 +161,7 @@ pub(super) struct World<'t> {
     pub(super) skipped_ms: u64,
     pub(super) queue: Queue<Event>,
     /// The PRNG of nodes, paths and workloads.
-    pub(super) chance: Seeded,
+    pub(super) rng: Seeded,
     pub(super) nodes: Vec<SimNode>,
     pub(super) by_did: BTreeMap<Did, usize>,
     /// Shared by all nodes, so that each signature on a frame is verified at most once.
@@ -173,17 +175,17 @@ pub(super) struct World<'t> {
     /// unchanged.
     pub(super) lies: BTreeMap<TransactionDigest, Option<Transaction>>,
     /// Mail that each hostile node has intercepted.
-    pub(super) seized: BTreeMap<usize, Seized>,
+    pub(super) intercepted: BTreeMap<usize, Intercepted>,
     /// The state of each hostile group host.
-    pub(super) liars: BTreeMap<usize, Liar>,
+    pub(super) hostile_hosts: BTreeMap<usize, HostileHost>,
     /// Mail, by its digest.
     pub(super) mails: BTreeMap<TransactionDigest, Signed>,
     pub(super) groups: Vec<SimGroup>,
-    pub(super) group_watch: GroupWatch,
+    pub(super) group_checker: GroupChecker,
     pub(super) delivery: Workload,
     pub(super) tiny: Option<Tiny>,
     pub(super) checks: Checks,
-    pub(super) ring_watch: RingWatch,
+    pub(super) ring_checker: RingChecker,
     pub(super) trace: Trace<'t>,
     pub(super) applications: Applications<'t>,
     pub(super) counts: Counts,
@@ -211,18 +213,18 @@ pub(super) struct World<'t> {
 
 impl<'t> World<'t> {
     pub(super) fn new(config: SimConfig, trace: Trace<'t>) -> Self {
-        let mut chance = Seeded::new(config.seed);
+        let mut rng = Seeded::new(config.seed);
         let forgetful = config.broken == Some(Broken::ForgetfulDisk);
         let signatures = SignatureCache::default();
-        let drawn = (0..config.nodes)
-            .map(|number| SimNode::new(number, forgetful, &signatures, &mut chance));
+        let drawn =
+            (0..config.nodes).map(|number| SimNode::new(number, forgetful, &signatures, &mut rng));
         let nodes: Vec<_> = drawn.flatten().collect();
         let by_did = nodes.iter().map(|node| (node.did, node.number)).collect();
         Self {
             now_ms: 0,
             skipped_ms: 0,
-            queue: Queue::new(chance.next_u64()),
-            net: Net::new(chance.next_u64()),
+            queue: Queue::new(rng.next_u64()),
+            net: Net::new(rng.next_u64()),
             nodes,
             by_did,
             signatures,
@@ -231,18 +233,18 @@ impl<'t> World<'t> {
             checks: Checks::new(
                 config.topology == Topology::Ring,
                 config.has_mail(),
-                config.has_keepers(),
+                config.has_storage_workers(),
             ),
             hostile: BTreeSet::new(),
-            seized: BTreeMap::new(),
-            liars: BTreeMap::new(),
+            intercepted: BTreeMap::new(),
+            hostile_hosts: BTreeMap::new(),
             lies: BTreeMap::new(),
             mails: BTreeMap::new(),
             groups: Vec::new(),
-            group_watch: GroupWatch::default(),
+            group_checker: GroupChecker::default(),
             delivery: Workload::default(),
             tiny: None,
-            ring_watch: RingWatch::default(),
+            ring_checker: RingChecker::default(),
             trace,
             applications: Applications::default(),
             counts: Counts::default(),
@@ -258,7 +260,7 @@ impl<'t> World<'t> {
             dirty_nodes: BTreeSet::new(),
             dirty_ends: BTreeSet::new(),
             held_back: BTreeMap::new(),
-            chance,
+            rng,
             config,
         }
     }
@@ -284,19 +286,19 @@ impl<'t> World<'t> {
 
     pub(super) fn begin(&mut self) {
         for number in 0..self.nodes.len() {
-            let at_ms = self.chance.below(2_000);
+            let at_ms = self.rng.below(2_000);
             self.queue.push(at_ms, Event::Start(number));
             self.want(number);
             self.load_later(number);
             self.mail_later(number);
             self.references_later(number);
         }
-        self.begin_weather();
+        self.begin_fault_schedule();
         self.begin_hostility();
         self.begin_groups();
         self.begin_conditions();
         self.after(60_000, Event::Minute);
-        self.after(LOOK_MS, Event::Look);
+        self.after(CHECK_EVERY_MS, Event::PeriodicCheck);
     }
 
     pub(super) fn happen(&mut self, event: Event) {
@@ -305,42 +307,44 @@ impl<'t> World<'t> {
             Event::OpenChannel(end, class) => self.open_channel(end, class),
             Event::WakeEnd(end) => self.wake_end(end),
             Event::TransportOver(end, words) => self.transport_over(end, words),
-            Event::Silent(end) => self.silent(end),
-            Event::WakeNode(life) => self.wake_node(life),
+            Event::TransportTimeout(end) => self.silent(end),
+            Event::WakeNode(incarnation) => self.wake_node(incarnation),
             Event::ReadClock(node) => {
                 self.read_clock(node);
             }
-            Event::Verified(life, ticket) => self.verified(life, ticket),
-            Event::Written(life) => self.written(life),
-            Event::Take(life, class) => self.take(life, class),
+            Event::Verified(incarnation, ticket) => self.verified(incarnation, ticket),
+            Event::Written(incarnation) => self.written(incarnation),
+            Event::Take(incarnation, class) => self.take(incarnation, class),
             Event::Start(node) => self.start(node),
-            Event::Stop(life) => self.stop(life),
-            Event::Dial(life, to) => self.dial(life, to),
-            Event::DialFails(life, id, to) => self.dial_fails(life, id, to),
-            Event::Connect(life, peer) => self.connect(life, peer),
-            Event::Carried(life, carried) => self.carried(life, *carried),
-            Event::Crossed(life, peer, until_ms) => self.crossed(life, peer, until_ms),
-            Event::EndLinks(life) => self.end_links(life),
+            Event::Stop(incarnation) => self.stop(incarnation),
+            Event::Dial(incarnation, to) => self.dial(incarnation, to),
+            Event::DialFails(incarnation, id, to) => self.dial_fails(incarnation, id, to),
+            Event::Connect(incarnation, peer) => self.connect(incarnation, peer),
+            Event::RoutedOfferArrives(incarnation, carried) => self.carried(incarnation, *carried),
+            Event::Crossed(incarnation, peer, until_ms) => {
+                self.crossed(incarnation, peer, until_ms)
+            }
+            Event::EndLinks(incarnation) => self.end_links(incarnation),
             Event::Act(node) => self.act(node),
-            Event::Unmute(life) => self.unmute(life),
-            Event::Offered(offered) => self.offered(*offered),
-            Event::Answered(answered) => self.answered(*answered),
+            Event::Unmute(incarnation) => self.unmute(incarnation),
+            Event::OfferArrives(offered) => self.offered(*offered),
+            Event::AnswerArrives(answered) => self.answered(*answered),
             Event::Load(node) => self.load(node),
             Event::Mail(node) => self.send_mail(node),
-            Event::Kept(life) => self.kept(life),
-            Event::TakeMail(life, digest) => self.take_mail(life, digest),
+            Event::RunMailWorker(incarnation) => self.run_mail_worker(incarnation),
+            Event::TakeMail(incarnation, digest) => self.take_mail(incarnation, digest),
             Event::Group(number) => self.group_step(number),
-            Event::Keeper(life) => self.run_group_worker(life),
-            Event::KeeperDue(life) => self.group_timer_fired(life),
+            Event::RunGroupWorker(incarnation) => self.run_group_worker(incarnation),
+            Event::GroupWorkerTimer(incarnation) => self.group_timer_fired(incarnation),
             Event::Reference(node) => self.use_references(node),
-            Event::Committed(life) => self.committed(life),
+            Event::Committed(incarnation) => self.committed(incarnation),
             Event::SendAgain(again) => self.send_again(again),
-            Event::Again(carrier, signed) => self.again(carrier, &signed),
-            Event::Delivery(life, step) => self.delivery_step(life, step),
+            Event::OfferAgain(carrier, signed) => self.again(carrier, &signed),
+            Event::Delivery(incarnation, step) => self.delivery_step(incarnation, step),
             Event::Condition(change) => self.change_conditions(change),
-            Event::Weather(weather) => self.weather(weather),
+            Event::Fault(fault_event) => self.handle_fault_event(fault_event),
             Event::Outage => self.outage(),
-            Event::Look => self.look(),
+            Event::PeriodicCheck => self.run_periodic_checks(),
             Event::Minute => {}
         }
     }
@@ -366,17 +370,17 @@ impl<'t> World<'t> {
 
     /// A random number from `low` to `high`, inclusive.
     pub(super) fn between(&mut self, low: u64, high: u64) -> u64 {
-        low + self.chance.below(high.saturating_sub(low) + 1)
+        low + self.rng.below(high.saturating_sub(low) + 1)
     }
 
     /// Returns true with a probability of `permille` in 1,000.
     pub(super) fn permille(&mut self, permille: u64) -> bool {
-        self.chance.below(1_000) < permille
+        self.rng.below(1_000) < permille
     }
 
     /// A random index below `count`.
     pub(super) fn any_of(&mut self, count: usize) -> usize {
-        let drawn = self.chance.below(count.try_into().unwrap_or(1).max(1));
+        let drawn = self.rng.below(count.try_into().unwrap_or(1).max(1));
         usize::try_from(drawn).unwrap_or_default()
     }
 
@@ -407,31 +411,33 @@ impl<'t> World<'t> {
     }
 
     /// The node's process, if this incarnation is still running.
-    pub(super) fn living(&mut self, life: Life) -> Option<&mut Running> {
-        let node = self.nodes.get_mut(life.node)?;
-        node.running.as_mut().filter(|_| node.life == life.life)
+    pub(super) fn process_of(&mut self, incarnation: Incarnation) -> Option<&mut Running> {
+        let node = self.nodes.get_mut(incarnation.node)?;
+        node.running
+            .as_mut()
+            .filter(|_| node.incarnation == incarnation.incarnation)
     }
 
     /// The node's current incarnation.
-    pub(super) fn life(&self, node: usize) -> Life {
-        let life = self.nodes.get(node).map_or(0, |node| node.life);
-        Life { node, life }
+    pub(super) fn incarnation(&self, node: usize) -> Incarnation {
+        let incarnation = self.nodes.get(node).map_or(0, |node| node.incarnation);
+        Incarnation { node, incarnation }
     }
 
-    pub(super) fn see(&mut self, seen: &Seen<'_>) {
-        self.checks.see(self.now_ms, seen);
+    pub(super) fn check(&mut self, observation: &Observation<'_>) {
+        self.checks.check(self.now_ms, observation);
     }
 
-    pub(super) fn broke(&mut self, law: &'static str, words: String) {
+    pub(super) fn record_violation(&mut self, law: &'static str, words: String) {
         self.trace
             .note(self.now_ms, &[b"violation", law.as_bytes()], || {
                 format!("VIOLATION of {law}: {words}")
             });
-        self.checks.broke(law, self.now_ms, words);
+        self.checks.record_violation(law, self.now_ms, words);
     }
 
-    fn look(&mut self) {
-        self.after(LOOK_MS, Event::Look);
+    fn run_periodic_checks(&mut self) {
+        self.after(CHECK_EVERY_MS, Event::PeriodicCheck);
         let mut found = Vec::new();
         for node in &self.nodes {
             let Some(running) = &node.running else {
@@ -440,7 +446,7 @@ impl<'t> World<'t> {
             let waiting = [0, 1, 2, 3]
                 .map(|class: usize| running.waiting.get(class).map_or(0, |it| it.len()));
             let (jobs, links) = (running.jobs.len(), running.links.len());
-            if let Err(words) = of_node(&running.host, jobs, waiting, links) {
+            if let Err(words) = check_node_bounds(&running.host, jobs, waiting, links) {
                 found.push(format!("node {}: {words}", node.number));
             }
             if let Some(Err(words)) = running.groups.as_ref().map(GroupWorker::check_bounds) {
@@ -449,35 +455,35 @@ impl<'t> World<'t> {
             if running.host.engine().forks().next().is_some() {
                 let number = node.number;
                 self.checks
-                    .see(self.now_ms, &Seen::Evidence { node: number });
+                    .check(self.now_ms, &Observation::Evidence { node: number });
             }
         }
         for link in self.links.values() {
             for end in link.ends.iter().flatten() {
                 let (status, held_bytes) = (end.session.status(), end.session.held_bytes());
-                if let Err(words) = of_session(&status, held_bytes) {
+                if let Err(words) = check_session_bounds(&status, held_bytes) {
                     found.push(format!("a link of nodes {:?}: {words}", link.nodes));
                 }
             }
         }
         for words in found {
-            self.broke("bounds", words);
+            self.record_violation("bounds", words);
         }
         self.rotate();
-        self.look_at_ring();
-        self.look_at_healing();
-        self.look_at_deliveries();
+        self.check_ring();
+        self.check_healing();
+        self.check_deliveries();
     }
 
     fn rotate(&mut self) {
         for node in &mut self.nodes {
-            node.rotate(self.now_ms, &mut self.chance);
+            node.rotate(self.now_ms, &mut self.rng);
         }
     }
 }
 
 /// The interval of the periodic checks.
-pub(super) const LOOK_MS: u64 = 5_000;
+pub(super) const CHECK_EVERY_MS: u64 = 5_000;
 
 #[cfg(test)]
 mod tests {

@@ -24,7 +24,7 @@ const SLOT_MAX: u64 = (SLOT_FLOOR + SLOT_POOL) as u64;
 
 /// Reports the first table of a node that exceeds its limit. `jobs` counts frames in verification, and
 /// `waiting` counts messages queued for the application, by class.
-pub(crate) fn of_node(
+pub(crate) fn check_node_bounds(
     peer: &Peer,
     jobs: usize,
     waiting: [usize; 4],
@@ -58,7 +58,7 @@ pub(crate) fn of_node(
 }
 
 /// Reports the first table of a group worker that exceeds its limit.
-pub(crate) fn of_groups(numbers: &GroupNumbers) -> Result<(), String> {
+pub(crate) fn check_group_bounds(numbers: &GroupNumbers) -> Result<(), String> {
     let tables = [
         ("lines of groups", numbers.lines, LINES_MAX),
         (
@@ -75,7 +75,7 @@ pub(crate) fn of_groups(numbers: &GroupNumbers) -> Result<(), String> {
 }
 
 /// Checks the round limit of one reconciliation, which holds however the host answers.
-pub(crate) fn of_rounds(rounds: u32) -> Result<(), String> {
+pub(crate) fn check_round_bound(rounds: u32) -> Result<(), String> {
     match rounds <= ROUNDS_MAX {
         true => Ok(()),
         false => Err(format!(
@@ -85,7 +85,7 @@ pub(crate) fn of_rounds(rounds: u32) -> Result<(), String> {
 }
 
 /// Reports the first table of a session that exceeds its limit.
-pub(crate) fn of_session(status: &SessionStatus, held_bytes: u64) -> Result<(), String> {
+pub(crate) fn check_session_bounds(status: &SessionStatus, held_bytes: u64) -> Result<(), String> {
     let mut queued = 0;
     for (class, lane) in status.lanes.each() {
         queued += lane.queued;

@@ -9,7 +9,7 @@ use overlane_core::replay::Refusal::Fenced;
 use overlane_core::{Did, TransactionDigest};
 use overlane_peer::Refusal;
 
-use super::{Checker, Seen, Signed};
+use super::{Checker, Observation, Signed};
 
 #[derive(Default)]
 pub(super) struct Delivery {
@@ -18,7 +18,7 @@ pub(super) struct Delivery {
     /// Messages that were dispatched before their sender reported them as signed.
     early: BTreeSet<TransactionDigest>,
     /// How many transactions each destination has refused since healing because its queue was full.
-    turned_away: BTreeMap<Did, usize>,
+    queue_full_refusals: BTreeMap<Did, usize>,
 }
 
 impl Delivery {
@@ -27,17 +27,17 @@ impl Delivery {
     }
 
     /// Excuses a message whose sender was notified of a transient failure. Returns whether it was due.
-    pub(super) fn told(&mut self, digest: TransactionDigest) -> bool {
+    pub(super) fn excuse(&mut self, digest: TransactionDigest) -> bool {
         self.due.remove(&digest).is_some()
     }
 
-    pub(super) fn turned_away(&mut self, by: Did) {
-        *self.turned_away.entry(by).or_default() += usize::from(self.healed_ms.is_some());
+    pub(super) fn record_queue_full(&mut self, by: Did) {
+        *self.queue_full_refusals.entry(by).or_default() += usize::from(self.healed_ms.is_some());
     }
 
     /// The messages that are due, less one for each refusal by their destination.
     fn missing(&self) -> impl Iterator<Item = &Signed> {
-        let mut refusals = self.turned_away.clone();
+        let mut refusals = self.queue_full_refusals.clone();
         self.due.values().filter(move |it| {
             let left = refusals.entry(it.stream.destination).or_default();
             let unexplained = *left == 0;
@@ -56,18 +56,18 @@ impl Checker for Delivery {
         "delivery after healing"
     }
 
-    fn see(&mut self, at_ms: u64, seen: &Seen<'_>) -> Result<(), String> {
+    fn check(&mut self, at_ms: u64, observation: &Observation<'_>) -> Result<(), String> {
         if self.healed_ms.is_none_or(|healed_ms| at_ms < healed_ms) {
             return Ok(());
         }
-        match *seen {
-            Seen::Receipt(signed) if !self.early.remove(&signed.digest) => {
+        match *observation {
+            Observation::Receipt(signed) if !self.early.remove(&signed.digest) => {
                 self.due.insert(signed.digest, signed);
             }
-            Seen::Dispatched { signed, .. } if self.due.remove(&signed.digest).is_none() => {
+            Observation::Dispatched { signed, .. } if self.due.remove(&signed.digest).is_none() => {
                 self.early.insert(signed.digest);
             }
-            Seen::Refused {
+            Observation::Refused {
                 refusal:
                     Refusal::Replay(Fenced {
                         stream, sequence, ..

@@ -27,7 +27,7 @@ const REMOVED: &str = "who was removed reads nothing later";
 const AUTHORS: &str = "a post is its author's";
 
 /// The name of a violated invariant, and a description.
-type Broke = (&'static str, String);
+type Failure = (&'static str, String);
 
 /// A post as an application reads it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -79,11 +79,11 @@ struct Group {
 
 /// The checker of all groups, indexed in creation order.
 #[derive(Debug, Default)]
-pub(crate) struct GroupWatch {
+pub(crate) struct GroupChecker {
     groups: BTreeMap<usize, Group>,
 }
 
-impl GroupWatch {
+impl GroupChecker {
     /// Records a post as durable at `written_ms` on its author's clock. Posts by the removed member are
     /// ignored, because every node may refuse them.
     pub(crate) fn posted(
@@ -112,7 +112,7 @@ impl GroupWatch {
     }
 
     /// Marks the group's host as hostile during the fault phase.
-    pub(crate) fn is_hosted_by_a_liar(&mut self, group: usize) {
+    pub(crate) fn set_hostile_host(&mut self, group: usize) {
         self.groups.entry(group).or_default().liar = true;
     }
 
@@ -135,7 +135,7 @@ impl GroupWatch {
     ///
     /// # Errors
     /// The node has reported it before.
-    pub(crate) fn kept(&mut self, group: usize, by: Did, id: EnvelopeId) -> Result<(), Broke> {
+    pub(crate) fn kept(&mut self, group: usize, by: Did, id: EnvelopeId) -> Result<(), Failure> {
         let number = group;
         match self.groups.entry(group).or_default().kept.insert((by, id)) {
             true => Ok(()),
@@ -155,7 +155,7 @@ impl GroupWatch {
         number: usize,
         by: Did,
         members: &BTreeSet<Did>,
-    ) -> Result<(), Broke> {
+    ) -> Result<(), Failure> {
         let Some((group, reader)) = self.groups.get(&number).and_then(|it| {
             let reader = it.readers.get(&by)?;
             Some((it, reader))
@@ -203,7 +203,7 @@ impl GroupWatch {
         by: Did,
         posts: Vec<Read>,
         follows: Option<Did>,
-    ) -> Result<(), Broke> {
+    ) -> Result<(), Failure> {
         let number = group;
         let group = self.groups.entry(group).or_default();
         let mut names = BTreeSet::new();
@@ -283,7 +283,7 @@ impl GroupWatch {
     }
 
     /// The invariant that a missing post violates.
-    pub(crate) const fn law_of_lacks() -> &'static str {
+    pub(crate) const fn completeness_invariant() -> &'static str {
         EVERY
     }
 }
@@ -309,7 +309,7 @@ mod tests {
     /// `dated_ms`.
     fn lacks(dated_ms: u64, host: &[u8], member: &[u8]) -> Option<String> {
         let (author, other) = (Did([1; 20]), Did([2; 20]));
-        let mut watch = GroupWatch::default();
+        let mut watch = GroupChecker::default();
         let posts = [(1, WALL_MS), (2, dated_ms), (3, WALL_MS)];
         for (id, written_ms) in posts {
             let name = overlane_recon::Id([id; 32]);

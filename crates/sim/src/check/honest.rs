@@ -17,7 +17,7 @@ use overlane_core::{Class, Coded, StreamKey, TransactionDigest, replay};
 use overlane_peer::Refusal;
 
 use super::order::Path;
-use super::{Checker, Map, Seen, Set, Signed};
+use super::{Checker, Map, Observation, Set, Signed};
 
 #[derive(Default)]
 pub(super) struct Honest {
@@ -33,7 +33,7 @@ pub(super) struct Honest {
     /// Whether nodes forward messages.
     routes: bool,
     /// Whether nodes exchange mail or group protocol messages.
-    keepers: bool,
+    storage_workers: bool,
 }
 
 /// The faults that a refusing node has experienced.
@@ -41,16 +41,16 @@ pub(super) struct Honest {
 struct Circumstances {
     wrong_clock: bool,
     store_failed: bool,
-    earlier_life: bool,
+    restarted: bool,
     restored: bool,
     gave_up: usize,
 }
 
 impl Honest {
-    pub(super) fn new(routes: bool, keepers: bool) -> Self {
+    pub(super) fn new(routes: bool, storage_workers: bool) -> Self {
         Self {
             routes,
-            keepers,
+            storage_workers,
             ..Self::default()
         }
     }
@@ -92,18 +92,18 @@ impl Honest {
         let highest = self.again.get(&stream).and_then(BTreeSet::last);
         let window = u64::try_from(WINDOW_SLOTS).unwrap_or(u64::MAX);
         highest.is_some_and(|&highest| highest >= sequence.saturating_add(window))
-            || self.took_another_way(stream, sequence)
+            || self.took_another_route(stream, sequence)
     }
 
     /// Whether a message at least a window ahead of this sequence took a different route.
-    fn took_another_way(&self, stream: StreamKey, sequence: u64) -> bool {
+    fn took_another_route(&self, stream: StreamKey, sequence: u64) -> bool {
         let window = u64::try_from(WINDOW_SLOTS).unwrap_or(u64::MAX);
         let paths = self.paths.get(&stream);
         let path_of = |sequence| paths.and_then(|paths| paths.get(&sequence));
         let own = path_of(sequence);
         let from = sequence.saturating_add(window);
         let kept = matches!(stream.class, Class::Storage | Class::Application);
-        if stream.class == Class::Control || self.keepers && kept {
+        if stream.class == Class::Control || self.storage_workers && kept {
             // Ring, mail and group messages are not dispatched, so their arrival is not observed.
             let mut above = paths.into_iter().flat_map(|paths| paths.range(from..));
             return above.any(|(_, path)| Some(path) != own);
@@ -118,7 +118,7 @@ impl Honest {
         let Circumstances {
             wrong_clock,
             store_failed,
-            earlier_life,
+            restarted,
             restored,
             gave_up,
         } = at;
@@ -141,9 +141,9 @@ impl Honest {
             // after healing. Without a ring, nodes send only directly.
             Refusal::Route { .. } => !self.routes,
             // Legitimate for a request that timed out long ago, or came from an earlier incarnation.
-            Refusal::Ring(RingRefusal::Unasked { .. }) => !earlier_life && gave_up <= LATE_MAX,
+            Refusal::Ring(RingRefusal::Unasked { .. }) => !restarted && gave_up <= LATE_MAX,
             // Legitimate for a message of an earlier incarnation, or when two relays each report a copy.
-            Refusal::UnknownReport { .. } => !earlier_life && self.again.is_empty(),
+            Refusal::UnknownReport { .. } => !restarted && self.again.is_empty(),
             Refusal::Verify(VerifyError::Life { .. } | VerifyError::Delegation { .. }) => {
                 !wrong_clock
             }
@@ -161,20 +161,22 @@ impl Checker for Honest {
         "no honest refusal"
     }
 
-    fn see(&mut self, _: u64, seen: &Seen<'_>) -> Result<(), String> {
-        match seen {
-            Seen::OnTheWire { signed, link, .. } => {
+    fn check(&mut self, _: u64, observation: &Observation<'_>) -> Result<(), String> {
+        match observation {
+            Observation::OnTheWire { signed, link, .. } => {
                 self.note_signed(*signed);
                 let paths = self.paths.entry(signed.stream).or_default();
                 let path = paths.entry(signed.sequence).or_default();
                 *path = path.then(*link);
             }
-            Seen::Dispatched { signed, .. } => {
+            Observation::Dispatched { signed, .. } => {
                 let arrived = self.arrived.entry(signed.stream).or_default();
                 arrived.insert(signed.sequence);
             }
-            Seen::Receipt(signed) | Seen::Presigned(signed) => self.note_signed(*signed),
-            Seen::OfferedAgain(digest) => match self.named(digest) {
+            Observation::Receipt(signed) | Observation::Presigned(signed) => {
+                self.note_signed(*signed)
+            }
+            Observation::OfferedAgain(digest) => match self.named(digest) {
                 Some((stream, sequence)) => {
                     self.again.entry(stream).or_default().insert(sequence);
                 }
@@ -182,21 +184,21 @@ impl Checker for Honest {
                     self.early.insert(*digest);
                 }
             },
-            Seen::Refused {
+            Observation::Refused {
                 node,
                 peer,
                 class,
                 refusal,
                 wrong_clock,
                 store_failed,
-                earlier_life,
+                restarted,
                 restored,
                 gave_up,
             } => {
                 let at = Circumstances {
                     wrong_clock: *wrong_clock,
                     store_failed: *store_failed,
-                    earlier_life: *earlier_life,
+                    restarted: *restarted,
                     restored: *restored,
                     gave_up: *gave_up,
                 };
@@ -208,10 +210,10 @@ impl Checker for Honest {
                     refusal.code()
                 ));
             }
-            Seen::PeerBlamed { node, words } => {
+            Observation::PeerBlamed { node, words } => {
                 return Err(format!("node {node} blamed an honest peer: {words}"));
             }
-            Seen::Evidence { node } => {
+            Observation::Evidence { node } => {
                 return Err(format!("node {node} holds evidence against an honest node"));
             }
         }
@@ -226,27 +228,27 @@ mod tests {
     use super::*;
 
     /// The verdict on a replay refusal of `signed`, after the given observations.
-    fn judged(seen: &[Seen<'_>], signed: Signed) -> Result<(), String> {
+    fn judged(observation: &[Observation<'_>], signed: Signed) -> Result<(), String> {
         let mut honest = Honest::new(true, true);
-        for seen in seen {
-            honest.see(1, seen)?;
+        for observation in observation {
+            honest.check(1, observation)?;
         }
         let refusal = Refusal::Replay(replay::Refusal::Replay {
             stream: signed.stream,
             sequence: signed.sequence,
         });
-        let refused = Seen::Refused {
+        let refused = Observation::Refused {
             node: 1,
             peer: signed.stream.origin,
             class: signed.stream.class,
             refusal: &refusal,
             wrong_clock: false,
             store_failed: false,
-            earlier_life: false,
+            restarted: false,
             restored: false,
             gave_up: 0,
         };
-        honest.see(2, &refused)
+        honest.check(2, &refused)
     }
 
     /// Mail that its sender holds is on no link until it is fetched. When the link returns, the
@@ -264,15 +266,15 @@ mod tests {
             digest: TransactionDigest([3; 32]),
         };
         let (held, again) = (
-            || Seen::Receipt(signed),
-            || Seen::OfferedAgain(signed.digest),
+            || Observation::Receipt(signed),
+            || Observation::OfferedAgain(signed.digest),
         );
-        let handed = Seen::Dispatched { node: 1, signed };
+        let handed = Observation::Dispatched { node: 1, signed };
         assert_eq!(judged(&[held(), handed, again()], signed), Ok(()));
         assert_eq!(judged(&[again(), held()], signed), Ok(()));
         // Without a second offer, there is no duplicate to refuse.
         assert!(judged(&[held()], signed).is_err());
-        let other = Seen::OfferedAgain(TransactionDigest([4; 32]));
+        let other = Observation::OfferedAgain(TransactionDigest([4; 32]));
         assert!(judged(&[other, held()], signed).is_err());
     }
 }

@@ -14,7 +14,7 @@ use overlane_core::mail::MAIL_LIFE_DEFAULT_MS;
 use overlane_core::{Class, Did, StreamKey, TransactionDigest};
 use overlane_relay::inbox::bounds::INBOX_MAILS;
 
-use super::Seen;
+use super::Observation;
 use super::queues::DOWNTIME_TRUSTED_MS;
 
 /// Violated when mail that holders acknowledged disappears without being taken.
@@ -27,14 +27,14 @@ const AHEAD_MAX_MS: u64 = 5_000;
 
 /// A mail in a store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Kept {
+pub(crate) struct StoredMail {
     /// The recipient.
     pub(crate) owner: Did,
     /// The expiry time, on the holder's clock.
     pub(crate) until_ms: u64,
 }
 
-impl Kept {
+impl StoredMail {
     /// Whether its date has really passed, or is one that no correct clock can have given it.
     fn may_expire(&self, true_ms: u64) -> bool {
         let latest_ms = true_ms + MAIL_LIFE_DEFAULT_MS + CLOCK_SKEW_MS;
@@ -55,21 +55,21 @@ pub(crate) enum Start {
 
 /// A snapshot of a node's mail store.
 #[derive(Debug)]
-pub(crate) struct Stored {
+pub(crate) struct StoreSnapshot {
     pub(crate) node: Did,
-    pub(crate) mails: BTreeMap<TransactionDigest, Kept>,
+    pub(crate) mails: BTreeMap<TransactionDigest, StoredMail>,
     /// What a correct wall clock shows.
     pub(crate) true_ms: u64,
     pub(crate) start: Start,
 }
 
 /// The name of a violated invariant, and a description.
-type Broke = (&'static str, String);
+type Failure = (&'static str, String);
 
 /// The result of inspecting a store.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Looked {
-    pub(crate) broke: Vec<Broke>,
+pub(crate) struct Inspection {
+    pub(crate) failures: Vec<Failure>,
     pub(crate) handed_on: u64,
     pub(crate) let_go: u64,
 }
@@ -81,47 +81,51 @@ struct Views(VecDeque<(u64, Vec<Did>)>);
 
 impl Views {
     /// Adds a view, and drops those superseded before the second-last inspection.
-    fn set(&mut self, looks: u64, chain: &[Did]) {
+    fn set(&mut self, inspections: u64, chain: &[Did]) {
         if self.0.back().is_none_or(|last| last.1 != chain) {
-            self.0.push_back((looks, chain.to_vec()));
+            self.0.push_back((inspections, chain.to_vec()));
         }
-        while self.0.get(1).is_some_and(|next| is_past(next.0, looks)) {
+        while self
+            .0
+            .get(1)
+            .is_some_and(|next| is_past(next.0, inspections))
+        {
             self.0.pop_front();
         }
     }
 
     /// The views in force since the second-last inspection, newest first.
-    fn in_force(&self, looks: u64) -> impl Iterator<Item = &[Did]> {
+    fn in_force(&self, inspections: u64) -> impl Iterator<Item = &[Did]> {
         let next = self.0.iter().skip(1);
-        let over = next.take_while(|next| is_past(next.0, looks)).count();
+        let over = next.take_while(|next| is_past(next.0, inspections)).count();
         self.0.iter().skip(over).rev().map(|it| it.1.as_slice())
     }
 }
 
 /// Whether an event at inspection count `came` preceded the second-last inspection.
-fn is_past(came: u64, looks: u64) -> bool {
-    came.saturating_add(1) < looks
+fn is_past(came: u64, inspections: u64) -> bool {
+    came.saturating_add(1) < inspections
 }
 
 /// The mail checker, with the externally observed state of all mail.
 #[derive(Default)]
-pub(crate) struct Mails {
+pub(crate) struct MailChecker {
     /// The true time of the latest inspection.
     true_ms: u64,
     hostile: BTreeSet<Did>,
-    stores: BTreeMap<Did, BTreeMap<TransactionDigest, Kept>>,
+    stores: BTreeMap<Did, BTreeMap<TransactionDigest, StoredMail>>,
     /// Inbox capacities in mails, for nodes that do not use the default.
     capacities: BTreeMap<Did, u64>,
     /// Every mail that each node has ever stored.
     ever: BTreeSet<(Did, TransactionDigest)>,
     /// Every mail that any node has ever stored.
-    seen: BTreeSet<TransactionDigest>,
+    ever_stored: BTreeSet<TransactionDigest>,
     /// Mail that some holder deleted through expiry or eviction.
     over: BTreeSet<TransactionDigest>,
     /// Keyed by observing node and inbox owner.
     chains: BTreeMap<(Did, Did), Views>,
     /// The number of inspections of each node's store.
-    looks: BTreeMap<Did, u64>,
+    inspections: BTreeMap<Did, u64>,
     /// Mail that its recipient's application may already have.
     gone: BTreeSet<TransactionDigest>,
     /// Mail that an application deliberately leaves untaken.
@@ -132,7 +136,7 @@ pub(crate) struct Mails {
     near: BTreeMap<Did, BTreeSet<TransactionDigest>>,
 }
 
-impl Mails {
+impl MailChecker {
     /// Exempts these nodes from the invariants.
     pub(crate) fn hostile(&mut self, hostile: BTreeSet<Did>) {
         self.hostile = hostile;
@@ -147,15 +151,17 @@ impl Mails {
         self.ahead.contains(digest)
     }
 
-    pub(crate) fn see(&mut self, seen: &Seen<'_>) {
-        match *seen {
-            Seen::OnTheWire { signed, relay, .. } if signed.stream.class == Class::Application => {
+    pub(crate) fn check(&mut self, observation: &Observation<'_>) {
+        match *observation {
+            Observation::OnTheWire { signed, relay, .. }
+                if signed.stream.class == Class::Application =>
+            {
                 let to = signed.stream.destination;
                 if relay.next_hop == to {
                     self.near.entry(to).or_default().insert(signed.digest);
                 }
             }
-            Seen::Dispatched { signed, .. } if signed.stream.class == Class::Application => {
+            Observation::Dispatched { signed, .. } if signed.stream.class == Class::Application => {
                 self.gone.insert(signed.digest);
                 if let Some(near) = self.near.get_mut(&signed.stream.destination) {
                     near.remove(&signed.digest);
@@ -167,9 +173,9 @@ impl Mails {
 
     /// Records the end of a process. A graceful shutdown dispatches every admitted message. Otherwise,
     /// undispatched messages may have been admitted, and at-most-once delivery allows their loss.
-    pub(crate) fn ended(&mut self, node: Did, in_order: bool) {
+    pub(crate) fn ended(&mut self, node: Did, graceful: bool) {
         let near = self.near.remove(&node).unwrap_or_default();
-        if !in_order {
+        if !graceful {
             self.gone.extend(near);
         }
     }
@@ -181,9 +187,9 @@ impl Mails {
 
     /// Records a node's view of an inbox's replica chain.
     pub(crate) fn chain(&mut self, node: Did, owner: Did, chain: &[Did]) {
-        let looks = self.looks.get(&node).copied().unwrap_or_default();
+        let inspections = self.inspections.get(&node).copied().unwrap_or_default();
         let views = self.chains.entry((node, owner)).or_default();
-        views.set(looks, chain);
+        views.set(inspections, chain);
     }
 
     /// Records a request to take a mail. The application may have it from now on.
@@ -205,7 +211,7 @@ impl Mails {
     ///
     /// # Errors
     /// The holder never stored the mail.
-    pub(crate) fn told(&self, by: Did, digest: TransactionDigest) -> Result<(), Broke> {
+    pub(crate) fn check_receipt(&self, by: Did, digest: TransactionDigest) -> Result<(), Failure> {
         if self.hostile.contains(&by) || self.ever.contains(&(by, digest)) {
             return Ok(());
         }
@@ -225,7 +231,7 @@ impl Mails {
         (stream, sequence, digest): (StreamKey, u64, TransactionDigest),
         code: &str,
         wrong_clock: bool,
-    ) -> Result<bool, Broke> {
+    ) -> Result<bool, Failure> {
         let first = self.gone.insert(digest);
         if !first || wrong_clock && code == "replay/spent_mail" {
             return Ok(first);
@@ -237,13 +243,13 @@ impl Mails {
     }
 
     /// Compares a store with its previous snapshot, and checks each deletion.
-    pub(crate) fn look(&mut self, stored: Stored) -> Looked {
-        let mut looked = Looked::default();
+    pub(crate) fn inspect(&mut self, stored: StoreSnapshot) -> Inspection {
+        let mut inspection = Inspection::default();
         self.true_ms = stored.true_ms;
-        let Stored { node, mails, .. } = &stored;
+        let StoreSnapshot { node, mails, .. } = &stored;
         for (&digest, mail) in mails {
             let held_ms = mail.until_ms.saturating_sub(MAIL_LIFE_DEFAULT_MS);
-            let first = self.seen.insert(digest);
+            let first = self.ever_stored.insert(digest);
             if first && held_ms > stored.true_ms.saturating_add(AHEAD_MAX_MS) {
                 self.ahead.insert(digest);
             }
@@ -251,42 +257,47 @@ impl Mails {
         }
         let before = self.stores.insert(*node, mails.clone()).unwrap_or_default();
         if self.hostile.contains(node) {
-            return looked;
+            return inspection;
         }
         let capacity = self.capacities.get(node).copied().unwrap_or(INBOX_MAILS);
         let gone = before.iter().filter(|it| !mails.contains_key(it.0));
         for (&digest, mail) in gone {
             // One commit may both fill an inbox and evict from it.
-            let held = |mails: &BTreeMap<TransactionDigest, Kept>| {
+            let held = |mails: &BTreeMap<TransactionDigest, StoredMail>| {
                 mails.values().filter(|it| it.owner == mail.owner).count()
             };
             let full = held(&before).max(held(mails));
             let full = u64::try_from(full).is_ok_and(|mails| mails >= capacity);
             if self.gone.contains(&digest) {
-                looked.let_go += 1;
+                inspection.let_go += 1;
             } else if mail.may_expire(stored.true_ms) || full {
                 self.over.insert(digest);
             } else {
                 match self.handed_on(digest, mail, &stored) {
-                    Ok(()) => looked.handed_on += 1,
-                    Err(broke) => looked.broke.push(broke),
+                    Ok(()) => inspection.handed_on += 1,
+                    Err(failure) => inspection.failures.push(failure),
                 }
             }
         }
-        *self.looks.entry(*node).or_default() += 1;
-        looked
+        *self.inspections.entry(*node).or_default() += 1;
+        inspection
     }
 
     /// Checks that a deletion was a valid handoff to other holders.
-    fn handed_on(&self, digest: TransactionDigest, mail: &Kept, at: &Stored) -> Result<(), Broke> {
+    fn handed_on(
+        &self,
+        digest: TransactionDigest,
+        mail: &StoredMail,
+        at: &StoreSnapshot,
+    ) -> Result<(), Failure> {
         let (node, owner) = (at.node, mail.owner);
         if at.start == Start::AfterRest {
             let words = format!("{node} started without mail {digest} for {owner}, which it held");
             return Err((KEPT, words));
         }
-        let looks = self.looks.get(&node).copied().unwrap_or_default();
+        let inspections = self.inspections.get(&node).copied().unwrap_or_default();
         let views = self.chains.get(&(node, owner)).into_iter();
-        let views = views.flat_map(|it| it.in_force(looks));
+        let views = views.flat_map(|it| it.in_force(inspections));
         // The views in which this node is no longer a replica.
         let mut left = views.filter(|chain| !chain.is_empty() && !chain.contains(&node));
         let without = |chain: &[Did]| {
@@ -330,7 +341,7 @@ impl Mails {
     ///
     /// # Errors
     /// A mail was never taken, or one that was left untaken has disappeared.
-    pub(crate) fn end(&self) -> Result<(), Broke> {
+    pub(crate) fn end(&self) -> Result<(), Failure> {
         let owed = self.owed();
         if let Some(first) = owed.first() {
             let count = owed.len();
@@ -373,13 +384,13 @@ mod tests {
     }
 
     /// A snapshot of a node's store, with or without the mail.
-    fn stored(node: u8, has: bool) -> Stored {
+    fn stored(node: u8, has: bool) -> StoreSnapshot {
         let until_ms = MAIL_LIFE_DEFAULT_MS;
-        let kept = Kept {
+        let kept = StoredMail {
             owner: OWNER,
             until_ms,
         };
-        Stored {
+        StoreSnapshot {
             node: did(node),
             mails: has.then_some((MAIL, kept)).into_iter().collect(),
             true_ms: 1,
@@ -387,27 +398,27 @@ mod tests {
         }
     }
 
-    fn chain(mails: &mut Mails, node: u8, members: &[u8]) {
+    fn chain(mails: &mut MailChecker, node: u8, members: &[u8]) {
         let members: Vec<Did> = members.iter().copied().map(did).collect();
         mails.chain(did(node), OWNER, &members);
     }
 
     /// The nodes in `have` store the mail, and each sees the chain as nodes 1, 2 and 3.
-    fn held(have: &[u8]) -> Mails {
-        let mut mails = Mails::default();
+    fn held(have: &[u8]) -> MailChecker {
+        let mut mails = MailChecker::default();
         for &node in have {
             chain(&mut mails, node, &[1, 2, 3]);
-            assert_eq!(mails.look(stored(node, true)), Looked::default());
+            assert_eq!(mails.inspect(stored(node, true)), Inspection::default());
         }
         mails
     }
 
     /// The verdict when node 1 has deleted the mail.
-    fn let_go(mails: &mut Mails) -> Result<(), &'static str> {
-        let looked = mails.look(stored(1, false));
-        match looked.broke.as_slice() {
+    fn let_go(mails: &mut MailChecker) -> Result<(), &'static str> {
+        let inspection = mails.inspect(stored(1, false));
+        match inspection.failures.as_slice() {
             [] => {
-                assert_eq!((looked.handed_on, looked.let_go), (1, 0));
+                assert_eq!((inspection.handed_on, inspection.let_go), (1, 0));
                 Ok(())
             }
             [(law, _)] => Err(law),
@@ -435,23 +446,23 @@ mod tests {
         let mut mails = held(&[1, 2, 3, 4]);
         chain(&mut mails, 1, &[2, 3, 4]);
         for _ in 0..3 {
-            assert_eq!(mails.look(stored(1, true)), Looked::default());
+            assert_eq!(mails.inspect(stored(1, true)), Inspection::default());
         }
         chain(&mut mails, 1, &[1, 2, 3]);
-        assert_eq!(mails.look(stored(1, true)), Looked::default());
+        assert_eq!(mails.inspect(stored(1, true)), Inspection::default());
         assert_eq!(let_go(&mut mails), Ok(()));
         let mut mails = held(&[1, 2, 3, 4]);
         chain(&mut mails, 1, &[2, 3, 4]);
         chain(&mut mails, 1, &[1, 2, 3]);
         for _ in 0..2 {
-            assert_eq!(mails.look(stored(1, true)), Looked::default());
+            assert_eq!(mails.inspect(stored(1, true)), Inspection::default());
         }
         assert_eq!(let_go(&mut mails), Err(LET_GO));
     }
 
     #[test]
     fn an_earlier_view_counts_only_where_all_its_honest_members_had_the_mail() {
-        let views = |mails: &mut Mails| {
+        let views = |mails: &mut MailChecker| {
             chain(mails, 1, &[2, 3, 4]);
             chain(mails, 1, &[1, 2, 3]);
         };
@@ -481,8 +492,8 @@ mod tests {
         chain(&mut mails, 1, &[2, 3, 4]);
         let mut stored = stored(1, false);
         stored.start = Start::AfterRest;
-        let broke = mails.look(stored).broke;
-        assert_eq!(broke.first().map(|it| it.0), Some(KEPT));
+        let failures = mails.inspect(stored).failures;
+        assert_eq!(failures.first().map(|it| it.0), Some(KEPT));
     }
 
     #[test]
@@ -491,7 +502,7 @@ mod tests {
         for round in 0..20 {
             chain(&mut mails, 1, &[2, 3, 10 + round]);
             chain(&mut mails, 1, &[2, 3, 10 + round]);
-            assert_eq!(mails.look(stored(1, true)), Looked::default());
+            assert_eq!(mails.inspect(stored(1, true)), Inspection::default());
         }
         assert_eq!(mails.chains[&(did(1), OWNER)].0.len(), 3);
     }

@@ -24,11 +24,13 @@ use overlane_core::transaction::RelayFields;
 use overlane_core::{Class, Did, StreamKey, TransactionDigest};
 use overlane_peer::Refusal;
 
-pub(super) use bounds::{of_groups, of_node, of_rounds, of_session};
-pub(super) use groups::{GroupWatch, Read};
-pub(super) use mail::{Kept, Looked, Mails, Start, Stored};
-pub(super) use refs::{Shared, SharedWatch};
-pub(super) use ring::{Member, is_ideal, lets_another_join, of_ring};
+pub(super) use bounds::{
+    check_group_bounds, check_node_bounds, check_round_bound, check_session_bounds,
+};
+pub(super) use groups::{GroupChecker, Read};
+pub(super) use mail::{Inspection, MailChecker, Start, StoreSnapshot, StoredMail};
+pub(super) use refs::{ReferenceChecker, Shared};
+pub(super) use ring::{Member, allows_another_join, check_ring_invariants, is_ideal};
 
 /// For lookups only: nothing may depend on iteration order.
 type Map<K, V> = HashMap<K, V, FixedState>;
@@ -58,7 +60,7 @@ pub(super) struct Signed {
 
 /// An externally observable event.
 #[derive(Debug)]
-pub(super) enum Seen<'a> {
+pub(super) enum Observation<'a> {
     /// A node sent or forwarded a message on a link.
     OnTheWire {
         signed: Signed,
@@ -75,7 +77,7 @@ pub(super) enum Seen<'a> {
     /// A node dispatched a message to its application.
     Dispatched { node: usize, signed: Signed },
     /// A node refused a frame. `wrong_clock`: the clock of the node, the signer or a relay exceeded the
-    /// allowed skew. `earlier_life`: the node has restarted, and may have forgotten requests and sends.
+    /// allowed skew. `restarted`: the node has restarted, and may have forgotten requests and sends.
     /// `gave_up`: how many of its ring requests went unanswered or were answered twice.
     Refused {
         node: usize,
@@ -84,7 +86,7 @@ pub(super) enum Seen<'a> {
         refusal: &'a Refusal,
         wrong_clock: bool,
         store_failed: bool,
-        earlier_life: bool,
+        restarted: bool,
         /// Whether the node was restored from a backup.
         restored: bool,
         gave_up: usize,
@@ -104,7 +106,7 @@ trait Checker {
     ///
     /// # Errors
     /// A description of the violation.
-    fn see(&mut self, at_ms: u64, seen: &Seen<'_>) -> Result<(), String>;
+    fn check(&mut self, at_ms: u64, observation: &Observation<'_>) -> Result<(), String>;
 
     /// The final check, after the network has healed and settled.
     ///
@@ -124,19 +126,19 @@ pub(super) struct Checks {
     healed_ms: Option<u64>,
     delivery: delivery::Delivery,
     /// Present if the run has mail.
-    pub(super) mail: Option<Mails>,
-    pub(super) references: SharedWatch,
+    pub(super) mail: Option<MailChecker>,
+    pub(super) references: ReferenceChecker,
 }
 
 impl Checks {
-    /// `routes`: nodes forward messages. `mail`: nodes hold mail. `keepers`: nodes exchange mail or
+    /// `routes`: nodes forward messages. `mail`: nodes hold mail. `storage_workers`: nodes exchange mail or
     /// group protocol messages.
-    pub(super) fn new(routes: bool, mail: bool, keepers: bool) -> Self {
+    pub(super) fn new(routes: bool, mail: bool, storage_workers: bool) -> Self {
         Self {
             checkers: vec![
                 Box::new(once::Once::default()),
                 Box::new(order::Order::default()),
-                Box::new(honest::Honest::new(routes, keepers)),
+                Box::new(honest::Honest::new(routes, storage_workers)),
                 Box::new(sequence::Sequence::default()),
                 Box::new(route::Routes::default()),
             ],
@@ -145,26 +147,26 @@ impl Checks {
             by_law: BTreeMap::new(),
             healed_ms: None,
             delivery: delivery::Delivery::default(),
-            mail: mail.then(Mails::default),
-            references: SharedWatch::default(),
+            mail: mail.then(MailChecker::default),
+            references: ReferenceChecker::default(),
         }
     }
 
-    pub(super) fn see(&mut self, at_ms: u64, seen: &Seen<'_>) {
+    pub(super) fn check(&mut self, at_ms: u64, observation: &Observation<'_>) {
         let mut found = Vec::new();
         for checker in &mut self.checkers {
-            if let Err(words) = checker.see(at_ms, seen) {
+            if let Err(words) = checker.check(at_ms, observation) {
                 found.push((checker.law(), words));
             }
         }
-        if let Err(words) = self.delivery.see(at_ms, seen) {
+        if let Err(words) = self.delivery.check(at_ms, observation) {
             found.push((self.delivery.law(), words));
         }
         if let Some(mail) = &mut self.mail {
-            mail.see(seen);
+            mail.check(observation);
         }
         for (law, words) in found {
-            self.broke(law, at_ms, words);
+            self.record_violation(law, at_ms, words);
         }
     }
 
@@ -176,12 +178,12 @@ impl Checks {
 
     /// Excuses a message whose sender was notified of congestion. Returns whether it was due.
     pub(super) fn congested(&mut self, digest: TransactionDigest) -> bool {
-        self.delivery.told(digest)
+        self.delivery.excuse(digest)
     }
 
     /// A node refused one transaction because its receive queue is full.
-    pub(super) fn turned_away(&mut self, by: Did) {
-        self.delivery.turned_away(by);
+    pub(super) fn record_queue_full(&mut self, by: Did) {
+        self.delivery.record_queue_full(by);
     }
 
     /// The number of messages signed after healing and not yet dispatched.
@@ -202,12 +204,12 @@ impl Checks {
         }
         found.extend(self.mail.as_ref().and_then(|mail| mail.end().err()));
         for (law, words) in found {
-            self.broke(law, at_ms, words);
+            self.record_violation(law, at_ms, words);
         }
     }
 
     /// Records a violation.
-    pub(super) fn broke(&mut self, law: &'static str, at_ms: u64, words: String) {
+    pub(super) fn record_violation(&mut self, law: &'static str, at_ms: u64, words: String) {
         self.violations += 1;
         *self.by_law.entry(law).or_default() += 1;
         if self.kept.len() < VIOLATIONS_KEPT_MAX {

@@ -3,7 +3,7 @@
 
 use overlane_core::TransactionDigest;
 
-use super::{Checker, Seen, Set};
+use super::{Checker, Observation, Set};
 
 #[derive(Default)]
 pub(super) struct Once {
@@ -16,14 +16,16 @@ impl Checker for Once {
         "at most once"
     }
 
-    fn see(&mut self, _: u64, seen: &Seen<'_>) -> Result<(), String> {
-        match *seen {
+    fn check(&mut self, _: u64, observation: &Observation<'_>) -> Result<(), String> {
+        match *observation {
             // Mail that its sender holds is on no link until it is fetched.
-            Seen::OnTheWire { signed, .. } | Seen::Receipt(signed) | Seen::Presigned(signed) => {
+            Observation::OnTheWire { signed, .. }
+            | Observation::Receipt(signed)
+            | Observation::Presigned(signed) => {
                 self.signed.insert(signed.digest);
                 Ok(())
             }
-            Seen::Dispatched { node, signed } => {
+            Observation::Dispatched { node, signed } => {
                 let (stream, sequence) = (signed.stream, signed.sequence);
                 if !self.signed.contains(&signed.digest) {
                     return Err(format!(

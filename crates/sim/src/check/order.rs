@@ -5,7 +5,7 @@
 
 use overlane_core::{StreamKey, TransactionDigest};
 
-use super::{Checker, Map, Seen, Set};
+use super::{Checker, Map, Observation, Set};
 
 #[derive(Default)]
 pub(super) struct Order {
@@ -31,17 +31,17 @@ impl Checker for Order {
         "order per class"
     }
 
-    fn see(&mut self, _: u64, seen: &Seen<'_>) -> Result<(), String> {
-        match *seen {
-            Seen::OnTheWire { signed, link, .. } if !self.again.contains(&signed.digest) => {
+    fn check(&mut self, _: u64, observation: &Observation<'_>) -> Result<(), String> {
+        match *observation {
+            Observation::OnTheWire { signed, link, .. } if !self.again.contains(&signed.digest) => {
                 let path = self.took.entry(signed.digest).or_default();
                 *path = path.then(link);
             }
-            Seen::OfferedAgain(digest) => {
+            Observation::OfferedAgain(digest) => {
                 self.again.insert(digest);
                 self.took.remove(&digest);
             }
-            Seen::Dispatched { node, signed } => {
+            Observation::Dispatched { node, signed } => {
                 let Some(path) = self.took.remove(&signed.digest) else {
                     return Ok(());
                 };

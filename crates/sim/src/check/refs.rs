@@ -18,7 +18,7 @@ pub(crate) struct Shared {
 }
 
 /// The name of a violated invariant, and a description.
-type Broke = (&'static str, String);
+type Failure = (&'static str, String);
 
 const SERVED: &str = "nothing is served once it was taken back";
 const ONCE: &str = "a call is served once";
@@ -26,21 +26,21 @@ const ANSWER: &str = "an answer is its call's";
 
 /// The checker of references.
 #[derive(Debug, Default)]
-pub(crate) struct SharedWatch {
+pub(crate) struct ReferenceChecker {
     /// Objects whose revocation was confirmed to their owner.
-    taken_back: BTreeSet<Shared>,
+    revoked: BTreeSet<Shared>,
     called: Map<u64, Shared>,
     served: BTreeSet<u64>,
 }
 
-impl SharedWatch {
+impl ReferenceChecker {
     /// Records a confirmed revocation.
-    pub(crate) fn taken_back(&mut self, of: Shared) {
-        self.taken_back.insert(of);
+    pub(crate) fn revoked(&mut self, of: Shared) {
+        self.revoked.insert(of);
     }
 
-    pub(crate) fn is_taken_back(&self, of: Shared) -> bool {
-        self.taken_back.contains(&of)
+    pub(crate) fn is_revoked(&self, of: Shared) -> bool {
+        self.revoked.contains(&of)
     }
 
     /// Records a call to an object.
@@ -49,8 +49,8 @@ impl SharedWatch {
     }
 
     /// Checks an object that its owner reattached after a restart. A revoked object must not be `live`.
-    pub(crate) fn attached(&self, of: Shared, live: bool) -> Result<(), Broke> {
-        match live && self.is_taken_back(of) {
+    pub(crate) fn attached(&self, of: Shared, live: bool) -> Result<(), Failure> {
+        match live && self.is_revoked(of) {
             true => Err((SERVED, format!("{of:?} works again after a restart"))),
             false => Ok(()),
         }
@@ -63,7 +63,7 @@ impl SharedWatch {
         of: Option<Shared>,
         bytes: &[u8],
         (first, again): (bool, bool),
-    ) -> Result<(), Broke> {
+    ) -> Result<(), Failure> {
         let number = bytes.try_into().map(u64::from_be_bytes);
         let number = number.map_err(|_| (ANSWER, "a call that nobody made".to_owned()))?;
         let called = self.called.get(&number).copied();
@@ -78,14 +78,14 @@ impl SharedWatch {
             return Err((ONCE, format!("call {number} is handed over twice")));
         }
         // A call dispatched before the revocation may be redelivered, so that it gets an answer.
-        match of.filter(|of| !before && self.is_taken_back(*of)) {
+        match of.filter(|of| !before && self.is_revoked(*of)) {
             Some(of) => Err((SERVED, format!("call {number} to {of:?} is handed over"))),
             None => Ok(()),
         }
     }
 
     /// Checks the data with which a call was answered.
-    pub(crate) fn answered(&self, number: u64, of: Shared, bytes: &[u8]) -> Result<(), Broke> {
+    pub(crate) fn answered(&self, number: u64, of: Shared, bytes: &[u8]) -> Result<(), Failure> {
         let own = bytes == number.to_be_bytes() && self.served.contains(&number);
         match own && self.called.get(&number) == Some(&of) {
             true => Ok(()),
@@ -101,18 +101,18 @@ mod tests {
     const ONE: Shared = Shared { node: 1, number: 7 };
     const OTHER: Shared = Shared { node: 2, number: 8 };
 
-    fn law(judged: Result<(), Broke>) -> Option<&'static str> {
+    fn law(judged: Result<(), Failure>) -> Option<&'static str> {
         judged.err().map(|(law, _)| law)
     }
 
     #[test]
     fn law_what_is_served_late_twice_or_elsewhere_is_noticed() {
-        let mut watch = SharedWatch::default();
+        let mut watch = ReferenceChecker::default();
         for number in 1..=4_u64 {
             watch.called(number, ONE);
         }
         let bytes = u64::to_be_bytes;
-        let served = |watch: &mut SharedWatch, of, number: u64, how| {
+        let served = |watch: &mut ReferenceChecker, of, number: u64, how| {
             law(watch.served(Some(of), &bytes(number), how))
         };
         assert_eq!(served(&mut watch, ONE, 1, (true, false)), None);
@@ -129,7 +129,7 @@ mod tests {
             "unserved"
         );
         assert_eq!(law(watch.attached(ONE, true)), None);
-        watch.taken_back(ONE);
+        watch.revoked(ONE);
         assert_eq!(law(watch.attached(ONE, false)), None);
         assert_eq!(law(watch.attached(ONE, true)), Some(SERVED));
         assert_eq!(

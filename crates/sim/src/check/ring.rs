@@ -32,7 +32,7 @@ impl Member {
 ///
 /// # Errors
 /// A description of the first violated invariant.
-pub(crate) fn of_ring(up: &BTreeMap<Did, Member>) -> Result<(), String> {
+pub(crate) fn check_ring_invariants(up: &BTreeMap<Did, Member>) -> Result<(), String> {
     let members: Vec<&Member> = up.values().filter(|it| !it.successors.is_empty()).collect();
     let best = |member: &Member| {
         let mut successors = member.successors.iter();
@@ -79,7 +79,7 @@ pub(crate) fn of_ring(up: &BTreeMap<Did, Member>) -> Result<(), String> {
 
 /// Whether Zave's proof covers another join, which needs enough principals afterwards. A new member is
 /// skipped until its predecessors list it, so in a small ring the next join must wait for that.
-pub(crate) fn lets_another_join(up: &BTreeMap<Did, Member>) -> bool {
+pub(crate) fn allows_another_join(up: &BTreeMap<Did, Member>) -> bool {
     let members: Vec<&Member> = up.values().filter(|it| !it.successors.is_empty()).collect();
     members.len() > SUCCESSORS_KEPT || principals(&members) >= members.len()
 }
@@ -152,13 +152,16 @@ mod tests {
 
     #[test]
     fn an_ideal_ring_breaks_nothing_and_each_invariant_is_seen_to_be_broken() {
-        assert_eq!(of_ring(&ideal()), Ok(()));
+        assert_eq!(check_ring_invariants(&ideal()), Ok(()));
         assert!(is_ideal(&ideal()).is_empty());
         let broken = |own: u8, successors: &[u8]| {
             let mut ring = ideal();
             let member = ring.get_mut(&did(own)).unwrap();
             member.successors = successors.iter().map(|&of| did(of)).collect();
-            (member.is_ordered(), of_ring(&ring).unwrap_err())
+            (
+                member.is_ordered(),
+                check_ring_invariants(&ring).unwrap_err(),
+            )
         };
         // Its only successor is down.
         let (_, words) = broken(10, &[15]);
@@ -171,7 +174,7 @@ mod tests {
             (30, &[10], None),
             (40, &[20], None),
         ]);
-        assert!(of_ring(&two).is_err());
+        assert!(check_ring_invariants(&two).is_err());
         let mut lists = ideal();
         lists.get_mut(&did(10)).unwrap().successors = vec![did(30), did(20)];
         assert!(!lists[&did(10)].is_ordered());
@@ -183,33 +186,33 @@ mod tests {
     #[test]
     fn in_a_ring_of_few_one_joins_after_the_other() {
         let two = ring(&[(10, &[20], Some(20)), (20, &[10], Some(10))]);
-        assert!(lets_another_join(&two));
+        assert!(allows_another_join(&two));
         // No list contains the third node yet, so both skip it.
         let mut three = two;
         three.extend(ring(&[(15, &[20, 10], None)]));
-        assert_eq!(of_ring(&three), Ok(()));
-        assert!(!lets_another_join(&three));
+        assert_eq!(check_ring_invariants(&three), Ok(()));
+        assert!(!allows_another_join(&three));
         let mut four = three.clone();
         four.extend(ring(&[(17, &[20, 10], None)]));
         assert!(
-            of_ring(&four)
+            check_ring_invariants(&four)
                 .unwrap_err()
                 .starts_with("sufficient principals")
         );
         // Both lists now contain it.
         three.extend(ring(&[(10, &[15, 20], Some(20))]));
         three.extend(ring(&[(20, &[10, 15], Some(15))]));
-        assert!(lets_another_join(&three));
+        assert!(allows_another_join(&three));
         let mut many = ideal();
         many.extend(ring(&[(25, &[30, 40, 50], None)]));
-        assert!(lets_another_join(&many));
+        assert!(allows_another_join(&many));
     }
 
     #[test]
     fn who_is_in_no_ring_yet_is_no_member() {
         let mut joining = ideal();
         joining.extend(ring(&[(25, &[], None)]));
-        assert_eq!(of_ring(&joining), Ok(()));
+        assert_eq!(check_ring_invariants(&joining), Ok(()));
         assert!(!is_ideal(&joining).is_empty());
     }
 }

@@ -5,7 +5,7 @@ use overlane_core::TransactionDigest;
 use overlane_core::ring::Distance;
 use overlane_core::transaction::{HOP_BUDGET_MAX, RelayFields};
 
-use super::{Checker, Map, Seen, Set};
+use super::{Checker, Map, Observation, Set};
 
 /// Maximum number of tracked messages. Beyond it, the older half is forgotten.
 const REMEMBERED: usize = 65_536;
@@ -34,9 +34,9 @@ impl Checker for Routes {
         "a route ends"
     }
 
-    fn see(&mut self, at_ms: u64, seen: &Seen<'_>) -> Result<(), String> {
-        match *seen {
-            Seen::OnTheWire {
+    fn check(&mut self, at_ms: u64, observation: &Observation<'_>) -> Result<(), String> {
+        match *observation {
+            Observation::OnTheWire {
                 signed,
                 node,
                 relay,
@@ -52,17 +52,17 @@ impl Checker for Routes {
                 let Some((_, before)) = before else {
                     return Ok(());
                 };
-                goes_on(&before, &relay).map_err(|words| {
+                check_hop(&before, &relay).map_err(|words| {
                     let (sequence, stream) = (signed.sequence, signed.stream);
                     format!("node {node} passed on sequence {sequence} of {stream} {words}: {at:?}")
                 })
             }
-            Seen::OfferedAgain(digest) => {
+            Observation::OfferedAgain(digest) => {
                 self.last.remove(&digest);
                 self.again.insert(digest);
                 Ok(())
             }
-            Seen::Dispatched { signed, .. } => {
+            Observation::Dispatched { signed, .. } => {
                 self.last.remove(&signed.digest);
                 Ok(())
             }
@@ -72,7 +72,7 @@ impl Checker for Routes {
 }
 
 /// Checks that a hop validly follows the previous one.
-fn goes_on(before: &RelayFields, now: &RelayFields) -> Result<(), &'static str> {
+fn check_hop(before: &RelayFields, now: &RelayFields) -> Result<(), &'static str> {
     if now.hop_budget >= before.hop_budget {
         return Err("and took nothing from its budget");
     }
@@ -106,23 +106,23 @@ mod tests {
     #[test]
     fn a_hop_that_comes_nearer_or_crosses_once_goes_on_and_no_other() {
         let before = hop(10, 50, 60, false);
-        assert_eq!(goes_on(&before, &hop(20, 50, 59, false)), Ok(()));
-        assert_eq!(goes_on(&before, &hop(70, 50, 59, true)), Ok(()));
+        assert_eq!(check_hop(&before, &hop(20, 50, 59, false)), Ok(()));
+        assert_eq!(check_hop(&before, &hop(70, 50, 59, true)), Ok(()));
         let wrong = [
             hop(20, 50, 60, false),
             hop(5, 50, 59, false),
             hop(70, 50, 59, false),
         ];
         for hop in wrong {
-            assert!(goes_on(&before, &hop).is_err(), "{hop:?}");
+            assert!(check_hop(&before, &hop).is_err(), "{hop:?}");
         }
         let crossed = hop(90, 50, 60, true);
-        assert_eq!(goes_on(&crossed, &hop(20, 50, 59, true)), Ok(()));
-        assert!(goes_on(&crossed, &hop(80, 50, 59, true)).is_err());
-        assert!(goes_on(&crossed, &hop(20, 50, 59, false)).is_err());
+        assert_eq!(check_hop(&crossed, &hop(20, 50, 59, true)), Ok(()));
+        assert!(check_hop(&crossed, &hop(80, 50, 59, true)).is_err());
+        assert!(check_hop(&crossed, &hop(20, 50, 59, false)).is_err());
         // Via 50, then to 30: the destination changes.
         assert_eq!(
-            goes_on(&hop(50, 50, 60, true), &hop(70, 30, 59, false)),
+            check_hop(&hop(50, 50, 60, true), &hop(70, 30, 59, false)),
             Ok(())
         );
     }

@@ -3,7 +3,7 @@
 
 use overlane_core::{StreamKey, TransactionDigest};
 
-use super::{Checker, Map, Seen, Signed};
+use super::{Checker, Map, Observation, Signed};
 
 #[derive(Default)]
 pub(super) struct Sequence {
@@ -15,9 +15,10 @@ impl Checker for Sequence {
         "no sequence twice"
     }
 
-    fn see(&mut self, _: u64, seen: &Seen<'_>) -> Result<(), String> {
-        let (Seen::OnTheWire { signed, .. } | Seen::Receipt(signed) | Seen::Presigned(signed)) =
-            seen
+    fn check(&mut self, _: u64, observation: &Observation<'_>) -> Result<(), String> {
+        let (Observation::OnTheWire { signed, .. }
+        | Observation::Receipt(signed)
+        | Observation::Presigned(signed)) = observation
         else {
             return Ok(());
         };

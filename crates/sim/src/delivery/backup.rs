@@ -63,7 +63,7 @@ impl World<'_> {
             state.store.restore(&backup.replay, now_ms)
         });
         if let Err(error) = marked.and(fenced) {
-            self.broke("a backup restores", format!("node {node}: {error}"));
+            self.record_violation("a backup restores", format!("node {node}: {error}"));
         }
         self.delivery.rolled_back.extend(backup.arrived);
         // The keys of these requests may be forgotten, so a retry would be unsafe.

@@ -3,7 +3,7 @@
 use super::Budgets;
 use crate::check::queues::Sent;
 use crate::clock::{DAY_MS, START_MS};
-use crate::world::{Event, Life, World};
+use crate::world::{Event, Incarnation, World};
 use crate::{Condition, Phase};
 
 /// The mean time between two occurrences of one condition.
@@ -32,11 +32,11 @@ pub(crate) enum Change {
     /// Another program frees the space that it took on a node's volume.
     FreeSpace(usize),
     /// A node that takes turns with another stops.
-    EndTurn(Life),
+    EndTurn(Incarnation),
 }
 
 impl World<'_> {
-    pub(super) fn lives_with(&self, condition: Condition) -> bool {
+    pub(super) fn has_condition(&self, condition: Condition) -> bool {
         self.delivery.config.has(condition)
     }
 
@@ -67,10 +67,10 @@ impl World<'_> {
                 _ => self.strike_later(condition),
             }
         }
-        if self.lives_with(Condition::Bulk) && self.tiny.is_none() {
+        if self.has_condition(Condition::Bulk) && self.tiny.is_none() {
             self.delivery.set_budgets(BULK_BUDGETS);
         }
-        if self.lives_with(Condition::SmallDisks) {
+        if self.has_condition(Condition::SmallDisks) {
             self.draw_small_disks();
         }
     }
@@ -93,7 +93,9 @@ impl World<'_> {
             Change::CorrectClock(node) => self.step_clock(node, 0),
             Change::Restore(node) => self.restore(node),
             Change::FreeSpace(node) => self.disk_of(node).lock().foreign_bytes = 0,
-            Change::EndTurn(life) if self.living(life).is_some() => self.leave(life.node),
+            Change::EndTurn(incarnation) if self.process_of(incarnation).is_some() => {
+                self.leave(incarnation.node)
+            }
             Change::EndTurn(_) => {}
         }
     }
@@ -140,12 +142,12 @@ impl World<'_> {
 
     /// For a new link: which side answers late, and by how much.
     pub(crate) fn draw_late_side(&mut self) -> Option<(usize, u64)> {
-        if !self.lives_with(Condition::RoundTrips) || self.permille(250) {
+        if !self.has_condition(Condition::RoundTrips) || self.permille(250) {
             return None;
         }
         let counts = &mut self.delivery.counts.conditions;
         *counts.entry(Condition::RoundTrips.name()).or_default() += 1;
-        Some((self.any_of(2), 2 << self.chance.below(6)))
+        Some((self.any_of(2), 2 << self.rng.below(6)))
     }
 
     /// Limits the line between two nodes, and returns its rate.
@@ -183,7 +185,7 @@ impl World<'_> {
 
     /// Days or years in either direction, or back to 1970.
     fn draw_clock_step(&mut self) -> i64 {
-        let by_ms = match self.chance.below(5) {
+        let by_ms = match self.rng.below(5) {
             0 => return -START_MS.cast_signed(),
             1 | 2 => self.between(2 * DAY_MS, 60 * DAY_MS),
             _ => self.between(365 * DAY_MS, 40 * 365 * DAY_MS),

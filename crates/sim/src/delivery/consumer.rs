@@ -47,7 +47,7 @@ impl World<'_> {
             settle(ids.clone(), Disposition::Ack),
             Purpose::Ack(ids),
         );
-        match fails.then(|| self.chance.below(4)) {
+        match fails.then(|| self.rng.below(4)) {
             Some(0) => self.request(node, Request::Close(consumer), Purpose::Other),
             Some(1) => {
                 let mut nack = Nack::because("a simulated failure");

@@ -5,7 +5,7 @@ use overlane_delivery::{Request, Until};
 use super::worker::Purpose;
 use crate::Condition;
 use crate::check::queues::{FULL_MEANS_WAIT, Observed, PROGRESS, STALL, Sent, Serial};
-use crate::weather::DELIVER_WITHIN_MS;
+use crate::fault_schedule::DELIVER_WITHIN_MS;
 use crate::world::World;
 
 /// The time for one stage: several probes at their longest backoff.
@@ -110,7 +110,7 @@ impl World<'_> {
             // Leftover mail would share the slow line.
             Stage::Drain
                 if elapsed_ms < DELIVER_WITHIN_MS
-                    && self.lives_with(Condition::SlowLines)
+                    && self.has_condition(Condition::SlowLines)
                     && self.mail_owed() > 0 =>
             {
                 (PROGRESS, Some("mail is not fetched".to_owned()), stage)
@@ -135,7 +135,7 @@ impl World<'_> {
         match obstacle {
             None => self.enter(next),
             Some(text) if elapsed_ms > STAGE_MS => {
-                self.broke(invariant, text);
+                self.record_violation(invariant, text);
                 self.delivery.ending.stage = Stage::Done;
             }
             Some(_) => {}
@@ -149,13 +149,13 @@ impl World<'_> {
 
     fn enter(&mut self, stage: Stage) {
         match stage {
-            Stage::Exchange if !self.lives_with(Condition::Bulk) => {
+            Stage::Exchange if !self.has_condition(Condition::Bulk) => {
                 return self.enter(Stage::Crawl);
             }
-            Stage::Crawl if !self.lives_with(Condition::SlowLines) => {
+            Stage::Crawl if !self.has_condition(Condition::SlowLines) => {
                 return self.enter(Stage::Turns);
             }
-            Stage::Turns if !self.lives_with(Condition::Turns) || !self.config.has_mail() => {
+            Stage::Turns if !self.has_condition(Condition::Turns) || !self.config.has_mail() => {
                 return self.enter(Stage::Flood);
             }
             _ => {}
@@ -233,7 +233,7 @@ impl World<'_> {
             Some("the transfer takes half as long again as the line needs")
         };
         if let Some(text) = fault {
-            self.broke(
+            self.record_violation(
                 SLOW_IS_NOT_DEAD,
                 format!("from node {from} to node {to}: {text}"),
             );

@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use overlane_core::TransactionDigest;
 
 use crate::check::queues::{Observed, QueueChecks, Serial};
-use crate::world::{Life, World};
+use crate::world::{Incarnation, World};
 use crate::{BrokenDelivery, Condition, Conditions, SimConfig, Topology};
 pub(crate) use conditions::Change;
 pub(crate) use worker::Worker;
@@ -219,22 +219,22 @@ impl Workload {
 }
 
 impl World<'_> {
-    pub(crate) fn delivery_step(&mut self, life: Life, step: Step) {
-        if self.living(life).is_none() {
+    pub(crate) fn delivery_step(&mut self, incarnation: Incarnation, step: Step) {
+        if self.process_of(incarnation).is_none() {
             return;
         }
         match step {
-            Step::Wake => self.run_round(life.node),
-            Step::Synced => self.finish_round(life.node),
-            Step::Produce => self.produce(life.node),
-            Step::Consume(consumer) => self.consume(life.node, consumer),
+            Step::Wake => self.run_round(incarnation.node),
+            Step::Synced => self.finish_round(incarnation.node),
+            Step::Produce => self.produce(incarnation.node),
+            Step::Consume(consumer) => self.consume(incarnation.node, consumer),
         }
     }
 
     fn step_after(&mut self, wait_ms: u64, node: usize, step: Step) {
         self.after(
             wait_ms,
-            crate::world::Event::Delivery(self.life(node), step),
+            crate::world::Event::Delivery(self.incarnation(node), step),
         );
     }
 
@@ -251,8 +251,8 @@ impl World<'_> {
 
     fn observe(&mut self, observed: &Observed<'_>) {
         let (now_ms, true_ms) = (self.now_ms, self.true_ms());
-        for (invariant, text) in self.delivery.checks.see(observed, now_ms, true_ms) {
-            self.broke(invariant, text);
+        for (invariant, text) in self.delivery.checks.check(observed, now_ms, true_ms) {
+            self.record_violation(invariant, text);
         }
     }
 }

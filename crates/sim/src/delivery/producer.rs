@@ -85,7 +85,7 @@ impl World<'_> {
         let keyed = self.permille(700);
         let budget = self.delivery.budgets.queue_bytes;
         let batch = (0..count).map(|_| {
-            let bytes = match self.chance.below(200) {
+            let bytes = match self.rng.below(200) {
                 0 if queued => budget + 1,
                 1 if queued => PART_BYTES as u64,
                 2..8 if queued => self.between(PART_BYTES as u64, 70_000),
@@ -101,7 +101,7 @@ impl World<'_> {
             Sent {
                 keyed,
                 alone: self.permille(150),
-                ttl_ms: self.permille(120).then(|| 1 << self.chance.below(16)),
+                ttl_ms: self.permille(120).then(|| 1 << self.rng.below(16)),
                 ..Sent::new(node, to, queued, bytes)
             }
         });
@@ -113,7 +113,7 @@ impl World<'_> {
     fn revisit(&mut self, node: usize) -> Option<()> {
         let (back, choice) = (
             self.any_of(RECENT).min(self.any_of(RECENT)),
-            self.chance.below(4),
+            self.rng.below(4),
         );
         let latest = self.delivery.checks.sent.iter().rev();
         let (&serial, sent) = latest.filter(|(_, it)| it.from == node).nth(back)?;

@@ -112,7 +112,7 @@ fn each_broken_variant_is_caught_by_its_checker() {
 }
 
 /// A small world under these conditions.
-fn living(
+fn sim_with_conditions(
     seed: u64,
     faults: &str,
     conditions: &str,
@@ -149,7 +149,7 @@ fn sim_the_invariants_hold_under_every_condition() {
 
 /// Asserts that a seed violates an invariant with the broken variant, and none without it.
 fn assert_caught(broken: BrokenDelivery, conditions: &str, invariant: &str) {
-    let sim = |seed, broken| living(seed, "none", conditions, broken);
+    let sim = |seed, broken| sim_with_conditions(seed, "none", conditions, broken);
     let seed = (1..=20).find(|&seed| violates(sim(seed, Some(broken)), invariant));
     let seed = seed.unwrap_or_else(|| panic!("{broken} does not violate \"{invariant}\""));
     println!("{broken}: seed {seed}");

@@ -9,7 +9,7 @@ use overlane_host::Report;
 
 use super::worker::Work;
 use crate::check::queues::{Observed, serials_in};
-use crate::check::{Seen, Signed};
+use crate::check::{Observation, Signed};
 use crate::node::NETWORK;
 use crate::world::World;
 use crate::{APPLICATIONS_NAMESPACE, BrokenDelivery};
@@ -102,17 +102,17 @@ impl World<'_> {
         if mail {
             // Mail arrives again after a crash, and the queues deduplicate it.
             self.delivery.counts.mailed += u64::from(arrival.namespace == DELIVERY_NAMESPACE);
-            self.see(&Seen::Presigned(signed));
-            self.see(&Seen::OfferedAgain(digest));
+            self.check(&Observation::Presigned(signed));
+            self.check(&Observation::OfferedAgain(digest));
             if let Some(mails) = &mut self.checks.mail {
                 mails.asked(digest);
             }
         } else {
             if source.sealed && matches!(Frame::decode(&arrival.body), Ok(Frame::Ack(_))) {
                 // It was signed first and offered afterwards, so later frames may overtake it.
-                self.see(&Seen::OfferedAgain(digest));
+                self.check(&Observation::OfferedAgain(digest));
             }
-            self.handed_over(node, signed);
+            self.record_dispatch(node, signed);
         }
         if arrival.namespace == APPLICATIONS_NAMESPACE {
             self.ask_application(node, |it, outbox| {
@@ -142,8 +142,8 @@ impl World<'_> {
         {
             self.delivery.singles.insert(signed.digest, serial);
             self.mails.insert(signed.digest, signed);
-            self.see(&Seen::Presigned(signed));
-            self.see(&Seen::OfferedAgain(signed.digest));
+            self.check(&Observation::Presigned(signed));
+            self.check(&Observation::OfferedAgain(signed.digest));
         }
     }
 

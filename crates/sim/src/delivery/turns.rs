@@ -102,7 +102,7 @@ impl World<'_> {
         if self.partner_of(node).is_some() {
             self.count_condition(Condition::Turns, &format!("it is node {node}'s turn"));
             let for_ms = self.between(1_000, 40_000);
-            self.change_after(for_ms, Change::EndTurn(self.life(node)));
+            self.change_after(for_ms, Change::EndTurn(self.incarnation(node)));
         }
     }
 
@@ -167,7 +167,7 @@ impl World<'_> {
         if let Some(node) = absent {
             return Some(format!("node {node} does not start or stop"));
         }
-        if let Some(lack) = self.ring_lacks().pop() {
+        if let Some(lack) = self.ring_defects().pop() {
             return Some(lack);
         }
         if self.delivery.turns.joined_ms.is_none() && visit == Visit::Send {

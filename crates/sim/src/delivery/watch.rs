@@ -10,7 +10,7 @@ use crate::world::{Event, World};
 
 impl World<'_> {
     /// Runs with every periodic check.
-    pub(crate) fn look_at_deliveries(&mut self) {
+    pub(crate) fn check_deliveries(&mut self) {
         if self.delivery.config.per_minute == 0 {
             return;
         }
@@ -24,7 +24,7 @@ impl World<'_> {
         });
         if let Some((serial, Sent { from, to, .. })) = overdue {
             let text = format!("message {serial} from node {from} to node {to} does not expire");
-            self.broke(EXPIRY, text);
+            self.record_violation(EXPIRY, text);
         }
         if self.phase == Phase::Healing {
             // Parked messages would keep a queue full.
@@ -32,7 +32,7 @@ impl World<'_> {
         }
         let flows = self.due_flows().into_iter();
         for text in self.delivery.checks.flows.watch(flows, self.now_ms) {
-            self.broke(STALL, text);
+            self.record_violation(STALL, text);
         }
     }
 
@@ -68,7 +68,7 @@ impl World<'_> {
             let up = link
                 .ends
                 .iter()
-                .all(|end| end.as_ref().is_some_and(|it| it.told));
+                .all(|end| end.as_ref().is_some_and(|it| it.notified));
             up && [[one, other], [other, one]].contains(&link.nodes)
         });
         found.map(|(&link, _)| link)

@@ -101,18 +101,18 @@ impl World<'_> {
             limits.queue_bytes = self.delivery.budgets.queue_bytes;
         }
         let now = self.now_at(node);
-        let opened = Queues::open(Box::new(disk), did, limits, *seed_of(&mut self.chance), now)
+        let opened = Queues::open(Box::new(disk), did, limits, *seed_of(&mut self.rng), now)
             .and_then(|mut queues| Ok((queues.receiptable()?, queues.account_keys()?, queues)));
         let (stored, keys, mut queues) = opened
             .map_err(|error| {
-                self.broke(
+                self.record_violation(
                     "a store opens after any crash",
                     format!("node {node}: {error}"),
                 )
             })
             .ok()?;
         queues.use_allowance();
-        let (seed, now_ms) = (*seed_of(&mut self.chance), self.now_ms);
+        let (seed, now_ms) = (*seed_of(&mut self.rng), self.now_ms);
         let running = self.running(node)?;
         running.host.attach_queues(stored, seed, now);
         keys.iter().for_each(|key| running.host.learn(key, now));
@@ -208,15 +208,15 @@ impl World<'_> {
         }
         let writes = !worker.failed && disk.lock().is_dirty();
         if worker.overdue_rounds == OVERDUE_ROUNDS_MAX {
-            self.broke(PROGRESS, format!("a timer of node {node} spins"));
+            self.record_violation(PROGRESS, format!("a timer of node {node} spins"));
         }
         if let Some(error) = failure {
             self.counts.stores_failed += 1;
             self.note_delivery(node, "the store failed");
-            self.restart_later(self.life(node));
+            self.restart_later(self.incarnation(node));
             if !fails {
                 let full = matches!(error, StoreError::Full { .. });
-                self.broke(
+                self.record_violation(
                     if full { FULL_MEANS_WAIT } else { PROGRESS },
                     format!("node {node} failed on a healthy disk: {error}"),
                 );
@@ -226,7 +226,7 @@ impl World<'_> {
             return self.finish_round(node);
         }
         let slow = self.permille(50);
-        let wait_ms = self.idle_ms(node) + self.chance.below(if slow { 400 } else { 8 });
+        let wait_ms = self.idle_ms(node) + self.rng.below(if slow { 400 } else { 8 });
         // Other stores write more often, and would otherwise take nearly all power cuts.
         if self.phase == Phase::Faults
             && self.config.faults.has(Fault::Crash)
@@ -235,7 +235,7 @@ impl World<'_> {
         {
             state.doomed = true;
         }
-        self.maybe_cut_power(self.life(node), wait_ms);
+        self.maybe_cut_power(self.incarnation(node), wait_ms);
         self.step_after(wait_ms, node, Step::Synced);
     }
 
@@ -245,7 +245,7 @@ impl World<'_> {
         }
         let bodies = self.disk_of(node).lock().sync();
         for serial in bodies {
-            self.observe(&Observed::StoreWorker(node, serial));
+            self.observe(&Observed::OnDisk(node, serial));
         }
     }
 
@@ -276,7 +276,8 @@ impl World<'_> {
 
     fn respond(&mut self, node: usize, id: RequestId, response: Result<Response, DeliveryError>) {
         let Some(purpose) = self.worker(node).and_then(|it| it.requests.remove(&id)) else {
-            return self.broke(PROGRESS, format!("node {node} answered a request twice"));
+            return self
+                .record_violation(PROGRESS, format!("node {node} answered a request twice"));
         };
         if let Purpose::Status(serial, id) = purpose
             && self
@@ -331,7 +332,7 @@ impl World<'_> {
                     worker.stats = *stats;
                 }
             }
-            (purpose, response) => self.broke(
+            (purpose, response) => self.record_violation(
                 PROGRESS,
                 format!("node {node} answered {purpose:?} with {response:?}"),
             ),

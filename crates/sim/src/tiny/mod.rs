@@ -2,7 +2,7 @@
 //!
 //! Without [`TinyLimits`], nothing here draws a random number or schedules an event.
 
-mod laws;
+mod invariants;
 #[cfg(test)]
 mod tests;
 
@@ -66,8 +66,8 @@ impl Default for NodeLimits {
 
 impl NodeLimits {
     /// Some limits keep their default, so that small stores meet large ones.
-    fn drawn(nodes: usize, chance: &mut Seeded) -> Self {
-        let mut between = |low: u64, high: u64| low + chance.below(high - low + 1);
+    fn drawn(nodes: usize, rng: &mut Seeded) -> Self {
+        let mut between = |low: u64, high: u64| low + rng.below(high - low + 1);
         let mut limits = Self::default();
         match between(0, 5) {
             0..=2 => limits.retention.entries = between(3, 24),
@@ -99,16 +99,16 @@ impl NodeLimits {
 pub(crate) struct Tiny {
     config: TinyLimits,
     nodes: Vec<NodeLimits>,
-    watch: laws::Watch,
+    watch: invariants::Watch,
 }
 
 impl World<'_> {
     pub(crate) fn draw_tiny_limits(&mut self, config: TinyLimits) {
-        let chance = &mut self.chance;
+        let rng = &mut self.rng;
         let nodes: Vec<_> = self
             .nodes
             .iter()
-            .map(|_| NodeLimits::drawn(self.nodes.len(), chance))
+            .map(|_| NodeLimits::drawn(self.nodes.len(), rng))
             .collect();
         if let Some(mails) = &mut self.checks.mail {
             for (node, limits) in self.nodes.iter().zip(&nodes) {
@@ -128,7 +128,7 @@ impl World<'_> {
         self.tiny = Some(Tiny {
             config,
             nodes,
-            watch: laws::Watch::default(),
+            watch: invariants::Watch::default(),
         });
     }
 
@@ -157,7 +157,7 @@ impl World<'_> {
     }
 
     /// Whether a node refuses a stream only because its replay table was made tiny.
-    pub(crate) fn is_of_tiny_table(&self, node: usize, refusal: &Refusal) -> bool {
+    pub(crate) fn is_caused_by_tiny_table(&self, node: usize, refusal: &Refusal) -> bool {
         let full = matches!(
             refusal,
             Refusal::Replay(replay::Refusal::StreamShareFull { .. })

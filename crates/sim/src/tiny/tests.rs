@@ -1,4 +1,4 @@
-use super::laws::{ACCEPTED, IDLE, ONCE};
+use super::invariants::{ACCEPTED, IDLE, ONCE};
 use super::*;
 use crate::{Deliveries, Faults, Sim, SimConfig};
 

@@ -32,10 +32,10 @@ struct Durable {
 }
 
 impl Invariant for Durable {
-    fn see(&mut self, observed: &Observed<'_>, sent: Option<(Serial, &Sent)>) -> Option<String> {
+    fn check(&mut self, observed: &Observed<'_>, sent: Option<(Serial, &Sent)>) -> Option<String> {
         let (serial, sent) = sent?;
         match *observed {
-            Observed::StoreWorker(node, _) if node == sent.from => {
+            Observed::OnDisk(node, _) if node == sent.from => {
                 self.on_disk.insert(serial);
                 None
             }
@@ -80,9 +80,9 @@ struct Stored {
 }
 
 impl Invariant for Stored {
-    fn see(&mut self, observed: &Observed<'_>, sent: Option<(Serial, &Sent)>) -> Option<String> {
+    fn check(&mut self, observed: &Observed<'_>, sent: Option<(Serial, &Sent)>) -> Option<String> {
         match *observed {
-            Observed::StoreWorker(node, serial) if node == sent?.1.to => {
+            Observed::OnDisk(node, serial) if node == sent?.1.to => {
                 self.lost.remove(&serial);
                 self.on_disk.insert(serial)
             }
@@ -123,7 +123,7 @@ struct Ordered {
 }
 
 impl Invariant for Ordered {
-    fn see(&mut self, observed: &Observed<'_>, sent: Option<(Serial, &Sent)>) -> Option<String> {
+    fn check(&mut self, observed: &Observed<'_>, sent: Option<(Serial, &Sent)>) -> Option<String> {
         match *observed {
             Observed::Acked { id, .. } => {
                 self.acked.insert(id);
@@ -184,7 +184,7 @@ struct Redelivered {
 }
 
 impl Invariant for Redelivered {
-    fn see(&mut self, observed: &Observed<'_>, _: Option<(Serial, &Sent)>) -> Option<String> {
+    fn check(&mut self, observed: &Observed<'_>, _: Option<(Serial, &Sent)>) -> Option<String> {
         match *observed {
             Observed::Leased(_, message) => {
                 let (id, attempt) = (message.id, message.attempt);
@@ -226,7 +226,7 @@ impl Invariant for Redelivered {
 struct Idempotent;
 
 impl Invariant for Idempotent {
-    fn see(&mut self, observed: &Observed<'_>, sent: Option<(Serial, &Sent)>) -> Option<String> {
+    fn check(&mut self, observed: &Observed<'_>, sent: Option<(Serial, &Sent)>) -> Option<String> {
         let id = sent?.1.id?;
         match *observed {
             Observed::Repeated(_, Ok(Response::Statuses(statuses))) if matches!(statuses.as_slice(), [it] if it.id == id && it.duplicate) => {
@@ -248,7 +248,7 @@ struct Final {
 }
 
 impl Invariant for Final {
-    fn see(&mut self, observed: &Observed<'_>, sent: Option<(Serial, &Sent)>) -> Option<String> {
+    fn check(&mut self, observed: &Observed<'_>, sent: Option<(Serial, &Sent)>) -> Option<String> {
         if let Observed::Restored(_, undone) = observed {
             // The backup has these as pending, so they are sent after all.
             let revived = |it: &Serial| undone.ended.contains(it) && !undone.accepted.contains(it);
@@ -284,11 +284,9 @@ struct Bounded {
 }
 
 impl Invariant for Bounded {
-    fn see(&mut self, observed: &Observed<'_>, sent: Option<(Serial, &Sent)>) -> Option<String> {
+    fn check(&mut self, observed: &Observed<'_>, sent: Option<(Serial, &Sent)>) -> Option<String> {
         match *observed {
-            Observed::StoreWorker(node, serial)
-                if node == sent?.1.to && self.stored.insert(serial) =>
-            {
+            Observed::OnDisk(node, serial) if node == sent?.1.to && self.stored.insert(serial) => {
                 let unacked = self.unacked.entry(node).or_default();
                 unacked.insert(serial, sent?.1.bytes);
                 let bytes: u64 = unacked.values().sum();

@@ -124,7 +124,7 @@ pub(crate) enum Observed<'a> {
     /// A transaction that was sent without the outbox was reported as delivered to this node.
     Confirmed(usize, MessageId),
     /// The end of a body became durable at this node.
-    StoreWorker(usize, Serial),
+    OnDisk(usize, Serial),
     /// A consumer at this node got a message.
     Leased(usize, &'a QueuedMessage),
     /// The application of a node without queues got a message.
@@ -170,7 +170,7 @@ impl Observed<'_> {
             | Self::Unknown(serial)
             | Self::Repeated(serial, _)
             | Self::KeyReused(serial, _)
-            | Self::StoreWorker(_, serial)
+            | Self::OnDisk(_, serial)
             | Self::Dispatched(serial) => Some(serial),
             Self::Leased(_, message) => serials_in(&message.body).next(),
             _ => None,
@@ -181,7 +181,7 @@ impl Observed<'_> {
 /// The checker of one invariant.
 trait Invariant: Debug {
     /// Describes the violation, if this is one. `sent` is the workload's message that it concerns.
-    fn see(&mut self, observed: &Observed<'_>, sent: Option<(Serial, &Sent)>) -> Option<String>;
+    fn check(&mut self, observed: &Observed<'_>, sent: Option<(Serial, &Sent)>) -> Option<String>;
 }
 
 #[derive(Debug)]
@@ -232,7 +232,7 @@ impl QueueChecks {
     /// From now on the serial stands for a new message with the same body and key.
     pub(crate) fn resend(&mut self, serial: Serial, submitted_ms: u64) {
         for (_, invariant) in &mut self.invariants {
-            invariant.see(&Observed::Resent(serial), None);
+            invariant.check(&Observed::Resent(serial), None);
         }
         let request = self.next_request();
         if let Some(sent) = self.sent.get_mut(&serial) {
@@ -258,7 +258,7 @@ impl QueueChecks {
     pub(crate) fn restore(&mut self, node: usize) {
         let undone = self.undone.remove(&node).unwrap_or_default();
         for (_, invariant) in &mut self.invariants {
-            invariant.see(&Observed::Restored(node, &undone), None);
+            invariant.check(&Observed::Restored(node, &undone), None);
         }
         for (serial, sent) in self.sent.iter_mut().filter(|(_, it)| it.from == node) {
             if sent.id.is_none() || undone.accepted.contains(serial) {
@@ -279,7 +279,7 @@ impl QueueChecks {
             Observed::State(serial, state) if state.is_final() && sent?.ended.is_none() => {
                 self.undone.get_mut(&sent?.from)?.ended.insert(serial)
             }
-            Observed::StoreWorker(node, serial) if node == sent?.to => {
+            Observed::OnDisk(node, serial) if node == sent?.to => {
                 self.undone.get_mut(&node)?.stored.insert(serial)
             }
             Observed::Confirmed(node, id) => self.undone.get_mut(&node)?.confirmed.insert(id),
@@ -298,7 +298,7 @@ impl QueueChecks {
 
     /// The invariants that this violates, each with a description. `now_ms` is the simulated time,
     /// and `true_ms` what a correct wall clock shows.
-    pub(crate) fn see(
+    pub(crate) fn check(
         &mut self,
         observed: &Observed<'_>,
         now_ms: u64,
@@ -315,7 +315,8 @@ impl QueueChecks {
             _ => None,
         };
         let violations = self.invariants.iter_mut();
-        let violations = violations.filter_map(|(name, it)| Some((*name, it.see(observed, sent)?)));
+        let violations =
+            violations.filter_map(|(name, it)| Some((*name, it.check(observed, sent)?)));
         let violations = violations.chain(early.map(|text| (EXPIRY, text)));
         let mut violations: Vec<_> = violations
             .map(|(name, text)| {
@@ -331,7 +332,7 @@ impl QueueChecks {
         let before = (sent.stored, sent.ended);
         match *observed {
             Observed::Accepted(_, id) => (sent.id, sent.accepted_ms) = (Some(id), now_ms),
-            Observed::StoreWorker(node, _) => sent.stored |= node == sent.to,
+            Observed::OnDisk(node, _) => sent.stored |= node == sent.to,
             Observed::State(_, state) if state.is_final() => {
                 sent.ended = sent.ended.or(Some(state))
             }

@@ -2,11 +2,11 @@
 
 use overlane_core::Class;
 
-use super::check::GroupWatch;
+use super::check::GroupChecker;
 use super::names::{Fault, Topology};
 use super::node::{EndId, Running};
 use super::report::Phase;
-use super::world::{Event, Life, World};
+use super::world::{Event, Incarnation, World};
 
 /// The mean time between faults of each kind, per node.
 const CHURN_EVERY_MS: u64 = 180_000;
@@ -15,7 +15,7 @@ const STALL_EVERY_MS: u64 = 120_000;
 const DISK_EVERY_MS: u64 = 360_000;
 const CLOCK_EVERY_MS: u64 = 300_000;
 /// Delay after the fault phase before restarting nodes that are down or have a failed store.
-const MEND_AFTER_MS: u64 = 1_000;
+const RESTART_AFTER_MS: u64 = 1_000;
 /// The mean time between network faults of each kind.
 const LOSS_EVERY_MS: u64 = 45_000;
 const PARTITION_EVERY_MS: u64 = 90_000;
@@ -29,7 +29,7 @@ pub(super) const DELIVER_WITHIN_MS: u64 = 90_000;
 
 /// The deadline after healing for mail to be taken and posts to arrive. Inbox polls, group polls and
 /// holder reconciliation each run once a minute, and a new holder is polled only after that.
-const KEEPERS_WITHIN_MS: u64 = 5 * 60_000;
+const REPLICATE_WITHIN_MS: u64 = 5 * 60_000;
 
 /// The time for members to answer a read. The delivery stages can use up the limits above.
 const READ_MS: u64 = 10_000;
@@ -39,28 +39,28 @@ const SETTLED_WITHIN_MS: u64 = 30_000;
 
 /// An event of the fault schedule.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Weather {
+pub(super) enum FaultEvent {
     /// Injects the next fault of this kind.
     Next(Fault),
     /// Stops dropping packets.
-    Dry,
+    EndLoss,
     /// Cuts a node's power.
-    PowerCut(Life),
+    PowerCut(Incarnation),
     /// Restarts a node whose store has failed, as its operator would.
-    Mend(Life),
+    Restart(Incarnation),
     /// Corrects a node's wall clock.
-    ClockRight(usize),
+    CorrectClock(usize),
     /// Ends the fault phase.
     Heal,
 }
 
 impl World<'_> {
-    pub(super) fn begin_weather(&mut self) {
+    pub(super) fn begin_fault_schedule(&mut self) {
         let faults = self.config.faults.clone();
         for fault in faults.iter() {
             self.next_fault(fault);
         }
-        self.after(self.config.minutes * 60_000, Event::Weather(Weather::Heal));
+        self.after(self.config.minutes * 60_000, Event::Fault(FaultEvent::Heal));
     }
 
     fn next_fault(&mut self, fault: Fault) {
@@ -77,22 +77,24 @@ impl World<'_> {
             Fault::Duplicate => return,
         };
         let wait_ms = self.between(mean_ms / 4, mean_ms * 7 / 4).max(1);
-        self.after(wait_ms, Event::Weather(Weather::Next(fault)));
+        self.after(wait_ms, Event::Fault(FaultEvent::Next(fault)));
     }
 
-    pub(super) fn weather(&mut self, weather: Weather) {
-        match weather {
-            Weather::Next(fault) if self.phase == Phase::Faults => {
+    pub(super) fn handle_fault_event(&mut self, fault_event: FaultEvent) {
+        match fault_event {
+            FaultEvent::Next(fault) if self.phase == Phase::Faults => {
                 self.next_fault(fault);
                 self.strike(fault);
             }
-            Weather::Next(_) => {}
-            Weather::Dry => self.net.lose(0),
-            Weather::PowerCut(life) if self.living(life).is_some() => self.cut_power(life.node),
-            Weather::PowerCut(_) => {}
-            Weather::Mend(life) => self.mend(life),
-            Weather::ClockRight(node) => self.set_clock(node, 0),
-            Weather::Heal => self.heal(),
+            FaultEvent::Next(_) => {}
+            FaultEvent::EndLoss => self.net.lose(0),
+            FaultEvent::PowerCut(incarnation) if self.process_of(incarnation).is_some() => {
+                self.cut_power(incarnation.node)
+            }
+            FaultEvent::PowerCut(_) => {}
+            FaultEvent::Restart(incarnation) => self.restart(incarnation),
+            FaultEvent::CorrectClock(node) => self.set_clock(node, 0),
+            FaultEvent::Heal => self.heal(),
         }
     }
 
@@ -112,12 +114,12 @@ impl World<'_> {
             }
             Fault::Loss => {
                 let permille = [5, 20, 50, 100, 250];
-                let drawn = usize::try_from(self.chance.below(5)).unwrap_or_default();
+                let drawn = usize::try_from(self.rng.below(5)).unwrap_or_default();
                 let permille = permille.get(drawn).copied().unwrap_or(20);
                 self.note_fault("loss", || format!("{permille} of 1000 messages are lost"));
                 self.net.lose(permille);
                 let for_ms = self.between(2_000, 40_000);
-                self.after(for_ms, Event::Weather(Weather::Dry));
+                self.after(for_ms, Event::Fault(FaultEvent::EndLoss));
             }
             Fault::Partition => self.part(),
             Fault::Stall => self.stall(node),
@@ -127,10 +129,10 @@ impl World<'_> {
                 let groups = self.config.has_groups() && self.permille(300);
                 let references = self.config.has_references() && self.permille(200);
                 match self.nodes.get_mut(node) {
-                    Some(node) if mail => node.mail.fail(&mut self.chance),
-                    Some(node) if groups => node.group_disk.fail(&mut self.chance),
-                    Some(node) if references => node.refs_disk.fail(&mut self.chance),
-                    Some(node) => node.store.fail(&mut self.chance),
+                    Some(node) if mail => node.mail.fail(&mut self.rng),
+                    Some(node) if groups => node.group_disk.fail(&mut self.rng),
+                    Some(node) if references => node.refs_disk.fail(&mut self.rng),
+                    Some(node) => node.store.fail(&mut self.rng),
                     None => {}
                 }
             }
@@ -168,7 +170,7 @@ impl World<'_> {
                 format!("the network falls apart for {for_ms} ms")
             });
             let nodes = self.nodes.len();
-            self.net.part(nodes, until_ms, &mut self.chance);
+            self.net.part(nodes, until_ms, &mut self.rng);
         } else {
             let count = self.between(1, 1 + self.nodes.len() as u64 / 4);
             for _ in 0..count {
@@ -199,7 +201,7 @@ impl World<'_> {
             for side in [0, 1] {
                 let wait_ms = self.between(5_000, 30_000);
                 if noticed && self.now_ms + wait_ms < until_ms {
-                    self.after(wait_ms, Event::Silent((link, side)));
+                    self.after(wait_ms, Event::TransportTimeout((link, side)));
                 }
             }
         }
@@ -217,7 +219,7 @@ impl World<'_> {
     }
 
     /// Retransmits on blocked channels now, instead of at the partition's scheduled end.
-    fn send_what_was_blocked(&mut self) {
+    fn retransmit_blocked(&mut self) {
         let mut blocked = Vec::new();
         for (&number, link) in &mut self.links {
             for (side, class) in [0, 1]
@@ -239,7 +241,7 @@ impl World<'_> {
 
     fn set_clock_wrong(&mut self, node: usize) {
         self.counts.clocks_set += 1;
-        let by_ms = match self.chance.below(4) {
+        let by_ms = match self.rng.below(4) {
             0 => self.between(4_000, 20_000),
             1 => self.between(20_000, 600_000),
             2 => self.between(600_000, 8_000_000),
@@ -252,7 +254,7 @@ impl World<'_> {
         });
         self.set_clock(node, by_ms);
         let for_ms = self.between(5_000, 120_000);
-        self.after(for_ms, Event::Weather(Weather::ClockRight(node)));
+        self.after(for_ms, Event::Fault(FaultEvent::CorrectClock(node)));
     }
 
     /// Whether any clock has exceeded the allowed skew during this run.
@@ -265,15 +267,15 @@ impl World<'_> {
     fn heal(&mut self) {
         self.note_fault("heal", || "no fault comes any more".to_owned());
         self.phase = Phase::Healing;
-        self.ring_left_alone();
-        self.send_what_was_blocked();
+        self.end_ring_disturbance();
+        self.retransmit_blocked();
         self.net.heal();
         self.heal_conditions();
         for node in 0..self.nodes.len() {
             self.set_clock(node, 0);
         }
         for node in self.hostile.clone() {
-            self.unmute(self.life(node));
+            self.unmute(self.incarnation(node));
         }
         let mut failed = Vec::new();
         for node in &mut self.nodes {
@@ -291,21 +293,24 @@ impl World<'_> {
             }
         }
         for (number, up) in failed {
-            let life = self.life(number);
+            let incarnation = self.incarnation(number);
             match up {
-                true => self.after(MEND_AFTER_MS, Event::Weather(Weather::Mend(life))),
-                false => self.after(MEND_AFTER_MS, Event::Start(number)),
+                true => self.after(
+                    RESTART_AFTER_MS,
+                    Event::Fault(FaultEvent::Restart(incarnation)),
+                ),
+                false => self.after(RESTART_AFTER_MS, Event::Start(number)),
             }
         }
     }
 
     /// Advances the phase: first every configured link must recover, and then every message must arrive.
-    pub(super) fn look_at_healing(&mut self) {
+    pub(super) fn check_healing(&mut self) {
         let since_heal_ms = self.now_ms.saturating_sub(self.config.minutes * 60_000);
         match self.phase {
             Phase::Faults | Phase::Over => {}
             // A node that awaits its restart still appears linked.
-            Phase::Healing if since_heal_ms <= MEND_AFTER_MS => {}
+            Phase::Healing if since_heal_ms <= RESTART_AFTER_MS => {}
             Phase::Healing => {
                 let missing = self.missing();
                 if missing.is_empty() {
@@ -315,7 +320,7 @@ impl World<'_> {
                     self.checks.healed(self.now_ms);
                     self.probe();
                 } else if since_heal_ms > self.heals_within_ms() {
-                    self.broke("healing", missing.join("; "));
+                    self.record_violation("healing", missing.join("; "));
                     self.phase = Phase::Over;
                 }
             }
@@ -329,21 +334,21 @@ impl World<'_> {
                 self.read_groups();
                 let has_read =
                     self.now_ms >= *self.first_read_ms.get_or_insert(self.now_ms) + READ_MS;
-                let (owed, lack) = (self.mail_owed(), self.groups_lack());
+                let (owed, lack) = (self.mail_owed(), self.missing_post());
                 let undelivered = self.checks.undelivered() + self.sent_later;
                 let delivered = undelivered == 0 && owed == 0 && lack.is_none();
                 let within_ms = match (owed, &lack) {
                     (0, None) => DELIVER_WITHIN_MS,
-                    _ => KEEPERS_WITHIN_MS,
+                    _ => REPLICATE_WITHIN_MS,
                 };
                 if for_ms >= DELIVER_WITHIN_MS / 3 && delivered && self.all_settled().is_ok() {
                     self.phase = Phase::Over;
                 } else if for_ms > within_ms && has_read {
                     if let Some(words) = lack {
-                        self.broke(GroupWatch::law_of_lacks(), words);
+                        self.record_violation(GroupChecker::completeness_invariant(), words);
                     }
                     if let Err(words) = self.all_settled() {
-                        self.broke("nothing stands still", words);
+                        self.record_violation("nothing stands still", words);
                     }
                     self.phase = Phase::Over;
                 }
@@ -360,7 +365,7 @@ impl World<'_> {
 
     /// Describes nodes that are down, configured links that are not up at both ends, and ring defects.
     fn missing(&self) -> Vec<String> {
-        let mut missing = self.ring_lacks();
+        let mut missing = self.ring_defects();
         for node in &self.nodes {
             if node.running.is_none() {
                 missing.push(format!("node {} is down", node.number));
@@ -392,7 +397,7 @@ impl World<'_> {
     /// Checks that every node has recently been idle. Storage workers send periodic traffic, so runs
     /// with them get a grace period.
     fn all_settled(&self) -> Result<(), String> {
-        let settled_within_ms = match self.config.has_keepers() {
+        let settled_within_ms = match self.config.has_storage_workers() {
             true => SETTLED_WITHIN_MS,
             false => 0,
         };

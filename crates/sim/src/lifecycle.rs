@@ -1,10 +1,10 @@
 //! The lifecycle of a node: start, graceful shutdown, kill and power cut.
 
+use super::fault_schedule::FaultEvent;
 use super::names::{Broken, Fault};
 use super::node::Running;
 use super::report::Phase;
-use super::weather::Weather;
-use super::world::{Event, Life, World};
+use super::world::{Event, Incarnation, World};
 
 /// The longest time that a transport takes to detect a dead peer.
 pub(super) const LINK_DEAD_WITHIN_MS: u64 = 15_000;
@@ -26,16 +26,15 @@ impl World<'_> {
             return;
         };
         if torn {
-            node.store.cut_while_opening(&mut self.chance);
+            node.store.cut_while_opening(&mut self.rng);
             if mail {
-                node.mail.cut_while_opening(&mut self.chance);
+                node.mail.cut_while_opening(&mut self.rng);
             }
             if groups {
-                node.group_disk.cut_while_opening(&mut self.chance);
+                node.group_disk.cut_while_opening(&mut self.rng);
             }
             if references {
-                node.refs_disk
-                    .cut_while_opening_references(&mut self.chance);
+                node.refs_disk.cut_while_opening_references(&mut self.rng);
             }
             self.counts.power_cuts += 1;
             let wait_ms = self.between(500, 5_000);
@@ -47,7 +46,7 @@ impl World<'_> {
                 // A disk with an injected fault is repaired. A healthy one must open.
                 if !node.store.heal() {
                     let words = format!("node {number}: the store does not open: {error}");
-                    self.broke("a store opens after any crash", words);
+                    self.record_violation("a store opens after any crash", words);
                     return;
                 }
                 let wait_ms = self.between(1_000, 5_000);
@@ -69,8 +68,8 @@ impl World<'_> {
         };
         let kept = node.last_scan.replace(scan.clone());
         let scan = kept.filter(|_| old_lease).unwrap_or(scan);
-        if node.start(scan, now_ms, &mut self.chance).is_none() {
-            return self.broke("a node starts", format!("node {number} does not"));
+        if node.start(scan, now_ms, &mut self.rng).is_none() {
+            return self.record_violation("a node starts", format!("node {number} does not"));
         }
         let unrestorable = node
             .running
@@ -83,7 +82,7 @@ impl World<'_> {
         });
         if unrestorable > 0 {
             let words = format!("node {number}: {unrestorable} records do not restore");
-            self.broke("a record survives any crash", words);
+            self.record_violation("a record survives any crash", words);
         }
         self.dirty_nodes.insert(number);
         self.limit_replay(number);
@@ -93,9 +92,9 @@ impl World<'_> {
             let node = self.nodes.get_mut(number);
             if !node.is_some_and(|it| it.group_disk.heal()) {
                 let words = format!("node {number}: what it has of groups does not open: {error}");
-                self.broke("a store opens after any crash", words);
+                self.record_violation("a store opens after any crash", words);
             }
-            self.restart_later(self.life(number));
+            self.restart_later(self.incarnation(number));
         }
         self.begin_queues(number);
         self.join(number);
@@ -110,7 +109,7 @@ impl World<'_> {
         });
         if !healed {
             let words = format!("node {number}: a store does not open: {error}");
-            return self.broke("a store opens after any crash", words);
+            return self.record_violation("a store opens after any crash", words);
         }
         let wait_ms = self.between(1_000, 5_000);
         self.after(wait_ms, Event::Start(number));
@@ -118,7 +117,7 @@ impl World<'_> {
 
     /// Begins a graceful shutdown.
     pub(super) fn leave(&mut self, number: usize) {
-        let (life, now) = (self.life(number), self.now_at(number));
+        let (incarnation, now) = (self.incarnation(number), self.now_at(number));
         let Some(running) = self.running(number).filter(|it| !it.leaving) else {
             return;
         };
@@ -127,48 +126,48 @@ impl World<'_> {
         self.dirty_nodes.insert(number);
         self.ring_lost_a_node();
         self.note_fault("leave", || format!("node {number} stops"));
-        self.after(LEAVE_WITHIN_MS, Event::EndLinks(life));
+        self.after(LEAVE_WITHIN_MS, Event::EndLinks(incarnation));
     }
 
     /// Closes the links of a node that is shutting down.
-    pub(super) fn end_links(&mut self, life: Life) {
-        let Some(running) = self.living(life) else {
+    pub(super) fn end_links(&mut self, incarnation: Incarnation) {
+        let Some(running) = self.process_of(incarnation) else {
             return;
         };
         running.registry.shut_down();
-        self.apply_registry(life.node);
-        self.after(100, Event::Stop(life));
+        self.apply_registry(incarnation.node);
+        self.after(100, Event::Stop(incarnation));
     }
 
     /// Finishes a shutdown once the links are down and the host is idle.
-    pub(super) fn stop(&mut self, life: Life) {
-        let Some(running) = self.living(life) else {
+    pub(super) fn stop(&mut self, incarnation: Incarnation) {
+        let Some(running) = self.process_of(incarnation) else {
             return;
         };
         if !running.links.is_empty() || !running.host.is_idle() {
-            return self.after(100, Event::Stop(life));
+            return self.after(100, Event::Stop(incarnation));
         }
         self.counts.stops += 1;
         let now_ms = self.now_ms;
-        self.mail_ended(life.node, true);
-        if let Some(node) = self.nodes.get_mut(life.node) {
+        self.mail_ended(incarnation.node, true);
+        if let Some(node) = self.nodes.get_mut(incarnation.node) {
             let running = node.running.take();
             node.down_since_ms = Some(now_ms);
             node.store.close();
-            let rooms = running.map(|it| (it.mail, it.groups, it.refs));
-            let rooms = rooms.unwrap_or_default();
-            if let Some(mail) = rooms.0 {
+            let workers = running.map(|it| (it.mail, it.groups, it.refs));
+            let workers = workers.unwrap_or_default();
+            if let Some(mail) = workers.0 {
                 node.mail.close(mail);
             }
-            if let Some(groups) = rooms.1 {
+            if let Some(groups) = workers.1 {
                 node.group_disk.close(groups);
             }
-            if let Some(references) = rooms.2 {
+            if let Some(references) = workers.2 {
                 node.refs_disk.close(references);
             }
         }
         let away_ms = self.between(500, 60_000);
-        self.after(away_ms, Event::Start(life.node));
+        self.after(away_ms, Event::Start(incarnation.node));
     }
 
     /// Kills the process. The operating system keeps its unsynced writes.
@@ -211,11 +210,14 @@ impl World<'_> {
     }
 
     /// Schedules a power cut during a write, if the node is doomed.
-    pub(super) fn maybe_cut_power(&mut self, life: Life, within_ms: u64) {
-        let doomed = self.nodes.get_mut(life.node).map(|it| &mut it.doomed);
+    pub(super) fn maybe_cut_power(&mut self, incarnation: Incarnation, within_ms: u64) {
+        let doomed = self
+            .nodes
+            .get_mut(incarnation.node)
+            .map(|it| &mut it.doomed);
         if self.phase == Phase::Faults && doomed.is_some_and(std::mem::take) {
             let wait_ms = self.between(0, within_ms);
-            self.after(wait_ms, Event::Weather(Weather::PowerCut(life)));
+            self.after(wait_ms, Event::Fault(FaultEvent::PowerCut(incarnation)));
         }
     }
 
@@ -229,16 +231,16 @@ impl World<'_> {
         if let Some(node) = self.nodes.get_mut(number) {
             match forgetful {
                 true => node.store.cut_with_a_forgetful_disk(),
-                false => node.store.cut(running.writing.front(), &mut self.chance),
+                false => node.store.cut(running.writing.front(), &mut self.rng),
             }
             if let Some(mail) = running.mail.take() {
-                node.mail.cut(mail, &mut self.chance);
+                node.mail.cut(mail, &mut self.rng);
             }
             if let Some(groups) = running.groups.take() {
-                node.group_disk.cut(groups, &mut self.chance);
+                node.group_disk.cut(groups, &mut self.rng);
             }
             if let Some(references) = running.refs.take() {
-                node.refs_disk.cut(references, &mut self.chance);
+                node.refs_disk.cut(references, &mut self.rng);
             }
         }
         let away_ms = self.between(500, 60_000);
@@ -275,34 +277,34 @@ impl World<'_> {
     }
 
     /// Schedules the restart of a node whose store has failed.
-    pub(super) fn restart_later(&mut self, life: Life) {
+    pub(super) fn restart_later(&mut self, incarnation: Incarnation) {
         let wait_ms = self.between(2_000, 20_000);
-        self.after(wait_ms, Event::Weather(Weather::Mend(life)));
+        self.after(wait_ms, Event::Fault(FaultEvent::Restart(incarnation)));
     }
 
-    pub(super) fn mend(&mut self, life: Life) {
-        if self.living(life).is_none() {
+    pub(super) fn restart(&mut self, incarnation: Incarnation) {
+        if self.process_of(incarnation).is_none() {
             return;
         }
-        let running = self.end_process(life.node);
-        if let Some(node) = self.nodes.get_mut(life.node) {
+        let running = self.end_process(incarnation.node);
+        if let Some(node) = self.nodes.get_mut(incarnation.node) {
             node.store.heal();
             node.store.kill(None);
-            let rooms = running.map(|it| (it.mail, it.groups, it.refs));
-            let rooms = rooms.unwrap_or_default();
-            if let Some(mail) = rooms.0 {
+            let workers = running.map(|it| (it.mail, it.groups, it.refs));
+            let workers = workers.unwrap_or_default();
+            if let Some(mail) = workers.0 {
                 node.mail.kill(mail, false);
             }
-            if let Some(groups) = rooms.1 {
+            if let Some(groups) = workers.1 {
                 node.group_disk.kill(groups, false);
             }
-            if let Some(references) = rooms.2 {
+            if let Some(references) = workers.2 {
                 node.refs_disk.kill(references, false);
             }
             node.mail.heal();
             node.group_disk.heal();
             node.refs_disk.heal();
         }
-        self.after(500, Event::Start(life.node));
+        self.after(500, Event::Start(incarnation.node));
     }
 }

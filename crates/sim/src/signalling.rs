@@ -11,9 +11,9 @@ use overlane_peer::driver::registry::HandshakeError;
 use overlane_peer::driver::rule::Mark;
 use overlane_peer::{Ask, AskId, OfferId};
 
-use super::dial::{ANSWER_SDP, Brought, lifetime};
+use super::dial::{ANSWER_SDP, IncomingOffer, lifetime};
 use super::node::{NETWORK, seed_of};
-use super::world::{Event, Life, World};
+use super::world::{Event, Incarnation, World};
 
 /// How often a node whose offer was superseded checks for the winning link.
 const CROSSED_EVERY_MS: u64 = 500;
@@ -32,7 +32,7 @@ pub(super) struct RingDial {
 
 /// An offer that arrived through the ring.
 #[derive(Debug)]
-pub(super) struct Carried {
+pub(super) struct RoutedOffer {
     pub(super) offer: OfferId,
     pub(super) from: Did,
     pub(super) by: Did,
@@ -41,10 +41,10 @@ pub(super) struct Carried {
 
 impl World<'_> {
     /// Sends an offer for a link that the ring needs.
-    pub(super) fn connect(&mut self, life: Life, peer: Did) {
-        let (nonce, now) = (*seed_of(&mut self.chance), self.now_at(life.node));
-        let sdp = format!("simulated offer {}", self.chance.next_u64());
-        let Some(running) = self.living(life) else {
+    pub(super) fn connect(&mut self, incarnation: Incarnation, peer: Did) {
+        let (nonce, now) = (*seed_of(&mut self.rng), self.now_at(incarnation.node));
+        let sdp = format!("simulated offer {}", self.rng.next_u64());
+        let Some(running) = self.process_of(incarnation) else {
             return;
         };
         let made = running.registry.begin(Direction::Outbound).and_then(|id| {
@@ -59,7 +59,7 @@ impl World<'_> {
         });
         let (id, offer) = match made {
             Ok(made) => made,
-            Err(error) => return self.connect_failed(life.node, peer, error.code()),
+            Err(error) => return self.connect_failed(incarnation.node, peer, error.code()),
         };
         let mark = Mark {
             offerer: running.signer.did(),
@@ -78,28 +78,28 @@ impl World<'_> {
         running.dials.insert(ask, dial);
         let bytes = offer.to_bytes();
         running.host.ask(ask, Ask::Offer(peer, bytes), now);
-        self.dirty_nodes.insert(life.node);
+        self.dirty_nodes.insert(incarnation.node);
     }
 
     /// Validates and answers an offer.
-    pub(super) fn carried(&mut self, life: Life, carried: Carried) {
-        let Carried {
+    pub(super) fn carried(&mut self, incarnation: Incarnation, carried: RoutedOffer) {
+        let RoutedOffer {
             offer: id,
             from,
             by,
             bytes,
         } = carried;
-        if self.living(life).is_none() {
+        if self.process_of(incarnation).is_none() {
             return;
         }
         let answered = match Offer::from_bytes(&bytes) {
             Ok(offer) => {
-                let brought = Brought {
+                let brought = IncomingOffer {
                     from: Some(from),
                     offer,
                     source: Source::Carrier(by),
                 };
-                self.answer(life.node, brought)
+                self.answer(incarnation.node, brought)
             }
             Err(error) => Err(error.code()),
         };
@@ -113,10 +113,10 @@ impl World<'_> {
                 Err(code)
             }
         };
-        let now = self.now_at(life.node);
-        if let Some(running) = self.living(life) {
+        let now = self.now_at(incarnation.node);
+        if let Some(running) = self.process_of(incarnation) {
             running.host.handle_offer_answered(id, answer, now);
-            self.dirty_nodes.insert(life.node);
+            self.dirty_nodes.insert(incarnation.node);
         }
     }
 
@@ -124,7 +124,7 @@ impl World<'_> {
     pub(super) fn asked(&mut self, node: usize, id: AskId, result: Result<RingAnswer, RingError>) {
         let Some(dial) = self.running(node).and_then(|it| it.dials.remove(&id)) else {
             let words = format!("node {node} answered a question twice");
-            return self.broke("one result a question", words);
+            return self.record_violation("one result a question", words);
         };
         let concluded = match result {
             Ok(RingAnswer::Answered(bytes)) => self.conclude(node, &dial, &bytes),
@@ -140,8 +140,11 @@ impl World<'_> {
         }
         if code == CROSSED {
             let until_ms = self.now_ms + HANDSHAKE_DEADLINE_MS;
-            let life = self.life(node);
-            return self.after(CROSSED_EVERY_MS, Event::Crossed(life, dial.peer, until_ms));
+            let incarnation = self.incarnation(node);
+            return self.after(
+                CROSSED_EVERY_MS,
+                Event::Crossed(incarnation, dial.peer, until_ms),
+            );
         }
         self.connect_failed(node, dial.peer, code);
     }
@@ -171,17 +174,20 @@ impl World<'_> {
     }
 
     /// Waits for the link of the peer's offer, which superseded this node's.
-    pub(super) fn crossed(&mut self, life: Life, peer: Did, until_ms: u64) {
+    pub(super) fn crossed(&mut self, incarnation: Incarnation, peer: Did, until_ms: u64) {
         let late = self.now_ms >= until_ms;
-        let Some(running) = self.living(life) else {
+        let Some(running) = self.process_of(incarnation) else {
             return;
         };
         match running.registry.up_to(peer) {
             Some(_) => {}
             None if late || !running.registry.may_reach(peer) => {
-                self.connect_failed(life.node, peer, CROSSED);
+                self.connect_failed(incarnation.node, peer, CROSSED);
             }
-            None => self.after(CROSSED_EVERY_MS, Event::Crossed(life, peer, until_ms)),
+            None => self.after(
+                CROSSED_EVERY_MS,
+                Event::Crossed(incarnation, peer, until_ms),
+            ),
         }
     }
 

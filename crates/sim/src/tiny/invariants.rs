@@ -14,7 +14,7 @@ use overlane_core::wire::cbor::from_slice;
 use overlane_peer::groups::{Ask, EVERY_MS, PAGE_MAX, PostView, Said};
 use overlane_relay::log::{EnvelopeId, Frame, LogId, LogStore};
 
-use crate::groups::Doing;
+use crate::groups::GroupRequest;
 use crate::world::World;
 
 pub(super) const ONCE: &str = "readers see each post once";
@@ -54,17 +54,17 @@ impl World<'_> {
         for node in members {
             let readers = &mut self.tiny.as_mut()?.watch.readers;
             let from = readers.entry((node, number)).or_default().from;
-            let reads = |it: &Doing| matches!(it, Doing::Follow(of) if *of == number);
-            let room = self.running(node).and_then(|it| it.groups.as_ref());
-            let ready = |room: &crate::groups::GroupWorker| !room.doing.values().any(reads);
-            if room.is_some_and(ready) && self.is_in_group(node, number) {
+            let reads = |it: &GroupRequest| matches!(it, GroupRequest::Follow(of) if *of == number);
+            let worker = self.running(node).and_then(|it| it.groups.as_ref());
+            let ready = |worker: &crate::groups::GroupWorker| !worker.requested.values().any(reads);
+            if worker.is_some_and(ready) && self.is_in_group(node, number) {
                 let ask = Ask::Read {
                     group,
                     from,
                     most: PAGE_MAX,
                     complete: true,
                 };
-                self.ask_groups(node, ask, Doing::Follow(number));
+                self.ask_groups(node, ask, GroupRequest::Follow(number));
             }
         }
         Some(())
@@ -83,7 +83,7 @@ impl World<'_> {
             let reader = tiny.watch.readers.entry((node, number)).or_default();
             reader.from = seq.saturating_add(1);
             if !reader.seen.insert(*id) && honest {
-                self.broke(
+                self.record_violation(
                     ONCE,
                     format!("node {node} reads post {id} again, as number {seq}"),
                 );
@@ -138,7 +138,7 @@ impl World<'_> {
                 .groups
                 .refused_posts(group);
             for post in refused.unwrap_or_default() {
-                self.group_watch.refused(number, did, post.id);
+                self.group_checker.refused(number, did, post.id);
             }
         }
         Some(())
@@ -168,7 +168,7 @@ impl World<'_> {
             return true;
         }
         if let Some((law, text)) = obstacle {
-            self.broke(law, text);
+            self.record_violation(law, text);
         }
         if let Some(tiny) = &mut self.tiny {
             tiny.watch.done = true;
@@ -191,7 +191,7 @@ impl World<'_> {
         let hosts = [*group.members.first()?, group.host];
         let hosts: Vec<_> = hosts.into_iter().filter(is_in).collect();
         let members: Vec<_> = group.members.iter().copied().filter(is_in).collect();
-        for id in self.group_watch.due(number, self.true_ms()) {
+        for id in self.group_checker.due(number, self.true_ms()) {
             let states: Vec<_> = hosts
                 .iter()
                 .map(|&it| self.has_had(it, &log, &id))

@@ -9,7 +9,7 @@ use overlane_core::{Coded, Did};
 use overlane_peer::groups::{Ask, GroupEvent, GroupTicket, GroupsError, PAGE_MAX, PostView, Reply};
 
 use super::check::Read;
-use super::groups::{Doing, SimGroup};
+use super::groups::{GroupRequest, SimGroup};
 use super::names::{Broken, BrokenRetention};
 use super::report::Phase;
 use super::world::{Event, World};
@@ -35,9 +35,9 @@ impl World<'_> {
         };
         let owner = group.members.first().copied().unwrap_or_default();
         let signs = self.is_dated_right(owner);
-        let people = group.members.iter().skip(1).chain([&group.host]).copied();
-        let uninvited = people.clone().find(|it| !group.invited.contains(it));
-        let outside: Vec<usize> = people
+        let participants = group.members.iter().skip(1).chain([&group.host]).copied();
+        let uninvited = participants.clone().find(|it| !group.invited.contains(it));
+        let outside: Vec<usize> = participants
             .filter(|it| group.invited.contains(it) && !group.joined.contains(it))
             .collect();
         // `joined` excludes the owner and includes the host, so the counts match.
@@ -54,7 +54,7 @@ impl World<'_> {
             let ticket = self.groups.get(number).and_then(|it| it.ticket.clone());
             if let Some(ticket) = ticket {
                 let ask = Ask::Join { ticket, name: None };
-                self.ask_groups(who, ask, Doing::Join(number));
+                self.ask_groups(who, ask, GroupRequest::Join(number));
             }
         }
         if self.phase == Phase::Faults {
@@ -86,7 +86,7 @@ impl World<'_> {
             name: format!("group {number}"),
             hosts: host.into_iter().collect(),
         };
-        self.ask_groups(owner, ask, Doing::Create(number));
+        self.ask_groups(owner, ask, GroupRequest::Create(number));
     }
 
     fn invite(&mut self, number: usize, owner: usize, who: usize, ticket: &GroupTicket) {
@@ -107,7 +107,7 @@ impl World<'_> {
             member: SealingKey::of_account(&key),
             hosts: false,
         };
-        self.ask_groups(owner, ask, Doing::Invite(number, who));
+        self.ask_groups(owner, ask, GroupRequest::Invite(number, who));
     }
 
     fn remove(&mut self, number: usize, owner: usize) {
@@ -118,7 +118,7 @@ impl World<'_> {
         let Some((who, ticket)) = who.map(|it| it.did).zip(group.ticket.clone()) else {
             return;
         };
-        self.group_watch.removes(number, who, &group.wrote);
+        self.group_checker.removes(number, who, &group.wrote);
         if self.config.broken == Some(Broken::ForgottenRemoval) {
             group.removed_at = Some(u64::MAX);
             return;
@@ -127,7 +127,7 @@ impl World<'_> {
             group: ticket.group,
             account: who,
         };
-        self.ask_groups(owner, ask, Doing::Remove(number));
+        self.ask_groups(owner, ask, GroupRequest::Remove(number));
     }
 
     fn post(&mut self, number: usize) {
@@ -157,44 +157,44 @@ impl World<'_> {
         if !self.is_dated_right(who) {
             return;
         }
-        let room = self.running(who).and_then(|it| it.groups.as_mut());
-        let Some(room) = room else {
+        let worker = self.running(who).and_then(|it| it.groups.as_mut());
+        let Some(worker) = worker else {
             return;
         };
-        let heard = room.revisions.get(&id).copied().unwrap_or_default();
+        let heard = worker.revisions.get(&id).copied().unwrap_or_default();
         let knows = removed_at.is_some_and(|at| owner || heard >= at);
         for body in bodies.iter().filter(|_| knows) {
-            self.group_watch.posts_later(number, body);
+            self.group_checker.posts_later(number, body);
         }
         if let Some(did) = self.nodes.get(who).map(|it| it.did) {
-            self.group_watch.posts(number, did, &bodies);
+            self.group_checker.posts(number, did, &bodies);
         }
         let ask = Ask::Post {
             group: id,
             bodies: bodies.clone(),
         };
-        self.ask_groups(who, ask, Doing::Post(number, bodies));
+        self.ask_groups(who, ask, GroupRequest::Post(number, bodies));
     }
 
     /// After healing, makes all members read their groups from the first post.
     pub(super) fn read_groups(&mut self) {
         // Include the host: it cannot decrypt posts, but members must match its order.
-        let people = self
+        let participants = self
             .groups
             .iter()
             .flat_map(|it| it.members.iter().chain([&it.host]));
-        let people: BTreeSet<usize> = people.copied().collect();
-        for who in people {
-            let room = self.running(who).and_then(|it| it.groups.as_ref());
-            let reading = room.is_some_and(|room| !room.doing.is_empty());
+        let participants: BTreeSet<usize> = participants.copied().collect();
+        for who in participants {
+            let worker = self.running(who).and_then(|it| it.groups.as_ref());
+            let reading = worker.is_some_and(|worker| !worker.requested.is_empty());
             if !reading {
-                self.ask_groups(who, Ask::List, Doing::Look);
+                self.ask_groups(who, Ask::List, GroupRequest::List);
             }
         }
     }
 
     /// Describes the first post that a member is missing.
-    pub(super) fn groups_lack(&self) -> Option<String> {
+    pub(super) fn missing_post(&self) -> Option<String> {
         if self.tiny.is_some() {
             // Logs evict, so `tiny_continues` judges what members must have had.
             return None;
@@ -206,7 +206,7 @@ impl World<'_> {
                 |it: &&usize| group.members.first() == Some(*it) || group.joined.contains(*it);
             let members = group.members.iter().filter(joined);
             let members = members.filter_map(|&it| Some(self.nodes.get(it)?.did));
-            self.group_watch
+            self.group_checker
                 .lacks(number, &members.collect::<Vec<_>>(), wall_ms)
         })
     }
@@ -214,7 +214,7 @@ impl World<'_> {
     pub(super) fn group_answered(
         &mut self,
         node: usize,
-        doing: Doing,
+        requested: GroupRequest,
         result: Result<Reply, GroupsError>,
     ) {
         let did = self
@@ -226,8 +226,8 @@ impl World<'_> {
             let refused = &mut self.counts.groups.refused;
             *refused.entry(error.code()).or_default() += 1;
         }
-        match (doing, result) {
-            (Doing::Create(number), Ok(Reply::Group(view))) => {
+        match (requested, result) {
+            (GroupRequest::Create(number), Ok(Reply::Group(view))) => {
                 let host = self
                     .groups
                     .get(number)
@@ -247,33 +247,33 @@ impl World<'_> {
                 }
             }
             (
-                Doing::Invite(number, who),
+                GroupRequest::Invite(number, who),
                 Ok(Reply::Ticket(_)) | Err(GroupsError::InAlready { .. }),
             ) => {
                 if let Some(group) = self.groups.get_mut(number) {
                     group.invited.insert(who);
                 }
             }
-            (Doing::Join(number), Ok(Reply::Group(view))) => {
+            (GroupRequest::Join(number), Ok(Reply::Group(view))) => {
                 self.joined(node, number, view.revision);
             }
             // Check whether the roster has arrived since.
-            (Doing::Join(_), Err(GroupsError::KnownAlready { .. })) => {
-                self.ask_groups(node, Ask::List, Doing::Look);
+            (GroupRequest::Join(_), Err(GroupsError::KnownAlready { .. })) => {
+                self.ask_groups(node, Ask::List, GroupRequest::List);
             }
-            (Doing::Remove(number), Ok(Reply::Group(view))) => {
+            (GroupRequest::Remove(number), Ok(Reply::Group(view))) => {
                 self.counts.groups.removed += 1;
                 if let Some(group) = self.groups.get_mut(number) {
                     group.removed_at.get_or_insert(view.revision);
                 }
             }
             // An earlier incarnation completed the removal before it could answer.
-            (Doing::Remove(number), Err(GroupsError::NotIn { .. })) => {
+            (GroupRequest::Remove(number), Err(GroupsError::NotIn { .. })) => {
                 if let Some(group) = self.groups.get_mut(number) {
                     group.removed_at.get_or_insert(u64::MAX);
                 }
             }
-            (Doing::Post(number, bodies), Ok(Reply::Posted(posted))) => {
+            (GroupRequest::Post(number, bodies), Ok(Reply::Posted(posted))) => {
                 let now_ms = self.now_ms;
                 // Use the current time: the clock may have stepped since the request.
                 let written_ms = self.now_at(node).wall_ms;
@@ -284,7 +284,7 @@ impl World<'_> {
                         format!("node {node} posted {} to group {number}", post.id)
                     });
                     let written = (&body[..], written_ms);
-                    self.group_watch.posted(number, did, post.id, written);
+                    self.group_checker.posted(number, did, post.id, written);
                     if let Some(group) = self.groups.get_mut(number) {
                         group.posted_ms.insert(post.id, now_ms);
                         if group.members.last() == Some(&node) {
@@ -293,10 +293,10 @@ impl World<'_> {
                     }
                 }
             }
-            (Doing::Follow(number), Ok(Reply::Page(page))) => {
+            (GroupRequest::Follow(number), Ok(Reply::Page(page))) => {
                 self.followed(node, number, &page.posts);
             }
-            (Doing::Look, Ok(Reply::Groups(views))) => {
+            (GroupRequest::List, Ok(Reply::Groups(views))) => {
                 for view in views {
                     if let Some(number) = self.group_of(view.group) {
                         self.joined(node, number, view.revision);
@@ -304,7 +304,7 @@ impl World<'_> {
                     }
                 }
             }
-            (Doing::Read(number, follows), Ok(Reply::Page(page))) => {
+            (GroupRequest::Read(number, follows), Ok(Reply::Page(page))) => {
                 self.read_page(node, number, page.posts, page.next, follows);
             }
             _ => {}
@@ -342,7 +342,7 @@ impl World<'_> {
             most: PAGE_MAX,
             complete: false,
         };
-        self.ask_groups(node, ask, Doing::Read(number, follows));
+        self.ask_groups(node, ask, GroupRequest::Read(number, follows));
     }
 
     fn read_page(
@@ -358,10 +358,10 @@ impl World<'_> {
         let Some(did) = self.nodes.get(node).map(|it| it.did) else {
             return;
         };
-        let Some(room) = self.running(node).and_then(|it| it.groups.as_mut()) else {
+        let Some(worker) = self.running(node).and_then(|it| it.groups.as_mut()) else {
             return;
         };
-        let read = room.pages.entry(number).or_default();
+        let read = worker.pages.entry(number).or_default();
         read.extend(posts.into_iter().map(|post| Read {
             seq: post.seq,
             id: post.id,
@@ -373,8 +373,8 @@ impl World<'_> {
         match (next, group) {
             (Some(from), Some(group)) => self.read_from(node, number, group, from, follows),
             _ => {
-                let mut read = room.pages.remove(&number).unwrap_or_default();
-                if let Some((forged, group)) = room.forged.as_ref().zip(group) {
+                let mut read = worker.pages.remove(&number).unwrap_or_default();
+                if let Some((forged, group)) = worker.forged.as_ref().zip(group) {
                     read.extend(forged.of(group));
                 }
                 let members = self.groups.get(number).map(|it| it.members.clone());
@@ -382,16 +382,16 @@ impl World<'_> {
                 let members = members
                     .filter_map(|it| Some(self.nodes.get(it)?.did))
                     .collect();
-                let checked = self.group_watch.read(number, did, read, follows);
-                let signed = self.group_watch.are_signed(number, did, &members);
+                let checked = self.group_checker.read(number, did, read, follows);
+                let signed = self.group_checker.are_signed(number, did, &members);
                 for (law, words) in [checked.err(), signed.err()].into_iter().flatten() {
-                    self.broke(law, words);
+                    self.record_violation(law, words);
                 }
             }
         }
     }
 
-    pub(super) fn group_told(&mut self, node: usize, event: GroupEvent) {
+    pub(super) fn handle_group_event(&mut self, node: usize, event: GroupEvent) {
         match event {
             GroupEvent::Kept {
                 group, id, author, ..
@@ -404,9 +404,9 @@ impl World<'_> {
                 let did = self.nodes.get(node).map(|it| it.did);
                 let number = self.group_of(group);
                 if let Some((number, did)) = number.zip(did)
-                    && let Err((law, words)) = self.group_watch.kept(number, did, id)
+                    && let Err((law, words)) = self.group_checker.kept(number, did, id)
                 {
-                    self.broke(law, words);
+                    self.record_violation(law, words);
                 }
                 let posted = number.and_then(|it| self.groups.get(it)?.posted_ms.get(&id).copied());
                 if did != Some(author) {
@@ -422,7 +422,7 @@ impl World<'_> {
                 *self.counts.groups.posts_refused.entry(code).or_default() += 1;
                 let did = self.nodes.get(node).map(|it| it.did);
                 if let Some((number, did)) = self.group_of(group).zip(did) {
-                    self.group_watch.refused(number, did, id);
+                    self.group_checker.refused(number, did, id);
                 }
             }
             GroupEvent::Roster { group, revision } => {
@@ -430,8 +430,8 @@ impl World<'_> {
                 self.trace.note(self.now_ms, &noted, || {
                     format!("node {node} has roster {revision} of group {group}")
                 });
-                if let Some(room) = self.running(node).and_then(|it| it.groups.as_mut()) {
-                    room.revisions.insert(group, revision);
+                if let Some(worker) = self.running(node).and_then(|it| it.groups.as_mut()) {
+                    worker.revisions.insert(group, revision);
                 }
                 if let Some(number) = self.group_of(group) {
                     self.joined(node, number, revision);
