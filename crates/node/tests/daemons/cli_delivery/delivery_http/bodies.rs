@@ -19,6 +19,7 @@ const CBOR: [&str; 2] = ["Content-Type: application/cbor", "Accept: application/
 const NOBODY: &str = "0123456789abcdef0123456789abcdef01234567";
 
 /// A CBOR map with one list.
+#[expect(clippy::unwrap_used, reason = "a helper of tests")]
 fn encoded(key: &str, list: Vec<Cbor>) -> Vec<u8> {
     let value = Cbor::Map(vec![(key.into(), Cbor::Array(list))]);
     let mut bytes = Vec::new();
