@@ -170,7 +170,10 @@ fn cli_metrics_each_moves_by_what_it_tells() {
         &["send", &to, "hello", "--keep", "kept", "--no-hold"],
     );
     run(&here, &["send", "--signed", "kept"]);
-    assert_ne!(here.overlane(["send", &own, "to itself"]).code, 0);
+    assert_ne!(
+        here.overlane(["send", &own, "to itself", "--no-hold"]).code,
+        0
+    );
     let mut stranger = TcpStream::connect(host(&url)).expect("it listens");
     let garbage =
         "POST /v1/offer HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: 4\r\n\r\nrust";
@@ -250,8 +253,32 @@ fn cli_metrics_each_moves_by_what_it_tells() {
         &["queue_parked_messages", "queue_leased_messages"],
     );
 
+    // An application with a message in each queue, and a sender that it refuses.
+    run(&there, &["app", "add", "billing", "--allow", absent]);
+    for destination in ["self", absent] {
+        let send = ["send", destination, "bill", "--namespace", "billing"];
+        run(&there, &[&send[..], &["--wait", "0"]].concat());
+    }
+    let refused = here.overlane(["send", &to, "bill", "--namespace", "billing"]);
+    assert_ne!(refused.code, 0, "{refused:?}");
+    b.until(
+        &families,
+        &[
+            "app_outbox_messages",
+            "app_outbox_used_ratio",
+            "app_queue_messages",
+            "app_queue_used_ratio",
+            "app_blocked_senders",
+            "app_refused_messages_total",
+        ],
+    );
+
     // First a receiver whose application takes nothing, then one that is stalled.
-    let waiting = flood(&here, &to, 250, false);
+    let noisy = Place::with_node();
+    run(&noisy, &["peer", "add", &url]);
+    let (_noisy, _) = daemon(&noisy, &[]);
+    run(&noisy, &["health", "--wait", "60", "--links", "1"]);
+    let waiting = flood(&noisy, &to, 250, false);
     b.until(
         &families,
         &["dispatch_held_high_water", "queue_blocked_senders"],
