@@ -1,0 +1,158 @@
+// The packed entry `overlane/node` against real daemons. `scripts/wasm node` runs this.
+import assert from "node:assert/strict";
+import { execFile, spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, test } from "node:test";
+import { promisify } from "node:util";
+
+/** @import { Message, OverlaneNode } from "../package/daemon/index.js" */
+/** @import { OverlaneNode as TabNode } from "../package/index.js" */
+
+const BINARY = Uint8Array.from({ length: 256 }, (_, n) => n);
+const AWKWARD = 'a+b &c=%41 "é"';
+const LIMIT = { timeout: 120_000 };
+
+const root = mkdtempSync(join(tmpdir(), "overlane-"));
+after(() => rmSync(root, { recursive: true }));
+
+/** @type {(program: string, ...args: string[]) => Promise<string>} */
+const run = async (program, ...args) => (await promisify(execFile)(program, args, { cwd: root }).catch((it) => assert.fail(it.message + it.stdout))).stdout;
+
+const installed = join(root, "node_modules/overlane");
+mkdirSync(installed, { recursive: true });
+await run("tar", "-xzf", String(process.env.TARBALL), "--strip-components=1", "-C", installed);
+writeFileSync(join(root, "entry.mjs"), 'export * from "overlane/node";');
+/** @type {typeof import("../package/daemon/index.js")} */
+const { open } = await import(join(root, "entry.mjs"));
+
+/**
+ * Type-checks only while the client has a tab's signatures, apart from the differences that the manual lists.
+ * @typedef {"joinGroup" | "groups" | "fetch" | "events" | "connect" | "leave" | "receipt" | "status" | "sendBatch"} Different
+ * @typedef {"receive" | "messages" | "queue" | "inspect"} WithoutMail
+ * @type {(node: OverlaneNode) => Omit<TabNode, Different | WithoutMail> & Record<WithoutMail, Function>}
+ */
+export const sameShape = (node) => node;
+
+/** @param {string} home */
+async function daemon(home) {
+  await run("overlane", "--home", home, "init", "--if-missing", "--listen", "127.0.0.1:0");
+  const child = spawn("overlane", ["--home", home, "--json", "run"], { stdio: ["ignore", "pipe", "inherit"] });
+  const exited = once(child, "exit");
+  await once(child.stdout, "data");
+  return (/** @type {NodeJS.Signals} */ signal) => (child.kill(signal), exited);
+}
+
+/** @param {AsyncGenerator<Message, void, void>} messages */
+const next = async (messages) => (await messages.next()).value ?? assert.fail("the messages ended");
+
+test("the manual's example runs, and the declarations check it", LIMIT, async () => {
+  const [, example] = readFileSync("docs/clients.md", "utf8").match(/```js\n(.*?)```/s) ?? [];
+  writeFileSync(join(root, "example.mjs"), example);
+  assert.equal(await run(process.execPath, "example.mjs"), "hello\n");
+  // An expected error fails the check if the types have decayed to `any`.
+  writeFileSync(join(root, "example.mts"), `${example}
+    // @ts-expect-error
+    node.send("self", 7);
+    // @ts-expect-error
+    const state: number = (await node.outcome("id")).state;
+    // @ts-expect-error
+    (await node.receive()).txt();`);
+  await run("tsc", "--noEmit", "--strict", "--skipDefaultLibCheck", "--target", "es2022", "--module", "nodenext", "example.mts");
+});
+
+test("two nodes exchange messages and requests", LIMIT, async (t) => {
+  // The second path is too long for a socket address.
+  const [ann, ben] = await Promise.all([open(join(root, "a"), { private: true }), open(join(root, "b".repeat(110)))]);
+  t.after(() => Promise.all([ann.close(), ben.close()]));
+  const ticket = await ann.invite({ uses: 1 });
+  assert.equal(await ben.join(ticket), ann.did);
+  await ben.addContact("ann", ann.did);
+  assert.deepEqual([ann.created, await ben.contacts()], [true, [{ did: ann.did, name: "ann", blocked: false }]]);
+
+  const options = { key: AWKWARD, headers: { note: AWKWARD } }, reused = BINARY.slice();
+  const sending = Promise.all([ann.send(ben.did, reused, options), ann.send(ben.did, new File(["\ufeffé"], "a.txt"))]);
+  reused.fill(0);
+  const [repeat, , last] = await ann.sendBatch(ben.did, [{ body: BINARY, ...options }, { body: "" }, { body: BINARY }]);
+  assert.equal(repeat.id, (await sending)[0].id);
+  assert.equal((await ann.outcome(last.id)).state, "delivered");
+  assert.deepEqual((await ben.inspect(last.id))?.body, BINARY);
+
+  await assert.rejects(async () => {
+    for await (const message of ben.messages()) throw new Error(message.fromName);
+  }, { message: "ann" });
+  const messages = ben.messages({ from: "ann", prefetch: 4 });
+  const first = await next(messages);
+  assert.deepEqual([first.body, first.headers, first.attempt], [BINARY, options.headers, 2]);
+  await first.ack();
+  await (await next(messages)).nack({ delayMs: 10, reason: AWKWARD });
+  const retried = await next(messages);
+  assert.deepEqual([retried.text(), retried.fileName, retried.reason], ["\ufeffé", "a.txt", AWKWARD]);
+  await retried.ack();
+  await messages.return();
+  const [empty, binary] = [await ben.receive(), await ben.receive({ leaseMs: 60_000 })];
+  assert.deepEqual([empty.text(), empty.attempt, binary.body, await binary.extend(60_000)], ["", 1, BINARY, true]);
+  await ben.ack([empty.id, binary.id]);
+  assert.deepEqual([(await ben.usage()).queue.messages, await ben.queue()], [0, []]);
+
+  const served = ann.receive().then((request) => request.reply(request.body.reverse(), { headers: request.headers }));
+  const reply = await ben.request("ann", BINARY, { headers: options.headers, timeoutMs: 60_000 });
+  assert.deepEqual([reply.body, reply.headers, await served], [BINARY.toReversed(), options.headers, undefined]);
+
+  const { id } = await ann.send("ab".repeat(20), "never");
+  assert.deepEqual((await ann.outbox({ to: "ab".repeat(20) })).map((it) => [it.id, it.bytes, it.final]), [[id, 5, false]]);
+  await assert.rejects(ann.cancel(""), { code: "delivery/bad_id" });
+  assert.match((await ann.cancel(id)).state, /^cancelled/);
+  await assert.rejects(ann.request(ben.did, "", { timeoutMs: 60_000 }), { code: "request/no_consumer" });
+  await assert.rejects(ann.join("nonsense"), { code: "ticket/malformed", fault: "usage" });
+  await assert.rejects(ann.receive({ signal: AbortSignal.timeout(50) }), { name: "TimeoutError" });
+
+  const waiting = ann.messages().next();
+  await ann.close();
+  assert.deepEqual([(await waiting).done, await ann.closed], [true, undefined]);
+  await assert.rejects(ann.send("self", ""), { code: "node/closed" });
+  assert.equal(await ben.join(ticket), ann.did);
+});
+
+test("a loop outlasts restarts of the daemon", LIMIT, async (t) => {
+  const home = join(root, "restarted");
+  let stop = await daemon(home);
+  const node = await open(home), messages = node.messages();
+  t.after(() => node.close().then(() => stop("SIGTERM")));
+  for (const signal of /** @type {const} */ (["SIGTERM", "SIGKILL"])) {
+    await node.sendBatch("self", [{ body: "held" }, { body: "prefetched" }]);
+    const held = await next(messages);
+    assert.equal(held.text(), "held");
+    await stop(signal);
+    await assert.rejects(node.send("self", "refused"), { code: "api/not_running" });
+    const acked = held.ack();
+    stop = await daemon(home);
+    await acked;
+    const prefetched = await next(messages);
+    assert.equal(prefetched.text(), "prefetched");
+    await prefetched.ack();
+  }
+  assert.equal((await node.usage()).queue.messages, 0);
+});
+
+test("a missing daemon is reported", LIMIT, async (t) => {
+  const home = join(root, "missing");
+  await assert.rejects(open(home, { start: false }), { code: "api/not_running" });
+  await assert.rejects(open(home, { program: join(root, "absent") }), /cannot run/);
+  const node = await open(home);
+  t.after(() => node.close());
+  await Promise.all([assert.rejects(node.receive(), { code: "api/not_running" }), run("overlane", "--home", home, "stop")]);
+  assert.equal((await node.closed)?.code, "api/not_running");
+});
+
+test("a started daemon ends with its process", LIMIT, async () => {
+  for (const end of ["", 'process.kill(process.pid, "SIGTERM")', 'process.kill(process.pid, "SIGKILL")']) {
+    const script = `import { open } from "overlane/node"; console.log((await open("owned")).network); ${end}`;
+    // The daemon shares standard error, so this also waits for its exit.
+    const { stdout } = await promisify(execFile)(process.execPath, ["--input-type=module", "-e", script], { cwd: root }).catch((it) => it);
+    assert.equal(stdout, "1\n");
+    await assert.rejects(open(join(root, "owned"), { start: false }), { code: "api/not_running" });
+  }
+});

@@ -1,0 +1,68 @@
+// Converts the daemon's JSON to the objects that a tab returns.
+
+/** @import { SendStatus } from "../records.js" */
+/** @import { Contact, MessageInfo } from "./records.js" */
+
+const encoder = new TextEncoder();
+
+/**
+ * Omits the fields that the daemon left out or set to null.
+ * @param {Record<string, unknown>} fields
+ * @returns {any}
+ */
+const present = (fields) => Object.fromEntries(Object.entries(fields).filter(([, value]) => value != null));
+
+/**
+ * @param {{ text?: string, hex?: string }} report
+ * @returns {Uint8Array<ArrayBuffer>}
+ */
+export const body = ({ text, hex }) => (hex == null ? encoder.encode(text ?? "") : new Uint8Array(Buffer.from(hex, "hex")));
+
+/**
+ * @param {any} report
+ * @returns {SendStatus}
+ */
+export const sendStatus = (report) => present({
+  id: report.id,
+  to: report.to,
+  state: report.state,
+  final: report.state !== "queued" && report.state !== "held",
+  duplicate: report.duplicate,
+  problem: report.problem,
+  heldBy: report.held_by.length ? report.held_by.map((/** @type {any} */ it) => ({ did: it.did, untilMs: it.until_ms })) : undefined,
+  headersDropped: report.headers_dropped || undefined,
+  headersInDoubt: report.headers_in_doubt || undefined,
+  namespace: report.pending?.namespace,
+  fileName: report.pending?.file_name,
+  bytes: report.pending?.bytes,
+  ackedBytes: report.pending?.acked_bytes,
+});
+
+/**
+ * @param {any} report
+ * @returns {MessageInfo & { body: Uint8Array<ArrayBuffer> }}
+ */
+export const message = (report) => present({
+  id: report.id,
+  from: report.from,
+  fromName: report.from_name,
+  bytes: report.bytes,
+  namespace: report.namespace,
+  fileName: report.file_name,
+  headers: report.headers,
+  request: report.request || undefined,
+  timeoutMs: report.timeout_ms,
+  attempt: report.attempt,
+  failures: report.failures ?? 0,
+  reason: report.reason,
+  retryInMs: report.retry_in_ms,
+  sealed: report.sealed,
+  receivedMs: report.received_ms,
+  body: body(report),
+});
+
+/**
+ * @param {any} report
+ * @returns {Contact}
+ */
+export const contact = ({ did, name, blocked }) => present({ did, name, blocked });

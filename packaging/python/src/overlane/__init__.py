@@ -1,0 +1,24 @@
+"""A client of the Overlane daemon: `Node` blocks, and `AsyncNode` has the same methods for asyncio."""
+
+from ._blocking import Consumer, Node
+from ._consumer import AsyncConsumer, Retry
+from ._node import AsyncNode
+from ._records import Batch, Body, Contact, Fault, Message, Outgoing, OverlaneError, Reply, SendState, SendStatus
+
+__all__ = [
+    "AsyncConsumer",
+    "AsyncNode",
+    "Batch",
+    "Body",
+    "Consumer",
+    "Contact",
+    "Fault",
+    "Message",
+    "Node",
+    "Outgoing",
+    "OverlaneError",
+    "Reply",
+    "Retry",
+    "SendState",
+    "SendStatus",
+]

@@ -1,0 +1,139 @@
+"""The values that a node takes and returns. Durations are seconds."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, fields
+from typing import Any, Literal, TypeVar
+
+Body = bytes | bytearray | memoryview | str
+"""A string is sent as UTF-8."""
+
+Fault = Literal["usage", "unreachable", "refused_by_bound", "store_failed_closed", "peer_misbehaved"]
+
+SendState = Literal[
+    "queued", "held", "delivered", "cancelled", "expired", "rejected", "cancelled_unconfirmed", "expired_unconfirmed"
+]
+
+
+class OverlaneError(Exception):
+    """`code` is a stable `area/reason`, which `overlane explain CODE` describes. `fault` says who must act."""
+
+    def __init__(self, code: str, fault: Fault, message: str) -> None:
+        super().__init__(code, fault, message)
+        self.code, self.fault, self.message = code, fault, message
+
+    def __str__(self) -> str:
+        return f"{self.message} [{self.code}]"
+
+
+@dataclass(slots=True)
+class Outgoing:
+    """A message of a batch, with options of its own."""
+
+    body: Body
+    key: str | None = None
+    namespace: str | None = None
+    headers: Mapping[str, str] | None = None
+
+
+@dataclass(slots=True)
+class SendStatus:
+    id: str
+    to: str
+    state: SendState
+    duplicate: bool
+    """Whether an earlier call had queued this idempotency key."""
+    problem: str | None = None
+    """An error code that says why the message waits or was rejected."""
+    headers_dropped: bool = False
+
+
+@dataclass(slots=True)
+class Batch:
+    ids: list[str]
+    duplicates: int
+    unconfirmed: int = 0
+    """How many of the duplicates had ended without a confirmed delivery."""
+    state: SendState | None = None
+    """The last message's state."""
+    headers_dropped: bool = False
+
+
+@dataclass(slots=True)
+class Contact:
+    did: str
+    blocked: bool
+    name: str | None = None
+
+
+@dataclass(slots=True)
+class Reply:
+    body: bytes
+    headers: dict[str, str] = field(default_factory=dict)
+
+    @property
+    def text(self) -> str:
+        return self.body.decode()
+
+
+@dataclass(slots=True)
+class Message:
+    id: str
+    """The same in every redelivery."""
+    lease: str
+    """Names this attempt."""
+    body: bytes
+    sender: str
+    """The sender's DID, which the node has verified."""
+    sender_name: str | None
+    namespace: str
+    headers: dict[str, str]
+    file_name: str | None
+    """Chosen by the sender, so treat it as untrusted text."""
+    attempt: int
+    failures: int
+    reason: str | None
+    """Why the last attempt failed."""
+    is_request: bool
+    timeout: float | None
+    """How much longer a request's sender would wait when it was leased."""
+
+    @property
+    def text(self) -> str:
+        return self.body.decode()
+
+
+def parse_messages(response: Any) -> list[Message]:
+    return [
+        Message(
+            it["id"],
+            it["lease"],
+            it["body"],
+            it["from"],
+            it.get("from_name"),
+            it["namespace"],
+            it.get("headers", {}),
+            it.get("file_name"),
+            it["attempt"],
+            it.get("failures", 0),
+            it.get("reason"),
+            it.get("request", False),
+            it["timeout_ms"] / 1000 if "timeout_ms" in it else None,
+        )
+        for it in response["messages"]
+    ]
+
+
+Record = TypeVar("Record", SendStatus, Batch, Contact, Reply)
+
+
+def parse(record: type[Record], response: Any) -> Record:
+    """Ignores unknown fields, which a newer daemon may add."""
+    return record(**{it.name: response[it.name] for it in fields(record) if it.name in response})
+
+
+def encode(body: object) -> bytes:
+    if isinstance(body, bytes | bytearray | memoryview):
+        return bytes(body)
+    if isinstance(body, str):
+        return body.encode()
+    raise TypeError(f"a body must be bytes or str, not {type(body).__name__}; use json.dumps for objects")
