@@ -195,7 +195,9 @@ fn cli_damaged_queues_refuse_messages_which_arrive_after_the_repair() {
     let (sender, daemon) = (there.daemon(), here.daemon());
     let did = daemon.did().to_owned();
     run(&here, &["peer", "add", sender.url()]);
-    run(&there, &["send", &did, "before the damage"]);
+    run(&there, &["health", "--wait", "60", "--links", "1"]);
+    let sent = run(&there, &["send", &did, "before the damage"]);
+    assert_eq!(sent["state"], "delivered");
     stop(daemon);
     damage(&here, "queues", b"before the damage", flip);
 
