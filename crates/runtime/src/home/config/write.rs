@@ -6,7 +6,7 @@ use std::path::Path;
 use toml_edit::{Array, DocumentMut, Item, Value};
 
 use super::keys::{KEYS, Key, KeySpec, Kind};
-use super::{Config, ExtendedConfig, Written, values, written};
+use super::{Config, ExtendedConfig, RawFile, values, written};
 use crate::home::{HomeError, files};
 
 /// The line width of generated comments.
@@ -130,7 +130,7 @@ pub(in crate::home) fn write_value(
     key: &str,
     value: Option<Value>,
 ) -> Result<(), HomeError> {
-    let Written { text: before, mode } = written(path)?;
+    let RawFile { text: before, mode } = written(path)?;
     let mut document: DocumentMut =
         before
             .parse()
