@@ -182,7 +182,9 @@ fn law_mail_comes_once_though_live_messages_overtook_it() {
 /// was restored from a backup.
 #[test]
 fn mail_below_the_window_is_not_told_to_be_taken_unless_its_digest_is_known() {
-    assert_eq!(copies_left_of_overtaken_mail(true), 1);
+    assert_eq!(without_queues(|| copies_left_of_overtaken_mail(true)), 1);
+    // The receive queue remembers digests across a crash.
+    assert_eq!(copies_left_of_overtaken_mail(true), 0);
 }
 
 fn copies_left_of_overtaken_mail(forgets_digests: bool) -> usize {
