@@ -101,7 +101,7 @@ pub(super) async fn send_batch(
     body: RawBody,
 ) -> Result<Response, ApiError> {
     let WithHeaders(params, message_headers) = params?;
-    let to = daemon.destination(&params.to).await?;
+    let to = daemon.recipient(&params.to).await?;
     let mut template = new_message(Bytes::new(), params.namespace, params.ttl)?;
     template.headers = message_headers;
     let listed = |BatchRequest { messages }| {

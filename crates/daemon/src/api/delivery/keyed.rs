@@ -38,7 +38,7 @@ pub(in crate::api) async fn send(
             "Idempotency-Key needs the outbox, which carries only sealed application messages: remove \"plain\" and \"class\", or the header",
         ));
     }
-    let to = daemon.destination(&request.destination).await?;
+    let to = daemon.recipient(&request.destination).await?;
     let mut message = new_message(body, Some(request.namespace), None)?;
     (message.key, message.alone) = (Some(key), true);
     daemon

@@ -61,7 +61,7 @@ pub(super) async fn send_message(
     body: RawBody,
 ) -> Result<Response, ApiError> {
     let WithHeaders(params, message_headers) = params?;
-    let to = daemon.destination(&params.to).await?;
+    let to = daemon.recipient(&params.to).await?;
     let goal = params.until.unwrap_or_default();
     let mut message = new_message(body?, params.namespace, params.ttl)?;
     (message.file_name, message.headers) = (params.file_name, message_headers);

@@ -161,6 +161,16 @@ impl Daemon {
         Ok(peer.did)
     }
 
+    /// The destination of a durable send. Only the word `self` names this node, because scripts
+    /// rely on the error for its own address.
+    pub(super) async fn recipient(&self, text: &str) -> Result<Did, ApiError> {
+        let to = self.destination(text).await?;
+        if to == self.node.did() && !text.trim().eq_ignore_ascii_case("self") {
+            return Err(overlane_runtime::delivery::DeliveryError::ToItself.into());
+        }
+        Ok(to)
+    }
+
     /// Builds a send's report, including its outcome and whether its link had gone silent.
     pub(super) fn receipt(&self, receipt: Receipt, outcome: Option<Outcome>) -> SendReceipt {
         let to = receipt.stream.destination;
