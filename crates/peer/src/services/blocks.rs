@@ -38,10 +38,18 @@ impl Peer {
         Some(id)
     }
 
+    /// Sends blocks as link frames where a peer has announced them. This is off by default, because
+    /// their small pieces are slower than transactions on long, fast paths.
+    #[doc(hidden)]
+    pub fn use_link_frames_for_blocks(&mut self) {
+        self.services.blocks.uses_link_frames = true;
+    }
+
     /// A quota counts only transactions, so a peer that has set one gets no blocks this way.
     fn send_in_link_frames(&mut self, to: Did, block: Block<'_>, now: Now) -> Option<SendId> {
         let lane = self.fast_lane(to, Class::Application);
-        let lane = lane.filter(|_| self.has_no_direct_quota(to))?;
+        let lane =
+            lane.filter(|_| self.services.blocks.uses_link_frames && self.has_no_direct_quota(to))?;
         let body = Some(block.to_body()).filter(|it| it.len() <= DATA_MAX_BYTES)?;
         let (id, _) = self.next_own_send();
         let mut pieces = body.chunks(LINK_FRAME_DATA_MAX_BYTES);
@@ -74,6 +82,7 @@ impl Peer {
 /// The peer's state for blocks.
 #[derive(Debug, Default)]
 pub(super) struct BlockService {
+    uses_link_frames: bool,
     /// `None` until the driver first polls for events.
     events: Option<VecDeque<BlockEvent>>,
 }

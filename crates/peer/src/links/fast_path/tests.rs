@@ -54,6 +54,7 @@ fn peer(number: u8) -> Peer {
     peer.open_with(SealingSecret::for_account(&account).unwrap().into());
     peer.attach_queues(Vec::new(), [number; 32], NOW);
     peer.poll_block();
+    peer.use_link_frames_for_blocks();
     peer
 }
 
