@@ -37,7 +37,6 @@ use webrtc::peer_connection::{
     RTCPeerConnectionState,
 };
 
-use super::beside::{Until, Work};
 use super::count::Held;
 use super::driver::lock;
 use super::ice::{Gathering, LinkPath};
@@ -49,6 +48,7 @@ use super::relay::Relayed;
 use super::sdp::{Description, Fingerprint, SdpError};
 use super::settings::{servers, settings};
 use super::socket::{FarEnd, LinkRuntime, byte_window, window_scale_max};
+use super::task_group::{AbortGuard, Work};
 use super::transport::{
     Connector, EVENTS_MAX, Ended, Opened, Transport, TransportError, TransportEvent, unless_stalled,
 };
@@ -107,11 +107,11 @@ impl WebRtc {
             proved,
             Arc::downgrade(&peer_connection),
             (crypto, self.config.require_direct),
-            Far {
+            RemoteEnd {
                 bind: scope.pinned.then_some(self.config.bind),
                 end: runtime.far_end(),
                 relayed: runtime.relayed().clone(),
-                tries: Tries {
+                tries: AttemptLog {
                     gathering: runtime.gathering().clone(),
                     attempts: self.config.ice_servers.attempts().clone(),
                 },
@@ -283,7 +283,7 @@ async fn watch_state(
     proved: watch::Sender<bool>,
     peer_connection: std::sync::Weak<dyn PeerConnection>,
     (crypto, require_direct): (Arc<dyn RTCCryptoProvider>, bool),
-    far: Far,
+    far: RemoteEnd,
     events: mpsc::Sender<TransportEvent>,
 ) {
     let mut told_disturbed = false;
@@ -356,12 +356,12 @@ async fn watch_state(
 }
 
 /// Records the connection's attempts.
-struct Tries {
+struct AttemptLog {
     gathering: Gathering,
     attempts: Attempts,
 }
 
-impl Tries {
+impl AttemptLog {
     fn note(&self, end: AttemptEnd) {
         self.attempts.note(Attempt {
             at: std::time::Instant::now(),
@@ -380,16 +380,16 @@ impl Tries {
 }
 
 /// The peer's socket, the local address to probe it from, the relay state, and the attempts made.
-struct Far {
+struct RemoteEnd {
     bind: Option<IpAddr>,
     end: FarEnd,
     relayed: Relayed,
-    tries: Tries,
+    tries: AttemptLog,
     /// The peer's address, once the path is known and is not relayed.
     host: Arc<OnceLock<IpAddr>>,
 }
 
-impl Far {
+impl RemoteEnd {
     /// Resolves once the peer's host reports that the port is closed.
     async fn is_closed(&self) {
         match self.end.address() {
@@ -417,7 +417,7 @@ async fn seen_fingerprint(
 
 /// The path that a connection took, according to its selected candidate pair.
 #[derive(Debug, Clone, Copy)]
-struct TakenWay {
+struct SelectedPath {
     path: LinkPath,
     /// Whether this node's own TURN server relays it.
     by_own_relay: bool,
@@ -425,7 +425,7 @@ struct TakenWay {
     far_host: Option<IpAddr>,
 }
 
-async fn taken(peer_connection: &dyn PeerConnection) -> Option<TakenWay> {
+async fn taken(peer_connection: &dyn PeerConnection) -> Option<SelectedPath> {
     let dtls = peer_connection.sctp().await?.transport();
     let pair = dtls.ice_transport().get_selected_candidate_pair().await;
     let pair = pair.ok()??;
@@ -439,7 +439,7 @@ async fn taken(peer_connection: &dyn PeerConnection) -> Option<TakenWay> {
     };
     let far = pair.remote();
     let own = far.typ != RTCIceCandidateType::Relay;
-    Some(TakenWay {
+    Some(SelectedPath {
         path,
         by_own_relay: pair.local().typ == RTCIceCandidateType::Relay,
         far_host: own.then(|| far.address.parse().ok()).flatten(),
@@ -466,7 +466,7 @@ pub(crate) struct Connection {
     far_host: Arc<OnceLock<IpAddr>>,
     closed: AtomicBool,
     /// The four channel drains and the state task. They end with the connection.
-    tasks: Mutex<(Vec<Until>, JoinSet<()>)>,
+    tasks: Mutex<(Vec<AbortGuard>, JoinSet<()>)>,
 }
 
 impl Connection {

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use super::driver::lock;
 use super::error::LinkError;
-use super::handshake::{Place, Target};
+use super::handshake::{HandshakeSlot, Target};
 use super::http::client::within;
 use super::http::{NodeUrl, Posted};
 use super::links::{LinkUp, Links};
@@ -111,7 +111,7 @@ impl Links {
     }
 
     async fn dial_websocket(&self, dialled: &str, at: &NodeUrl) -> Result<LinkUp, LinkError> {
-        let place = Place::begin(&self.shared, Direction::Outbound)?;
+        let place = HandshakeSlot::begin(&self.shared, Direction::Outbound)?;
         let link = place.id;
         let (opened, pump) = websocket::open(&self.shared)?;
         let carry = move |offer: Vec<u8>| async move {

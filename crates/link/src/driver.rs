@@ -46,7 +46,7 @@ const BACKLOGGED_FOR: Duration = Duration::from_secs(7);
 
 /// The peer's identity, and the facts that only the dialling side knows.
 #[derive(Debug)]
-pub(super) struct Asked {
+pub(super) struct PeerFacts {
     pub(super) peer: Did,
     /// The dialled URL; `None` if the peer offered.
     pub(super) url: Option<String>,
@@ -91,13 +91,13 @@ pub(super) struct Link {
 impl Link {
     pub(super) fn new(
         id: LinkId,
-        asked: Asked,
+        asked: PeerFacts,
         byte_window: u32,
         session: Session,
         queued: Arc<Queued>,
         epoch: Instant,
     ) -> Self {
-        let Asked {
+        let PeerFacts {
             peer,
             url,
             witness,
@@ -241,7 +241,7 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 pub(super) type OpenedSender = oneshot::Sender<Result<(), DownReason>>;
 
 /// A pending reservation in the node's event queue.
-type Reserving = Pin<Box<dyn Future<Output = Option<mpsc::OwnedPermit<LinkEvent>>> + Send>>;
+type PendingPermit = Pin<Box<dyn Future<Output = Option<mpsc::OwnedPermit<LinkEvent>>> + Send>>;
 
 type Sending =
     FuturesUnordered<Pin<Box<dyn Future<Output = (Class, Result<(), TransportError>)> + Send>>>;
@@ -258,7 +258,7 @@ pub(super) struct Driver {
     transport_events: mpsc::Receiver<TransportEvent>,
     opened: Option<OpenedSender>,
     /// The `Up` event has been emitted.
-    told_up: bool,
+    up_emitted: bool,
     /// Changes when the node's queues have room again.
     room: watch::Receiver<u64>,
     /// The peer's quota, once its HELLO has arrived.
@@ -270,7 +270,7 @@ pub(super) struct Driver {
     sending: Sending,
     /// Events that did not fit the node's queue: at most one round of events, and an `Up`.
     pending: VecDeque<LinkEvent>,
-    reserving: Option<Reserving>,
+    reserving: Option<PendingPermit>,
     /// The node has dropped its event receiver.
     deaf: bool,
     /// Resolves when shutdown stops waiting for the node to consume events.
@@ -300,7 +300,7 @@ impl Driver {
             transport,
             transport_events,
             opened: Some(opened),
-            told_up: false,
+            up_emitted: false,
             room: queued.room(),
             quota: None,
             outbox: PerLane::default(),
@@ -336,7 +336,7 @@ impl Driver {
             self.shared.count_not_opened(&reason);
             let _ = opened.send(Err(reason.clone()));
         }
-        if self.told_up && !self.deaf {
+        if self.up_emitted && !self.deaf {
             let down = LinkEvent::Down { link, peer, reason };
             tokio::select! {
                 // This fails only if the node has dropped its receiver.
@@ -369,16 +369,16 @@ impl Driver {
                 match event {
                     SessionEvent::Open { peer } => self.open(peer.quota),
                     // The node does not know this link, so it has not sent on it.
-                    SessionEvent::Room { .. } if !self.told_up => {}
-                    SessionEvent::Room { class } => self.tell(LinkEvent::Room {
+                    SessionEvent::Room { .. } if !self.up_emitted => {}
+                    SessionEvent::Room { class } => self.emit_event(LinkEvent::Room {
                         link: self.link.id,
                         class,
                     }),
                     SessionEvent::Frames { class, frames } => {
                         // The session acknowledges these frames, so report the link even if it was
                         // replaced first.
-                        self.tell_up(true);
-                        self.tell(LinkEvent::Frames {
+                        self.emit_up(true);
+                        self.emit_event(LinkEvent::Frames {
                             link: self.link.id,
                             class,
                             frames,
@@ -396,7 +396,7 @@ impl Driver {
             // It was replaced and is closing. The node learns of it only if it delivers frames.
             return;
         }
-        self.tell_up(false);
+        self.emit_up(false);
         if let Some(opened) = self.opened.take() {
             let _ = opened.send(Ok(()));
         }
@@ -404,14 +404,14 @@ impl Driver {
     }
 
     /// Emits the `Up` event, once.
-    fn tell_up(&mut self, leaving: bool) {
-        let Some(quota) = self.quota.filter(|_| !self.told_up) else {
+    fn emit_up(&mut self, leaving: bool) {
+        let Some(quota) = self.quota.filter(|_| !self.up_emitted) else {
             return;
         };
-        self.told_up = true;
+        self.up_emitted = true;
         let (link, peer) = (self.link.id, self.link.peer);
         tracing::debug!(%link, %peer, leaving, "link up");
-        self.tell(LinkEvent::Up {
+        self.emit_event(LinkEvent::Up {
             link,
             peer,
             dialed_url: self.link.dialed_url.clone(),
@@ -452,7 +452,7 @@ impl Driver {
     }
 
     /// Sends an event to the node, or keeps it until the queue has room.
-    fn tell(&mut self, event: LinkEvent) {
+    fn emit_event(&mut self, event: LinkEvent) {
         if self.deaf {
             return;
         }
@@ -595,7 +595,7 @@ impl Driver {
     }
 }
 
-async fn reserved(reserving: &mut Option<Reserving>) -> Option<mpsc::OwnedPermit<LinkEvent>> {
+async fn reserved(reserving: &mut Option<PendingPermit>) -> Option<mpsc::OwnedPermit<LinkEvent>> {
     match reserving {
         Some(reserving) => reserving.await,
         None => std::future::pending().await,

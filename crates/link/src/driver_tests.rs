@@ -19,10 +19,10 @@ use crate::transport::{Connector, Opened};
 
 /// A transport that accepts every message and delivers none.
 #[derive(Debug)]
-struct Nowhere;
+struct NullTransport;
 
 #[async_trait]
-impl Transport for Nowhere {
+impl Transport for NullTransport {
     async fn offer(&self) -> Result<String, TransportError> {
         Err(TransportError::Closed)
     }
@@ -51,7 +51,7 @@ impl Transport for Nowhere {
 }
 
 #[async_trait]
-impl Connector for Nowhere {
+impl Connector for NullTransport {
     async fn open(&self) -> Result<Opened, TransportError> {
         Err(TransportError::Closed)
     }
@@ -84,7 +84,12 @@ fn exchange(here: &mut Session, far: &mut Session) {
 async fn law_told_if_answered_a_link_that_gives_way_before_it_is_told_loses_no_frame() {
     let held = Held::default();
     let identity = Identity::new(1);
-    let (links, mut events) = Links::over(Arc::new(Nowhere), held, LinkConfig::default(), identity);
+    let (links, mut events) = Links::over(
+        Arc::new(NullTransport),
+        held,
+        LinkConfig::default(),
+        identity,
+    );
     let shared = Arc::clone(&links.shared);
     let peer = Did([9; 20]);
     let mark = Mark {
@@ -97,7 +102,7 @@ async fn law_told_if_answered_a_link_that_gives_way_before_it_is_told_loses_no_f
         .unwrap();
     lock(&shared.registry).admit(id, peer, mark).unwrap();
     let session = || Session::new(SessionConfig::new(NetworkId(7)), 0);
-    let asked = Asked {
+    let asked = PeerFacts {
         peer,
         url: None,
         witness: None,
@@ -128,7 +133,13 @@ async fn law_told_if_answered_a_link_that_gives_way_before_it_is_told_loses_no_f
     lock(&shared.registry).leave(id, DownReason::Replaced { by });
     let (opened, opens) = oneshot::channel();
     let (brings, transport_events) = mpsc::channel(1);
-    let driver = Driver::new(link, shared, Arc::new(Nowhere), transport_events, opened);
+    let driver = Driver::new(
+        link,
+        shared,
+        Arc::new(NullTransport),
+        transport_events,
+        opened,
+    );
     let driver = tokio::spawn(driver.run());
     let up = events.recv().await.unwrap();
     assert!(

@@ -20,7 +20,7 @@ use overlane_peer::driver::rule::Mark;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
-use super::driver::{Asked, Driver, Link, lock};
+use super::driver::{Driver, Link, PeerFacts, lock};
 use super::error::{DownReason, LinkError};
 use super::links::{ClockWitness, LinkUp, Links, Shared, Stopping};
 use super::transport::Transport;
@@ -97,7 +97,7 @@ impl Links {
         source: Source,
         websocket: Option<Opened>,
     ) -> Result<Vec<u8>, LinkError> {
-        let place = Place::begin(&self.shared, Direction::Inbound(source))?;
+        let place = HandshakeSlot::begin(&self.shared, Direction::Inbound(source))?;
         let signing = self.signing();
         let offer = signing.verify_offer(offer, from)?;
         let peer = offer.signer();
@@ -126,7 +126,7 @@ impl Links {
         };
         match self.unless_stopping(answered).await {
             Ok(answer) => {
-                let asked = Asked {
+                let asked = PeerFacts {
                     peer,
                     url: None,
                     witness: None,
@@ -156,7 +156,7 @@ impl Links {
         if let Some(peer) = target.peer() {
             self.may_connect(peer, true)?;
         }
-        let place = Place::begin(&self.shared, Direction::Outbound)?;
+        let place = HandshakeSlot::begin(&self.shared, Direction::Outbound)?;
         let opened = self.shared.connector.open().await?;
         Box::pin(self.dial_over(place, opened, target, carry)).await
     }
@@ -164,7 +164,7 @@ impl Links {
     /// Offers `opened` to the target, and waits until the link is open.
     pub(super) async fn dial_over<F>(
         &self,
-        place: Place,
+        place: HandshakeSlot,
         opened: Opened,
         target: Target<'_>,
         carry: impl FnOnce(Vec<u8>) -> F,
@@ -207,11 +207,11 @@ impl Links {
     /// Sends an offer and verifies the answer. Returns the peer and its session description.
     async fn ask<F>(
         &self,
-        place: &Place,
+        place: &HandshakeSlot,
         target: Target<'_>,
         carry: impl FnOnce(Vec<u8>) -> F,
         offer: impl Future<Output = Result<String, TransportError>>,
-    ) -> Result<(Asked, String), LinkError>
+    ) -> Result<(PeerFacts, String), LinkError>
     where
         F: Future<Output = Result<Vec<u8>, LinkError>>,
     {
@@ -235,7 +235,7 @@ impl Links {
             issued_ms: answer.life().issued_ms,
             heard: Instant::now(),
         };
-        let asked = Asked {
+        let asked = PeerFacts {
             peer,
             url: target.url().map(str::to_owned),
             witness: Some(witness),
@@ -296,7 +296,12 @@ impl Links {
         }
     }
 
-    fn link(&self, place: &Place, asked: Asked, transport: &dyn Transport) -> Arc<Link> {
+    fn link(
+        &self,
+        place: &HandshakeSlot,
+        asked: PeerFacts,
+        transport: &dyn Transport,
+    ) -> Arc<Link> {
         let byte_window = transport.byte_window();
         let config = &self.shared.config;
         let [a, b, c, d, e, f, g, h, ..] = self.shared.identity.nonce();
@@ -322,7 +327,7 @@ impl Links {
     /// Starts the link's driver, which takes over its registry slot.
     async fn run(
         &self,
-        place: Place,
+        place: HandshakeSlot,
         link: Arc<Link>,
         opened: Opened,
     ) -> Result<oneshot::Receiver<Result<(), DownReason>>, LinkError> {
@@ -370,13 +375,13 @@ impl<'a> Target<'a> {
 
 /// A handshake's slot in the registry, released when dropped.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(super) struct HandshakeSlot {
     shared: Arc<Shared>,
     pub(super) id: LinkId,
     kept: bool,
 }
 
-impl Place {
+impl HandshakeSlot {
     pub(super) fn begin(shared: &Arc<Shared>, direction: Direction) -> Result<Self, LinkError> {
         let id = lock(&shared.registry).begin(direction)?;
         Ok(Self {
@@ -400,7 +405,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for HandshakeSlot {
     fn drop(&mut self) {
         if !self.kept {
             lock(&self.shared.registry).remove(self.id);

@@ -201,10 +201,10 @@ impl IceServerState {
 /// A node's ICE servers with their last results, the NAT type that they observed, and recent
 /// connection attempts. Clones share their state.
 #[derive(Debug, Clone, Default)]
-pub struct IceServers(Arc<Known>, Network);
+pub struct IceServers(Arc<ServersState>, Network);
 
 #[derive(Debug, Default)]
-struct Known {
+struct ServersState {
     servers: Vec<(IceServer, Mutex<IceServerState>)>,
     nat: Mutex<Nat>,
     attempts: Attempts,
@@ -221,9 +221,9 @@ impl IceServers {
         }
         let unasked = |server| (server, Mutex::new(IceServerState::Unasked));
         Ok(Self(
-            Arc::new(Known {
+            Arc::new(ServersState {
                 servers: servers.into_iter().map(unasked).collect(),
-                ..Known::default()
+                ..ServersState::default()
             }),
             Network::default(),
         ))
@@ -299,10 +299,10 @@ impl IceServers {
 
 /// The results of one connection's candidate gathering. Clones share them.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Gathering(Arc<Mutex<Heard>>);
+pub(super) struct Gathering(Arc<Mutex<Observations>>);
 
 #[derive(Debug, Default)]
-struct Heard {
+struct Observations {
     /// The resolved addresses of each `HOST:PORT`.
     places: Vec<(String, Vec<SocketAddr>)>,
     /// The server addresses that replied.
@@ -394,12 +394,12 @@ impl Gathering {
         })
     }
 
-    fn with<T>(&self, look: impl FnOnce(&mut Heard) -> T) -> T {
+    fn with<T>(&self, look: impl FnOnce(&mut Observations) -> T) -> T {
         look(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
-impl Heard {
+impl Observations {
     fn is_server(&self, address: SocketAddr) -> bool {
         let mut places = self.places.iter();
         places.any(|(_, addresses)| addresses.contains(&address))

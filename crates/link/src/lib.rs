@@ -12,7 +12,6 @@
 //! - **Nothing left.** A link that is down holds no task, driver or socket ([`count::Held`]).
 
 mod admission;
-mod beside;
 #[doc(hidden)]
 pub mod codes;
 pub mod config;
@@ -36,6 +35,7 @@ pub mod server;
 mod settings;
 pub mod signal;
 pub mod socket;
+mod task_group;
 #[cfg(test)]
 mod tests;
 pub mod transport;

@@ -165,14 +165,14 @@ mod tests {
 
     /// A mock socket that can be made full, and records the datagrams of each call.
     #[derive(Debug, Default)]
-    struct Noting {
+    struct RecordingSocket {
         segments_max: usize,
         fails_to_cut: bool,
         full: Mutex<VecDeque<bool>>,
         calls: Mutex<Vec<Vec<Datagram>>>,
     }
 
-    impl AsyncUdpSocket for Noting {
+    impl AsyncUdpSocket for RecordingSocket {
         fn local_addr(&self) -> io::Result<SocketAddr> {
             Err(io::ErrorKind::Unsupported.into())
         }
@@ -206,7 +206,7 @@ mod tests {
 
     /// Sends datagrams of these sizes to these ports, checks that exactly those were sent, and
     /// returns the number in each call.
-    fn calls(socket: Noting, datagrams: &[(u16, usize)]) -> Vec<usize> {
+    fn calls(socket: RecordingSocket, datagrams: &[(u16, usize)]) -> Vec<usize> {
         let socket = Arc::new(socket);
         let segments = Segments::new(socket.clone());
         let cx = &mut Context::from_waker(Waker::noop());
@@ -229,10 +229,10 @@ mod tests {
 
     #[test]
     fn law_a_message_leaves_in_one_call_where_the_system_cuts_segments() {
-        let socket = |segments_max, fails_to_cut| Noting {
+        let socket = |segments_max, fails_to_cut| RecordingSocket {
             segments_max,
             fails_to_cut,
-            ..Noting::default()
+            ..RecordingSocket::default()
         };
         let chunk = [&[(1, 1_225); 14][..], &[(1, 209), (1, 65)]].concat();
         assert_eq!(calls(socket(64, false), &chunk), [15, 1]);
@@ -243,10 +243,10 @@ mod tests {
 
     #[test]
     fn law_a_batch_that_the_system_refuses_leaves_datagram_by_datagram() {
-        let socket = Arc::new(Noting {
+        let socket = Arc::new(RecordingSocket {
             segments_max: 64,
             fails_to_cut: true,
-            ..Noting::default()
+            ..RecordingSocket::default()
         });
         let batch = Run {
             destination: ([127, 0, 0, 1], 1).into(),
@@ -273,7 +273,7 @@ mod tests {
             segments_max in 1..20_usize,
         ) {
             let full = Mutex::new(full);
-            calls(Noting { segments_max, full, ..Noting::default() }, &datagrams);
+            calls(RecordingSocket { segments_max, full, ..RecordingSocket::default() }, &datagrams);
         }
     }
 }

@@ -28,11 +28,11 @@ use webrtc::runtime::{
     TokioRuntime,
 };
 
-use super::beside::Beside;
 use super::count::Held;
 use super::driver::lock;
 use super::ice::Gathering;
 use super::relay::Relayed;
+use super::task_group::TaskGroup;
 
 mod checks;
 mod datagrams;
@@ -169,7 +169,7 @@ impl Cable {
         *lock(&self.loss) = Some((reads, 0));
     }
 
-    fn lets_in(&self, bytes: usize) -> bool {
+    fn allows_incoming(&self, bytes: usize) -> bool {
         let lost = lock(&self.loss).as_mut().is_some_and(|(every, count)| {
             *count += 1;
             count.is_multiple_of(*every)
@@ -179,7 +179,7 @@ impl Cable {
         !lost && !self.is_cut() && fits
     }
 
-    fn lets_out(&self, to_server: bool) -> bool {
+    fn allows_outgoing(&self, to_server: bool) -> bool {
         !self.is_cut() && (to_server || !self.walled.load(Ordering::Acquire))
     }
 }
@@ -197,7 +197,7 @@ pub(crate) struct LinkRuntime {
     relayed: Relayed,
     /// Notified each time the driver has run.
     polled: Arc<Notify>,
-    beside: Beside,
+    beside: TaskGroup,
     sockets: Arc<Mutex<Vec<Weak<LinkSocket>>>>,
     path: Arc<Mutex<PeerPath>>,
     #[cfg(test)]
@@ -248,7 +248,7 @@ impl LinkRuntime {
             gathering,
             relayed,
             polled: Arc::default(),
-            beside: Beside::new(),
+            beside: TaskGroup::new(),
             sockets: Arc::default(),
             path: Arc::default(),
             #[cfg(test)]
@@ -262,7 +262,7 @@ impl LinkRuntime {
     }
 
     /// The handle for running futures on the driver's task.
-    pub(super) fn beside(&self) -> &Beside {
+    pub(super) fn beside(&self) -> &TaskGroup {
         &self.beside
     }
 

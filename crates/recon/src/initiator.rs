@@ -15,7 +15,7 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::answer::{Least, Role, Settling, StepError, answer, judge, open};
+use crate::answer::{Role, SettleRule, SmallestIds, StepError, answer, judge, open};
 use crate::bounds::{
     EXCHANGE_BYTES_MAX, IDLE_MS, MISSING_TRACKED_MAX, PUSHES_MAX, REASON_BYTES_MAX, REPEATS_MAX,
     ROUNDS_MAX, TOP,
@@ -52,7 +52,7 @@ pub fn advance<S: Storage>(
     limits: &Limits,
 ) -> Result<Step, StepError<S::Error>> {
     let nobody = |_: &Id| false;
-    let settling = Settling::Equal {
+    let settling = SettleRule::Equal {
         refused_by_peer: &nobody,
         refused_here: &nobody,
     };
@@ -64,10 +64,10 @@ fn step<S: Storage>(
     set: &mut S,
     payload: &[u8],
     limits: &Limits,
-    settling: &Settling<'_>,
+    settling: &SettleRule<'_>,
 ) -> Result<(Step, bool), StepError<S::Error>> {
     let message = Message::decode(payload)?;
-    let mut lacked = Least::new(limits.ids());
+    let mut lacked = SmallestIds::new(limits.ids());
     let mut want = Vec::new();
     let judged = judge(set, &message, settling, &mut lacked, &mut |id| {
         want.push(*id)
@@ -188,7 +188,7 @@ impl Initiator {
             changes: 0,
             report: Report::default(),
         };
-        this.say(opening);
+        this.queue_message(opening);
         this
     }
 
@@ -393,7 +393,7 @@ impl Initiator {
     }
 
     fn advance(&self, set: &mut ItemSet, payload: &[u8]) -> Result<(Step, bool), Refusal> {
-        let settling = Settling::Equal {
+        let settling = SettleRule::Equal {
             refused_by_peer: &|id| {
                 self.refused_by_peer.contains_key(id) || self.deferred.contains_key(id)
             },
@@ -423,7 +423,7 @@ impl Initiator {
             Some(_) if self.report.bytes() >= self.patience.bytes => {
                 self.finish(End::GaveUp(Bound::Bytes));
             }
-            Some(payload) => self.say(payload),
+            Some(payload) => self.queue_message(payload),
         }
     }
 
@@ -466,7 +466,7 @@ impl Initiator {
 
     /// Queues a message, or ends the exchange as stalled if the message has repeated too often over
     /// an unchanged set.
-    fn say(&mut self, payload: Vec<u8>) {
+    fn queue_message(&mut self, payload: Vec<u8>) {
         self.repeats = if payload == self.last && self.changes == 0 {
             self.repeats + 1
         } else {

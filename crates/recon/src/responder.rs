@@ -6,7 +6,7 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
-use crate::answer::{Least, Role, Settling, StepError, answer, judge};
+use crate::answer::{Role, SettleRule, SmallestIds, StepError, answer, judge};
 use crate::budget::{Budget, Exhausted};
 use crate::codec::Message;
 use crate::item::Item;
@@ -45,8 +45,8 @@ pub fn respond_sized<S: Storage>(
     envelope_bytes: &mut dyn FnMut(&Item) -> u64,
 ) -> Result<Response, StepError<S::Error>> {
     let message = Message::decode(payload)?;
-    let mut lacked = Least::new(limits.ids());
-    let settling = Settling::NothingStrange;
+    let mut lacked = SmallestIds::new(limits.ids());
+    let settling = SettleRule::NothingStrange;
     let judged =
         judge(set, &message, &settling, &mut lacked, &mut |_| {}).map_err(StepError::Storage)?;
     let (push, cutoff) = lacked.finish(limits.envelope_bytes(), envelope_bytes);

@@ -17,13 +17,13 @@ const CHOICES: CrashChoices = CrashChoices {
 
 /// The one check that should catch a mutant. Running all of them would be slower.
 #[derive(Clone, Copy)]
-enum By {
+enum Detector {
     Law(fn(&dyn Subject) -> Result<(), String>),
     Crash(&'static str),
     FailingCall(&'static str),
 }
 
-impl By {
+impl Detector {
     fn check(self, subject: &dyn Subject) -> Result<(), String> {
         match self {
             Self::Law(law) => law(subject),
@@ -49,7 +49,7 @@ fn named(name: &str) -> Vec<Scenario> {
 }
 
 /// Asserts that the check fails the mutant and passes the real store.
-fn must_catch(mutant: Mutant, subject: &dyn Subject, by: By) {
+fn must_catch(mutant: Mutant, subject: &dyn Subject, by: Detector) {
     let caught = mutant.run(|| by.check(subject));
     println!("{mutant:?}: {caught:?}");
     assert!(caught.is_err(), "{mutant:?} passes");
@@ -59,25 +59,49 @@ fn must_catch(mutant: Mutant, subject: &dyn Subject, by: By) {
 #[test]
 fn law_files_every_broken_variant_is_caught() {
     let files = &FilesSubject;
-    must_catch(Mutant::NoFolderFlush, files, By::Law(law::law_release));
-    must_catch(Mutant::NoValueFlush, files, By::Law(law::law_release));
-    must_catch(Mutant::MarkerFirst, files, By::Law(law::law_order));
-    must_catch(Mutant::MarkerWithRecord, files, By::Crash("remove"));
+    must_catch(
+        Mutant::NoFolderFlush,
+        files,
+        Detector::Law(law::law_release),
+    );
+    must_catch(Mutant::NoValueFlush, files, Detector::Law(law::law_release));
+    must_catch(Mutant::MarkerFirst, files, Detector::Law(law::law_order));
+    must_catch(Mutant::MarkerWithRecord, files, Detector::Crash("remove"));
 }
 
 #[test]
 fn law_journal_every_broken_variant_is_caught() {
     let journal = &JournalSubject::SHORT;
-    must_catch(Mutant::NoFolderFlush, journal, By::Law(law::law_release));
-    must_catch(Mutant::NoFrameFlush, journal, By::Law(law::law_release));
-    must_catch(Mutant::StopAtFirstBad, journal, By::Law(law::law_isolation));
-    must_catch(Mutant::AnyName, journal, By::Law(law::law_own_key));
-    must_catch(Mutant::RetryFlush, journal, By::Law(law::law_fail_closed));
-    must_catch(Mutant::OldSnapshotFirst, journal, By::Crash("many batches"));
+    must_catch(
+        Mutant::NoFolderFlush,
+        journal,
+        Detector::Law(law::law_release),
+    );
+    must_catch(
+        Mutant::NoFrameFlush,
+        journal,
+        Detector::Law(law::law_release),
+    );
+    must_catch(
+        Mutant::StopAtFirstBad,
+        journal,
+        Detector::Law(law::law_isolation),
+    );
+    must_catch(Mutant::AnyName, journal, Detector::Law(law::law_own_key));
+    must_catch(
+        Mutant::RetryFlush,
+        journal,
+        Detector::Law(law::law_fail_closed),
+    );
+    must_catch(
+        Mutant::OldSnapshotFirst,
+        journal,
+        Detector::Crash("many batches"),
+    );
     must_catch(
         Mutant::FreeAtBegin,
         &JournalSubject::LATE,
-        By::Crash("long"),
+        Detector::Crash("long"),
     );
 }
 
@@ -87,11 +111,11 @@ fn law_journal_every_broken_recovery_is_caught() {
     must_catch(
         Mutant::TrustLastFrame,
         journal,
-        By::FailingCall("first record"),
+        Detector::FailingCall("first record"),
     );
     must_catch(
         Mutant::FreeSuperseded,
         journal,
-        By::FailingCall("alone in its segment"),
+        Detector::FailingCall("alone in its segment"),
     );
 }

@@ -22,7 +22,7 @@ impl fmt::Debug for SessionId {
 
 /// A session's wire message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Said<'a> {
+pub(super) enum WireMessage<'a> {
     /// The first handshake message, which determines the session's ID.
     Open(&'a [u8; FIRST_BYTES]),
     /// The second handshake message.
@@ -35,7 +35,7 @@ pub(super) enum Said<'a> {
     Close(SessionId),
 }
 
-impl Said<'_> {
+impl WireMessage<'_> {
     pub(super) fn to_body(self) -> Vec<u8> {
         let mut writer = Writer::append(E2E_MARKER.to_vec());
         self.encode(&mut writer);
@@ -43,7 +43,7 @@ impl Said<'_> {
     }
 }
 
-impl<'a> Said<'a> {
+impl<'a> WireMessage<'a> {
     pub(super) fn from_body(body: &'a [u8]) -> Result<Self, CborError> {
         let marked = body.strip_prefix(&E2E_MARKER);
         let said = marked.ok_or_else(|| Reader::invalid(0, "marker of a session"))?;
@@ -68,7 +68,7 @@ impl<'a> Decode<'a> for SessionId {
     }
 }
 
-impl Encode for Said<'_> {
+impl Encode for WireMessage<'_> {
     fn encode(&self, w: &mut Writer) {
         match *self {
             Self::Open(first) => w.array(2).uint(0).bytes(first),
@@ -82,7 +82,7 @@ impl Encode for Said<'_> {
     }
 }
 
-impl<'a> Decode<'a> for Said<'a> {
+impl<'a> Decode<'a> for WireMessage<'a> {
     fn decode(r: &mut Reader<'a>) -> Result<Self, CborError> {
         let at = r.at();
         let found = r.array()?;

@@ -70,7 +70,7 @@ struct Primitives(Zeroizing<[u8; KEY_BYTES]>);
 
 impl CryptoResolver for Primitives {
     fn resolve_rng(&self) -> Option<Box<dyn Random>> {
-        Some(Box::new(Given(Some(self.0.clone()))))
+        Some(Box::new(FixedRandom(Some(self.0.clone()))))
     }
 
     fn resolve_dh(&self, choice: &DHChoice) -> Option<Box<dyn Dh>> {
@@ -90,9 +90,9 @@ impl CryptoResolver for Primitives {
 }
 
 /// Yields the caller's random bytes once, since a handshake generates one ephemeral key.
-struct Given(Option<Zeroizing<[u8; KEY_BYTES]>>);
+struct FixedRandom(Option<Zeroizing<[u8; KEY_BYTES]>>);
 
-impl Random for Given {
+impl Random for FixedRandom {
     fn try_fill_bytes(&mut self, out: &mut [u8]) -> Result<(), Error> {
         let bytes = self.0.take().ok_or(Error::Rng)?;
         if out.len() != bytes.len() {

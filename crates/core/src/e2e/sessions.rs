@@ -6,7 +6,7 @@ use super::bounds::{
     SESSION_WAITING_MAX_BYTES, SESSIONS_KEPT,
 };
 use super::error::{SessionError, SessionRefusal};
-use super::frame::{E2E_MARKER, Said, SessionId};
+use super::frame::{E2E_MARKER, SessionId, WireMessage};
 use super::noise::{self, FIRST_BYTES, SECOND_BYTES, TAG_BYTES};
 use crate::identity::transcript;
 use crate::ids::{Did, NetworkId};
@@ -96,7 +96,7 @@ pub struct Sessions {
     own: Did,
     secret: Arc<SealingSecret>,
     random: Zeroizing<[u8; 32]>,
-    peers: BTreeMap<Did, With>,
+    peers: BTreeMap<Did, PeerSessions>,
     uses: u64,
     counters: SessionCounters,
     actions: VecDeque<SessionAction>,
@@ -104,7 +104,7 @@ pub struct Sessions {
 
 /// The state for one peer.
 #[derive(Debug)]
-struct With {
+struct PeerSessions {
     used: u64,
     opening: Option<Opening>,
     /// The newest first.
@@ -135,12 +135,12 @@ struct Session {
     /// The handshake response, kept for retransmission until the session is confirmed.
     accept: Option<[u8; SECOND_BYTES]>,
     sent: u64,
-    taken: Taken,
+    taken: ReplayWindow,
 }
 
 /// A replay window of recently received numbers.
 #[derive(Debug, Default)]
-struct Taken {
+struct ReplayWindow {
     /// One more than the highest number received.
     next: u64,
     /// Bit `a` is set if `next - 1 - a` was received.
@@ -229,7 +229,7 @@ impl Sessions {
         if let Some(session) = with.sessions.iter_mut().find(|it| it.is_usable(now_ms)) {
             let said = session.seal(&body);
             let due = session.is_old(now_ms) && with.opening.is_none();
-            self.say_bodies(to, vec![(token, said)]);
+            self.send_bodies(to, vec![(token, said)]);
             return if due {
                 self.open(to, key, now_ms)
             } else {
@@ -268,7 +268,7 @@ impl Sessions {
             return;
         };
         for session in &gone.sessions {
-            self.say(with, Said::Close(session.id).to_body());
+            self.send_message(with, WireMessage::Close(session.id).to_body());
         }
         self.fail(with, gone.waiting, SessionError::Ended);
     }
@@ -286,15 +286,15 @@ impl Sessions {
         body: &[u8],
         now_ms: u64,
     ) -> Result<(), SessionRefusal> {
-        match Said::from_body(body)? {
-            Said::Open(first) => self.opened(from, key, first, now_ms),
-            Said::Accept(id, second) => self.accepted(from, id, second, now_ms),
-            Said::Data(id, number, sealed) => self.data(from, id, number, sealed, now_ms),
-            Said::Lost(id) => {
+        match WireMessage::from_body(body)? {
+            WireMessage::Open(first) => self.opened(from, key, first, now_ms),
+            WireMessage::Accept(id, second) => self.accepted(from, id, second, now_ms),
+            WireMessage::Data(id, number, sealed) => self.data(from, id, number, sealed, now_ms),
+            WireMessage::Lost(id) => {
                 self.lost(from, id);
                 Ok(())
             }
-            Said::Close(id) => {
+            WireMessage::Close(id) => {
                 if let Some(with) = self.peers.get_mut(&from) {
                     with.sessions.retain(|session| session.id != id);
                 }
@@ -319,15 +319,15 @@ impl Sessions {
             }
             opening.tries += 1;
             opening.due_ms = now_ms.saturating_add(SESSION_ANSWER_MS);
-            again.push((peer, Said::Open(&opening.first).to_body()));
+            again.push((peer, WireMessage::Open(&opening.first).to_body()));
         }
         for (to, body) in again {
-            self.say(to, body);
+            self.send_message(to, body);
         }
         for (to, bodies) in given_up {
             self.fail(to, bodies, SessionError::NoAnswer);
         }
-        let bare = |with: &With| {
+        let bare = |with: &PeerSessions| {
             with.sessions.is_empty() && with.opening.is_none() && with.is_rested(now_ms)
         };
         self.peers.retain(|_, with| !bare(with));
@@ -365,7 +365,7 @@ impl Sessions {
         if let Some(session) = known.find(|session| session.id == id) {
             // A retransmission, because our response did not arrive in time.
             if let Some(second) = session.accept {
-                self.say(from, Said::Accept(id, &second).to_body());
+                self.send_message(from, WireMessage::Accept(id, &second).to_body());
             }
             return Ok(());
         }
@@ -389,7 +389,7 @@ impl Sessions {
         self.counters.accepted = self.counters.accepted.saturating_add(1);
         let session = Session::new(id, keys, now_ms, Some(second));
         self.with(from, now_ms).keep(session);
-        self.say(from, Said::Accept(id, &second).to_body());
+        self.send_message(from, WireMessage::Accept(id, &second).to_body());
         Ok(())
     }
 
@@ -428,7 +428,7 @@ impl Sessions {
         let said = session.seal_all(&waiting);
         with.keep(session);
         self.counters.opened = self.counters.opened.saturating_add(1);
-        self.say_bodies(from, said);
+        self.send_bodies(from, said);
         self.actions
             .push_back(SessionAction::Established { with: from });
         Ok(())
@@ -447,7 +447,7 @@ impl Sessions {
         let live = |session: &&mut Session| session.id == id && !session.is_over(now_ms);
         let Some(session) = sessions.find(live) else {
             if self.with(from, now_ms).losts.take(now_ms) {
-                self.say(from, Said::Lost(id).to_body());
+                self.send_message(from, WireMessage::Lost(id).to_body());
             }
             return Err(SessionRefusal::Unknown(id));
         };
@@ -481,7 +481,7 @@ impl Sessions {
         let waiting = std::mem::take(&mut with.waiting);
         let session = with.sessions.iter_mut().find(|it| it.id == id);
         let said = session.map_or(Vec::new(), |session| session.seal_all(&waiting));
-        self.say_bodies(from, said);
+        self.send_bodies(from, said);
         self.actions
             .push_back(SessionAction::Established { with: from });
     }
@@ -516,15 +516,15 @@ impl Sessions {
             tries: 1,
         };
         self.with(to, now_ms).opening = Some(opening);
-        self.say(to, Said::Open(&first).to_body());
+        self.send_message(to, WireMessage::Open(&first).to_body());
         Ok(())
     }
 
     /// Returns a peer's state, creating it if necessary, and marks it as recently used.
-    fn with(&mut self, peer: Did, now_ms: u64) -> &mut With {
+    fn with(&mut self, peer: Did, now_ms: u64) -> &mut PeerSessions {
         if !self.peers.contains_key(&peer) && self.peers.len() >= SESSION_PEERS_MAX {
             // Evict peers that this node sends to last, so that strangers only displace each other.
-            let order = |with: &With| (with.is_spoken_to(), with.used);
+            let order = |with: &PeerSessions| (with.is_spoken_to(), with.used);
             let longest_ago = self.peers.iter().min_by_key(|(_, with)| order(with));
             if let Some((&gone, _)) = longest_ago {
                 let waiting = self.peers.remove(&gone).map(|it| it.waiting);
@@ -533,7 +533,7 @@ impl Sessions {
             }
         }
         self.uses += 1;
-        let with = self.peers.entry(peer).or_insert_with(|| With {
+        let with = self.peers.entry(peer).or_insert_with(|| PeerSessions {
             used: 0,
             opening: None,
             sessions: VecDeque::new(),
@@ -546,13 +546,13 @@ impl Sessions {
         with
     }
 
-    fn say(&mut self, to: Did, body: Vec<u8>) {
+    fn send_message(&mut self, to: Did, body: Vec<u8>) {
         let token = None;
         self.actions
             .push_back(SessionAction::Say { to, body, token });
     }
 
-    fn say_bodies(&mut self, to: Did, said: Vec<(u64, Vec<u8>)>) {
+    fn send_bodies(&mut self, to: Did, said: Vec<(u64, Vec<u8>)>) {
         for (token, body) in said {
             self.counters.sent = self.counters.sent.saturating_add(1);
             let token = Some(token);
@@ -589,7 +589,7 @@ impl Sessions {
     }
 }
 
-impl With {
+impl PeerSessions {
     /// Adds a session, and evicts one if there are too many.
     fn keep(&mut self, session: Session) {
         self.sessions.push_front(session);
@@ -630,7 +630,7 @@ impl Session {
             confirmed: accept.is_none(),
             accept,
             sent: 0,
-            taken: Taken::default(),
+            taken: ReplayWindow::default(),
         }
     }
 
@@ -665,11 +665,11 @@ impl Session {
         // This cannot fail: bodies are limited to less than the maximum Noise message.
         let written = self.keys.write_message(number, body, &mut sealed);
         sealed.truncate(written.unwrap_or(0));
-        Said::Data(self.id, number, &sealed).to_body()
+        WireMessage::Data(self.id, number, &sealed).to_body()
     }
 }
 
-impl Taken {
+impl ReplayWindow {
     /// Whether this number was received, or is older than the window.
     fn has(&self, number: u64) -> bool {
         match self

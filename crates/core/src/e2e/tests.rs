@@ -9,7 +9,7 @@
 )]
 
 use super::bounds::*;
-use super::frame::Said;
+use super::frame::WireMessage;
 use super::mutant::{Mutant, caught};
 use super::*;
 use crate::fault::Coded;
@@ -164,7 +164,7 @@ fn law_session_bodies_are_taken_once_also_where_both_ask_at_once() {
     assert!(caught(Mutant::TakesAgain, arrive_once_both_ways));
 }
 
-fn is_with_whom_it_says() {
+fn is_authentic() {
     // Node 3 starts a session in node 1's name. The signature check would catch this, but so does
     // the handshake alone.
     let mut third = sessions(3, 13);
@@ -188,8 +188,8 @@ fn is_with_whom_it_says() {
 
 #[test]
 fn law_a_session_is_with_the_account_that_signs_and_its_own_key() {
-    is_with_whom_it_says();
-    assert!(caught(Mutant::TakesAnyKey, is_with_whom_it_says));
+    is_authentic();
+    assert!(caught(Mutant::TakesAnyKey, is_authentic));
 }
 
 fn keys_are_followed_by_others_and_end() {
@@ -286,7 +286,7 @@ fn nothing_opens_later() {
     let mut thief = sessions(2, 99);
     let mut refused = Vec::new();
     for (from, body) in &pair.wire {
-        let is_answer = matches!(Said::from_body(body), Ok(Said::Accept(..)));
+        let is_answer = matches!(WireMessage::from_body(body), Ok(WireMessage::Accept(..)));
         if *from == 0
             && !is_answer
             && let Err(refusal) = thief.handle_body(did(1), &key(1), body, pair.now_ms)
@@ -331,7 +331,7 @@ fn law_a_lost_session_is_told_and_followed_by_another() {
     // Unknown-session notices are rate limited.
     pair.refused[1].clear();
     let data = pair.wire.iter().rev();
-    let is_data = |body: &[u8]| matches!(Said::from_body(body), Ok(Said::Data(..)));
+    let is_data = |body: &[u8]| matches!(WireMessage::from_body(body), Ok(WireMessage::Data(..)));
     let mut data = data.filter(|(from, body)| *from == 0 && is_data(body));
     let (_, body) = data.next().unwrap().clone();
     let said = pair.wire.len();
@@ -423,7 +423,7 @@ fn law_strangers_give_way_before_those_that_are_spoken_to() {
         seed[..8].copy_from_slice(&number.to_be_bytes());
         let peer = Account::ed25519(Zeroizing::new(seed)).unwrap();
         let key = SealingKey::of_account(peer.key()).unwrap();
-        let unknown = Said::Data(SessionId([7; 16]), 0, &[0; 32]).to_body();
+        let unknown = WireMessage::Data(SessionId([7; 16]), 0, &[0; 32]).to_body();
         let heard = pair.nodes[0].handle_body(peer.did(), &key, &unknown, 0);
         assert!(heard.is_err());
     }

@@ -115,7 +115,7 @@ impl Delegation {
         possession: Signature,
         account: &Account,
     ) -> Result<Self, KeyError> {
-        let signed = transcript(DELEGATION_DOMAIN, &Possessed(&terms, &possession));
+        let signed = transcript(DELEGATION_DOMAIN, &TermsWithProof(&terms, &possession));
         let account_signature = account.sign(&signed)?;
         Ok(Self::new(terms, possession, account_signature))
     }
@@ -213,7 +213,10 @@ impl Delegation {
         {
             return Err(self.refuse(DelegationReason::WrongPossession));
         }
-        let signed = transcript(DELEGATION_DOMAIN, &Possessed(&self.terms, &self.possession));
+        let signed = transcript(
+            DELEGATION_DOMAIN,
+            &TermsWithProof(&self.terms, &self.possession),
+        );
         if !self
             .terms
             .account
@@ -270,9 +273,9 @@ impl Encode for Terms {
 }
 
 /// The input of the account's signature: the terms and the proof of possession.
-struct Possessed<'a>(&'a Terms, &'a Signature);
+struct TermsWithProof<'a>(&'a Terms, &'a Signature);
 
-impl Encode for Possessed<'_> {
+impl Encode for TermsWithProof<'_> {
     fn encode(&self, writer: &mut Writer) {
         let Self(terms, possession) = self;
         terms

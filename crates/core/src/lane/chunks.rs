@@ -145,7 +145,7 @@ pub struct Chunks<L> {
     sets: BTreeMap<ChunksOf, Set<L>>,
     /// The link and cost of each complete message that has not been released.
     wholes: BTreeMap<ChunksOf, (L, u64)>,
-    held: BTreeMap<L, Held>,
+    held: BTreeMap<L, LinkUsage>,
     held_bytes: u64,
     high_water_bytes: u64,
     max_bytes: u64,
@@ -174,7 +174,7 @@ impl<L> Set<L> {
 
 /// One link's usage.
 #[derive(Debug, Default)]
-struct Held {
+struct LinkUsage {
     sets: usize,
     bytes: u64,
 }

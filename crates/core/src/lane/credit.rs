@@ -35,7 +35,7 @@ use super::bounds::{
     GRANT_EARLY_BYTES, GRANT_FRACTION, LANE_PAYLOADS_MAX, PIPE_BYTES_PER_MS, is_near, near,
 };
 use super::control::{Credit, Windows};
-use super::delegations::Came;
+use super::delegations::ReceivedFrame;
 use super::per_lane::PerLane;
 use super::reason::Violation;
 use super::rules::Rules;
@@ -256,7 +256,7 @@ struct IncomingLane {
 #[derive(Debug)]
 struct Waiting {
     /// Its payload frames. Never empty.
-    frames: Vec<Came>,
+    frames: Vec<ReceivedFrame>,
     /// Their charge against the lane's window.
     bytes: u64,
 }
@@ -301,7 +301,7 @@ impl Incoming {
         &mut self,
         class: Class,
         size_bytes: usize,
-        frames: Vec<Came>,
+        frames: Vec<ReceivedFrame>,
     ) -> Result<(), Violation> {
         let size = size_bytes as u64;
         let windows = self.windows.times(self.granted.scale);
@@ -385,7 +385,10 @@ impl Incoming {
     }
 
     /// Applies `again` to every frame that is waiting for a delegation.
-    pub(super) fn write_out_missed(&mut self, mut again: impl FnMut(Came) -> Came) {
+    pub(super) fn write_out_missed(
+        &mut self,
+        mut again: impl FnMut(ReceivedFrame) -> ReceivedFrame,
+    ) {
         let waiting = self.lanes.each_mut();
         let waiting = waiting.flat_map(|(_, lane)| lane.waiting.iter_mut());
         let waiting = waiting.flat_map(|message| &mut message.frames);

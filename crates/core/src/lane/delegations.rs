@@ -83,7 +83,7 @@ pub(super) struct Leaves<'a> {
 
 /// A received frame.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Came {
+pub(super) struct ReceivedFrame {
     /// The frame, expanded as far as possible.
     pub(super) frame: Bytes,
     /// Whether it refers to a delegation that is not cached.
@@ -92,7 +92,7 @@ pub(super) struct Came {
     pub(super) at_ms: u64,
 }
 
-impl Came {
+impl ReceivedFrame {
     /// A frame that has just arrived and is not yet expanded.
     pub(super) fn now(frame: Bytes, at_ms: u64) -> Self {
         Self {
@@ -105,9 +105,9 @@ impl Came {
 
 /// The delegations that a sender has sent inline.
 #[derive(Debug)]
-pub(super) struct Shown {
+pub(super) struct SentDelegations {
     /// Keyed by their bytes, so that a frame with known delegations needs no hashing.
-    delegations: BTreeMap<Vec<u8>, ShownOne>,
+    delegations: BTreeMap<Vec<u8>, SentDelegation>,
     /// The delegations to resend in SHOW frames.
     to_show: BTreeSet<DelegationDigest>,
     uses: u64,
@@ -117,7 +117,7 @@ pub(super) struct Shown {
 }
 
 #[derive(Debug)]
-struct ShownOne {
+struct SentDelegation {
     digest: DelegationDigest,
     /// The receiver has confirmed it with KNOWN.
     known: bool,
@@ -126,15 +126,15 @@ struct ShownOne {
     referred: PerLane<u64>,
 }
 
-impl ShownOne {
+impl SentDelegation {
     /// Whether a frame that refers to it is still uncredited.
-    fn is_under_way(&self, passed: &PerLane<u64>) -> bool {
+    fn is_in_flight(&self, passed: &PerLane<u64>) -> bool {
         let mut lanes = self.referred.each();
         lanes.any(|(class, &referred)| referred > *passed.of(class))
     }
 }
 
-impl Shown {
+impl SentDelegations {
     pub(super) fn new(rules: Rules) -> Self {
         Self {
             delegations: BTreeMap::new(),
@@ -182,7 +182,7 @@ impl Shown {
     /// honest receiver misses no other.
     pub(super) fn missed(&mut self, digest: DelegationDigest, passed: &PerLane<u64>) {
         let shown = self.delegations.values_mut();
-        for one in shown.filter(|one| one.digest == digest && one.is_under_way(passed)) {
+        for one in shown.filter(|one| one.digest == digest && one.is_in_flight(passed)) {
             one.known = false;
             if self.rules.shows_again {
                 self.to_show.insert(digest);
@@ -220,14 +220,14 @@ impl Shown {
         if self.delegations.len() >= SHOWN_DELEGATIONS_MAX {
             let keeps = self.rules.keeps_referred;
             let free = self.delegations.iter();
-            let free = free.filter(|(_, one)| !keeps || !one.is_under_way(leaves.passed));
+            let free = free.filter(|(_, one)| !keeps || !one.is_in_flight(leaves.passed));
             let oldest = free.min_by_key(|(_, one)| one.used);
             // If frames in flight refer to every entry, a new delegation stays inline and
             // untracked.
             let oldest = oldest.map(|(bytes, _)| bytes.clone())?;
             self.delegations.remove(&oldest);
         }
-        let one = ShownOne {
+        let one = SentDelegation {
             digest: DelegationDigest::of(bytes),
             known: false,
             used,
@@ -245,8 +245,8 @@ impl Shown {
 
 /// The receiver's delegation cache.
 #[derive(Debug)]
-pub(super) struct Held {
-    delegations: BTreeMap<DelegationDigest, HeldOne>,
+pub(super) struct DelegationCache {
+    delegations: BTreeMap<DelegationDigest, CachedDelegation>,
     /// Unsent statements: `true` for KNOWN, `false` for DISCLAIM.
     owed: BTreeMap<DelegationDigest, bool>,
     /// The digests for the next MISSING frames.
@@ -259,12 +259,12 @@ pub(super) struct Held {
 }
 
 #[derive(Debug)]
-struct HeldOne {
+struct CachedDelegation {
     bytes: Vec<u8>,
     /// When a frame last used it.
     named_ms: u64,
     /// When KNOWN or DISCLAIM was last sent for it.
-    said_ms: u64,
+    stated_ms: u64,
     lease: Lease,
 }
 
@@ -278,7 +278,7 @@ enum Lease {
     Disclaimed,
 }
 
-impl Held {
+impl DelegationCache {
     pub(super) fn new(rules: Rules) -> Self {
         Self {
             delegations: BTreeMap::new(),
@@ -291,28 +291,30 @@ impl Held {
     }
 
     /// Expands a frame's references, requests the missing delegations, and caches the inline ones.
-    pub(super) fn write_out(&mut self, came: Came, now_ms: u64) -> Came {
+    pub(super) fn write_out(&mut self, came: ReceivedFrame, now_ms: u64) -> ReceivedFrame {
         self.write_out_asking(came, true, now_ms)
     }
 
-    fn write_out_asking(&mut self, came: Came, asks: bool, now_ms: u64) -> Came {
+    fn write_out_asking(&mut self, came: ReceivedFrame, asks: bool, now_ms: u64) -> ReceivedFrame {
         let Some([origin, hop]) = named(&came.frame) else {
             return came;
         };
         let of_origin = self.take(&origin.by, asks, now_ms);
         let of_hop = match hop.by {
             // The hop may always refer to the origin's delegation in the same frame.
-            NamedBy::Digest(digest) if digest == origin.by.digest() => Take::Stays,
+            NamedBy::Digest(digest) if digest == origin.by.digest() => FieldAction::Stays,
             by => self.take(&by, asks, now_ms),
         };
         let takes = [(origin.at, of_origin), (hop.at, of_hop)];
-        let misses = takes.iter().any(|(_, take)| *take == Take::Missed);
+        let misses = takes.iter().any(|(_, take)| *take == FieldAction::Missed);
         let held = takes.map(|(at, take)| match take {
-            Take::Held(digest) => self.delegations.get(&digest).map(|one| (at, &*one.bytes)),
-            Take::Stays | Take::Missed => None,
+            FieldAction::Cached(digest) => {
+                self.delegations.get(&digest).map(|one| (at, &*one.bytes))
+            }
+            FieldAction::Stays | FieldAction::Missed => None,
         });
         let frame = inlined(&came.frame, held);
-        Came {
+        ReceivedFrame {
             frame: frame.map_or(came.frame, Bytes::from),
             misses,
             at_ms: came.at_ms,
@@ -322,11 +324,11 @@ impl Held {
     /// Expands a waiting frame with `shown`, the newly arrived delegation of `digest`.
     pub(super) fn write_out_shown(
         &mut self,
-        came: Came,
+        came: ReceivedFrame,
         digest: DelegationDigest,
         shown: &[u8],
         now_ms: u64,
-    ) -> Came {
+    ) -> ReceivedFrame {
         let frame = match named(&came.frame) {
             Some([origin, hop]) => {
                 let first = origin.by == NamedBy::Digest(digest);
@@ -343,7 +345,7 @@ impl Held {
             // Any other missing delegation has already been requested.
             Some(frame) => {
                 let frame = frame.into();
-                self.write_out_asking(Came { frame, ..came }, false, now_ms)
+                self.write_out_asking(ReceivedFrame { frame, ..came }, false, now_ms)
             }
             None => came,
         }
@@ -372,7 +374,7 @@ impl Held {
             && let Some((digest, known)) = self.owed.pop_first()
         {
             if let Some(one) = self.delegations.get_mut(&digest) {
-                one.said_ms = now_ms;
+                one.stated_ms = now_ms;
                 one.lease.said();
             }
             let list = if known {
@@ -386,27 +388,27 @@ impl Held {
     }
 
     /// Resolves one delegation field of a frame.
-    fn take(&mut self, by: &NamedBy<'_>, asks: bool, now_ms: u64) -> Take {
+    fn take(&mut self, by: &NamedBy<'_>, asks: bool, now_ms: u64) -> FieldAction {
         match *by {
             NamedBy::Inline(bytes) => {
                 self.hold(bytes, now_ms);
-                Take::Stays
+                FieldAction::Stays
             }
             NamedBy::Digest(digest) => {
                 if let Some(one) = self.delegations.get_mut(&digest) {
                     one.named_ms = now_ms;
-                    return Take::Held(digest);
+                    return FieldAction::Cached(digest);
                 }
                 if asks {
                     self.missed = self.missed.saturating_add(1);
                     // Bound the requests that a sender can cause with bogus references.
                     if self.missing.len() >= STATEMENTS_OWED_MAX {
                         self.lost = self.lost.saturating_add(1);
-                        return Take::Stays;
+                        return FieldAction::Stays;
                     }
                     self.missing.insert(digest);
                 }
-                Take::Missed
+                FieldAction::Missed
             }
         }
     }
@@ -420,10 +422,10 @@ impl Held {
         if let Some(one) = self.delegations.get_mut(&digest) {
             one.named_ms = now_ms;
             // It still arrives inline: either the frame crossed the KNOWN, or the sender forgot.
-            let again = one.said_ms.saturating_add(KNOWN_AGAIN_MS) <= now_ms;
+            let again = one.stated_ms.saturating_add(KNOWN_AGAIN_MS) <= now_ms;
             if one.lease != Lease::Known || again {
                 one.lease = Lease::Known;
-                one.said_ms = now_ms;
+                one.stated_ms = now_ms;
                 self.owe(digest, true);
             }
             return;
@@ -431,10 +433,10 @@ impl Held {
         if self.delegations.len() >= HELD_DELEGATIONS_MAX && !self.forget_one(now_ms) {
             return self.disclaim_one();
         }
-        let one = HeldOne {
+        let one = CachedDelegation {
             bytes: bytes.to_vec(),
             named_ms: now_ms,
-            said_ms: now_ms,
+            stated_ms: now_ms,
             lease: Lease::Known,
         };
         self.delegations.insert(digest, one);
@@ -444,8 +446,8 @@ impl Held {
     /// Evicts an entry whose lease has ended, if there is one.
     fn forget_one(&mut self, now_ms: u64) -> bool {
         let after_ms = self.rules.forgets_after_ms;
-        let over = |one: &HeldOne| {
-            let since_ms = one.said_ms.max(one.named_ms);
+        let over = |one: &CachedDelegation| {
+            let since_ms = one.stated_ms.max(one.named_ms);
             let ended = one.lease == Lease::Disclaimed || !self.rules.disclaims;
             ended && since_ms.saturating_add(after_ms) <= now_ms
         };
@@ -457,7 +459,7 @@ impl Held {
 
     /// Disclaims the least recently used entry.
     fn disclaim_one(&mut self) {
-        let ending = |one: &&HeldOne| one.lease != Lease::Known;
+        let ending = |one: &&CachedDelegation| one.lease != Lease::Known;
         if self.delegations.values().filter(ending).count() >= DISCLAIMED_MAX {
             return;
         }
@@ -485,11 +487,11 @@ impl Held {
 
 /// How to handle one delegation field of a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Take {
+enum FieldAction {
     /// It stays as it is.
     Stays,
     /// Expand it from the cache.
-    Held(DelegationDigest),
+    Cached(DelegationDigest),
     /// It is not cached.
     Missed,
 }

@@ -72,17 +72,17 @@ impl Numbers {
 
     /// Whether the peer needs an acknowledgement to continue.
     pub(super) const fn answer_due(&self) -> bool {
-        self.untold() >= ANSWER_DUE_FRAMES
+        self.unacknowledged() >= ANSWER_DUE_FRAMES
     }
 
     /// Whether enough frames have arrived for an early acknowledgement.
     pub(super) const fn answer_early(&self) -> bool {
-        self.untold() >= ANSWER_EARLY_FRAMES
+        self.unacknowledged() >= ANSWER_EARLY_FRAMES
     }
 
     /// Whether the peer has room for early grants, assuming that all its frames have arrived.
-    pub(super) const fn hears_early(&self) -> bool {
-        self.untold() < STATEMENTS_ALONE_MAX
+    pub(super) const fn peer_can_grant_early(&self) -> bool {
+        self.unacknowledged() < STATEMENTS_ALONE_MAX
     }
 
     /// Whether this side has room for an early frame.
@@ -91,7 +91,7 @@ impl Numbers {
     }
 
     /// The number of received frames that this side has not acknowledged.
-    const fn untold(&self) -> u64 {
+    const fn unacknowledged(&self) -> u64 {
         self.heard.saturating_sub(self.told)
     }
 

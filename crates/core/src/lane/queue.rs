@@ -12,7 +12,7 @@ use super::bounds::{LANES, QUEUED_MAX, QUEUED_MAX_BYTES, ROOM_TOLD_PLACES};
 use super::per_lane::PerLane;
 use super::reason::SendError;
 use super::rules::Rules;
-use super::waiting::{Leaving, Waiting};
+use super::waiting::{ReadyMessage, Waiting};
 use crate::ids::Class;
 
 /// The frames queued for one peer.
@@ -82,7 +82,7 @@ impl Outbound {
     pub(super) fn poll_room(&mut self) -> Option<Class> {
         let roomy = |&class: &Class| {
             let size = *self.refused.of(class);
-            size.is_some_and(|size| self.full(class, size).is_none() && self.has_places(class))
+            size.is_some_and(|size| self.full(class, size).is_none() && self.has_slots(class))
         };
         let class = Class::ALL.into_iter().find(roomy)?;
         *self.refused.of_mut(class) = None;
@@ -90,7 +90,7 @@ impl Outbound {
     }
 
     /// Whether a reserved slot is free, or enough shared slots for a whole batch.
-    fn has_places(&self, class: Class) -> bool {
+    fn has_slots(&self, class: Class) -> bool {
         let shared = self.shared().saturating_sub(self.shared_used());
         self.queued(class) < self.reserve(class) || shared >= ROOM_TOLD_PLACES
     }
@@ -129,7 +129,7 @@ impl Outbound {
         &mut self,
         may_leave: impl Fn(Class, usize, usize) -> bool,
         mut shorten: impl FnMut(Class, usize, &[u8]) -> Option<Vec<u8>>,
-    ) -> Option<(Class, Leaving)> {
+    ) -> Option<(Class, ReadyMessage)> {
         let ready = |class| {
             let head = self.lanes.of(class).head_bytes();
             head.is_some_and(|bytes| may_leave(class, bytes, 1))

@@ -6,7 +6,7 @@ use super::batch;
 use super::bounds::HELLOS_TAKEN_MAX;
 use super::channel::Fin;
 use super::control::{ControlFrame, Hello, Numbered};
-use super::delegations::Came;
+use super::delegations::ReceivedFrame;
 use super::numbers::Arrival;
 use super::reason::Violation;
 use super::session::Session;
@@ -80,7 +80,10 @@ impl Session {
         let now_ms = self.now_ms;
         self.liveness.payload_arrived(now_ms);
         let frames = frames.into_iter();
-        let frames = frames.map(|frame| self.held.write_out(Came::now(frame, now_ms), now_ms));
+        let frames = frames.map(|frame| {
+            self.held
+                .write_out(ReceivedFrame::now(frame, now_ms), now_ms)
+        });
         let frames = frames.collect();
         self.incoming.receive(class, size_bytes, frames)
     }

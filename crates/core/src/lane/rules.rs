@@ -29,7 +29,7 @@ pub(super) struct Rules {
     /// Whether a sender relies on early grants only after the peer has signalled them.
     pub(super) early_if_shown: bool,
     /// Whether a sender relies on early grants only while the peer has room to send them.
-    pub(super) early_if_heard: bool,
+    pub(super) early_needs_room: bool,
     /// Whether a side grants early after every plain CREDIT that was not due, including an early
     /// acknowledgement.
     pub(super) honours_any_signal: bool,
@@ -73,7 +73,7 @@ impl Rules {
         grants_early: true,
         answers_early: true,
         early_if_shown: true,
-        early_if_heard: true,
+        early_needs_room: true,
         honours_any_signal: true,
         signal_answers_below: ANSWER_EARLY_FRAMES,
         link_waits_for_taking: false,

@@ -19,7 +19,7 @@ use super::bounds::{
 use super::channel::{Channel, Fin, Kind};
 use super::control::{Hello, QuotaHint, Windows};
 use super::credit::{Incoming, Outgoing};
-use super::delegations::{Held, Shown};
+use super::delegations::{DelegationCache, SentDelegations};
 use super::liveness::Liveness;
 use super::numbers::Numbers;
 use super::per_lane::PerLane;
@@ -143,7 +143,7 @@ pub struct Session {
     pub(super) phase: Phase,
     pub(super) closing: Option<Closing>,
     pub(super) ended: Option<CloseReason>,
-    pub(super) open_untold: bool,
+    pub(super) open_unreported: bool,
     /// The link was open before it ended.
     pub(super) was_open: bool,
     pub(super) peer: Option<Hello>,
@@ -152,8 +152,8 @@ pub struct Session {
     pub(super) outgoing: Outgoing,
     pub(super) incoming: Incoming,
     /// The delegations that this side has sent inline. `held` has those that it has received.
-    pub(super) shown: Shown,
-    pub(super) held: Held,
+    pub(super) shown: SentDelegations,
+    pub(super) held: DelegationCache,
     pub(super) numbers: Numbers,
     /// This side has signalled that it grants early, so the peer relies on that.
     pub(super) early_shown: bool,
@@ -175,15 +175,15 @@ impl Session {
             phase: Phase::Opening,
             closing: None,
             ended: None,
-            open_untold: false,
+            open_unreported: false,
             was_open: false,
             peer: None,
             channels: PerLane::default(),
             outbound: Outbound::new(rules),
             outgoing: Outgoing::default(),
             incoming: Incoming::new(config.windows, rules),
-            shown: Shown::new(rules),
-            held: Held::new(rules),
+            shown: SentDelegations::new(rules),
+            held: DelegationCache::new(rules),
             numbers: Numbers::default(),
             early_shown: false,
             liveness: Liveness::default(),
@@ -335,8 +335,8 @@ impl Session {
     }
 
     fn next_event(&mut self, frames_max: usize) -> Option<SessionEvent> {
-        if let Some(peer) = self.peer.filter(|_| self.open_untold) {
-            self.open_untold = false;
+        if let Some(peer) = self.peer.filter(|_| self.open_unreported) {
+            self.open_unreported = false;
             return Some(SessionEvent::Open { peer });
         }
         if let Some(class) = self
@@ -499,7 +499,7 @@ impl Session {
     pub(super) fn settle(&mut self) {
         if self.phase == Phase::Opening && self.channels.iter().all(Channel::is_ready) {
             self.phase = Phase::Open;
-            self.open_untold = true;
+            self.open_unreported = true;
             self.widen();
             self.liveness.answered(self.now_ms);
             self.liveness.opened(self.now_ms);

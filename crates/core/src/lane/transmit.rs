@@ -10,7 +10,7 @@ use super::channel::{Fin, Kind};
 use super::control::{ControlFrame, Hello, Numbered};
 use super::delegations::Leaves;
 use super::session::{Phase, Session, Transmit};
-use super::waiting::Leaving;
+use super::waiting::ReadyMessage;
 use crate::ids::Class;
 
 impl Session {
@@ -27,7 +27,7 @@ impl Session {
         if let Some((class, frame)) = control {
             return Some(self.hand_out(class, Kind::Control, frame.to_frame()));
         }
-        if let Some((class, Leaving { message, frames })) = self.payload() {
+        if let Some((class, ReadyMessage { message, frames })) = self.payload() {
             self.outgoing.sent(class, message.len(), frames);
             self.counters.batches_sent += u64::from(frames > 1);
             return Some(self.hand_out(class, Kind::Payload, message));
@@ -150,7 +150,7 @@ impl Session {
     }
 
     /// The payload frames whose turn it is, among the lanes that may send.
-    fn payload(&mut self) -> Option<(Class, Leaving)> {
+    fn payload(&mut self) -> Option<(Class, ReadyMessage)> {
         if self.phase == Phase::Opening {
             return None;
         }
@@ -159,7 +159,7 @@ impl Session {
         let (channels, outgoing) = (&self.channels, &self.outgoing);
         let round_trip_ms = self.liveness.round_trip_ms();
         let early = (outgoing.is_early() || !rules.early_if_shown)
-            && (self.numbers.hears_early() || !rules.early_if_heard);
+            && (self.numbers.peer_can_grant_early() || !rules.early_needs_room);
         let way = (windows, round_trip_ms.filter(|_| rules.short_queues), early);
         let shown = &mut self.shown;
         let may_leave = |class, size_bytes, payloads| {

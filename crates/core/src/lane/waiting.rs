@@ -23,7 +23,7 @@ const FIRST_BLOCK_BYTES: usize = 2 * 1024;
 
 /// A message that is ready to send.
 #[derive(Debug)]
-pub(super) struct Leaving {
+pub(super) struct ReadyMessage {
     /// A payload frame, or a batch of them.
     pub(super) message: Vec<u8>,
     /// The number of payload frames in it.
@@ -33,20 +33,20 @@ pub(super) struct Leaving {
 /// The queued frames of a lane.
 #[derive(Debug, Default)]
 pub(super) struct Waiting {
-    frames: VecDeque<Place>,
+    frames: VecDeque<Location>,
     /// The bytes of the copied frames, in order.
     copied: Blocks,
 }
 
 /// Where a frame's bytes are stored.
 #[derive(Debug)]
-enum Place {
+enum Location {
     /// The next bytes in the lane's blocks, of this length.
     Copied(usize),
     Own(Vec<u8>),
 }
 
-impl Place {
+impl Location {
     fn len(&self) -> usize {
         match self {
             Self::Copied(bytes) => *bytes,
@@ -63,16 +63,16 @@ impl Waiting {
 
     /// The length of the first frame.
     pub(super) fn head_bytes(&self) -> Option<usize> {
-        self.frames.front().map(Place::len)
+        self.frames.front().map(Location::len)
     }
 
     /// Appends a frame.
     pub(super) fn push(&mut self, frame: Vec<u8>) {
         let place = if frame.is_empty() || frame.len() > COPIED_MAX_BYTES {
-            Place::Own(frame)
+            Location::Own(frame)
         } else {
             self.copied.push(&frame);
-            Place::Copied(frame.len())
+            Location::Copied(frame.len())
         };
         self.frames.push_back(place);
     }
@@ -85,7 +85,7 @@ impl Waiting {
         max_frames: usize,
         may_leave: impl Fn(usize, usize) -> bool,
         mut shorten: impl FnMut(usize, &[u8]) -> Option<Vec<u8>>,
-    ) -> Option<(Leaving, usize)> {
+    ) -> Option<(ReadyMessage, usize)> {
         let mut waiting = self.iter();
         let first = waiting.next()?;
         let short = shorten(0, first);
@@ -108,12 +108,12 @@ impl Waiting {
             let frame = self.pop()?;
             let bytes = frame.len();
             let message = shortened.pop().flatten().unwrap_or(frame);
-            return Some((Leaving { message, frames }, bytes));
+            return Some((ReadyMessage { message, frames }, bytes));
         }
         let leaving = self.iter().zip(&shortened);
         let message = measure.join(leaving.map(|(frame, short)| short.as_deref().unwrap_or(frame)));
         let bytes = self.drop_first(frames);
-        Some((Leaving { message, frames }, bytes))
+        Some((ReadyMessage { message, frames }, bytes))
     }
 
     /// All queued frames, in order.
@@ -121,7 +121,7 @@ impl Waiting {
         let mut blocks = self.copied.blocks.iter();
         let mut rest: &[u8] = &[];
         self.frames.iter().map(move |place| match place {
-            Place::Copied(bytes) => {
+            Location::Copied(bytes) => {
                 if rest.is_empty() {
                     rest = blocks.next().map(Block::rest).unwrap_or_default();
                 }
@@ -129,19 +129,19 @@ impl Waiting {
                 rest = behind;
                 frame
             }
-            Place::Own(frame) => frame,
+            Location::Own(frame) => frame,
         })
     }
 
     fn pop(&mut self) -> Option<Vec<u8>> {
         let frame = match self.frames.pop_front()? {
-            Place::Copied(bytes) => {
+            Location::Copied(bytes) => {
                 let block = self.copied.blocks.front()?;
                 let frame = block.rest().get(..bytes)?.to_vec();
                 self.copied.pass(bytes);
                 frame
             }
-            Place::Own(frame) => frame,
+            Location::Own(frame) => frame,
         };
         self.settle();
         Some(frame)
@@ -152,7 +152,7 @@ impl Waiting {
         let mut all: usize = 0;
         for place in self.frames.drain(..frames.min(self.frames.len())) {
             all = all.saturating_add(place.len());
-            if let Place::Copied(bytes) = place {
+            if let Location::Copied(bytes) = place {
                 self.copied.pass(bytes);
             }
         }
@@ -283,8 +283,8 @@ mod tests {
                     queued_bytes -= take(&mut waiting, 1 + number % 32);
                 }
                 let copied_bytes: usize = waiting.frames.iter().map(|it| match it {
-                    Place::Copied(bytes) => *bytes,
-                    Place::Own(_) => 0,
+                    Location::Copied(bytes) => *bytes,
+                    Location::Own(_) => 0,
                 }).sum();
                 let most = copied_bytes * 4 / 3 + 3 * BLOCK_BYTES;
                 prop_assert!(waiting.copied.capacity_bytes() <= most);

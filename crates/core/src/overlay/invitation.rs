@@ -76,7 +76,7 @@ impl Invitation {
 
     /// The claim that redeems it for `account`.
     pub fn claim(&self, account: Did) -> Claim {
-        let signed = transcript(CLAIM_CONTEXT, &Claimed(self.overlay(), account));
+        let signed = transcript(CLAIM_CONTEXT, &ClaimBody(self.overlay(), account));
         Claim {
             key: self.secret.key(),
             signature: self.secret.sign(&signed),
@@ -153,7 +153,7 @@ pub struct Claim {
 impl Claim {
     /// The invitation's public key, if the claim was made for `account` in `overlay`.
     pub fn verify(&self, overlay: OverlayId, account: Did) -> Option<&[u8; 32]> {
-        let signed = transcript(CLAIM_CONTEXT, &Claimed(overlay, account));
+        let signed = transcript(CLAIM_CONTEXT, &ClaimBody(overlay, account));
         let is_valid = self.key.verifies(&signed, &self.signature);
         is_valid.then(|| self.key.as_bytes())
     }
@@ -176,9 +176,9 @@ impl<'a> Decode<'a> for Claim {
 }
 
 /// What a claim signs: `[1, network, owner, account]`.
-struct Claimed(OverlayId, Did);
+struct ClaimBody(OverlayId, Did);
 
-impl Encode for Claimed {
+impl Encode for ClaimBody {
     fn encode(&self, writer: &mut Writer) {
         let Self(OverlayId { network, owner }, account) = self;
         writer.array(4).uint(VERSION);

@@ -39,7 +39,7 @@ pub(super) struct Witness {
 
 impl Witness {
     /// Records a fresh proof that was issued at `issued_ms` on its signer's clock.
-    pub(super) fn hear(&mut self, issued_ms: u64, now: Now) {
+    pub(super) fn observe_proof(&mut self, issued_ms: u64, now: Now) {
         if now.wall_ms.abs_diff(issued_ms) <= WITNESS_WITHIN_MS {
             self.last = Some(now);
         }
@@ -106,7 +106,7 @@ mod tests {
         let mut witness = Witness::default();
         let start = 1_000 * HOUR_MS;
         assert!(!witness.confirms(at(start, 0)));
-        witness.hear(start + WITNESS_WITHIN_MS, at(start, 0));
+        witness.observe_proof(start + WITNESS_WITHIN_MS, at(start, 0));
         assert!(witness.confirms(at(start, 0)));
         assert!(witness.confirms(at(start + WITNESS_LIFE_MS, WITNESS_LIFE_MS)));
         assert!(!witness.confirms(at(start + WITNESS_LIFE_MS + 1, WITNESS_LIFE_MS + 1)));
@@ -136,8 +136,8 @@ mod tests {
     fn a_proof_of_another_hour_is_no_witness() {
         let mut witness = Witness::default();
         let start = 1_000 * HOUR_MS;
-        witness.hear(start + WITNESS_WITHIN_MS + 1, at(start, 0));
-        witness.hear(start - WITNESS_WITHIN_MS - 1, at(start, 0));
+        witness.observe_proof(start + WITNESS_WITHIN_MS + 1, at(start, 0));
+        witness.observe_proof(start - WITNESS_WITHIN_MS - 1, at(start, 0));
         assert!(!witness.confirms(at(start, 0)));
     }
 }

@@ -33,7 +33,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use self::batch::Touched;
-use self::judge::Judged;
+use self::judge::Decision;
 use self::state::State;
 use self::table::Tables;
 use super::bounds::Levels;
@@ -217,7 +217,7 @@ impl<T: Candidate> Engine<T> {
 
     /// Records that a peer signed one of this node's nonces at `issued_ms` on the peer's clock.
     pub fn handle_witness(&mut self, issued_ms: u64, now: Now) {
-        self.state.witness.hear(issued_ms, now);
+        self.state.witness.observe_proof(issued_ms, now);
     }
 
     /// From now on a forward step of the wall clock retires nothing for [`STEP_PROBATION_MS`](super::STEP_PROBATION_MS),
@@ -263,19 +263,19 @@ impl<T: Candidate> Engine<T> {
         &mut self,
         item: T,
         now: Now,
-        judge: impl FnOnce(&mut State, &T) -> Result<Judged, Refusal>,
+        judge: impl FnOnce(&mut State, &T) -> Result<Decision, Refusal>,
     ) -> Ticket {
         let judged = self.check_open().and_then(|()| {
             self.state.retire_spent(now);
             judge(&mut self.state, &item)
         });
         let staged = match judged {
-            Ok(Judged::Admit { verdict, local }) => Staged::Admit {
+            Ok(Decision::Admit { verdict, local }) => Staged::Admit {
                 item,
                 verdict,
                 local,
             },
-            Ok(Judged::Hold(verdict)) => Staged::Hold { item, verdict },
+            Ok(Decision::Hold(verdict)) => Staged::Hold { item, verdict },
             Err(refusal) => Staged::Refuse {
                 refusal,
                 item: Some(item),

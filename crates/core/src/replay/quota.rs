@@ -284,7 +284,7 @@ impl Quota {
             records.free.push(place);
         }
         if let Some(bucket) = before {
-            let place = records.free_place();
+            let place = records.free_index();
             records.put(place, *stream, bucket, &limits);
         }
     }
@@ -324,7 +324,7 @@ impl Records {
     }
 
     /// An unused index: a freed one, or else the next new one.
-    fn free_place(&mut self) -> usize {
+    fn free_index(&mut self) -> usize {
         self.free.pop().unwrap_or(self.buckets.len())
     }
 
@@ -332,7 +332,7 @@ impl Records {
     /// nothing because a new bucket is full too.
     fn make_room(&mut self, limits: &Limits, steady_ms: u64) -> Result<usize, QuotaRefusal> {
         if self.places.len() < QUOTA_RECORDS {
-            return Ok(self.free_place());
+            return Ok(self.free_index());
         }
         loop {
             let earliest = self.resting.first().copied();

@@ -7,7 +7,7 @@
 
 use super::bounds::SUCCESSORS_KEPT;
 use super::error::{RingError, RingRefusal};
-use super::lookup::{Aim, Lookup};
+use super::lookup::{Lookup, LookupGoal};
 use super::machine::Ring;
 use super::members::Members;
 use super::message::{RequestId, RingMessage};
@@ -20,7 +20,7 @@ pub const CHAIN_NAMED: usize = 2 * SUCCESSORS_KEPT;
 
 /// A chain lookup that is asking the last node found for its successors.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(super) struct Behind {
+pub(super) struct ChainLookup {
     /// The user's request.
     user: RequestId,
     place: Did,
@@ -43,7 +43,7 @@ impl Ring {
         match self.found(self.own, id, place) {
             RingMessage::Nearer { node, .. } if place != self.own => {
                 let lookup = Lookup {
-                    aim: Aim::Chain(id),
+                    aim: LookupGoal::Chain(id),
                     place,
                     steps: 0,
                     contact: node,
@@ -71,7 +71,7 @@ impl Ring {
             leaf.before = Some(before);
         }
         let found: Vec<Did> = owners.iter().copied().filter(|&it| it != place).collect();
-        let behind = Behind {
+        let behind = ChainLookup {
             user,
             place,
             found,
@@ -81,7 +81,7 @@ impl Ring {
             Some(last) if last != self.own => {
                 let id = self.requests.draw();
                 let message = RingMessage::Ask { id };
-                self.ask(id, last, Purpose::Behind(behind), message, now_ms);
+                self.ask(id, last, Purpose::ChainLookup(behind), message, now_ms);
             }
             Some(_) => {
                 let rest = self.members.successors().to_vec();
@@ -92,8 +92,8 @@ impl Ring {
     }
 
     /// Completes a chain with the successors of the last node found.
-    pub(super) fn behind_found(&mut self, behind: Behind, rest: &[Did]) {
-        let Behind {
+    pub(super) fn behind_found(&mut self, behind: ChainLookup, rest: &[Did]) {
+        let ChainLookup {
             user,
             place,
             found: mut chain,
@@ -117,7 +117,7 @@ impl Ring {
     pub(super) fn take_behind(
         &mut self,
         from: Did,
-        behind: Behind,
+        behind: ChainLookup,
         rest: &[Did],
     ) -> Result<(), RingRefusal> {
         if !Members::is_ordered(from, rest) {
@@ -128,8 +128,8 @@ impl Ring {
     }
 
     /// Completes a chain with the nodes found so far, because the last one did not answer.
-    pub(super) fn behind_is_silent(&mut self, behind: Behind) {
-        let Behind { user, found, .. } = behind;
+    pub(super) fn behind_is_silent(&mut self, behind: ChainLookup) {
+        let ChainLookup { user, found, .. } = behind;
         self.done(user, Ok(RingAnswer::Chain(found)));
     }
 

@@ -81,7 +81,7 @@ impl World {
                 .copied()
                 .filter(|&peer| peer != own)
                 .collect();
-            ring.in_its_place = true;
+            ring.is_confirmed = true;
             world.nodes.insert(own, ring);
         }
         world
@@ -369,7 +369,7 @@ impl World {
                 open,
                 silent,
                 ring.linked.clone(),
-                ring.in_its_place,
+                ring.is_confirmed,
             )
         };
         let nodes: Vec<_> = self.nodes.iter().map(node).collect();

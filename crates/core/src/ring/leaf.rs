@@ -4,7 +4,7 @@
 //! successor that answered Ask and only a predecessor that sent Notify, so no node adopts a leaf.
 
 use super::error::RingError;
-use super::lookup::{Aim, Lookup};
+use super::lookup::{Lookup, LookupGoal};
 use super::machine::{Ring, RingConfig};
 use super::message::{RequestId, RingMessage};
 use super::trace::Trace;
@@ -73,7 +73,7 @@ impl Ring {
         // A leaf runs no rounds, which would expire these.
         self.silent.clear();
         let lookup = Lookup {
-            aim: Aim::Chain(id),
+            aim: LookupGoal::Chain(id),
             place,
             steps: 0,
             contact: gateway,

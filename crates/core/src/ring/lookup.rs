@@ -17,7 +17,7 @@ use crate::ids::Did;
 /// A lookup in progress.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct Lookup {
-    pub(super) aim: Aim,
+    pub(super) aim: LookupGoal,
     pub(super) place: Did,
     pub(super) steps: u8,
     /// The linked peer via which the nodes are queried.
@@ -26,7 +26,7 @@ pub(super) struct Lookup {
 
 /// The purpose of a lookup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) enum Aim {
+pub(super) enum LookupGoal {
     /// This node's own successor, looked up via another peer, to join or to verify it.
     Itself,
     /// A finger.
@@ -38,12 +38,11 @@ pub(super) enum Aim {
 impl Ring {
     /// Looks up this node's own successor via `contact`, unless that is in progress.
     pub(super) fn look_for_itself(&mut self, contact: Did, now_ms: u64) {
-        let under_way =
-            |purpose: &Purpose| matches!(purpose, Purpose::Lookup(it) if it.aim == Aim::Itself);
+        let under_way = |purpose: &Purpose| matches!(purpose, Purpose::Lookup(it) if it.aim == LookupGoal::Itself);
         if !self.requests.any(under_way) {
             let place = Distance::power_of_two(0).after(self.own);
             let lookup = Lookup {
-                aim: Aim::Itself,
+                aim: LookupGoal::Itself,
                 place,
                 steps: 0,
                 contact,
@@ -55,7 +54,7 @@ impl Ring {
     /// Looks up the next unresolved finger. If there is none and `again` is set, refreshes a known
     /// one.
     pub(super) fn look_for_finger(&mut self, again: bool, now_ms: u64) {
-        let under_way = |purpose: &Purpose| matches!(purpose, Purpose::Lookup(it) if matches!(it.aim, Aim::Finger(_)));
+        let under_way = |purpose: &Purpose| matches!(purpose, Purpose::Lookup(it) if matches!(it.aim, LookupGoal::Finger(_)));
         let none = !self.keeps_fingers || self.members.first().is_none();
         if none || self.requests.any(under_way) {
             return;
@@ -70,7 +69,7 @@ impl Ring {
             None => return,
         };
         let place = self.fingers.place(slot);
-        let aim = Aim::Finger(slot);
+        let aim = LookupGoal::Finger(slot);
         match self.nearest_before(place, None) {
             Some(nearest) => {
                 let lookup = Lookup {
@@ -131,17 +130,17 @@ impl Ring {
             return Err(RingRefusal::Disordered { from });
         }
         match lookup.aim {
-            Aim::Itself => {
+            LookupGoal::Itself => {
                 self.checked_ms = Some(now_ms);
                 self.note_found(owner, lookup.contact);
                 self.consider(owner, now_ms);
             }
-            Aim::Finger(slot) => {
+            LookupGoal::Finger(slot) => {
                 self.fingers.prove(slot, owner);
                 self.want_links(now_ms);
                 self.lookup_ended = true;
             }
-            Aim::Chain(user) => self.chain_found((user, lookup.place), from, owners, now_ms),
+            LookupGoal::Chain(user) => self.chain_found((user, lookup.place), from, owners, now_ms),
         }
         Ok(())
     }
@@ -159,12 +158,12 @@ impl Ring {
         }
         // Considering nodes that others know lets two separate rings merge. Like any nearer
         // successor, the node is queried before it is adopted.
-        if let (Aim::Itself, Some(after)) = (lookup.aim, after) {
+        if let (LookupGoal::Itself, Some(after)) = (lookup.aim, after) {
             self.note_found(after, lookup.contact);
             self.consider(after, now_ms);
         }
         let goes_on = lookup.steps < LOOKUP_STEPS_MAX && !self.is_silent(node);
-        if let Aim::Chain(user) = lookup.aim
+        if let LookupGoal::Chain(user) = lookup.aim
             && (node == self.own || !goes_on)
         {
             self.chain_is_lost(user, node);
@@ -175,7 +174,7 @@ impl Ring {
         } else if goes_on {
             let steps = lookup.steps + 1;
             let lookup = lookup.clone();
-            if lookup.aim == Aim::Itself {
+            if lookup.aim == LookupGoal::Itself {
                 self.note_found(node, lookup.contact);
             }
             self.step(node, Lookup { steps, ..lookup }, now_ms);

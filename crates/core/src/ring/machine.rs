@@ -6,7 +6,7 @@ use super::bounds::{FINGER_SLOTS, FOUND_BY_MAX, REQUEST_MS, STABILISE_QUICK_MS, 
 use super::error::{RingError, RingRefusal};
 use super::fingers::Fingers;
 use super::leaf::Leaf;
-use super::lookup::Aim;
+use super::lookup::LookupGoal;
 use super::members::Members;
 use super::message::{RequestId, RingMessage, WhyUnreachable};
 use super::requests::{Purpose, Request, Requests, RingAnswer};
@@ -112,7 +112,7 @@ pub struct Ring {
     /// A lookup just ended, so the next finger lookup is due immediately.
     pub(super) lookup_ended: bool,
     /// Whether the first successor's last response named this node as its predecessor.
-    pub(super) in_its_place: bool,
+    pub(super) is_confirmed: bool,
     /// When the ring last confirmed this node's successor.
     pub(super) checked_ms: Option<u64>,
     pub(super) actions: VecDeque<RingAction>,
@@ -142,7 +142,7 @@ impl Ring {
             leaving: false,
             leaf: None,
             lookup_ended: false,
-            in_its_place: false,
+            is_confirmed: false,
             checked_ms: None,
             actions: VecDeque::new(),
         }
@@ -220,8 +220,8 @@ impl Ring {
     /// nearest responsive linked successor. Returns `None` once it has a predecessor and is its
     /// first successor's predecessor.
     pub fn reply_via(&self) -> Option<Did> {
-        let in_its_place = self.members.predecessor().is_some() && self.in_its_place;
-        if in_its_place {
+        let is_confirmed = self.members.predecessor().is_some() && self.is_confirmed;
+        if is_confirmed {
             return None;
         }
         // An unresponsive peer may still be linked, but might forward nothing.
@@ -484,7 +484,7 @@ impl Ring {
 
     /// Sends a message that this node originates.
     pub(super) fn send(&mut self, to: Did, message: RingMessage) {
-        let via = self.way_to(to);
+        let via = self.relay_to(to);
         let reply_via = message.asks().and_then(|_| via.or(self.reply_via()));
         self.actions.push_back(RingAction::Send {
             to,
@@ -528,7 +528,7 @@ impl Ring {
     }
 
     /// The linked peer via which `to` was found, unless `to` is linked itself.
-    fn way_to(&self, to: Did) -> Option<Did> {
+    fn relay_to(&self, to: Did) -> Option<Did> {
         let contact = self.found_by.get(&to).copied();
         contact.filter(|contact| self.linked.contains(contact) && !self.linked.contains(&to))
     }
@@ -619,7 +619,7 @@ impl Ring {
                     self.neighbour_answered(from, predecessor, &successors, now_ms);
                 }
             }
-            (Purpose::Behind(behind), RingMessage::State { successors, .. }) => {
+            (Purpose::ChainLookup(behind), RingMessage::State { successors, .. }) => {
                 self.take_behind(from, behind, &successors)?;
                 self.requests.close(id);
             }
@@ -720,11 +720,11 @@ impl Ring {
             Purpose::Predecessor => self.predecessor_is_gone(to, now_ms),
             Purpose::Lookup(lookup) => {
                 self.note_silent(to, now_ms);
-                if let Aim::Chain(user) = lookup.aim {
+                if let LookupGoal::Chain(user) = lookup.aim {
                     self.chain_is_lost(user, to);
                 }
             }
-            Purpose::Behind(behind) => self.behind_is_silent(behind),
+            Purpose::ChainLookup(behind) => self.behind_is_silent(behind),
             Purpose::Trace(trace) => {
                 let path = trace.ends(PathEnd::Silent);
                 self.done(id, Ok(RingAnswer::Path(path)));

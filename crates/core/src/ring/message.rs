@@ -427,8 +427,8 @@ impl<'a> Decode<'a> for RingMessage {
             },
             _ => Self::Key {
                 id: r.value()?,
-                account: read_told(r, ACCOUNT_TOLD_MAX_BYTES)?,
-                card: read_told(r, CARD_TOLD_MAX_BYTES)?,
+                account: read_optional_bytes(r, ACCOUNT_TOLD_MAX_BYTES)?,
+                card: read_optional_bytes(r, CARD_TOLD_MAX_BYTES)?,
             },
         })
     }
@@ -442,7 +442,10 @@ fn told(writer: &mut Writer, bytes: Option<&[u8]>) {
 }
 
 /// Reads null or a bounded byte string. Its contents are validated where they are used.
-fn read_told(reader: &mut Reader<'_>, bound: usize) -> Result<Option<Vec<u8>>, CborError> {
+fn read_optional_bytes(
+    reader: &mut Reader<'_>,
+    bound: usize,
+) -> Result<Option<Vec<u8>>, CborError> {
     if reader.peek()? == Kind::Null {
         reader.null()?;
         return Ok(None);

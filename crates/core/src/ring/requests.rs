@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::bounds::{LATE_MAX, OWN_REQUESTS, REQUESTS_MAX};
-use super::chain::Behind;
+use super::chain::ChainLookup;
 use super::lookup::Lookup;
 use super::message::{RequestId, RingMessage};
 use super::trace::{Path, Trace};
@@ -51,7 +51,7 @@ pub(super) enum Purpose {
     /// A step of a lookup.
     Lookup(Lookup),
     /// The successors of the last node found for a chain.
-    Behind(Behind),
+    ChainLookup(ChainLookup),
     /// A step of a trace.
     Trace(Trace),
     /// A caller's ping, offer or key request.

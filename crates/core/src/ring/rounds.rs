@@ -191,7 +191,7 @@ impl Ring {
                 }
             }
         }
-        self.in_its_place = its_predecessor == Some(self.own);
+        self.is_confirmed = its_predecessor == Some(self.own);
         let nearer = its_predecessor.filter(|&node| {
             self.members.is_nearer(node)
                 && !self.is_silent(node)
@@ -281,7 +281,7 @@ impl Ring {
     pub(super) fn successor_is_gone(&mut self, node: Did, now_ms: u64) {
         self.note_silent(node, now_ms);
         let was_first = self.members.drop_successor(node);
-        self.in_its_place &= !was_first;
+        self.is_confirmed &= !was_first;
         self.fingers.forget(node);
         self.changed(now_ms);
         if was_first {

@@ -25,17 +25,17 @@ pub struct OfferGuard {
     /// The signer of each session description, by hash.
     descriptions: BTreeMap<[u8; 32], Did>,
     /// Ordered by last accepted instant and nonce.
-    expiries: BTreeMap<(u64, [u8; 32]), Remembered>,
+    expiries: BTreeMap<(u64, [u8; 32]), SeenOffer>,
     held: BTreeMap<Source, usize>,
-    forgotten: Forgotten,
+    forgotten: EvictedRanges,
 }
 
 /// Ranges that cover the last instant of every forgotten offer. An offer that ends in one is refused, so setting the
 /// clock back revives none. A single floor would also refuse every new offer once the clock had been ahead.
 #[derive(Debug, Clone, Default)]
-struct Forgotten(BTreeMap<u64, u64>);
+struct EvictedRanges(BTreeMap<u64, u64>);
 
-impl Forgotten {
+impl EvictedRanges {
     /// The end of the range that contains this instant.
     fn covers(&self, last_ms: u64) -> Option<u64> {
         let (_, &end_ms) = self.0.range(..=last_ms).next_back()?;
@@ -59,7 +59,7 @@ impl Forgotten {
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Remembered {
+struct SeenOffer {
     description: [u8; 32],
     source: Source,
 }
@@ -117,7 +117,7 @@ impl OfferGuard {
         }
         self.nonces.insert(*offer.nonce());
         self.descriptions.insert(description, signer);
-        let remembered = Remembered {
+        let remembered = SeenOffer {
             description,
             source,
         };

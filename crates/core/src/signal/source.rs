@@ -54,7 +54,7 @@ mod tests {
     const MAX: usize = 64;
 
     /// Lets `greedy` sources take slots in turn until none may. Returns the slots left free.
-    fn free_beside(greedy: u8) -> usize {
+    fn free_after_greedy(greedy: u8) -> usize {
         let mut held = BTreeMap::new();
         loop {
             let mut took = false;
@@ -74,9 +74,9 @@ mod tests {
 
     #[test]
     fn law_greedy_sources_leave_places_to_others() {
-        assert_eq!(free_beside(1), MAX / 2);
+        assert_eq!(free_after_greedy(1), MAX / 2);
         for greedy in 1..MAX as u8 {
-            let free = free_beside(greedy);
+            let free = free_after_greedy(greedy);
             assert!(free >= MAX / (usize::from(greedy) + 1), "{greedy}: {free}");
             assert!(Source::V4([9; 4]).may_take(0, MAX - free, MAX));
         }

@@ -17,7 +17,7 @@ mod link_local;
 mod model;
 mod payloads;
 mod quota;
+mod regressions;
 mod retirement;
 mod slots;
-mod stories;
 mod window;

@@ -52,13 +52,13 @@ fn payload(from: &Signer, to: Did, sequence: u64, body: &[u8]) -> Verified<Paylo
     payload.verify(&CONTEXT).unwrap()
 }
 
-struct Here {
+struct TestNode {
     signer: Signer,
     engine: Payloads,
     disk: Disk,
 }
 
-impl Here {
+impl TestNode {
     fn new() -> Self {
         Self {
             signer: signer(1),
@@ -101,7 +101,7 @@ impl Here {
 
 #[test]
 fn what_is_admitted_is_the_verified_payload() {
-    let mut here = Here::new();
+    let mut here = TestNode::new();
     let to = here.signer.did();
     let from = signer(2);
     let Outcome::Admitted(admitted) = here.admit(payload(&from, to, 5, b"hello")) else {
@@ -123,7 +123,7 @@ fn what_is_admitted_is_the_verified_payload() {
 
 #[test]
 fn a_fork_is_evidenced_by_both_signatures_while_the_header_is_held() {
-    let mut here = Here::new();
+    let mut here = TestNode::new();
     let (to, from) = (here.signer.did(), signer(2));
     here.admit(payload(&from, to, 5, b"one"));
     let forked = here.admit(payload(&from, to, 5, b"two"));
@@ -160,7 +160,7 @@ fn a_fork_is_evidenced_by_both_signatures_while_the_header_is_held() {
 
 #[test]
 fn the_fork_log_is_bounded_and_evicts_nothing() {
-    let mut here = Here::new();
+    let mut here = TestNode::new();
     let to = here.signer.did();
     for seed in 0..FORK_LOG_CAPACITY as u8 + 1 {
         let account = Account::ed25519(Zeroizing::new([seed; 32])).unwrap();

@@ -10,13 +10,13 @@ use overlane_core::store::{Effect, Found};
 use crate::support::*;
 
 /// A node with a peer whose traffic on stream 50 witnesses the clock.
-struct Watched {
+struct WitnessedNode {
     node: Node,
     slot: Slot,
     ticks: u64,
 }
 
-impl Watched {
+impl WitnessedNode {
     fn new() -> Self {
         Self::over(Node::new())
     }
@@ -70,7 +70,7 @@ const CONTROL_SPENT_MS: u64 = 600_000 + 300_000;
 #[test]
 fn law_two_clocks_a_stream_retires_only_by_both_clocks_and_a_witness() {
     for (wall_spent, ripe, witness) in (0..8).map(|it| (it & 1 == 1, it & 2 == 2, it & 4 == 4)) {
-        let mut watched = Watched::new();
+        let mut watched = WitnessedNode::new();
         let item = watched.node.item(stream_of(7, Class::Control), 5, 1);
         watched.admit(item, Introducer::Own);
         let wall_ms = if wall_spent {
@@ -110,7 +110,7 @@ fn law_two_clocks_a_stream_retires_only_by_both_clocks_and_a_witness() {
 
 #[test]
 fn law_spent_streams_of_each_class_retire_in_their_time() {
-    let mut watched = Watched::new();
+    let mut watched = WitnessedNode::new();
     let start_ms = watched.node.now.wall_ms;
     for (origin, class) in (1..).zip(Class::ALL) {
         let item = watched.node.item(stream_of(origin, class), 5, 1);
@@ -129,7 +129,7 @@ fn law_spent_streams_of_each_class_retire_in_their_time() {
 
 #[test]
 fn law_two_clocks_a_stream_in_use_is_not_retired() {
-    let mut watched = Watched::new();
+    let mut watched = WitnessedNode::new();
     for sequence in 0..40 {
         let item = watched.node.item(stream_of(7, Class::Control), sequence, 1);
         watched.admit(item, Introducer::Own);
@@ -144,7 +144,7 @@ fn law_two_clocks_a_stream_in_use_is_not_retired() {
 
 #[test]
 fn law_retirement_rides_in_the_batch_of_the_admission_that_triggered_it() {
-    let mut watched = Watched::new();
+    let mut watched = WitnessedNode::new();
     for origin in 0..10 {
         let item = watched.node.item(stream_of(origin, Class::Control), 5, 1);
         watched.admit(item, Introducer::Own);
@@ -180,7 +180,7 @@ fn law_retirement_rides_in_the_batch_of_the_admission_that_triggered_it() {
 
 #[test]
 fn law_spent_a_full_share_ends_when_its_streams_are_spent() {
-    let mut watched = Watched::new();
+    let mut watched = WitnessedNode::new();
     for origin in 0..INBOX_SHARE as u64 {
         let item = watched
             .node
@@ -209,7 +209,7 @@ const JUMPS_MS: [u64; 2] = [DAY_MS, 10 * YEAR_MS];
 #[test]
 fn law_mail_floor_a_clock_that_jumps_forward_and_comes_back_reopens_no_replay() {
     for jump_ms in JUMPS_MS {
-        let mut watched = Watched::new();
+        let mut watched = WitnessedNode::new();
         let mail = watched.node.item(stream(7), 5, 1);
         assert_eq!(watched.admit(mail.clone(), Introducer::Own), "first");
         let live = watched.node.item(stream_of(7, Class::E2e), 5, 1);
@@ -245,7 +245,7 @@ fn law_mail_floor_a_clock_that_jumps_forward_and_comes_back_reopens_no_replay() 
 
 #[test]
 fn law_mail_floor_a_stream_that_started_again_admits_nothing_of_its_former_life() {
-    let mut watched = Watched::new();
+    let mut watched = WitnessedNode::new();
     let mail = watched.node.item(stream(7), 5, 1);
     assert_eq!(watched.admit(mail.clone(), Introducer::Own), "first");
     watched.node.now.wall_ms += 8 * DAY_MS;
@@ -280,7 +280,7 @@ fn law_mail_floor_a_stream_that_started_again_admits_nothing_of_its_former_life(
 
 #[test]
 fn law_mail_floor_mail_is_no_news_to_a_stream_that_an_older_transaction_started_again() {
-    let mut watched = Watched::new();
+    let mut watched = WitnessedNode::new();
     let withheld = watched.node.item(stream(7), 4, 1);
     let mail = watched.node.item(stream(7), 5, 1);
     assert_eq!(watched.admit(mail.clone(), Introducer::Own), "first");
@@ -297,7 +297,7 @@ fn law_mail_floor_mail_is_no_news_to_a_stream_that_an_older_transaction_started_
 #[test]
 fn law_two_clocks_a_clock_set_back_reopens_no_replay() {
     for jump_ms in JUMPS_MS {
-        let mut watched = Watched::new();
+        let mut watched = WitnessedNode::new();
         let live = watched.node.item(stream_of(7, Class::Storage), 5, 1);
         assert_eq!(watched.admit(live.clone(), Introducer::Own), "first");
         watched.pass(RIPE_MS);
@@ -324,7 +324,7 @@ fn law_two_clocks_a_clock_set_back_reopens_no_replay() {
 
 #[test]
 fn law_two_clocks_a_copy_that_waited_past_its_proof_is_expired() {
-    let mut watched = Watched::new();
+    let mut watched = WitnessedNode::new();
     let slot = Introducer::Slot(watched.slot);
     // Two copies are verified while the proof lives; one waits behind a handler for hours.
     let waits = watched.node.item(stream_of(7, Class::E2e), 5, 1);
@@ -342,7 +342,7 @@ fn law_two_clocks_a_copy_that_waited_past_its_proof_is_expired() {
 fn law_two_clocks_a_jump_alone_retires_nothing() {
     for jump_ms in JUMPS_MS {
         for back in [false, true] {
-            let mut watched = Watched::new();
+            let mut watched = WitnessedNode::new();
             for class in Class::ALL {
                 let item = watched.node.item(stream_of(7, class), 5, 1);
                 watched.admit(item, Introducer::Own);
@@ -368,7 +368,7 @@ fn law_two_clocks_a_jump_alone_retires_nothing() {
 
 #[test]
 fn law_retirement_sender_streams_retire_and_start_again_above() {
-    let mut watched = Watched::new();
+    let mut watched = WitnessedNode::new();
     let mut last = 0;
     for _ in 0..200 {
         last = watched.node.reserve(outgoing(9), 64).unwrap() + 63;
@@ -395,7 +395,7 @@ fn law_retirement_sender_streams_retire_and_start_again_above() {
 
 #[test]
 fn law_retirement_a_stream_that_retires_and_starts_again_in_one_batch_is_one_change() {
-    let mut watched = Watched::new();
+    let mut watched = WitnessedNode::new();
     let first = watched.node.reserve(outgoing(9), 1).unwrap();
     let item = watched.node.item(stream(7), 5, 1);
     watched.admit(item, Introducer::Own);
@@ -416,7 +416,7 @@ fn law_retirement_a_stream_that_retires_and_starts_again_in_one_batch_is_one_cha
 
 #[test]
 fn law_retirement_a_sender_stream_in_use_renews_its_spent_instant() {
-    let mut watched = Watched::new();
+    let mut watched = WitnessedNode::new();
     let mut writes = 0;
     for _ in 0..60 {
         watched.pass(3 * 3_600_000);
@@ -433,7 +433,7 @@ fn law_retirement_a_sender_stream_in_use_renews_its_spent_instant() {
 
 #[test]
 fn law_mail_floor_a_bad_floor_record_holds_retirement_and_new_mail() {
-    let mut watched = Watched::new();
+    let mut watched = WitnessedNode::new();
     let item = watched.node.item(stream_of(7, Class::Control), 5, 1);
     watched.admit(item, Introducer::Own);
     watched.pass(RIPE_MS);
@@ -462,7 +462,7 @@ fn law_mail_floor_a_bad_floor_record_holds_retirement_and_new_mail() {
 
 #[test]
 fn a_witness_is_forgotten_in_time() {
-    let mut watched = Watched::new();
+    let mut watched = WitnessedNode::new();
     let item = watched.node.item(stream_of(7, Class::Control), 5, 1);
     watched.admit(item, Introducer::Own);
     watched.pass(RIPE_MS);

@@ -30,7 +30,7 @@ pub(crate) fn random_did(random: &mut Seeded) -> Did {
 
 /// A message in flight.
 #[derive(Debug, Clone)]
-struct Parcel {
+struct Packet {
     origin: Did,
     /// Where its way goes first.
     toward: Did,
@@ -43,7 +43,7 @@ struct Parcel {
 
 #[derive(Debug)]
 enum Event {
-    Arrive(Did, Parcel),
+    Arrive(Did, Packet),
     Unreachable(Did, RequestId, Did, WhyUnreachable),
     Link(Did, Did),
     Unlink(Did, Did),
@@ -247,13 +247,13 @@ impl World {
         }
     }
 
-    fn arrive(&mut self, at: Did, mut parcel: Parcel) {
+    fn arrive(&mut self, at: Did, mut parcel: Packet) {
         let Some(ring) = self.nodes.get_mut(&at) else {
             self.sent.lost += 1;
             return;
         };
         if at == parcel.to {
-            let Parcel {
+            let Packet {
                 origin,
                 reply_via,
                 hops,
@@ -274,7 +274,7 @@ impl World {
         self.forward(at, parcel);
     }
 
-    fn forward(&mut self, at: Did, mut parcel: Parcel) {
+    fn forward(&mut self, at: Did, mut parcel: Packet) {
         let ring = &self.nodes[&at];
         let routed = match parcel.reply_via {
             Some(_) => ring.route_around(parcel.origin, parcel.toward, parcel.handed_off),
@@ -316,7 +316,7 @@ impl World {
                     message,
                 } => {
                     self.sent.messages += 1;
-                    let parcel = Parcel {
+                    let parcel = Packet {
                         origin: at,
                         toward: via.unwrap_or(to),
                         to,

@@ -14,7 +14,7 @@ use crate::wire::Bundle;
 use crate::{Action, Carrier, Route, SendState};
 
 /// A bundle whose receipt was requested.
-pub(super) struct Asked {
+pub(super) struct ReceiptRequest {
     carrier: Carrier,
     span: Span,
     /// Orders the request among the probes.
@@ -51,7 +51,7 @@ impl Conversation {
     pub(super) fn ask_receipt(&mut self, cx: &mut Context, carrier: Carrier, span: Span) {
         cx.act(Action::AskReceipt(self.head.to, carrier));
         let token = cx.token();
-        self.tx.asked.push(Asked {
+        self.tx.asked.push(ReceiptRequest {
             carrier,
             span,
             token,

@@ -11,7 +11,7 @@ use overlane_core::Backoff;
 
 use super::conversation::{Conversation, Deposit, Progress};
 use super::pace::Window;
-use super::restored::Asked;
+use super::restored::ReceiptRequest;
 use super::singles::Singles;
 use crate::label::Deadline;
 use crate::machine::{Context, UNTRACKED};
@@ -106,7 +106,7 @@ pub(super) struct Transmitter {
     pub(super) delayed_to: u64,
     /// Live bundles whose transaction matters, by token.
     receiptable: BTreeMap<u64, Span>,
-    pub(super) asked: Vec<Asked>,
+    pub(super) asked: Vec<ReceiptRequest>,
     /// What the destination must skip in earlier epochs before it takes this one's messages.
     pub(super) skips: Vec<Skip>,
     /// The destination's mails in other conversations, if this node has applications.

@@ -534,7 +534,7 @@ impl ReceiveQueue {
 }
 
 /// What a bundle added to its conversation.
-struct Taken {
+struct Appended {
     /// The messages that are now complete.
     messages: Vec<Record>,
     /// Whether every record of the bundle is stored.
@@ -588,7 +588,7 @@ fn take_records(
     incoming: &mut Incoming,
     records: Vec<Record>,
     has_siblings: bool,
-) -> Stored<Taken> {
+) -> Stored<Appended> {
     let (id, from, mut charged) = (incoming.id(cx), incoming.from, 0);
     let (mut messages, mut needed, mut missing) = (Vec::new(), None, records.len());
     let (mut shares, mut denied, mut records) = (BTreeMap::new(), None, records.into_iter());
@@ -668,7 +668,7 @@ fn take_records(
         // Its page is charged for it from now on.
         pages.move_partial(cx, from, complete, Move::Back)?;
     }
-    Ok(Taken {
+    Ok(Appended {
         messages,
         all: missing == 0,
         needed,

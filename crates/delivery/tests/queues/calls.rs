@@ -114,8 +114,8 @@ fn each_failure_has_its_own_error_and_leaves_nothing_behind() {
 
 #[test]
 fn law_an_expired_request_is_never_handed_over() {
-    type Disturb = fn(&mut Node);
-    let disturbances: [Disturb; 4] = [
+    type Disturbance = fn(&mut Node);
+    let disturbances: [Disturbance; 4] = [
         |_| {},
         Node::restart,
         |it| it.now.wall_ms -= 7_200_000,

@@ -132,7 +132,7 @@ impl LinkSocket {
         let (mut outbound, now) = (lock(&self.outbound), Instant::now());
         while let Some(packet) = flow.poll_transmit(now) {
             #[cfg(test)]
-            if !self.cable.lets_out(route.is_relayed()) {
+            if !self.cable.allows_outgoing(route.is_relayed()) {
                 continue;
             }
             let mut queue = |packet| outbound.extend(route.outbound(packet));
@@ -301,7 +301,7 @@ impl AsyncUdpSocket for LinkSocket {
             self.far.sent_to(destination);
         }
         #[cfg(test)]
-        if !self.cable.lets_out(to_server) {
+        if !self.cable.allows_outgoing(to_server) {
             return done;
         }
         let passes = match to_server {
@@ -343,7 +343,7 @@ impl AsyncUdpSocket for LinkSocket {
             let (one_buffer, one_meta) = (std::slice::from_mut(buffer), std::slice::from_mut(meta));
             ready!(self.endpoint.poll_recv(cx, one_buffer, one_meta))?;
             #[cfg(test)]
-            if !self.cable.lets_in(meta.stride) {
+            if !self.cable.allows_incoming(meta.stride) {
                 continue;
             }
             self.gathering.came_from(meta.addr);

@@ -5,7 +5,7 @@ use overlane_core::{Class, Coded, Fault};
 
 use super::must;
 use super::node::{Identity, Node, Pair, frame, number, wide};
-use super::wrap::{Trick, Tricky};
+use super::wrap::{FaultyWebRtc, InjectedFault};
 use crate::connection::ConnectionConfig;
 use crate::count::Held;
 use crate::transport::Ended;
@@ -77,7 +77,7 @@ async fn an_unused_link_is_closed_on_both_sides() {
 }
 
 /// A link over faulty connections with short timeouts for a vanished peer.
-async fn impatient(trick: Trick) -> (Pair, std::sync::Arc<Tricky>) {
+async fn impatient(trick: InjectedFault) -> (Pair, std::sync::Arc<FaultyWebRtc>) {
     let config = LinkConfig {
         connection: ConnectionConfig {
             disconnected_ms: 400,
@@ -88,7 +88,7 @@ async fn impatient(trick: Trick) -> (Pair, std::sync::Arc<Tricky>) {
         ..LinkConfig::default()
     };
     let held = Held::default();
-    let connector = Tricky::new(config.connection.clone(), held.clone(), trick);
+    let connector = FaultyWebRtc::new(config.connection.clone(), held.clone(), trick);
     let a = Node::over(Identity::new(1), config.clone(), connector.clone(), held).await;
     let b = Node::with(Identity::new(2), config).await;
     (Pair::of(a, b).await, connector)
@@ -104,7 +104,7 @@ async fn a_vanished_peer_ends_the_link_with_its_reason() {
             at_b,
         },
         cables,
-    ) = impatient(Trick::Keep).await;
+    ) = impatient(InjectedFault::Keep).await;
     cables.cut_all();
     // Each side finds out by itself: neither can say goodbye.
     assert_eq!(b.down(at_b).await, DownReason::Transport(Ended::Lost));
@@ -117,7 +117,7 @@ async fn a_vanished_peer_ends_the_link_with_its_reason() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_channel_that_takes_nothing_ends_the_link_with_its_reason() {
     // A HELLO and its answer pass, and some frames within the lane's window.
-    let (pair, _) = impatient(Trick::StuckAfter(8)).await;
+    let (pair, _) = impatient(InjectedFault::StuckAfter(8)).await;
     let Pair { mut a, b, at_a, .. } = pair;
     for number in 0..16 {
         let sent = a.links.send(at_a, Class::Application, wide(number));
@@ -172,7 +172,7 @@ async fn a_node_that_hears_no_more_events_ends_its_links() {
 /// Neither queued frames nor a peer that never acknowledges FIN delay a cut.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_link_that_is_cut_is_down_with_the_reason_and_hears_nothing_more() {
-    let (pair, cables) = impatient(Trick::Keep).await;
+    let (pair, cables) = impatient(InjectedFault::Keep).await;
     let Pair { mut a, b, at_a, .. } = pair;
     cables.cut_all();
     a.links.send(at_a, Class::E2e, frame(1)).unwrap();

@@ -11,15 +11,15 @@ use tokio::time::{Duration, Instant};
 
 use super::must;
 use super::node::{Identity, Node, Pair, frame};
-use super::wrap::{Trick, Tricky, swap_fingerprint};
+use super::wrap::{FaultyWebRtc, InjectedFault, swap_fingerprint};
 use crate::connection::{ConnectionConfig, WebRtc};
 use crate::count::Held;
 use crate::transport::{Transport, TransportEvent};
 use crate::{ClockWitness, DownReason, LinkConfig, LinkError, LinkEvent, LinkIdentity, LinkUp};
 
-async fn tricky(seed: u8, config: LinkConfig, trick: Trick) -> (Node, Arc<Tricky>) {
+async fn tricky(seed: u8, config: LinkConfig, trick: InjectedFault) -> (Node, Arc<FaultyWebRtc>) {
     let held = Held::default();
-    let connector = Tricky::new(config.connection.clone(), held.clone(), trick);
+    let connector = FaultyWebRtc::new(config.connection.clone(), held.clone(), trick);
     let node = Node::over(Identity::new(seed), config, connector.clone(), held).await;
     (node, connector)
 }
@@ -28,8 +28,8 @@ async fn tricky(seed: u8, config: LinkConfig, trick: Trick) -> (Node, Arc<Tricky
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn law_a_link_opens_though_the_first_message_of_every_channel_is_lost() {
     let config = LinkConfig::default();
-    let (a, _) = tricky(1, config.clone(), Trick::LoseFirst).await;
-    let (b, _) = tricky(2, config, Trick::LoseFirst).await;
+    let (a, _) = tricky(1, config.clone(), InjectedFault::LoseFirst).await;
+    let (b, _) = tricky(2, config, InjectedFault::LoseFirst).await;
     let Pair { a, mut b, at_a, .. } = Pair::of(a, b).await;
     for class in overlane_core::Class::ALL {
         a.links.send(at_a, class, frame(3)).unwrap();
@@ -48,7 +48,7 @@ fn hasty(dial_attempts: u32) -> LinkConfig {
 /// The stack says nothing for a long while: the link's own deadline ends it, with a typed error.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wrong_fingerprint_ends_at_our_own_deadline() {
-    let (a, made) = tricky(1, hasty(1), Trick::WrongFingerprint(usize::MAX)).await;
+    let (a, made) = tricky(1, hasty(1), InjectedFault::WrongFingerprint(usize::MAX)).await;
     let mut b = Node::with(Identity::new(2), hasty(1)).await;
     let refused = must("the refusal", a.links.dial(&b.url)).await.unwrap_err();
     let LinkError::NotOpened { peer, reason } = &refused else {
@@ -77,7 +77,7 @@ async fn a_wrong_fingerprint_ends_at_our_own_deadline() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_failed_handshake_is_tried_again_with_a_new_offer() {
-    let (mut a, made) = tricky(1, hasty(2), Trick::WrongFingerprint(1)).await;
+    let (mut a, made) = tricky(1, hasty(2), InjectedFault::WrongFingerprint(1)).await;
     let mut b = Node::with(Identity::new(2), LinkConfig::default()).await;
     let up = must("a link", a.links.dial(&b.url)).await.unwrap();
     assert_eq!(up.peer, b.did());

@@ -13,7 +13,7 @@ use overlane_core::{Class, Coded};
 use tokio::sync::mpsc;
 
 use super::must;
-use super::turn::{Manners, Server};
+use super::turn::{Quirks, Server};
 use crate::connection::{CHECKS_PER_OFFER_MAX, Connection, ConnectionConfig, WebRtc};
 use crate::count::Held;
 use crate::ice::{ICE_SERVERS_MAX, IceServers, LinkPath};
@@ -301,12 +301,12 @@ async fn a_vanished_peer_is_detected_by_the_timeouts_that_were_set() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn law_one_offer_makes_few_checks_go_to_addresses_of_its_choice() {
     let lies_of_addresses = true;
-    let server = Server::new(Manners {
+    let server = Server::new(Quirks {
         lies_of_addresses,
-        ..Manners::default()
+        ..Quirks::default()
     })
     .await;
-    let other = Server::new(Manners::default()).await;
+    let other = Server::new(Quirks::default()).await;
     let servers = vec![server.stun(), server.turn(), other.turn()];
     assert_eq!(servers.len(), ICE_SERVERS_MAX);
     for ice_servers in [Vec::new(), servers] {

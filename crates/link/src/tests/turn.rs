@@ -26,7 +26,7 @@ use tokio::task::{AbortHandle, JoinHandle};
 
 use super::must;
 use super::node::{Identity, Node, Pair, frame};
-use super::wrap::{Trick, Tricky};
+use super::wrap::{FaultyWebRtc, InjectedFault};
 use crate::connection::ConnectionConfig;
 use crate::count::Held;
 use crate::ice::{IceServer, IceServerState, IceServers, LinkPath};
@@ -37,7 +37,7 @@ use overlane_core::{Class, Coded};
 
 /// What the server does that another would not.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Manners {
+pub(super) struct Quirks {
     /// It takes nobody's credentials.
     pub(super) refuses: bool,
     /// Every nonce is old once it was used.
@@ -48,7 +48,7 @@ pub(super) struct Manners {
 
 /// What it was asked.
 #[derive(Debug, Default)]
-pub(super) struct Seen {
+pub(super) struct RequestCounts {
     pub(super) channel_binds: AtomicUsize,
     pub(super) stale: AtomicUsize,
     pub(super) relayed: AtomicUsize,
@@ -57,7 +57,7 @@ pub(super) struct Seen {
 /// The server; it ends when it is dropped.
 pub(super) struct Server {
     pub(super) address: SocketAddr,
-    pub(super) seen: Arc<Seen>,
+    pub(super) seen: Arc<RequestCounts>,
     allocations: watch::Receiver<usize>,
     task: JoinHandle<()>,
 }
@@ -69,18 +69,18 @@ impl Drop for Server {
 }
 
 impl Server {
-    pub(super) async fn new(manners: Manners) -> Self {
-        Self::at(UdpSocket::bind("127.0.0.1:0").await.unwrap(), manners)
+    pub(super) async fn new(quirks: Quirks) -> Self {
+        Self::at(UdpSocket::bind("127.0.0.1:0").await.unwrap(), quirks)
     }
 
-    fn at(socket: UdpSocket, manners: Manners) -> Self {
+    fn at(socket: UdpSocket, quirks: Quirks) -> Self {
         let socket = Arc::new(socket);
         let address = socket.local_addr().unwrap();
-        let seen = Arc::new(Seen::default());
+        let seen = Arc::new(RequestCounts::default());
         let (count, allocations) = watch::channel(0);
-        let desk = Desk {
+        let desk = ServerState {
             socket,
-            manners,
+            quirks,
             seen: Arc::clone(&seen),
             count,
             clients: BTreeMap::new(),
@@ -122,10 +122,10 @@ impl Drop for Client {
     }
 }
 
-struct Desk {
+struct ServerState {
     socket: Arc<UdpSocket>,
-    manners: Manners,
-    seen: Arc<Seen>,
+    quirks: Quirks,
+    seen: Arc<RequestCounts>,
     count: watch::Sender<usize>,
     clients: BTreeMap<SocketAddr, Client>,
     nonce: usize,
@@ -133,7 +133,7 @@ struct Desk {
 
 type Attributes = Vec<Box<dyn Setter>>;
 
-impl Desk {
+impl ServerState {
     async fn serve(mut self) {
         let mut buffer = [0; 2_000];
         loop {
@@ -166,7 +166,7 @@ impl Desk {
         request: &Message,
         from: SocketAddr,
     ) -> Result<Attributes, ErrorCode> {
-        let shift = u16::from(self.manners.lies_of_addresses);
+        let shift = u16::from(self.quirks.lies_of_addresses);
         let mapped = XorMappedAddress {
             ip: from.ip(),
             port: from.port() ^ shift,
@@ -174,7 +174,7 @@ impl Desk {
         if request.typ.method == METHOD_BINDING {
             return Ok(vec![Box::new(mapped)]);
         }
-        if !request.contains(ATTR_USERNAME) || self.manners.refuses {
+        if !request.contains(ATTR_USERNAME) || self.quirks.refuses {
             return Err(CODE_UNAUTHORIZED);
         }
         let nonce = Nonce::get_from_as(request, ATTR_NONCE).unwrap().text;
@@ -182,7 +182,7 @@ impl Desk {
             self.seen.stale.fetch_add(1, Ordering::Relaxed);
             return Err(CODE_STALE_NONCE);
         }
-        self.nonce += usize::from(self.manners.forgets_nonces);
+        self.nonce += usize::from(self.quirks.forgets_nonces);
         match request.typ.method {
             METHOD_ALLOCATE => {
                 let relay = self.allocate(from).await;
@@ -318,7 +318,11 @@ fn asking(servers: Vec<IceServer>) -> LinkConfig {
 /// A node from which nothing leads to its peers but by way of a server.
 async fn walled(seed: u8, config: LinkConfig) -> Node {
     let held = Held::default();
-    let connector = Tricky::new(config.connection.clone(), held.clone(), Trick::Walled);
+    let connector = FaultyWebRtc::new(
+        config.connection.clone(),
+        held.clone(),
+        InjectedFault::Walled,
+    );
     Node::over(Identity::new(seed), config, connector, held).await
 }
 
@@ -328,7 +332,7 @@ fn state(node: &Node) -> Vec<IceServerState> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_link_by_way_of_a_turn_server_carries_both_ways_and_gives_its_places_back() {
-    let mut server = Server::new(Manners::default()).await;
+    let mut server = Server::new(Quirks::default()).await;
     let (a, b) = relayed_both_ways(&mut server).await;
     assert_eq!(server.seen.channel_binds.load(Ordering::Relaxed), 0);
     must("the end", a.links.shutdown()).await;
@@ -340,9 +344,9 @@ async fn a_link_by_way_of_a_turn_server_carries_both_ways_and_gives_its_places_b
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_turn_server_whose_nonces_are_good_for_one_request_relays() {
     let forgets_nonces = true;
-    let mut server = Server::new(Manners {
+    let mut server = Server::new(Quirks {
         forgets_nonces,
-        ..Manners::default()
+        ..Quirks::default()
     })
     .await;
     relayed_both_ways(&mut server).await;
@@ -390,7 +394,7 @@ async fn a_turn_server_at_an_ipv6_address_relays() {
         eprintln!("skipped: this machine has no IPv6");
         return;
     };
-    let mut server = Server::at(socket, Manners::default());
+    let mut server = Server::at(socket, Quirks::default());
     let mut config = asking(vec![server.turn(), server.stun()]);
     config.connection.bind = here;
     let (a, b) = tokio::join!(walled(1, config.clone()), walled(2, config));
@@ -404,9 +408,9 @@ async fn a_turn_server_at_an_ipv6_address_relays() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_turn_server_that_refuses_is_said_and_holds_up_nothing() {
-    let server = Server::new(Manners {
+    let server = Server::new(Quirks {
         refuses: true,
-        ..Manners::default()
+        ..Quirks::default()
     })
     .await;
     let config = asking(vec![server.turn(), server.stun()]);
@@ -431,7 +435,7 @@ async fn a_turn_server_that_refuses_is_said_and_holds_up_nothing() {
 /// The node that wants direct links asks no server to relay, and takes no link that another's does.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn law_a_relayed_link_is_refused_where_links_are_to_be_direct() {
-    let server = Server::new(Manners::default()).await;
+    let server = Server::new(Quirks::default()).await;
     let mut direct = asking(vec![server.turn()]);
     direct.connection.require_direct = true;
     direct.dial_attempts = 1;

@@ -82,13 +82,13 @@ async fn refusals_reach_the_dialler_and_leave_nothing_open() {
 
 /// WebRTC that has no socket until `works` is set.
 #[derive(Debug)]
-struct Switched {
+struct GatedWebRtc {
     webrtc: WebRtc,
     works: AtomicBool,
 }
 
 #[async_trait]
-impl Connector for Switched {
+impl Connector for GatedWebRtc {
     async fn open(&self) -> Result<Opened, TransportError> {
         match self.works.load(Ordering::SeqCst) {
             true => self.webrtc.open().await,
@@ -105,7 +105,7 @@ impl Connector for Switched {
 async fn webrtc_replaces_the_fallback_once_it_works() {
     let (identity, held) = (Identity::new(2), Held::default());
     let webrtc = WebRtc::new(ConnectionConfig::default(), held.clone());
-    let connector = Arc::new(Switched {
+    let connector = Arc::new(GatedWebRtc {
         webrtc,
         works: false.into(),
     });

@@ -14,7 +14,7 @@ use crate::transport::{Connector, Opened, Transport, TransportError, TransportEv
 
 /// What is done to the connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Trick {
+pub(super) enum InjectedFault {
     /// Nothing; they are kept, to be cut.
     Keep,
     /// The first message of each channel is lost, as the stack does.
@@ -29,14 +29,14 @@ pub(super) enum Trick {
 
 /// WebRTC with a trick.
 #[derive(Debug)]
-pub(super) struct Tricky {
+pub(super) struct FaultyWebRtc {
     webrtc: WebRtc,
-    trick: Trick,
+    trick: InjectedFault,
     made: Mutex<Vec<Arc<Connection>>>,
 }
 
-impl Tricky {
-    pub(super) fn new(config: ConnectionConfig, held: Held, trick: Trick) -> Arc<Self> {
+impl FaultyWebRtc {
+    pub(super) fn new(config: ConnectionConfig, held: Held, trick: InjectedFault) -> Arc<Self> {
         Arc::new(Self {
             webrtc: WebRtc::new(config, held),
             trick,
@@ -57,27 +57,27 @@ impl Tricky {
 }
 
 #[async_trait]
-impl Connector for Tricky {
+impl Connector for FaultyWebRtc {
     async fn open(&self) -> Result<Opened, TransportError> {
         let (connection, events) = self.webrtc.connect().await?;
-        if self.trick == Trick::Walled {
+        if self.trick == InjectedFault::Walled {
             connection.cable().wall();
         }
         let earlier = self.made();
         self.made.lock().unwrap().push(Arc::clone(&connection));
         let stranger = match self.trick {
-            Trick::WrongFingerprint(first) if earlier < first => {
+            InjectedFault::WrongFingerprint(first) if earlier < first => {
                 let (stranger, _) = self.webrtc.connect().await?;
                 Some(stranger.offer().await?)
             }
             _ => None,
         };
         let left = match self.trick {
-            Trick::StuckAfter(messages) => messages,
+            InjectedFault::StuckAfter(messages) => messages,
             _ => usize::MAX,
         };
         let events = match self.trick {
-            Trick::LoseFirst => lose_first(events),
+            InjectedFault::LoseFirst => lose_first(events),
             _ => events,
         };
         let transport = Arc::new(Wrapped {

@@ -77,15 +77,15 @@ impl Activity {
     }
 
     /// The peer's last sign of life.
-    pub(super) fn heard_at(&self) -> Instant {
+    pub(super) fn last_activity(&self) -> Instant {
         self.partial.map_or(self.record_at, |(_, latest)| latest)
     }
 
     /// The peer's last sign of life while data, a ping or its pong waited.
     pub(super) fn progress_at(&self, now: Instant) -> Option<Instant> {
-        let heard_at = self.heard_at();
-        let waiting = self.is_pong_late(now) && heard_at > self.pong_at;
-        Some(heard_at)
+        let last_activity = self.last_activity();
+        let waiting = self.is_pong_late(now) && last_activity > self.pong_at;
+        Some(last_activity)
             .filter(|_| waiting)
             .or(self.observed_slow_at())
     }
@@ -93,7 +93,7 @@ impl Activity {
     /// Whether records were arriving slowly when the peer was last heard.
     pub(super) fn is_slow(&self) -> bool {
         self.trickled_at
-            .is_some_and(|at| self.heard_at() < at + SLOW_LIFETIME)
+            .is_some_and(|at| self.last_activity() < at + SLOW_LIFETIME)
     }
 
     fn observed_slow_at(&self) -> Option<Instant> {
@@ -111,12 +111,12 @@ impl Activity {
 }
 
 /// A stream that reports its reads once it has an [`Activity`].
-pub(super) struct Watched {
+pub(super) struct MonitoredStream {
     pub(super) stream: Stream,
     pub(super) activity: Option<Arc<Mutex<Activity>>>,
 }
 
-impl AsyncRead for Watched {
+impl AsyncRead for MonitoredStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -130,7 +130,7 @@ impl AsyncRead for Watched {
     }
 }
 
-impl AsyncWrite for Watched {
+impl AsyncWrite for MonitoredStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -167,7 +167,7 @@ mod tests {
         activity.on_bytes(at(8));
         assert!(activity.is_slow(), "the record trickles");
         activity.on_control_frame();
-        assert_eq!(activity.heard_at(), at(4), "a proxy's ping");
+        assert_eq!(activity.last_activity(), at(4), "a proxy's ping");
         activity.on_record(at(30));
         activity.on_pong(at(30));
         assert_eq!(activity.progress_at(at(31)), Some(at(30)));

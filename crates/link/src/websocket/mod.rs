@@ -32,7 +32,7 @@ use crate::http::client::{Call, Client, Stream};
 use crate::http::{Failure, LINK_PATH, NodeUrl, Posted, Refusal};
 use crate::links::{Links, Stopping};
 use crate::transport::Ended;
-use activity::Watched;
+use activity::MonitoredStream;
 use pump::Pump;
 pub(crate) use transport::open;
 
@@ -44,7 +44,7 @@ const BUFFER_BYTES: usize = 32 * 1024;
 
 const _: () = assert!(RECORD_MAX_BYTES <= MESSAGE_MAX_BYTES);
 
-type Socket = WebSocketStream<Watched>;
+type Socket = WebSocketStream<MonitoredStream>;
 
 /// A WebSocket on which an offer was answered.
 pub(crate) struct Signalled {
@@ -185,7 +185,7 @@ async fn socket(stream: Stream, role: Role) -> Socket {
         .max_write_buffer_size(4 * BUFFER_BYTES)
         .max_message_size(Some(MESSAGE_MAX_BYTES))
         .max_frame_size(Some(MESSAGE_MAX_BYTES));
-    let stream = Watched {
+    let stream = MonitoredStream {
         stream,
         activity: None,
     };

@@ -209,7 +209,7 @@ impl Open<'_> {
 
     /// Waits for a record for as long as parts of one keep arriving.
     async fn next_record(&self, stream: &mut SplitStream<Socket>) -> Result<Bytes, Ended> {
-        let (mut heard_at, mut disturbed_at) = (Instant::now(), None);
+        let (mut last_activity, mut disturbed_at) = (Instant::now(), None);
         loop {
             let patience = if lock(self.activity).is_slow() {
                 SLOW_PATIENCE
@@ -218,7 +218,7 @@ impl Open<'_> {
             };
             let due = match disturbed_at {
                 Some(at) => at + self.liveness.lost_after * patience,
-                None => heard_at + self.liveness.disturbed_after * patience,
+                None => last_activity + self.liveness.disturbed_after * patience,
             };
             let record = match timeout_at(due, stream.next()).await {
                 Ok(received) => {
@@ -231,9 +231,9 @@ impl Open<'_> {
                 }
                 Err(_) => None,
             };
-            let latest = lock(self.activity).heard_at();
-            if record.is_some() || latest > heard_at {
-                heard_at = latest;
+            let latest = lock(self.activity).last_activity();
+            if record.is_some() || latest > last_activity {
+                last_activity = latest;
                 if disturbed_at.take().is_some() {
                     self.emit(TransportEvent::Disturbed(false)).await?;
                 }

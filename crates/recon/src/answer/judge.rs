@@ -7,13 +7,13 @@
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use super::Least;
+use super::SmallestIds;
 use crate::codec::{Content, IdList, Message};
 use crate::item::{Id, Item, record_id};
 use crate::storage::Storage;
 
 /// An incoming range after comparison.
-pub(crate) struct Judged {
+pub(crate) struct ComparedRange {
     pub(crate) upper: u64,
     /// Positions of the local items in the range.
     pub(crate) span: Range<usize>,
@@ -28,7 +28,7 @@ pub(crate) struct Judged {
 }
 
 /// The condition under which an id list settles its range.
-pub(crate) enum Settling<'a> {
+pub(crate) enum SettleRule<'a> {
     /// The responder's rule: every listed id is present locally. It pushes the unlisted items.
     NothingStrange,
     /// The initiator's rule: both sides have the same ids. Refused ids are ignored, because they
@@ -46,15 +46,15 @@ pub(crate) enum Settling<'a> {
 pub(crate) fn judge<S: Storage>(
     set: &mut S,
     message: &Message<'_>,
-    settling: &Settling<'_>,
-    lacked: &mut Least,
+    settling: &SettleRule<'_>,
+    lacked: &mut SmallestIds,
     strange: &mut dyn FnMut(&Id),
-) -> Result<Vec<Judged>, S::Error> {
+) -> Result<Vec<ComparedRange>, S::Error> {
     let mut judged = Vec::with_capacity(message.ranges().len());
     let mut start = 0;
     for range in message.ranges() {
         let end = set.position(range.upper)?;
-        let mut this = Judged {
+        let mut this = ComparedRange {
             upper: range.upper,
             span: start..end,
             settled: false,
@@ -81,10 +81,10 @@ pub(crate) fn judge<S: Storage>(
 /// Compares the range's local records with the peer's list in a single pass.
 fn compare<S: Storage>(
     set: &mut S,
-    judged: &mut Judged,
+    judged: &mut ComparedRange,
     list: IdList<'_>,
-    settling: &Settling<'_>,
-    lacked: &mut Least,
+    settling: &SettleRule<'_>,
+    lacked: &mut SmallestIds,
     strange: &mut dyn FnMut(&Id),
 ) -> Result<(), S::Error> {
     let mut held = Vec::new();
@@ -100,7 +100,7 @@ fn compare<S: Storage>(
                 continue;
             }
             match settling {
-                Settling::Equal {
+                SettleRule::Equal {
                     refused_by_peer, ..
                 } if refused_by_peer(&id) => continue,
                 _ => all_refused = false,
@@ -113,14 +113,14 @@ fn compare<S: Storage>(
     for (id, _) in list.iter().zip(&held).filter(|(_, held)| !**held) {
         let id = Id(*id);
         match settling {
-            Settling::Equal { refused_here, .. } if refused_here(&id) => continue,
+            SettleRule::Equal { refused_here, .. } if refused_here(&id) => continue,
             _ => nothing_strange = false,
         }
         strange(&id);
     }
     judged.settled = match settling {
-        Settling::NothingStrange => nothing_strange,
-        Settling::Equal { .. } => nothing_strange && all_refused,
+        SettleRule::NothingStrange => nothing_strange,
+        SettleRule::Equal { .. } => nothing_strange && all_refused,
     };
     Ok(())
 }

@@ -5,18 +5,18 @@
 //! encodes the layout.
 
 mod judge;
-mod least;
 mod plain;
 mod planner;
 #[cfg(test)]
 mod progress_tests;
+mod smallest;
 mod write;
 
 use alloc::vec::Vec;
 use core::ops::Range;
 
-pub(crate) use self::judge::{Judged, Settling, judge};
-pub(crate) use self::least::Least;
+pub(crate) use self::judge::{ComparedRange, SettleRule, judge};
+pub(crate) use self::smallest::SmallestIds;
 use crate::bounds::{IDLIST_LIMIT, IDS_PER_RANGE_MAX, SPLIT_FACTOR, TOP};
 use crate::codec::Refusal;
 use crate::item::Id;
@@ -27,11 +27,11 @@ use crate::storage::Storage;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Part {
     pub(crate) upper: u64,
-    pub(crate) says: Says,
+    pub(crate) says: RangeReply,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Says {
+pub(crate) enum RangeReply {
     Skip,
     Fingerprint(Range<usize>),
     Ids(Range<usize>),
@@ -85,11 +85,11 @@ pub(crate) fn open<S: Storage>(set: &mut S, limits: &Limits) -> Result<Vec<u8>, 
 /// with an omitted id are reopened.
 pub(crate) fn answer<S: Storage>(
     set: &mut S,
-    judged: &[Judged],
+    judged: &[ComparedRange],
     cutoff: Option<&Cutoff>,
     role: Role,
     limits: &Limits,
-) -> Result<Answered, S::Error> {
+) -> Result<EncodedAnswer, S::Error> {
     let mut plain = plain::lay_out(set, judged, limits.splits_are_stable())?;
     if let Some(cutoff) = cutoff {
         plain.reopen(judged, cutoff);
@@ -100,8 +100,8 @@ pub(crate) fn answer<S: Storage>(
     } else {
         plain.parts
     };
-    let open = parts.iter().any(|part| part.says != Says::Skip);
-    Ok(Answered {
+    let open = parts.iter().any(|part| part.says != RangeReply::Skip);
+    Ok(EncodedAnswer {
         payload: write::message(set, &parts)?,
         open,
         planned,
@@ -116,7 +116,7 @@ pub(crate) enum Role {
 }
 
 /// An encoded answer.
-pub(crate) struct Answered {
+pub(crate) struct EncodedAnswer {
     pub(crate) payload: Vec<u8>,
     /// Whether any range is not skipped.
     pub(crate) open: bool,
@@ -139,21 +139,21 @@ impl Part {
     pub(crate) fn skip(upper: u64) -> Self {
         Self {
             upper,
-            says: Says::Skip,
+            says: RangeReply::Skip,
         }
     }
 
     pub(crate) fn fingerprint(upper: u64, span: Range<usize>) -> Self {
         Self {
             upper,
-            says: Says::Fingerprint(span),
+            says: RangeReply::Fingerprint(span),
         }
     }
 
     pub(crate) fn ids(upper: u64, span: Range<usize>) -> Self {
         Self {
             upper,
-            says: Says::Ids(span),
+            says: RangeReply::Ids(span),
         }
     }
 
@@ -164,7 +164,10 @@ impl Part {
 }
 
 fn fits(parts: &[Part], limits: &Limits) -> bool {
-    let open = parts.iter().filter(|part| part.says != Says::Skip).count();
+    let open = parts
+        .iter()
+        .filter(|part| part.says != RangeReply::Skip)
+        .count();
     let bytes: usize = parts.iter().map(Part::bytes).sum();
     parts.len() <= limits.ranges()
         && open <= limits.open()

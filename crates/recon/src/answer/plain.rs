@@ -7,7 +7,7 @@
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use super::{Cutoff, Judged, Part, nameable};
+use super::{ComparedRange, Cutoff, Part, nameable};
 use crate::bounds::{IDLIST_LIMIT, RANGES_MAX, SPLIT_FACTOR};
 use crate::storage::Storage;
 
@@ -22,7 +22,7 @@ pub(super) struct Plain {
 
 pub(super) fn lay_out<S: Storage>(
     set: &mut S,
-    judged: &[Judged],
+    judged: &[ComparedRange],
     stable: bool,
 ) -> Result<Plain, S::Error> {
     let mut plain = Plain {
@@ -53,7 +53,7 @@ pub(super) fn lay_out<S: Storage>(
 impl Plain {
     /// Reopens each range with an omitted id, by replacing its last part with a fingerprint of the
     /// whole range.
-    pub(super) fn reopen(&mut self, judged: &[Judged], cutoff: &Cutoff) {
+    pub(super) fn reopen(&mut self, judged: &[ComparedRange], cutoff: &Cutoff) {
         for (range, end) in judged.iter().zip(&self.ends) {
             if cutoff.omits(range.greatest_lacked.as_ref())
                 && let Some(part) = self.parts.get_mut(end - 1)

@@ -11,7 +11,7 @@
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use super::{Cutoff, Judged, Part, Role, Says, plain};
+use super::{ComparedRange, Cutoff, Part, RangeReply, Role, plain};
 use crate::bounds::{IDLIST_LIMIT, MESSAGE_HEAD_BYTES, SPLIT_FACTOR, TAIL_SHARE, TOP};
 use crate::limits::Limits;
 use crate::storage::Storage;
@@ -48,7 +48,7 @@ struct Cost {
 
 pub(super) fn lay_out<S: Storage>(
     set: &mut S,
-    judged: &[Judged],
+    judged: &[ComparedRange],
     cutoff: Option<&Cutoff>,
     role: Role,
     limits: &Limits,
@@ -58,7 +58,7 @@ pub(super) fn lay_out<S: Storage>(
     let tail = whole.share();
     let density = density(judged, limits.planned_piece());
     let piece = piece(density, limits.planned_piece());
-    let mut ahead = Ahead::new(density, whole, piece);
+    let mut ahead = ReplyEstimate::new(density, whole, piece);
     let mut answers: Vec<Answer> = judged
         .iter()
         .map(|range| answer(range, cutoff, role, piece))
@@ -139,7 +139,7 @@ pub(super) enum Answer {
     Split(usize),
 }
 
-fn answer(range: &Judged, cutoff: Option<&Cutoff>, role: Role, piece: usize) -> Answer {
+fn answer(range: &ComparedRange, cutoff: Option<&Cutoff>, role: Role, piece: usize) -> Answer {
     let items = range.span.len();
     if range.settled {
         let omitted = cutoff.is_some_and(|cutoff| cutoff.omits(range.greatest_lacked.as_ref()));
@@ -156,7 +156,7 @@ fn answer(range: &Judged, cutoff: Option<&Cutoff>, role: Role, piece: usize) -> 
     Answer::Split(items.div_ceil(piece).clamp(2, SPLIT_FACTOR))
 }
 
-fn cost(range: &Judged, answer: Answer) -> Cost {
+fn cost(range: &ComparedRange, answer: Answer) -> Cost {
     let span = range.span.clone();
     match answer {
         Answer::Skip => Cost::of(&Part::skip(range.upper)),
@@ -175,7 +175,7 @@ fn cost(range: &Judged, answer: Answer) -> Cost {
 
 /// Estimates differences per item from the share of narrow ranges that differ. The estimate affects
 /// only the speed of an exchange, never its result.
-fn density(judged: &[Judged], piece: usize) -> f64 {
+fn density(judged: &[ComparedRange], piece: usize) -> f64 {
     let of_width = |most: usize| {
         let compared = judged
             .iter()
@@ -210,14 +210,14 @@ fn piece(density: f64, piece: usize) -> usize {
 
 /// Estimates the ranges that the peer needs to answer the layout so far. Once that reaches
 /// [`AHEAD_MESSAGES`] full messages, further splitting wastes work and bytes.
-struct Ahead {
+struct ReplyEstimate {
     density: f64,
     piece: f64,
     ranges: f64,
     enough: f64,
 }
 
-impl Ahead {
+impl ReplyEstimate {
     fn new(density: f64, whole: Cost, piece: usize) -> Self {
         Self {
             density,
@@ -231,7 +231,7 @@ impl Ahead {
         self.ranges >= self.enough
     }
 
-    fn add(&mut self, range: &Judged, answer: Answer) {
+    fn add(&mut self, range: &ComparedRange, answer: Answer) {
         if let Answer::Split(buckets) = answer {
             let buckets = as_float(buckets);
             let width = as_float(range.span.len()) / buckets;
@@ -248,7 +248,7 @@ fn as_float(count: usize) -> f64 {
 }
 
 /// For each range, the cost of answering it and all later ranges in full.
-fn rest_costs(judged: &[Judged], answers: &[Answer]) -> Vec<Cost> {
+fn rest_costs(judged: &[ComparedRange], answers: &[Answer]) -> Vec<Cost> {
     let mut sum = Cost::default();
     let mut costs: Vec<Cost> = judged
         .iter()
@@ -265,7 +265,7 @@ fn rest_costs(judged: &[Judged], answers: &[Answer]) -> Vec<Cost> {
 
 /// Merges the remaining ranges into ones that widen with distance: narrow where the next message
 /// will continue, wide where it will not reach. Ranges that are already wide are unchanged.
-fn fold(rest: &[(&Judged, &Answer)], span: Range<usize>, room: Cost) -> Vec<Part> {
+fn fold(rest: &[(&ComparedRange, &Answer)], span: Range<usize>, room: Cost) -> Vec<Part> {
     let mut steps = FOLD_STEPS;
     while steps > 0 {
         let layout = fold_in_steps(rest, span.start, steps);
@@ -277,7 +277,7 @@ fn fold(rest: &[(&Judged, &Answer)], span: Range<usize>, room: Cost) -> Vec<Part
     alloc::vec![Part::fingerprint(TOP, span)]
 }
 
-fn fold_in_steps(rest: &[(&Judged, &Answer)], start: usize, steps: usize) -> Layout {
+fn fold_in_steps(rest: &[(&ComparedRange, &Answer)], start: usize, steps: usize) -> Layout {
     let mut layout = Layout::default();
     let mut group: Option<Group> = None;
     for (range, answer) in rest {
@@ -333,9 +333,9 @@ struct Layout {
 
 impl Layout {
     fn push(&mut self, part: Part) {
-        if part.says == Says::Skip
+        if part.says == RangeReply::Skip
             && let Some(last) = self.parts.last_mut()
-            && last.says == Says::Skip
+            && last.says == RangeReply::Skip
         {
             self.cost.bytes = self.cost.bytes + part.bytes() - last.bytes();
             last.upper = part.upper;
@@ -354,7 +354,7 @@ impl Cost {
     fn of(part: &Part) -> Self {
         Self {
             ranges: 1,
-            open: usize::from(part.says != Says::Skip),
+            open: usize::from(part.says != RangeReply::Skip),
             bytes: part.bytes(),
         }
     }

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use super::{Part, Says};
+use super::{Part, RangeReply};
 use crate::bounds::MESSAGE_HEAD_BYTES;
 use crate::codec::{Encoder, fingerprint_bytes, ids_bytes, skip_bytes};
 use crate::item::record_id;
@@ -13,12 +13,12 @@ pub(super) fn message<S: Storage>(set: &mut S, parts: &[Part]) -> Result<Vec<u8>
     let mut encoder = Encoder::new(parts.len(), MESSAGE_HEAD_BYTES + bytes);
     for part in parts {
         match &part.says {
-            Says::Skip => encoder.skip(part.upper),
-            Says::Fingerprint(span) => {
+            RangeReply::Skip => encoder.skip(part.upper),
+            RangeReply::Fingerprint(span) => {
                 let fingerprint = set.fingerprint(span.clone())?;
                 encoder.fingerprint(part.upper, &fingerprint.0);
             }
-            Says::Ids(span) => {
+            RangeReply::Ids(span) => {
                 encoder.ids_in_any_order(part.upper, span.len(), |out| {
                     set.visit(span.clone(), &mut |records| {
                         records.iter().for_each(|record| out.add(record_id(record)));
@@ -32,8 +32,8 @@ pub(super) fn message<S: Storage>(set: &mut S, parts: &[Part]) -> Result<Vec<u8>
 
 pub(super) fn part_bytes(part: &Part) -> usize {
     match &part.says {
-        Says::Skip => skip_bytes(part.upper),
-        Says::Fingerprint(_) => fingerprint_bytes(part.upper),
-        Says::Ids(span) => ids_bytes(part.upper, span.len()),
+        RangeReply::Skip => skip_bytes(part.upper),
+        RangeReply::Fingerprint(_) => fingerprint_bytes(part.upper),
+        RangeReply::Ids(span) => ids_bytes(part.upper, span.len()),
     }
 }

@@ -33,14 +33,14 @@ const PYRAMID_BYTES_PER_RECORD: usize = 4;
 pub struct ItemSet {
     leaves: Leaves,
     memo: Memo,
-    pyramids: BTreeMap<Record, Kept>,
+    pyramids: BTreeMap<Record, CachedPyramid>,
     pyramid_bytes: usize,
     uses: u64,
     work_bytes: u64,
 }
 
 #[derive(Clone, Default)]
-struct Kept {
+struct CachedPyramid {
     pyramid: Pyramid,
     /// The set's logical time when the pyramid was last validated, for the first `count` records.
     made: u64,
@@ -125,7 +125,7 @@ impl ItemSet {
         self.leaves.bytes()
             + self.memo.bytes()
             + self.pyramid_bytes
-            + self.pyramids.len() * (size_of::<Kept>() + size_of::<Record>())
+            + self.pyramids.len() * (size_of::<CachedPyramid>() + size_of::<Record>())
     }
 
     fn pyramid_fingerprint(&mut self, first: &Record, range: &Range<usize>) -> Fingerprint {

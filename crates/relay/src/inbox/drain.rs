@@ -129,7 +129,7 @@ impl Drain {
         };
         let initiator = Initiator::open(&mut set, limits, patience, now_ms);
         self.exchanges.insert(holder, (initiator, set));
-        self.say_due(holder, now_ms);
+        self.queue_output(holder, now_ms);
     }
 
     /// Processes a holder's frame for the inbox's log.
@@ -155,7 +155,7 @@ impl Drain {
                     // An invalid answer ends the exchange and is recorded in its report.
                     let _ = initiator.handle_answer(set, payload, now_ms);
                 }
-                self.say_due(from, now_ms);
+                self.queue_output(from, now_ms);
             }
             LogFrame::Refuse { code, .. } => {
                 if let Some((initiator, _)) = self.exchanges.get_mut(&from) {
@@ -321,7 +321,7 @@ impl Drain {
                 let _ = initiator.handle_push(set, item(id), now_ms);
                 let digest = mail.digest();
                 if self.taken.contains(&digest) || self.removing.contains_key(&digest) {
-                    self.let_go_too(from, digest);
+                    self.schedule_removal(from, digest);
                 } else if !self.lost.contains(&id) && self.in_hand.insert(id) {
                     self.events.push_back(DrainEvent::Fetched(Box::new(mail)));
                 }
@@ -336,7 +336,7 @@ impl Drain {
     }
 
     /// Schedules a removal for a holder that still has mail that was already taken.
-    fn let_go_too(&mut self, holder: Did, digest: TransactionDigest) {
+    fn schedule_removal(&mut self, holder: Did, digest: TransactionDigest) {
         if self.removing.len() < REMOVING_MAX || self.removing.contains_key(&digest) {
             self.removing.entry(digest).or_default().insert(holder);
         }
@@ -354,7 +354,7 @@ impl Drain {
         })
     }
 
-    fn say_due(&mut self, to: Did, now_ms: u64) {
+    fn queue_output(&mut self, to: Did, now_ms: u64) {
         let Some((initiator, set)) = self.exchanges.get_mut(&to) else {
             return;
         };

@@ -378,7 +378,7 @@ impl<S: LogStore> Inboxes<S> {
                 let frame = Frame::Heard(digests).to_bytes();
                 self.due.push_back(Transmit { to: by, frame });
             }
-            Frame::Heard(digests) => self.handle_heard(by, &digests),
+            Frame::Heard(digests) => self.handle_input(by, &digests),
         }
         Ok(())
     }
@@ -389,10 +389,10 @@ impl<S: LogStore> Inboxes<S> {
             return;
         };
         let outcomes: Vec<Outcome> = outcomes.values().copied().collect();
-        self.tell_outcomes(*account, &outcomes);
+        self.emit_outcomes(*account, &outcomes);
     }
 
-    fn tell_outcomes(&mut self, to: Did, outcomes: &[Outcome]) {
+    fn emit_outcomes(&mut self, to: Did, outcomes: &[Outcome]) {
         for some in outcomes.chunks(OUTCOMES_PER_FRAME) {
             let frame = Frame::Outcomes(some.to_vec()).to_bytes();
             self.due.push_back(Transmit { to, frame });
@@ -471,7 +471,7 @@ impl<S: LogStore> Inboxes<S> {
         }
         self.due.extend(std::mem::take(&mut self.staged));
         for (origin, outcomes) in std::mem::take(&mut self.fresh) {
-            self.tell_outcomes(origin, &outcomes);
+            self.emit_outcomes(origin, &outcomes);
         }
         while let Some(event) = self.logs.poll_event() {
             if let LogEvent::Synced { log, with, report } = event {
@@ -556,7 +556,7 @@ impl<S: LogStore> Inboxes<S> {
         Ok(())
     }
 
-    fn handle_heard(&mut self, by: Did, digests: &[TransactionDigest]) {
+    fn handle_input(&mut self, by: Did, digests: &[TransactionDigest]) {
         let Some(outcomes) = self.outcomes.get_mut(&by) else {
             return;
         };
@@ -672,7 +672,7 @@ impl<S: LogStore> Inboxes<S> {
             });
             if let Some(handed) = handed {
                 hand_off.settled.clear();
-                self.let_go_of(&log, &handed, now_ms)?;
+                self.delete_replicated(&log, &handed, now_ms)?;
                 if self.logs.size(&log)?.0 == 0 {
                     self.events.push_back(Event::HandedOn { owner });
                 }
@@ -685,7 +685,7 @@ impl<S: LogStore> Inboxes<S> {
 
     /// Deletes mail that every current holder has acknowledged. They now hold it, so no outcome is
     /// recorded.
-    fn let_go_of(
+    fn delete_replicated(
         &mut self,
         log: &LogId,
         held: &BTreeSet<EnvelopeId>,

@@ -17,12 +17,12 @@ use overlane_core::Did;
 use overlane_recon::bounds::MISSING_TRACKED_MAX;
 use overlane_recon::{End, Item, ItemSet, Report};
 
-use super::book::is_few;
 use super::bounds::{DIFFERENCES_MAX, FEW_ITEMS, TOMBSTONES_KEPT};
 use super::evicted::is_evicted;
 use super::frame::Space;
 use super::id::{EnvelopeId, LogId, shared_place};
 use super::logs::{Closing, Logs};
+use super::meta::is_few;
 use super::rules::Rules;
 use super::store::{Entry, LogStore};
 
@@ -159,10 +159,10 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         set: &mut ItemSet,
         now_ms: u64,
     ) -> Closing<Progress, S> {
-        let book = self.book(&log)?;
-        let (passed, evicted) = (book.evictions.passed(), book.evictions.any());
+        let meta = self.meta(&log)?;
+        let (passed, evicted) = (meta.evictions.passed(), meta.evictions.any());
         let mut progress = Progress {
-            covered_below: book.next_seq,
+            covered_below: meta.next_seq,
             ..Progress::default()
         };
         if is_few(&self.rules.retention(&log)) && space == Space::Shared {
@@ -287,10 +287,10 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         difference.compares_all = progress.from > 0 && progress.lacked >= progress.opened_with;
         let below = progress.lowest_refused.unwrap_or(u64::MAX);
         if difference.space == Space::Numbered
-            && let Some(book) = self.books.get_mut(&key.0)
-            && book.evictions.settle(progress.covered_below.min(below))
+            && let Some(meta) = self.metas.get_mut(&key.0)
+            && meta.evictions.settle(progress.covered_below.min(below))
         {
-            self.stage.books.insert(key.0);
+            self.stage.metas.insert(key.0);
         }
     }
 }

@@ -18,14 +18,14 @@ use std::collections::BTreeMap;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
 use overlane_core::{Did, Fault};
 
-use super::book::{Numbering, is_few, key};
 use super::bounds::{ENVELOPE_MAX_BYTES, FLOORS_MAX, TOMBSTONES_KEPT, TOMBSTONES_MAX};
 use super::id::{EnvelopeId, LogId};
 use super::logs::{Closing, Logs, Result};
+use super::meta::{Numbering, is_few, key};
+use super::output::{LogsError, NumberSource};
 use super::refusal::Refusal;
 use super::rules::{Judged, Rules};
 use super::store::{Entry, LogStore};
-use super::told::{LogsError, Place};
 
 pub(super) const TOMBSTONE_ROWS: u8 = b'E';
 pub(super) const SUMMARY_ROWS: u8 = b'F';
@@ -178,7 +178,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         log: &LogId,
         judged: &Judged,
         envelope: &[u8],
-        place: Place,
+        place: NumberSource,
         now_ms: u64,
     ) -> Result<(), S> {
         if !self.remembers(log) {
@@ -188,20 +188,22 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             return Err(Refusal::evicted(log).into());
         }
         self.inherit_floor(log, Some(self.stamp_ms(now_ms)))?;
-        let evictions = &self.book(log)?.evictions;
+        let evictions = &self.meta(log)?.evictions;
         let (floor_ms, passed) = (evictions.floors.of(&judged.author), evictions.passed());
         if floor_ms > 0 && (self.rules.written_ms(envelope)).is_some_and(|it| it < floor_ms) {
             return Err(Refusal::below_floor(log).into());
         }
         match place {
             // An evicted envelope had this number, so the host has renumbered its log.
-            Place::At(seq) if seq < passed => Err(Refusal::NumberTaken { log: *log, seq }.into()),
+            NumberSource::At(seq) if seq < passed => {
+                Err(Refusal::NumberTaken { log: *log, seq }.into())
+            }
             _ => Ok(()),
         }
     }
 
     pub(super) fn is_evicted(&mut self, log: &LogId, id: &EnvelopeId) -> Closing<bool, S> {
-        if !self.book(log)?.evictions.any() {
+        if !self.meta(log)?.evictions.any() {
             return Ok(false);
         }
         if self.stage.tombstones.contains(&(*log, *id)) {
@@ -231,7 +233,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         author: Did,
         written_ms: Option<u64>,
     ) -> Closing<(), S> {
-        self.book(log)?.evictions.count(seq);
+        self.meta(log)?.evictions.count(seq);
         let tombstone = Tombstone {
             seq,
             written_ms: written_ms.unwrap_or_default(),
@@ -240,13 +242,13 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         let row = key(TOMBSTONE_ROWS, log, &id.0);
         self.stage.row(row, Some(to_vec(&tombstone)));
         self.stage.tombstones.insert((*log, id));
-        self.stage.books.insert(*log);
+        self.stage.metas.insert(*log);
         Ok(())
     }
 
     /// Replaces the oldest tombstones by floors once there are [`TOMBSTONES_MAX`].
     pub(super) fn compact_tombstones(&mut self, log: &LogId) -> Closing<(), S> {
-        let count = self.book(log)?.evictions.summary.tombstones;
+        let count = self.meta(log)?.evictions.summary.tombstones;
         if count < TOMBSTONES_MAX as u64 {
             return Ok(());
         }
@@ -260,7 +262,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         }
         // A floor in the future would refuse all that its author writes until then.
         let dates = 1..=self.latest_date_ms();
-        let evictions = &mut self.book(log)?.evictions;
+        let evictions = &mut self.meta(log)?.evictions;
         for (_, it) in oldest.iter().filter(|it| dates.contains(&it.1.written_ms)) {
             let floor_ms = it.written_ms.saturating_add(1);
             evictions.floors.raise(it.author, floor_ms);
@@ -312,13 +314,13 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     /// than its first envelopes. `now_ms` is `None` if the log is evicting right now.
     fn inherit_floor(&mut self, log: &LogId, now_ms: Option<u64>) -> Closing<(), S> {
         let retention = self.rules.retention(log);
-        let book = self.book(log)?;
-        let gaps = book.next_seq.saturating_sub(1) > book.whole.entries;
-        let examined = std::mem::replace(&mut book.evictions.examined, true);
-        if examined || !gaps || book.numbering != Numbering::Own {
+        let meta = self.meta(log)?;
+        let gaps = meta.next_seq.saturating_sub(1) > meta.whole.entries;
+        let examined = std::mem::replace(&mut meta.evictions.examined, true);
+        if examined || !gaps || meta.numbering != Numbering::Own {
             return Ok(());
         }
-        let full = book.is_full(ENVELOPE_MAX_BYTES, &retention);
+        let full = meta.is_full(ENVELOPE_MAX_BYTES, &retention);
         let first = self.store.entries(log, 0, INHERITED_SAMPLE);
         let first = first.map_err(LogsError::Store)?;
         let ageing = |now_ms: u64| {
@@ -334,9 +336,9 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             dates.extend(written_ms.map(|it| it.min(entry.stored_ms)));
         }
         if let Some(floor_ms) = dates.into_iter().min() {
-            let evictions = &mut self.book(log)?.evictions;
+            let evictions = &mut self.meta(log)?.evictions;
             (evictions.floors.common_ms, evictions.floors_changed) = (floor_ms, true);
-            self.stage.books.insert(*log);
+            self.stage.metas.insert(*log);
         }
         Ok(())
     }

@@ -4,19 +4,19 @@
 //! are acknowledged or refused, the exchange opens over the log's current contents. Each round
 //! continues when its pushes are durable and its sends are answered.
 
-use super::book::Numbering;
 use super::bounds::{EXCHANGE_ITEMS_MAX, EXCHANGES_MAX, FEW_ITEMS, PLAN_ITEMS_MAX};
 use super::differences::{NOT_SENT, Progress, SHARE_FULL};
 use super::evicted::{EVICTED, is_evicted};
 use super::frame::{self, Named, Space, Turn};
 use super::id::{EnvelopeId, LogId, shared_place};
 use super::logs::{Closing, Logs, Result};
+use super::meta::Numbering;
 use super::mutant::Mutant;
+use super::output::{Event, Failure, LogsError, NumberSource, Peer, Planned, QueuedFrame};
 use super::refusal::{Refusal, TOO_OLD, is_numbered_anew, is_passing};
 use super::rules::Rules;
 use super::serve::limits;
 use super::store::LogStore;
-use super::told::{Event, Failure, LogsError, Owed, Peer, Place, Planned};
 use overlane_core::{Coded, Did};
 use overlane_recon::bounds::TOP;
 use overlane_recon::{
@@ -85,8 +85,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         if self.exchanges.len() >= EXCHANGES_MAX {
             return Err(LogsError::Peer(Refusal::ExchangesFull));
         }
-        let book = self.book(&log)?;
-        let (numbering, items) = (book.numbering, book.whole.entries);
+        let meta = self.meta(&log)?;
+        let (numbering, items) = (meta.numbering, meta.whole.entries);
         if items > EXCHANGE_ITEMS_MAX {
             return Err(LogsError::Peer(Refusal::TooLarge { log, items }));
         }
@@ -165,7 +165,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     }
 
     /// Removes an envelope from the outbox, once it has a number or can never get one.
-    fn put_away(&mut self, log: &LogId, id: &EnvelopeId) -> Closing<(), S> {
+    fn remove_from_outbox(&mut self, log: &LogId, id: &EnvelopeId) -> Closing<(), S> {
         self.outbox(log)?.remove(id);
         self.stage.row(outbox_key(log, Some(id)), None);
         Ok(())
@@ -176,7 +176,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     /// # Errors
     /// The store fails.
     pub fn numbering(&mut self, log: &LogId) -> Closing<Numbering, S> {
-        Ok(self.book(log)?.numbering)
+        Ok(self.meta(log)?.numbering)
     }
 
     /// The number that the next envelope will get. It is above all stored numbers.
@@ -184,7 +184,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     /// # Errors
     /// The store fails.
     pub fn next_seq(&mut self, log: &LogId) -> Closing<u64, S> {
-        Ok(self.book(log)?.next_seq)
+        Ok(self.meta(log)?.next_seq)
     }
 
     /// The number of running reconciliations that this node initiated.
@@ -247,7 +247,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         let row = [&self.put_out_ms.to_be_bytes()[..], envelope].concat();
         self.stage.row(outbox_key(&log, Some(&id)), Some(row));
         if self.peers.contains_key(&host) {
-            self.stage.owed.push((host, Owed::Post(log, id)));
+            self.stage.owed.push((host, QueuedFrame::Post(log, id)));
         }
         Ok(())
     }
@@ -261,20 +261,22 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     /// # Errors
     /// The store fails.
     pub fn number_waiting(&mut self, log: LogId, own: Peer, now_ms: u64) -> Closing<bool, S> {
-        if self.book(&log)?.numbering != Numbering::Own {
+        if self.meta(&log)?.numbering != Numbering::Own {
             return Ok(false);
         }
         for (written_ms, id, envelope) in self.waiting_in_order(&log)? {
             if self.stage.is_full() {
                 return Ok(true);
             }
-            self.put_away(&log, &id)?;
+            self.remove_from_outbox(&log, &id)?;
             if self.is_broken(Mutant::LoseTheWaiting) {
                 continue;
             }
             let judged = self.rules.judge(&log, &envelope, &own.account, now_ms);
             let kept = match judged {
-                Ok(judged) => self.accept(log, judged, &envelope, Place::Next, own.slot, now_ms),
+                Ok(judged) => {
+                    self.accept(log, judged, &envelope, NumberSource::Next, own.slot, now_ms)
+                }
                 Err(refusal) => Err(refusal.into()),
             };
             match kept {
@@ -319,7 +321,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         for (written_ms, id, _) in self.waiting_in_order(log)? {
             if written_ms < before_ms {
                 let code = Refusal::TooOld { log: *log }.code().to_owned();
-                self.put_away(log, &id)?;
+                self.remove_from_outbox(log, &id)?;
                 let log = *log;
                 self.stage.events.push(Event::PostRefused { log, id, code });
             }
@@ -375,8 +377,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         };
         let judged = self.rules.judge(&log, envelope, &with, now_ms);
         let place = match space {
-            Space::Numbered => Place::At(seq),
-            Space::Shared => Place::Next,
+            Space::Numbered => NumberSource::At(seq),
+            Space::Shared => NumberSource::Next,
         };
         let (id, taken) = match judged {
             Err(refusal) => (self.rules.name(envelope), Err(refusal)),
@@ -435,17 +437,17 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         now_ms: u64,
     ) -> Result<(), S> {
         let mut unnumbered = None;
-        if self.book(&log)?.numbering == Numbering::Of(from)
+        if self.meta(&log)?.numbering == Numbering::Of(from)
             && let Some(envelope) = self.in_outbox(&log, &id)?
         {
             let kept = match self.rules.judge(&log, &envelope, &from, now_ms) {
-                Ok(own) => self.take_pushed(log, &envelope, own, Place::At(seq), now_ms),
+                Ok(own) => self.take_pushed(log, &envelope, own, NumberSource::At(seq), now_ms),
                 Err(refusal) => Err(refusal.into()),
             };
             match kept {
-                Ok(_) => self.put_away(&log, &id)?,
+                Ok(_) => self.remove_from_outbox(&log, &id)?,
                 Err(Failure::Refused(refusal)) if is_evicted(refusal.code()) => {
-                    self.put_away(&log, &id)?;
+                    self.remove_from_outbox(&log, &id)?;
                 }
                 // Ignore an invalid number; the envelope stays in the outbox.
                 Err(Failure::Refused(refusal)) => unnumbered = Some(refusal.code()),
@@ -470,7 +472,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         {
             initiator.handle_send_refused(set, id, "recon/reserved_seq".into(), now_ms);
         }
-        self.say_due(log, from, now_ms)?;
+        self.queue_output(log, from, now_ms)?;
         self.end_if_ended(log, from);
         Ok(())
     }
@@ -486,11 +488,11 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         // After a transient refusal, the envelope stays in the outbox for the next attempt.
         if let frame::Refused::Envelope(id) = what
             && !is_passing(code)
-            && self.book(&log)?.numbering == Numbering::Of(from)
+            && self.meta(&log)?.numbering == Numbering::Of(from)
             && self.outbox(&log)?.contains(&id)
             && let Some((written_ms, envelope)) = self.outbox_row(&log, &id)?
         {
-            self.put_away(&log, &id)?;
+            self.remove_from_outbox(&log, &id)?;
             // An evicted post did arrive; only its acknowledgement was lost.
             if code != EVICTED {
                 self.refuse_waiting(Misdated::new(log, id, written_ms, envelope), code);
@@ -513,7 +515,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             (None, frame::Refused::Envelope(id)) => exchange.answered(&id),
             (None, frame::Refused::Recon) => {}
         }
-        self.say_due(log, from, now_ms)?;
+        self.queue_output(log, from, now_ms)?;
         self.end_if_ended(log, from);
         Ok(())
     }
@@ -530,7 +532,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             // An invalid answer ends the exchange and is recorded in its report.
             let _ = initiator.handle_answer(set, payload, now_ms);
         }
-        self.say_due(log, with, now_ms)?;
+        self.queue_output(log, with, now_ms)?;
         self.end_if_ended(log, with);
         Ok(())
     }
@@ -568,7 +570,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                 exchange.progress = progress;
                 exchange.opened = Some((initiator, set));
             }
-            self.say_due(log, with, now_ms)?;
+            self.queue_output(log, with, now_ms)?;
         }
         Ok(())
     }
@@ -597,7 +599,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                 if let Some((initiator, set)) = self.opened(log, with) {
                     initiator.handle_send_refused(set, id, why.into(), now_ms);
                 }
-                self.say_due(log, with, now_ms)?;
+                self.queue_output(log, with, now_ms)?;
                 self.end_if_ended(log, with);
             }
         }
@@ -606,10 +608,10 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
 
     fn post_outbox(&mut self, log: LogId, with: Did) -> Closing<(), S> {
         let mut posting = BTreeSet::new();
-        if self.book(&log)?.numbering == Numbering::Of(with) {
+        if self.meta(&log)?.numbering == Numbering::Of(with) {
             for (_, id, _) in self.waiting_in_order(&log)? {
                 posting.insert(id);
-                self.owe(with, Owed::Post(log, id));
+                self.owe(with, QueuedFrame::Post(log, id));
             }
         }
         if let Some(exchange) = self.exchanges.get_mut(&(log, with)) {
@@ -700,7 +702,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     }
 
     /// Moves the initiator's pending output to the peer's send queue.
-    fn say_due(&mut self, log: LogId, with: Did, now_ms: u64) -> Closing<(), S> {
+    fn queue_output(&mut self, log: LogId, with: Did, now_ms: u64) -> Closing<(), S> {
         let mut sends = Vec::new();
         while let Some(exchange) = self.exchanges.get_mut(&(log, with)) {
             let (space, only) = (exchange.space, exchange.sends_only);
@@ -712,7 +714,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             };
             let item = match request {
                 Request::Recon(payload) => {
-                    self.owe(with, Owed::Recon(log, space, turn, payload));
+                    self.owe(with, QueuedFrame::Recon(log, space, turn, payload));
                     continue;
                 }
                 Request::Send(item) => item,
@@ -745,7 +747,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             sends.sort_unstable();
         }
         for (_, id) in sends {
-            self.owe(with, Owed::Send(log, id));
+            self.owe(with, QueuedFrame::Send(log, id));
         }
         Ok(())
     }
@@ -768,11 +770,11 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                 let why = code.to_owned();
                 report.refused_here.push(Refused { id, why });
             }
-            self.tell_end(log, with, report, exchange.plan);
+            self.emit_end(log, with, report, exchange.plan);
         }
     }
 
-    fn tell_end(&mut self, log: LogId, with: Did, report: Report, plan: Option<Planned>) {
+    fn emit_end(&mut self, log: LogId, with: Did, report: Report, plan: Option<Planned>) {
         let event = match plan {
             None => Event::Synced { log, with, report },
             Some(plan) => {
@@ -790,7 +792,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             end: Some(End::GaveUp(bound)),
             ..Report::default()
         };
-        self.tell_end(log, with, report, exchange.and_then(|it| it.plan));
+        self.emit_end(log, with, report, exchange.and_then(|it| it.plan));
     }
 }
 

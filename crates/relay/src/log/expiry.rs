@@ -7,15 +7,15 @@ use overlane_core::identity::CLOCK_SKEW_MS;
 use overlane_core::replay::Now;
 use overlane_core::wire::cbor::{from_slice, to_vec};
 
-use super::book::{HEAD_ROWS, is_few};
 use super::bounds::EVICTED_PER_CALL;
 use super::clock::{AgeClock, ClockRow};
 use super::id::LogId;
 use super::logs::{Closing, Logs};
+use super::meta::{HEAD_ROWS, is_few};
+use super::output::LogsError;
 use super::retention::Retention;
 use super::rules::Rules;
 use super::store::{Entry, LogStore};
-use super::told::LogsError;
 
 const CLOCK_ROW: u8 = b'T';
 
@@ -78,7 +78,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         now_ms: u64,
     ) -> Closing<bool, S> {
         let retention = self.rules.retention(log);
-        let first = self.book(log)?.first_seq;
+        let first = self.meta(log)?.first_seq;
         let entries = self.store.entries(log, first, EVICTED_PER_CALL);
         let mut entries = entries.map_err(|error| self.close(LogsError::Store(error)))?;
         entries.retain(|it| !self.stage.is_gone(log, it.seq));
@@ -102,16 +102,16 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         let Some(clock) = &self.clock else {
             return entry.expires_ms < now_ms;
         };
-        let gives_way = is_full && clock.is_confirmed();
+        let victim = is_full && clock.is_confirmed();
         if entry.expires_ms < now_ms.min(clock.wall_ms()) {
             let is_past = clock.date_ms().is_some_and(|it| entry.expires_ms < it);
-            return is_past || age_ms > self.usual_life_ms || gives_way;
+            return is_past || age_ms > self.usual_life_ms || victim;
         }
         // Dated by a clock that was far ahead. One that was also stamped then would never age.
         let longest_ms = retention.age_ms.saturating_add(CLOCK_SKEW_MS);
         let left_ms = entry.expires_ms.saturating_sub(clock.wall_ms());
         let is_ahead = entry.expires_ms != u64::MAX && left_ms > longest_ms;
-        is_ahead && (gives_way || clock.is_confirmed() && self.is_stamped_ahead(entry))
+        is_ahead && (victim || clock.is_confirmed() && self.is_stamped_ahead(entry))
     }
 
     /// Whether an envelope is only kept in case the wall clock is wrong. Peers would refuse it.

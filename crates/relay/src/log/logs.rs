@@ -4,7 +4,6 @@
 //! then releases the resulting frames and [`Event`]s. The driver should pass in all available input
 //! before flushing, so that one disk sync covers everything that arrived during the previous one.
 
-use super::book::{AUTHOR_ROWS, Book, HANDED_ON_SLOT, HEAD_ROWS, Numbering};
 use super::bounds::{BOOKS_CACHED, ENVELOPE_MAX_BYTES};
 use super::clock::AgeClock;
 use super::differences::{Difference, Overflow};
@@ -12,12 +11,15 @@ use super::evicted::{FLOOR_ROWS, SUMMARY_ROWS, TOMBSTONE_ROWS};
 use super::exchange::{Exchange, Misdated};
 use super::frame::{Frame, Refused, Turn};
 use super::id::{EnvelopeId, LogId};
+use super::meta::{AUTHOR_ROWS, HANDOFF_SLOT, HEAD_ROWS, LogMeta, Numbering};
 use super::mutant::Mutant;
+use super::output::{
+    Counters, Event, Failure, LogsError, NumberSource, Peer, PeerState, QueuedFrame,
+};
 use super::refusal::{Refusal, TOO_OLD};
 use super::rules::{Access, Judged, Rules};
 use super::stage::Stage;
 use super::store::{Entry, LogStore};
-use super::told::{Counters, Event, Failure, LogsError, Owed, Peer, PeerState, Place};
 use overlane_core::{Coded, Did};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -26,7 +28,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 pub struct Logs<S: LogStore, R> {
     pub(super) store: S,
     pub(super) rules: R,
-    pub(super) books: BTreeMap<LogId, Book>,
+    pub(super) metas: BTreeMap<LogId, LogMeta>,
     /// Bytes that each connection slot has added to logs with fair eviction.
     pub(super) slots: BTreeMap<u32, u64>,
     pub(super) stage: Stage,
@@ -82,7 +84,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             slots: rows.iter().filter_map(slot).collect(),
             store,
             rules,
-            books: BTreeMap::new(),
+            metas: BTreeMap::new(),
             stage: Stage::default(),
             peers: BTreeMap::new(),
             turn: None,
@@ -144,7 +146,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     /// # Errors
     /// The store fails.
     pub fn size(&mut self, log: &LogId) -> Closing<(u64, u64), S> {
-        let whole = self.book(log)?.whole;
+        let whole = self.meta(log)?.whole;
         Ok((whole.entries, whole.bytes))
     }
 
@@ -154,10 +156,10 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     /// # Errors
     /// The store fails.
     pub fn follow(&mut self, log: LogId, host: Did) -> Closing<(), S> {
-        let book = self.book(&log)?;
-        if book.whole.entries == 0 && !book.evictions.any() {
-            *book = Book::new(Numbering::Of(host));
-            self.stage.books.insert(log);
+        let meta = self.meta(&log)?;
+        if meta.whole.entries == 0 && !meta.evictions.any() {
+            *meta = LogMeta::new(Numbering::Of(host));
+            self.stage.metas.insert(log);
         }
         Ok(())
     }
@@ -169,8 +171,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     /// # Errors
     /// The store fails.
     pub fn hold(&mut self, log: LogId) -> Closing<(), S> {
-        self.book(&log)?.numbering = Numbering::Own;
-        self.stage.books.insert(log);
+        self.meta(&log)?.numbering = Numbering::Own;
+        self.stage.metas.insert(log);
         Ok(())
     }
 
@@ -179,8 +181,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     /// # Errors
     /// The store fails.
     pub fn forget(&mut self, log: &LogId) -> Closing<(), S> {
-        self.books.remove(log);
-        self.stage.books.remove(log);
+        self.metas.remove(log);
+        self.stage.metas.remove(log);
         self.exchanges.retain(|(of, _), _| of != log);
         self.differences.retain(|(of, _), _| of != log);
         self.outboxes.remove(log);
@@ -259,7 +261,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         if self.closed {
             return Err(LogsError::Closed);
         }
-        match self.accept(log, judged, envelope, Place::Next, slot, now_ms) {
+        match self.accept(log, judged, envelope, NumberSource::Next, slot, now_ms) {
             Ok(seq) => Ok(seq),
             Err(Failure::Refused(refusal)) => Err(LogsError::Peer(refusal)),
             Err(Failure::Failed(error)) => Err(self.close(error)),
@@ -329,12 +331,12 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             return Err(LogsError::Closed);
         }
         self.stage_clock();
-        if !self.stage.is_empty() || !self.stage.books.is_empty() {
+        if !self.stage.is_empty() || !self.stage.metas.is_empty() {
             self.commit()?;
         }
         let answered = self.answer_all(now_ms);
-        if self.books.len() > BOOKS_CACHED {
-            self.books.clear();
+        if self.metas.len() > BOOKS_CACHED {
+            self.metas.clear();
         }
         answered.map_err(|error| self.close(error))
     }
@@ -372,7 +374,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         now_ms: u64,
     ) -> Result<(), S> {
         let access = self.rules.access(&log, &peer.account);
-        let own = self.book(&log)?.numbering == Numbering::Own;
+        let own = self.meta(&log)?.numbering == Numbering::Own;
         if access == Access::None || !own {
             let peer = peer.account;
             return Err(Refusal::NotHere { log, peer }.into());
@@ -387,7 +389,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             Err(refusal) => {
                 let (id, is_late) = (self.rules.name(envelope), refusal.code() == TOO_OLD);
                 let held = if is_late { self.find(&log, &id)? } else { None };
-                let ack = Owed::Ack(log, id, held.ok_or(refusal)?);
+                let ack = QueuedFrame::Ack(log, id, held.ok_or(refusal)?);
                 self.stage.owed.push((peer.account, ack));
                 return Ok(());
             }
@@ -398,12 +400,12 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             return Err(Refusal::NotItsAuthor { id, author }.into());
         }
         let slot = if access == Access::Holder {
-            HANDED_ON_SLOT
+            HANDOFF_SLOT
         } else {
             peer.slot
         };
-        let seq = self.accept(log, judged, envelope, Place::Next, slot, now_ms)?;
-        let ack = Owed::Ack(log, judged.id, seq);
+        let seq = self.accept(log, judged, envelope, NumberSource::Next, slot, now_ms)?;
+        let ack = QueuedFrame::Ack(log, judged.id, seq);
         if self.is_broken(Mutant::AckAtOnce) {
             self.owe(peer.account, ack);
             return Ok(());
@@ -426,7 +428,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             return Err(Refusal::Busy.into());
         }
         let judged = self.rules.judge(&log, &envelope, &own.account, now_ms)?;
-        let numbering = self.book(&log)?.numbering;
+        let numbering = self.meta(&log)?.numbering;
         match numbering {
             Numbering::Own if self.find(&log, &judged.id)?.is_some() => self.counters.known += 1,
             Numbering::Own if self.is_evicted(&log, &judged.id)? => {
@@ -434,7 +436,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             }
             // Skip the floor check: the envelope is new, whatever date the clock gave it.
             Numbering::Own => {
-                self.insert(log, judged, &envelope, Place::Next, own.slot, now_ms)?;
+                self.insert(log, judged, &envelope, NumberSource::Next, own.slot, now_ms)?;
             }
             Numbering::Of(host) => self.put_out(log, judged.id, &envelope, host, now_ms)?,
         }
@@ -442,10 +444,10 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     }
 
     fn commit(&mut self) -> Closing<(), S> {
-        for log in std::mem::take(&mut self.stage.books) {
+        for log in std::mem::take(&mut self.stage.metas) {
             self.compact_tombstones(&log)
                 .map_err(|error| self.close(error))?;
-            for (key, value) in self.book(&log)?.changed_rows(&log) {
+            for (key, value) in self.meta(&log)?.changed_rows(&log) {
                 self.stage.row(key, value);
             }
         }

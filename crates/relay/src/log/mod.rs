@@ -23,7 +23,7 @@
 //! - **Bounded cost.** The bytes that a peer can make a node store, hash or send are limited, and
 //!   charged to that peer.
 
-mod book;
+mod append;
 pub mod bounds;
 mod clock;
 mod differences;
@@ -34,22 +34,21 @@ mod frame;
 pub mod group;
 mod id;
 mod image;
-mod keep;
 mod logs;
+mod meta;
 mod mutant;
-mod owing;
+mod output;
 mod recount;
 mod refusal;
 mod retention;
 mod rules;
+mod send_queue;
 mod serve;
 mod stage;
 mod store;
 #[cfg(feature = "testkit")]
 pub mod testkit;
-mod told;
 
-pub use book::Numbering;
 pub use clock::{EARLIEST_MS, PROBATION_MS};
 pub use evicted::{BELOW_FLOOR, EVICTED, is_evicted};
 pub use exchange::Misdated;
@@ -58,13 +57,14 @@ pub(crate) use id::mail_id;
 pub use id::{EnvelopeId, LogId, address, shared_place};
 pub use image::{ImageIndex, LogImage};
 pub use logs::Logs;
+pub use meta::Numbering;
 #[cfg(not(feature = "mutants"))]
 pub(crate) use mutant::Mutant;
 #[cfg(feature = "mutants")]
 pub use mutant::Mutant;
+pub use output::{Counters, Event, LogsError, Peer, Planned, Transmit};
 pub use recount::recount;
 pub use refusal::{Refusal, TOO_OLD, is_numbered_anew, is_passing};
 pub use retention::{Full, Retention};
 pub use rules::{Access, Allowance, Judged, Rules};
 pub use store::{Change, Entry, LogStore, Row};
-pub use told::{Counters, Event, LogsError, Peer, Planned, Transmit};

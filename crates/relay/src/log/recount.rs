@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::book::{AUTHOR_ROWS, Book, HEAD_ROWS, Numbering, Share};
 use super::evicted::SUMMARY_ROWS;
 use super::id::LogId;
 use super::logs::SLOT_ROWS;
+use super::meta::{AUTHOR_ROWS, HEAD_ROWS, LogMeta, Numbering, Share};
 use super::retention::Full;
 use super::store::{Change, LogStore};
 
@@ -29,21 +29,21 @@ pub fn recount<S: LogStore>(store: &mut S, logs: &[LogId], full: Full) -> Result
         .filter_map(|key| key.last_chunk().copied().map(LogId));
     let mut slots = BTreeMap::<u32, u64>::new();
     for log in named.chain(logs.iter().copied()).collect::<BTreeSet<_>>() {
-        let head = heads.get(&Book::head_key(&log));
-        let book = head.and_then(|head| Book::load(head, std::iter::empty()).ok());
-        let mut book = book.unwrap_or_else(|| Book::new(Numbering::Own));
-        book.whole = Share::default();
+        let head = heads.get(&LogMeta::head_key(&log));
+        let meta = head.and_then(|head| LogMeta::load(head, std::iter::empty()).ok());
+        let mut meta = meta.unwrap_or_else(|| LogMeta::new(Numbering::Own));
+        meta.whole = Share::default();
         let mut from = 0;
         loop {
             let entries = store.entries(&log, from, PAGE_ENTRIES)?;
             let Some(last) = entries.last() else { break };
             from = last.seq.saturating_add(1);
             for entry in &entries {
-                book.add(entry);
+                meta.add(entry);
                 *slots.entry(entry.slot).or_default() += u64::from(entry.bytes);
             }
         }
-        rows.extend(book.changed_rows(&log));
+        rows.extend(meta.changed_rows(&log));
     }
     for (slot, bytes) in slots.into_iter().filter(|_| full == Full::Fair) {
         let key = [&[SLOT_ROWS][..], &slot.to_be_bytes()].concat();

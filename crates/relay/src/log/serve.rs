@@ -10,10 +10,10 @@ use super::frame::{Frame, NAMED_BYTES, Named, Refused, Space, Turn};
 use super::id::LogId;
 use super::logs::{Closing, Logs, Result};
 use super::mutant::Mutant;
+use super::output::{Failure, LogsError, NumberSource, QueuedFrame};
 use super::refusal::Refusal;
 use super::rules::{Access, Rules};
 use super::store::LogStore;
-use super::told::{Failure, LogsError, Owed, Place};
 use overlane_core::Did;
 use overlane_recon::bounds::TOP;
 use overlane_recon::{Limits, Response, StepError, Storage, respond};
@@ -79,7 +79,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         match self.respond(peer, log, space, payload) {
             Ok(response) => {
                 self.counters.answered += 1;
-                let answer = Owed::Recon(log, space, Turn::Answer, response.reply);
+                let answer = QueuedFrame::Recon(log, space, Turn::Answer, response.reply);
                 if self.is_broken(Mutant::AnswerFirst) {
                     self.owe(peer, answer.clone());
                 }
@@ -100,7 +100,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                 for seq in numbers {
                     match plans {
                         true => self.name(&log, seq, &mut named)?,
-                        false => self.owe(peer, Owed::Push(log, seq)),
+                        false => self.owe(peer, QueuedFrame::Push(log, seq)),
                     }
                 }
                 if !named.is_empty() {
@@ -109,7 +109,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                         peer.budget
                             .charge(names.saturating_mul(NAMED_WORK_BYTES), 0);
                     }
-                    self.owe(peer, Owed::Named(log, named));
+                    self.owe(peer, QueuedFrame::Named(log, named));
                 }
                 self.owe(peer, answer);
                 Ok(())
@@ -164,10 +164,10 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
 
     /// Encodes a queued frame, reading its envelope now. Returns `None` if the envelope is gone or
     /// withheld, or the peer has lost access.
-    pub(super) fn frame(&mut self, to: Did, owed: Owed) -> Closing<Option<Vec<u8>>, S> {
+    pub(super) fn frame(&mut self, to: Did, owed: QueuedFrame) -> Closing<Option<Vec<u8>>, S> {
         let frame = match owed {
-            Owed::Ack(log, id, seq) => Frame::SendAck { log, id, seq }.to_bytes(),
-            Owed::Recon(log, space, turn, payload) => {
+            QueuedFrame::Ack(log, id, seq) => Frame::SendAck { log, id, seq }.to_bytes(),
+            QueuedFrame::Recon(log, space, turn, payload) => {
                 // A peer that has lost access must not learn the log's IDs either.
                 let answers = turn == Turn::Answer && !self.is_broken(Mutant::ServeTheRemoved);
                 if answers && self.rules.access(&log, &to) == Access::None {
@@ -182,7 +182,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                 }
                 .to_bytes()
             }
-            Owed::Refuse(log, what, code, retry_ms) => {
+            QueuedFrame::Refuse(log, what, code, retry_ms) => {
                 let code = code.as_str();
                 Frame::Refuse {
                     log,
@@ -192,7 +192,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                 }
                 .to_bytes()
             }
-            Owed::Push(log, seq) => {
+            QueuedFrame::Push(log, seq) => {
                 if self.is_withheld(&log, seq)? {
                     return Ok(None);
                 }
@@ -210,14 +210,14 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                 let envelope = envelope.as_slice();
                 Frame::Push { log, seq, envelope }.to_bytes()
             }
-            Owed::Named(log, items) => {
+            QueuedFrame::Named(log, items) => {
                 if self.rules.access(&log, &to) == Access::None {
                     return Ok(None);
                 }
                 let items = items.as_slice();
                 Frame::Named { log, items }.to_bytes()
             }
-            Owed::Send(log, id) => {
+            QueuedFrame::Send(log, id) => {
                 let seq = self.find(&log, &id)?;
                 if let Some(seq) = seq
                     && self.is_withheld(&log, seq)?
@@ -237,7 +237,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                 let envelope = envelope.as_slice();
                 Frame::Send { log, envelope }.to_bytes()
             }
-            Owed::Post(log, id) => {
+            QueuedFrame::Post(log, id) => {
                 let Some(envelope) = self.in_outbox(&log, &id)? else {
                     return Ok(None);
                 };
@@ -254,10 +254,10 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         log: LogId,
         envelope: &[u8],
         judged: super::Judged,
-        place: Place,
+        place: NumberSource,
         now_ms: u64,
     ) -> Result<u64, S> {
-        let slot = super::book::HANDED_ON_SLOT;
+        let slot = super::meta::HANDOFF_SLOT;
         self.accept(log, judged, envelope, place, slot, now_ms)
     }
 }

@@ -2,8 +2,8 @@
 
 use super::bounds::{STAGED_MAX, STAGED_MAX_BYTES};
 use super::id::{EnvelopeId, LogId};
+use super::output::{Event, QueuedFrame};
 use super::store::{Change, Entry};
-use super::told::{Event, Owed};
 use overlane_core::Did;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,9 +16,9 @@ pub(super) struct Stage {
     gone: BTreeSet<(LogId, u64)>,
     gone_ids: BTreeSet<(LogId, EnvelopeId)>,
     pub(super) tombstones: BTreeSet<(LogId, EnvelopeId)>,
-    pub(super) books: BTreeSet<LogId>,
+    pub(super) metas: BTreeSet<LogId>,
     /// Frames to queue, in this order, once the transaction is durable.
-    pub(super) owed: Vec<(Did, Owed)>,
+    pub(super) owed: Vec<(Did, QueuedFrame)>,
     pub(super) events: Vec<Event>,
 }
 
@@ -88,7 +88,7 @@ impl Stage {
             entry,
             envelope,
         });
-        self.books.insert(log);
+        self.metas.insert(log);
     }
 
     pub(super) fn remove(&mut self, log: LogId, entry: &Entry) {
@@ -98,7 +98,7 @@ impl Stage {
         self.gone.insert((log, seq));
         self.gone_ids.insert((log, id));
         self.changes.push(Change::Remove { log, seq, id });
-        self.books.insert(log);
+        self.metas.insert(log);
     }
 
     pub(super) fn row(&mut self, key: Vec<u8>, value: Option<Vec<u8>>) {

@@ -31,9 +31,9 @@ pub struct Found {
 }
 
 /// A state's 128-bit fingerprint. The chance of a collision in a run is below one in 10^24.
-type Print = (u64, u64);
+type StateHash = (u64, u64);
 
-fn print(state: &impl Hash) -> Print {
+fn print(state: &impl Hash) -> StateHash {
     let mut first = DefaultHasher::new();
     let mut second = DefaultHasher::new();
     second.write_u64(0x9e37_79b9_7f4a_7c15);

@@ -31,7 +31,7 @@ pub enum Act {
     Resolve {
         at: usize,
         promise: LocalPromise,
-        to: Become,
+        to: PromiseOutcome,
     },
     /// The next frame arrives.
     Arrive { from: usize, to: usize },
@@ -45,7 +45,7 @@ pub enum Act {
 
 /// The outcome of a promise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Become {
+pub enum PromiseOutcome {
     /// This node's bootstrap object, as imported by the decider.
     Door(usize),
     /// The decider's own bootstrap object.
@@ -63,7 +63,7 @@ pub struct Promises {
     pub acks: bool,
     pub limits: Limits,
     /// The possible outcomes.
-    pub outcomes: Vec<Become>,
+    pub outcomes: Vec<PromiseOutcome>,
     /// Whether the decider may change.
     pub passes: bool,
     /// Whether it may be mentioned again.
@@ -239,9 +239,9 @@ impl Promises {
             }
             for &to in &self.outcomes {
                 let reachable = match to {
-                    Become::Door(to) => node.doors.contains_key(&to),
-                    Become::Itself => node.held.contains(&promise.into()),
-                    Become::Own | Become::Data => true,
+                    PromiseOutcome::Door(to) => node.doors.contains_key(&to),
+                    PromiseOutcome::Itself => node.held.contains(&promise.into()),
+                    PromiseOutcome::Own | PromiseOutcome::Data => true,
                 };
                 if reachable {
                     acts.push(Act::Resolve { at, promise, to });
@@ -256,14 +256,19 @@ impl Promises {
     }
 }
 
-fn resolve(world: &mut World, at: usize, promise: LocalPromise, to: Become) -> Result<(), String> {
+fn resolve(
+    world: &mut World,
+    at: usize,
+    promise: LocalPromise,
+    to: PromiseOutcome,
+) -> Result<(), String> {
     let node = &mut world.nodes[at];
     node.deciding.remove(&promise);
     let outcome = match to {
-        Become::Door(to) => Outcome::Reference(node.doors[&to].into()),
-        Become::Own => Outcome::Reference(node.door.into()),
-        Become::Data => Outcome::Data(Body::data(b"data")),
-        Become::Itself => Outcome::Data(Body::of([promise.into()])),
+        PromiseOutcome::Door(to) => Outcome::Reference(node.doors[&to].into()),
+        PromiseOutcome::Own => Outcome::Reference(node.door.into()),
+        PromiseOutcome::Data => Outcome::Data(Body::data(b"data")),
+        PromiseOutcome::Itself => Outcome::Data(Body::of([promise.into()])),
     };
     let step = node
         .tables

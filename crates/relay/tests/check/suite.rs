@@ -3,7 +3,7 @@
 use super::explore::{Found, explore};
 use super::hostile::Hostile;
 use super::objects::Objects;
-use super::promises::{Become, Promises};
+use super::promises::{PromiseOutcome, Promises};
 use overlane_relay::refs::Limits;
 use overlane_relay::refs::table::Mutant;
 
@@ -55,7 +55,7 @@ fn promises(name: &'static str, shape: Promises) -> Case {
     }
 }
 
-fn plain(budgets: &[u8], outcomes: &[Become]) -> Promises {
+fn plain(budgets: &[u8], outcomes: &[PromiseOutcome]) -> Promises {
     Promises {
         budgets: budgets.to_vec(),
         faults: 0,
@@ -114,12 +114,22 @@ pub fn honest(size: Size) -> Vec<Case> {
         ),
         objects("objects, three nodes", &[less, 1, fewer], 0, false, roomy),
         objects(OBJECT_FAULTS, &[less, fewer], 2, true, roomy),
-        promises(COME_BACK, plain(&[other, owner], &[Become::Door(0)])),
+        promises(
+            COME_BACK,
+            plain(&[other, owner], &[PromiseOutcome::Door(0)]),
+        ),
         promises(
             OUTCOMES,
             Promises {
                 mentions: true,
-                ..plain(&[fewer, less], &[Become::Data, Become::Own, Become::Itself])
+                ..plain(
+                    &[fewer, less],
+                    &[
+                        PromiseOutcome::Data,
+                        PromiseOutcome::Own,
+                        PromiseOutcome::Itself,
+                    ],
+                )
             },
         ),
         promises(
@@ -127,7 +137,10 @@ pub fn honest(size: Size) -> Vec<Case> {
             Promises {
                 drops: true,
                 mentions: true,
-                ..plain(&[fewer, less], &[Become::Data, Become::Door(0)])
+                ..plain(
+                    &[fewer, less],
+                    &[PromiseOutcome::Data, PromiseOutcome::Door(0)],
+                )
             },
         ),
         promises(
@@ -135,19 +148,25 @@ pub fn honest(size: Size) -> Vec<Case> {
             Promises {
                 passes: true,
                 drops: true,
-                ..plain(&[fewer, less], &[Become::Door(0), Become::Door(1)])
+                ..plain(
+                    &[fewer, less],
+                    &[PromiseOutcome::Door(0), PromiseOutcome::Door(1)],
+                )
             },
         ),
         promises(
             THREE_NODES,
-            plain(&[other, 1, less], &[Become::Door(1), Become::Own]),
+            plain(
+                &[other, 1, less],
+                &[PromiseOutcome::Door(1), PromiseOutcome::Own],
+            ),
         ),
         promises(
             FAULTS,
             Promises {
                 faults: 2,
                 acks: true,
-                ..plain(&[fewer, less], &[Become::Door(0)])
+                ..plain(&[fewer, less], &[PromiseOutcome::Door(0)])
             },
         ),
         objects("objects, tight limits", &[owner, fewer], 0, true, TIGHT),
@@ -158,7 +177,10 @@ pub fn honest(size: Size) -> Vec<Case> {
                 mentions: true,
                 acks: true,
                 limits: TIGHT,
-                ..plain(&[fewer, less], &[Become::Data, Become::Door(0)])
+                ..plain(
+                    &[fewer, less],
+                    &[PromiseOutcome::Data, PromiseOutcome::Door(0)],
+                )
             },
         ),
     ]

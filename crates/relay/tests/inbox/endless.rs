@@ -12,7 +12,7 @@ const LIAR: u8 = 9;
 const MAILS: u64 = 12;
 
 /// The malicious holder's next frames, given the number that it has sent so far.
-type Says<'a> = &'a mut dyn FnMut(u64) -> Vec<Vec<u8>>;
+type Script<'a> = &'a mut dyn FnMut(u64) -> Vec<Vec<u8>>;
 
 fn log() -> LogId {
     LogId::inbox(&did(OWNER))
@@ -62,7 +62,7 @@ fn names(number: u64) -> Vec<u8> {
 /// The owner fetches from two honest holders and the malicious one at once. Returns the malicious
 /// holder's report and frame count. By the time that fetch ends, the owner must have all the other
 /// mail.
-fn drained_beside(says: Says<'_>, most: u64) -> (Report, u64) {
+fn drain_with_hostile(says: Script<'_>, most: u64) -> (Report, u64) {
     let mut world = World::of(&[1, 2]);
     for number in 0..MAILS {
         world.deposit(1 + (number % 2) as u8, mail(20, number, T0_MS), 20);
@@ -109,19 +109,19 @@ fn is_asked(drain: &mut Drain, now_ms: u64) -> bool {
 fn mail_a_holder_that_never_ends_is_left_and_the_others_are_drained() {
     let rounds = u64::from(DRAIN_ROUNDS_MAX);
     // It answers every request with new differing fingerprints.
-    let (report, spoke) = drained_beside(&mut |it| vec![answer(&cover(it))], 2 * rounds);
+    let (report, spoke) = drain_with_hostile(&mut |it| vec![answer(&cover(it))], 2 * rounds);
     assert_eq!(report.end, Some(End::GaveUp(Bound::Rounds)));
     assert_eq!((u64::from(report.rounds), spoke), (rounds, rounds));
     // It keeps listing mail but pushes none, with a new id each time or the same one.
-    let (report, spoke) = drained_beside(&mut |it| vec![answer(&names(it))], 2 * rounds);
+    let (report, spoke) = drain_with_hostile(&mut |it| vec![answer(&names(it))], 2 * rounds);
     assert_eq!(report.end, Some(End::GaveUp(Bound::Stalled)));
     assert_eq!((report.missing.len() as u64, spoke < rounds), (spoke, true));
-    let (report, again) = drained_beside(&mut |_| vec![answer(&names(0))], 2 * rounds);
+    let (report, again) = drain_with_hostile(&mut |_| vec![answer(&names(0))], 2 * rounds);
     assert_eq!(report.end, Some(End::GaveUp(Bound::Stalled)));
     assert_eq!((report.missing.len(), again), (1, spoke));
     // It pushes invalid mail, a hundred at a time, and never answers.
     let nothing = |_| vec![push(b"no mail"); 100];
-    let (report, spoke) = drained_beside(&mut { nothing }, 2 * DRAIN_PUSHES_MAX);
+    let (report, spoke) = drain_with_hostile(&mut { nothing }, 2 * DRAIN_PUSHES_MAX);
     assert_eq!(report.end, Some(End::GaveUp(Bound::Pushes)));
     assert_eq!(report.pushes, DRAIN_PUSHES_MAX + 1);
     assert!(spoke < DRAIN_PUSHES_MAX + 101);

@@ -25,16 +25,16 @@ use std::collections::BTreeMap;
 
 const NODES: usize = 3;
 const LINKS: [(usize, usize); 3] = [(0, 1), (1, 2), (0, 2)];
-const WAY_MAX: usize = 5;
+const PATH_MAX: usize = 5;
 
 /// An object's number, and the path of nodes that a reference to it took, starting at its owner.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct Way {
+struct RefPath {
     object: usize,
     nodes: Vec<usize>,
 }
 
-impl Way {
+impl RefPath {
     fn end(&self) -> usize {
         *self.nodes.last().unwrap()
     }
@@ -54,26 +54,26 @@ impl Way {
 }
 
 #[derive(Debug, Default)]
-struct Truth {
+struct Oracle {
     owners: Vec<(usize, LocalObject)>,
     /// The application's handle count at the end of each path.
-    handles: BTreeMap<Way, u32>,
+    handles: BTreeMap<RefPath, u32>,
     /// The local id of each path, while the application at its end has a handle.
-    locals: BTreeMap<Way, LocalObject>,
+    locals: BTreeMap<RefPath, LocalObject>,
     /// The path that each local id of each node has ever referred to.
-    meanings: BTreeMap<(usize, LocalObject), Way>,
+    meanings: BTreeMap<(usize, LocalObject), RefPath>,
     taken_back: BTreeMap<usize, Hardness>,
     /// Paths whose ends were notified of a revocation.
-    told: Vec<Way>,
+    told: Vec<RefPath>,
     /// The sent messages, by number. Each mentions a reference or calls it.
-    said: Vec<Said>,
+    said: Vec<SentMessage>,
     /// The numbers of the calls that each object received, in order.
     got: BTreeMap<usize, Vec<u32>>,
 }
 
 #[derive(Debug, Clone)]
-struct Said {
-    way: Way,
+struct SentMessage {
+    way: RefPath,
     /// The node that the reference is sent to, or `None` for a call.
     to: Option<usize>,
     /// Whether the caller knew that the object was revoked.
@@ -108,7 +108,7 @@ fn act() -> impl Strategy<Value = Act> {
 
 struct Run {
     mesh: Mesh,
-    truth: Truth,
+    truth: Oracle,
     /// The number of each node's events that have been processed.
     seen: [usize; NODES],
 }
@@ -117,7 +117,7 @@ impl Run {
     fn new(broken: &[Mutant]) -> Self {
         let mut run = Self {
             mesh: broken_mesh(NODES, &LINKS, Limits::default(), broken),
-            truth: Truth::default(),
+            truth: Oracle::default(),
             seen: [0; NODES],
         };
         for at in 0..NODES {
@@ -129,7 +129,7 @@ impl Run {
     fn export(&mut self, at: usize) {
         let made = self.mesh.export(at);
         let truth = &mut self.truth;
-        let way = Way {
+        let way = RefPath {
             object: truth.owners.len(),
             nodes: vec![at],
         };
@@ -140,14 +140,14 @@ impl Run {
     }
 
     /// One of the references that a node's application holds.
-    fn held(&self, at: usize, of: usize) -> Option<(Way, LocalObject)> {
+    fn held(&self, at: usize, of: usize) -> Option<(RefPath, LocalObject)> {
         let held = self.truth.locals.iter();
         let held: Vec<_> = held.filter(|(way, _)| way.end() == at).collect();
         let (way, local) = held.get(of.checked_rem(held.len())?)?;
         Some(((*way).clone(), **local))
     }
 
-    fn say(&mut self, at: usize, target: Local, refs: Option<Local>, said: Said) {
+    fn say(&mut self, at: usize, target: Local, refs: Option<Local>, said: SentMessage) {
         let number = u32::try_from(self.truth.said.len()).unwrap();
         let mut body = Body::of(refs);
         body.bytes = number.to_be_bytes()[..].into();
@@ -168,19 +168,24 @@ impl Run {
                 let Some((way, local)) = self.held(at, of).filter(|_| at != to) else {
                     return;
                 };
-                if way.nodes.len() < WAY_MAX {
+                if way.nodes.len() < PATH_MAX {
                     let door = self.mesh.door(at, to);
                     let to = Some(to);
                     let knowing = false;
-                    self.say(at, door, Some(local.into()), Said { way, to, knowing });
+                    self.say(
+                        at,
+                        door,
+                        Some(local.into()),
+                        SentMessage { way, to, knowing },
+                    );
                 }
             }
             Act::Call(at, of) => {
                 if let Some((way, local)) = self.held(at, of) {
-                    let known_here = way.nodes.len() == 1 && self.is_taken_back(&way);
+                    let known_here = way.nodes.len() == 1 && self.is_revoked(&way);
                     let knowing = known_here || self.truth.told.contains(&way);
                     let to = None;
-                    self.say(at, local.into(), None, Said { way, to, knowing });
+                    self.say(at, local.into(), None, SentMessage { way, to, knowing });
                 }
             }
             Act::Release(at, of) => {
@@ -223,11 +228,11 @@ impl Run {
         self.look();
     }
 
-    fn is_taken_back(&self, way: &Way) -> bool {
+    fn is_revoked(&self, way: &RefPath) -> bool {
         self.truth.taken_back.contains_key(&way.object)
     }
 
-    fn release(&mut self, way: &Way, local: LocalObject) {
+    fn release(&mut self, way: &RefPath, local: LocalObject) {
         self.mesh.release(way.end(), local);
         let handles = self.truth.handles.get_mut(way).unwrap();
         *handles -= 1;
@@ -247,7 +252,7 @@ impl Run {
                     Event::Deliver { target, body, .. } => self.delivered(at, *target, body),
                     Event::Revoked { object, .. } => {
                         let way = &self.truth.meanings[&(at, *object)];
-                        assert!(self.is_taken_back(way), "{way:?} was not taken back");
+                        assert!(self.is_revoked(way), "{way:?} was not taken back");
                         self.truth.told.push(way.clone());
                     }
                     Event::Unreferenced(_) | Event::Unwanted(_) => {}
@@ -324,14 +329,14 @@ impl Run {
     fn judge(&self) {
         let mut named = BTreeMap::<(usize, usize), usize>::new();
         let mut alive: Vec<&[usize]> = Vec::new();
-        let ways: Vec<Way> = self.truth.handles.keys().cloned().collect();
-        let mut links: Vec<Way> = Vec::new();
+        let ways: Vec<RefPath> = self.truth.handles.keys().cloned().collect();
+        let mut links: Vec<RefPath> = Vec::new();
         for way in &ways {
             if self.truth.taken_back.get(&way.object) == Some(&Hardness::Hard) {
                 continue;
             }
             for length in 2..=way.nodes.len() {
-                links.push(Way {
+                links.push(RefPath {
                     object: way.object,
                     nodes: way.nodes[..length].to_vec(),
                 });
@@ -365,7 +370,7 @@ impl Run {
             let is_live = state == Some(ObjectState::Live);
             assert_eq!(
                 is_live,
-                !self.is_taken_back(way),
+                !self.is_revoked(way),
                 "{way:?} is {state:?} at rest"
             );
         }
@@ -373,7 +378,7 @@ impl Run {
     }
 
     fn judge_calls(&self) {
-        let mut last = BTreeMap::<&Way, u32>::new();
+        let mut last = BTreeMap::<&RefPath, u32>::new();
         for (number, got) in &self.truth.got {
             let mut once = got.clone();
             once.sort_unstable();
@@ -387,7 +392,7 @@ impl Run {
         }
         for (call, said) in self.truth.said.iter().enumerate() {
             let call = u32::try_from(call).unwrap();
-            if said.to.is_none() && !self.is_taken_back(&said.way) {
+            if said.to.is_none() && !self.is_revoked(&said.way) {
                 let got = self.truth.got.get(&said.way.object);
                 let came = got.is_some_and(|got| got.contains(&call));
                 assert!(came, "call {call} through {:?} was lost", said.way);
@@ -395,7 +400,7 @@ impl Run {
         }
     }
 
-    fn let_go_of_everything(&mut self) {
+    fn release_everything(&mut self) {
         while let Some((way, local)) = self
             .truth
             .locals
@@ -440,7 +445,7 @@ fn converse(broken: &[Mutant], acts: Vec<Act>) {
     }
     run.rest();
     run.judge();
-    run.let_go_of_everything();
+    run.release_everything();
 }
 
 /// The oracle must detect each mutant, or its agreement would prove nothing.

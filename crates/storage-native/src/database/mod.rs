@@ -35,11 +35,11 @@
 //! and a scan of the whole file after a kill.
 
 mod backend;
+mod maintenance;
 mod open;
 pub(crate) mod pages;
 mod reclaim;
 mod sums;
-mod upkeep;
 
 use std::fmt;
 use std::path::Path;
@@ -49,10 +49,10 @@ use redb::{ReadTransaction, ReadableDatabase as _, WriteTransaction};
 
 use crate::folder::Folder;
 use backend::Backend;
+use maintenance::Maintenance;
 pub(crate) use open::{Check, stored_version};
 pub(crate) use reclaim::SHORT_BYTES;
 use sums::Clean;
-use upkeep::Upkeep;
 
 /// A table whose keys and values are byte strings.
 pub(crate) type Bytes = redb::TableDefinition<'static, &'static [u8], &'static [u8]>;
@@ -112,7 +112,7 @@ pub(crate) struct Database {
     form: Form,
     file: Backend,
     poisoned: Option<String>,
-    upkeep: Upkeep,
+    upkeep: Maintenance,
     folder: Folder,
 }
 

@@ -10,9 +10,9 @@ use std::sync::Arc;
 use overlane_core::store::StoreError;
 
 use super::backend::Backend;
+use super::maintenance::Maintenance;
 use super::reclaim::{is_short, release_free_pages};
 use super::sums::Clean;
-use super::upkeep::Upkeep;
 use super::{
     CLEAN_FILE, DAMAGED_FILE, DATABASE_FILE, Database, Form, damaged, named, pages, transact,
 };
@@ -123,7 +123,7 @@ fn open_file(
     check: Check,
     marked_clean: bool,
     marked_damaged: bool,
-) -> Result<(redb::Database, Backend, Upkeep), StoreError> {
+) -> Result<(redb::Database, Backend, Maintenance), StoreError> {
     let path = folder.path.join(DATABASE_FILE);
     let file = folder.vfs.open(&path, OpenMode::Update);
     let mut file = file.map_err(failed("open", &path))?;
@@ -169,7 +169,7 @@ fn open_file(
     }
     let opened = builder(form, scans).create_with_backend(file.clone());
     let opened = opened.map_err(redb::Error::from).and_then(|redb| {
-        let upkeep = Upkeep::new(&redb, file_bytes, freed_bytes, scans)?;
+        let upkeep = Maintenance::new(&redb, file_bytes, freed_bytes, scans)?;
         Ok((redb, upkeep))
     });
     let (redb, upkeep) = opened.map_err(|error| named(&error, &file, &folder.path))?;

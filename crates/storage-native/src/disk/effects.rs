@@ -79,7 +79,7 @@ impl Default for CrashChoices {
 ///
 /// An exhaustive search tears one write at a time. Sampling draws from the named patterns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Kept {
+enum Surviving {
     Nothing,
     Whole,
     FirstHalf,
@@ -93,13 +93,13 @@ enum Kept {
     Sectors(u8),
 }
 
-const TEARS: [Kept; 6] = [
-    Kept::FirstHalf,
-    Kept::LastHalf,
-    Kept::AllButFirstSector,
-    Kept::AllButLastSector,
-    Kept::EverySecondSector,
-    Kept::LengthAlone,
+const TEARS: [Surviving; 6] = [
+    Surviving::FirstHalf,
+    Surviving::LastHalf,
+    Surviving::AllButFirstSector,
+    Surviving::AllButLastSector,
+    Surviving::EverySecondSector,
+    Surviving::LengthAlone,
 ];
 
 impl Recording {
@@ -132,10 +132,10 @@ impl Recording {
         let first = pending.first().copied().unwrap_or(position);
         let mut settled = Replayed::of(&self.base, &self.base_inodes);
         for logged in self.log.iter().take(first.min(position)) {
-            settled.apply(&logged.effect, Kept::Whole);
+            settled.apply(&logged.effect, Surviving::Whole);
         }
-        let replay = |kept: &[Kept]| self.replay(&settled, first..position, &pending, kept);
-        let mut kept = vec![Kept::Nothing; pending.len()];
+        let replay = |kept: &[Surviving]| self.replay(&settled, first..position, &pending, kept);
+        let mut kept = vec![Surviving::Nothing; pending.len()];
         if count <= choices.exhaustive_max {
             let subsets = 1_u64 << count;
             let first = if choices.last_kept { subsets / 2 } else { 0 };
@@ -162,7 +162,7 @@ impl Recording {
             .filter(|&index| self.is_pending(index, position))
             .collect();
         let sample = u32::try_from(chance.below(8)).unwrap_or_default();
-        let kept: Vec<Kept> = pending.iter().map(|_| draw(chance, sample)).collect();
+        let kept: Vec<Surviving> = pending.iter().map(|_| draw(chance, sample)).collect();
         let settled = Replayed::of(&self.base, &self.base_inodes);
         self.replay(&settled, 0..position, &pending, &kept)
     }
@@ -179,15 +179,15 @@ impl Recording {
         &self,
         pending: &[usize],
         settled: &Replayed,
-        kept: &mut [Kept],
-        mut visit: impl FnMut(&[Kept]),
+        kept: &mut [Surviving],
+        mut visit: impl FnMut(&[Surviving]),
     ) {
         for (at, index) in pending.iter().enumerate() {
             let is_write = matches!(
                 self.log.get(*index).map(|logged| &logged.effect),
                 Some(Effect::Write { .. })
             );
-            if !is_write || kept.get(at) != Some(&Kept::Whole) {
+            if !is_write || kept.get(at) != Some(&Surviving::Whole) {
                 continue;
             }
             for tear in tears(self.log.get(*index), settled) {
@@ -200,7 +200,7 @@ impl Recording {
             kept.iter_mut()
                 .skip(at)
                 .take(1)
-                .for_each(|kept| *kept = Kept::Whole);
+                .for_each(|kept| *kept = Surviving::Whole);
         }
     }
 
@@ -209,15 +209,15 @@ impl Recording {
         settled: &Replayed,
         positions: Range<usize>,
         pending: &[usize],
-        kept: &[Kept],
+        kept: &[Surviving],
     ) -> Image {
         let mut disk = settled.clone();
         let mut choices = pending.iter().zip(kept).peekable();
         for index in positions {
             let kept = choices
                 .next_if(|(pending, _)| **pending == index)
-                .map_or(Kept::Whole, |(_, kept)| *kept);
-            if let Some(logged) = self.log.get(index).filter(|_| kept != Kept::Nothing) {
+                .map_or(Surviving::Whole, |(_, kept)| *kept);
+            if let Some(logged) = self.log.get(index).filter(|_| kept != Surviving::Nothing) {
                 disk.apply(&logged.effect, kept);
             }
         }
@@ -227,7 +227,7 @@ impl Recording {
 
 /// The ways to tear a write: every subset of its changed sectors if it overwrites at most eight, or
 /// else the six patterns in `TEARS`.
-fn tears(logged: Option<&Logged>, settled: &Replayed) -> Vec<Kept> {
+fn tears(logged: Option<&Logged>, settled: &Replayed) -> Vec<Surviving> {
     let Some(Effect::Write {
         inode,
         offset,
@@ -248,31 +248,31 @@ fn tears(logged: Option<&Logged>, settled: &Replayed) -> Vec<Kept> {
         .filter(|(_, (new, old))| *new != old.get(..new.len()).unwrap_or_default());
     let changed = changed.fold(0_u8, |bits, (sector, _)| bits | 1 << sector);
     let subsets = (0..changed).filter(|bits| bits & !changed == 0);
-    subsets.map(Kept::Sectors).collect()
+    subsets.map(Surviving::Sectors).collect()
 }
 
-fn fill(kept: &mut [Kept], subset: u64) {
+fn fill(kept: &mut [Surviving], subset: u64) {
     for (bit, kept) in kept.iter_mut().enumerate() {
         *kept = match subset >> bit & 1 {
-            0 => Kept::Nothing,
-            _ => Kept::Whole,
+            0 => Surviving::Nothing,
+            _ => Surviving::Whole,
         };
     }
 }
 
 /// The first two samples are nothing and everything.
-fn draw(chance: &mut Seeded, sample: u32) -> Kept {
+fn draw(chance: &mut Seeded, sample: u32) -> Surviving {
     match (sample, chance.below(16)) {
-        (0, _) => Kept::Nothing,
-        (1, _) | (_, 8..=13) => Kept::Whole,
-        (_, 0..=7) => Kept::Nothing,
+        (0, _) => Surviving::Nothing,
+        (1, _) | (_, 8..=13) => Surviving::Whole,
+        (_, 0..=7) => Surviving::Nothing,
         (_, tear) => match tear.wrapping_add(chance.below(3)) % 6 {
-            0 => Kept::FirstHalf,
-            1 => Kept::LastHalf,
-            2 => Kept::AllButFirstSector,
-            3 => Kept::AllButLastSector,
-            4 => Kept::EverySecondSector,
-            _ => Kept::LengthAlone,
+            0 => Surviving::FirstHalf,
+            1 => Surviving::LastHalf,
+            2 => Surviving::AllButFirstSector,
+            3 => Surviving::AllButLastSector,
+            4 => Surviving::EverySecondSector,
+            _ => Surviving::LengthAlone,
         },
     }
 }
@@ -317,7 +317,7 @@ pub(super) fn settle(
     // Drop the other references to the files, so that writes do not copy them.
     drop(base);
     for logged in settled {
-        disk.apply(&logged.effect, Kept::Whole);
+        disk.apply(&logged.effect, Surviving::Whole);
     }
     let inodes = disk.names.clone();
     (disk.into_image(), inodes)
@@ -349,7 +349,7 @@ impl Replayed {
         disk
     }
 
-    fn apply(&mut self, effect: &Effect, kept: Kept) {
+    fn apply(&mut self, effect: &Effect, kept: Surviving) {
         match effect {
             Effect::MakeFolder(path) => self.folders.push(Arc::clone(path)),
             Effect::Make(path, inode) => {
@@ -365,7 +365,7 @@ impl Replayed {
                 bytes,
             } => {
                 let content = self.contents.entry(*inode).or_default();
-                write_kept(Arc::make_mut(content), *offset, bytes, kept);
+                write_surviving(Arc::make_mut(content), *offset, bytes, kept);
             }
             Effect::Rename(from, to, inode) => {
                 self.names.remove(from);
@@ -392,19 +392,19 @@ impl Replayed {
     }
 }
 
-fn write_kept(content: &mut Vec<u8>, offset: usize, bytes: &[u8], kept: Kept) {
+fn write_surviving(content: &mut Vec<u8>, offset: usize, bytes: &[u8], kept: Surviving) {
     let end = offset.saturating_add(bytes.len());
     let half = (bytes.len() / 2).next_multiple_of(SECTOR_BYTES);
     let last = bytes.len().saturating_sub(1) / SECTOR_BYTES;
     let arrives = |sector: usize| match kept {
-        Kept::Whole => true,
-        Kept::Nothing | Kept::LengthAlone => false,
-        Kept::FirstHalf => sector.saturating_mul(SECTOR_BYTES) < half,
-        Kept::LastHalf => sector.saturating_mul(SECTOR_BYTES) >= half,
-        Kept::AllButFirstSector => sector != 0,
-        Kept::AllButLastSector => sector != last,
-        Kept::EverySecondSector => sector.is_multiple_of(2),
-        Kept::Sectors(bits) => bits >> sector.min(7) & 1 == 1,
+        Surviving::Whole => true,
+        Surviving::Nothing | Surviving::LengthAlone => false,
+        Surviving::FirstHalf => sector.saturating_mul(SECTOR_BYTES) < half,
+        Surviving::LastHalf => sector.saturating_mul(SECTOR_BYTES) >= half,
+        Surviving::AllButFirstSector => sector != 0,
+        Surviving::AllButLastSector => sector != last,
+        Surviving::EverySecondSector => sector.is_multiple_of(2),
+        Surviving::Sectors(bits) => bits >> sector.min(7) & 1 == 1,
     };
     if content.len() < end {
         content.resize(end, 0);

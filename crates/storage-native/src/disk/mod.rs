@@ -365,7 +365,9 @@ impl Vfs for Disk {
         }
         state.names.remove(&from);
         let before = state.names.insert(Arc::clone(&to), inode);
-        before.into_iter().for_each(|before| state.let_go(before));
+        before
+            .into_iter()
+            .for_each(|before| state.free_if_unused(before));
         state.record(Effect::Rename(from, to, inode));
         Ok(())
     }
@@ -376,7 +378,7 @@ impl Vfs for Disk {
         state.change()?;
         let inode = state.inode_of(&path)?;
         state.names.remove(&path);
-        state.let_go(inode);
+        state.free_if_unused(inode);
         state.record(Effect::Remove(path));
         Ok(())
     }
@@ -430,7 +432,7 @@ impl State {
 
     /// Frees a file that has no name and no open handle. The log can still restore it after a
     /// crash.
-    fn let_go(&mut self, inode: Inode) {
+    fn free_if_unused(&mut self, inode: Inode) {
         let named = self.names.values().any(|&of| of == inode);
         if !named && !self.open.contains_key(&inode) {
             self.contents.remove(&inode);
@@ -443,7 +445,7 @@ impl State {
             *users = users.saturating_sub(1);
             if *users == 0 {
                 self.open.remove(&inode);
-                self.let_go(inode);
+                self.free_if_unused(inode);
             }
         }
     }

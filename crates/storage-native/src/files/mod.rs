@@ -47,7 +47,7 @@ const FILE_BYTES_MAX: usize = RECORD_BYTES_MAX + envelope::ENVELOPE_BYTES;
 pub struct FilesStore {
     folder: Folder,
     budget_bytes: u64,
-    held: BTreeMap<RecordName, Held>,
+    held: BTreeMap<RecordName, RecordState>,
     held_bytes: u64,
     foreign_entries: usize,
     cleared_kept: usize,
@@ -58,7 +58,7 @@ pub struct FilesStore {
 
 /// The store's knowledge of one record.
 #[derive(Debug, Clone, Copy)]
-struct Held {
+struct RecordState {
     /// The state of the record's file.
     file: FileOf,
     marked: bool,
@@ -126,13 +126,13 @@ impl FilesStore {
     fn take_in(&mut self, entries: &[Entry]) -> Result<(), StoreError> {
         for entry in entries {
             if let Some(name) = record_of(&entry.name, "") {
-                let held = self.held.entry(name).or_insert(Held::NOTHING);
+                let held = self.held.entry(name).or_insert(RecordState::NOTHING);
                 held.file = match entry.kind {
                     EntryKind::File { bytes } => FileOf::Record { bytes },
                     EntryKind::Other => FileOf::NoPlainFile,
                 };
             } else if let Some(name) = record_of(&entry.name, MARKER_SUFFIX) {
-                self.held.entry(name).or_insert(Held::NOTHING).marked = true;
+                self.held.entry(name).or_insert(RecordState::NOTHING).marked = true;
             } else if is_leftover(entry) {
                 self.folder.remove_if_there(&entry.name)?;
                 self.leftovers_removed = self.leftovers_removed.saturating_add(1);
@@ -142,7 +142,7 @@ impl FilesStore {
                 self.foreign_entries = self.foreign_entries.saturating_add(1);
             }
         }
-        self.held_bytes = self.held.values().map(Held::bytes).sum();
+        self.held_bytes = self.held.values().map(RecordState::bytes).sum();
         Ok(())
     }
 
@@ -213,7 +213,7 @@ impl FilesStore {
         for change in batch {
             let name = change.name;
             self.refuse_bad(name)?;
-            let old_bytes = self.held.get(&name).map_or(0, Held::bytes);
+            let old_bytes = self.held.get(&name).map_or(0, RecordState::bytes);
             let file = match &change.effect {
                 Effect::Write(image) => Some(encode(name, &image.whole())?),
                 Effect::Remove => None,
@@ -293,7 +293,7 @@ impl FilesStore {
                 self.held.remove(name);
                 continue;
             };
-            let held = self.held.entry(*name).or_insert(Held::NOTHING);
+            let held = self.held.entry(*name).or_insert(RecordState::NOTHING);
             held.file = FileOf::Record {
                 bytes: file.len() as u64,
             };
@@ -351,7 +351,7 @@ impl RecordStore for FilesStore {
     }
 }
 
-impl Held {
+impl RecordState {
     const NOTHING: Self = Self {
         file: FileOf::Nothing,
         marked: false,

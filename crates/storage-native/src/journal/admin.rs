@@ -5,10 +5,10 @@ use std::sync::Arc;
 use overlane_core::store::{Found, RecordName, Scan, StoreError};
 
 use super::cell::CellKind;
-use super::checkpoint::Old;
+use super::checkpoint::OldSnapshot;
 use super::frame::FrameKind;
 use super::snapshot::{self, Block, BlockReader};
-use super::table::{Entry, Frozen, Place};
+use super::table::{Entry, Frozen, Location};
 use super::{JournalStore, bad::Bad};
 use crate::admin::{Cleared, StoreAdmin, StoreSummary};
 use crate::folder::StoreKind;
@@ -78,7 +78,7 @@ impl JournalStore {
     }
 
     fn block_reader(&self) -> Result<BlockReader, StoreError> {
-        let Old {
+        let OldSnapshot {
             covered,
             file_bytes,
             ..
@@ -93,12 +93,12 @@ impl JournalStore {
 fn read_entry(reader: &mut BlockReader, name: RecordName, entry: &Entry) -> (Found, Vec<u8>) {
     let of_bad = |bad: &Bad| (bad.found(), bad.kept.clone());
     match &entry.place {
-        Place::Bad(bad) => of_bad(bad),
-        Place::Image(image) => {
+        Location::Bad(bad) => of_bad(bad),
+        Location::Image(image) => {
             let whole = image.whole();
             (Found::Bytes(whole.clone()), whole)
         }
-        Place::Snapshot(spot) => match reader.read(&spot.listed(name)) {
+        Location::Snapshot(spot) => match reader.read(&spot.listed(name)) {
             Block::Whole(bytes) => (Found::Bytes(bytes.clone()), bytes),
             Block::Bad(bad) => of_bad(&bad),
         },

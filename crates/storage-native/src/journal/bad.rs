@@ -2,7 +2,7 @@
 
 use overlane_core::store::Found;
 
-use super::fields::{Put, Take};
+use super::fields::{FieldReader, Put};
 
 /// The maximum length of a stored reason.
 const REASON_BYTES_MAX: usize = 500;
@@ -57,7 +57,7 @@ impl Bad {
     }
 
     pub(super) fn from_cell(bytes: &[u8], kept: Vec<u8>) -> Self {
-        let mut fields = Take(bytes);
+        let mut fields = FieldReader(bytes);
         let kind = fields.u8().and_then(BadKind::from_index);
         Self {
             kind: kind.unwrap_or(BadKind::Torn),
@@ -77,7 +77,7 @@ impl Bad {
     }
 
     pub(super) fn from_block(kind: BadKind, bytes: &[u8]) -> Option<Self> {
-        let mut fields = Take(bytes);
+        let mut fields = FieldReader(bytes);
         let length = fields.size()?;
         let reason = String::from_utf8_lossy(fields.raw(length)?).into_owned();
         let kept = fields.0.to_vec();

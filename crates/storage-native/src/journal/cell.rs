@@ -2,7 +2,7 @@
 
 use overlane_core::store::RecordName;
 
-use super::fields::{CHECK_BYTES, Keys, Put, Take, check, check_named};
+use super::fields::{CHECK_BYTES, FieldReader, Keys, Put, check, check_named};
 use crate::mutant::broken;
 
 /// The header (`kind, old version, new version, length`) and the trailing checksum.
@@ -55,7 +55,7 @@ impl Cell {
         if check_named(&keys.cell, name, sealed) != *check {
             return None;
         }
-        let mut fields = Take(sealed);
+        let mut fields = FieldReader(sealed);
         let kind = CellKind::from_index(fields.u8()?)?;
         let old = fields.u64()?;
         let new = fields.u64()?;

@@ -13,7 +13,7 @@ use overlane_core::store::StoreError;
 use super::bad::{Bad, BadKind};
 use super::fields::Keys;
 use super::snapshot::{self, Block, BlockReader, Header, Listed, SnapshotWriter};
-use super::table::{Frozen, Place};
+use super::table::{Frozen, Location};
 use crate::folder::TEMP_SUFFIX;
 use crate::mutant::broken;
 use crate::vfs::{Vfs, failed};
@@ -32,7 +32,7 @@ pub enum Pace {
 
 /// The snapshot that a checkpoint replaces.
 #[derive(Debug, Clone)]
-pub(super) struct Old {
+pub(super) struct OldSnapshot {
     pub(super) covered: u64,
     pub(super) file_bytes: u64,
     /// It has unreadable blocks, so it is archived instead of removed.
@@ -41,7 +41,7 @@ pub(super) struct Old {
 
 /// A finished checkpoint.
 #[derive(Debug)]
-pub(super) struct Done {
+pub(super) struct FinishedCheckpoint {
     pub(super) covered: u64,
     pub(super) file_bytes: u64,
     pub(super) stamps: Vec<u64>,
@@ -53,7 +53,7 @@ pub(super) struct Checkpoint {
     vfs: Arc<dyn Vfs>,
     folder: PathBuf,
     covered: u64,
-    old: Old,
+    old: OldSnapshot,
     keep_old: bool,
     reader: BlockReader,
     writer: SnapshotWriter,
@@ -64,7 +64,7 @@ pub(super) struct Checkpoint {
 /// A checkpoint in progress.
 #[derive(Debug)]
 pub(super) enum Running {
-    Thread(JoinHandle<Result<Done, StoreError>>),
+    Thread(JoinHandle<Result<FinishedCheckpoint, StoreError>>),
     Steps(Box<Checkpoint>, usize),
 }
 
@@ -74,7 +74,7 @@ impl Checkpoint {
         folder: PathBuf,
         keys: Keys,
         header: Header,
-        old: Old,
+        old: OldSnapshot,
         frozen: Vec<Frozen>,
     ) -> Result<Self, StoreError> {
         let covered = header.covered;
@@ -99,9 +99,9 @@ impl Checkpoint {
     fn step(&mut self, records: usize) -> Result<bool, StoreError> {
         for Frozen { name, entry } in self.frozen.by_ref().take(records) {
             let block = match &entry.place {
-                Place::Image(image) => Block::Whole(image.whole()),
-                Place::Bad(bad) => Block::Bad(Bad::clone(bad)),
-                Place::Snapshot(spot) => self.reader.read(&spot.listed(name)),
+                Location::Image(image) => Block::Whole(image.whole()),
+                Location::Bad(bad) => Block::Bad(Bad::clone(bad)),
+                Location::Snapshot(spot) => self.reader.read(&spot.listed(name)),
             };
             if let Block::Bad(bad) = &block {
                 self.keep_old |= bad.kind == BadKind::Unreadable && bad.kept.is_empty();
@@ -112,7 +112,7 @@ impl Checkpoint {
         Ok(self.frozen.len() > 0)
     }
 
-    fn finish(self) -> Result<Done, StoreError> {
+    fn finish(self) -> Result<FinishedCheckpoint, StoreError> {
         let name = snapshot::file_name(self.covered);
         let (listed, file_bytes) = self.writer.finish()?;
         let replaced = |folder| {
@@ -136,7 +136,7 @@ impl Checkpoint {
         if !broken!(OldSnapshotFirst) {
             replaced(&self.folder)?;
         }
-        Ok(Done {
+        Ok(FinishedCheckpoint {
             covered: self.covered,
             file_bytes,
             stamps: self.stamps,
@@ -144,7 +144,7 @@ impl Checkpoint {
         })
     }
 
-    pub(super) fn run(mut self) -> Result<Done, StoreError> {
+    pub(super) fn run(mut self) -> Result<FinishedCheckpoint, StoreError> {
         while self.step(usize::MAX)? {}
         self.finish()
     }
@@ -182,7 +182,7 @@ impl Running {
     }
 
     /// Advances according to the pace. Returns the result, or itself if it has not finished.
-    pub(super) fn poll(self) -> Result<Result<Done, StoreError>, Self> {
+    pub(super) fn poll(self) -> Result<Result<FinishedCheckpoint, StoreError>, Self> {
         match self {
             Self::Thread(thread) if !thread.is_finished() => Err(Self::Thread(thread)),
             Self::Steps(mut checkpoint, records) => match checkpoint.step(records) {
@@ -195,7 +195,7 @@ impl Running {
     }
 
     /// Runs it to completion.
-    pub(super) fn wait(self) -> Result<Done, StoreError> {
+    pub(super) fn wait(self) -> Result<FinishedCheckpoint, StoreError> {
         match self {
             Self::Steps(checkpoint, _) => checkpoint.run(),
             Self::Thread(thread) => thread.join().unwrap_or_else(|_| {

@@ -11,7 +11,7 @@
 use overlane_core::store::RecordName;
 
 use super::cell::{CELL_OVERHEAD_BYTES, Cell, CellKind, CellMaker};
-use super::fields::{CHECK_BYTES, HASH_BYTES, Keys, NAME_BYTES, Put, Take, check};
+use super::fields::{CHECK_BYTES, FieldReader, HASH_BYTES, Keys, NAME_BYTES, Put, check};
 use crate::vfs::DIRECT_BYTES;
 
 /// The unit of alignment, which a device is assumed to write whole.
@@ -259,7 +259,7 @@ struct ReadHead {
 
 fn read_head(keys: &Keys, block: &[u8]) -> Option<ReadHead> {
     let sealed = block.get(..HEAD_BYTES.saturating_sub(CHECK_BYTES))?;
-    let mut fields = Take(block);
+    let mut fields = FieldReader(block);
     if fields.array()? != HEAD_MARKER {
         return None;
     }
@@ -353,7 +353,7 @@ struct Named {
 }
 
 fn take_names(bytes: &[u8], count: usize) -> Option<Vec<Named>> {
-    let mut fields = Take(bytes);
+    let mut fields = FieldReader(bytes);
     (0..count)
         .map(|_| {
             Some(Named {
@@ -366,7 +366,7 @@ fn take_names(bytes: &[u8], count: usize) -> Option<Vec<Named>> {
 }
 
 fn names_at_head(keys: &Keys, frame: &[u8], read: &ReadHead) -> Option<Vec<Named>> {
-    let mut fields = Take(frame.get(HEAD_BYTES..)?);
+    let mut fields = FieldReader(frame.get(HEAD_BYTES..)?);
     let names = fields.raw(read.names.checked_mul(NAMED_BYTES)?)?;
     (check(&keys.part, names) == fields.array()?).then(|| take_names(names, read.names))?
 }
@@ -374,12 +374,12 @@ fn names_at_head(keys: &Keys, frame: &[u8], read: &ReadHead) -> Option<Vec<Named
 fn witnesses(keys: &Keys, frame: &[u8], read: &ReadHead) -> Option<Vec<RecordName>> {
     let before = read.names.checked_mul(NAMED_BYTES)?;
     let start = HEAD_BYTES.checked_add(before)?.checked_add(CHECK_BYTES)?;
-    let mut fields = Take(frame.get(start..)?);
+    let mut fields = FieldReader(frame.get(start..)?);
     let witnesses = fields.raw(read.witnesses.checked_mul(NAME_BYTES)?)?;
     if check(&keys.part, witnesses) != fields.array()? {
         return None;
     }
-    let mut fields = Take(witnesses);
+    let mut fields = FieldReader(witnesses);
     (0..read.witnesses).map(|_| fields.name()).collect()
 }
 
@@ -392,7 +392,7 @@ struct Tail {
 /// The tail at the end of these bytes and the names before it.
 fn read_tail(keys: &Keys, bytes: &[u8]) -> Option<(Tail, Vec<Named>)> {
     let tail_start = bytes.len().checked_sub(TAIL_BYTES)?;
-    let mut fields = Take(bytes.get(tail_start..)?);
+    let mut fields = FieldReader(bytes.get(tail_start..)?);
     if fields.array()? != TAIL_MARKER {
         return None;
     }

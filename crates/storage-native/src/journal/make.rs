@@ -14,12 +14,12 @@ use crate::vfs::{Entry, EntryKind, Vfs, failed, read_whole};
 
 /// The geometry that a journal was created with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Made {
+pub(super) struct Geometry {
     pub(super) segments: usize,
     pub(super) blocks: usize,
 }
 
-impl Made {
+impl Geometry {
     pub(super) fn of(config: &JournalConfig) -> Self {
         Self {
             segments: config.segments.max(SEGMENTS_MIN),
@@ -51,7 +51,7 @@ impl Made {
 }
 
 /// Creates the segments and an empty snapshot, and writes the `kind` file last.
-pub(super) fn make(folder: &mut Folder, keys: &Keys, made: Made) -> Result<(), StoreError> {
+pub(super) fn make(folder: &mut Folder, keys: &Keys, made: Geometry) -> Result<(), StoreError> {
     segment::create(folder, made.segments, made.blocks)?;
     let name = snapshot::file_name(0);
     let header = Header {

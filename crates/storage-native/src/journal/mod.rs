@@ -39,13 +39,13 @@ use crate::RECORD_BYTES_MAX;
 use crate::folder::Folder;
 use crate::mutant::broken;
 use crate::vfs::Vfs;
-use checkpoint::{Checkpoint, Done, Old, Running};
+use checkpoint::{Checkpoint, FinishedCheckpoint, OldSnapshot, Running};
 use fields::{HASH_BYTES, Keys};
 use frame::{BLOCK_BYTES, FrameKind, FrameWriter, Head};
 use segment::Segments;
 use snapshot::Header;
 use stage::{Stage, Staged};
-use table::{Entry, Place, Table};
+use table::{Entry, Location, Table};
 
 pub use checkpoint::Pace;
 #[cfg(any(test, feature = "testkit"))]
@@ -120,7 +120,7 @@ pub struct JournalStore {
     position: Position,
     stage: Stage,
     writer: FrameWriter,
-    snapshot: Old,
+    snapshot: OldSnapshot,
     running: Option<Running>,
     scanned: Option<Scan>,
     foreign_entries: usize,
@@ -197,7 +197,7 @@ impl JournalStore {
             let entry = Entry {
                 version: staged.new,
                 stamp: self.position.number,
-                place: Place::Image(Arc::clone(image)),
+                place: Location::Image(Arc::clone(image)),
                 bytes_bound: staged.bytes_bound,
             };
             match staged.row {
@@ -289,9 +289,9 @@ impl JournalStore {
         Ok(())
     }
 
-    fn take_in(&mut self, done: Done) {
+    fn take_in(&mut self, done: FinishedCheckpoint) {
         self.table.thaw(&done.stamps, &done.listed);
-        self.snapshot = Old {
+        self.snapshot = OldSnapshot {
             covered: done.covered,
             file_bytes: done.file_bytes,
             keep: false,

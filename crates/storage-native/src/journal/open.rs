@@ -7,16 +7,16 @@ use overlane_core::store::{RecordName, Scan, StoreError};
 
 use super::bad::BadKind;
 use super::cell::{Cell, CellKind};
-use super::checkpoint::{Old, give_up};
+use super::checkpoint::{OldSnapshot, give_up};
 use super::fields::Keys;
 use super::frame::{BLOCK_BYTES, Frame, FrameKind, FrameWriter};
 use super::load::{Loaded, Record, Value};
-use super::make::{self, Made};
+use super::make::{self, Geometry};
 use super::recover::{Found, Logged, Recovered};
 use super::segment::{SEGMENT_PREFIX, Segments};
-use super::snapshot::{self, BlockReader, Header, SNAPSHOT_PREFIX, Spot};
+use super::snapshot::{self, BlockReader, Header, SNAPSHOT_PREFIX, SnapshotSlot};
 use super::stage::Stage;
-use super::table::{Entry, Place, Table};
+use super::table::{Entry, Location, Table};
 use super::{JournalConfig, JournalStore, Position};
 use crate::folder::{Folder, KIND_FILE, LOCK_FILE, StoreKind, TEMP_SUFFIX, is_cleared, record_of};
 use crate::mutant::broken;
@@ -37,13 +37,15 @@ pub(super) fn open(
     let (mut folder, entries) = Folder::open(vfs, path, StoreKind::Journal.name(), of_files)?;
     let keys = Keys::new();
     let made = match &folder.settings {
-        Some(settings) => Made::from_settings(settings).ok_or_else(|| StoreError::WrongKind {
-            path: path.display().to_string(),
-            cause: format!("the file `{KIND_FILE}` has no valid journal settings"),
-        })?,
+        Some(settings) => {
+            Geometry::from_settings(settings).ok_or_else(|| StoreError::WrongKind {
+                path: path.display().to_string(),
+                cause: format!("the file `{KIND_FILE}` has no valid journal settings"),
+            })?
+        }
         None => {
             make::refuse_used(folder.vfs.as_ref(), path, &entries)?;
-            let made = Made::of(&config);
+            let made = Geometry::of(&config);
             make::make(&mut folder, &keys, made)?;
             made
         }
@@ -170,7 +172,7 @@ struct Opening {
 }
 
 impl Opening {
-    fn load_journal(&mut self, made: Made) -> Result<(Segments, Recovered), StoreError> {
+    fn load_journal(&mut self, made: Geometry) -> Result<(Segments, Recovered), StoreError> {
         let covered = self.header.covered;
         let mut found = Found::default();
         let keys = &self.keys;
@@ -226,7 +228,7 @@ impl Opening {
             table,
             segments,
             position,
-            snapshot: Old {
+            snapshot: OldSnapshot {
                 covered: self.header.covered,
                 file_bytes: self.listing.file_bytes,
                 keep: keep_snapshot,
@@ -323,9 +325,9 @@ fn is_unreadable(record: &Record) -> bool {
 fn entry_of(record: Record, covered: u64) -> Entry {
     let bytes_bound = record.bytes();
     let place = match (record.value, record.stamp, record.listed) {
-        (Value::Bad(bad), ..) => Place::Bad(Arc::new(bad)),
-        (Value::Whole(_), None, Some(listed)) => Place::Snapshot(Spot::of(&listed)),
-        (Value::Whole(bytes), ..) => Place::Image(Arc::new(bytes)),
+        (Value::Bad(bad), ..) => Location::Bad(Arc::new(bad)),
+        (Value::Whole(_), None, Some(listed)) => Location::Snapshot(SnapshotSlot::of(&listed)),
+        (Value::Whole(bytes), ..) => Location::Image(Arc::new(bytes)),
     };
     Entry {
         version: record.version,

@@ -14,7 +14,9 @@ use std::path::{Path, PathBuf};
 use overlane_core::store::{RecordName, StoreError};
 
 use super::bad::{Bad, BadKind};
-use super::fields::{CHECK_BYTES, HASH_BYTES, Keys, NAME_BYTES, Put, Take, check, check_named};
+use super::fields::{
+    CHECK_BYTES, FieldReader, HASH_BYTES, Keys, NAME_BYTES, Put, check, check_named,
+};
 use crate::vfs::{OpenMode, Vfs, VfsFile, failed, read_full_at, write_all_at};
 
 const HEADER_MARKER: [u8; 4] = *b"OVSH";
@@ -59,14 +61,14 @@ pub(super) struct Listed {
 
 /// A directory entry without the record's name.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Spot {
+pub(super) struct SnapshotSlot {
     version: u64,
     offset: u64,
     length: u32,
     bad: Option<BadKind>,
 }
 
-impl Spot {
+impl SnapshotSlot {
     pub(super) const fn of(listed: &Listed) -> Self {
         Self {
             version: listed.version,
@@ -335,7 +337,7 @@ fn take_block(keys: &Keys, listed: &Listed, bytes: &[u8]) -> Option<Block> {
     if check_named(&keys.snapshot, listed.name, sealed) != *block_check {
         return None;
     }
-    let mut fields = Take(sealed);
+    let mut fields = FieldReader(sealed);
     let own = fields.array()? == BLOCK_MARKER
         && fields.name()? == listed.name
         && fields.u64()? == listed.version
@@ -387,7 +389,7 @@ fn read_header(file: &mut dyn VfsFile, keys: &Keys, offset: u64) -> Option<(Head
     if check(&keys.snapshot, sealed) != *header_check {
         return None;
     }
-    let mut fields = Take(sealed);
+    let mut fields = FieldReader(sealed);
     if fields.array()? != HEADER_MARKER || fields.u32()? != 0 {
         return None;
     }
@@ -412,7 +414,7 @@ fn read_directory(
     if check(&keys.snapshot, sealed) != *directory_check {
         return None;
     }
-    let mut fields = Take(sealed);
+    let mut fields = FieldReader(sealed);
     (0..entries)
         .map(|_| {
             let name = fields.name()?;
@@ -437,7 +439,7 @@ fn read_directory(
 pub(super) fn block_range(bytes: &[u8], name: RecordName) -> Option<std::ops::Range<usize>> {
     let head = [BLOCK_MARKER.as_slice(), &name.0].concat();
     let start = bytes.windows(head.len()).position(|at| at == head)?;
-    let mut fields = Take(bytes.get(start..)?);
+    let mut fields = FieldReader(bytes.get(start..)?);
     fields.raw(BLOCK_HEAD_BYTES.checked_sub(4)?)?;
     let length = fields.size()?.checked_add(BLOCK_HEAD_BYTES + CHECK_BYTES)?;
     Some(start..start.checked_add(length)?)

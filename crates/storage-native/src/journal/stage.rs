@@ -9,10 +9,10 @@ use std::sync::Arc;
 use overlane_core::store::{Change, Effect, Image, RecordName, Step, StoreError};
 
 use super::cell::CellKind;
-use super::table::{Place, Row, Table, counted};
+use super::table::{Location, Row, Table, counted};
 
 /// The capacity that each buffer retains between batches.
-const KEPT_BYTES_MAX: usize = 1024 * 1024;
+const RETAINED_BYTES_MAX: usize = 1024 * 1024;
 
 /// A batch, encoded.
 #[derive(Debug, Default)]
@@ -53,9 +53,10 @@ impl Stage {
         bytes_max: usize,
     ) -> Result<(), StoreError> {
         self.list.clear();
-        self.list.shrink_to(KEPT_BYTES_MAX / size_of::<Staged>());
+        self.list
+            .shrink_to(RETAINED_BYTES_MAX / size_of::<Staged>());
         self.bytes.clear();
-        self.bytes.shrink_to(KEPT_BYTES_MAX);
+        self.bytes.shrink_to(RETAINED_BYTES_MAX);
         // Do all lookups first, so that their cache misses overlap.
         for (change, Change { name, .. }) in batch.iter().enumerate() {
             self.list.push(look_up(*name, change, table)?);
@@ -124,7 +125,7 @@ impl Staged {
 fn look_up(name: RecordName, change: usize, table: &Table) -> Result<Staged, StoreError> {
     let row = table.row(name);
     let entry = row.and_then(|row| table.entry_at(row));
-    if matches!(entry, Some(entry) if matches!(entry.place, Place::Bad(_))) {
+    if matches!(entry, Some(entry) if matches!(entry.place, Location::Bad(_))) {
         return Err(StoreError::BadRecord { name });
     }
     let bytes_bound = entry.map(|entry| entry.bytes_bound);

@@ -10,7 +10,7 @@ use hashbrown::HashTable;
 use overlane_core::store::{Image, RecordName, StoreError};
 
 use super::bad::Bad;
-use super::snapshot::{Listed, RECORD_OVERHEAD_BYTES, Spot};
+use super::snapshot::{Listed, RECORD_OVERHEAD_BYTES, SnapshotSlot};
 
 /// The version of a value that no delta applies to.
 const NO_VERSION: u64 = u64::MAX;
@@ -20,14 +20,14 @@ pub(super) struct Entry {
     pub(super) version: u64,
     /// The number of the frame that changed it last.
     pub(super) stamp: u64,
-    pub(super) place: Place,
+    pub(super) place: Location,
     /// An upper bound on its length, which assumes that deltas only add bytes.
     pub(super) bytes_bound: u64,
 }
 
 #[derive(Debug, Clone)]
-pub(super) enum Place {
-    Snapshot(Spot),
+pub(super) enum Location {
+    Snapshot(SnapshotSlot),
     Image(Arc<dyn Image>),
     Bad(Arc<Bad>),
 }
@@ -44,7 +44,7 @@ pub(super) struct Frozen {
 pub(super) struct Row(u32);
 
 #[derive(Debug)]
-struct Held {
+struct TableRow {
     name: RecordName,
     entry: Option<Entry>,
 }
@@ -55,7 +55,7 @@ struct Held {
 pub(super) struct Table {
     index: HashTable<u32>,
     hashed: RandomState,
-    rows: Vec<Held>,
+    rows: Vec<TableRow>,
     free: Vec<u32>,
     held_bound: u64,
     budget_bytes: u64,
@@ -113,7 +113,7 @@ impl Table {
     /// Prefetches a value that is about to be dropped. The cache misses of one batch then overlap,
     /// instead of stalling each drop in turn.
     pub(super) fn fetch(&self, row: Row) {
-        if let Some(Place::Image(image)) = self.entry_at(row).map(|entry| &entry.place) {
+        if let Some(Location::Image(image)) = self.entry_at(row).map(|entry| &entry.place) {
             let _version = image.version();
         }
     }
@@ -144,7 +144,7 @@ impl Table {
     }
 
     fn new_row(&mut self, name: RecordName) -> Row {
-        let held = Held { name, entry: None };
+        let held = TableRow { name, entry: None };
         let row = match self.free.pop() {
             Some(row) => row,
             // A store has at most the snapshot's `ENTRIES_MAX` rows, so this fits.
@@ -224,7 +224,7 @@ impl Table {
     fn count_exactly(&mut self) {
         self.held_bound = 0;
         for entry in self.rows.iter_mut().filter_map(|held| held.entry.as_mut()) {
-            if let Place::Image(image) = &entry.place {
+            if let Location::Image(image) = &entry.place {
                 entry.bytes_bound = image.whole().len() as u64;
             }
             let bytes = counted(entry.bytes_bound);
@@ -255,10 +255,10 @@ impl Table {
             let Some(entry) = row.and_then(|held| held.entry.as_mut()) else {
                 continue;
             };
-            if entry.stamp != *stamp || matches!(entry.place, Place::Bad(_)) {
+            if entry.stamp != *stamp || matches!(entry.place, Location::Bad(_)) {
                 continue;
             }
-            entry.place = Place::Snapshot(Spot::of(listed));
+            entry.place = Location::Snapshot(SnapshotSlot::of(listed));
             // Its bytes were corrupted while the store was open. The engine still has the value, so
             // force the next write to be whole, which repairs it.
             if listed.bad.is_some() {

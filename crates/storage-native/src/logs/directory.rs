@@ -9,10 +9,10 @@ use super::order::{TOP_RECORD, floor};
 use super::recent::Unfiled;
 
 /// The maximum number of cached fingerprints per log and order. A full cache is cleared.
-pub(super) const KEPT_MAX: usize = 8_192;
+pub(super) const CACHED_MAX: usize = 8_192;
 
 /// Fingerprints of shorter ranges are not cached.
-const KEPT_RECORDS_MIN: usize = 64;
+const CACHED_RECORDS_MIN: usize = 64;
 
 #[derive(Debug, Default)]
 pub(super) struct Directory {
@@ -22,13 +22,13 @@ pub(super) struct Directory {
     ends: Vec<usize>,
     /// Cached fingerprints, by a range's first record and length. An entry is dropped when a record
     /// is added or removed within its range, so none is ever stale.
-    kept: BTreeMap<(Record, usize), Kept>,
+    kept: BTreeMap<(Record, usize), CachedFingerprint>,
     /// The store's use counter at its last use, for LRU eviction.
     pub(super) used: u64,
 }
 
 #[derive(Debug)]
-struct Kept {
+struct CachedFingerprint {
     last: Record,
     fingerprint: Fingerprint,
 }
@@ -142,7 +142,7 @@ impl Directory {
 
     /// Whether a range is long enough for its fingerprint to be cached.
     pub(super) fn keeps(range: &Range<usize>) -> bool {
-        range.len() >= KEPT_RECORDS_MIN
+        range.len() >= CACHED_RECORDS_MIN
     }
 
     /// Caches the fingerprint of a range, given its first and last record.
@@ -153,10 +153,10 @@ impl Directory {
         range: &Range<usize>,
         fingerprint: Fingerprint,
     ) {
-        if self.kept.len() >= KEPT_MAX {
+        if self.kept.len() >= CACHED_MAX {
             self.kept.clear();
         }
-        let kept = Kept { last, fingerprint };
+        let kept = CachedFingerprint { last, fingerprint };
         self.kept.insert((first, range.len()), kept);
     }
 
@@ -225,8 +225,8 @@ mod tests {
     #[test]
     fn law_logs_the_fingerprints_kept_of_a_log_are_bounded() {
         let mut directory = Directory::default();
-        for first in 0..=KEPT_MAX as u64 {
-            assert!(directory.fingerprints() <= KEPT_MAX);
+        for first in 0..=CACHED_MAX as u64 {
+            assert!(directory.fingerprints() <= CACHED_MAX);
             directory.keep(floor(first), floor(first), &(0..100), Fingerprint([7; 32]));
         }
         assert_eq!(directory.fingerprints(), 1);

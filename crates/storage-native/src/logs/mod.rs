@@ -545,7 +545,7 @@ mod tests {
         assert_eq!(kept(&directories), [10; 4]);
         forget_fingerprints(&mut directories, Some(in_hand), 40);
         assert_eq!(kept(&directories), [0, 0, 10, 0]);
-        const { assert!(directory::KEPT_MAX < FINGERPRINTS_KEPT) };
+        const { assert!(directory::CACHED_MAX < FINGERPRINTS_KEPT) };
     }
 
     /// Uses small limits, because reaching the real one takes over a million envelopes.

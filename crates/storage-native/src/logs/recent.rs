@@ -37,7 +37,7 @@ pub const LARGE_LOG_ENVELOPES: usize = 2_048;
 const GONE: u64 = 0;
 
 /// A name and its new number, or `None` if it is removed.
-pub(super) type Naming = (EnvelopeId, Option<u64>);
+pub(super) type NameChange = (EnvelopeId, Option<u64>);
 
 /// The recent names of all logs.
 #[derive(Debug)]
@@ -101,7 +101,7 @@ impl Recent {
     }
 
     /// A log's unfiled names, ascending.
-    pub(super) fn namings(&self, log: &LogId) -> impl Iterator<Item = Naming> {
+    pub(super) fn namings(&self, log: &LogId) -> impl Iterator<Item = NameChange> {
         self.names(log).map(|(id, name)| (*id, name.seq))
     }
 
@@ -117,7 +117,7 @@ impl Recent {
         let mut unfiled = Unfiled::default();
         for (id, name) in self.names(log) {
             match (name.filed, name.seq) {
-                (false, Some(_)) => unfiled.came.push(Order::by_name(id)),
+                (false, Some(_)) => unfiled.added_records.push(Order::by_name(id)),
                 (true, None) => unfiled.went.push(Order::by_name(id)),
                 _ => {}
             }
@@ -129,7 +129,7 @@ impl Recent {
     /// it.
     pub(super) fn due(
         &self,
-        changes: &BTreeMap<LogId, Vec<Naming>>,
+        changes: &BTreeMap<LogId, Vec<NameChange>>,
         envelopes: impl Fn(&LogId) -> usize,
     ) -> BTreeSet<LogId> {
         let mut due = BTreeSet::new();
@@ -157,7 +157,7 @@ impl Recent {
         &self,
         transaction: &WriteTransaction,
         log: &LogId,
-        namings: &[Naming],
+        namings: &[NameChange],
     ) -> Result<Vec<(EnvelopeId, Name)>, redb::Error> {
         let records = namings.iter();
         let records = records.map(|(id, seq)| record(seq.unwrap_or(GONE), &id.0));
@@ -206,7 +206,7 @@ impl Recent {
 fn look_up(
     filed: &impl ReadableTable<&'static [u8], &'static [u8]>,
     log: &LogId,
-    namings: impl Iterator<Item = Naming>,
+    namings: impl Iterator<Item = NameChange>,
 ) -> Result<Vec<(EnvelopeId, Name)>, redb::Error> {
     let look_up = |(id, seq)| {
         let filed = filed.get(&named(log, &id)[..])?.is_some();
@@ -219,21 +219,24 @@ fn look_up(
 #[derive(Debug, Default)]
 pub(super) struct Unfiled {
     /// Added records that are in no leaf yet, ascending.
-    came: Vec<Record>,
+    added_records: Vec<Record>,
     /// Removed records that are still in a leaf, ascending.
     went: Vec<Record>,
 }
 
 impl Unfiled {
     pub(super) const NONE: &Self = &Self {
-        came: Vec::new(),
+        added_records: Vec::new(),
         went: Vec::new(),
     };
 
     /// The number of index records below `bound`, given that the leaves have `filed` of them.
     pub(super) fn below(&self, bound: &Record, filed: usize) -> usize {
-        let (came, went) = (split(&self.came, bound).0, split(&self.went, bound).0);
-        (filed + came.len()).saturating_sub(went.len())
+        let (added_records, went) = (
+            split(&self.added_records, bound).0,
+            split(&self.went, bound).0,
+        );
+        (filed + added_records.len()).saturating_sub(went.len())
     }
 
     /// Passes the records from `lower` up to `upper` to `each` in runs, merging `leaf` with the
@@ -246,21 +249,21 @@ impl Unfiled {
         mut each: impl FnMut(&[Record]),
     ) {
         let within = |records| split(split(records, upper).0, lower).1;
-        let (mut came, mut went) = (within(&self.came), within(&self.went));
+        let (mut added_records, mut went) = (within(&self.added_records), within(&self.went));
         while let Some((first, rest)) = leaf.split_first() {
             let (before, stay);
-            (before, came) = split(came, first);
+            (before, added_records) = split(added_records, first);
             each(before);
             if went.first() == Some(first) {
                 (leaf, went) = (rest, went.get(1..).unwrap_or_default());
                 continue;
             }
-            let next = came.first().into_iter().chain(went.first()).min();
+            let next = added_records.first().into_iter().chain(went.first()).min();
             let more = next.map_or(rest, |next| split(rest, next).0);
             (stay, leaf) = leaf.split_at(1 + more.len());
             each(stay);
         }
-        each(came);
+        each(added_records);
     }
 }
 

@@ -38,7 +38,7 @@ pub(crate) fn rebuild_indexes(transaction: &WriteTransaction) -> Result<(), redb
 }
 
 fn index_the_numbers(transaction: &WriteTransaction) -> Result<(), redb::Error> {
-    let mut made = Made::new(transaction, Order::Numbers)?;
+    let mut made = IndexBuilder::new(transaction, Order::Numbers)?;
     for envelope in transaction.open_table(ENVELOPES)?.iter()? {
         let (key, value) = envelope?;
         let (key, value) = (key.value(), value.value());
@@ -55,7 +55,7 @@ fn index_the_numbers(transaction: &WriteTransaction) -> Result<(), redb::Error> 
 }
 
 fn index_the_names(transaction: &WriteTransaction) -> Result<(), redb::Error> {
-    let mut made = Made::new(transaction, Order::Names)?;
+    let mut made = IndexBuilder::new(transaction, Order::Names)?;
     for name in transaction.open_table(NAMES)?.iter()? {
         let (key, seq) = name?;
         let key = key.value();
@@ -77,7 +77,7 @@ const fn filled(order: Order) -> usize {
 }
 
 /// Builds the index in one order, from records in ascending order.
-struct Made<'t> {
+struct IndexBuilder<'t> {
     order: Order,
     leaves: Table<'t, &'static [u8], &'static [u8]>,
     lines: Table<'t, &'static [u8], &'static [u8]>,
@@ -86,7 +86,7 @@ struct Made<'t> {
     lower: Record,
 }
 
-impl<'t> Made<'t> {
+impl<'t> IndexBuilder<'t> {
     /// Replaces the existing index with an empty one.
     fn new(transaction: &'t WriteTransaction, order: Order) -> Result<Self, redb::Error> {
         transaction.delete_table(order.leaves())?;

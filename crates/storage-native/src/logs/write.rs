@@ -10,7 +10,7 @@ use redb::{ReadableTable as _, WriteTransaction};
 
 use super::directory::Directory;
 use super::order::{Order, TOP_RECORD, floor};
-use super::recent::Naming;
+use super::recent::NameChange;
 use super::{ENVELOPES, LogsStore, NAMES, ROWS, named, numbered};
 use crate::mutant::broken;
 
@@ -24,9 +24,9 @@ type Leaves = BTreeMap<Record, Option<usize>>;
 #[derive(Debug, Default)]
 struct Plan {
     /// Names that are only buffered.
-    late: BTreeMap<LogId, Vec<Naming>>,
+    late: BTreeMap<LogId, Vec<NameChange>>,
     /// Names that are filed: the buffered ones, then those of this transaction.
-    filed: BTreeMap<LogId, Vec<Naming>>,
+    filed: BTreeMap<LogId, Vec<NameChange>>,
     /// The changes to leaves.
     leaves: BTreeMap<(LogId, Order), IndexChange>,
 }
@@ -111,8 +111,8 @@ impl LogsStore {
         for log in self.recent.due(&plan.late, envelopes) {
             self.load_directory(&log, Order::Names)?;
             let now = plan.late.remove(&log).unwrap_or_default();
-            let namings: Vec<Naming> = self.recent.namings(&log).chain(now).collect();
-            let change = |(id, seq): &Naming| (Order::by_name(id), seq.is_some());
+            let namings: Vec<NameChange> = self.recent.namings(&log).chain(now).collect();
+            let change = |(id, seq): &NameChange| (Order::by_name(id), seq.is_some());
             let change = namings.iter().map(change).collect();
             plan.leaves.insert((log, Order::Names), change);
             plan.filed.insert(log, namings);
@@ -130,7 +130,7 @@ impl LogsStore {
 pub(super) fn write_names(
     transaction: &WriteTransaction,
     log: &LogId,
-    namings: &[Naming],
+    namings: &[NameChange],
 ) -> Result<(), redb::Error> {
     let mut names = transaction.open_table(NAMES)?;
     for (id, seq) in namings {

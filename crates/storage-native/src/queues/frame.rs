@@ -4,7 +4,7 @@
 use overlane_core::store::queue::Changes;
 use twox_hash::XxHash3_128;
 
-use crate::journal::fields::{Put as _, Take};
+use crate::journal::fields::{FieldReader, Put as _};
 use crate::vfs::DIRECT_BYTES;
 
 /// Random, and known only to the store. A body in a reused segment therefore cannot pose as a frame.
@@ -48,7 +48,7 @@ impl<'a> Frame<'a> {
     }
 
     fn unchecked(bytes: &'a [u8]) -> Option<(Self, [u8; 16])> {
-        let mut take = Take(bytes.strip_prefix(&TAG)?);
+        let mut take = FieldReader(bytes.strip_prefix(&TAG)?);
         let (check, _id, number) = (take.array()?, take.array::<16>()?, take.u64()?);
         let (keys, previous_keys, values) = (take.size()?, take.size()?, take.size()?);
         take.raw(NONCE_BYTES)?;
@@ -64,7 +64,7 @@ impl<'a> Frame<'a> {
 
     /// Its new values by key. `None` deletes the row.
     pub(super) fn changes(&self) -> impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)> + use<'a> {
-        let mut values = Take(self.values);
+        let mut values = FieldReader(self.values);
         entries(self.keys).map(move |(key, bytes)| (key, bytes.and_then(|it| values.raw(it))))
     }
 }
@@ -83,7 +83,7 @@ fn checksum(frame: &[u8]) -> [u8; 16] {
     XxHash3_128::oneshot(frame.get(CHECKED_AT..).unwrap_or_default()).to_be_bytes()
 }
 
-fn entry<'a>(take: &mut Take<'a>) -> Option<(&'a [u8], Option<usize>)> {
+fn entry<'a>(take: &mut FieldReader<'a>) -> Option<(&'a [u8], Option<usize>)> {
     let key_bytes = take.size()?;
     let (key, bytes) = (take.raw(key_bytes)?, take.u32()?);
     Some((key, (bytes != DELETED).then_some(bytes as usize)))
@@ -91,13 +91,13 @@ fn entry<'a>(take: &mut Take<'a>) -> Option<(&'a [u8], Option<usize>)> {
 
 /// Each key with the length of its value, or `None` if the row is deleted.
 pub(super) fn entries(keys: &[u8]) -> impl Iterator<Item = (&[u8], Option<usize>)> {
-    let mut take = Take(keys);
+    let mut take = FieldReader(keys);
     std::iter::from_fn(move || entry(&mut take))
 }
 
 /// `None` if the keys are malformed.
 fn values_bytes(keys: &[u8]) -> Option<usize> {
-    let (mut take, mut bytes) = (Take(keys), 0_usize);
+    let (mut take, mut bytes) = (FieldReader(keys), 0_usize);
     while !take.0.is_empty() {
         bytes = bytes.checked_add(entry(&mut take)?.1.unwrap_or_default())?;
     }

@@ -18,7 +18,7 @@ use overlane_core::store::queue::Changes;
 use super::SEGMENT_BYTES;
 use super::frame::{Encoder, Frame, LogId};
 use crate::folder::Folder;
-use crate::journal::fields::Take;
+use crate::journal::fields::FieldReader;
 use crate::journal::segment::{SegmentBytes, Segments, file_name, read_segment};
 use crate::mutant::broken;
 use crate::vfs::{DIRECT_BYTES, OpenMode, Vfs, failed};
@@ -44,7 +44,7 @@ impl Position {
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        let mut take = Take(bytes);
+        let mut take = FieldReader(bytes);
         let position = Self {
             id: take.array()?,
             covered: take.u64()?,

@@ -20,7 +20,7 @@ const CHOICES: CrashChoices = CrashChoices {
 };
 
 /// What a store should hold: envelopes by log and number, and rows.
-type Held = (BTreeMap<(LogId, u64), Vec<u8>>, BTreeMap<Vec<u8>, Vec<u8>>);
+type Expected = (BTreeMap<(LogId, u64), Vec<u8>>, BTreeMap<Vec<u8>, Vec<u8>>);
 
 #[derive(Debug, Clone)]
 enum Step {
@@ -82,7 +82,7 @@ fn steps() -> Vec<Step> {
     ]
 }
 
-fn after(step: &Step, held: &Held) -> Held {
+fn after(step: &Step, held: &Expected) -> Expected {
     let (mut envelopes, mut rows) = held.clone();
     if let Step::Commit(changes) = step {
         for change in changes.clone() {
@@ -110,7 +110,7 @@ fn open(disk: &Disk) -> Result<LogsStore, StoreError> {
 }
 
 /// Verifies the store's index, and returns its contents.
-fn held(store: &mut LogsStore) -> Result<Held, StoreError> {
+fn held(store: &mut LogsStore) -> Result<Expected, StoreError> {
     let mut envelopes = BTreeMap::new();
     for log in LOGS {
         store.verify(&log)?;
@@ -126,8 +126,8 @@ fn held(store: &mut LogsStore) -> Result<Held, StoreError> {
 struct Span {
     from: usize,
     to: usize,
-    before: Held,
-    after: Held,
+    before: Expected,
+    after: Expected,
 }
 
 fn run(disk: &Disk, open: Open, steps: &[Step]) -> Result<Vec<Span>, String> {
@@ -160,7 +160,7 @@ fn run(disk: &Disk, open: Open, steps: &[Step]) -> Result<Vec<Span>, String> {
 }
 
 /// Opens a crash image, checks it, and checks that it accepts further writes.
-fn check(image: &Image, open: Open, allowed: &[&Held]) -> Result<(), String> {
+fn check(image: &Image, open: Open, allowed: &[&Expected]) -> Result<(), String> {
     let disk = Disk::from_image(image);
     let mut store = open(&disk).map_err(|error| format!("does not open: {error}"))?;
     let shown = held(&mut store).map_err(|error| format!("does not read: {error}"))?;
@@ -189,7 +189,7 @@ fn enumerate(open: Open, steps: &[Step]) -> Result<usize, String> {
         let mut within = spans
             .iter()
             .filter(|span| span.from < position && position < span.to);
-        let allowed: Vec<&Held> = match (ended, within.next()) {
+        let allowed: Vec<&Expected> = match (ended, within.next()) {
             (Some(span), _) => vec![&span.after],
             (None, Some(span)) => vec![&span.before, &span.after],
             (None, None) => continue,

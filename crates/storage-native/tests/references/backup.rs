@@ -18,24 +18,24 @@ use crate::node::Node;
 
 /// Reconnects the nodes, which exchange their positions.
 fn connect(nodes: &mut [Node; 2]) {
-    let mut under_way = nodes.each_mut().map(|node| node.connected(0));
-    exchange(nodes, &mut under_way);
+    let mut in_flight = nodes.each_mut().map(|node| node.connected(0));
+    exchange(nodes, &mut in_flight);
 }
 
-fn exchange(nodes: &mut [Node; 2], under_way: &mut [Vec<Vec<u8>>; 2]) {
-    while under_way.iter().any(|frames| !frames.is_empty()) {
+fn exchange(nodes: &mut [Node; 2], in_flight: &mut [Vec<Vec<u8>>; 2]) {
+    while in_flight.iter().any(|frames| !frames.is_empty()) {
         for from in [0, 1] {
-            for bytes in std::mem::take(&mut under_way[from]) {
+            for bytes in std::mem::take(&mut in_flight[from]) {
                 let back = nodes[1 - from].frame(&bytes, 0);
-                under_way[1 - from].extend(back);
+                in_flight[1 - from].extend(back);
             }
         }
     }
 }
 
 fn talk(nodes: &mut [Node; 2], number: u32) {
-    let mut under_way = nodes.each_mut().map(|node| node.call(number, 0));
-    exchange(nodes, &mut under_way);
+    let mut in_flight = nodes.each_mut().map(|node| node.call(number, 0));
+    exchange(nodes, &mut in_flight);
 }
 
 fn open(home: &Path) -> [Node; 2] {

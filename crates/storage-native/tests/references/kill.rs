@@ -10,7 +10,7 @@ use std::io::{BufRead as _, BufReader, Lines, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
-use crate::node::{Node, Said};
+use crate::node::{ChildLine, Node};
 
 /// Only one in this many kill points is tried. `OVERLANE_KILL_STEP=1` tries all.
 const STEP: usize = 17;
@@ -26,9 +26,9 @@ struct Process {
 }
 
 /// The result of one command to the child process.
-enum Came {
+enum CommandResult {
     /// It completed the command, with this output.
-    Done(Vec<Said>),
+    Done(Vec<ChildLine>),
     /// It was killed first.
     Killed,
 }
@@ -52,24 +52,24 @@ impl Process {
         }
     }
 
-    fn ask(&mut self, what: &str) -> Came {
+    fn ask(&mut self, what: &str) -> CommandResult {
         writeln!(self.input, "{what}").unwrap();
         self.answer()
     }
 
-    fn answer(&mut self) -> Came {
+    fn answer(&mut self) -> CommandResult {
         let mut said = Vec::new();
         for line in self.output.by_ref() {
             let line = line.unwrap();
             let Some(line) = line.split("> ").nth(1) else {
                 continue;
             };
-            match Said::read(line) {
-                Said::Done => return Came::Done(said),
-                Said::HereIDie => {
+            match ChildLine::read(line) {
+                ChildLine::Done => return CommandResult::Done(said),
+                ChildLine::HereIDie => {
                     self.child.kill().unwrap();
                     self.child.wait().unwrap();
-                    return Came::Killed;
+                    return CommandResult::Killed;
                 }
                 other => said.push(other),
             }
@@ -94,7 +94,7 @@ struct Run {
     now_ms: u64,
     killed: bool,
     /// Frames in flight to the child process.
-    under_way: Vec<Vec<u8>>,
+    in_flight: Vec<Vec<u8>>,
 }
 
 impl Run {
@@ -106,7 +106,7 @@ impl Run {
             folder,
             now_ms: 0,
             killed: false,
-            under_way: Vec::new(),
+            in_flight: Vec::new(),
         };
         run.connect();
         run
@@ -116,10 +116,10 @@ impl Run {
     /// positions.
     fn connect(&mut self) {
         loop {
-            self.under_way = self.here.connected(self.now_ms);
+            self.in_flight = self.here.connected(self.now_ms);
             match self.there.answer() {
-                Came::Done(said) => return self.take(said),
-                Came::Killed => self.start_again(),
+                CommandResult::Done(said) => return self.take(said),
+                CommandResult::Killed => self.start_again(),
             }
         }
     }
@@ -130,10 +130,10 @@ impl Run {
         self.there = Process::start(&self.folder, usize::MAX);
     }
 
-    fn take(&mut self, said: Vec<Said>) {
+    fn take(&mut self, said: Vec<ChildLine>) {
         for said in said {
-            if let Said::Frame(bytes) = said {
-                self.under_way.extend(self.here.frame(&bytes, self.now_ms));
+            if let ChildLine::Frame(bytes) = said {
+                self.in_flight.extend(self.here.frame(&bytes, self.now_ms));
             }
         }
     }
@@ -141,11 +141,11 @@ impl Run {
     /// Whether it was done; if not, the other process was killed and started again.
     fn ask(&mut self, what: &str) -> bool {
         match self.there.ask(what) {
-            Came::Done(said) => {
+            CommandResult::Done(said) => {
                 self.take(said);
                 true
             }
-            Came::Killed => {
+            CommandResult::Killed => {
                 self.start_again();
                 self.connect();
                 false
@@ -154,16 +154,16 @@ impl Run {
     }
 
     fn exchange(&mut self) {
-        while !self.under_way.is_empty() {
-            let bytes = self.under_way.remove(0);
-            self.ask(&format!("frame {}", Said::hex(&bytes)));
+        while !self.in_flight.is_empty() {
+            let bytes = self.in_flight.remove(0);
+            self.ask(&format!("frame {}", ChildLine::hex(&bytes)));
         }
     }
 
     fn script(&mut self) {
         for number in 0..QUESTIONS.max(CALLS) {
             if number < QUESTIONS {
-                self.under_way.extend(self.here.call(number, self.now_ms));
+                self.in_flight.extend(self.here.call(number, self.now_ms));
             }
             // The call may have happened before the kill, but the node deduplicates it.
             if number < CALLS && !self.ask(&format!("call {number}")) {
@@ -177,7 +177,7 @@ impl Run {
         for _ in 0..40 {
             self.exchange();
             self.now_ms += 100;
-            self.under_way.extend(self.here.timeout(self.now_ms));
+            self.in_flight.extend(self.here.timeout(self.now_ms));
             self.ask(&format!("time {}", self.now_ms));
         }
         self.exchange();
@@ -186,11 +186,11 @@ impl Run {
     /// Checks the final state of both sides.
     fn judge(mut self, dies_at: usize) -> bool {
         let report = match self.there.ask("report") {
-            Came::Done(said) => said,
-            Came::Killed => panic!("killed at the end"),
+            CommandResult::Done(said) => said,
+            CommandResult::Killed => panic!("killed at the end"),
         };
         let there = report.into_iter().find_map(|said| match said {
-            Said::Report(report) => Some(report),
+            ChildLine::Report(report) => Some(report),
             _ => None,
         });
         let (there, here) = (there.unwrap(), self.here.report());

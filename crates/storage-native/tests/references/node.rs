@@ -204,14 +204,14 @@ impl Node {
 }
 
 /// A line of the child process's output.
-pub(crate) enum Said {
+pub(crate) enum ChildLine {
     Frame(Vec<u8>),
     Report(String),
     Done,
     HereIDie,
 }
 
-impl Said {
+impl ChildLine {
     pub(crate) fn read(line: &str) -> Self {
         let (what, rest) = line.split_once(' ').unwrap_or((line, ""));
         match what {
@@ -233,7 +233,7 @@ impl Said {
             .collect()
     }
 
-    fn say(&self) {
+    fn print_line(&self) {
         match self {
             Self::Frame(bytes) => println!("> frame {}", Self::hex(bytes)),
             Self::Report(report) => println!("> report {report}"),
@@ -260,7 +260,7 @@ impl Points {
 
     fn reached(&self) {
         if self.reached.fetch_add(1, Ordering::SeqCst) + 1 == self.dies_at {
-            Said::HereIDie.say();
+            ChildLine::HereIDie.print_line();
             // This never returns, because the process is killed here.
             let mut rest = Vec::new();
             io::stdin().read_to_end(&mut rest).unwrap();
@@ -283,10 +283,10 @@ fn child() {
     let mut frames = node.connected(now_ms);
     loop {
         for frame in frames {
-            Said::Frame(frame).say();
+            ChildLine::Frame(frame).print_line();
             points.reached();
         }
-        Said::Done.say();
+        ChildLine::Done.print_line();
         let mut line = String::new();
         if io::stdin().lock().read_line(&mut line).unwrap() == 0 {
             return;
@@ -296,14 +296,14 @@ fn child() {
             .split_once(' ')
             .unwrap_or((line.trim_end(), ""));
         frames = match what {
-            "frame" => node.frame(&Said::bytes(rest), now_ms),
+            "frame" => node.frame(&ChildLine::bytes(rest), now_ms),
             "call" => node.call(rest.parse().unwrap(), now_ms),
             "time" => {
                 now_ms = rest.parse().unwrap();
                 node.timeout(now_ms)
             }
             _ => {
-                Said::Report(node.report()).say();
+                ChildLine::Report(node.report()).print_line();
                 Vec::new()
             }
         };

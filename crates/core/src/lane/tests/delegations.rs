@@ -11,7 +11,9 @@ use crate::identity::{
 };
 use crate::ids::{Class, Did, TxId};
 use crate::lane::bounds::*;
-use crate::lane::delegations::{Came, Held, Leaves, Shown, Statements};
+use crate::lane::delegations::{
+    DelegationCache, Leaves, ReceivedFrame, SentDelegations, Statements,
+};
 use crate::lane::per_lane::PerLane;
 use crate::lane::rules::Rules;
 use crate::lane::{Session, SessionConfig, SessionEvent};
@@ -85,7 +87,7 @@ pub(super) fn digest(number: u64) -> DelegationDigest {
 }
 
 /// Shortens a frame as if all earlier frames had been credited.
-fn shorten(shown: &mut Shown, frame: &[u8]) -> Option<Vec<u8>> {
+fn shorten(shown: &mut SentDelegations, frame: &[u8]) -> Option<Vec<u8>> {
     let leaves = Leaves {
         class: Class::Storage,
         number: 0,
@@ -95,12 +97,12 @@ fn shorten(shown: &mut Shown, frame: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// Expands a received frame.
-fn out(held: &mut Held, frame: Vec<u8>, now_ms: u64) -> Vec<u8> {
-    let came = held.write_out(Came::now(frame.into(), now_ms), now_ms);
+fn out(held: &mut DelegationCache, frame: Vec<u8>, now_ms: u64) -> Vec<u8> {
+    let came = held.write_out(ReceivedFrame::now(frame.into(), now_ms), now_ms);
     came.frame.into()
 }
 
-fn hear(shown: &mut Shown, statements: Statements) {
+fn hear(shown: &mut SentDelegations, statements: Statements) {
     for digest in statements.known {
         shown.known(digest, true);
     }
@@ -116,7 +118,10 @@ type Lane = VecDeque<(u64, Vec<u8>, Vec<u8>)>;
 /// references that missed.
 fn lease(seed: u64, rules: Rules) -> u64 {
     let mut rng = Seeded::new(seed);
-    let (mut shown, mut held) = (Shown::new(Rules::PROTOCOL), Held::new(rules));
+    let (mut shown, mut held) = (
+        SentDelegations::new(Rules::PROTOCOL),
+        DelegationCache::new(rules),
+    );
     let mut now_ms = 0;
     // A quick lane and a slow one.
     let mut lanes: [Lane; 2] = Default::default();
@@ -182,7 +187,7 @@ fn a_receiver_that_forgets_at_once_or_disclaims_nothing_is_caught() {
 
 #[test]
 fn law_a_receiver_that_does_not_hold_one_asks_for_it_and_is_shown_it_again() {
-    let mut shown = Shown::new(Rules::PROTOCOL);
+    let mut shown = SentDelegations::new(Rules::PROTOCOL);
     let whole = outline(&delegation(1), &delegation(2));
     assert_eq!(shorten(&mut shown, &whole), None, "shown first");
     shown.known(digest(1), true);
@@ -196,8 +201,8 @@ fn law_a_receiver_that_does_not_hold_one_asks_for_it_and_is_shown_it_again() {
     let short = shown.shorten(&whole, &leaves).unwrap();
     assert!(short.len() + 150 < whole.len());
 
-    let mut held = Held::new(Rules::PROTOCOL);
-    let came = held.write_out(Came::now(short.clone().into(), 0), 0);
+    let mut held = DelegationCache::new(Rules::PROTOCOL);
+    let came = held.write_out(ReceivedFrame::now(short.clone().into(), 0), 0);
     assert_eq!((&came.frame[..], came.misses), (&short[..], true));
     assert_eq!(held.missed, 2);
     assert_eq!(held.statements(0), None, "nobody else is told anything");
@@ -228,11 +233,11 @@ fn law_a_receiver_that_does_not_hold_one_asks_for_it_and_is_shown_it_again() {
 
 #[test]
 fn the_tables_are_bounded_and_a_full_one_disclaims_what_was_named_longest_ago() {
-    let mut held = Held::new(Rules::PROTOCOL);
-    let show = |held: &mut Held, number, now_ms| {
+    let mut held = DelegationCache::new(Rules::PROTOCOL);
+    let show = |held: &mut DelegationCache, number, now_ms| {
         out(held, outline(&delegation(number), &delegation(0)), now_ms);
     };
-    let said = |held: &mut Held, now_ms| -> Vec<Statements> {
+    let said = |held: &mut DelegationCache, now_ms| -> Vec<Statements> {
         std::iter::from_fn(|| held.statements(now_ms)).collect()
     };
     for number in 0..HELD_DELEGATIONS_MAX as u64 {
@@ -284,14 +289,14 @@ fn the_tables_are_bounded_and_a_full_one_disclaims_what_was_named_longest_ago() 
     assert_eq!(asked.concat().len(), STATEMENTS_OWED_MAX);
 
     // A sender shows the ones it used longest ago again.
-    let mut shown = Shown::new(Rules::PROTOCOL);
+    let mut shown = SentDelegations::new(Rules::PROTOCOL);
     for number in 0..=SHOWN_DELEGATIONS_MAX as u64 {
         let frame = outline(&delegation(number), &delegation(number));
         assert_eq!(shorten(&mut shown, &frame), None);
         shown.known(digest(number), true);
     }
     assert_eq!(shown.len(), SHOWN_DELEGATIONS_MAX);
-    let shows = |shown: &mut Shown, number| {
+    let shows = |shown: &mut SentDelegations, number| {
         let frame = outline(&delegation(number), &delegation(number));
         shorten(shown, &frame).is_none()
     };
@@ -323,7 +328,10 @@ fn law_a_shortened_frame_is_what_the_payload_says_and_comes_out_as_it_was() {
     for (origin, hop) in [(&origin, &origin), (&origin, &hop)] {
         let payload = payload(origin, hop, 1);
         let whole = payload.to_frame(|_| false);
-        let (mut shown, mut held) = (Shown::new(Rules::PROTOCOL), Held::new(Rules::PROTOCOL));
+        let (mut shown, mut held) = (
+            SentDelegations::new(Rules::PROTOCOL),
+            DelegationCache::new(Rules::PROTOCOL),
+        );
         assert_eq!(shorten(&mut shown, &whole), None);
         assert_eq!(out(&mut held, whole.clone(), 0), whole);
         hear(&mut shown, held.statements(0).unwrap());

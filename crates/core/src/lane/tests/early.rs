@@ -51,7 +51,7 @@ fn kept_full(seed: u64, rules: [Rules; 2]) -> Result<u64, Broken> {
 
 fn came(pair: &Pair) -> Result<(), Broken> {
     for side in 0..2 {
-        if !pair.all_came(side) {
+        if !pair.all_arrived(side) {
             return broken("no wait", pair.ends[side].session.status());
         }
     }
@@ -171,7 +171,7 @@ fn law_a_sender_waits_for_no_early_grant_that_finds_no_place() {
 #[test]
 fn a_sender_that_asks_not_whether_early_grants_find_a_place_waits() {
     let broken = Rules {
-        early_if_heard: false,
+        early_needs_room: false,
         ..Rules::PROTOCOL
     };
     let law = caught(|seed| crossed(seed, [broken; 2]).map(drop));

@@ -18,7 +18,7 @@ use crate::wire::bounds::{CONTROL_FRAME_MAX_BYTES, FRAME_MAX_BYTES};
 use crate::wire::frame::{CONTROL_MARKER, FrameError};
 
 /// A session whose peer is scripted by the test.
-struct Lone(Session);
+struct Scripted(Session);
 
 const HELLO: fn() -> Hello = || Hello {
     network: NETWORK,
@@ -26,7 +26,7 @@ const HELLO: fn() -> Hello = || Hello {
     quota: QuotaHint::default(),
 };
 
-impl Lone {
+impl Scripted {
     fn new(windows: Windows) -> Self {
         let config = SessionConfig {
             windows,
@@ -104,7 +104,7 @@ impl Lone {
 #[test]
 fn law_over_credit_closes_the_link() {
     for class in Class::ALL {
-        let mut lone = Lone::opened(Windows::default());
+        let mut lone = Scripted::opened(Windows::default());
         for _ in 0..LANE_WINDOW_FRAMES {
             lone.payload(class, 100);
         }
@@ -117,7 +117,7 @@ fn law_over_credit_closes_the_link() {
         assert_eq!((reason, frames), (Some(over.into()), 16));
     }
 
-    let mut lone = Lone::opened(Windows::default());
+    let mut lone = Scripted::opened(Windows::default());
     for _ in 0..4 {
         lone.payload(Class::Storage, FRAME_MAX_BYTES);
     }
@@ -127,7 +127,7 @@ fn law_over_credit_closes_the_link() {
         window_bytes: 256 * 1024,
     });
 
-    let mut lone = Lone::opened(Windows::sized(LINK_WINDOW_MIN_BYTES));
+    let mut lone = Scripted::opened(Windows::sized(LINK_WINDOW_MIN_BYTES));
     lone.payload(Class::Storage, FRAME_MAX_BYTES);
     lone.payload(Class::E2e, FRAME_MAX_BYTES);
     lone.payload(Class::Application, 13);
@@ -135,7 +135,7 @@ fn law_over_credit_closes_the_link() {
         window_bytes: 128 * 1024,
     });
 
-    let mut lone = Lone::opened(Windows::default());
+    let mut lone = Scripted::opened(Windows::default());
     for number in 1..=CONTROL_WINDOW_FRAMES {
         lone.numbered(number, 0, Numbered::Ping);
     }
@@ -146,7 +146,7 @@ fn law_over_credit_closes_the_link() {
 
 #[test]
 fn a_grant_reopens_exactly_what_was_taken() {
-    let mut lone = Lone::opened(Windows::default());
+    let mut lone = Scripted::opened(Windows::default());
     for _ in 0..LANE_WINDOW_FRAMES {
         lone.payload(Class::E2e, 100);
     }
@@ -167,11 +167,11 @@ fn a_grant_reopens_exactly_what_was_taken() {
 
 #[test]
 fn bytes_that_are_no_frame_close_the_link() {
-    let mut lone = Lone::opened(Windows::default());
+    let mut lone = Scripted::opened(Windows::default());
     lone.0.handle_message(Class::Storage, b"????".to_vec(), 0);
     lone.violates(FrameError::UnknownMarker.into());
 
-    let mut lone = Lone::opened(Windows::default());
+    let mut lone = Scripted::opened(Windows::default());
     lone.payload(Class::Storage, FRAME_MAX_BYTES + 1);
     let oversized = FrameError::Oversized {
         size_bytes: FRAME_MAX_BYTES + 1,
@@ -179,7 +179,7 @@ fn bytes_that_are_no_frame_close_the_link() {
     };
     lone.violates(oversized.into());
 
-    let mut lone = Lone::opened(Windows::default());
+    let mut lone = Scripted::opened(Windows::default());
     let mut large = CONTROL_MARKER.to_vec();
     large.resize(CONTROL_FRAME_MAX_BYTES + 1, 0);
     lone.0.handle_message(Class::Control, large, 0);
@@ -202,7 +202,7 @@ fn a_malformed_control_frame_closes_the_link() {
         |bytes| drop(bytes.splice(6..7, [0x18, 0x01])),
     ];
     for edit in edits {
-        let mut lone = Lone::opened(Windows::default());
+        let mut lone = Scripted::opened(Windows::default());
         let mut bytes = ping.clone();
         edit(&mut bytes);
         lone.0.handle_message(Class::Control, bytes, 0);
@@ -221,33 +221,33 @@ fn greetings_out_of_place_close_the_link() {
     let class = Class::Storage;
     let hello = |network| Hello { network, ..HELLO() };
 
-    let mut lone = Lone::new(Windows::default());
+    let mut lone = Scripted::new(Windows::default());
     lone.control(class, ControlFrame::HelloAck(class));
     lone.violates(Violation::Unasked(class));
 
-    let mut lone = Lone::new(Windows::default());
+    let mut lone = Scripted::new(Windows::default());
     lone.payload(class, 100);
     lone.violates(Violation::BeforeHello(class));
 
-    let mut lone = Lone::new(Windows::default());
+    let mut lone = Scripted::new(Windows::default());
     let (ours, theirs) = (NETWORK, NetworkId(8));
     lone.control(class, ControlFrame::Hello(class, hello(theirs)));
     lone.violates(Violation::WrongNetwork { ours, theirs });
 
-    let mut lone = Lone::new(Windows::default());
+    let mut lone = Scripted::new(Windows::default());
     lone.control(class, ControlFrame::Hello(Class::E2e, HELLO()));
     lone.violates(Violation::WrongChannel {
         belongs: Class::E2e,
         arrived: class,
     });
 
-    let mut lone = Lone::opened(Windows::default());
+    let mut lone = Scripted::opened(Windows::default());
     let windows = Windows::sized(LINK_WINDOW_MIN_BYTES);
     let changed = Hello { windows, ..HELLO() };
     lone.control(class, ControlFrame::Hello(class, changed));
     lone.violates(Violation::HelloChanged(class));
 
-    let mut lone = Lone::new(Windows::default());
+    let mut lone = Scripted::new(Windows::default());
     for _ in 0..HELLOS_TAKEN_MAX {
         lone.control(class, ControlFrame::Hello(class, HELLO()));
     }
@@ -260,11 +260,11 @@ fn greetings_out_of_place_close_the_link() {
 fn endings_out_of_place_close_the_link() {
     let class = Class::Application;
 
-    let mut lone = Lone::opened(Windows::default());
+    let mut lone = Scripted::opened(Windows::default());
     lone.control(class, ControlFrame::FinAck(class));
     lone.violates(Violation::Unasked(class));
 
-    let mut lone = Lone::opened(Windows::default());
+    let mut lone = Scripted::opened(Windows::default());
     lone.payload(class, 100);
     lone.control(class, ControlFrame::Fin(class, 1));
     lone.control(class, ControlFrame::Fin(class, 1));
@@ -272,7 +272,7 @@ fn endings_out_of_place_close_the_link() {
     lone.payload(class, 100);
     lone.violates(Violation::AfterFin(class));
 
-    let mut lone = Lone::opened(Windows::default());
+    let mut lone = Scripted::opened(Windows::default());
     lone.payload(class, 100);
     lone.control(class, ControlFrame::Fin(class, 2));
     lone.violates(Violation::FinCount {
@@ -294,7 +294,7 @@ fn numbers_and_grants_for_what_was_not_sent_close_the_link() {
         Numbered::Credit(credit)
     };
     let opened = || {
-        let mut lone = Lone::opened(Windows::default());
+        let mut lone = Scripted::opened(Windows::default());
         let frame = numbered_frame(Class::E2e, 0, 100);
         lone.0.send(Class::E2e, frame).unwrap();
         lone.flush();
@@ -335,7 +335,7 @@ fn numbers_and_grants_for_what_was_not_sent_close_the_link() {
 #[test]
 fn law_a_reader_of_nothing_is_held_to_the_windows_s16() {
     // the peer says HELLO, takes everything off its channels, and never answers again
-    let mut lone = Lone::opened(Windows::default());
+    let mut lone = Scripted::opened(Windows::default());
     for _ in 0..40 {
         for class in Class::ALL {
             let frame = || numbered_frame(class, 0, 13);
@@ -364,7 +364,7 @@ fn law_a_reader_of_nothing_is_held_to_the_windows_s16() {
 #[test]
 fn law_probes_pass_a_full_control_window_s15() {
     // The peer keeps sending, and never acknowledges a grant.
-    let mut lone = Lone::opened(Windows::default());
+    let mut lone = Scripted::opened(Windows::default());
     let mut frames = 0;
     while lone.0.status().unanswered_control < CONTROL_WINDOW_FRAMES - PROBE_RESERVE_FRAMES {
         lone.payload(Class::E2e, 100);
@@ -393,7 +393,7 @@ fn law_probes_pass_a_full_control_window_s15() {
 #[derive(Debug, Clone)]
 enum Step {
     Opened(Class),
-    Came(Class, Vec<u8>),
+    Received(Class, Vec<u8>),
     Accepted(Class),
     Taken(Class),
     Sent(Class, usize),
@@ -418,15 +418,15 @@ fn step() -> impl Strategy<Value = Step> {
     let class = || proptest::sample::select(Class::ALL.to_vec());
     let honest = class().prop_map(|class| {
         let hello = ControlFrame::Hello(class, HELLO());
-        Step::Came(class, hello.to_frame())
+        Step::Received(class, hello.to_frame())
     });
     let answer =
-        class().prop_map(|class| Step::Came(class, ControlFrame::HelloAck(class).to_frame()));
+        class().prop_map(|class| Step::Received(class, ControlFrame::HelloAck(class).to_frame()));
     prop_oneof![
         2 => class().prop_map(Step::Opened),
         2 => honest,
         2 => answer,
-        6 => (class(), message()).prop_map(|(class, message)| Step::Came(class, message)),
+        6 => (class(), message()).prop_map(|(class, message)| Step::Received(class, message)),
         2 => class().prop_map(Step::Accepted),
         4 => class().prop_map(Step::Taken),
         4 => (class(), 13..2_000_usize).prop_map(|(class, size)| Step::Sent(class, size)),
@@ -444,8 +444,8 @@ proptest! {
         steps in proptest::collection::vec(step(), 0..300),
     ) {
         let mut lone = match opened {
-            true => Lone::opened(Windows::default()),
-            false => Lone::new(Windows::default()),
+            true => Scripted::opened(Windows::default()),
+            false => Scripted::new(Windows::default()),
         };
         let mut now_ms = 0;
         let mut closed = 0;
@@ -453,7 +453,7 @@ proptest! {
             let session = &mut lone.0;
             match step {
                 Step::Opened(class) => session.handle_channel_open(class, now_ms),
-                Step::Came(class, message) => session.handle_message(class, message, now_ms),
+                Step::Received(class, message) => session.handle_message(class, message, now_ms),
                 Step::Accepted(class) => session.handle_accepted(class, now_ms),
                 Step::Taken(class) => session.taken(class, 1, now_ms),
                 Step::Sent(class, size) => {
@@ -488,7 +488,7 @@ proptest! {
     fn prop_a_peer_that_only_floods_is_held_to_the_windows(
         messages in proptest::collection::vec((0..4_u8, message()), 0..400),
     ) {
-        let mut lone = Lone::opened(Windows::default());
+        let mut lone = Scripted::opened(Windows::default());
         for (class, message) in messages {
             let class = Class::from_index(class).unwrap_or(Class::Control);
             lone.0.handle_message(class, message, 0);

@@ -1,7 +1,7 @@
 //! The invariants of a link between honest ends. Each is also shown to catch a session with one
 //! broken rule.
 
-use super::pair::{self, Broken, Net, Pair, Takes};
+use super::pair::{self, Broken, Net, Pair, ReadRate};
 use crate::Seeded;
 use crate::ids::Class;
 use crate::lane::bounds::{
@@ -82,8 +82,8 @@ fn traffic_over(seed: u64, rules: [Rules; 2], overtakes: bool) -> Result<(), Bro
     for end in &mut pair.ends {
         for class in Class::ALL {
             *end.takes.of_mut(class) = match rng.below(3) {
-                0 => Takes::Every(rng.below(30)),
-                _ => Takes::AtOnce,
+                0 => ReadRate::Every(rng.below(30)),
+                _ => ReadRate::AtOnce,
             };
         }
     }
@@ -122,10 +122,10 @@ fn traffic_over(seed: u64, rules: [Rules; 2], overtakes: bool) -> Result<(), Bro
 
 /// Checks that everything queued arrives while the receivers keep consuming.
 fn progress(pair: &mut Pair) -> Result<(), Broken> {
-    pair.run_until(600_000, |pair| pair.all_came(0) && pair.all_came(1))?;
+    pair.run_until(600_000, |pair| pair.all_arrived(0) && pair.all_arrived(1))?;
     pair.both_live()?;
     for side in 0..2 {
-        if !pair.all_came(side) {
+        if !pair.all_arrived(side) {
             return broken("progress", pair.ends[side].session.status());
         }
     }
@@ -249,7 +249,7 @@ fn law_small_frames_share_messages_and_none_waits_for_another() -> Result<(), Br
     let mut pair = Pair::opened(1, Net::default(), HONEST)?;
     fill(&mut pair, 0, Class::Application, 1, 100);
     pair.run_for(pair.net.latency_ms)?;
-    assert!(pair.all_came(0));
+    assert!(pair.all_arrived(0));
     assert_eq!(pair.ends[0].session.status().counters.batches_sent, 0);
     Ok(())
 }
@@ -385,7 +385,7 @@ fn law_a_link_at_rest_sends_only_probes() -> Result<(), Broken> {
         fill(&mut pair, 1, class, 50, 1_000);
     }
     pair.run_for(5_000)?;
-    assert!(pair.all_came(0) && pair.all_came(1));
+    assert!(pair.all_arrived(0) && pair.all_arrived(1));
     let before = pair.ends[0].session.status().counters;
     pair.run_for(600_000)?;
     pair.both_live()?;
@@ -408,7 +408,7 @@ fn isolation(stalled: &[Class], rules: [Rules; 2]) -> Result<(), Broken> {
     let mut pair = Pair::with_windows(3, Net::default(), rules, small);
     pair.run_until_open()?;
     for &class in stalled {
-        *pair.ends[1].takes.of_mut(class) = Takes::Never;
+        *pair.ends[1].takes.of_mut(class) = ReadRate::Never;
         fill(&mut pair, 0, class, 30, FRAME_MAX_BYTES);
     }
     pair.run_for(1_000)?;
@@ -429,7 +429,7 @@ fn isolation(stalled: &[Class], rules: [Rules; 2]) -> Result<(), Broken> {
     for &class in stalled {
         let held = *pair.ends[1].held.of(class);
         assert!(held > 0 && held <= usize::from(LANE_WINDOW_FRAMES));
-        *pair.ends[1].takes.of_mut(class) = Takes::AtOnce;
+        *pair.ends[1].takes.of_mut(class) = ReadRate::AtOnce;
     }
     progress(&mut pair)
 }
@@ -468,7 +468,7 @@ fn a_link_window_that_waits_for_handlers_lets_one_hold_all() {
 fn saturated(rules: [Rules; 2]) -> Result<(), Broken> {
     let mut pair = Pair::opened(5, Net::default(), rules)?;
     for side in 0..2 {
-        pair.ends[side].takes = PerLane([Takes::Never; 4]);
+        pair.ends[side].takes = PerLane([ReadRate::Never; 4]);
         for class in Class::ALL {
             fill(&mut pair, side, class, QUEUED_MAX, 1_000);
         }
@@ -484,7 +484,7 @@ fn saturated(rules: [Rules; 2]) -> Result<(), Broken> {
         if counters.probes_answered < 600_000 / (PROBE_IDLE_MS + 100) - 1 {
             return broken("probes", counters);
         }
-        end.takes = PerLane([Takes::AtOnce; 4]);
+        end.takes = PerLane([ReadRate::AtOnce; 4]);
     }
     progress(&mut pair)
 }
@@ -681,7 +681,7 @@ fn close_with_full_queues(seed: u64, closers: &[usize], rules: [Rules; 2]) -> Re
     closers.iter().for_each(|&side| pair.close(side));
     pair.run_for(10_000)?;
     for side in 0..2 {
-        if !pair.all_came(side) {
+        if !pair.all_arrived(side) {
             return broken("delivered before close", closed(&pair, 1 - side));
         }
         let clean = match closers.contains(&side) {
@@ -715,7 +715,7 @@ fn closing_without_a_fin_loses_what_is_queued() {
 #[test]
 fn closing_ends_at_its_deadline_when_a_handler_takes_nothing_s16() -> Result<(), Broken> {
     let mut pair = Pair::opened(5, Net::default(), HONEST)?;
-    *pair.ends[1].takes.of_mut(Class::E2e) = Takes::Never;
+    *pair.ends[1].takes.of_mut(Class::E2e) = ReadRate::Never;
     // More than the lane's window holds.
     let queued = fill(&mut pair, 0, Class::E2e, 50, BATCH_MAX_BYTES) as u64;
     pair.run_for(1_000)?;

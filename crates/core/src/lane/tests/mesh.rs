@@ -1,6 +1,6 @@
 //! A node with several links on one virtual clock, which forwards while it handles messages.
 
-use super::pair::{Broken, Net, Pair, Takes, broken};
+use super::pair::{Broken, Net, Pair, ReadRate, broken};
 use crate::ids::Class;
 use crate::lane::SendError;
 use crate::lane::rules::Rules;
@@ -33,7 +33,7 @@ impl Mesh {
 
     /// Forwards each frame from the first link over one of the others, and marks it consumed
     /// whether or not that link had room.
-    fn pass_on(&mut self) -> bool {
+    fn forward_all(&mut self) -> bool {
         let mut moved = false;
         while self.links[0].take_one(HUB, LANE) {
             let others = self.links.len() as u64 - 1;
@@ -56,7 +56,7 @@ impl Mesh {
                 link.settle()?;
                 link.both_live()?;
             }
-            if self.pass_on() {
+            if self.forward_all() {
                 continue;
             }
             let next_ms = self.links.iter().filter_map(Pair::next_ms).min();
@@ -79,9 +79,9 @@ impl Mesh {
 fn law_a_send_while_handling_never_waits_on_another_peer() -> Result<(), Broken> {
     let frames = 3_000;
     let mut mesh = Mesh::opened(4)?;
-    *mesh.links[0].ends[HUB].takes.of_mut(LANE) = Takes::Never;
+    *mesh.links[0].ends[HUB].takes.of_mut(LANE) = ReadRate::Never;
     // one peer's handler never returns; to another nothing arrives for ten seconds
-    *mesh.links[2].ends[PEER].takes.of_mut(LANE) = Takes::Never;
+    *mesh.links[2].ends[PEER].takes.of_mut(LANE) = ReadRate::Never;
     let stalled_until_ms = mesh.links[3].now_ms + 10_000;
     mesh.links[3].stall(HUB, LANE, stalled_until_ms);
 
@@ -99,14 +99,14 @@ fn law_a_send_while_handling_never_waits_on_another_peer() -> Result<(), Broken>
         "before the stall ended"
     );
     assert!(
-        mesh.links[1].all_came(HUB),
+        mesh.links[1].all_arrived(HUB),
         "nothing waits for the other peers"
     );
     assert_eq!(mesh.refused[1], 0);
     assert!(mesh.refused[2] > 0, "a full lane is the sender's to know");
 
-    *mesh.links[2].ends[PEER].takes.of_mut(LANE) = Takes::AtOnce;
+    *mesh.links[2].ends[PEER].takes.of_mut(LANE) = ReadRate::AtOnce;
     mesh.run_for(20_000)?;
-    assert!(mesh.links.iter().skip(1).all(|link| link.all_came(HUB)));
+    assert!(mesh.links.iter().skip(1).all(|link| link.all_arrived(HUB)));
     Ok(())
 }

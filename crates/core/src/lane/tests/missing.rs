@@ -93,7 +93,7 @@ impl Slow {
         }
     }
 
-    fn came_on(&self, class: Class) -> Vec<Vec<u8>> {
+    fn received_on(&self, class: Class) -> Vec<Vec<u8>> {
         let came = self.came.iter().filter(|(of, _)| *of == class);
         came.map(|(_, frame)| frame.clone()).collect()
     }
@@ -125,14 +125,17 @@ fn late(rules: Rules) -> (Vec<Vec<u8>>, Slow) {
     slow.arrives();
     // The other lanes continue even before MISSING is sent.
     slow.take(slow.now_ms);
-    assert!(slow.came_on(Class::Storage).is_empty(), "its lane waits");
+    assert!(
+        slow.received_on(Class::Storage).is_empty(),
+        "its lane waits"
+    );
     slow.ends[0].send(Class::E2e, frame(2)).unwrap();
     slow.settle();
-    assert_eq!(slow.came_on(Class::E2e), [frame(2)]);
+    assert_eq!(slow.received_on(Class::E2e), [frame(2)]);
     slow.sends(Class::Storage, frame(3));
     slow.arrives();
     slow.settle();
-    (slow.came_on(Class::Storage), slow)
+    (slow.received_on(Class::Storage), slow)
 }
 
 #[test]
@@ -172,7 +175,7 @@ fn law_a_link_that_closes_while_a_frame_misses_loses_nothing() {
     slow.arrives();
     slow.slow = false;
     slow.settle();
-    assert_eq!(slow.came_on(Class::Storage), [frame(1), frame(1)]);
+    assert_eq!(slow.received_on(Class::Storage), [frame(1), frame(1)]);
     slow.now_ms += LINGER_MS;
     for end in &mut slow.ends {
         end.handle_timeout(slow.now_ms);
@@ -196,7 +199,7 @@ fn law_a_frame_that_misses_for_good_goes_on_as_it_is_after_its_time() {
     slow.now_ms += MISSED_WAITS_MS;
     slow.ends[1].handle_timeout(slow.now_ms);
     slow.settle();
-    let came = slow.came_on(Class::Storage);
+    let came = slow.received_on(Class::Storage);
     assert_eq!(came.len(), 3);
     assert!(came[0].len() < frame(1).len(), "as it came: to be refused");
     assert_eq!(came[2], frame(3), "what is behind it goes on");
@@ -213,6 +216,6 @@ fn what_waits_for_a_delegation_is_told_before_its_link_ends() {
     assert!(came.is_empty());
     slow.ends[1].handle_transport_closed("lost".to_owned(), slow.now_ms);
     slow.take(slow.now_ms);
-    assert_eq!(slow.came_on(Class::Storage).len(), 3);
+    assert_eq!(slow.received_on(Class::Storage).len(), 3);
     assert!(slow.closed.is_some());
 }

@@ -53,7 +53,7 @@ struct Pipe {
 
 /// How fast an application consumes a lane.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Takes {
+pub(super) enum ReadRate {
     AtOnce,
     Every(u64),
     Never,
@@ -66,7 +66,7 @@ pub(super) struct End {
     /// When each channel is dialled on this side.
     dials_ms: PerLane<u64>,
     dialled: PerLane<bool>,
-    pub(super) takes: PerLane<Takes>,
+    pub(super) takes: PerLane<ReadRate>,
     takes_next_ms: PerLane<u64>,
     /// Frames delivered to the application and not yet consumed.
     pub(super) held: PerLane<usize>,
@@ -151,7 +151,7 @@ impl Pair {
                 session: Session::new(config, 0),
                 dials_ms: PerLane([(); 4].map(|()| rng.below(net.dials_ms + 1))),
                 dialled: PerLane::default(),
-                takes: PerLane([Takes::AtOnce; 4]),
+                takes: PerLane([ReadRate::AtOnce; 4]),
                 takes_next_ms: PerLane::default(),
                 held: PerLane::default(),
                 queued: PerLane::default(),
@@ -269,7 +269,7 @@ impl Pair {
     }
 
     /// Whether everything that `from` queued has arrived.
-    pub(super) fn all_came(&self, from: usize) -> bool {
+    pub(super) fn all_arrived(&self, from: usize) -> bool {
         self.ends[from].queued == self.ends[1 - from].came
     }
 
@@ -432,7 +432,7 @@ impl Pair {
         let mut moved = false;
         for class in Class::ALL {
             while *end.held.of(class) > 0
-                && *end.takes.of(class) != Takes::Never
+                && *end.takes.of(class) != ReadRate::Never
                 && *end.takes_next_ms.of(class) <= self.now_ms
             {
                 *end.held.of_mut(class) -= 1;
@@ -473,12 +473,12 @@ impl Pair {
             }
         }
         if moved {
-            self.note_under_way(side);
+            self.note_in_flight(side);
         }
         moved
     }
 
-    fn note_under_way(&mut self, side: usize) {
+    fn note_in_flight(&mut self, side: usize) {
         let pipes = self.pipes[side].iter();
         let messages = pipes.flat_map(|pipe| pipe.offered.iter().chain(bytes(&pipe.under_way)));
         let (mut count, mut payload) = (0, 0);
@@ -553,7 +553,7 @@ impl Pair {
                 if !end.dialled.of(class) {
                     soonest(*end.dials_ms.of(class));
                 }
-                if *end.held.of(class) > 0 && *end.takes.of(class) != Takes::Never {
+                if *end.held.of(class) > 0 && *end.takes.of(class) != ReadRate::Never {
                     soonest(*end.takes_next_ms.of(class));
                 }
                 let pipe = self.pipes[side].of(class);
@@ -569,8 +569,8 @@ impl Pair {
 impl End {
     fn pause_ms(&self, class: Class) -> u64 {
         match self.takes.of(class) {
-            Takes::Every(pause_ms) => *pause_ms,
-            Takes::AtOnce | Takes::Never => 0,
+            ReadRate::Every(pause_ms) => *pause_ms,
+            ReadRate::AtOnce | ReadRate::Never => 0,
         }
     }
 }

@@ -42,7 +42,7 @@ fn law_a_link_lives_while_its_backlog_moves() -> Result<(), Broken> {
     let mut pair = behind_a_backlog()?;
     run_with_progress(&mut pair, BACKLOG_MS)?;
     pair.run_for(2 * GONE_MS)?;
-    assert!(pair.all_came(0));
+    assert!(pair.all_arrived(0));
     pair.both_live()
 }
 

@@ -30,7 +30,7 @@ pub const SIGN_WITHIN_MS: u64 = 60_000;
 
 /// The result for a transaction that is not refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Judged {
+pub(super) enum Decision {
     /// It enters a window.
     Admit { verdict: Verdict, local: bool },
     /// It is mail, and is in custody.
@@ -44,7 +44,7 @@ impl State {
         item: &impl Candidate,
         introducer: Introducer,
         now: Now,
-    ) -> Result<Judged, Refusal> {
+    ) -> Result<Decision, Refusal> {
         if let Some(slot) = self.link_local(item, introducer) {
             return self.judge_link_local(item, slot, now);
         }
@@ -76,7 +76,7 @@ impl State {
         };
         // A duplicate of a mail in custody is recognised however far the window has moved.
         if in_custody(receiver.record.custody_entry(sequence), item) {
-            return Ok(Judged::Hold(Verdict::Replay));
+            return Ok(Decision::Hold(Verdict::Replay));
         }
         let verdict = receiver.record.classify(sequence, digest, mail);
         refuse_verdict(verdict, item)?;
@@ -96,7 +96,7 @@ impl State {
                 if matches!(verdict, Verdict::Advance { .. })
                     && matches!(introducer, Introducer::Slot(_))
                 {
-                    self.witness.hear(item.issued_ms(), now);
+                    self.witness.observe_proof(item.issued_ms(), now);
                 }
                 Ok(judged(mail, verdict))
             }
@@ -111,18 +111,18 @@ impl State {
         item: &impl Candidate,
         introducer: Introducer,
         now: Now,
-    ) -> Result<Judged, Refusal> {
+    ) -> Result<Decision, Refusal> {
         let Some(slot) = self.origins_slot(item, introducer) else {
             return self.judge(item, introducer, now);
         };
         let judged = self.judge_link_local(item, slot, now)?;
         // An idle node receives only polls, and needs a confirmed clock to retire streams.
-        if let Judged::Admit {
+        if let Decision::Admit {
             verdict: Verdict::Advance { .. },
             ..
         } = judged
         {
-            self.witness.hear(item.issued_ms(), now);
+            self.witness.observe_proof(item.issued_ms(), now);
         }
         Ok(judged)
     }
@@ -310,7 +310,7 @@ impl State {
         item: &impl Candidate,
         slot: Slot,
         now: Now,
-    ) -> Result<Judged, Refusal> {
+    ) -> Result<Decision, Refusal> {
         let (stream, sequence, digest) = (item.stream(), item.sequence(), item.digest());
         let mut window = self.volatile.window(slot, &stream).cloned();
         if window.is_none() && self.volatile.streams(slot) >= VOLATILE_STREAMS {
@@ -323,7 +323,7 @@ impl State {
             self.set_window(slot, stream, window, used);
         }
         let local = true;
-        Ok(Judged::Admit { verdict, local })
+        Ok(Decision::Admit { verdict, local })
     }
 
     fn charge(
@@ -347,12 +347,12 @@ impl State {
     }
 }
 
-fn judged(mail: bool, verdict: Verdict) -> Judged {
+fn judged(mail: bool, verdict: Verdict) -> Decision {
     if mail {
-        Judged::Hold(verdict)
+        Decision::Hold(verdict)
     } else {
         let local = false;
-        Judged::Admit { verdict, local }
+        Decision::Admit { verdict, local }
     }
 }
 

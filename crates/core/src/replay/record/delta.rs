@@ -143,7 +143,7 @@ impl ReceiverRecord {
                 spent_ms,
                 custody,
             } => {
-                let place = self.custody_place(sequence);
+                let place = self.custody_index(sequence);
                 let custody = match (custody, place) {
                     (false, _) => None,
                     (true, Err(place)) if self.custody.len() < CUSTODY_CAPACITY => Some(place),
@@ -169,7 +169,7 @@ impl ReceiverRecord {
                 }
             }
             Op::LeaveCustody { sequence } => {
-                let place = self.custody_place(sequence).map_err(|_| op.misfit())?;
+                let place = self.custody_index(sequence).map_err(|_| op.misfit())?;
                 self.custody.remove(place);
             }
             Op::Lease { .. } | Op::RaiseFloor { .. } => return Err(op.misfit()),
@@ -179,11 +179,11 @@ impl ReceiverRecord {
 
     /// The mail in custody under this sequence.
     pub(in crate::replay) fn custody_entry(&self, sequence: u64) -> Option<&CustodyEntry> {
-        let place = self.custody_place(sequence).ok()?;
+        let place = self.custody_index(sequence).ok()?;
         self.custody.get(place)
     }
 
-    fn custody_place(&self, sequence: u64) -> Result<usize, usize> {
+    fn custody_index(&self, sequence: u64) -> Result<usize, usize> {
         self.custody
             .binary_search_by_key(&sequence, |entry| entry.sequence)
     }

@@ -25,7 +25,7 @@ pub fn item(seq: u64) -> Item {
 
 /// The traffic observed during an exchange.
 #[derive(Debug, Default)]
-pub struct Seen {
+pub struct Traffic {
     pub client: Vec<Vec<u8>>,
     pub relay: Vec<Vec<u8>>,
     pub pushed: Vec<Item>,
@@ -34,7 +34,7 @@ pub struct Seen {
     pub largest: usize,
 }
 
-pub fn run(client: &mut ItemSet, relay: &mut Relay, limits: Limits) -> (Report, Seen) {
+pub fn run(client: &mut ItemSet, relay: &mut Relay, limits: Limits) -> (Report, Traffic) {
     run_between(client, relay, limits, limits)
 }
 
@@ -43,8 +43,8 @@ pub fn run_between(
     relay: &mut Relay,
     limits: Limits,
     relay_limits: Limits,
-) -> (Report, Seen) {
-    let mut seen = Seen::default();
+) -> (Report, Traffic) {
+    let mut seen = Traffic::default();
     let patience = Patience::default();
     let report = reconcile(
         client,

@@ -9,10 +9,10 @@ use std::collections::BTreeSet;
 use overlane_core::Did;
 use overlane_recon::{End, Item, ItemSet, Refused, Report};
 
-use crate::log::book::Book;
 use crate::log::bounds::{OVERFLOW_ITEMS_MAX, OVERFLOW_RETRY_MS, OVERFLOWS_MAX};
 use crate::log::id::{EnvelopeId, LogId, shared_place};
 use crate::log::logs::{Closing, Logs};
+use crate::log::meta::LogMeta;
 use crate::log::rules::Rules;
 use crate::log::store::LogStore;
 
@@ -45,7 +45,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         set: &mut ItemSet,
         now_ms: u64,
     ) -> Closing<Overflow, S> {
-        let state_here = state_of(self.book(&key.0)?);
+        let state_here = state_of(self.meta(&key.0)?);
         self.overflows
             .retain(|_, it| now_ms.abs_diff(it.since_ms) < OVERFLOW_RETRY_MS);
         let mut overflow = self.overflows.remove(&key).unwrap_or(Overflow {
@@ -106,8 +106,8 @@ fn item(id: &EnvelopeId) -> Item {
 }
 
 /// Changes with every arrival and every removal.
-fn state_of(book: &Book) -> (u64, u64) {
-    (book.next_seq, book.whole.entries)
+fn state_of(meta: &LogMeta) -> (u64, u64) {
+    (meta.next_seq, meta.whole.entries)
 }
 
 /// A hash of the peer's ids after a settled reconciliation.

@@ -2,9 +2,9 @@
 //! every step, and diagnostics such as `doctor` may run it too.
 
 use super::Tables;
-use super::link::{LinkTable, Pending, Way};
+use super::link::{Direction, LinkTable, Pending};
 use super::local::{Decider, Object, Owner, Promise, State};
-use super::names::{By, Id, LinkId, Local, LocalObject, LocalPromise};
+use super::names::{Allocator, Id, LinkId, Local, LocalObject, LocalPromise};
 use crate::refs::wire::{Hardness, Kind};
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ pub struct Inconsistency {
 }
 
 /// The recounted references to each row: from links, from outcomes, and pins.
-type Found = BTreeMap<Local, (u32, u32, u32)>;
+type Recount = BTreeMap<Local, (u32, u32, u32)>;
 
 impl Tables {
     /// Recounts all references and checks the tables' invariants.
@@ -57,11 +57,11 @@ impl Tables {
         Ok(())
     }
 
-    fn find_refs(&self) -> Found {
-        let mut found = Found::new();
+    fn find_refs(&self) -> Recount {
+        let mut found = Recount::new();
         for table in self.links.values() {
             for (_, entry) in table.entries.iter() {
-                if entry.way != Way::Import {
+                if entry.direction != Direction::Import {
                     found.entry(entry.local()).or_default().0 += 1;
                 }
             }
@@ -88,7 +88,7 @@ impl Tables {
         &self,
         name: LocalObject,
         row: &Object,
-        found: &Found,
+        found: &Recount,
     ) -> Result<(), Inconsistency> {
         let local = name.into();
         let refs = row.refs;
@@ -126,7 +126,7 @@ impl Tables {
         &self,
         name: LocalPromise,
         row: &Promise,
-        found: &Found,
+        found: &Recount,
     ) -> Result<(), Inconsistency> {
         let local = name.into();
         let refs = row.refs;
@@ -161,7 +161,7 @@ impl Tables {
         for (&id, entry) in table.entries.iter() {
             let there = match entry.local() {
                 Local::Object(object) => self.objects.get(&object).is_some_and(|row| {
-                    (entry.way == Way::Import) == (row.owner == Owner::Link(link))
+                    (entry.direction == Direction::Import) == (row.owner == Owner::Link(link))
                 }),
                 Local::Promise(promise) => self.promises.contains(&promise),
             };
@@ -205,23 +205,24 @@ impl LinkTable {
                 && self.pending.len() <= self.limits.pending_rows(),
             || format!("link {link}: {} frames, {head:?}", self.outbox.len()),
         )?;
-        let count = |way, by| {
+        let count = |direction, by| {
             let these = self.entries.iter();
             let these = these.filter(|(id, entry)| {
-                entry.way == way
-                    && (way != Way::Promise || id.by() == by)
-                    && (by == By::Us || !entry.retiring)
+                entry.direction == direction
+                    && (direction != Direction::Promise || id.by() == by)
+                    && (by == Allocator::Us || !entry.retiring)
             });
             these.count() as u32
         };
         let buried = self.tombstones.iter();
-        let buried = buried.filter(|(id, _)| id.kind() == Kind::Promise && id.by() == By::Us);
-        let ours = count(Way::Promise, By::Us) + buried.count() as u32;
-        let theirs = count(Way::Promise, By::Peer);
+        let buried =
+            buried.filter(|(id, _)| id.kind() == Kind::Promise && id.by() == Allocator::Us);
+        let ours = count(Direction::Promise, Allocator::Us) + buried.count() as u32;
+        let theirs = count(Direction::Promise, Allocator::Peer);
         require(
             "I15 the counts of a link are exact",
-            head.exports == count(Way::Export, By::Us)
-                && head.imports == count(Way::Import, By::Us)
+            head.exports == count(Direction::Export, Allocator::Us)
+                && head.imports == count(Direction::Import, Allocator::Us)
                 && head.our_promises == ours
                 && head.peer_promises == theirs,
             || format!("link {link}: {head:?}"),
@@ -240,10 +241,10 @@ impl LinkTable {
     fn audit_ids(&self, link: LinkId) -> Result<(), Inconsistency> {
         let head = self.head.get();
         let given = |id: &Id| match (id.by(), id.kind()) {
-            (By::Us, Kind::Object) => id.number() < head.next_object,
-            (By::Us, Kind::Promise) => id.number() < head.next_promise,
-            (By::Peer, Kind::Object) => id.number() <= head.high_object,
-            (By::Peer, Kind::Promise) => id.number() <= head.high_promise,
+            (Allocator::Us, Kind::Object) => id.number() < head.next_object,
+            (Allocator::Us, Kind::Promise) => id.number() < head.next_promise,
+            (Allocator::Peer, Kind::Object) => id.number() <= head.high_object,
+            (Allocator::Peer, Kind::Promise) => id.number() <= head.high_promise,
         };
         let known = self.entries.iter().map(|(id, _)| id);
         let all = known.chain(self.tombstones.iter().map(|(id, _)| id));

@@ -1,9 +1,9 @@
 //! The canonical CBOR encoding of stored rows.
 
 use super::Next;
-use super::link::{Due, Entry, Head, Pending, Sent, Tombstone, Way};
-use super::local::{Decider, Object, Owner, Promise, Queued, Refs, Source, State, TakenBack};
-use super::names::{By, Id, LinkId, Local, LocalObject, LocalPromise, Packed};
+use super::link::{Direction, Due, Entry, Head, Pending, Sent, Tombstone};
+use super::local::{Decider, Object, Owner, Promise, Queued, Refs, RevocationState, Source, State};
+use super::names::{Allocator, Id, LinkId, Local, LocalObject, LocalPromise, Packed};
 use crate::refs::wire::{FRAME_MAX_BYTES, Hardness, Reason, Seq, Side, WireId};
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 use std::sync::Arc;
@@ -50,7 +50,7 @@ structures! {
     Next { object, promise }
     Refs { app, links, data, pins }
     Entry {
-        local, way, last_mentioned, last_targeted, passed, retiring, revoked, needs_error,
+        local, direction, last_mentioned, last_targeted, passed, retiring, revoked, needs_error,
     }
     Head {
         sent, recv, unacked_in, acked_by_frames, peer_acked, next_object, next_promise, high_object,
@@ -61,7 +61,7 @@ structures! {
     Queued { from, body, result }
 }
 
-impl Encode for Way {
+impl Encode for Direction {
     fn encode(&self, writer: &mut Writer) {
         writer.uint(match self {
             Self::Export => 0,
@@ -71,7 +71,7 @@ impl Encode for Way {
     }
 }
 
-impl<'a> Decode<'a> for Way {
+impl<'a> Decode<'a> for Direction {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
         let at = reader.at();
         match reader.u8()? {
@@ -127,8 +127,8 @@ impl<'a> Decode<'a> for Id {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
         let WireId { kind, side, number } = reader.value()?;
         let by = match side {
-            Side::Sender => By::Us,
-            Side::Receiver => By::Peer,
+            Side::Sender => Allocator::Us,
+            Side::Receiver => Allocator::Peer,
         };
         Ok(Self::new(kind, by, number))
     }
@@ -248,8 +248,8 @@ impl<'a> Decode<'a> for Object {
         let revoked = revoked(reader)?;
         let error = reader.value::<Option<Shared>>()?.map(|error| error.0);
         let error_needed = reader.value()?;
-        let taken_back = match revoked {
-            Some((hardness, reason)) => Some(TakenBack {
+        let revocation_state = match revoked {
+            Some((hardness, reason)) => Some(RevocationState {
                 hardness,
                 reason,
                 error,
@@ -258,7 +258,7 @@ impl<'a> Decode<'a> for Object {
             None if error.is_none() && error_needed == 0 => None,
             None => return Err(Reader::invalid(at, "error of what was not revoked")),
         };
-        Ok(Self::kept(owner, refs, taken_back))
+        Ok(Self::kept(owner, refs, revocation_state))
     }
 }
 

@@ -5,10 +5,10 @@
 //! the current frame, it is rolled back and rebuilt for the next, so that the frame numbers it
 //! records are correct.
 
-use super::link::{Entry, Pending, Way};
+use super::link::{Direction, Entry, Pending};
 use super::local::{Decider, Promise, Queued, State};
 use super::mutant::Mutant;
-use super::names::{By, Id, LinkId, Local, LocalObject, LocalPromise};
+use super::names::{Allocator, Id, LinkId, Local, LocalObject, LocalPromise};
 use super::tx::Tx;
 use crate::refs::error::SendError;
 use crate::refs::wire::{
@@ -267,7 +267,7 @@ impl Tx<'_> {
             .ok_or(SendError::NoLink(group.link))?;
         if let Some(&id) = link.by_local.get(&object.into()) {
             link.entries.update(&id, |entry| {
-                if entry.way == Way::Export && bump {
+                if entry.direction == Direction::Export && bump {
                     entry.last_mentioned = seq;
                 }
             });
@@ -285,7 +285,7 @@ impl Tx<'_> {
         let reuse = self.is(Mutant::ReuseIds);
         let silent = self.is(Mutant::SilentIntroduction);
         let row = self.object(object).ok_or(SendError::NotHeld)?;
-        let taken_back = row.revoked().filter(|_| !silent);
+        let revocation_state = row.revoked().filter(|_| !silent);
         let error = row.error().cloned();
         let seq = group.seq;
         let link = self
@@ -294,7 +294,7 @@ impl Tx<'_> {
         if link.head.get().exports >= link.limits.exports {
             return Err(SendError::TableFull(group.link));
         }
-        let name = |number| Id::new(Kind::Object, By::Us, number);
+        let name = |number| Id::new(Kind::Object, Allocator::Us, number);
         let next = link.head.get().next_object;
         let number = if reuse {
             let free = |&number: &u64| !link.entries.contains(&name(number));
@@ -304,8 +304,8 @@ impl Tx<'_> {
         };
         link.head.change().next_object = next.max(number + 1);
         let id = name(number);
-        let mut entry = Entry::new(object.into(), Way::Export, seq);
-        if let Some((hardness, reason)) = taken_back {
+        let mut entry = Entry::new(object.into(), Direction::Export, seq);
+        if let Some((hardness, reason)) = revocation_state {
             entry.revoked = Some(hardness);
             entry.needs_error = true;
             link.wait(seq, Pending::Revoked(id, hardness));
@@ -319,7 +319,7 @@ impl Tx<'_> {
         link.enter(id, entry);
         self.tables.objects.update(&object, |row| {
             row.refs.links += 1;
-            if taken_back.is_some() {
+            if revocation_state.is_some() {
                 row.error_is_needed();
             }
         });
@@ -340,7 +340,7 @@ impl Tx<'_> {
             }
             return Ok(id);
         }
-        let entry = Entry::new(promise.into(), Way::Promise, seq);
+        let entry = Entry::new(promise.into(), Direction::Promise, seq);
         self.introduce_promise(group, promise, entry)
     }
 
@@ -356,7 +356,7 @@ impl Tx<'_> {
         }
         let entry = Entry {
             retiring: true,
-            ..Entry::new(promise.into(), Way::Promise, group.seq)
+            ..Entry::new(promise.into(), Direction::Promise, group.seq)
         };
         let id = self.introduce_promise(group, promise, entry)?;
         let seq = group.seq;
@@ -383,7 +383,7 @@ impl Tx<'_> {
         let head = link.head.change();
         let number = head.next_promise;
         head.next_promise += 1;
-        let id = Id::new(Kind::Promise, By::Us, number);
+        let id = Id::new(Kind::Promise, Allocator::Us, number);
         link.enter(id, entry);
         self.tables
             .promises

@@ -11,9 +11,9 @@
 //!   peer reports them missing.
 
 use super::Tables;
-use super::link::{Entry, LinkTable, Way};
+use super::link::{Direction, Entry, LinkTable};
 use super::local::{Decider, Object, Owner};
-use super::names::{By, Id, LinkId, Local, LocalObject};
+use super::names::{Allocator, Id, LinkId, Local, LocalObject};
 use super::step::{Event, Step, Transmit};
 use super::tx::{Tx, Work};
 use crate::refs::error::{LinkError, SendError};
@@ -65,8 +65,14 @@ impl Tables {
             tx.tables.objects.update(&door, |row| row.refs.links += 1);
             if let Some(table) = tx.link_mut(link) {
                 let id = |by| Id::new(Kind::Object, by, DOOR);
-                table.enter(id(By::Us), Entry::new(door.into(), Way::Export, Seq(0)));
-                table.enter(id(By::Peer), Entry::new(theirs.into(), Way::Import, Seq(0)));
+                table.enter(
+                    id(Allocator::Us),
+                    Entry::new(door.into(), Direction::Export, Seq(0)),
+                );
+                table.enter(
+                    id(Allocator::Peer),
+                    Entry::new(theirs.into(), Direction::Import, Seq(0)),
+                );
             }
             Ok::<_, Infallible>(theirs)
         });
@@ -89,7 +95,7 @@ impl Tables {
                 head.ack_due_ms = head.ack_due_ms.map(within(limits.ack_delay_ms));
                 head.probe_due_ms = head.probe_due_ms.map(within(limits.probe_ms));
                 (head.asked_ms, head.resent_ms) = (None, None);
-                tx.say_resume(link);
+                tx.send_resume(link);
             }
         })
     }
@@ -114,7 +120,7 @@ impl Tables {
         let mut step = self.infallible(now_ms, |tx| {
             let links: Vec<_> = tx.tables.links.keys().copied().collect();
             for link in links {
-                tx.say_what_is_due(link);
+                tx.send_due(link);
             }
         });
         let late: Vec<_> = self
@@ -178,7 +184,7 @@ impl LinkTable {
 }
 
 impl Tx<'_> {
-    pub(super) fn say_resume(&mut self, link: LinkId) {
+    pub(super) fn send_resume(&mut self, link: LinkId) {
         let Some(table) = self.link(link) else {
             return;
         };
@@ -200,7 +206,7 @@ impl Tx<'_> {
         });
     }
 
-    fn say_what_is_due(&mut self, link: LinkId) {
+    fn send_due(&mut self, link: LinkId) {
         let now_ms = self.now_ms;
         let Some(table) = self.link_mut(link) else {
             return;
@@ -226,7 +232,7 @@ impl Tx<'_> {
             let next_ms = now_ms.saturating_add(table.limits.probe_ms);
             table.head.change().probe_due_ms = waits.then_some(next_ms);
             if waits {
-                self.say_resume(link);
+                self.send_resume(link);
             }
         }
     }
@@ -284,7 +290,7 @@ impl Tx<'_> {
         let asked_ms = table.head.get().asked_ms;
         if asked_ms.is_none_or(|at_ms| has_passed(at_ms, now_ms)) {
             table.head.change().asked_ms = Some(now_ms);
-            self.say_resume(link);
+            self.send_resume(link);
         }
     }
 
@@ -326,7 +332,7 @@ impl Tx<'_> {
         lost: &mut Vec<super::names::LocalPromise>,
     ) {
         match entry.local() {
-            Local::Object(object) if entry.way == Way::Import => {
+            Local::Object(object) if entry.direction == Direction::Import => {
                 self.tables
                     .objects
                     .update(&object, |row| row.owner = Owner::Gone);

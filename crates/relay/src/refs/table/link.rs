@@ -1,7 +1,7 @@
 //! Per-link state: the c-list (the map between wire ids and local references), the actions that
 //! await an acknowledgement, and the frames kept for retransmission.
 
-use super::names::{By, Id, Local, LocalObject, LocalPromise, Packed};
+use super::names::{Allocator, Id, Local, LocalObject, LocalPromise, Packed};
 use super::rows::{Logged, Rows};
 use crate::refs::limits::Limits;
 use crate::refs::wire::{Epoch, Hardness, Kind, Reason, Seq};
@@ -72,7 +72,7 @@ const RATE_WINDOW_MS: u64 = 1_000;
 
 /// The direction of a c-list entry. Promises have none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) enum Way {
+pub(super) enum Direction {
     Export,
     Import,
     Promise,
@@ -83,7 +83,7 @@ pub(super) enum Way {
 pub(super) struct Entry {
     /// Read it with [`Entry::local`].
     pub(super) local: Packed,
-    pub(super) way: Way,
+    pub(super) direction: Direction,
     /// Our newest frame that mentions it. A DROP is ignored unless the peer has processed that
     /// frame.
     pub(super) last_mentioned: Seq,
@@ -100,10 +100,10 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    pub(super) fn new(local: Local, way: Way, last_mentioned: Seq) -> Self {
+    pub(super) fn new(local: Local, direction: Direction, last_mentioned: Seq) -> Self {
         Self {
             local: local.into(),
-            way,
+            direction,
             last_mentioned,
             last_targeted: Seq(0),
             passed: Seq(0),
@@ -235,7 +235,7 @@ impl LinkTable {
     }
 
     pub(super) fn bury(&mut self, id: Id, tombstone: Tombstone) {
-        if id.kind() == Kind::Promise && id.by() == By::Us {
+        if id.kind() == Kind::Promise && id.by() == Allocator::Us {
             self.head.change().our_promises += 1;
         }
         self.tombstones.insert(id, tombstone);
@@ -243,7 +243,7 @@ impl LinkTable {
 
     pub(super) fn unbury(&mut self, id: Id) -> Option<Tombstone> {
         let tombstone = self.tombstones.remove(&id)?;
-        if id.kind() == Kind::Promise && id.by() == By::Us {
+        if id.kind() == Kind::Promise && id.by() == Allocator::Us {
             let head = self.head.change();
             head.our_promises = head.our_promises.saturating_sub(1);
         }
@@ -262,12 +262,12 @@ impl LinkTable {
 
     fn count(&mut self, id: Id, entry: Entry, by: i32) {
         let head = self.head.change();
-        let counter = match (entry.way, id.by()) {
-            (Way::Export, _) => &mut head.exports,
-            (Way::Import, _) => &mut head.imports,
-            (Way::Promise, By::Us) => &mut head.our_promises,
-            (Way::Promise, By::Peer) if entry.retiring => return,
-            (Way::Promise, By::Peer) => &mut head.peer_promises,
+        let counter = match (entry.direction, id.by()) {
+            (Direction::Export, _) => &mut head.exports,
+            (Direction::Import, _) => &mut head.imports,
+            (Direction::Promise, Allocator::Us) => &mut head.our_promises,
+            (Direction::Promise, Allocator::Peer) if entry.retiring => return,
+            (Direction::Promise, Allocator::Peer) => &mut head.peer_promises,
         };
         *counter = counter.saturating_add_signed(by);
     }

@@ -38,12 +38,12 @@ pub(super) struct Object {
     pub(super) owner: Owner,
     pub(super) refs: Refs,
     /// The revocation, boxed because most objects are never revoked.
-    taken_back: Option<Box<TakenBack>>,
+    revocation_state: Option<Box<RevocationState>>,
 }
 
 /// The revocation state of an object.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(super) struct TakenBack {
+pub(super) struct RevocationState {
     /// Kept for as long as the row.
     pub(super) hardness: Hardness,
     pub(super) reason: Reason,
@@ -59,35 +59,40 @@ impl Object {
         Self::kept(owner, Refs::default(), None)
     }
 
-    pub(super) fn kept(owner: Owner, refs: Refs, taken_back: Option<TakenBack>) -> Self {
+    pub(super) fn kept(
+        owner: Owner,
+        refs: Refs,
+        revocation_state: Option<RevocationState>,
+    ) -> Self {
         Self {
             owner,
             refs,
-            taken_back: taken_back.map(Box::new),
+            revocation_state: revocation_state.map(Box::new),
         }
     }
 
-    pub(super) fn taken_back(&self) -> Option<&TakenBack> {
-        self.taken_back.as_deref()
+    pub(super) fn revocation_state(&self) -> Option<&RevocationState> {
+        self.revocation_state.as_deref()
     }
 
     pub(super) fn revoked(&self) -> Option<(Hardness, Reason)> {
-        let taken_back = self.taken_back()?;
-        Some((taken_back.hardness, taken_back.reason))
+        let revocation_state = self.revocation_state()?;
+        Some((revocation_state.hardness, revocation_state.reason))
     }
 
     pub(super) fn error(&self) -> Option<&Arc<[u8]>> {
-        self.taken_back()?.error.as_ref()
+        self.revocation_state()?.error.as_ref()
     }
 
     pub(super) fn error_needed(&self) -> u32 {
-        self.taken_back().map_or(0, |taken| taken.error_needed)
+        self.revocation_state()
+            .map_or(0, |taken| taken.error_needed)
     }
 
     /// Revokes the object, or upgrades a soft revocation to a hard one.
-    pub(super) fn take_back(&mut self, hardness: Hardness, reason: Reason, error: Arc<[u8]>) {
+    pub(super) fn mark_revoked(&mut self, hardness: Hardness, reason: Reason, error: Arc<[u8]>) {
         let error_needed = self.error_needed();
-        self.taken_back = Some(Box::new(TakenBack {
+        self.revocation_state = Some(Box::new(RevocationState {
             hardness,
             reason,
             error: Some(error),
@@ -97,26 +102,26 @@ impl Object {
 
     /// Counts one more link that may not have seen the revocation.
     pub(super) fn error_is_needed(&mut self) {
-        if let Some(taken_back) = &mut self.taken_back {
-            taken_back.error_needed += 1;
-            taken_back.error.get_or_insert_default();
+        if let Some(revocation_state) = &mut self.revocation_state {
+            revocation_state.error_needed += 1;
+            revocation_state.error.get_or_insert_default();
         }
     }
 
     /// Counts one fewer link that may not have seen the revocation.
     pub(super) fn error_was_seen(&mut self) {
-        if let Some(taken_back) = &mut self.taken_back {
-            taken_back.error_needed = taken_back.error_needed.saturating_sub(1);
+        if let Some(revocation_state) = &mut self.revocation_state {
+            revocation_state.error_needed = revocation_state.error_needed.saturating_sub(1);
         }
     }
 
     /// At the owner, discards the error once no link needs it.
     pub(super) fn forget_error(&mut self) {
-        if let Some(taken_back) = &mut self.taken_back
+        if let Some(revocation_state) = &mut self.revocation_state
             && self.owner == Owner::App
-            && taken_back.error_needed == 0
+            && revocation_state.error_needed == 0
         {
-            taken_back.error = None;
+            revocation_state.error = None;
         }
     }
 }

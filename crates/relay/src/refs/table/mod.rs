@@ -21,11 +21,11 @@ mod collect;
 mod emit;
 mod epoch;
 mod flush;
-mod kept;
 mod link;
 mod local;
 mod mutant;
 mod names;
+mod persist;
 mod receive;
 mod revoke;
 mod route;
@@ -37,11 +37,11 @@ mod view;
 
 pub use app::Answer;
 pub use audit::Inconsistency;
-pub use kept::{Change, LoadError};
 pub use local::Source;
 #[cfg(feature = "mutants")]
 pub use mutant::{Mutant, Mutants};
 pub use names::{LinkId, Local, LocalObject, LocalPromise};
+pub use persist::{Change, LoadError};
 pub use step::{Counts, Event, Step, Transmit};
 pub use view::{Concern, LinkView, Name, ObjectState, PromiseState};
 
@@ -60,7 +60,7 @@ pub struct Tables {
     promises: Rows<LocalPromise, Promise>,
     next: Logged<Next>,
     /// The keys of changed rows that the store has not taken yet. `None` if there is no store.
-    unsaved: Option<BTreeSet<kept::Key>>,
+    unsaved: Option<BTreeSet<persist::Key>>,
     #[cfg(feature = "mutants")]
     mutants: Mutants,
 }

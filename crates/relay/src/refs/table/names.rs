@@ -65,7 +65,7 @@ impl fmt::Display for LocalPromise {
 
 /// The end of a link that allocated an id, as seen from this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) enum By {
+pub(super) enum Allocator {
     Us,
     Peer,
 }
@@ -80,14 +80,14 @@ const ID_PEER: u64 = 1 << 62;
 const _: () = assert!(WireId::NUMBER_MAX < ID_PEER);
 
 impl Id {
-    pub(super) const fn new(kind: Kind, by: By, number: u64) -> Self {
+    pub(super) const fn new(kind: Kind, by: Allocator, number: u64) -> Self {
         let kind = match kind {
             Kind::Object => 0,
             Kind::Promise => ID_PROMISE,
         };
         let by = match by {
-            By::Us => 0,
-            By::Peer => ID_PEER,
+            Allocator::Us => 0,
+            Allocator::Peer => ID_PEER,
         };
         Self(kind | by | (number & WireId::NUMBER_MAX))
     }
@@ -99,10 +99,10 @@ impl Id {
         }
     }
 
-    pub(super) const fn by(self) -> By {
+    pub(super) const fn by(self) -> Allocator {
         match self.0 & ID_PEER {
-            0 => By::Us,
-            _ => By::Peer,
+            0 => Allocator::Us,
+            _ => Allocator::Peer,
         }
     }
 
@@ -113,8 +113,8 @@ impl Id {
     /// Converts an id from a peer's frame.
     pub(super) fn read(wire: WireId) -> Self {
         let by = match wire.side {
-            Side::Sender => By::Peer,
-            Side::Receiver => By::Us,
+            Side::Sender => Allocator::Peer,
+            Side::Receiver => Allocator::Us,
         };
         Self::new(wire.kind, by, wire.number)
     }
@@ -124,8 +124,8 @@ impl Id {
         WireId {
             kind: self.kind(),
             side: match self.by() {
-                By::Us => Side::Sender,
-                By::Peer => Side::Receiver,
+                Allocator::Us => Side::Sender,
+                Allocator::Peer => Side::Receiver,
             },
             number: self.number(),
         }

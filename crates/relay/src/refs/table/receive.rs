@@ -5,10 +5,10 @@
 //! those frames when it wrote the operations.
 
 use super::Tables;
-use super::link::{Due, Entry, Head, Pending, Way};
+use super::link::{Direction, Due, Entry, Head, Pending};
 use super::local::{Decider, Object, Owner, Promise, Source};
 use super::mutant::Mutant;
-use super::names::{By, Id, LinkId, Local, LocalObject, LocalPromise};
+use super::names::{Allocator, Id, LinkId, Local, LocalObject, LocalPromise};
 use super::step::{Step, Transmit};
 use super::tx::{Tx, Work};
 use crate::refs::error::LinkError;
@@ -276,15 +276,15 @@ impl Tx<'_> {
             .and_then(|table| table.entries.get(&id))
             .copied()
             .ok_or(self.unknown(link, wire))?;
-        match (entry.way, entry.local()) {
-            (Way::Import, _) => Err(LinkError::Misdirected(wire)),
-            (Way::Export, local) => {
+        match (entry.direction, entry.local()) {
+            (Direction::Import, _) => Err(LinkError::Misdirected(wire)),
+            (Direction::Export, local) => {
                 if entry.revoked.is_some() && !entry.needs_error {
                     self.soft_violation(link)?;
                 }
                 Ok(local)
             }
-            (Way::Promise, local) => Ok(local),
+            (Direction::Promise, local) => Ok(local),
         }
     }
 
@@ -379,7 +379,7 @@ impl Tx<'_> {
             self.step.counts.resurrections += 1;
             return Ok(self.import(link, id, tombstone.last_mentioned, tombstone.revoked));
         }
-        if id.by() == By::Us {
+        if id.by() == Allocator::Us {
             return Err(self.unknown(link, wire));
         }
         self.introduce(link, id)?;
@@ -393,22 +393,25 @@ impl Tx<'_> {
         last_mentioned: Seq,
         revoked: Option<(Hardness, Reason)>,
     ) -> Local {
-        let (local, way) = match id.kind() {
+        let (local, direction) = match id.kind() {
             Kind::Object => {
                 let mut object = Object::new(Owner::Link(link));
                 if let Some((hardness, reason)) = revoked {
-                    object.take_back(hardness, reason, Arc::default());
+                    object.mark_revoked(hardness, reason, Arc::default());
                 }
-                (Local::Object(self.new_object(object)), Way::Import)
+                (Local::Object(self.new_object(object)), Direction::Import)
             }
             Kind::Promise => {
                 let mut promise = Promise::new(Decider::Link(link));
                 promise.refs.links = 1;
-                (Local::Promise(self.new_promise(promise)), Way::Promise)
+                (
+                    Local::Promise(self.new_promise(promise)),
+                    Direction::Promise,
+                )
             }
         };
         if let Some(table) = self.link_mut(link) {
-            table.enter(id, Entry::new(local, way, last_mentioned));
+            table.enter(id, Entry::new(local, direction, last_mentioned));
         }
         self.check(local);
         local
@@ -476,10 +479,10 @@ impl Tx<'_> {
         };
         let head = table.head.get();
         match (id.by(), id.kind()) {
-            (By::Us, Kind::Object) => id.number() < head.next_object,
-            (By::Us, Kind::Promise) => id.number() < head.next_promise,
-            (By::Peer, Kind::Object) => id.number() <= head.high_object,
-            (By::Peer, Kind::Promise) => id.number() <= head.high_promise,
+            (Allocator::Us, Kind::Object) => id.number() < head.next_object,
+            (Allocator::Us, Kind::Promise) => id.number() < head.next_promise,
+            (Allocator::Peer, Kind::Object) => id.number() <= head.high_object,
+            (Allocator::Peer, Kind::Promise) => id.number() <= head.high_promise,
         }
     }
 
@@ -521,7 +524,7 @@ impl Tx<'_> {
                 LinkError::ForgedRef(wire)
             });
         };
-        if entry.way == Way::Import {
+        if entry.direction == Direction::Import {
             return Err(LinkError::NotHeld(wire));
         }
         if seen < entry.last_mentioned || strict && seen == entry.last_mentioned {
@@ -566,8 +569,8 @@ impl Tx<'_> {
     /// The local object for an imported id.
     pub(super) fn imported(&self, link: LinkId, id: Id) -> Option<LocalObject> {
         let entry = self.link(link)?.entries.get(&id)?;
-        match (entry.way, entry.local()) {
-            (Way::Import, Local::Object(object)) => Some(object),
+        match (entry.direction, entry.local()) {
+            (Direction::Import, Local::Object(object)) => Some(object),
             _ => None,
         }
     }

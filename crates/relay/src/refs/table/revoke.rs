@@ -35,7 +35,7 @@ impl Tx<'_> {
             return Err(SendError::AlreadyRevoked);
         }
         self.tables.objects.update(&object, |row| {
-            row.take_back(hardness, reason, error);
+            row.mark_revoked(hardness, reason, error);
         });
         self.spread(object, hardness);
         self.keep_needed_error(object);
@@ -157,13 +157,13 @@ impl Tx<'_> {
         error: Arc<[u8]>,
     ) {
         self.tables.objects.update(&object, |row| {
-            row.take_back(hardness, reason, error);
+            row.mark_revoked(hardness, reason, error);
             if hardness == Hardness::Hard {
                 row.owner = Owner::Gone;
             }
         });
         self.check(object.into());
-        self.tell_state(object.into());
+        self.notify_state(object.into());
         self.spread(object, hardness);
     }
 }

@@ -8,7 +8,7 @@
 //! that acknowledgement. The outcome is not announced until then, because others would send to the
 //! object directly and overtake those messages.
 
-use super::link::{Due, Way};
+use super::link::{Direction, Due};
 use super::local::{Decider, Owner, Promise, Queued, Source, State};
 use super::mutant::Mutant;
 use super::names::{Id, LinkId, Local, LocalObject, LocalPromise};
@@ -43,7 +43,7 @@ impl Tx<'_> {
             Owner::App => self.deliver(target, message),
             Owner::Link(link) => {
                 self.emit_message(link, target.into(), &message)?;
-                self.passed_on(&message);
+                self.mark_forwarded(&message);
             }
         }
         Ok(())
@@ -77,7 +77,7 @@ impl Tx<'_> {
             State::Unresolved(Decider::Link(link)) => {
                 let link = *link;
                 self.emit_message(link, target.into(), &message)?;
-                self.passed_on(&message);
+                self.mark_forwarded(&message);
                 Ok(())
             }
             State::Resolved(outcome) => {
@@ -131,7 +131,7 @@ impl Tx<'_> {
 
     /// Called after a message is sent to a peer, which now decides its result promise. Forwards the
     /// messages that were queued on that promise.
-    fn passed_on(&mut self, message: &Queued) {
+    fn mark_forwarded(&mut self, message: &Queued) {
         if let Some(result) = message.result {
             self.send_on(result, |row| std::mem::take(&mut row.queue));
         }
@@ -203,7 +203,7 @@ impl Tx<'_> {
                 table.due.insert(Due::Resolve(promise), ());
             }
         }
-        self.tell_state(promise.into());
+        self.notify_state(promise.into());
         if let Some(follower) = followed_by {
             self.tables
                 .promises
@@ -215,7 +215,7 @@ impl Tx<'_> {
     }
 
     /// Notifies the application if a reference that it holds is revoked or resolved.
-    pub(super) fn tell_state(&mut self, local: Local) {
+    pub(super) fn notify_state(&mut self, local: Local) {
         match local {
             Local::Object(object) => {
                 if let Some(row) = self.object(object)
@@ -374,6 +374,6 @@ impl Tx<'_> {
         let table = self.link(link)?;
         let id = table.by_local.get(&object.into())?;
         let entry = table.entries.get(id)?;
-        (entry.way == Way::Export).then_some(*id)
+        (entry.direction == Direction::Export).then_some(*id)
     }
 }

@@ -176,7 +176,7 @@ impl Tx<'_> {
                 Work::Resolve(promise, outcome) => self.resolve(promise, outcome, None),
                 Work::Announce(promise) => self.announce(promise),
                 Work::Release(promise) => self.release_hold(promise),
-                Work::Tell(local) => self.tell_state(local),
+                Work::Tell(local) => self.notify_state(local),
             }
         }
     }

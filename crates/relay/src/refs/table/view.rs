@@ -1,7 +1,7 @@
 //! Read-only queries on the tables.
 
 use super::Tables;
-use super::link::{Pending, Way};
+use super::link::{Direction, Pending};
 use super::local::{Decider, Object, Owner, Promise, State};
 use super::names::{LinkId, Local, LocalObject, LocalPromise};
 use crate::refs::wire::{Epoch, Hardness, Outcome, Reason, Seq, WireId};
@@ -116,7 +116,10 @@ impl Tables {
                 Local::Object(object) => {
                     let row = self.objects.get(&object);
                     let revoked = row.and_then(Object::revoked);
-                    (entry.way == Way::Export, revoked.map(|(_, reason)| reason))
+                    (
+                        entry.direction == Direction::Export,
+                        revoked.map(|(_, reason)| reason),
+                    )
                 }
                 Local::Promise(promise) => {
                     let row = self.promises.get(&promise);
@@ -188,7 +191,7 @@ impl Tables {
     pub fn importers(&self, object: LocalObject) -> impl Iterator<Item = LinkId> {
         self.links.iter().filter_map(move |(&link, table)| {
             let id = table.by_local.get(&object.into())?;
-            (table.entries.get(id)?.way == Way::Export).then_some(link)
+            (table.entries.get(id)?.direction == Direction::Export).then_some(link)
         })
     }
 
@@ -213,7 +216,10 @@ impl Tables {
     pub fn link(&self, link: LinkId) -> Option<LinkView> {
         let table = self.links.get(&link)?;
         let head = table.head.get();
-        let promises = table.entries.iter().filter(|(_, e)| e.way == Way::Promise);
+        let promises = table
+            .entries
+            .iter()
+            .filter(|(_, e)| e.direction == Direction::Promise);
         let revokes = table.pending.iter();
         let revokes = revokes.filter(|(_, row)| matches!(row, Pending::Revoked(..)));
         Some(LinkView {

@@ -1,15 +1,15 @@
 //! Storing envelopes: assigns numbers, evicts to make room, and updates the log's metadata.
 
-use super::book::{Book, HANDED_ON_SLOT, Numbering, check_evicted, is_few};
 use super::bounds::{EVICTED_PER_CALL, NUMBER_MAX, OLDEST_PAGE, OLDEST_PAGES_PER_CALL};
 use super::id::{EnvelopeId, LogId};
 use super::logs::{Closing, Logs, Result, SLOT_ROWS};
+use super::meta::{HANDOFF_SLOT, LogMeta, Numbering, check_evicted, is_few};
 use super::mutant::Mutant;
+use super::output::{Event, Failure, LogsError, NumberSource};
 use super::refusal::Refusal;
 use super::retention::{Full, Retention};
 use super::rules::{Judged, Rules};
 use super::store::{Entry, LogStore};
-use super::told::{Event, Failure, LogsError, Place};
 use overlane_core::Did;
 use overlane_recon::bounds::TOP;
 use std::collections::VecDeque;
@@ -19,7 +19,7 @@ use std::collections::VecDeque;
 const NOBODY: Did = Did([0; 20]);
 
 /// The most cached pages. A few suffice, because evictions alternate between a few authors.
-const PAGES_KEPT: usize = 8;
+const CACHED_PAGES_MAX: usize = 8;
 
 /// Pages of one log's entries, each with the number that it was read from. The cache lasts for one
 /// call, during which nothing is committed.
@@ -38,7 +38,7 @@ impl Pages {
     }
 
     fn keep(&mut self, from: u64, entries: Vec<Entry>) {
-        if self.0.len() >= PAGES_KEPT {
+        if self.0.len() >= CACHED_PAGES_MAX {
             self.0.pop_front();
         }
         self.0.push_back((from, entries));
@@ -53,17 +53,17 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         log: LogId,
         judged: Judged,
         envelope: &[u8],
-        place: Place,
+        place: NumberSource,
         slot: u32,
         now_ms: u64,
     ) -> Result<u64, S> {
         if let Some(seq) = self.find(&log, &judged.id)? {
             self.counters.known += 1;
             return match place {
-                Place::At(other) if other > NUMBER_MAX && other != seq => {
+                NumberSource::At(other) if other > NUMBER_MAX && other != seq => {
                     Err(Refusal::NumberTooHigh { log, seq: other }.into())
                 }
-                Place::At(other) if other != seq => self.renumber(&log, seq, other),
+                NumberSource::At(other) if other != seq => self.renumber(&log, seq, other),
                 _ => Ok(seq),
             };
         }
@@ -77,35 +77,35 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         log: LogId,
         judged: Judged,
         envelope: &[u8],
-        place: Place,
+        place: NumberSource,
         slot: u32,
         now_ms: u64,
     ) -> Result<u64, S> {
         if self.stage.is_full() {
             return Err(Refusal::Busy.into());
         }
-        if let Place::At(seq) = place
+        if let NumberSource::At(seq) = place
             && seq > NUMBER_MAX
             && !self.is_broken(Mutant::AnyNumber)
         {
             return Err(Refusal::NumberTooHigh { log, seq }.into());
         }
-        self.book(&log)?;
+        self.meta(&log)?;
         let has_share = |author: &Did| self.rules.has_share(&log, author);
-        let book = self.books.get(&log);
-        if book.is_some_and(|book| book.has_no_place(&judged.author, &has_share)) {
+        let meta = self.metas.get(&log);
+        if meta.is_some_and(|meta| meta.exceeds_shareless_limit(&judged.author, &has_share)) {
             return Err(Refusal::AuthorsFull { log }.into());
         }
         if judged.expires_ms < now_ms {
             return Err(Refusal::TooOld { log }.into());
         }
-        if let Place::At(seq) = place {
+        if let NumberSource::At(seq) = place {
             self.evict_on_arrival(&log, &judged, envelope, seq)?;
         }
         self.make_room(&log, &judged.author, slot, envelope.len(), now_ms)?;
         let seq = match place {
-            Place::Next => self.book(&log)?.next_seq,
-            Place::At(seq) => seq,
+            NumberSource::Next => self.meta(&log)?.next_seq,
+            NumberSource::At(seq) => seq,
         };
         self.check_free(&log, seq)?;
         let entry = Entry {
@@ -132,8 +132,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         seq: u64,
     ) -> Result<(), S> {
         let retention = self.rules.retention(log);
-        let book = self.book(log)?;
-        let late = seq < book.next_seq && book.is_full(envelope.len(), &retention);
+        let meta = self.meta(log)?;
+        let late = seq < meta.next_seq && meta.is_full(envelope.len(), &retention);
         if !late || !self.remembers(log) {
             return Ok(());
         }
@@ -188,12 +188,12 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         let retention = self.rules.retention(log);
         if is_few(&retention) {
             self.check_slot(slot, bytes)?;
-            if self.book(log)?.is_full(bytes, &retention) {
+            if self.meta(log)?.is_full(bytes, &retention) {
                 self.expire_some(log, true, now_ms)?;
             }
         }
         let (mut evicted, mut pages) = (0, Pages::default());
-        while self.book(log)?.is_full(bytes, &retention) {
+        while self.meta(log)?.is_full(bytes, &retention) {
             check_evicted(evicted)?;
             evicted += 1;
             let none = Refusal::ShareFull {
@@ -203,7 +203,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             let leaves = match retention.full {
                 Full::Oldest if self.is_broken(Mutant::OldestOfAnyone) => self.oldest(log)?,
                 Full::Oldest => self.oldest_of_share(log, author, &retention, &mut pages)?,
-                Full::Fair => self.book(log)?.gives_way(slot, author),
+                Full::Fair => self.meta(log)?.victim(slot, author),
             };
             let leaves = leaves.ok_or(none)?;
             self.counters.made_room += 1;
@@ -220,7 +220,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     ) -> std::result::Result<(), Refusal> {
         let bound_bytes = self.rules.slot_bytes();
         let brought = self.slots.get(&slot).copied().unwrap_or(0);
-        if slot != HANDED_ON_SLOT && brought.saturating_add(bytes as u64) > bound_bytes {
+        if slot != HANDOFF_SLOT && brought.saturating_add(bytes as u64) > bound_bytes {
             return Err(Refusal::SlotFull { slot, bound_bytes });
         }
         let held = self.slots.values().sum::<u64>();
@@ -248,7 +248,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         }
         let mut pages = Pages::default();
         for _ in 0..EVICTED_PER_CALL {
-            if !self.book(log)?.is_over(&retention) {
+            if !self.meta(log)?.is_over(&retention) {
                 return Ok(false);
             }
             match self.oldest_of_share(log, &NOBODY, &retention, &mut pages) {
@@ -261,7 +261,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(true)
     }
 
-    /// Finds the entry to evict for `author`: the oldest of the author that [`Book::makes_room`]
+    /// Finds the entry to evict for `author`: the oldest of the author that [`LogMeta::makes_room`]
     /// chooses. `pages` caches store reads for later searches in the same call.
     fn oldest_of_share(
         &mut self,
@@ -270,16 +270,16 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         retention: &Retention,
         pages: &mut Pages,
     ) -> Result<Option<Entry>, S> {
-        self.book(log)?;
+        self.meta(log)?;
         let each = self.is_broken(Mutant::OneShareEach);
         let has_share = |author: &Did| each || self.rules.has_share(log, author);
-        let Some(book) = self.books.get(log) else {
+        let Some(meta) = self.metas.get(log) else {
             return Ok(None);
         };
-        let Some(whose) = book.makes_room(author, retention, &has_share) else {
+        let Some(whose) = meta.makes_room(author, retention, &has_share) else {
             return Ok(None);
         };
-        let mut from = book.oldest_from(&whose);
+        let mut from = meta.oldest_from(&whose);
         // A follower stages numbers in any order, so a staged entry may be older than the durable ones.
         let staged = self.stage.first_of(log, &whose).copied();
         for _ in 0..OLDEST_PAGES_PER_CALL {
@@ -295,10 +295,10 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             let found = left.find(|it| it.author == whose).copied();
             from = found.map_or(last.seq.saturating_add(1), |it| it.seq);
             if let Some(staged) = staged.filter(|it| it.seq < from) {
-                self.book(log)?.note_oldest(whose, staged.seq);
+                self.meta(log)?.note_oldest(whose, staged.seq);
                 return Ok(Some(staged));
             }
-            self.book(log)?.note_oldest(whose, from);
+            self.meta(log)?.note_oldest(whose, from);
             if found.is_some() {
                 return Ok(found);
             }
@@ -309,7 +309,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
 
     /// The entry with the lowest number, taking staged changes into account.
     pub(super) fn oldest(&mut self, log: &LogId) -> Closing<Option<Entry>, S> {
-        let mut from = self.book(log)?.first_seq;
+        let mut from = self.meta(log)?.first_seq;
         loop {
             let entries = self
                 .store
@@ -320,7 +320,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             };
             from = last.seq.saturating_add(1);
             if let Some(entry) = entries.iter().find(|it| !self.stage.is_gone(log, it.seq)) {
-                self.book(log)?.first_seq = entry.seq;
+                self.meta(log)?.first_seq = entry.seq;
                 return Ok(Some(*entry));
             }
         }
@@ -345,9 +345,9 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         entry: &Entry,
         envelope: Vec<u8>,
     ) -> Closing<(), S> {
-        let book = self.book(log)?;
-        book.add(entry);
-        let few = book.few.is_some();
+        let meta = self.meta(log)?;
+        meta.add(entry);
+        let few = meta.few.is_some();
         if few {
             self.charge_slot(entry, true);
         }
@@ -356,9 +356,9 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     }
 
     pub(super) fn take_out(&mut self, log: &LogId, entry: &Entry) -> Closing<(), S> {
-        let book = self.book(log)?;
-        book.take(entry);
-        let few = book.few.is_some();
+        let meta = self.meta(log)?;
+        meta.take(entry);
+        let few = meta.few.is_some();
         if few {
             self.charge_slot(entry, false);
         }
@@ -391,38 +391,38 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     }
 
     /// A log's metadata, loaded from the store if it is not cached.
-    pub(super) fn book(&mut self, log: &LogId) -> Closing<&mut Book, S> {
-        if !self.books.contains_key(log) {
-            let book = self.load_book(log)?;
-            self.books.insert(*log, book);
+    pub(super) fn meta(&mut self, log: &LogId) -> Closing<&mut LogMeta, S> {
+        if !self.metas.contains_key(log) {
+            let meta = self.load_meta(log)?;
+            self.metas.insert(*log, meta);
         }
         let corrupt = LogsError::Corrupt { log: *log };
-        self.books.get_mut(log).ok_or(corrupt)
+        self.metas.get_mut(log).ok_or(corrupt)
     }
 
-    pub(super) fn load_book(&mut self, log: &LogId) -> Closing<Book, S> {
+    pub(super) fn load_meta(&mut self, log: &LogId) -> Closing<LogMeta, S> {
         let corrupt = || LogsError::Corrupt { log: *log };
         let head = self
             .store
-            .rows(&Book::head_key(log))
+            .rows(&LogMeta::head_key(log))
             .map_err(LogsError::Store)?;
-        let mut book = match head.first() {
-            None => Book::new(Numbering::Own),
+        let mut meta = match head.first() {
+            None => LogMeta::new(Numbering::Own),
             Some((_, head)) => {
-                let rows = self.store.rows(&Book::authors_key(log));
+                let rows = self.store.rows(&LogMeta::authors_key(log));
                 let rows = rows.map_err(LogsError::Store)?.into_iter();
-                let rows = rows.filter_map(|(key, value)| Some((Book::author_of(&key)?, value)));
-                Book::load(head, rows).map_err(|_| corrupt())?
+                let rows = rows.filter_map(|(key, value)| Some((LogMeta::author_of(&key)?, value)));
+                LogMeta::load(head, rows).map_err(|_| corrupt())?
             }
         };
         let retention = self.rules.retention(log);
         if is_few(&retention) {
-            let most = usize::try_from(book.whole.entries).unwrap_or(usize::MAX);
+            let most = usize::try_from(meta.whole.entries).unwrap_or(usize::MAX);
             let entries = self.store.entries(log, 0, most).map_err(LogsError::Store)?;
-            book.few = Some(entries.into_iter().map(|it| (it.seq, it)).collect());
+            meta.few = Some(entries.into_iter().map(|it| (it.seq, it)).collect());
         } else {
-            book.evictions = self.load_evictions(log)?;
+            meta.evictions = self.load_evictions(log)?;
         }
-        Ok(book)
+        Ok(meta)
     }
 }

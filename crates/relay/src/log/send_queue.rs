@@ -7,10 +7,10 @@ use super::frame::{Frame, Refused};
 use super::id::LogId;
 use super::logs::{Closing, Logs};
 use super::mutant::Mutant;
+use super::output::{LogsError, PeerState, QueuedFrame, Transmit};
 use super::refusal::Refusal;
 use super::rules::{Access, Rules};
 use super::store::LogStore;
-use super::told::{LogsError, Owed, PeerState, Transmit};
 use overlane_core::{Coded, Did};
 use overlane_recon::Budget;
 use std::collections::VecDeque;
@@ -74,7 +74,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     pub fn forget_idle(&mut self, now_ms: u64) {
         let exchanges = &self.exchanges;
         self.peers.retain(|did, peer| {
-            let idle = now_ms.abs_diff(peer.heard_ms) > PEER_IDLE_MS;
+            let idle = now_ms.abs_diff(peer.received_ms) > PEER_IDLE_MS;
             let drives = exchanges.keys().any(|(_, with)| with == did);
             drives || !idle || !peer.owed.is_empty() || !peer.asked.is_empty()
         });
@@ -93,7 +93,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             self.welcome(account);
         }
         let peer = self.peer(account)?;
-        peer.heard_ms = now_ms;
+        peer.received_ms = now_ms;
         peer.budget.ask(now_ms).map_err(|it| Refusal::Exhausted {
             of: it.of,
             retry_ms: it.retry_ms,
@@ -112,7 +112,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                 .peers
                 .iter()
                 .filter(|it| !it.1.welcome || at_rest(it.1));
-            if let Some((&other, _)) = spare.min_by_key(|it| (it.1.welcome, it.1.heard_ms)) {
+            if let Some((&other, _)) = spare.min_by_key(|it| (it.1.welcome, it.1.received_ms)) {
                 self.peers.remove(&other);
             }
         }
@@ -129,7 +129,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(self.peers.entry(*account).or_insert_with(|| PeerState {
             owed: VecDeque::new(),
             asked: VecDeque::new(),
-            heard_ms: 0,
+            received_ms: 0,
             welcome: false,
             budget: Budget::per_minute(allowance.work_bytes, allowance.push_bytes),
         }))
@@ -137,7 +137,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
 
     /// Queues a frame for a peer. If the peer's queue is full, the frame is dropped and the peer
     /// must retry.
-    pub(super) fn owe(&mut self, to: Did, owed: Owed) {
+    pub(super) fn owe(&mut self, to: Did, owed: QueuedFrame) {
         if let Ok(peer) = self.peer(&to) {
             if peer.owed.len() < OWED_MAX {
                 peer.owed.push_back(owed);
@@ -149,7 +149,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
 
     pub(super) fn refuse(&mut self, to: Did, log: LogId, what: Refused, refusal: &Refusal) {
         let code = refusal.code().to_owned();
-        self.owe(to, Owed::Refuse(log, what, code, refusal.retry_ms()));
+        self.owe(to, QueuedFrame::Refuse(log, what, code, refusal.retry_ms()));
     }
 
     /// The next peer with queued frames, in round-robin order.
@@ -167,10 +167,12 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     pub(super) fn may_ask(&mut self, account: &Did) -> std::result::Result<(), Refusal> {
         let anyway = self.is_broken(Mutant::AnswerTheUnread);
         let peer = self.peer(account)?;
-        let pushes = peer
-            .owed
-            .iter()
-            .filter(|it| matches!(it, Owed::Push(..) | Owed::Named(..) | Owed::Recon(..)));
+        let pushes = peer.owed.iter().filter(|it| {
+            matches!(
+                it,
+                QueuedFrame::Push(..) | QueuedFrame::Named(..) | QueuedFrame::Recon(..)
+            )
+        });
         let owed = pushes.count();
         if owed > 0 && !anyway {
             return Err(Refusal::Unread { owed });

@@ -156,7 +156,7 @@ impl<E> Coded for LogsError<E> {
 
 /// A frame queued for a peer. Its envelope, if any, stays in the store until the frame is sent.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Owed {
+pub(super) enum QueuedFrame {
     Ack(LogId, EnvelopeId, u64),
     Push(LogId, u64),
     /// A dry run's list of envelopes, already encoded.
@@ -171,10 +171,10 @@ pub(super) enum Owed {
 /// One peer's send queue, pending requests and rate limit.
 #[derive(Debug)]
 pub(super) struct PeerState {
-    pub(super) owed: VecDeque<Owed>,
+    pub(super) owed: VecDeque<QueuedFrame>,
     pub(super) asked: VecDeque<(LogId, Space, Turn, Vec<u8>)>,
     /// When its last frame arrived.
-    pub(super) heard_ms: u64,
+    pub(super) received_ms: u64,
     /// Whether it referred to a log that it has access to, or this node opened an exchange with it.
     pub(super) welcome: bool,
     pub(super) budget: Budget,
@@ -201,7 +201,7 @@ impl<E> From<LogsError<E>> for Failure<E> {
 
 /// How an accepted envelope is numbered: with the next number, or with the host's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum NumberSource {
     Next,
     At(u64),
 }

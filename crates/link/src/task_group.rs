@@ -30,18 +30,18 @@ const WORKS_WAITING_MAX: usize = LANES + 1;
 
 /// A handle for adding futures to a connection's task.
 #[derive(Debug)]
-pub(super) struct Beside {
+pub(super) struct TaskGroup {
     works: mpsc::Sender<Work>,
     /// The queue's receiver, until the task is spawned.
-    taken_up: Mutex<Option<mpsc::Receiver<Work>>>,
+    receiver: Mutex<Option<mpsc::Receiver<Work>>>,
 }
 
-impl Beside {
+impl TaskGroup {
     pub(super) fn new() -> Self {
-        let (works, taken_up) = mpsc::channel(WORKS_WAITING_MAX);
+        let (works, receiver) = mpsc::channel(WORKS_WAITING_MAX);
         Self {
             works,
-            taken_up: Mutex::new(Some(taken_up)),
+            receiver: Mutex::new(Some(receiver)),
         }
     }
 
@@ -50,13 +50,13 @@ impl Beside {
     pub(super) fn spawn(&self, driver: Work) -> Box<dyn JoinHandle> {
         let ended = Arc::new(AtomicBool::new(false));
         let (abort, registration) = AbortHandle::new_pair();
-        let ends = Ends(Arc::clone(&ended));
+        let ends = EndFlag(Arc::clone(&ended));
         let driver: Work = Box::pin(async move {
             let _ends = ends;
             let _ = Abortable::new(driver, registration).await;
         });
-        match lock(&self.taken_up).take() {
-            Some(taken_up) => drop(tokio::spawn(together(driver, taken_up))),
+        match lock(&self.receiver).take() {
+            Some(receiver) => drop(tokio::spawn(together(driver, receiver))),
             None => drop(tokio::spawn(driver)),
         }
         Box::new(DriverHandle { abort, ended })
@@ -70,19 +70,19 @@ impl Beside {
     }
 
     /// Like `add`, but cancels `work` when the returned guard is dropped.
-    pub(super) fn add_until(&self, work: Work) -> Until {
+    pub(super) fn add_until(&self, work: Work) -> AbortGuard {
         let (abort, registration) = AbortHandle::new_pair();
         let work = Abortable::new(work, registration);
         self.add(Box::pin(work.map(drop)));
-        Until(abort)
+        AbortGuard(abort)
     }
 }
 
 /// Cancels a future when dropped.
 #[derive(Debug)]
-pub(super) struct Until(AbortHandle);
+pub(super) struct AbortGuard(AbortHandle);
 
-impl Drop for Until {
+impl Drop for AbortGuard {
     fn drop(&mut self) {
         self.0.abort();
     }
@@ -112,9 +112,9 @@ async fn together(first: Work, mut come: mpsc::Receiver<Work>) {
 }
 
 /// Sets a flag when a driver ends, for any reason.
-struct Ends(Arc<AtomicBool>);
+struct EndFlag(Arc<AtomicBool>);
 
-impl Drop for Ends {
+impl Drop for EndFlag {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Release);
     }
@@ -148,11 +148,11 @@ mod tests {
     use super::*;
 
     /// A future that reports its task's ID and then waits to be released.
-    fn telling() -> (Work, oneshot::Receiver<Id>, oneshot::Sender<()>) {
-        let (tell, told) = oneshot::channel();
+    fn reporting() -> (Work, oneshot::Receiver<Id>, oneshot::Sender<()>) {
+        let (emit_event, told) = oneshot::channel();
         let (let_go, waits) = oneshot::channel::<()>();
         let work = async move {
-            tell.send(id()).unwrap();
+            emit_event.send(id()).unwrap();
             let _ = waits.await;
         };
         (Box::pin(work), told, let_go)
@@ -160,48 +160,48 @@ mod tests {
 
     #[tokio::test]
     async fn a_connection_has_one_task_for_its_driver_and_what_works_beside_it() {
-        let beside = Beside::new();
-        let (early, in_early, _early) = telling();
+        let beside = TaskGroup::new();
+        let (early, in_early, _early) = reporting();
         beside.add(early);
-        let (driver, in_driver, _driver) = telling();
+        let (driver, in_driver, _driver) = reporting();
         let handle = beside.spawn(driver);
-        let (late, in_late, _late) = telling();
+        let (late, in_late, _late) = reporting();
         beside.add(late);
         let task = in_driver.await.unwrap();
         assert_eq!(in_early.await, Ok(task));
         assert_eq!(in_late.await, Ok(task));
         assert!(!handle.is_finished());
         // A second driver does not share this connection's task.
-        let (other, in_other, _other) = telling();
+        let (other, in_other, _other) = reporting();
         beside.spawn(other);
         assert_ne!(in_other.await, Ok(task));
     }
 
     #[tokio::test]
     async fn law_what_ends_ends_alone_and_what_comes_after_all_of_it_has_a_task_of_its_own() {
-        let beside = Beside::new();
-        let (driver, in_driver, mut driver_waits) = telling();
+        let beside = TaskGroup::new();
+        let (driver, in_driver, mut driver_waits) = reporting();
         let handle = beside.spawn(driver);
         let task = in_driver.await.unwrap();
         beside.add(Box::pin(async { panic!("of a test") }));
-        let (until, in_until, mut until_waits) = telling();
+        let (until, in_until, mut until_waits) = reporting();
         let until = beside.add_until(until);
         assert_eq!(in_until.await, Ok(task));
         drop(until);
         until_waits.closed().await;
-        let (stays, in_stays, stays_waits) = telling();
+        let (stays, in_stays, stays_waits) = reporting();
         beside.add(stays);
         assert_eq!(in_stays.await, Ok(task));
         assert!(!handle.is_finished());
         handle.abort();
         driver_waits.closed().await;
-        let (last, in_last, last_waits) = telling();
+        let (last, in_last, last_waits) = reporting();
         beside.add(last);
         assert_eq!(in_last.await, Ok(task));
         assert!(handle.is_finished());
         drop((stays_waits, last_waits));
         beside.works.closed().await;
-        let (after, in_after, _after) = telling();
+        let (after, in_after, _after) = reporting();
         beside.add(after);
         assert_ne!(in_after.await.unwrap(), task);
     }

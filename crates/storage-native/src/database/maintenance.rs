@@ -19,7 +19,7 @@ const RECLAIM_MIN_BYTES: u64 = 64 << 10;
 const RECLAIM_STEP_BYTES: u64 = 32 << 20;
 
 #[derive(Debug)]
-pub(super) struct Upkeep {
+pub(super) struct Maintenance {
     /// Bytes deleted since free pages were last released.
     deleted_bytes: u64,
     /// Steps until they may be released again.
@@ -34,7 +34,7 @@ pub(super) struct Upkeep {
     seal_in: u8,
 }
 
-impl Upkeep {
+impl Maintenance {
     /// `freed_bytes` is unknown after a crash. The open has then read the whole file anyway.
     pub(super) fn new(
         redb: &redb::Database,

@@ -8,7 +8,7 @@ use crate::item::{Id, Item};
 
 /// Keeps the `limit` items with the smallest ids, one per id. Ordering by id makes all
 /// implementations truncate at the same point.
-pub(crate) struct Least {
+pub(crate) struct SmallestIds {
     limit: usize,
     items: Vec<Item>,
     sorted: usize,
@@ -17,7 +17,7 @@ pub(crate) struct Least {
     omitted: bool,
 }
 
-impl Least {
+impl SmallestIds {
     pub(crate) fn new(limit: usize) -> Self {
         Self {
             limit,
@@ -96,7 +96,7 @@ mod tests {
 
     #[test]
     fn law_the_least_ids_are_kept_once_each() {
-        let mut least = Least::new(3);
+        let mut least = SmallestIds::new(3);
         for (seq, id) in [(5, 9), (1, 4), (2, 4), (3, 1), (4, 7), (6, 2)] {
             least.add(item(seq, id));
         }
@@ -107,7 +107,7 @@ mod tests {
 
     #[test]
     fn law_bytes_cut_after_one_envelope_at_least() {
-        let mut least = Least::new(10);
+        let mut least = SmallestIds::new(10);
         (1..=4).for_each(|id| least.add(item(1, id)));
         let (items, cutoff) = least.finish(1, &mut |_| 5);
         assert_eq!(items, [item(1, 1)]);
@@ -116,7 +116,7 @@ mod tests {
 
     #[test]
     fn law_nothing_omitted_leaves_no_cutoff() {
-        let mut least = Least::new(2);
+        let mut least = SmallestIds::new(2);
         (1..=2).for_each(|id| least.add(item(1, id)));
         (1..=2).for_each(|id| least.add(item(9, id)));
         assert!(least.finish(u64::MAX, &mut |_| 1).1.is_none());
@@ -124,7 +124,7 @@ mod tests {
 
     #[test]
     fn law_memory_is_bounded_by_the_limit() {
-        let mut least = Least::new(2);
+        let mut least = SmallestIds::new(2);
         for seq in 0..100_000 {
             least.add(item(seq, (seq % 251) as u8));
         }

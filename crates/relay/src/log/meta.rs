@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The connection slot charged for envelopes from another holder, whose original slot is unknown
 /// here.
-pub(crate) const HANDED_ON_SLOT: u32 = u32::MAX;
+pub(crate) const HANDOFF_SLOT: u32 = u32::MAX;
 
 pub(super) const HEAD_ROWS: u8 = b'H';
 pub(super) const AUTHOR_ROWS: u8 = b'A';
@@ -34,7 +34,7 @@ pub(super) struct Share {
 }
 
 #[derive(Debug, Clone)]
-pub(super) struct Book {
+pub(super) struct LogMeta {
     pub(super) numbering: Numbering,
     pub(super) next_seq: u64,
     /// No entry has a lower number.
@@ -50,7 +50,7 @@ pub(super) struct Book {
     pub(super) evictions: Evictions,
 }
 
-impl Book {
+impl LogMeta {
     pub(super) fn new(numbering: Numbering) -> Self {
         Self {
             numbering,
@@ -70,11 +70,11 @@ impl Book {
         head: &[u8],
         authors: impl Iterator<Item = (Did, Vec<u8>)>,
     ) -> Result<Self, CborError> {
-        let mut book: Self = from_slice(head)?;
+        let mut meta: Self = from_slice(head)?;
         for (author, share) in authors {
-            book.authors.insert(author, from_slice(&share)?);
+            meta.authors.insert(author, from_slice(&share)?);
         }
-        Ok(book)
+        Ok(meta)
     }
 
     pub(super) fn head_key(log: &LogId) -> Vec<u8> {
@@ -199,7 +199,11 @@ impl Book {
 
     /// Whether `author` is new, has no share of its own, and would exceed the limit on such
     /// authors.
-    pub(super) fn has_no_place(&self, author: &Did, has_share: &dyn Fn(&Did) -> bool) -> bool {
+    pub(super) fn exceeds_shareless_limit(
+        &self,
+        author: &Did,
+        has_share: &dyn Fn(&Did) -> bool,
+    ) -> bool {
         if self.authors.contains_key(author) || has_share(author) {
             return false;
         }
@@ -220,13 +224,13 @@ impl Book {
 
     /// Under fair eviction, chooses the entry to evict for a new envelope from this slot and
     /// author.
-    pub(super) fn gives_way(&self, slot: u32, author: &Did) -> Option<Entry> {
+    pub(super) fn victim(&self, slot: u32, author: &Did) -> Option<Entry> {
         let few = self.few.as_ref()?;
         let slots = |slot: u32| few.values().filter(|it| it.slot == slot).count();
         let authors = |author: &Did| few.values().filter(|it| it.author == *author).count();
         let weight = |slot: u32, author: &Did| {
             let by_author = authors(author);
-            let by_slot = if slot == HANDED_ON_SLOT {
+            let by_slot = if slot == HANDOFF_SLOT {
                 by_author
             } else {
                 slots(slot)
@@ -299,7 +303,7 @@ impl<'a> Decode<'a> for Share {
 }
 
 /// The head row: `[numbering host or null, next number, first number, [entries, bytes]]`.
-impl Encode for Book {
+impl Encode for LogMeta {
     fn encode(&self, writer: &mut Writer) {
         let host = match self.numbering {
             Numbering::Own => None,
@@ -314,7 +318,7 @@ impl Encode for Book {
     }
 }
 
-impl<'a> Decode<'a> for Book {
+impl<'a> Decode<'a> for LogMeta {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
         reader.expect_array(4)?;
         let host: Option<Did> = reader.value()?;
