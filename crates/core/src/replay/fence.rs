@@ -1,4 +1,4 @@
-//! The fence: what a store must refuse after it has lost part of its history.
+//! The fence: the transactions that a store must refuse after it has lost some history.
 //!
 //! Invariant: a transaction that was admitted before instant T was issued no later than T + σ. A
 //! store that is recovered at T therefore refuses everything issued up to T + σ, unless it is known
@@ -47,10 +47,10 @@ impl Fence {
         RecordName::of(key.as_bytes())
     }
 
-    /// Decodes what a store holds under [`name`](Self::name).
+    /// Decodes the record stored under [`name`](Self::name).
     ///
     /// # Errors
-    /// What is wrong with the record.
+    /// Fails if the record is damaged.
     pub fn restored(found: Found) -> Result<Self, Bad> {
         from_slice(&bytes_of(found)?).map_err(|error| Bad::Corrupt(error.to_string()))
     }

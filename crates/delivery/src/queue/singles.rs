@@ -12,11 +12,11 @@ use crate::Arrival;
 use crate::machine::Context;
 use crate::rows::Stored;
 
-/// A sender of single transactions may hold this many times what it leaves free. That is more than
+/// A sender of single transactions may hold this multiple of the remaining space. That exceeds
 /// its share, so it is reported as blocked well before its messages are refused.
 const SHARE_FACTOR: u64 = 3;
 
-/// What a single transaction costs beyond its data, at most in practice: its page and its proofs.
+/// A practical upper bound on the overhead of a single transaction: its page and its proofs.
 const OVERHEAD_BYTES: u64 = 1_024;
 
 /// How far admitted transactions may exceed the disk's room, which another program can take at any
@@ -33,7 +33,7 @@ pub struct Allowance {
 }
 
 impl Allowance {
-    /// Whether a sender holds less than `percent` of what it leaves free. 100 is its share.
+    /// Whether a sender holds less than `percent` of the remaining space. 100 is its share.
     pub fn is_within(&self, from: Did, percent: u64) -> bool {
         let held = self.held_bytes.get(&from).copied().unwrap_or_default();
         self.free_bytes > OVERHEAD_BYTES && held < self.free_bytes / 100 * percent
@@ -44,7 +44,7 @@ impl Allowance {
         self.budget_bytes > 0 && bytes.saturating_add(OVERHEAD_BYTES) > self.budget_bytes
     }
 
-    /// Whether a transaction with this much data fits after those on their way to the queue, which
+    /// Whether a transaction with this much data fits after the pending ones, which
     /// are given as their number and the bytes of their data.
     pub fn fits(&self, from: Did, bytes: u64, (pending, pending_bytes): (usize, u64)) -> bool {
         let held = self.held_bytes.get(&from).copied().unwrap_or_default();

@@ -23,13 +23,13 @@ use crate::mtu::{self, PathMtu, Received, Traffic};
 use crate::relay::{Relayed, Route, asks_in_vain, is_channel_bind, is_renewal};
 use crate::segments::Segments;
 
-/// Probes go unanswered while so many packets wait to be sent.
+/// Probes go unanswered while this many packets wait to be sent.
 const REPLIES_QUEUED_MAX: usize = 256;
 
 /// A longer datagram is no keepalive or acknowledgement.
 const DATA_MIN_BYTES: usize = 200;
 
-/// What a connection's sockets share once the peer's description is known.
+/// The state that a connection's sockets share once the peer's description is known.
 #[derive(Debug, Default)]
 pub(crate) struct PeerPath {
     pub(crate) pacer: CheckPacer,
@@ -51,7 +51,7 @@ pub(super) struct LinkSocket {
     path: Arc<Mutex<PeerPath>>,
     /// Probes, their acknowledgements, the fragments of one send, and one burst of the flow.
     outbound: Queue,
-    /// What is left of one read.
+    /// The unprocessed remainder of one read.
     inbound: Queue,
     received_bytes: Arc<AtomicU64>,
     far: FarEnd,
@@ -113,7 +113,7 @@ impl LinkSocket {
         }
     }
 
-    /// Sends what the flow releases, if it uses this socket. Returns its next timeout.
+    /// Sends the flow's ready packets, if it uses this socket. Returns its next timeout.
     fn poll_flow(&self, cx: &mut Context<'_>) -> Poll<Option<Instant>> {
         ready!(self.poll_outbound(cx));
         let mut path = lock(&self.path);
@@ -220,7 +220,7 @@ impl LinkSocket {
         fits && needed
     }
 
-    /// Handles a datagram, and queues what the library is to receive for it.
+    /// Handles a datagram, and queues the resulting packets for the library.
     fn receive(&self, from: SocketAddr, datagram: &[u8]) {
         let from_server = self.gathering.is_server(from);
         let relayed = from_server

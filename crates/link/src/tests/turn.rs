@@ -1,4 +1,4 @@
-//! A STUN and TURN server on loopback that does as a test says, and links by way of it.
+//! A configurable STUN and TURN server on loopback, and tests of links via it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -35,18 +35,18 @@ use crate::tried::{AttemptEnd, Nat, Way};
 use crate::{DownReason, LinkConfig, LinkError};
 use overlane_core::{Class, Coded};
 
-/// What the server does that another would not.
+/// Unusual server behaviour.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Quirks {
-    /// It takes nobody's credentials.
+    /// Rejects all credentials.
     pub(super) refuses: bool,
-    /// Every nonce is old once it was used.
+    /// Each nonce is valid for one request.
     pub(super) forgets_nonces: bool,
-    /// It tells each client an address that it does not have.
+    /// Reports a false mapped address to each client.
     pub(super) lies_of_addresses: bool,
 }
 
-/// What it was asked.
+/// Counts of the requests received.
 #[derive(Debug, Default)]
 pub(super) struct RequestCounts {
     pub(super) channel_binds: AtomicUsize,
@@ -54,7 +54,7 @@ pub(super) struct RequestCounts {
     pub(super) relayed: AtomicUsize,
 }
 
-/// The server; it ends when it is dropped.
+/// The server, which stops when dropped.
 pub(super) struct Server {
     pub(super) address: SocketAddr,
     pub(super) seen: Arc<RequestCounts>,
@@ -103,7 +103,7 @@ impl Server {
         IceServer::new(&url, Some("me"), Some("s3cret")).unwrap()
     }
 
-    /// Waits until it holds as many allocations.
+    /// Waits until it holds this many allocations.
     async fn holds(&mut self, many: usize) {
         let held = self.allocations.wait_for(|held| *held == many);
         must("the allocations", held).await.unwrap();
@@ -251,7 +251,7 @@ impl ServerState {
         address
     }
 
-    /// Passes on what a client sends to a peer that it has a permission for.
+    /// Forwards a client's data to a peer for which it has a permission.
     async fn relay(&self, indication: &Message, from: SocketAddr) {
         assert_eq!(indication.typ.method, METHOD_SEND);
         let mut data = Data::default();
@@ -315,7 +315,7 @@ fn asking(servers: Vec<IceServer>) -> LinkConfig {
     }
 }
 
-/// A node from which nothing leads to its peers but by way of a server.
+/// A node that can reach its peers only via a server.
 async fn walled(seed: u8, config: LinkConfig) -> Node {
     let held = Held::default();
     let connector = FaultyWebRtc::new(
@@ -340,7 +340,7 @@ async fn a_link_by_way_of_a_turn_server_carries_both_ways_and_gives_its_places_b
     server.holds(0).await;
 }
 
-/// As that of a server whose nonces live ten minutes, after ten minutes.
+/// Models a server whose nonces expire after ten minutes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_turn_server_whose_nonces_are_good_for_one_request_relays() {
     let forgets_nonces = true;
@@ -353,7 +353,7 @@ async fn a_turn_server_whose_nonces_are_good_for_one_request_relays() {
     assert!(server.seen.stale.load(Ordering::Relaxed) > 0);
 }
 
-/// Two nodes with nothing but the server between them, once each heard all that the other sent.
+/// Links two nodes via the server only, and returns once each has received all messages.
 async fn relayed_both_ways(server: &mut Server) -> (Node, Node) {
     let config = asking(vec![server.turn()]);
     let (a, b) = tokio::join!(walled(1, config.clone()), walled(2, config));
@@ -432,7 +432,7 @@ async fn a_turn_server_that_refuses_is_said_and_holds_up_nothing() {
     );
 }
 
-/// The node that wants direct links asks no server to relay, and takes no link that another's does.
+/// A node that requires direct links requests no relay, and refuses a link that its peer relays.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn law_a_relayed_link_is_refused_where_links_are_to_be_direct() {
     let server = Server::new(Quirks::default()).await;

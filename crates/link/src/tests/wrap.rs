@@ -1,4 +1,4 @@
-//! Connectors that do something to the connections they make.
+//! Connectors that inject faults into their connections.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -12,22 +12,22 @@ use crate::count::Held;
 use crate::sdp::SdpError;
 use crate::transport::{Connector, Opened, Transport, TransportError, TransportEvent};
 
-/// What is done to the connections.
+/// The fault to inject.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum InjectedFault {
-    /// Nothing; they are kept, to be cut.
+    /// No fault. The connections can be cut later.
     Keep,
-    /// The first message of each channel is lost, as the stack does.
+    /// The first message of each channel is lost, as can happen in the real stack.
     LoseFirst,
-    /// This many of the first descriptions carry another's fingerprint.
+    /// This many of the first descriptions carry a wrong fingerprint.
     WrongFingerprint(usize),
-    /// Nothing leads to their peers directly.
+    /// There is no direct path to the peers.
     Walled,
     /// A channel stops taking messages after this many.
     StuckAfter(usize),
 }
 
-/// WebRTC with a trick.
+/// WebRTC with an injected fault.
 #[derive(Debug)]
 pub(super) struct FaultyWebRtc {
     webrtc: WebRtc,

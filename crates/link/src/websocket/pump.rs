@@ -28,7 +28,7 @@ const CLOSE_DEADLINE: Duration = Duration::from_millis(500);
 /// How many times the usual silence the receiver of a slow transfer accepts. TCP takes up to 8 s to repair a loss at 16 kbit/s.
 const SLOW_PATIENCE: u32 = 2;
 
-/// What the transport tells its pump.
+/// Signals from the transport to its pump.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum State {
     Signalling,
@@ -112,7 +112,7 @@ impl Pump {
             signalled.socket.get_mut().activity = Some(Arc::clone(&self.activity));
             let (sink, stream) = signalled.socket.split();
             // Reading never waits for writing: two peers with full buffers would deadlock. After
-            // a write error, what the peer sent before it closed is still read.
+            // a write error, data that the peer sent before it closed is still read.
             let write = async {
                 let result = open.write(sink, &mut self.outgoing).await;
                 sleep(CLOSE_DEADLINE).await;
@@ -172,7 +172,7 @@ fn rejected(error: TunnelError) -> Ended {
     error.into()
 }
 
-/// What the two directions of an established tunnel share.
+/// The state shared by both directions of an established tunnel.
 struct Open<'a> {
     tunnel: Mutex<Tunnel>,
     pong_due: Notify,
