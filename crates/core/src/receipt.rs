@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn law_a_receipt_is_its_destinations_and_counts_long_after_its_delegation() {
+    fn law_a_receipt_outlives_its_delegation() {
         let (one, other) = (signer(1), signer(2));
         let good = receipt(&one, one.did());
         let later = NOW + 9 * 365 * 24 * 3_600_000;

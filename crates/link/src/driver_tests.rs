@@ -81,7 +81,7 @@ fn exchange(here: &mut Session, far: &mut Session) {
 /// Another link to the same peer comes up after this one's session opens but before it is reported.
 /// The frames that this session acknowledged must still be delivered.
 #[tokio::test]
-async fn law_told_if_answered_a_link_that_gives_way_before_it_is_told_loses_no_frame() {
+async fn law_a_superseded_link_loses_no_frame() {
     let held = Held::default();
     let identity = Identity::new(1);
     let (links, mut events) = Links::over(

@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_refusal_in_its_one_form_is_one() {
+    fn only_a_canonical_refusal_is_parsed() {
         let refused = StatusCode::CONFLICT;
         let refusal = Refusal {
             code: "link/crossed".to_owned(),

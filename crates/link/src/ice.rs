@@ -417,7 +417,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_server_has_one_form_and_its_credential_is_not_shown() {
+    fn an_ice_server_is_canonical_and_hides_its_credential() {
         let turn = IceServer::new(
             "turn:relay.example?transport=udp",
             Some("me"),

@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn the_limit_follows_the_path_down_and_up_and_an_idle_link_is_not_probed() {
+    fn the_mtu_follows_the_path_without_idle_probes() {
         let (mut a, mut b) = ends();
         let mut now = Instant::now();
         for (passes, limit) in [
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn every_length_is_reassembled_despite_reordering_duplicates_and_loss() {
+    fn fragments_reassemble_despite_faults() {
         let (mut a, mut b) = ends();
         for bytes in BASE_BYTES + 1..=1_500 {
             let datagram: Vec<_> = (0..bytes).map(|at| (at % 251) as u8).collect();
@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn packets_have_the_documented_layout_and_need_the_receivers_tag() {
+    fn packets_have_the_documented_layout_and_tag() {
         let (mut a, mut b) = ends();
         let probe = a.probes(&[22], Instant::now()).remove(0);
         assert_eq!(probe[..10], [12, 2, 2, 2, 2, 2, 2, 2, 2, 0]);
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn with_loss_recovery_only_a_stall_is_probed_and_no_faster_than_the_path_answers() {
+    fn loss_recovery_probes_only_on_a_stall() {
         let start = Instant::now();
         let mut path = PathMtu::new([1; 8], [2; 8]);
         let rounds = |path: &mut PathMtu, seconds: std::ops::Range<u64>, quiet_s| {

@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_range_is_read_and_written_and_is_no_smaller_than_a_node_needs() {
+    fn a_port_range_round_trips_and_has_a_minimum() {
         for text in ["any", "24000-25023", "1-64", "65472-65535"] {
             assert_eq!(
                 text.parse::<Ports>().map(|it| it.to_string()),
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn the_next_free_port_is_found_around_the_range_until_none_is_left() {
+    fn port_allocation_wraps_until_exhausted() {
         let here = IpAddr::from([127, 0, 0, 1]);
         let held = |ports: Ports| {
             let mut held = Vec::new();

@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_closed_socket_is_known_and_an_open_one_is_not_taken_for_one() {
+    async fn the_probe_detects_only_closed_sockets() {
         let here = IpAddr::from(Ipv4Addr::LOCALHOST);
         let open = UdpSocket::bind((here, 0)).await.unwrap();
         let far = open.local_addr().unwrap();

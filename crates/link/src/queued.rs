@@ -126,7 +126,7 @@ mod tests {
 
     /// More unresponsive peers than the budget has room for with full queues.
     #[test]
-    fn law_peers_that_read_nothing_hold_no_more_than_the_nodes_bound() {
+    fn law_stalled_peers_stay_within_the_node_limit() {
         let queued = Queued::default();
         let mut room = queued.room();
         let peers = NODE_QUEUED_MAX_BYTES / QUEUED_SHARED_BYTES + 8;

@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_for_a_channel_is_known_and_nothing_else_is_taken_for_one() {
+    fn only_channel_bind_requests_are_recognised() {
         let mut bind = [0; 20];
         bind[1] = 9;
         bind[4..8].copy_from_slice(&MAGIC_COOKIE);
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_renewal_is_known_and_what_gives_an_allocation_back_is_none() {
+    fn a_deallocation_is_not_a_refresh() {
         let refresh = |lifetime_s: u32| {
             let mut refresh = vec![0; 20];
             refresh[1] = 4;
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_is_asked_for_no_address_of_a_network_that_it_is_outside_of() {
+    fn a_turn_server_gets_no_out_of_scope_address() {
         let outside = "198.51.100.1:3478".parse().unwrap();
         let inside = "10.0.0.1:3478".parse().unwrap();
         for private in [

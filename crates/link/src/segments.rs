@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn law_a_message_leaves_in_one_call_where_the_system_cuts_segments() {
+    fn law_segmentation_offload_sends_in_one_call() {
         let socket = |segments_max, fails_to_cut| RecordingSocket {
             segments_max,
             fails_to_cut,
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn law_a_batch_that_the_system_refuses_leaves_datagram_by_datagram() {
+    fn law_a_refused_batch_falls_back_to_datagrams() {
         let socket = Arc::new(RecordingSocket {
             segments_max: 64,
             fails_to_cut: true,
@@ -261,7 +261,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn prop_the_same_datagrams_leave_in_their_order_whenever_the_socket_is_full(
+        fn prop_datagram_order_survives_a_full_socket(
             datagrams in prop::collection::vec(
                 (
                     prop_oneof![9 => Just(1), 1 => Just(2)],

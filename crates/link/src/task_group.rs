@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_connection_has_one_task_for_its_driver_and_what_works_beside_it() {
+    async fn a_driver_and_its_companions_share_one_task() {
         let beside = TaskGroup::new();
         let (early, in_early, _early) = reporting();
         beside.add(early);
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn law_what_ends_ends_alone_and_what_comes_after_all_of_it_has_a_task_of_its_own() {
+    async fn law_companions_end_alone_and_late_ones_get_a_task() {
         let beside = TaskGroup::new();
         let (driver, in_driver, mut driver_waits) = reporting();
         let handle = beside.spawn(driver);

@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_nat_is_told_by_what_several_servers_see() {
+    fn several_servers_reveal_the_nat_type() {
         let seen = |ports: &[u16]| {
             ports
                 .iter()

@@ -112,7 +112,7 @@ fn sim_every_law_holds_with_all_faults_and_after_healing() {
 }
 
 #[test]
-fn sim_on_the_ring_every_law_holds_with_all_faults_and_after_healing() {
+fn sim_ring_invariants_hold_under_all_faults() {
     for seed in 1..=2 {
         let report = run(SimConfig {
             messages_per_minute: 10,
@@ -128,7 +128,7 @@ fn sim_on_the_ring_every_law_holds_with_all_faults_and_after_healing() {
 }
 
 #[test]
-fn sim_on_a_ring_that_is_not_disturbed_every_message_arrives_over_its_hops() {
+fn sim_a_quiet_ring_delivers_every_message() {
     let report = run(SimConfig {
         faults: Faults::none(),
         messages_per_minute: 4,
@@ -146,7 +146,7 @@ fn sim_on_a_ring_that_is_not_disturbed_every_message_arrives_over_its_hops() {
 /// of the dropped messages, and its resends arrive. Without that, this seed violates “delivery
 /// after healing”.
 #[test]
-fn sim_what_met_a_congested_way_is_told_to_its_sender_and_arrives_when_it_is_sent_again() {
+fn sim_congestion_is_reported_and_a_resend_arrives() {
     let report = run(SimConfig {
         faults: Faults::none(),
         messages_per_minute: 120,
@@ -239,7 +239,7 @@ fn contained(act: Act) -> (&'static [&'static str], SimConfig) {
 }
 
 #[test]
-fn sim_each_hostile_act_is_contained_refused_with_its_code_and_heals() {
+fn sim_hostile_acts_are_contained() {
     for &act in Act::ALL {
         let (codes, config) = contained(act);
         let met = (config.seed..config.seed + 4).any(|seed| {
@@ -277,7 +277,7 @@ fn sim_without_faults_every_message_arrives_and_none_is_refused() {
 }
 
 #[test]
-fn a_run_tells_of_each_minute_and_of_its_phases() {
+fn a_run_reports_each_minute_and_phase() {
     let mut minutes = Vec::new();
     let report = Sim::new(config(4, 2, 5)).unwrap().run(|minute| {
         minutes.push((minute.minute, minute.phase));

@@ -54,7 +54,7 @@ fn until_all_came<const N: usize>(config: &SimConfig, counts: impl Fn(&Report) -
 /// In this run a store fails while mail is being taken, and the application gets an error. The mail
 /// may wait again or the take may be durable anyway; neither is a violation.
 #[test]
-fn sim_mail_whose_taking_met_a_failed_store_is_no_loss_of_its_holders() {
+fn sim_mail_a_failed_take_is_no_holder_loss() {
     let config = SimConfig {
         faults: "churn,disk".parse().unwrap(),
         mails_per_minute: 30,
@@ -70,7 +70,7 @@ fn sim_mail_whose_taking_met_a_failed_store_is_no_loss_of_its_holders() {
 }
 
 #[test]
-fn sim_mail_is_kept_taken_once_and_let_go_of_with_all_faults() {
+fn sim_mail_is_taken_once_under_all_faults() {
     let config = SimConfig {
         mails_per_minute: 8,
         ..ring(6, 2, 1)
@@ -89,7 +89,7 @@ fn sim_mail_is_kept_taken_once_and_let_go_of_with_all_faults() {
 }
 
 #[test]
-fn sim_mail_to_those_who_are_there_is_delivered_and_held_by_nobody() {
+fn sim_mail_to_online_nodes_is_not_held() {
     let report = run(SimConfig {
         faults: Faults::none(),
         ..ring(6, 1, 1)
@@ -102,7 +102,7 @@ fn sim_mail_to_those_who_are_there_is_delivered_and_held_by_nobody() {
 }
 
 #[test]
-fn sim_groups_every_member_has_every_post_and_who_was_removed_reads_nothing_later() {
+fn sim_groups_deliver_every_post_only_to_members() {
     let config = SimConfig {
         messages_per_minute: 1,
         mails_per_minute: 0,
@@ -124,7 +124,7 @@ fn sim_groups_every_member_has_every_post_and_who_was_removed_reads_nothing_late
 
 /// One host of each group lies in every way that it can, the other is honest.
 #[test]
-fn sim_groups_whose_host_lies_have_every_post_of_their_members_and_no_other() {
+fn sim_groups_survive_a_lying_host() {
     let config = SimConfig {
         messages_per_minute: 1,
         mails_per_minute: 0,
@@ -148,7 +148,7 @@ fn sim_groups_whose_host_lies_have_every_post_of_their_members_and_no_other() {
 /// References are shared, fetched, called, released and revoked while nodes crash, stores fail and
 /// links break.
 #[test]
-fn sim_references_are_served_once_and_never_after_they_were_taken_back() {
+fn sim_references_serve_once_and_never_after_revocation() {
     let config = SimConfig {
         mails_per_minute: 0,
         references_per_minute: 40,

@@ -210,7 +210,7 @@ fn every_list_is_taken_at_its_bound_and_refused_beyond() {
 }
 
 #[test]
-fn a_frame_of_the_largest_size_is_taken_and_one_byte_more_is_refused() {
+fn the_frame_size_limit_is_exact() {
     let overhead = numbered(vec![deliver(0, FRAME_MAX_BYTES - 100)])
         .to_bytes()
         .len()

@@ -374,7 +374,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_profile_sets_bounds_and_ports_and_what_is_said_after_it_counts() {
+    fn later_settings_override_a_profile() {
         let server = NodeBuilder::new().profile(Profile::Server);
         assert_eq!(server.limits, Profile::Server.limits());
         assert_eq!(server.connection.ports, Profile::Server.ports());

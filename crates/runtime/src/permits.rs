@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn law_share_a_stuck_destination_leaves_places_to_other_sends() {
+    fn law_share_a_stuck_destination_leaves_permits_free() {
         let permits = SendPermits::new(PENDING_SENDS_MAX_BYTES);
         let (stuck, other) = (Did([1; 20]), Did([2; 20]));
         let mut held: Vec<_> = std::iter::from_fn(|| permits.take_now(stuck, 1)).collect();
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wait_that_was_dropped_takes_no_place() {
+    fn a_dropped_wait_takes_no_permit() {
         let permits = SendPermits::new(PENDING_SENDS_MAX_BYTES);
         let to = Did([1; 20]);
         let mut held: Vec<_> = std::iter::from_fn(|| permits.take_now(to, 1)).collect();

@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn what_waited_is_counted_with_its_batch_and_a_batch_that_failed_is_not() {
+    fn wait_times_count_only_for_successful_batches() {
         let mut watch = StoreWatch::default();
         let count = |of: &Distribution| of.buckets.iter().map(|(_, count)| count).sum::<u64>();
         let times = watch.times();

@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ticket_urls_are_unique_and_bounded_and_include_the_primary_address() {
+    fn ticket_urls_are_unique_and_bounded() {
         let hosts = ["a", "b", "c", "d"].map(|it| it.parse().unwrap());
         let others = ["192.0.2.1", "2001:db8::1"].map(|it| it.parse().unwrap());
         let primary = "192.0.2.1:7".parse().unwrap();

@@ -36,7 +36,7 @@ mod tests {
     }
 
     #[test]
-    fn one_is_named_as_one() {
+    fn a_count_of_one_is_singular() {
         let named = [0, 1, 2].map(|count| counted(count, "link"));
         assert_eq!(named, ["0 links", "1 link", "2 links"]);
     }

@@ -514,7 +514,7 @@ mod tests {
     /// As in `runtime::driver`, the limit on outstanding verifications applies within one batch of frames.
     /// The rest waits in order, and no link is read meanwhile.
     #[test]
-    fn law_a_simulated_node_reads_no_frame_of_many_at_the_bound_of_outstanding_checks() {
+    fn law_a_simulated_node_stops_at_the_check_limit() {
         let (mut world, end) = linked();
         let (incarnation, to) = (world.incarnation(0), world.nodes[0].did);
         let signer = world.nodes[1].running.as_ref().unwrap().signer.clone();

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_clock_shows_what_was_waited_for_and_not_before() {
+    fn a_timer_fires_no_earlier_than_its_deadline() {
         for rate_ppm in [0, SLOWEST, 2 * SLOWEST] {
             let clock = Clock {
                 started_ms: 777,

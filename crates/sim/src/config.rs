@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_run_is_refused_with_its_bounds() {
+    fn an_invalid_configuration_is_refused_with_its_limits() {
         let with = |change: fn(&mut SimConfig)| {
             let mut config = SimConfig::default();
             change(&mut config);

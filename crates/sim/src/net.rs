@@ -180,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_is_blocked_until_it_heals_and_in_the_cut_direction_only() {
+    fn a_partition_is_directional_until_it_heals() {
         let mut net = Net::new(3);
         net.cut(1, 2, 500);
         assert_eq!(net.blocked(1, 2, 499), Some(500));
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_lost_takes_longer_and_what_is_lost_always_breaks_the_link() {
+    fn loss_adds_delay_and_total_loss_breaks_the_link() {
         let mut net = Net::new(3);
         let mut rng = Seeded::new(5);
         assert_eq!(net.latency_ms(4, 9), net.latency_ms(9, 4));

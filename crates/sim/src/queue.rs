@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn events_come_in_the_order_of_time_and_at_one_instant_in_an_order_that_is_drawn() {
+    fn events_are_ordered_by_time_with_seeded_ties() {
         let run = |seed| {
             let (mut queue, mut rng) = (Queue::new(seed), Seeded::new(3));
             let (mut now_ms, mut came) = (0, Vec::new());
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_pushed_while_an_instant_lasts_is_of_that_instant() {
+    fn events_pushed_during_an_instant_belong_to_it() {
         let mut queue = Queue::new(1);
         queue.push(100, 0);
         assert_eq!(queue.pop(), Some((100, 0)));

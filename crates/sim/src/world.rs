@@ -490,7 +490,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_hostile_node_sent_over_a_link_that_is_gone_is_not_held_against_an_honest_one() {
+    fn hostile_frames_of_a_closed_link_blame_no_honest_node() {
         let config = SimConfig {
             nodes: 3,
             mails_per_minute: 0,

@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stream_that_began_ahead_of_the_clock_skips_further_at_each_recovery() {
+    fn a_stream_ahead_of_the_clock_skips_at_each_recovery() {
         let sequence = |date_ms| Lease::start(date_ms, 0).unwrap().end();
         let (now_ms, ahead) = (1_900_000_000_000, sequence(2_500_000_000_000));
         assert_eq!(past(5, sequence(now_ms)), sequence(now_ms));

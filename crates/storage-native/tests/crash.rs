@@ -54,6 +54,6 @@ fn crash_journal_every_prefix_subset_and_tear_shows_the_model() {
 }
 
 #[test]
-fn crash_journal_with_snapshots_every_prefix_subset_and_tear_shows_the_model() {
+fn crash_journal_with_snapshots_matches_the_model() {
     enumerate(&JournalSubject::COMPACTED, 30_000);
 }

@@ -127,7 +127,7 @@ fn law_isolation_snapshot_at_every_byte() {
 }
 
 #[test]
-fn law_residual_without_its_seal_the_last_frame_alone_may_roll_back() {
+fn law_residual_only_an_unsealed_last_frame_rolls_back() {
     let subject = JournalSubject::SHORT;
     let rolled_back = std::cell::Cell::new(0);
     harm_every_byte(&subject, false, |path, _| {

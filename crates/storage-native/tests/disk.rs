@@ -27,7 +27,7 @@ fn images(disk: &Disk, position: usize) -> BTreeSet<[u8; 32]> {
 }
 
 #[test]
-fn law_what_a_disk_forgets_no_crash_could_have_lost() {
+fn law_a_disk_forgets_only_durable_operations() {
     let subjects: [&dyn Subject; 2] = [&FilesSubject, &JournalSubject::SHORT];
     let mut compared = 0;
     for subject in subjects {
@@ -77,7 +77,7 @@ fn a_drawn_crash_keeps_what_is_durable_and_any_part_of_the_rest() {
 }
 
 #[test]
-fn a_file_without_a_name_is_kept_for_who_has_it_open_and_no_longer() {
+fn an_unlinked_file_lives_while_it_is_open() {
     let (path, next) = (Path::new("/file"), Path::new("/next"));
     let disk = Disk::new();
     let write = |path, byte: u8| {
@@ -152,7 +152,7 @@ fn change(disk: &Disk, drawn: [u64; 3]) {
 }
 
 #[test]
-fn law_a_crash_leaves_the_same_of_a_disk_that_forgets_as_of_one_that_does_not() {
+fn law_forgetting_does_not_change_crash_results() {
     let mut forgotten = 0;
     for seed in 0..400 {
         let mut chance = Seeded::new(seed);
@@ -185,7 +185,7 @@ fn law_a_crash_leaves_the_same_of_a_disk_that_forgets_as_of_one_that_does_not() 
 }
 
 #[test]
-fn what_is_never_flushed_holds_up_nothing_else() {
+fn unflushed_writes_block_nothing_else() {
     let (path, lock) = (Path::new("/file"), Path::new("/lock"));
     let disk = Disk::new();
     let mut held = disk.lock(lock).unwrap();

@@ -105,7 +105,7 @@ fn a_folder_that_cannot_be_written_is_refused_by_name() {
 
 #[cfg(unix)]
 #[test]
-fn what_the_store_makes_is_its_owners_alone() {
+fn store_files_are_private() {
     use std::os::unix::fs::PermissionsExt as _;
     for kind in KINDS {
         let home = tempfile::tempdir().unwrap();

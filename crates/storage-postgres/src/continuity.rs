@@ -159,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn law_only_a_process_that_saw_the_end_of_a_run_vouches_for_the_next() {
+    fn law_only_a_witness_of_a_run_vouches_for_the_next() {
         let sighting = |starts, is_own| Some(Sighting { starts, is_own });
         // A new home, an earlier server, the last server after a restart, a standby, the active node.
         let homes = [

@@ -159,7 +159,7 @@ fn arrive_once_both_ways() {
 }
 
 #[test]
-fn law_session_bodies_are_taken_once_also_where_both_ask_at_once() {
+fn law_session_bodies_arrive_once_despite_crossed_handshakes() {
     arrive_once_both_ways();
     assert!(caught(Mutant::TakesAgain, arrive_once_both_ways));
 }
@@ -187,7 +187,7 @@ fn is_authentic() {
 }
 
 #[test]
-fn law_a_session_is_with_the_account_that_signs_and_its_own_key() {
+fn law_a_session_is_bound_to_its_account_and_key() {
     is_authentic();
     assert!(caught(Mutant::TakesAnyKey, is_authentic));
 }
@@ -230,7 +230,7 @@ fn keys_are_followed_by_others_and_end() {
 }
 
 #[test]
-fn law_keys_are_followed_by_others_and_end() {
+fn law_session_keys_rotate_and_expire() {
     keys_are_followed_by_others_and_end();
     for mutant in [Mutant::NeverRekeys, Mutant::NeverEnds] {
         let law = keys_are_followed_by_others_and_end;
@@ -299,13 +299,13 @@ fn nothing_opens_later() {
 }
 
 #[test]
-fn law_forward_secrecy_nothing_opens_with_the_accounts_secret_later() {
+fn law_forward_secrecy_survives_an_account_key_leak() {
     nothing_opens_later();
     assert!(caught(Mutant::DrawsTheSame, nothing_opens_later));
 }
 
 #[test]
-fn law_a_lost_session_is_told_and_followed_by_another() {
+fn law_a_lost_session_is_reported_and_replaced() {
     let mut pair = Pair::new();
     pair.send(0, b"before").unwrap();
     pair.send(0, b"before").unwrap();
@@ -347,7 +347,7 @@ fn law_a_lost_session_is_told_and_followed_by_another() {
 }
 
 #[test]
-fn law_what_waits_for_a_session_is_bounded_and_fails_in_time() {
+fn law_the_session_queue_is_bounded_and_times_out() {
     let mut pair = Pair::new();
     for _ in 0..SESSION_WAITING_MAX {
         pair.send(0, b"x").unwrap();
@@ -387,7 +387,7 @@ fn law_what_waits_for_a_session_is_bounded_and_fails_in_time() {
 }
 
 #[test]
-fn law_nodes_with_sessions_are_bounded_and_the_one_used_longest_ago_gives_way() {
+fn law_session_peers_are_evicted_by_lru() {
     let mut node = sessions(1, 11);
     let many = SESSION_PEERS_MAX + 5;
     for number in 0..many {
@@ -413,7 +413,7 @@ fn law_nodes_with_sessions_are_bounded_and_the_one_used_longest_ago_gives_way() 
 
 /// Accounts are free to create, so a flood of them must not evict peers that this node sends to.
 #[test]
-fn law_strangers_give_way_before_those_that_are_spoken_to() {
+fn law_strangers_are_evicted_before_active_peers() {
     let mut pair = Pair::new();
     pair.send(0, b"x").unwrap();
     pair.settle();
@@ -433,7 +433,7 @@ fn law_strangers_give_way_before_those_that_are_spoken_to() {
 
 proptest! {
     #[test]
-    fn prop_no_bytes_panic_or_are_taken(
+    fn prop_arbitrary_session_frames_are_refused(
         bytes in proptest::collection::vec(any::<u8>(), 0..200),
         at in 0_usize..400,
     ) {

@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn law_life_is_closed_at_both_ends_and_begins_a_skew_early() {
+    fn law_validity_is_inclusive_and_allows_skew() {
         let life = Life {
             issued_ms: 310_000,
             ttl_ms: 500,

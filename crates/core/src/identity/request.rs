@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_granted_is_the_delegation_that_the_account_would_issue_itself() {
+    fn a_grant_equals_a_direct_delegation() {
         let account = account(1);
         let (delegatee, request) = request(&account, 60_000);
         let text = request.to_string();
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn an_account_grants_nothing_that_would_not_count() {
+    fn an_account_grants_no_invalid_delegation() {
         let own = account(1);
         let (_, asked) = request(&account(2), 60_000);
         let refused = asked.grant(&own, NOW_MS).expect_err("another's");
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn any_changed_letter_is_no_request_and_no_delegation() {
+    fn corrupt_requests_and_delegations_are_refused() {
         let account = account(1);
         let (_, request) = request(&account, 60_000);
         let granted = request.clone().grant(&account, NOW_MS).expect("granted");

@@ -116,7 +116,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn prop_a_batch_comes_back_and_is_as_long_as_was_said(
+        fn prop_a_batch_round_trips_at_its_predicted_length(
             sizes in proptest::collection::vec(0usize..900, 2..40)
         ) {
             let mut measure = Measure::of(MARKER_BYTES + sizes[0], BATCH_MAX_FRAMES);
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn prop_a_batch_has_one_form() {
+    fn prop_batch_encoding_is_canonical() {
         let written = |frames: &[&[u8]]| -> Bytes {
             let mut writer = Writer::new();
             writer.array(frames.len());

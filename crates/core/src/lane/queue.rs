@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lane_that_refused_tells_once_that_it_has_room() {
+    fn a_full_lane_reports_room_once() {
         let mut outbound = Outbound::new(Rules::PROTOCOL);
         fill(&mut outbound, Class::E2e);
         assert!(outbound.push(Class::E2e, vec![0]).is_err());
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_lane_tells_of_room_when_a_batch_finds_it_or_a_place_of_its_own() {
+    fn a_full_lane_reports_batch_or_reserve_room() {
         let rules = Rules {
             batch_frames: 1,
             ..Rules::PROTOCOL

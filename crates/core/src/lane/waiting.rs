@@ -245,7 +245,7 @@ mod tests {
         /// Interleaves pushes and takes, with sizes on both sides of the copy limit and some frames
         /// shortened.
         #[test]
-        fn prop_what_waits_leaves_in_its_order_and_whole(
+        fn prop_waiting_frames_leave_whole_and_in_order(
             steps in proptest::collection::vec((1_usize..2 * COPIED_MAX_BYTES, 0_usize..3), 1..120)
         ) {
             let mut waiting = Waiting::default();
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lane_in_which_nothing_waits_keeps_no_block() {
+    fn an_empty_lane_keeps_no_block() {
         let mut waiting = Waiting::default();
         for number in 0..64 {
             waiting.push(frame(number, 1_024));

@@ -231,7 +231,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn law_a_merged_roster_covers_both_and_only_equal_rosters_cover_each_other(
+        fn law_roster_merge_covers_both_inputs(
             one in roster(), other in roster()
         ) {
             let merged = one.merged(&other);

@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_witness_confirms_the_clock_until_it_is_old_or_the_clock_is_set() {
+    fn a_clock_witness_expires_or_ends_at_a_step() {
         let mut witness = Witness::default();
         let start = 1_000 * HOUR_MS;
         assert!(!witness.confirms(at(start, 0)));

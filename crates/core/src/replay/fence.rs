@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_is_fenced_alone_until_the_limit_and_then_with_all_others() {
+    fn fences_are_per_record_up_to_a_limit() {
         let mut fence = Fence::default();
         for origin in 0..FENCED_RECORDS_MAX as u8 {
             fence.raise_record(Table::Receiver.record_name(&stream(origin)), 1_000);

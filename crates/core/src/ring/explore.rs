@@ -469,7 +469,7 @@ fn check(name: &str, world: impl Fn() -> World, depth: usize, broken: &[Mutant])
 }
 
 #[test]
-fn law_zaves_invariants_hold_in_every_state_of_a_ring_that_a_node_joins_and_one_fails_s23() {
+fn law_ring_invariants_hold_with_a_join_and_a_failure() {
     let world = || World::ideal(&[10, 60, 110, 160], &[85], 1, 0);
     let broken = [
         Mutant::KeepsItsOldTail,
@@ -482,7 +482,7 @@ fn law_zaves_invariants_hold_in_every_state_of_a_ring_that_a_node_joins_and_one_
 }
 
 #[test]
-fn law_zaves_invariants_hold_in_every_state_of_a_ring_that_two_nodes_join_s23() {
+fn law_ring_invariants_hold_with_two_joins() {
     let world = || World::ideal(&[10, 60, 110], &[75, 90], 0, 0);
     check(
         "two joins",
@@ -493,7 +493,7 @@ fn law_zaves_invariants_hold_in_every_state_of_a_ring_that_two_nodes_join_s23() 
 }
 
 #[test]
-fn law_zaves_invariants_hold_in_every_state_of_a_ring_that_a_node_leaves_s23() {
+fn law_ring_invariants_hold_with_a_leave() {
     let world = || World::ideal(&[10, 60, 110, 160], &[200], 0, 1);
     check(
         "a join and a leave",
@@ -504,7 +504,7 @@ fn law_zaves_invariants_hold_in_every_state_of_a_ring_that_a_node_leaves_s23() {
 }
 
 #[test]
-fn the_checker_knows_rings_that_are_not() {
+fn the_checker_detects_broken_rings() {
     let mut world = World::ideal(&[10, 60, 110, 160], &[], 0, 0);
     assert_eq!(world.check(), Ok(()));
     assert!(world.is_ideal());

@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_proves_nothing_beyond_itself_and_what_is_gone_nothing_at_all() {
+    fn a_finger_answer_proves_only_its_own_range() {
         let mut fingers = Fingers::new(Did([7; 20]));
         fingers.prove_successors(&[after(140), after(145), after(152)]);
         assert_eq!(fingers.slot(140), Some(after(140)));

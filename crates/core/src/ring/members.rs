@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn law_a_list_that_comes_round_the_ring_ends_before_its_own_node() {
+    fn law_a_successor_list_ends_before_wrapping() {
         let list = |mutant| {
             let mut members = Members::new(did(100), 3);
             members.mutant = mutant;

@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn ways_are_clockwise_and_a_way_to_itself_is_the_whole_ring() {
+    fn ring_intervals_are_clockwise() {
         assert!(is_between(did(1), did(2), did(3)));
         assert!(!is_between(did(1), did(3), did(3)) && is_owned(did(1), did(3), did(3)));
         assert!(!is_between(did(3), did(2), did(1)) && is_between(did(3), did(0), did(1)));
@@ -118,7 +118,7 @@ mod tests {
         }
 
         #[test]
-        fn prop_of_three_places_the_order_is_one_of_two(a in any_did(), b in any_did(), c in any_did()) {
+        fn prop_three_ring_ids_have_one_of_two_orders(a in any_did(), b in any_did(), c in any_did()) {
             prop_assume!(a != b && b != c && a != c);
             prop_assert!(is_between(a, b, c) ^ is_between(a, c, b));
             prop_assert_eq!(is_between(a, b, c), is_between(b, c, a));

@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_to_a_second_asking_is_late_and_one_to_nothing_is_not() {
+    fn late_and_unsolicited_answers_differ() {
         for (tries, late) in [(1, false), (2, true)] {
             let (mut requests, id) = put(tries);
             assert!(requests.close(id).is_some());

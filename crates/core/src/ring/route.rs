@@ -174,7 +174,7 @@ mod tests {
 
         /// For nodes that are linked to their successors, plus any other links.
         #[test]
-        fn law_where_successors_are_linked_every_node_is_reached_s20(
+        fn law_where_successors_are_linked_every_node_is_reached(
             extra in proptest::collection::vec((0u8..12, 0u8..12), 0..20)
         ) {
             let ring = (0..12).map(|node| (node, (node + 1) % 12));

@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ticket_is_one_word_and_reads_back() {
+    fn a_ring_ticket_round_trips() {
         let text = ticket().to_string();
         assert!(text.chars().all(|c| c.is_ascii_alphanumeric()), "{text}");
         assert_eq!(text.parse(), Ok(ticket()));
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn any_changed_letter_is_no_ticket() {
+    fn a_corrupt_ring_ticket_is_refused() {
         let text = ticket().to_string();
         for at in 0..text.len() {
             let other = if text.as_bytes()[at] == b'2' {

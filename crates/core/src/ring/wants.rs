@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_few_at_once_in_order_and_later_after_each_failure() {
+    fn wanted_links_are_dialled_in_order_with_backoff() {
         let mut random = Seeded::new(1);
         let mut wants = Wants::default();
         let needed: Vec<_> = (1..=6).map(did).collect();
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_needed_no_more_is_forgotten_and_what_never_ends_has_failed() {
+    fn unneeded_dials_are_dropped_and_stuck_ones_fail() {
         let mut random = Seeded::new(1);
         let mut wants = Wants::default();
         wants.set(vec![did(1)], None, 0);

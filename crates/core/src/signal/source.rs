@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn law_greedy_sources_leave_places_to_others() {
+    fn law_greedy_sources_leave_slots_free() {
         assert_eq!(free_after_greedy(1), MAX / 2);
         for greedy in 1..MAX as u8 {
             let free = free_after_greedy(greedy);
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn a_site_is_one_source_and_so_is_an_address_in_any_dress() {
+    fn sources_are_grouped_by_site_and_normalised() {
         let of = |text: &str| Source::of(text.parse().unwrap());
         assert_eq!(of("127.0.0.9"), Source::Local);
         assert_eq!(of("::1"), Source::Local);

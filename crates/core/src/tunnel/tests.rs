@@ -60,7 +60,7 @@ fn the_handshake_is_bound_to_both_keys_the_offer_and_the_answer() {
 }
 
 #[test]
-fn changed_reordered_reflected_and_repeated_records_are_rejected() {
+fn tampered_tunnel_records_are_rejected() {
     let (mut from, mut to) = pair();
     let message = Message::Frame(Class::Application, b"secret".to_vec());
     let [first, second] = [(); 2].map(|()| from.encrypt(&message).unwrap().remove(0));

@@ -69,7 +69,7 @@ fn assert_reads_back(bytes: &[u8]) {
 
 proptest! {
     #[test]
-    fn prop_what_is_written_the_oracle_reads_and_writes_equally(value in value()) {
+    fn prop_the_oracle_agrees_with_the_writer(value in value()) {
         let bytes = to_vec(&value);
         let mut theirs = Vec::new();
         ciborium::into_writer(&oracle(&value), &mut theirs).unwrap();
@@ -83,7 +83,7 @@ proptest! {
     }
 
     #[test]
-    fn prop_what_is_accepted_has_one_form(bytes in proptest::collection::vec(any::<u8>(), 0..64)) {
+    fn prop_accepted_cbor_is_canonical(bytes in proptest::collection::vec(any::<u8>(), 0..64)) {
         assert_reads_back(&bytes);
     }
 
@@ -113,7 +113,7 @@ proptest! {
     }
 
     #[test]
-    fn prop_what_the_oracle_refuses_is_refused(bytes in proptest::collection::vec(any::<u8>(), 0..64)) {
+    fn prop_the_reader_refuses_all_that_the_oracle_refuses(bytes in proptest::collection::vec(any::<u8>(), 0..64)) {
         if from_slice::<Value>(&bytes).is_ok() {
             prop_assert!(ciborium::from_reader::<ciborium::Value, _>(bytes.as_slice()).is_ok());
         }
@@ -210,7 +210,7 @@ impl<'a> Decode<'a> for Pair {
 }
 
 #[test]
-fn golden_a_typed_structure_refuses_what_is_not_its_own() {
+fn golden_a_typed_structure_refuses_foreign_input() {
     assert_eq!(
         to_vec(&Pair(500, Some([1, 2]))),
         [0x82, 0x19, 1, 0xf4, 0x42, 1, 2]

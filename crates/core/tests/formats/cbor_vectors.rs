@@ -15,7 +15,7 @@ use std::str::Chars;
 const APPENDIX_A: &str = include_str!("../data/rfc8949_appendix_a.txt");
 
 #[test]
-fn golden_every_example_of_rfc_8949_is_read_and_written_or_refused_with_its_reason() {
+fn golden_rfc_8949_examples() {
     let mut accepted = 0;
     let mut refused = 0;
     let rows = APPENDIX_A.lines().filter(|line| !line.starts_with('#'));

@@ -70,7 +70,7 @@ fn payload(signer: &Signer, body: &[u8]) -> (Payload, Vec<u8>) {
 const HEADS_BYTES: usize = 4;
 
 #[test]
-fn law_measured_every_chunk_but_the_last_fills_its_frame_s19() {
+fn law_measured_every_chunk_but_the_last_fills_its_frame() {
     let accounts = [
         Account::ed25519(Zeroizing::new([1; 32])).unwrap(),
         Account::secp256k1(Zeroizing::new([1; 32])).unwrap(),
@@ -117,7 +117,7 @@ fn law_measured_every_chunk_but_the_last_fills_its_frame_s19() {
 }
 
 #[test]
-fn the_largest_message_fits_its_chunks_and_one_byte_more_is_refused() {
+fn the_chunked_message_limit_is_exact() {
     let signer = signer(&Account::ed25519(Zeroizing::new([1; 32])).unwrap());
     let head = to_vec(&Message::Storage(&vec![0; DATA_MAX_BYTES * 2])).len() - DATA_MAX_BYTES * 2;
     let mut body = vec![0; MESSAGE_MAX_BYTES - head];
@@ -129,7 +129,7 @@ fn the_largest_message_fits_its_chunks_and_one_byte_more_is_refused() {
 }
 
 #[test]
-fn only_what_is_too_large_for_a_frame_is_a_whole() {
+fn only_oversized_messages_are_chunked() {
     let signer = signer(&Account::ed25519(Zeroizing::new([1; 32])).unwrap());
     let (_, small) = payload(&signer, b"small");
     assert!(Payload::from_frame(&small).is_ok());
@@ -192,7 +192,7 @@ fn law_chunks_in_any_order_and_repeated_make_one_message() {
 
 /// Admission failed because of a limit, the store or a closed link.
 #[test]
-fn law_what_was_whole_and_not_admitted_may_come_again() {
+fn law_a_refused_chunked_message_may_be_resent() {
     let mut table = Table::default();
     let make = |table: &mut Table, number| {
         table.take(1, of(number), &chunk(0, 2, b"a"), at(0))?;
@@ -214,7 +214,7 @@ fn law_what_was_whole_and_not_admitted_may_come_again() {
 }
 
 #[test]
-fn law_expiry_is_judged_first_and_disagreeing_chunks_are_refused() {
+fn law_expired_and_conflicting_chunks_are_refused() {
     let mut table = Table::default();
     table.take(1, of(1), &chunk(0, 3, b"a"), at(0)).unwrap();
     let disagrees = Err(ChunkRefusal::Disagrees);
@@ -241,7 +241,7 @@ fn law_expiry_is_judged_first_and_disagreeing_chunks_are_refused() {
 }
 
 #[test]
-fn law_sets_that_stand_still_are_given_up_and_may_begin_again() {
+fn law_idle_chunk_sets_expire_and_may_restart() {
     let mut table = Table::default();
     table.take(1, of(1), &chunk(0, 2, b"a"), at(0)).unwrap();
     assert_eq!(table.due_ms(), Some(CHUNKS_IDLE_MS));

@@ -117,7 +117,7 @@ fn account_survives_its_protobuf_form() {
 }
 
 #[test]
-fn law_an_account_key_has_one_form() {
+fn law_account_key_encoding_is_canonical() {
     for account in accounts() {
         let good = account.key().to_protobuf();
         let (kind, key) = good.split_at(2);
@@ -244,7 +244,7 @@ fn delegation_of_more_than_the_longest_life_is_refused() {
 const DELEGATEE_AT: usize = 3;
 
 #[test]
-fn law_an_account_cannot_be_attached_to_a_key_of_anothers() {
+fn law_an_account_cannot_claim_a_foreign_key() {
     // The attacker's account signs over the victim's delegatee, with the best proof it can make:
     // that of its own delegatee.
     let [attacker, _] = accounts();

@@ -94,7 +94,7 @@ fn every_test_that_a_paper_cites_exists() {
 }
 
 #[test]
-fn every_law_of_a_paper_has_its_witness() {
+fn every_invariant_of_a_paper_has_a_test() {
     for paper in files(&root().join("papers"), ".tex") {
         let text = fs::read_to_string(&paper).unwrap();
         let (_, witnesses) = text.split_once("\\section{Witnesses}").unwrap_or_default();
@@ -152,7 +152,7 @@ macro_rules! named {
 }
 
 #[test]
-fn the_page_tells_every_bound_as_it_is() {
+fn the_protocol_page_lists_every_limit() {
     let sections: [(&str, Vec<(&str, u64)>); 9] = [
         (
             "encoding",
@@ -298,7 +298,7 @@ fn the_page_tells_every_bound_as_it_is() {
 }
 
 #[test]
-fn the_page_tells_every_bound_of_sessions_as_it_is() {
+fn the_session_page_lists_every_limit() {
     let page = topic("sessions");
     let bounds = named![
         BODY_MAX_BYTES,

@@ -157,7 +157,7 @@ fn law_any_changed_byte_of_a_sealed_message_is_refused() {
 
 /// A sender counts a message's bytes before it is sealed; and what is carried in chunks is sealed whole.
 #[test]
-fn law_the_size_of_a_sealed_message_is_known_before_it_is_sealed() {
+fn law_sealed_size_is_predictable() {
     let two = SealingSecret::of_account(&account(2)).unwrap();
     let namespace = Namespace::new("chat").unwrap();
     for plain in (0..300).chain(65_400..65_560).chain([200_000]) {
@@ -354,7 +354,7 @@ proptest! {
 }
 
 #[test]
-fn law_a_removal_is_its_owners_and_names_no_more_than_an_inbox_holds() {
+fn law_a_removal_is_signed_by_its_owner_and_bounded() {
     let digests = |count: u8| (0..count).rev().map(|at| TransactionDigest([at; 32]));
     assert!(RemovalSubject::of(digests(0)).is_none());
     assert!(RemovalSubject::of(digests(65)).is_none());
@@ -408,7 +408,7 @@ fn opened(member: u8, roster: &Verified<Roster>) -> Result<GroupKey, GroupError>
 }
 
 #[test]
-fn group_posts_are_read_by_members_and_a_removed_member_reads_no_later_epoch() {
+fn group_posts_are_readable_only_by_members() {
     let (old, new) = (GroupKey::new(1, secret(21)), GroupKey::new(2, secret(22)));
     let before = roster(1, &old, &[1, 2, 3]);
     let after = roster(2, &new, &[1, 2]);
@@ -446,7 +446,7 @@ fn group_posts_are_read_by_members_and_a_removed_member_reads_no_later_epoch() {
 }
 
 #[test]
-fn group_posts_count_only_with_their_authors_signature_and_in_their_group() {
+fn group_posts_are_bound_to_author_and_group() {
     let key = GroupKey::new(1, secret(21));
     let post = Post::write(group(), &key, &signer(2), b"x", [1; 24], T0_MS).unwrap();
     let bytes = post.to_bytes();

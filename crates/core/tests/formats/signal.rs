@@ -224,7 +224,7 @@ fn law_an_offer_is_let_through_once_however_the_clock_goes() {
 }
 
 #[test]
-fn law_offers_forgotten_while_the_clock_was_ahead_block_no_new_one() {
+fn law_a_clock_that_was_ahead_blocks_no_new_offer() {
     const AHEAD_MS: u64 = 20 * 86_400_000;
     let at = |issued_ms| Life { issued_ms, ..LIFE };
     let mut guard = OfferGuard::new();
@@ -300,7 +300,7 @@ fn law_a_full_guard_refuses_until_an_offer_is_over() {
 }
 
 #[test]
-fn law_identities_minted_at_one_source_leave_the_guard_to_others() {
+fn law_one_source_cannot_fill_the_offer_guard() {
     let mut guard = OfferGuard::new();
     let (greedy, honest) = (Source::V4([192, 0, 2, 1]), Source::V4([192, 0, 2, 2]));
     let taken = (0..)
@@ -337,7 +337,7 @@ proptest! {
     }
 
     #[test]
-    fn prop_any_bytes_are_refused_in_words(bytes in proptest::collection::vec(any::<u8>(), 0..512)) {
+    fn prop_arbitrary_bytes_get_a_readable_error(bytes in proptest::collection::vec(any::<u8>(), 0..512)) {
         prop_assert!(!receive(&bytes).unwrap_err().to_string().is_empty());
     }
 }

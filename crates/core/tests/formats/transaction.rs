@@ -348,7 +348,7 @@ fn delegation_that_ends_first_ends_its_payload() {
 /// A proof from before its delegation: both count now, but nobody could ever show who signed it, so a
 /// fork of it would leave no evidence.
 #[test]
-fn law_what_verifies_makes_a_header_that_verifies() {
+fn law_a_verified_payload_has_a_valid_header() {
     let issued = |ms_before_delegation: u64| Life {
         issued_ms: NOW_MS - ms_before_delegation,
         ttl_ms: PROOF_TTL_DEFAULT_MS,
@@ -379,7 +379,7 @@ fn law_what_verifies_makes_a_header_that_verifies() {
 }
 
 #[test]
-fn law_a_header_signed_outside_its_delegation_s_life_shows_nothing() {
+fn law_a_header_outside_its_delegation_proves_nothing() {
     let mut bytes = to_vec(&header(41, hello(), 5));
     assert!(from_slice::<SignedHeader>(&bytes).unwrap().verify().is_ok());
     // The origin's own signature, with the instant it would rather have signed at.
@@ -507,7 +507,7 @@ fn frames_that_are_no_payload_are_refused() {
 }
 
 #[test]
-fn references_resolve_to_what_was_confirmed_and_to_nothing_else() {
+fn references_resolve_only_to_confirmed_delegations() {
     let relayed = carry(payload().into_transaction(), &signer(3));
     let by_reference = relayed.to_frame(|_| true);
     assert!(by_reference.len() + 300 < frame(&relayed).len());
@@ -572,7 +572,7 @@ fn receive_knowing(
 }
 
 #[test]
-fn what_was_verified_before_is_taken_for_itself_and_what_is_not_it_is_decoded() {
+fn only_identical_delegations_skip_decoding() {
     let relayed = carry(payload().into_transaction(), &signer(3));
     for (payload, hop) in [(payload(), 1), (relayed, 3)] {
         let frame = frame(&payload);
@@ -639,7 +639,7 @@ proptest! {
     }
 
     #[test]
-    fn prop_any_bytes_are_refused_in_words(
+    fn prop_arbitrary_bytes_get_a_readable_error(
         marked in any::<bool>(), bytes in proptest::collection::vec(any::<u8>(), 0..512),
     ) {
         let marker: &[u8] = if marked { b"OvPy" } else { b"" };
@@ -711,7 +711,7 @@ fn law_fork_evidence_convicts_without_the_data_at_any_time() {
 }
 
 #[test]
-fn law_what_is_no_fork_convicts_nobody() {
+fn law_false_fork_evidence_is_refused() {
     let offered = header(9, hello(), 2);
     let whole = |header| Accepted::Header(Box::new(header));
     let refused = |accepted, reporter: &Signer| {

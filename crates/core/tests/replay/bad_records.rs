@@ -57,7 +57,7 @@ fn every_kind(node: &Node, name: RecordName) -> Vec<(Found, &'static str)> {
 }
 
 #[test]
-pub(crate) fn law_isolation_a_bad_record_fails_its_own_stream_and_no_other_s06() {
+pub(crate) fn law_isolation_a_bad_record_fails_only_its_stream() {
     let written = ten_streams();
     let name = Table::Receiver.record_name(&stream(7));
     for (found, kind) in every_kind(&written, name) {
@@ -82,7 +82,7 @@ pub(crate) fn law_isolation_a_bad_record_fails_its_own_stream_and_no_other_s06()
 }
 
 #[test]
-fn law_isolation_a_refusal_names_the_stream_the_record_and_what_to_do() {
+fn law_isolation_a_refusal_names_cause_and_remedy() {
     let written = ten_streams();
     let record = Table::Receiver.record_name(&stream(7));
     let scan = with(&written, record, Found::Missing);
@@ -107,7 +107,7 @@ fn law_isolation_a_refusal_names_the_stream_the_record_and_what_to_do() {
 }
 
 #[test]
-pub(crate) fn law_never_delete_no_call_touches_a_bad_record_s05() {
+pub(crate) fn law_never_delete_no_call_touches_a_bad_record() {
     let written = ten_streams();
     let name = Table::Receiver.record_name(&stream(7));
     for (found, _) in every_kind(&written, name) {
@@ -123,7 +123,7 @@ pub(crate) fn law_never_delete_no_call_touches_a_bad_record_s05() {
 }
 
 #[test]
-pub(crate) fn law_missing_a_sender_stream_whose_record_is_gone_signs_nothing_s07() {
+pub(crate) fn law_missing_sender_record_blocks_signing() {
     let written = ten_streams();
     let name = Table::Sender.record_name(&outgoing(1));
     let scan = with(&written, name, Found::Missing);
@@ -138,7 +138,7 @@ pub(crate) fn law_missing_a_sender_stream_whose_record_is_gone_signs_nothing_s07
 }
 
 #[test]
-pub(crate) fn law_missing_a_receiver_stream_whose_record_is_gone_does_not_start_again_s07() {
+pub(crate) fn law_missing_receiver_record_blocks_its_stream() {
     let written = ten_streams();
     let name = Table::Receiver.record_name(&stream(7));
     let scan = with(&written, name, Found::Missing);
@@ -150,7 +150,7 @@ pub(crate) fn law_missing_a_receiver_stream_whose_record_is_gone_does_not_start_
 }
 
 #[test]
-fn law_isolation_bad_records_hold_places_of_both_tables() {
+fn law_isolation_bad_records_occupy_both_tables() {
     let mut node = Node::new();
     let bad = |at: u32| {
         let mut name = [0xee; 20];
@@ -176,7 +176,7 @@ fn law_isolation_bad_records_hold_places_of_both_tables() {
 }
 
 #[test]
-fn law_one_scan_a_scan_that_fails_restores_nothing_and_the_next_one_may() {
+fn law_one_scan_a_failed_scan_can_be_retried() {
     let written = ten_streams();
     let mut node = Node::over(written.disk.clone(), written.now);
     node.engine.handle_scan(Err(io_error()), node.now);
@@ -191,7 +191,7 @@ fn law_one_scan_a_scan_that_fails_restores_nothing_and_the_next_one_may() {
 }
 
 #[test]
-pub(crate) fn law_one_record_an_admission_writes_its_own_stream_alone_s13() {
+pub(crate) fn law_one_record_an_admission_writes_its_own_stream_alone() {
     let mut node = Node::new();
     for origin in 0..2_000 {
         let item = node.item(stream(origin), 5, 1);

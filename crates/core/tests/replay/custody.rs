@@ -18,8 +18,7 @@ fn take(node: &mut Node, mail: Custodial<Item>) -> &'static str {
 }
 
 #[test]
-pub(crate) fn law_custody_mail_enters_window_and_custody_in_one_batch_and_comes_again_until_taken_s12()
- {
+pub(crate) fn law_custody_is_atomic_and_redelivers_until_taken() {
     let mut node = Node::new();
     let held = [(1, 5), (1, 6), (2, 5)].map(|(origin, sequence)| hold(&mut node, origin, sequence));
     if faulty(Fault::EmptyDrainDropsCustody) {

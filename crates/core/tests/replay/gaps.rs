@@ -30,7 +30,7 @@ fn is_done_with(node: &Node, sequence: u64) -> bool {
 }
 
 #[test]
-fn law_gaps_mail_that_live_messages_overtook_comes_once_and_a_live_copy_is_stale() {
+fn law_gaps_admit_overtaken_mail_once() {
     let mut node = Node::new();
     assert_eq!(live(&mut node, 100), "first");
     for sequence in 164..1_164 {
@@ -57,7 +57,7 @@ fn law_gaps_mail_that_live_messages_overtook_comes_once_and_a_live_copy_is_stale
 }
 
 #[test]
-fn law_gaps_at_either_bound_the_lowest_is_forgotten_and_its_mail_refused() {
+fn law_gaps_evict_the_lowest_at_their_bounds() {
     // A gap of 2^40 and its run of one take ten bytes.
     for (step, kept) in [(2, GAPS_MAX as u64), (1 << 40, 50)] {
         let mut node = Node::new();
@@ -73,7 +73,7 @@ fn law_gaps_at_either_bound_the_lowest_is_forgotten_and_its_mail_refused() {
 }
 
 #[test]
-fn law_gaps_a_record_without_any_speaks_for_nothing_before_its_next_advance() {
+fn law_gaps_are_unknown_in_a_record_without_any() {
     let mut node = Node::new();
     live(&mut node, 100);
     let mut record = node.engine.receiver(&stream(1)).unwrap().clone();

@@ -38,7 +38,7 @@ fn law_release_nothing_comes_out_before_its_batch_is_durable() {
 }
 
 #[test]
-pub(crate) fn law_release_without_a_store_everything_is_refused_s10() {
+pub(crate) fn law_release_without_a_store_everything_is_refused() {
     let mut engine = Engine::<Item>::new(EngineConfig::default());
     if faulty(Fault::StoreInMemory) {
         engine.handle_scan(Ok(Scan::default()), START);
@@ -82,7 +82,7 @@ fn law_atomicity_a_batch_is_a_snapshot() {
 }
 
 #[test]
-pub(crate) fn law_order_a_record_changed_often_in_one_batch_is_written_once_s08() {
+pub(crate) fn law_order_a_record_is_written_once_per_batch() {
     let mut node = Node::new();
     node.admit(node.item(stream(7), 0, 1), Introducer::Own);
     for sequence in 1..=100 {
@@ -101,7 +101,7 @@ pub(crate) fn law_order_a_record_changed_often_in_one_batch_is_written_once_s08(
 }
 
 #[test]
-fn law_fail_closed_a_failed_batch_fails_all_that_is_pending_and_counts_once() {
+fn law_fail_closed_a_failed_batch_fails_all_pending() {
     let mut node = Node::new();
     node.admit(node.item(stream(7), 5, 1), Introducer::Own);
     let window = node.engine.receiver(&stream(7)).cloned();
@@ -138,7 +138,7 @@ fn law_fail_closed_a_failed_batch_fails_all_that_is_pending_and_counts_once() {
 }
 
 #[test]
-fn law_fail_closed_a_store_that_refused_before_writing_is_still_believed() {
+fn law_fail_closed_a_clean_refusal_keeps_the_store() {
     let mut node = Node::new();
     node.offer(node.item(stream(7), 6, 1), Introducer::Own);
     let batch = node.engine.take_batch().unwrap();
@@ -180,7 +180,7 @@ fn law_cancellation_a_caller_abandons_its_wait_and_nothing_else() {
 }
 
 #[test]
-fn law_fail_closed_a_batch_reported_after_a_new_scan_changes_nothing() {
+fn law_fail_closed_a_stale_batch_result_is_ignored() {
     let mut node = Node::new();
     node.admit(node.item(stream(7), 5, 1), Introducer::Own);
     node.offer(node.item(stream(7), 6, 1), Introducer::Own);
@@ -210,7 +210,7 @@ fn law_fail_closed_a_batch_reported_after_a_new_scan_changes_nothing() {
 }
 
 #[test]
-fn what_waits_for_the_store_is_bounded() {
+fn the_store_queue_is_bounded() {
     let mut node = Node::new();
     node.offer(node.item(stream(7), 5, 1), Introducer::Own);
     for _ in 1..PENDING_MAX {
@@ -233,7 +233,7 @@ fn what_waits_for_the_store_is_bounded() {
 }
 
 #[test]
-fn law_bounded_wait_a_batch_goes_when_nobody_is_verified_or_after_sixteen_results() {
+fn law_bounded_wait_batches_flush_when_idle_or_full() {
     let mut node = Node::new();
     let mut gather = Gather::default();
     let verified = |node: &mut Node, gather: &mut Gather, origin: u64, good: bool| {

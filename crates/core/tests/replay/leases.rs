@@ -116,7 +116,7 @@ impl Sender {
 }
 
 #[test]
-pub(crate) fn law_lease_no_sequence_is_reused_at_any_crash_point_s10() {
+pub(crate) fn law_lease_no_sequence_is_reused_at_any_crash_point() {
     let mut points = 0u64;
     let scripts = ALPHABET.len().pow(LENGTH);
     for script in 0..scripts {
@@ -153,7 +153,7 @@ pub(crate) fn law_lease_no_sequence_is_reused_at_any_crash_point_s10() {
 }
 
 #[test]
-pub(crate) fn law_lease_one_durable_write_covers_sixty_four_sequences_s11() {
+pub(crate) fn law_lease_one_durable_write_covers_sixty_four_sequences() {
     let mut node = Node::new();
     let first = node.reserve(outgoing(1), 1).unwrap();
     let mut writes = 0;

@@ -112,7 +112,7 @@ fn law_link_local_streams_are_bounded_by_connection() {
 }
 
 #[test]
-fn law_link_local_waits_with_the_batch_it_joined_and_is_undone_with_it() {
+fn law_link_local_admissions_follow_their_batch() {
     let (mut node, slot) = connected();
     let own = Introducer::Slot(slot);
     node.offer(node.item(stream(1), 1, 1), own);

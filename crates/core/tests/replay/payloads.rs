@@ -100,7 +100,7 @@ impl TestNode {
 }
 
 #[test]
-fn what_is_admitted_is_the_verified_payload() {
+fn the_verified_payload_is_admitted() {
     let mut here = TestNode::new();
     let to = here.signer.did();
     let from = signer(2);
@@ -122,7 +122,7 @@ fn what_is_admitted_is_the_verified_payload() {
 }
 
 #[test]
-fn a_fork_is_evidenced_by_both_signatures_while_the_header_is_held() {
+fn a_fork_has_evidence_while_its_header_is_held() {
     let mut here = TestNode::new();
     let (to, from) = (here.signer.did(), signer(2));
     here.admit(payload(&from, to, 5, b"one"));

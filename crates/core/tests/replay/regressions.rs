@@ -6,7 +6,7 @@ use crate::support::{Fault, fails_with};
 use crate::{bad_records, custody, group_commit, leases, slots, window};
 
 #[test]
-fn law_every_story_fails_with_its_fault() {
+fn law_every_regression_test_fails_with_its_fault() {
     let cases: [(Fault, fn()); 12] = [
         (
             Fault::OneSequenceForAllClasses,
@@ -14,47 +14,47 @@ fn law_every_story_fails_with_its_fault() {
         ),
         (
             Fault::OneShareForAll,
-            slots::law_slots_every_share_is_filled_and_none_spills_s04,
+            slots::law_slots_every_share_is_filled_and_none_spills,
         ),
         (
             Fault::BadIsAbsent,
-            bad_records::law_never_delete_no_call_touches_a_bad_record_s05,
+            bad_records::law_never_delete_no_call_touches_a_bad_record,
         ),
         (
             Fault::OneBadFailsAll,
-            bad_records::law_isolation_a_bad_record_fails_its_own_stream_and_no_other_s06,
+            bad_records::law_isolation_a_bad_record_fails_only_its_stream,
         ),
         (
             Fault::BadIsAbsent,
-            bad_records::law_missing_a_sender_stream_whose_record_is_gone_signs_nothing_s07,
+            bad_records::law_missing_sender_record_blocks_signing,
         ),
         (
             Fault::BadIsAbsent,
-            bad_records::law_missing_a_receiver_stream_whose_record_is_gone_does_not_start_again_s07,
+            bad_records::law_missing_receiver_record_blocks_its_stream,
         ),
         (
             Fault::AWriteEach,
-            group_commit::law_order_a_record_changed_often_in_one_batch_is_written_once_s08,
+            group_commit::law_order_a_record_is_written_once_per_batch,
         ),
         (
             Fault::StoreInMemory,
-            leases::law_lease_no_sequence_is_reused_at_any_crash_point_s10,
+            leases::law_lease_no_sequence_is_reused_at_any_crash_point,
         ),
         (
             Fault::StoreInMemory,
-            group_commit::law_release_without_a_store_everything_is_refused_s10,
+            group_commit::law_release_without_a_store_everything_is_refused,
         ),
         (
             Fault::AWriteASequence,
-            leases::law_lease_one_durable_write_covers_sixty_four_sequences_s11,
+            leases::law_lease_one_durable_write_covers_sixty_four_sequences,
         ),
         (
             Fault::EmptyDrainDropsCustody,
-            custody::law_custody_mail_enters_window_and_custody_in_one_batch_and_comes_again_until_taken_s12,
+            custody::law_custody_is_atomic_and_redelivers_until_taken,
         ),
         (
             Fault::WritesEveryStream,
-            bad_records::law_one_record_an_admission_writes_its_own_stream_alone_s13,
+            bad_records::law_one_record_an_admission_writes_its_own_stream_alone,
         ),
     ];
     // Each of these also runs as its own test, without the fault.

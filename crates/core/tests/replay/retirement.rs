@@ -68,7 +68,7 @@ impl WitnessedNode {
 const CONTROL_SPENT_MS: u64 = 600_000 + 300_000;
 
 #[test]
-fn law_two_clocks_a_stream_retires_only_by_both_clocks_and_a_witness() {
+fn law_two_clocks_and_a_witness_gate_retirement() {
     for (wall_spent, ripe, witness) in (0..8).map(|it| (it & 1 == 1, it & 2 == 2, it & 4 == 4)) {
         let mut watched = WitnessedNode::new();
         let item = watched.node.item(stream_of(7, Class::Control), 5, 1);
@@ -143,7 +143,7 @@ fn law_two_clocks_a_stream_in_use_is_not_retired() {
 }
 
 #[test]
-fn law_retirement_rides_in_the_batch_of_the_admission_that_triggered_it() {
+fn law_retirement_shares_the_triggering_batch() {
     let mut watched = WitnessedNode::new();
     for origin in 0..10 {
         let item = watched.node.item(stream_of(origin, Class::Control), 5, 1);
@@ -207,7 +207,7 @@ fn law_spent_a_full_share_ends_when_its_streams_are_spent() {
 const JUMPS_MS: [u64; 2] = [DAY_MS, 10 * YEAR_MS];
 
 #[test]
-fn law_mail_floor_a_clock_that_jumps_forward_and_comes_back_reopens_no_replay() {
+fn law_mail_floor_survives_a_clock_jump_and_return() {
     for jump_ms in JUMPS_MS {
         let mut watched = WitnessedNode::new();
         let mail = watched.node.item(stream(7), 5, 1);
@@ -244,7 +244,7 @@ fn law_mail_floor_a_clock_that_jumps_forward_and_comes_back_reopens_no_replay() 
 }
 
 #[test]
-fn law_mail_floor_a_stream_that_started_again_admits_nothing_of_its_former_life() {
+fn law_mail_floor_survives_a_stream_restart() {
     let mut watched = WitnessedNode::new();
     let mail = watched.node.item(stream(7), 5, 1);
     assert_eq!(watched.admit(mail.clone(), Introducer::Own), "first");
@@ -279,7 +279,7 @@ fn law_mail_floor_a_stream_that_started_again_admits_nothing_of_its_former_life(
 }
 
 #[test]
-fn law_mail_floor_mail_is_no_news_to_a_stream_that_an_older_transaction_started_again() {
+fn law_mail_floor_survives_a_restart_by_an_old_transaction() {
     let mut watched = WitnessedNode::new();
     let withheld = watched.node.item(stream(7), 4, 1);
     let mail = watched.node.item(stream(7), 5, 1);
@@ -394,7 +394,7 @@ fn law_retirement_sender_streams_retire_and_start_again_above() {
 }
 
 #[test]
-fn law_retirement_a_stream_that_retires_and_starts_again_in_one_batch_is_one_change() {
+fn law_retirement_and_restart_in_a_batch_are_one_change() {
     let mut watched = WitnessedNode::new();
     let first = watched.node.reserve(outgoing(9), 1).unwrap();
     let item = watched.node.item(stream(7), 5, 1);
@@ -415,7 +415,7 @@ fn law_retirement_a_stream_that_retires_and_starts_again_in_one_batch_is_one_cha
 }
 
 #[test]
-fn law_retirement_a_sender_stream_in_use_renews_its_spent_instant() {
+fn law_retirement_is_postponed_by_sending() {
     let mut watched = WitnessedNode::new();
     let mut writes = 0;
     for _ in 0..60 {
@@ -432,7 +432,7 @@ fn law_retirement_a_sender_stream_in_use_renews_its_spent_instant() {
 }
 
 #[test]
-fn law_mail_floor_a_bad_floor_record_holds_retirement_and_new_mail() {
+fn law_mail_floor_a_bad_record_blocks_retirement_and_mail() {
     let mut watched = WitnessedNode::new();
     let item = watched.node.item(stream_of(7, Class::Control), 5, 1);
     watched.admit(item, Introducer::Own);

@@ -71,7 +71,7 @@ proptest! {
     /// An attacker with `k` changing connections and any number of origins, and honest peers that
     /// stay within their floors.
     #[test]
-    fn law_slots_a_party_is_refused_on_its_own_slots_only_s04(
+    fn law_slots_a_party_is_refused_on_its_own_slots_only(
         party in 1..8usize,
         others in 1..24usize,
         moves in prop::collection::vec((any::<prop::sample::Index>(), 0..200usize, 0..10u8), 10..60),
@@ -133,7 +133,7 @@ proptest! {
 }
 
 #[test]
-pub(crate) fn law_slots_every_share_is_filled_and_none_spills_s04() {
+pub(crate) fn law_slots_every_share_is_filled_and_none_spills() {
     let mut crowd = Crowd::new();
     let slots: Vec<_> = (0..SLOTS).map(|_| crowd.connect()).collect();
     assert_eq!(crowd.node.engine.claim_slot(did(5)), None);
@@ -224,7 +224,7 @@ fn law_slots_claims_on_the_pool_are_fair() {
 }
 
 #[test]
-fn law_slots_a_newcomer_gets_the_cleanest_free_slot_and_inherits_what_it_holds() {
+fn law_slots_a_newcomer_gets_the_cleanest_free_slot() {
     let mut crowd = Crowd::new();
     let slots: Vec<_> = (0..SLOTS).map(|_| crowd.connect()).collect();
     for (streams, slot) in slots.iter().enumerate().take(20) {
@@ -243,7 +243,7 @@ fn law_slots_a_newcomer_gets_the_cleanest_free_slot_and_inherits_what_it_holds()
 }
 
 #[test]
-fn law_slots_where_slots_shrink_their_streams_count_in_the_table_alone() {
+fn law_slots_removed_leave_their_streams_in_the_table() {
     let mut crowd = Crowd::new();
     let slots: Vec<_> = (0..SLOTS).map(|_| crowd.connect()).collect();
     for slot in [slots[0], slots[327]] {

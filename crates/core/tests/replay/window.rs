@@ -114,7 +114,7 @@ fn law_window_refusals_change_nothing() {
 }
 
 #[test]
-fn law_window_moves_past_mail_in_custody_and_it_is_still_the_same_mail_s12() {
+fn law_window_moves_past_mail_in_custody() {
     let mut node = Node::new();
     let mails = 2 * WINDOW_SLOTS as u64;
     let offer = |node: &mut Node, sequence, tag| {
@@ -197,7 +197,7 @@ proptest! {
     /// Bursts of every class, where any class may overtake another's backlog, and a lane's
     /// in-flight transactions arrive in any order.
     #[test]
-    fn law_window_no_interleaving_of_classes_makes_a_transaction_stale_s01(
+    fn law_window_class_interleaving_causes_no_staleness(
         bursts in prop::collection::vec((0..4usize, 1..80usize), 1..6),
         picks in prop::collection::vec((0..4usize, 0..LANE_WINDOW), 1..300),
     ) {

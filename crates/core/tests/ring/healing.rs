@@ -59,7 +59,7 @@ fn law_rings_of_any_small_size_settle_and_all_reach_all() {
 }
 
 #[test]
-fn law_all_join_at_once_by_one_node_s23() {
+fn law_all_join_at_once_by_one_node() {
     for seed in 1..=10 {
         let mut world = World::new(seed);
         let dids: Vec<Did> = (0..24)
@@ -74,7 +74,7 @@ fn law_all_join_at_once_by_one_node_s23() {
 }
 
 #[test]
-fn law_a_ring_heals_after_failures_joins_and_leaves_under_loss_s23() {
+fn law_a_ring_heals_after_churn_under_loss() {
     for seed in 1..=20 {
         let (mut world, dids) = ring_of(20, seed);
         settled(&mut world, 2 * MINUTE_MS, &format!("seed {seed}"));
@@ -139,7 +139,7 @@ fn law_nodes_that_can_only_link_to_a_middle_reach_each_other() {
 }
 
 #[test]
-fn law_a_ring_at_rest_asks_little_and_in_spread_rounds_s20() {
+fn law_an_idle_ring_sends_few_jittered_requests() {
     let (mut world, _) = ring_of(12, 3);
     settled(&mut world, 2 * MINUTE_MS, "twelve");
     world.run(5 * MINUTE_MS);
@@ -161,7 +161,7 @@ fn law_a_ring_at_rest_asks_little_and_in_spread_rounds_s20() {
 }
 
 #[test]
-fn a_ping_tells_time_and_hops_and_a_trace_the_way() {
+fn ping_and_trace_report_time_hops_and_path() {
     let (mut world, dids) = ring_of(40, 9);
     settled(&mut world, 3 * MINUTE_MS, "forty");
     world.run(2 * MINUTE_MS);

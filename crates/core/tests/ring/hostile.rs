@@ -73,7 +73,7 @@ fn state(id: RequestId, predecessor: u8, successors: &[u8]) -> RingMessage {
 }
 
 #[test]
-fn law_an_answer_counts_only_from_who_was_asked_and_once() {
+fn law_only_the_queried_node_answers_and_only_once() {
     let mut node = Node::joined();
     node.pass(16_000);
     let id = node.asked(did(150), "ask").unwrap();
@@ -100,7 +100,7 @@ fn law_an_answer_counts_only_from_who_was_asked_and_once() {
 }
 
 #[test]
-fn law_lying_successors_are_refused_and_one_that_nobody_is_behind_is_not_taken() {
+fn law_false_successors_are_refused() {
     let mut node = Node::joined();
     node.pass(16_000);
     let id = node.asked(did(150), "ask").unwrap();
@@ -253,7 +253,7 @@ fn law_successors_that_go_together_are_found_out_together() {
 }
 
 #[test]
-fn law_a_successor_behind_a_moving_backlog_stays_for_a_bounded_time() {
+fn law_a_successor_behind_a_backlog_gets_bounded_grace() {
     let mut node = Node::joined();
     let mut stayed_ms = 0;
     while node.lives(1_000, &[]).first() == Some(&150) {
@@ -265,7 +265,7 @@ fn law_a_successor_behind_a_moving_backlog_stays_for_a_bounded_time() {
 }
 
 #[test]
-fn law_a_farther_successor_stays_if_it_answers_or_is_linked_again() {
+fn law_a_farther_successor_stays_while_reachable() {
     let first: (u8, &[u8]) = (150, &[200, 220]);
     let mut node = Node::joined();
     node.loses(200);

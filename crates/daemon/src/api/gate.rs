@@ -387,7 +387,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_passes_only_with_a_name_a_page_and_a_token_of_ours() {
+    fn requests_need_a_valid_host_origin_and_token() {
         let gate = Gate {
             hosts: vec!["127.0.0.1:1".to_owned(), "localhost:1".to_owned()],
             origins: vec!["http://localhost:1".to_owned()],

@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_has_the_same_pseudonym_in_one_process_and_another_in_the_next() {
+    fn pseudonyms_are_stable_per_process() {
         let did = "0f1e2d3c4b5a69788796a5b4c3d2e1f00f1e2d3c";
         let (one, next) = (Redactor::new([1; 32], None), Redactor::new([2; 32], None));
         assert_eq!(one.redact(did), one.redact(&did.to_uppercase()));
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn without_randomness_nothing_tells_one_from_another() {
+    fn pseudonyms_are_uniform_without_randomness() {
         let none = Redactor::new(None, None);
         let did = "0f1e2d3c4b5a69788796a5b4c3d2e1f00f1e2d3c";
         assert!(!none.redact(did).contains("0f1e"));

@@ -85,7 +85,7 @@ fn law_a_full_application_does_not_delay_another() {
 }
 
 #[test]
-fn an_application_that_only_its_sender_declares_passes_an_earlier_backlog() {
+fn a_sender_only_application_bypasses_the_backlog() {
     let mut pair = small_receiver();
     jam(&mut pair);
     add(&mut pair.a, &["billing"]);
@@ -97,7 +97,7 @@ fn an_application_that_only_its_sender_declares_passes_an_earlier_backlog() {
 }
 
 #[test]
-fn an_application_that_only_its_destination_declares_keeps_the_single_order() {
+fn a_receiver_only_application_keeps_one_order() {
     let mut pair = small_receiver();
     add(&mut pair.b, &["logs", "billing"]);
     jam(&mut pair);
@@ -112,7 +112,7 @@ fn an_application_that_only_its_destination_declares_keeps_the_single_order() {
 }
 
 #[test]
-fn a_declaration_takes_over_the_queued_messages_and_returns_them() {
+fn declarations_adopt_and_return_queued_messages() {
     let mut pair = small_receiver();
     jam(&mut pair);
     let before = pair.b.stats().queue;

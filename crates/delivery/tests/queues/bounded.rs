@@ -167,7 +167,7 @@ fn released(node: &Node) -> usize {
 }
 
 #[test]
-fn law_a_full_sender_of_singles_holds_no_slot_and_leaves_room_to_others() {
+fn law_a_full_sender_of_singles_blocks_no_other() {
     let mut node = Node::new(B, QueueLimits::default());
     node.limits.queue_bytes = 100_000;
     let fits = |node: &Node, from| node.queues.allowance().fits(from, 2_000, (0, 0));

@@ -137,7 +137,7 @@ fn law_an_expired_request_is_never_handed_over() {
 }
 
 #[test]
-fn a_request_that_expired_in_transit_is_discarded_and_skew_is_not_transit() {
+fn requests_expire_by_transit_time_not_skew() {
     let mut pair = Pair::acquainted();
     let first = call(&mut pair, "first");
     let request = deliver(&mut pair).remove(0);

@@ -80,7 +80,7 @@ fn a_step_at_both_ends_of_a_link_expires_nothing() {
 }
 
 #[test]
-fn downtime_counts_once_the_clock_is_confirmed_and_only_for_older_messages() {
+fn downtime_counts_after_clock_confirmation() {
     let mut pair = apart();
     let old = keyed(&mut pair).id;
     let wall_ms = pair.a.now.wall_ms + 8 * DAY_MS;
@@ -119,7 +119,7 @@ fn downtime_counts_after_a_clock_that_was_ahead_is_corrected() {
 }
 
 #[test]
-fn running_time_short_downtime_and_suspends_count_without_a_peer() {
+fn uptime_and_short_gaps_count_without_a_peer() {
     type Wait = fn(&mut Pair);
     let waits: [Wait; 3] = [
         |pair| pair.a.pass(60_000),

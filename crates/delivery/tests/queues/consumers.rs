@@ -23,7 +23,7 @@ fn single(number: u64, namespace: &'static str, body: String) -> Arrival {
 }
 
 #[test]
-fn an_unacknowledged_message_returns_with_its_id_and_a_higher_attempt() {
+fn an_unacked_message_is_redelivered() {
     let (mut node, all) = three();
     let first = node.lease(1, &all, 1);
     let others = node.lease(2, &all, 9);
@@ -74,7 +74,7 @@ fn only_the_failing_message_is_parked_and_it_can_be_retried() {
 }
 
 #[test]
-fn an_at_most_once_reader_neither_repeats_nor_destroys_a_message() {
+fn an_at_most_once_reader_repeats_and_destroys_nothing() {
     let (mut node, mut once) = three();
     once.at_most_once = true;
     let shown = node.lease(1, &once, 2);
@@ -113,7 +113,7 @@ fn a_filter_finds_its_message_behind_a_long_backlog() {
 }
 
 #[test]
-fn a_single_transaction_over_the_budget_is_stored_and_holds_its_sender_back() {
+fn an_over_budget_single_applies_backpressure() {
     let mut node = Node::new(B, QueueLimits::default());
     node.limits.queue_bytes = 50_000;
     node.restart();

@@ -31,7 +31,7 @@ const INTACT: (SendState, bool, bool) = (SendState::Delivered, false, false);
 const DROPPED: (SendState, bool, bool) = (SendState::Delivered, true, false);
 
 #[test]
-fn headers_arrive_on_first_contact_with_a_large_body_and_a_file_name() {
+fn headers_arrive_on_first_contact() {
     let mut pair = Pair::strangers();
     let mut message = traced(vec![7; 100_000]);
     message.file_name = Some("a.bin".to_owned());
@@ -92,7 +92,7 @@ fn an_idempotency_key_covers_the_headers_and_a_retry_keeps_them() {
 }
 
 #[test]
-fn law_a_stranger_gets_mailed_headers_or_the_sender_is_told() {
+fn law_a_stranger_gets_mailed_headers_or_a_drop_is_reported() {
     for lost in [None, Some(0), Some(2)] {
         let mut pair = Pair::strangers();
         pair.linked = false;
@@ -124,7 +124,7 @@ fn law_a_stranger_gets_mailed_headers_or_the_sender_is_told() {
 }
 
 #[test]
-fn a_receipt_that_overtakes_the_report_does_not_count_the_headers_as_dropped() {
+fn an_early_receipt_does_not_mark_headers_dropped() {
     for answers in [true, false] {
         let mut pair = Pair::strangers();
         pair.linked = false;
@@ -164,7 +164,7 @@ fn a_node_without_a_queue_gets_the_body() {
 }
 
 #[test]
-fn a_node_without_headers_gets_the_body_and_no_frame_that_it_cannot_read() {
+fn a_node_without_headers_gets_only_readable_frames() {
     for mut pair in [Pair::strangers(), Pair::acquainted()] {
         pair.b.unreadable = Some(0);
         let ids = [traced("one"), NewMessage::new("two")].map(|it| send(&mut pair, it));

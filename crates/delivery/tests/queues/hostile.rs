@@ -70,7 +70,7 @@ fn golden_frames_and_positions() {
 }
 
 #[test]
-fn overlapping_bundles_add_each_offset_once_and_a_gap_adds_nothing() {
+fn overlapping_bundles_add_each_offset_once() {
     let mut node = Node::new(B, QueueLimits::default());
     node.arrive(bundle(A, 1, 0, &[(0, "a"), (1, "b")]));
     node.arrive(bundle(A, 1, 1, &[(1, "other"), (2, "c")]));

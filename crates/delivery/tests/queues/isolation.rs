@@ -6,7 +6,7 @@ use crate::node::texts;
 use crate::pair::{A, B, DAY_MS, Pair};
 
 #[test]
-fn a_send_in_the_round_that_empties_its_conversation_is_transmitted() {
+fn a_send_as_a_conversation_empties_is_transmitted() {
     let mut pair = Pair::strangers();
     let id = pair.send(["cancelled"])[0];
     let Some(Action::Sign { token, .. }) = pair.a.actions.pop() else {
@@ -21,7 +21,7 @@ fn a_send_in_the_round_that_empties_its_conversation_is_transmitted() {
 }
 
 #[test]
-fn cancelling_the_message_that_does_not_fit_unblocks_those_that_do() {
+fn cancelling_an_oversized_message_unblocks_others() {
     let mut pair = Pair::acquainted();
     pair.b.limits.queue_bytes = 100_000;
     pair.b.restart();
@@ -38,7 +38,7 @@ fn cancelling_the_message_that_does_not_fit_unblocks_those_that_do() {
 }
 
 #[test]
-fn a_late_delivery_is_remembered_although_a_later_message_was_cancelled_long_before() {
+fn a_late_delivery_survives_an_old_cancellation() {
     let mut pair = Pair::acquainted();
     pair.linked = false;
     let ids = pair.send(["late", "cancelled"]);
@@ -79,7 +79,7 @@ fn assert_the_second_message_passes(code: &'static str, ahead_ms: u64) {
 }
 
 #[test]
-fn mail_that_was_fetched_without_a_receipt_does_not_block_later_messages() {
+fn mail_fetched_without_a_receipt_blocks_nothing() {
     assert_the_second_message_passes("inbox/removed", 0);
 }
 

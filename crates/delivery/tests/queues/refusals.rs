@@ -6,7 +6,7 @@ use crate::node::texts;
 use crate::pair::{A, B, Pair};
 
 #[test]
-fn law_a_refused_sender_stores_nothing_and_every_message_is_rejected_despite_loss() {
+fn law_every_message_of_a_refused_sender_is_rejected() {
     for mut pair in [Pair::strangers(), Pair::acquainted()] {
         let stored = pair.b.stored_bytes();
         (pair.b.refuses, pair.faults) = (true, 20);
@@ -31,7 +31,7 @@ fn law_a_refused_sender_stores_nothing_and_every_message_is_rejected_despite_los
 }
 
 #[test]
-fn a_message_that_was_stored_before_the_block_counts_as_delivered() {
+fn a_message_stored_before_a_block_is_delivered() {
     let mut pair = Pair::acquainted();
     pair.linked = false;
     let stored = pair.send(["stored"]);
@@ -51,7 +51,7 @@ fn a_message_that_was_stored_before_the_block_counts_as_delivered() {
 }
 
 #[test]
-fn law_a_rejected_message_does_not_arrive_as_mail_once_its_sender_is_accepted() {
+fn law_a_rejected_message_never_arrives_as_mail() {
     let mut pair = Pair::acquainted();
     pair.linked = false;
     let id = pair.send(["rejected"])[0];

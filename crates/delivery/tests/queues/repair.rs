@@ -31,7 +31,7 @@ fn lose(node: &mut Node, first: usize, count: usize) -> Option<QueueLosses> {
 }
 
 #[test]
-fn law_a_repaired_receive_queue_repeats_nothing_and_reports_every_loss() {
+fn law_receive_queue_repair_reports_every_loss() {
     let (mut lost_some, mut parked_some) = (false, false);
     for count in [1, 3] {
         for first in 0.. {
@@ -79,7 +79,7 @@ fn law_a_repaired_receive_queue_repeats_nothing_and_reports_every_loss() {
 }
 
 #[test]
-fn law_a_repaired_outbox_delivers_the_rest_and_calls_nothing_lost_delivered() {
+fn law_outbox_repair_reports_no_false_delivery() {
     let mut lost_some = false;
     for count in [1, 3] {
         for first in 0.. {

@@ -80,7 +80,7 @@ fn a_message_that_may_have_arrived_is_retried_only_on_request() {
 }
 
 #[test]
-fn law_a_key_stands_for_one_arrival_through_expiry_cancel_and_retry() {
+fn law_a_key_arrives_once_through_expiry_and_retry() {
     type Ending = fn(&mut Pair, MessageId);
     let endings: [Ending; 3] = [
         |pair, _| pair.a.pass(5_000),
@@ -127,7 +127,7 @@ fn expired_bodies_are_evicted_for_pending_ones_and_after_a_week() {
 }
 
 #[test]
-fn a_cancel_by_destination_ends_all_of_its_messages_and_no_others() {
+fn cancel_by_destination_affects_only_it() {
     let mut pair = offline();
     let ids = pair.send(vec![vec![0; 40_000]; 100]);
     let other = Request::Send(Did([9; 20]), vec![NewMessage::new("stays")]);

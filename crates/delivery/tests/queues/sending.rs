@@ -121,7 +121,7 @@ fn nodes_that_are_never_online_together_finish_by_mail() {
 }
 
 #[test]
-fn lost_mail_is_deposited_again_and_a_holder_cannot_report_delivery() {
+fn lost_mail_is_deposited_again() {
     let mut pair = Pair::acquainted();
     pair.linked = false;
     let id = pair.send(["mail"])[0];
@@ -163,7 +163,7 @@ fn a_node_without_a_queue_gets_each_message_once_in_order() {
 }
 
 #[test]
-fn an_idempotency_key_gives_the_first_result_until_it_is_forgotten() {
+fn an_idempotency_key_returns_the_first_result() {
     let mut pair = Pair::acquainted();
     let send = |pair: &mut Pair, bodies: &[&'static str]| {
         let mut messages: Vec<_> = bodies.iter().map(|body| NewMessage::new(*body)).collect();
@@ -197,7 +197,7 @@ fn an_idempotency_key_gives_the_first_result_until_it_is_forgotten() {
 }
 
 #[test]
-fn a_full_queue_holds_one_sender_back_and_an_oversized_message_is_rejected() {
+fn a_full_queue_applies_backpressure_per_sender() {
     let mut pair = Pair::acquainted();
     pair.b.limits.queue_bytes = 100_000;
     pair.b.restart();
@@ -233,7 +233,7 @@ fn a_full_queue_holds_one_sender_back_and_an_oversized_message_is_rejected() {
 }
 
 #[test]
-fn a_full_outbox_refuses_the_whole_request_and_leaves_room_for_other_destinations() {
+fn a_full_outbox_refuses_per_destination() {
     let mut pair = Pair::acquainted();
     pair.a.limits.outbox_bytes = 16_000;
     pair.a.restart();
@@ -381,7 +381,7 @@ fn a_file_name_that_is_a_path_is_neither_sent_nor_accepted() {
 }
 
 #[test]
-fn a_node_without_a_queue_gets_a_file_as_a_plain_body_also_by_mail() {
+fn a_node_without_a_queue_gets_a_file_as_a_body() {
     let mut pair = Pair::strangers();
     pair.old_node = Some(Vec::new());
     let send = |pair: &mut Pair| {
@@ -397,7 +397,7 @@ fn a_node_without_a_queue_gets_a_file_as_a_plain_body_also_by_mail() {
 }
 
 #[test]
-fn an_acknowledgement_shares_a_later_commit_and_is_durable_before_it_shows() {
+fn an_ack_shares_a_later_commit() {
     type Later = fn(&mut Pair, MessageId);
     let laters: [Later; 3] = [
         |pair, id| assert_eq!(pair.a.status(id).state, SendState::Delivered),

@@ -52,7 +52,7 @@ fn prop_a_restored_sender_reports_delivered_only_what_arrived() {
 }
 
 #[test]
-fn mail_that_was_cancelled_before_a_restore_never_follows_newer_messages() {
+fn cancelled_mail_stays_ordered_after_a_restore() {
     for live in [true, false] {
         let mut pair = Pair::acquainted();
         pair.linked = false;
@@ -87,7 +87,7 @@ fn an_older_node_gets_every_message_after_a_restore() {
 }
 
 #[test]
-fn a_message_whose_signature_expired_blocks_no_later_one_to_an_older_node() {
+fn an_expired_signature_blocks_no_older_node() {
     for restore in [false, true] {
         let mut pair = Pair::strangers();
         (pair.old_node, pair.linked) = (Some(Vec::new()), false);
@@ -113,7 +113,7 @@ fn a_message_whose_signature_expired_blocks_no_later_one_to_an_older_node() {
 }
 
 #[test]
-fn a_first_message_arrives_by_mail_whatever_its_age_size_or_name() {
+fn any_first_message_arrives_by_mail() {
     for (bytes, name, away_ms) in [(5, None, 2 * DAY_MS), (100_000, None, 0), (5, Some("a"), 0)] {
         let mut pair = Pair::strangers();
         pair.linked = false;
@@ -141,7 +141,7 @@ fn a_first_message_arrives_by_mail_whatever_its_age_size_or_name() {
 }
 
 #[test]
-fn an_owed_acknowledgement_survives_a_crash_and_leaves_at_a_graceful_stop() {
+fn a_pending_ack_survives_a_crash_or_stop() {
     for crash in [true, false] {
         let mut pair = Pair::acquainted();
         pair.linked = false;
@@ -167,7 +167,7 @@ fn an_owed_acknowledgement_survives_a_crash_and_leaves_at_a_graceful_stop() {
 }
 
 #[test]
-fn a_stop_right_after_the_first_link_waits_for_the_handoff_of_mail() {
+fn an_early_stop_waits_for_the_mail_handoff() {
     for pending in [false, true] {
         let mut pair = Pair::acquainted();
         pair.linked = false;

@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_failure_starts_the_next_attempt_at_once_and_silence_after_a_delay() {
+    async fn attempts_start_on_failure_or_after_a_delay() {
         let attempt = async |outcome: Option<Result<u8, u8>>| match outcome {
             Some(outcome) => outcome,
             None => std::future::pending().await,

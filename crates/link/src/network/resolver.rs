@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_late_result_is_cached_refreshed_and_outlives_a_failed_lookup() {
+    async fn a_late_result_is_cached_and_refreshed() {
         let resolver = Resolver::default();
         let [old, new] = [1, 2].map(|n| vec![IpAddr::from([192, 0, 2, n])]);
         let none = Vec::new();

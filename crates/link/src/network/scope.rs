@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn loopback_is_tried_only_between_loopback_listeners_of_one_machine() {
+    fn loopback_is_tried_only_on_one_machine() {
         let local = scope("127.0.0.1", "10.0.0.1", Loopback);
         let joined = scope("127.0.0.1", "10.0.0.1", Network);
         let public = scope("0.0.0.0", "10.0.0.1", Network);
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn law_what_a_server_says_of_this_node_spoils_no_description() {
+    fn law_a_server_reply_cannot_spoil_a_description() {
         let reported = "127.0.0.1 0.0.0.0 224.0.0.1 255.255.255.255 ::1 10.0.0.1";
         let reported = candidates(LinkPath::Reflexive, reported);
         let scope = scope("0.0.0.0", "10.0.0.1", Network);

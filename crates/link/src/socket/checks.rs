@@ -107,7 +107,7 @@ mod tests {
     use crate::sdp::CANDIDATES_MAX;
 
     #[test]
-    fn checks_leave_room_on_a_slow_path_and_later_keepalives_all_pass() {
+    fn checks_are_paced_on_a_slow_path() {
         let (start, peer) = (Instant::now(), ([192, 0, 2, 1], 1).into());
         let mut pacer = CheckPacer::new(vec![peer], 0, Duration::from_secs(10));
         pacer.answered(peer);

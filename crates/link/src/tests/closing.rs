@@ -156,7 +156,7 @@ async fn shutting_down_ends_every_link_and_releases_everything() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_hears_no_more_events_ends_its_links() {
+async fn dropping_the_event_receiver_closes_the_links() {
     let Pair {
         mut a, mut b, at_b, ..
     } = Pair::new().await;
@@ -171,7 +171,7 @@ async fn a_node_that_hears_no_more_events_ends_its_links() {
 
 /// Neither queued frames nor a peer that never acknowledges FIN delay a cut.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_link_that_is_cut_is_down_with_the_reason_and_hears_nothing_more() {
+async fn a_cut_link_reports_its_reason_and_goes_silent() {
     let (pair, cables) = impatient(InjectedFault::Keep).await;
     let Pair { mut a, b, at_a, .. } = pair;
     cables.cut_all();

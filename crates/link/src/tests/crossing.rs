@@ -20,7 +20,7 @@ async fn standing(node: &mut Node, dialed_here: bool) -> LinkId {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn law_two_nodes_that_dial_each_other_keep_the_smaller_dids_link() {
+async fn law_crossed_dials_keep_the_smaller_dids_link() {
     for _ in 0..5 {
         let [small, great] = smaller_first();
         let mut small = Node::with(small, LinkConfig::default()).await;

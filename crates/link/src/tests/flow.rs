@@ -105,7 +105,7 @@ async fn near_pair() -> Pair {
 /// The transport may stall once more than 256 small messages lie undrained on a channel, and a
 /// datagram wakes it only by chance. Credit keeps far below that, whatever is offered.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn law_untaken_small_messages_stay_below_what_stalls_the_transport() {
+async fn law_unread_small_messages_do_not_stall_the_transport() {
     const MANY: u32 = 64;
     let Pair { a, mut b, at_a, .. } = near_pair().await;
     for number in 0..MANY {
@@ -170,7 +170,7 @@ async fn law_an_untaken_lane_holds_no_other() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_no_payload_frame_or_no_link_is_refused() {
+async fn invalid_frames_and_unknown_links_are_refused() {
     let Pair { a, at_a, .. } = Pair::new().await;
     let refused = a.links.send(at_a, Class::E2e, b"hello".to_vec());
     assert_eq!(refused.unwrap_err().code(), "lane/not_payload");

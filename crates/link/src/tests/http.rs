@@ -76,7 +76,7 @@ async fn a_bad_request_gets_a_typed_refusal() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_request_that_dawdles_is_given_up() {
+async fn a_slow_request_times_out() {
     let config = LinkConfig {
         signal_deadline_ms: 200,
         ..LinkConfig::default()
@@ -91,7 +91,7 @@ async fn a_request_that_dawdles_is_given_up() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_no_node_or_nowhere_is_told_apart() {
+async fn non_nodes_and_unreachable_hosts_differ() {
     let a = Node::new(1).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
@@ -128,7 +128,7 @@ async fn a_server_that_never_answers_is_given_up() {
 
 /// An idle connection holds its slot only for a limited time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn idle_connections_are_bounded_and_give_their_places_back() {
+async fn idle_connections_are_bounded_and_free_their_slots() {
     let mut b = Node::new(2).await;
     let limits = ServerLimits {
         connections_max: 2,
@@ -316,7 +316,7 @@ async fn an_offer_is_charged_to_where_it_came_from() {
 
 /// One source cannot lock others out by opening connections.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn law_a_source_that_opens_connections_leaves_places_to_others() {
+async fn law_one_source_cannot_fill_the_connection_slots() {
     let limits = patient(|limits| limits.connections_max = 4);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();

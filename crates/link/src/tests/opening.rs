@@ -26,7 +26,7 @@ async fn tricky(seed: u8, config: LinkConfig, trick: InjectedFault) -> (Node, Ar
 
 /// The stack drops what arrives on a pre-negotiated channel before it has dialled it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn law_a_link_opens_though_the_first_message_of_every_channel_is_lost() {
+async fn law_a_link_opens_despite_lost_first_messages() {
     let config = LinkConfig::default();
     let (a, _) = tricky(1, config.clone(), InjectedFault::LoseFirst).await;
     let (b, _) = tricky(2, config, InjectedFault::LoseFirst).await;
@@ -106,7 +106,7 @@ async fn peers_are_bounded() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn half_open_handshakes_are_bounded_and_give_their_places_back() {
+async fn half_open_handshakes_free_their_slots() {
     let config = LinkConfig {
         handshakes_max: 2,
         handshake_deadline_ms: 1_000,
@@ -135,7 +135,7 @@ async fn half_open_handshakes_are_bounded_and_give_their_places_back() {
 /// An unfinished handshake holds one slot until the deadline, and is counted. The peers here never
 /// apply the answer, start DTLS with an unsigned certificate, or open the channels and stay silent.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn handshakes_that_stop_half_way_fill_their_bound_are_counted_and_end() {
+async fn stalled_handshakes_are_bounded_and_expire() {
     const MAX: usize = 3;
     let config = LinkConfig {
         handshakes_max: MAX,

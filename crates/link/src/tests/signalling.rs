@@ -44,7 +44,7 @@ fn code(refused: Result<Vec<u8>, LinkError>) -> &'static str {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_offer_counts_once_on_its_network_in_its_life_by_its_signer() {
+async fn an_offer_is_valid_once_and_only_in_its_scope() {
     let b = Node::new(2).await;
     let alice = Identity::new(1);
     let offer = offer_of(&alice).await;
@@ -132,7 +132,7 @@ async fn an_answer_counts_for_its_offer_only() {
 
 /// Someone between two nodes can neither swap a description nor pass as either.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_swaps_an_offer_is_found_out() {
+async fn a_swapped_offer_is_detected() {
     let (a, mut b) = (Node::new(1).await, Node::new(2).await);
     let links = b.links.clone();
     let seen = Arc::new(Mutex::new(Vec::new()));

@@ -226,7 +226,7 @@ async fn the_fast_path_leads_only_to_a_peer_that_announces_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn with_loss_recovery_messages_cross_a_lossy_path_whole_or_in_fragments() {
+async fn loss_recovery_delivers_over_a_lossy_path() {
     for mtu in [1_500, 700] {
         let (a, mut b) = connected_remotely(|it| it).await;
         for end in [&a, &b] {
@@ -257,7 +257,7 @@ async fn with_loss_recovery_messages_cross_a_lossy_path_whole_or_in_fragments() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn with_loss_recovery_data_waits_for_the_backlog_and_control_does_not() {
+async fn loss_recovery_lets_control_bypass_the_backlog() {
     let (a, _b) = connected_remotely(|it| it).await;
     a.connection.cable().cut();
     let send = |class| {
@@ -362,7 +362,7 @@ async fn the_timeouts_of_a_node_notice_within_ten_seconds() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn closing_tells_the_peer_and_releases_everything() {
+async fn closing_notifies_the_peer_and_releases_everything() {
     let (a, mut b) = connected(&ConnectionConfig::default()).await;
     assert_eq!(a.held.sockets.now(), 1);
     a.connection.close().await;
@@ -457,7 +457,7 @@ async fn law_the_proved_certificate_is_held_against_the_signed_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_peer_that_gives_up_during_the_handshake_is_not_blamed_for_its_certificate() {
+async fn an_aborted_handshake_is_no_certificate_error() {
     let config = ConnectionConfig::default();
     let (mut a, b) = (End::new(&config).await, End::new(&config).await);
     // The first DTLS messages and an alert pass, but no certificate does.
@@ -476,7 +476,7 @@ async fn a_peer_that_gives_up_during_the_handshake_is_not_blamed_for_its_certifi
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_description_out_of_reach_is_refused_before_anything_is_sent() {
+async fn an_unreachable_description_is_refused_early() {
     let (a, b) = (
         End::new(&ConnectionConfig::default()).await,
         End::new(&ConnectionConfig::default()).await,
@@ -496,7 +496,7 @@ async fn a_description_out_of_reach_is_refused_before_anything_is_sent() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_connection_survives_a_path_that_starts_to_drop_large_packets() {
+async fn a_connection_survives_losing_large_packets() {
     let (a, mut b) = connected(&ConnectionConfig::default()).await;
     b.connection.cable().limit(972);
     let frame: Vec<_> = (0..5_000).map(|at| at as u8).collect();
@@ -547,7 +547,7 @@ async fn a_missing_address_is_not_reported_as_a_busy_port() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_connection_survives_a_path_that_starts_to_drop_medium_packets() {
+async fn a_connection_survives_losing_medium_packets() {
     let (a, mut b) = connected(&ConnectionConfig::default()).await;
     a.send(Class::Application, vec![1; 600]).await;
     b.message().await;

@@ -331,7 +331,7 @@ fn state(node: &Node) -> Vec<IceServerState> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_link_by_way_of_a_turn_server_carries_both_ways_and_gives_its_places_back() {
+async fn a_turn_link_carries_data_and_frees_allocations() {
     let mut server = Server::new(Quirks::default()).await;
     let (a, b) = relayed_both_ways(&mut server).await;
     assert_eq!(server.seen.channel_binds.load(Ordering::Relaxed), 0);
@@ -407,7 +407,7 @@ async fn a_turn_server_at_an_ipv6_address_relays() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_turn_server_that_refuses_is_said_and_holds_up_nothing() {
+async fn a_turn_refusal_is_reported_and_blocks_nothing() {
     let server = Server::new(Quirks {
         refuses: true,
         ..Quirks::default()

@@ -147,7 +147,7 @@ async fn redirects_lead_to_a_node_under_a_prefix() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn errors_name_what_is_in_the_way() {
+async fn errors_name_the_obstacle() {
     let a = Node::new(1).await;
     let looping = redirect(307, String::new()).await;
     assert_fails(&a, &looping, "link/unreachable", "redirects").await;
@@ -158,7 +158,7 @@ async fn errors_name_what_is_in_the_way() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn loopback_bypasses_the_proxy_and_remote_hosts_cannot_redirect_there() {
+async fn loopback_bypasses_the_proxy_and_refuses_redirects() {
     let b = Node::new(2).await;
     let proxy = Matcher::builder().all(redirect(307, b.url.clone()).await);
     let client = Client::with_proxies(Roots::default(), proxy.build());

@@ -30,7 +30,7 @@ async fn node(seed: u8, websocket: WebSocketMode) -> Node {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn all_lanes_carry_more_than_their_credit_in_order_and_close_cleanly() {
+async fn websocket_lanes_carry_in_order_and_close_cleanly() {
     let dialler = node(1, WebSocketMode::Always).await;
     let Pair {
         mut a,

@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_other_side_said_by_a_code_is_looked_up() {
+    fn remote_error_codes_are_looked_up() {
         let said = "http://a:1 refused the offer: expired at 1, before 2 (signal/expired)";
         assert_eq!(code_in(said), Some("signal/expired"));
         assert!(to_do("signal/expired", "overlane").is_some_and(|it| it.contains("date -u")));

@@ -278,7 +278,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_end_of_a_mail_is_said_as_what_it_is() {
+    fn mail_outcomes_are_described_accurately() {
         let said = |outcome: &str| {
             ended(&EndedReport {
                 digest: "d1".to_owned(),

@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_waited_for_is_said_once_and_not_before_it_lasts() {
+    fn a_long_wait_is_reported_once() {
         let waits = Waits {
             link_s: 10,
             then: Some("it answers".to_owned()),

@@ -38,7 +38,7 @@ fn ask(address: &str, line: &str, headers: &[(&str, &str)], body: &str) -> Strin
 }
 
 #[test]
-fn cli_api_on_tcp_answers_no_page_of_a_stranger() {
+fn cli_api_refuses_foreign_origins() {
     let place = Place::with_node();
     let (mut running, address, token) = on_tcp(&place);
     let mode = fs::metadata(place.home().join("api.token"))
@@ -195,7 +195,7 @@ fn cli_api_events_come_as_a_browser_takes_them() {
 }
 
 #[test]
-fn cli_dashboard_says_where_it_is_and_its_page_holds_no_secret() {
+fn cli_dashboard_prints_its_url_and_holds_no_secret() {
     let place = Place::with_node();
     place
         .overlane(["dashboard", "--json"])
@@ -279,7 +279,7 @@ fn cli_dashboard_says_where_it_is_and_its_page_holds_no_secret() {
 }
 
 #[test]
-fn cli_api_takes_no_mistake_of_who_asks_for_a_fault_of_its_own() {
+fn cli_api_reports_client_errors_as_such() {
     let place = Place::with_node();
     let (mut running, address, token) = on_tcp(&place);
     let bearer = format!("Bearer {token}");
@@ -306,7 +306,7 @@ fn cli_api_takes_no_mistake_of_who_asks_for_a_fault_of_its_own() {
 }
 
 #[test]
-fn cli_api_tells_verdicts_over_time() {
+fn cli_api_reports_verdicts_over_time() {
     let pair = crate::support::Pair::linked();
     pair.send(&["hello"]);
     pair.take();
@@ -364,7 +364,7 @@ fn cli_api_names_a_wrong_query_parameter() {
 }
 
 #[test]
-fn cli_api_tells_in_its_document_what_it_answers() {
+fn cli_api_matches_its_openapi_document() {
     let place = Place::with_node();
     let printed = place.overlane(["api", "--openapi"]);
     assert_eq!(printed.code, 0, "{printed:?}");

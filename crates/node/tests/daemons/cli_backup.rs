@@ -41,7 +41,7 @@ fn sends(pair: &Pair, count: u64) -> u64 {
 }
 
 #[test]
-fn cli_backup_of_a_running_node_is_put_back_and_signs_and_admits_nothing_twice() {
+fn cli_a_live_backup_restores_without_replays() {
     for kind in ["journal", "files"] {
         let mut pair = Pair::of(Place::with_store(kind), Place::with_store(kind));
         pair.send(&["one"]);
@@ -113,7 +113,7 @@ fn cli_backup_of_a_running_node_is_put_back_and_signs_and_admits_nothing_twice()
 }
 
 #[test]
-fn cli_backup_that_is_not_whole_is_not_put_back() {
+fn cli_an_incomplete_backup_is_not_restored() {
     let place = Place::with_node();
     // A backup also works for a stopped node that has never run.
     let copied = place.overlane(["backup", "copy", "--json"]);

@@ -38,7 +38,7 @@ fn shown(
 }
 
 #[test]
-fn cli_config_shows_what_counts_and_who_said_so() {
+fn cli_config_shows_values_and_their_sources() {
     let place = Place::new();
     fs::create_dir(place.home()).expect("made");
     write(&place, "network = 3\n\n[links]\nmax = 20\n");
@@ -76,7 +76,7 @@ fn cli_config_shows_what_counts_and_who_said_so() {
 }
 
 #[test]
-fn cli_config_check_names_every_mistake_its_line_and_what_was_meant() {
+fn cli_config_check_names_every_mistake() {
     let place = Place::with_node();
     let right = place.overlane(["config", "check", "--json"]);
     assert_eq!(
@@ -153,7 +153,7 @@ fn cli_config_check_names_every_mistake_its_line_and_what_was_meant() {
 }
 
 #[test]
-fn cli_config_explain_is_the_table_and_the_page_of_the_documentation() {
+fn cli_config_explain_matches_the_docs() {
     let place = Place::new();
     let one = place
         .overlane(["config", "explain", "links.max", "--json"])

@@ -237,7 +237,7 @@ fn lines_arrive_once_in_order_and_a_slow_pipe_is_not_buffered() {
 }
 
 #[test]
-fn a_full_outbox_reports_the_accepted_lines_or_waits_while_it_drains() {
+fn a_full_outbox_reports_accepted_lines_or_waits() {
     let (here, there) = (Place::with_node(), Place::with_node());
     let (sender, receiver) = (
         daemon_with(&here, "outbox.max_bytes=1048576"),

@@ -122,7 +122,7 @@ fn cli_doctor_finds_what_is_broken_without_a_daemon() {
 }
 
 #[test]
-fn cli_doctor_finds_a_bad_record_and_a_peer_that_is_away() {
+fn cli_doctor_finds_a_bad_record_and_an_offline_peer() {
     let place = Place::with_store("files");
     let pair = Pair::of(Place::with_node(), place);
     pair.link();
@@ -157,7 +157,7 @@ fn cli_doctor_finds_a_bad_record_and_a_peer_that_is_away() {
 }
 
 #[test]
-fn cli_doctor_asks_a_running_node_and_follows_the_way_to_another() {
+fn cli_doctor_checks_a_running_node_and_a_route() {
     let pair = Pair::linked();
     // The requested link is still connecting. The addresses that it tried are shown once the
     // attempt has ended.
@@ -232,7 +232,7 @@ fn cli_doctor_asks_a_running_node_and_follows_the_way_to_another() {
 }
 
 #[test]
-fn cli_health_counts_no_link_that_is_still_on_its_way() {
+fn cli_health_ignores_pending_links() {
     let (here, there) = (Place::with_node(), Place::with_node());
     let receiver = there.daemon();
     // The receiver's answer to an offer is lost, so the link waits for a peer that never connects.
@@ -273,7 +273,7 @@ fn refusing_turn_server() -> std::net::SocketAddr {
 }
 
 #[test]
-fn cli_a_credential_is_shown_nowhere_and_not_taken_from_an_open_file() {
+fn cli_credentials_stay_hidden_and_need_a_private_file() {
     const SECRET: &str = "s3cret-571984";
     let (here, there) = (Place::with_node(), Place::with_node());
     let receiver = there.daemon();

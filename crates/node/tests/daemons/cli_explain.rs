@@ -168,7 +168,7 @@ fn cli_explain_knows_every_code_and_no_other() {
 }
 
 #[test]
-fn cli_explain_is_the_page_of_the_documentation() {
+fn cli_explain_matches_the_docs() {
     let page = Place::new().overlane(["explain", "--page"]);
     let kept = fs::read_to_string(workspace().join("docs/errors.md")).expect("the page");
     assert!(
@@ -216,7 +216,7 @@ fn steps(told: &Value) -> Vec<&str> {
 }
 
 #[test]
-fn cli_explain_tells_the_story_of_a_transaction_at_both_ends() {
+fn cli_explain_traces_a_transaction_at_both_ends() {
     let mut pair = Pair::linked();
     let sent = pair.send(&["hello", "--receipt", "--wait", "60", "--keep", "signed"]);
     let digest = sent["digest"].as_str().expect("a digest").to_owned();
@@ -287,7 +287,7 @@ fn cli_explain_tells_the_story_of_a_transaction_at_both_ends() {
 }
 
 #[test]
-fn cli_explain_tells_what_nodes_say_by_themselves_of_a_class_that_is_named() {
+fn cli_explain_traces_internal_messages_by_class() {
     let pair = Pair::linked();
     // The nodes exchange messages as soon as they are linked. The stream list shows the latest
     // sequence number.

@@ -205,7 +205,7 @@ fn cli_group_created_invited_joined_posted_read_synced_and_left() {
 /// Posts written without a link to the host stay pending, also across a restart. A killed host
 /// keeps what it acknowledged.
 #[test]
-fn group_posts_wait_for_their_host_over_restarts_and_a_kill_of_either() {
+fn group_posts_survive_restarts_and_kills() {
     let (host, mut up, mut members) = group_of(1);
     let (ben, mut ben_up) = members.remove(0);
     let posted = json(&ben, &["group", "post", "team", "first"]);
@@ -235,7 +235,7 @@ fn group_posts_wait_for_their_host_over_restarts_and_a_kill_of_either() {
 
 /// One of four nodes is offline for ten thousand posts, and then receives all of them in order.
 #[test]
-fn group_of_four_with_one_member_away_for_10_000_posts() {
+fn group_member_catches_up_on_10_000_posts() {
     let (host, _up, mut members) = group_of(3);
     let (away, mut away_up) = members.pop().expect("three");
     json(&host, &["group", "post", "team", "post 0"]);
@@ -273,7 +273,7 @@ fn group_of_four_with_one_member_away_for_10_000_posts() {
 /// A member's host is killed and the member switches to the other one. Every node ends up with
 /// every post once, including the killed host after its restart.
 #[test]
-fn group_a_member_goes_on_with_another_host_when_its_own_is_killed() {
+fn group_member_switches_from_a_killed_host() {
     let (ann, up, mut members) = group_of(1);
     let (ben, _ben_up) = members.remove(0);
     // Cy also hosts the group, and Ben switches to him.
@@ -318,7 +318,7 @@ fn group_a_member_goes_on_with_another_host_when_its_own_is_killed() {
 /// A member's host is killed for good. The member fails over automatically after its configured
 /// timeout, and keeps the new host across a restart.
 #[test]
-fn group_a_member_goes_over_by_itself_when_its_host_is_gone() {
+fn group_member_fails_over_automatically() {
     let (ann, mut ann_up, _) = group_of(0);
     let cy = place();
     let cy_up = cy.daemon();

@@ -10,7 +10,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use crate::support::Place;
 
 #[test]
-fn cli_init_makes_a_private_key_and_says_who_it_is() {
+fn cli_init_creates_a_key_and_prints_the_did() {
     let place = Place::new();
     let made = place.overlane(["init", "--json"]);
     assert_eq!(made.code, 0, "{made:?}");
@@ -119,7 +119,7 @@ fn cli_a_key_that_others_could_have_read_is_refused() {
 }
 
 #[test]
-fn cli_a_key_that_is_none_is_refused_and_kept() {
+fn cli_an_invalid_key_is_refused_and_kept() {
     let place = Place::with_node();
     let key = place.home().join("account.key");
     let whole = fs::read(&key).expect("a key");
@@ -149,7 +149,7 @@ fn cli_a_mistake_in_the_configuration_is_shown_with_its_line() {
 }
 
 #[test]
-fn cli_what_is_not_understood_is_a_usage_error() {
+fn cli_unknown_arguments_are_a_usage_error() {
     let place = Place::new();
     for typed in [
         &["frobnicate"][..],

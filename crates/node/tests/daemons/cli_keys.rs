@@ -174,7 +174,7 @@ fn cli_key_rotation_needs_no_restart_and_breaks_no_stream() {
 }
 
 #[test]
-fn cli_key_delegate_lets_a_node_sign_whose_account_is_kept_elsewhere() {
+fn cli_key_delegate_works_with_a_remote_account() {
     let (account, node, peer) = (Place::new(), Place::new(), Place::with_node());
     let made = account.overlane(["init", "--kind", "secp256k1", "--json"]);
     assert_eq!(made.code, 0, "{made:?}");

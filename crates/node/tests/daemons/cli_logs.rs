@@ -125,7 +125,7 @@ fn cli_support_bundle_holds_no_secret_and_names_nobody() {
 }
 
 #[test]
-fn cli_a_node_that_is_stopped_keeps_unread_messages_and_does_not_warn() {
+fn cli_a_stop_keeps_unread_messages_without_warning() {
     let mut pair = Pair::linked();
     for text in ["taken", "left"] {
         pair.send(&[text, "--plain", "--receipt"]);

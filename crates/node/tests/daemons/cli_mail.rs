@@ -33,7 +33,7 @@ fn says(node: &Node, args: &[&str]) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cli_mail_is_held_taken_and_its_end_told_with_codes_and_words() {
+async fn cli_mail_is_held_taken_and_reported() {
     let mut nodes = ring_of(3, MAILS_KEPT).await;
     let (mut third, mut receiver) = (nodes.remove(2), nodes.remove(1));
     let mut sender = nodes.remove(0);
@@ -212,7 +212,7 @@ async fn cli_mail_is_held_taken_and_its_end_told_with_codes_and_words() {
 }
 
 #[test]
-fn cli_inbox_of_one_that_is_alone_says_that_its_holders_are_not_known() {
+fn cli_inbox_of_a_lone_node_reports_unknown_holders() {
     let place = Place::with_node();
     let _daemon = place.daemon();
     let list = place.overlane(["inbox", "list"]);
@@ -234,7 +234,7 @@ fn cli_inbox_of_one_that_is_alone_says_that_its_holders_are_not_known() {
 
 /// The first thing that a new user with two computers encounters.
 #[tokio::test(flavor = "multi_thread")]
-async fn cli_mail_of_two_nodes_alone_is_held_by_its_sender_until_the_other_is_back() {
+async fn cli_mail_between_two_nodes_is_held_by_its_sender() {
     let mut nodes = ring_of(2, MAILS_KEPT).await;
     let (mut receiver, mut sender) = (nodes.remove(1), nodes.remove(0));
     let to = receiver.did_key.clone();
@@ -303,7 +303,7 @@ async fn cli_mail_of_two_nodes_alone_is_held_by_its_sender_until_the_other_is_ba
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cli_mail_that_made_room_is_told_to_its_sender_as_evicted() {
+async fn cli_evicted_mail_is_reported_to_its_sender() {
     let mut nodes = ring_of(4, MAILS_KEPT).await;
     let url = nodes[3].url();
     for node in &nodes[..3] {
@@ -334,7 +334,7 @@ async fn cli_mail_that_made_room_is_told_to_its_sender_as_evicted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cli_mail_that_was_taken_after_a_backup_does_not_come_again_when_that_is_put_back() {
+async fn cli_taken_mail_does_not_return_after_a_restore() {
     let mut nodes = ring_of(2, MAILS_KEPT).await;
     let (mut receiver, mut sender) = (nodes.remove(1), nodes.remove(0));
     receiver.stop();
@@ -367,7 +367,7 @@ async fn cli_mail_that_was_taken_after_a_backup_does_not_come_again_when_that_is
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cli_mail_below_the_window_is_explained_as_admitted_or_in_a_gap() {
+async fn cli_mail_below_the_window_is_explained() {
     let mut nodes = ring_of(2, MAILS_KEPT).await;
     let (mut receiver, mut sender) = (nodes.remove(1), nodes.remove(0));
     receiver.stop();

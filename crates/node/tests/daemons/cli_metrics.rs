@@ -44,7 +44,7 @@ fn sum(text: &str, family: &str, label: &str) -> f64 {
 }
 
 #[test]
-fn cli_metrics_say_what_status_says() {
+fn cli_metrics_match_status() {
     let pair = Pair::linked();
     let keep = pair.here.dir.path().join("kept");
     let keep = keep.to_str().expect("a path");
@@ -108,7 +108,7 @@ fn cli_metrics_say_what_status_says() {
 }
 
 #[test]
-fn cli_metrics_are_answered_on_the_loopback_to_its_own_address_alone() {
+fn cli_metrics_are_served_only_on_loopback() {
     let place = Place::with_node();
     place
         .overlane(["run", "--metrics", "0.0.0.0:0", "--json"])
@@ -135,7 +135,7 @@ fn cli_metrics_are_answered_on_the_loopback_to_its_own_address_alone() {
 }
 
 #[test]
-fn cli_metrics_are_the_page_of_the_documentation_and_what_operators_are_given() {
+fn cli_metrics_match_the_docs_and_dashboards() {
     let page = Place::new().overlane(["metrics", "--page"]).out;
     let kept = fs::read_to_string(workspace().join("docs/metrics.md")).expect("the page");
     assert!(

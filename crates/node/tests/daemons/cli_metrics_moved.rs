@@ -122,7 +122,7 @@ fn flood(place: &Place, to: &str, count: usize, hold: bool) -> UnixStream {
 }
 
 #[test]
-fn cli_metrics_each_moves_by_what_it_tells() {
+fn cli_each_metric_moves_with_its_event() {
     let page = Place::new().overlane(["metrics", "--page"]).out;
     let names = page.split('`').filter(|it| it.starts_with("overlane_"));
     let families: BTreeSet<String> = names.map(str::to_owned).collect();

@@ -14,7 +14,7 @@ use overlane_node::home::Home;
 use serde_json::{Value, json};
 
 #[test]
-fn cli_run_says_who_and_where_and_ends_in_order() {
+fn cli_run_prints_its_address_and_stops_gracefully() {
     let place = Place::with_node();
     let mut daemon = place.daemon();
     let id = place.overlane(["id", "--json"]).json();
@@ -100,7 +100,7 @@ fn cli_a_port_in_use_is_named() {
 }
 
 #[test]
-fn cli_a_store_that_cannot_be_written_is_no_store() {
+fn cli_an_unwritable_store_is_unavailable() {
     let place = Place::with_node();
     fs::write(place.home().join("replay"), "not a folder").expect("written");
     let refusal = place.overlane(["run", "--json"]);
@@ -172,7 +172,7 @@ fn cli_a_message_is_taken_once_and_its_bytes_again_are_a_replay() {
 }
 
 #[test]
-fn cli_what_nobody_watches_waits_and_bodies_come_from_anywhere() {
+fn cli_unwatched_messages_wait_and_any_body_source_works() {
     let pair = Pair::linked();
     let file = pair.here.dir.path().join("body");
     fs::write(&file, [0, 159, 146, 150]).expect("written");
@@ -214,7 +214,7 @@ fn cli_one_watcher_at_a_time_takes_messages() {
 }
 
 #[test]
-fn cli_watch_ends_in_order_with_the_node() {
+fn cli_watch_ends_gracefully_with_the_node() {
     let place = Place::with_node();
     for (more, code) in [(&[][..], 5), (&["--count", "1"], 1)] {
         let mut daemon = place.daemon();
@@ -260,7 +260,7 @@ fn cli_a_large_file_travels_in_chunks_and_is_saved() {
 /// If the client disconnects mid-send, the chunks that are not yet in the lane are never sent. The
 /// receiver is stalled, so that the lane cannot take the whole message.
 #[test]
-fn cli_an_upload_that_is_left_is_taken_back() {
+fn cli_an_abandoned_upload_is_cancelled() {
     let pair = Pair::linked();
     pair.send(&["before"]);
     pair.receiver.running.signal("-STOP");
@@ -311,7 +311,7 @@ fn cli_a_killed_peer_is_known_by_its_closed_socket() {
 }
 
 #[test]
-fn cli_what_is_private_is_private_under_any_umask() {
+fn cli_private_files_stay_private_under_any_umask() {
     let place = Place::new();
     let overlane = env!("CARGO_BIN_EXE_overlane");
     let open = format!(
@@ -416,7 +416,7 @@ fn cli_a_peer_of_another_network_is_told_apart() {
 }
 
 #[test]
-fn cli_a_daemon_whose_links_are_well_logs_nothing() {
+fn cli_a_healthy_daemon_logs_nothing() {
     let mut pair = Pair::linked();
     pair.send(&["hello"]);
     pair.take();
@@ -498,7 +498,7 @@ fn the_record_in(place: &Place) -> PathBuf {
 }
 
 #[test]
-fn cli_demo_tells_every_verdict_as_it_should() {
+fn cli_demo_shows_every_verdict() {
     let place = Place::new();
     let demo = place.overlane(["demo", "--json"]);
     assert_eq!(demo.code, 0, "{demo:?}");

@@ -68,7 +68,7 @@ fn leftovers(place: &Place) -> Vec<PathBuf> {
 }
 
 #[test]
-fn cli_a_file_is_shared_fetched_and_taken_back_with_a_restart_of_each_node_between() {
+fn cli_share_fetch_and_revoke_survive_restarts() {
     let (ann, ben) = (place(), place());
     let (mut at_ann, mut at_ben) = (ann.daemon(), ben.daemon());
     let file = bytes(300_000);
@@ -148,7 +148,7 @@ fn cli_a_file_is_shared_fetched_and_taken_back_with_a_restart_of_each_node_betwe
 }
 
 #[test]
-fn cli_a_fetch_waits_for_a_node_that_is_killed_and_goes_on_where_it_was() {
+fn cli_a_fetch_resumes_after_its_owner_is_killed() {
     let (ann, ben) = (place(), place());
     let (mut at_ann, mut at_ben) = (ann.daemon(), ben.daemon());
     let file = bytes(3_000_000);
@@ -244,7 +244,7 @@ fn cli_parts_are_fetched_in_ranges_and_can_be_read_as_raw_bytes() {
 }
 
 #[test]
-fn cli_what_is_not_the_file_is_not_kept_and_what_is_there_is_not_written_over() {
+fn cli_a_fetch_rejects_bad_data_and_overwrites_nothing() {
     let (ann, ben) = (place(), place());
     let _both = (ann.daemon(), ben.daemon());
     let file = bytes(100_000);

@@ -218,7 +218,7 @@ fn cli_replay_names_what_is_wrong_and_harms_nothing_else() {
 }
 
 #[test]
-fn cli_replay_a_store_that_lost_its_kind_file_is_damaged_and_no_new_one() {
+fn cli_replay_reports_a_lost_kind_file_as_damage() {
     for kind in ["journal", "files"] {
         let pair = stopped_receiver(kind, &["application"]);
         fs::remove_file(pair.there.home().join("replay").join("kind")).expect("removed");
@@ -432,7 +432,7 @@ fn write_floor(place: &Place, kind: StoreKind, mail_ms: u64) {
 }
 
 #[test]
-fn cli_replay_floor_comes_down_from_the_future_to_now_and_says_what_that_costs() {
+fn cli_replay_floor_lowers_a_future_floor() {
     for (name, kind) in [("journal", StoreKind::Journal), ("files", StoreKind::Files)] {
         let mut pair = stopped_receiver(name, &["storage"]);
         let floor = |pair: &Pair, args: &[&str]| {

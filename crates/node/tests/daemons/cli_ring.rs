@@ -33,7 +33,7 @@ fn linked(place: &Place, (there, at): (&Place, &Daemon)) {
 }
 
 #[test]
-fn cli_invite_and_join_make_a_ring_that_ping_and_route_go_through() {
+fn cli_invite_and_join_form_a_working_ring() {
     let first = Place::with_node();
     let here = first.daemon();
     let invited = first.overlane(["invite", "--json"]).json();
@@ -102,7 +102,7 @@ fn cli_invite_and_join_make_a_ring_that_ping_and_route_go_through() {
 }
 
 #[test]
-fn cli_tickets_that_are_none_or_lead_elsewhere_are_refused() {
+fn cli_invalid_or_misdirected_tickets_are_refused() {
     let place = Place::with_node();
     let daemon = place.daemon();
     let ticket = place.overlane(["invite"]).out.trim_end().to_owned();
@@ -168,7 +168,7 @@ fn cli_tickets_that_are_none_or_lead_elsewhere_are_refused() {
 }
 
 #[test]
-fn cli_who_cannot_be_reached_is_told_with_a_code_and_where_the_way_ends() {
+fn cli_an_unreachable_node_is_reported_with_its_last_hop() {
     let pair = Pair::linked();
     linked(&pair.here, (&pair.there, &pair.receiver));
     let ends = [pair.sender.did(), pair.receiver.did()];
@@ -247,7 +247,7 @@ fn cli_who_cannot_be_reached_is_told_with_a_code_and_where_the_way_ends() {
 
 /// Five daemons whose only link is to one relay.
 #[test]
-fn cli_five_daemons_reach_each_other_through_a_middle_that_alone_has_links() {
+fn cli_five_daemons_communicate_through_a_hub() {
     let middle = Place::with_node();
     let at = middle.daemon();
     let ticket = middle.overlane(["invite"]).out.trim_end().to_owned();
@@ -351,7 +351,7 @@ impl Links {
 /// at the same address.
 #[test]
 #[cfg(target_os = "linux")]
-fn cli_three_daemons_that_lose_their_bootstrap_stay_a_ring_and_find_it_again_s22() {
+fn cli_a_ring_survives_and_rejoins_its_bootstrap() {
     // A private loopback address, so that the port stays free while the daemon is down.
     let [_, a, b, c] = std::process::id().to_be_bytes();
     let address = format!("127.{}.{b}.{}:0", a | 0x40, c.max(1));

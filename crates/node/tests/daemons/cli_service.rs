@@ -12,7 +12,7 @@ fn heard(manager: &UnixDatagram) -> String {
 }
 
 #[test]
-fn cli_run_tells_its_manager_that_it_is_up_that_it_lives_and_that_it_ends() {
+fn cli_run_notifies_its_service_manager() {
     let place = Place::with_node();
     let socket = place.dir.path().join("manager");
     let manager = UnixDatagram::bind(&socket).expect("a socket");

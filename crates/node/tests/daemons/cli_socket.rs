@@ -55,7 +55,7 @@ fn can_become_another() -> bool {
 }
 
 #[test]
-fn cli_socket_answers_no_other_user_not_even_where_its_mode_would_let_them() {
+fn cli_socket_refuses_other_users() {
     if !can_become_another() {
         return;
     }

@@ -116,7 +116,7 @@ async fn says_until_when_mail_waits(node: &Node) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mail_200_letters_come_once_though_a_holder_is_killed_and_one_leaves_s25_s26() {
+async fn mail_arrives_once_despite_holder_churn() {
     let mut cast = Cast::at_rest().await;
     let (to, dids) = (cast.receiver.did.clone(), cast.holders.iter());
     let dids: Vec<String> = dids.map(|it| it.did.clone()).collect();

@@ -125,7 +125,7 @@ async fn refusal(events: &mut tokio::sync::broadcast::Receiver<Event>) -> &'stat
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_same_signed_bytes_are_refused_again_after_a_restart_and_a_rotation() {
+async fn replays_are_refused_after_restart_and_rotation() {
     let store = MemoryStore::new();
     let here = builder(1, &MemoryStore::new())
         .spawn()
@@ -248,7 +248,7 @@ fn retired_ahead_of_time() -> MemoryStore {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn law_two_clocks_a_node_believes_its_clock_again_once_it_dialled_a_peer() {
+async fn law_two_clocks_a_dial_confirms_the_clock() {
     let here = builder(1, &retired_ahead_of_time()).spawn().await;
     let here = here.expect("a node");
     let spawn = async |number| builder(number, &MemoryStore::new()).spawn().await;
@@ -301,7 +301,7 @@ async fn law_link_local_a_registered_namespace_writes_no_record() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_delegating_namespace_beyond_the_bound_is_refused_at_the_start() {
+async fn too_many_delegating_namespaces_are_refused() {
     let with = |count: usize| {
         let names = (0..count).map(|number| format!("namespace {number}"));
         let node = builder(1, &MemoryStore::new());
@@ -334,7 +334,7 @@ async fn a_caller_that_goes_away_abandons_only_its_wait() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_store_a_node_runs_and_refuses_s10() {
+async fn without_a_store_a_node_runs_and_refuses() {
     let account = Account::ed25519(Zeroizing::new([2; 32])).expect("an account");
     let there = Node::builder()
         .account(account)

@@ -84,7 +84,7 @@ async fn refused(events: &mut tokio::sync::broadcast::Receiver<Event>) -> &'stat
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refused_message_uses_no_place_and_comes_in_when_the_policy_lets_it() {
+async fn a_policy_refusal_uses_no_slot_and_can_be_retried() {
     let (ben, closed) = strict(2, 9);
     let ben = ben.spawn().await.expect("ben");
     let ann = builder(1).spawn().await.expect("ann");

@@ -78,7 +78,7 @@ async fn given(owner: &Node, holder: &Node, service: &Ref) -> (Ref, Token) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn references_are_called_passed_in_calls_dropped_and_taken_back() {
+async fn references_are_called_passed_dropped_and_revoked() {
     let (here, there) = (Place::new(1), Place::new(2));
     let (ann, ben) = (here.start().await, there.start().await);
     link(&ann, &ben).await;
@@ -164,8 +164,7 @@ async fn references_are_called_passed_in_calls_dropped_and_taken_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_gives_the_reference_back_after_a_restart_of_each_and_a_call_waits_for_its_service()
-{
+async fn a_token_restores_a_reference_after_restarts() {
     let (here, there) = (Place::new(1), Place::new(2));
     let (ann, ben) = (here.start().await, there.start().await);
     link(&ann, &ben).await;
@@ -193,7 +192,7 @@ async fn a_token_gives_the_reference_back_after_a_restart_of_each_and_a_call_wai
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_service_that_panics_refuses_and_an_answer_nobody_waits_for_harms_nothing() {
+async fn service_panics_and_abandoned_calls_are_contained() {
     let (here, there) = (Place::new(1), Place::new(2));
     let (ann, ben) = (here.start().await, there.start().await);
     link(&ann, &ben).await;
@@ -229,7 +228,7 @@ async fn a_service_that_panics_refuses_and_an_answer_nobody_waits_for_harms_noth
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_without_a_store_of_references_refuses_them_and_keeps_none_in_memory() {
+async fn references_need_a_store() {
     let node = builder(1, &MemoryStore::new())
         .spawn()
         .await

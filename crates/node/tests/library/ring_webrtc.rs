@@ -53,7 +53,7 @@ async fn sends(from: &Node, to: &Node, body: &[u8]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn five_nodes_reach_each_other_through_a_middle_that_all_are_linked_to() {
+async fn five_nodes_communicate_through_a_hub() {
     let middle = builder(1).spawn().await.expect("a node");
     let url = middle.url().expect("a URL").to_owned();
     let mut nodes = Vec::new();
@@ -90,7 +90,7 @@ async fn five_nodes_reach_each_other_through_a_middle_that_all_are_linked_to() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_nodes_speak_in_a_session_through_a_middle_and_after_a_restart() {
+async fn a_relayed_session_survives_a_restart() {
     let middle = builder(1).spawn().await.expect("a node");
     let url = middle.url().expect("a URL").to_owned();
     let node = |number| builder(number).links_max(1).peer(url.clone()).spawn();
@@ -174,7 +174,7 @@ async fn a_message_for_nobody_is_reported_to_its_sender() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn three_nodes_that_lose_their_bootstrap_stay_a_ring_and_find_it_again_s22() {
+async fn three_nodes_survive_and_rejoin_their_bootstrap() {
     let seed = builder(1).spawn().await.expect("a node");
     let url = seed.url().expect("a URL").to_owned();
     let address: SocketAddr = url
@@ -231,7 +231,7 @@ async fn with_neighbours(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_whose_bootstrap_is_gone_find_each_other_again_after_a_restart() {
+async fn nodes_reconnect_without_their_bootstrap() {
     let seed = builder(1).spawn().await.expect("a node");
     let url = seed.url().expect("a URL").to_owned();
     let (one, mut told) = with_neighbours(2, Vec::new(), &url).await;
@@ -256,7 +256,7 @@ async fn nodes_whose_bootstrap_is_gone_find_each_other_again_after_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_peer_that_is_dropped_is_sought_no_more_as_a_neighbour_of_before() {
+async fn a_dropped_peer_is_not_redialled_as_a_neighbour() {
     let other = builder(2).spawn().await.expect("a node");
     let url = other.url().expect("a URL").to_owned();
     let (one, mut told) = with_neighbours(3, Vec::new(), &url).await;

@@ -243,7 +243,7 @@ async fn take_all(node: &Node, count: u32) -> BTreeMap<Class, Vec<u32>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn law_loss_delay_and_reordering_lose_nothing_repeat_nothing_and_keep_the_order() {
+async fn law_a_lossy_network_delivers_once_and_in_order() {
     const COUNT: u32 = 30;
     let weather = Weather {
         seed: 11,

@@ -24,7 +24,7 @@ fn said(body: &str) -> Message<'_> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn watchers_see_links_what_waits_and_a_store_that_fails() {
+async fn watchers_see_links_queues_and_store_failures() {
     let (store, others) = (MemoryStore::new(), MemoryStore::new());
     let ben = builder(2, &store).spawn().await.expect("ben");
     let ann = builder(1, &others).spawn().await.expect("ann");

@@ -92,7 +92,7 @@ fn taken(mesh: &mut Mesh, index: usize) -> BTreeSet<Vec<u8>> {
 }
 
 #[test]
-fn mail_to_one_who_is_there_is_delivered() {
+fn mail_to_an_online_node_is_delivered() {
     let mut mesh = ring_of(5, 1, INBOX_MAILS);
     let (to, from, holders) = cast(&mesh);
     let ids = letters(&mut mesh, from, to, 3);
@@ -181,7 +181,7 @@ fn law_mail_comes_once_though_live_messages_overtook_it() {
 /// The sequence number alone cannot distinguish a duplicate from a different mail by a sender that
 /// was restored from a backup.
 #[test]
-fn mail_below_the_window_is_not_told_to_be_taken_unless_its_digest_is_known() {
+fn mail_below_the_window_is_taken_only_if_known() {
     assert_eq!(without_queues(|| copies_left_of_overtaken_mail(true)), 1);
     // The receive queue remembers digests across a crash.
     assert_eq!(copies_left_of_overtaken_mail(true), 0);
@@ -256,7 +256,7 @@ fn law_mail_that_was_told_to_be_held_is_durable() {
 }
 
 #[test]
-fn law_mail_held_when_told() {
+fn law_mail_reported_held_is_held() {
     law_mail_that_was_told_to_be_held_is_durable();
     let said = caught(
         Broken::MailToldBeforeDurable,
@@ -305,7 +305,7 @@ fn law_mail_outlives_all_but_one_of_its_holders() {
 }
 
 #[test]
-fn law_mail_is_handed_on_s25_s26() {
+fn law_mail_is_handed_off() {
     law_mail_outlives_all_but_one_of_its_holders();
     let said = caught(
         Broken::MailDroppedByLeaver,
@@ -351,7 +351,7 @@ fn removed_by(
 }
 
 #[test]
-fn law_mail_is_removed_by_its_owner_alone_s27() {
+fn law_mail_is_removed_by_its_owner_alone() {
     let mut mesh = ring_of(6, 2, INBOX_MAILS);
     let (away, from, holders) = cast(&mesh);
     mesh.crash(away, true);
@@ -382,7 +382,7 @@ fn law_mail_is_removed_by_its_owner_alone_s27() {
 }
 
 #[test]
-fn mail_over_a_bound_is_refused_by_name_and_custody_that_is_full_lets_it_wait() {
+fn mail_over_a_limit_is_refused_or_waits_for_custody() {
     without_queues(custody_fills_up);
 }
 
@@ -448,7 +448,7 @@ fn custody_fills_up() {
 }
 
 #[test]
-fn mail_that_holders_could_read_or_that_is_too_large_is_held_by_nobody() {
+fn mail_must_be_sealed_and_within_size_to_be_held() {
     let mut mesh = ring_of(5, 5, INBOX_MAILS);
     let (away, from, holders) = cast(&mesh);
     mesh.crash(away, true);
@@ -467,7 +467,7 @@ fn mail_that_holders_could_read_or_that_is_too_large_is_held_by_nobody() {
 }
 
 #[test]
-fn mail_of_a_node_without_a_store_is_refused_and_so_is_mail_for_others() {
+fn mail_needs_a_store_to_be_sent_or_held() {
     let mut mesh = Mesh::new(4, 6);
     for index in 1..4 {
         mesh.link(0, index);
@@ -505,7 +505,7 @@ fn ends_told(mesh: &Mesh, index: usize) -> usize {
 }
 
 #[test]
-fn mail_has_its_end_told_once_to_a_sender_that_was_started_again() {
+fn mail_outcome_reaches_a_restarted_sender_once() {
     let mut mesh = ring_of(6, 1, INBOX_MAILS);
     let (away, from, holders) = cast(&mesh);
     mesh.crash(away, true);
@@ -541,7 +541,7 @@ fn mail_has_its_end_told_once_to_a_sender_that_was_started_again() {
 }
 
 #[test]
-fn mail_that_was_taken_is_let_go_of_by_a_holder_that_was_away_meanwhile() {
+fn mail_taken_is_deleted_by_a_returning_holder() {
     let mut mesh = ring_of(6, 1, INBOX_MAILS);
     let (away, from, holders) = cast(&mesh);
     mesh.crash(away, true);
@@ -578,7 +578,7 @@ fn mail_that_was_taken_is_let_go_of_by_a_holder_that_was_away_meanwhile() {
 
 /// Only sequence leases are written, one for 64 messages.
 #[test]
-fn law_an_idle_node_with_four_links_sends_little_and_rarely_writes() {
+fn law_an_idle_node_sends_and_writes_little() {
     let mut mesh = ring_of(5, 1, INBOX_MAILS);
     let totals = |mesh: &mut Mesh| {
         let of = |index| {

@@ -60,7 +60,7 @@ fn team(mesh: &mut Mesh, member: usize) -> GroupView {
 /// Posts travel in signed transactions while either peer crashes, with or without its replay batch
 /// becoming durable. Application messages are interleaved, and neither kind leaks into the other.
 #[test]
-fn law_its_own_namespace_groups_ride_on_transactions_and_are_none_of_the_applications() {
+fn law_its_own_namespace_groups_are_hidden_from_applications() {
     for seed in 0..6 {
         println!("seed {seed}");
         let mut mesh = Mesh::new(2, seed);
@@ -115,7 +115,7 @@ fn law_its_own_namespace_groups_ride_on_transactions_and_are_none_of_the_applica
 
 /// A node without a group worker drops and counts group messages, and frees their dispatch slots.
 #[test]
-fn group_messages_to_a_node_without_groups_are_dropped_and_counted() {
+fn group_messages_are_dropped_without_groups() {
     let mut mesh = Mesh::new(2, 3);
     mesh.link(0, 1);
     let to = mesh.nodes[1].did;

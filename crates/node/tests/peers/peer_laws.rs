@@ -45,7 +45,7 @@ fn backlog(seed: u64) -> Class {
 }
 
 #[test]
-fn law_order_per_class_holds_with_four_classes_both_ways_at_once_s01() {
+fn law_order_per_class_holds_in_both_directions() {
     for seed in 0..200 {
         let mut mesh = Mesh::new(2, seed);
         mesh.link(0, 1);
@@ -72,15 +72,15 @@ fn law_order_per_class_holds_with_four_classes_both_ways_at_once_s01() {
 
 #[test]
 fn broken_parts_are_caught_by_the_law_they_break() {
-    let order = law_order_per_class_holds_with_four_classes_both_ways_at_once_s01;
-    let once = crash_of_the_receiver_at_every_batch_boundary_dispatches_nothing_twice_s14;
-    let credit = every_refusal_is_counted_under_its_code_and_gives_its_credit_back;
-    let failed = law_fail_closed_a_failing_store_stops_service_and_not_the_node;
-    let room = peer_room::law_room_a_slow_application_holds_its_class_and_loses_nothing_s16;
+    let order = law_order_per_class_holds_in_both_directions;
+    let once = crash_of_the_receiver_dispatches_nothing_twice;
+    let credit = refusals_are_counted_and_return_their_credit;
+    let failed = law_fail_closed_a_store_failure_leaves_the_node_up;
+    let room = peer_room::law_room_a_slow_application_blocks_only_its_class;
     let cancelled = peer_sends::law_cancellation_is_never_lost_where_nothing_moves;
-    let again = crash_of_the_sender_at_every_batch_boundary_signs_no_sequence_twice_s10;
-    let held_back = law_lane_order_no_frame_is_held_back_for_a_delegation_s03;
-    let receipts = peer_receipts::law_a_receipt_is_signed_of_what_no_crash_takes_back;
+    let again = crash_of_the_sender_reuses_no_sequence;
+    let held_back = law_lane_order_no_frame_is_held_back_for_a_delegation;
+    let receipts = peer_receipts::law_a_receipt_covers_only_durable_admissions;
     let cases: [(Broken, fn(), &str); 9] = [
         (
             Broken::DurableBeforeItIs,
@@ -121,7 +121,7 @@ fn broken_parts_are_caught_by_the_law_they_break() {
 /// A frame's delegations are looked up when the frame is read, and never waited for. A frame that
 /// names an unknown delegation is refused at once, so it does not block later frames.
 #[test]
-fn law_lane_order_no_frame_is_held_back_for_a_delegation_s03() {
+fn law_lane_order_no_frame_is_held_back_for_a_delegation() {
     let window = u64::try_from(WINDOW_SLOTS).unwrap();
     for seed in 0..2 {
         let mut mesh = Mesh::new(2, seed);
@@ -202,7 +202,7 @@ fn crash_run(seed: u64, at: Option<u64>, batch_lands: bool) -> u64 {
 }
 
 #[test]
-fn crash_of_the_receiver_at_every_batch_boundary_dispatches_nothing_twice_s14() {
+fn crash_of_the_receiver_dispatches_nothing_twice() {
     for seed in 0..20 {
         let batches = crash_run(seed, None, false);
         assert!(batches > 1, "seed {seed}");
@@ -215,7 +215,7 @@ fn crash_of_the_receiver_at_every_batch_boundary_dispatches_nothing_twice_s14() 
 }
 
 #[test]
-fn crash_of_the_sender_at_every_batch_boundary_signs_no_sequence_twice_s10() {
+fn crash_of_the_sender_reuses_no_sequence() {
     for at in 0..3 {
         for batch_lands in [false, true] {
             let mut mesh = Mesh::new(2, at);
@@ -310,7 +310,7 @@ fn tampered(frame: &[u8]) -> Vec<u8> {
 /// The link's peer is not blamed for refusals that an earlier hop or the passage of time may have
 /// caused.
 #[test]
-fn every_refusal_is_counted_under_its_code_and_gives_its_credit_back() {
+fn refusals_are_counted_and_return_their_credit() {
     let life = |issued_ms, ttl_ms| Life { issued_ms, ttl_ms };
     let now = life(START_MS, 600_000);
     let mut mesh = Mesh::new(3, 1);
@@ -366,7 +366,7 @@ fn every_refusal_is_counted_under_its_code_and_gives_its_credit_back() {
 }
 
 #[test]
-fn law_what_only_the_links_peer_can_have_done_cuts_its_link() {
+fn law_a_peer_violation_cuts_its_link() {
     let now = Life {
         issued_ms: START_MS,
         ttl_ms: 600_000,
@@ -439,7 +439,7 @@ fn law_what_only_the_links_peer_can_have_done_cuts_its_link() {
 }
 
 #[test]
-fn who_passes_on_a_bad_transaction_keeps_its_link() {
+fn forwarding_a_bad_transaction_keeps_the_link() {
     let now = Life {
         issued_ms: START_MS,
         ttl_ms: 600_000,
@@ -460,7 +460,7 @@ fn who_passes_on_a_bad_transaction_keeps_its_link() {
 /// node unbounded verification work, so its link is cut. An honest relay's allowance refills over
 /// time.
 #[test]
-fn law_a_link_that_passes_on_bad_transactions_without_end_is_cut() {
+fn law_endless_bad_transactions_cut_the_link() {
     let now = Life {
         issued_ms: START_MS,
         ttl_ms: 600_000,
@@ -520,7 +520,7 @@ fn a_send_takes_the_link_that_stands_and_fails_only_without_one() {
 }
 
 #[test]
-fn what_waits_for_a_lane_goes_by_the_next_link_in_order() {
+fn queued_frames_move_to_the_next_link_in_order() {
     for seed in 0..20 {
         let mut mesh = Mesh::new(2, seed);
         let to = mesh.nodes[1].did;
@@ -589,7 +589,7 @@ fn replay_fork_and_stale_are_refused_after_a_restart_too() {
 }
 
 #[test]
-fn without_a_store_every_send_and_every_admission_is_refused_s10() {
+fn sends_and_admissions_need_a_store() {
     let mut mesh = Mesh::new(2, 1);
     mesh.crash(1, true);
     mesh.start(1, false);
@@ -630,7 +630,7 @@ fn nothing_is_signed_once_the_delegation_is_over() {
 }
 
 #[test]
-fn law_fail_closed_a_failing_store_stops_service_and_not_the_node() {
+fn law_fail_closed_a_store_failure_leaves_the_node_up() {
     let mut mesh = Mesh::new(2, 5);
     mesh.link(0, 1);
     let (sender, receiver) = (mesh.nodes[0].did, mesh.nodes[1].did);
@@ -690,7 +690,7 @@ fn a_rotated_delegatee_goes_on_with_every_stream() {
 }
 
 #[test]
-fn what_a_link_brought_before_it_went_down_is_still_admitted() {
+fn frames_from_a_closed_link_are_still_admitted() {
     let mut mesh = Mesh::new(2, 13);
     mesh.link(0, 1);
     let receiver = mesh.nodes[1].did;

@@ -26,7 +26,7 @@ fn call(mesh: &mut Mesh, at: usize, ask: Ask) -> Outcome<Handle> {
 /// replay and reference commits becoming durable. Application messages are interleaved, and neither
 /// kind leaks into the other.
 #[test]
-fn law_its_own_namespace_references_ride_on_transactions_and_are_none_of_the_applications() {
+fn law_its_own_namespace_references_are_hidden() {
     for seed in 0..8 {
         println!("seed {seed}");
         let mut mesh = Mesh::new(2, seed);

@@ -117,7 +117,7 @@ fn calls_over(mut net: Net, calls: u32, mut harm: impl FnMut(&mut Net, u32)) {
 }
 
 #[test]
-fn law_calls_arrive_once_and_in_order_over_a_network_that_loses_repeats_and_reorders() {
+fn law_calls_arrive_once_and_in_order_despite_faults() {
     for seed in 0..seeds() {
         println!("seed {seed}");
         calls_over(Net::new(2, seed), 120, |_, _| {});
@@ -127,7 +127,7 @@ fn law_calls_arrive_once_and_in_order_over_a_network_that_loses_repeats_and_reor
 /// Either node is killed at any point between receiving, committing and sending. The commit in
 /// flight may or may not become durable.
 #[test]
-fn crash_of_either_node_loses_no_call_that_was_promised_and_repeats_none_under_another_name() {
+fn crash_of_either_node_loses_and_repeats_no_call() {
     for seed in 0..seeds() {
         println!("seed {seed}");
         calls_over(Net::new(2, 1_000 + seed), 120, |net, _| {
@@ -141,7 +141,7 @@ fn crash_of_either_node_loses_no_call_that_was_promised_and_repeats_none_under_a
 }
 
 #[test]
-fn law_durable_first_nothing_is_said_told_or_given_before_the_commit() {
+fn law_durable_first_no_output_precedes_the_commit() {
     let mut net = Net::new(2, 0);
     net.share(0, SECRET);
     let target = net.give(0, 1, SECRET);
@@ -166,7 +166,7 @@ fn law_durable_first_nothing_is_said_told_or_given_before_the_commit() {
 }
 
 #[test]
-fn law_fails_closed_after_a_failed_commit_nothing_is_said_and_all_is_refused() {
+fn law_fails_closed_after_a_failed_commit() {
     let mut net = Net::new(2, 0);
     net.share(0, SECRET);
     let target = net.give(0, 1, SECRET);
@@ -206,7 +206,7 @@ fn law_fails_closed_after_a_failed_commit_nothing_is_said_and_all_is_refused() {
 }
 
 #[test]
-fn law_a_kept_reference_survives_restarts_of_both_and_one_that_is_not_kept_is_let_go_of() {
+fn law_only_kept_references_survive_restarts() {
     let mut net = Net::new(2, 0);
     let (_, token) = net.share(0, SECRET);
     let target = net.give(0, 1, SECRET);
@@ -251,7 +251,7 @@ fn law_a_kept_reference_survives_restarts_of_both_and_one_that_is_not_kept_is_le
 }
 
 #[test]
-fn law_a_service_that_ended_with_its_process_is_taken_back() {
+fn law_a_service_is_revoked_when_its_process_ends() {
     let mut net = Net::new(2, 0);
     net.share(0, SECRET);
     let here = net.give(0, 1, SECRET);
@@ -278,8 +278,7 @@ fn law_a_service_that_ended_with_its_process_is_taken_back() {
 }
 
 #[test]
-fn law_revoked_by_its_owner_every_holder_hears_why_also_one_that_was_away_and_one_that_comes_later()
-{
+fn law_revocation_reaches_every_holder() {
     for hardness in [Hardness::Soft, Hardness::Hard] {
         let mut net = Net::new(3, 0);
         let (local, _) = net.share(0, SECRET);
@@ -334,7 +333,7 @@ fn law_revoked_by_its_owner_every_holder_hears_why_also_one_that_was_away_and_on
 }
 
 #[test]
-fn law_passed_on_a_reference_is_called_through_who_passed_it_and_its_end_goes_the_same_way() {
+fn law_a_forwarded_reference_is_called_via_its_forwarder() {
     let mut net = Net::new(3, 0);
     // Nodes 0 and 2 communicate only through node 1.
     net.unlink(0, 2);
@@ -379,7 +378,7 @@ fn law_passed_on_a_reference_is_called_through_who_passed_it_and_its_end_goes_th
 }
 
 #[test]
-fn law_its_own_link_alone_ends_for_what_no_honest_node_sends() {
+fn law_a_protocol_violation_ends_only_its_own_link() {
     let mut net = Net::new(3, 0);
     net.share(0, SECRET);
     let (one, two) = (net.give(0, 1, SECRET), net.give(0, 2, SECRET));
@@ -411,7 +410,7 @@ fn law_its_own_link_alone_ends_for_what_no_honest_node_sends() {
 }
 
 #[test]
-fn law_a_node_that_does_not_answer_is_given_up_and_one_without_a_link_at_once() {
+fn law_calls_to_silent_or_unlinked_nodes_fail() {
     let mut net = Net::new(2, 0);
     net.frame_faults.loss_percent = 100;
     let waiting: Vec<_> = (0..WAITING_MAX)
@@ -444,7 +443,7 @@ fn law_a_node_that_does_not_answer_is_given_up_and_one_without_a_link_at_once() 
 }
 
 #[test]
-fn law_handles_that_are_let_go_of_reach_the_owner() {
+fn law_dropped_handles_reach_the_owner() {
     let mut net = Net::new(2, 0);
     let (_, token) = net.share(0, SECRET);
     let target = net.give(0, 1, SECRET);

@@ -146,7 +146,7 @@ fn carried_message(
 }
 
 #[test]
-fn law_any_node_is_reached_through_others_and_relays_keep_nothing_s20() {
+fn law_every_node_is_reached_via_stateless_relays() {
     for seed in 1..=3 {
         let mut mesh = ring_of(9, seed);
         settled(&mut mesh, 5 * MINUTE_MS, &format!("seed {seed}"));
@@ -237,7 +237,7 @@ fn law_links_come_by_offers_that_others_carry() {
 }
 
 #[test]
-fn what_does_not_arrive_is_told_to_its_origin_with_where_and_why() {
+fn a_delivery_failure_is_reported_to_its_origin() {
     let mut mesh = ring_of(5, 6);
     settled(&mut mesh, 5 * MINUTE_MS, "five");
     let nobody = Did([0x5a; 20]);
@@ -254,7 +254,7 @@ fn what_does_not_arrive_is_told_to_its_origin_with_where_and_why() {
 
 /// The last hop sees only chunks, but the origin is notified about the whole message.
 #[test]
-fn law_a_message_in_chunks_that_does_not_arrive_is_told_once_by_its_own_digest() {
+fn law_a_failed_chunked_message_is_reported_once() {
     let mut mesh = ring_of(5, 6);
     settled(&mut mesh, 5 * MINUTE_MS, "five");
     let nobody = Did([0x5a; 20]);
@@ -358,7 +358,7 @@ fn law_a_hop_that_sends_a_message_back_is_cut_and_a_loop_ends() {
 }
 
 #[test]
-fn law_an_offer_that_another_signed_makes_no_link_and_a_flood_is_declined() {
+fn law_forged_offers_and_offer_floods_make_no_link() {
     let mut mesh = Mesh::new(3, 9);
     mesh.link(0, 1);
     mesh.join_ring();
@@ -456,7 +456,7 @@ fn told_unreachable(mesh: &Mesh, index: usize, to: Did) -> usize {
 }
 
 #[test]
-fn law_who_is_in_no_ring_gives_a_message_to_nobody_but_whom_it_is_for() {
+fn law_a_node_outside_a_ring_sends_only_directly() {
     let (mut mesh, [gone, _]) = two_and_a_middle(1);
     let to = mesh.nodes[1].did;
     // The link ends after the send but before the frame enters the lane.
@@ -473,7 +473,7 @@ fn law_who_is_in_no_ring_gives_a_message_to_nobody_but_whom_it_is_for() {
 }
 
 #[test]
-fn law_a_message_whose_link_goes_before_its_lane_arrives_or_is_told_not_to() {
+fn law_link_loss_delivers_or_reports_a_message() {
     for seed in 1..=2 {
         let (mut mesh, [gone, _]) = two_and_a_middle(seed);
         mesh.join_ring();
@@ -490,7 +490,7 @@ fn law_a_message_whose_link_goes_before_its_lane_arrives_or_is_told_not_to() {
 }
 
 #[test]
-fn law_what_a_relay_drops_with_a_link_is_told_to_its_origin() {
+fn law_a_relay_reports_messages_lost_with_a_link() {
     let mut dropped = 0;
     // In one direction the middle node lies between the two, and routing back would be a second
     // handoff.
@@ -523,7 +523,7 @@ fn law_what_a_relay_drops_with_a_link_is_told_to_its_origin() {
 
 /// The newcomer is its contact's nearest peer before the successor, to which only another has a link.
 #[test]
-fn law_what_a_newcomer_asks_by_way_of_its_contact_does_not_come_back_to_it() {
+fn law_a_join_request_does_not_loop_back() {
     for is_new in [true, false] {
         let mut mesh = Mesh::new(4, 1);
         let mut clockwise = [0, 1, 2, 3];
@@ -577,7 +577,7 @@ fn fill_lane(mesh: &mut Mesh, from: usize, to: usize) {
 
 /// If the newest message were sent first, those more than a replay window before it would be stale.
 #[test]
-fn law_what_waited_for_a_link_that_went_down_takes_another_in_its_order() {
+fn law_queued_messages_change_links_in_order() {
     // The node learns of the failure from a link event, or from the lane when it sends the next
     // frame.
     for by_its_lane in [false, true] {
@@ -600,7 +600,7 @@ fn law_what_waited_for_a_link_that_went_down_takes_another_in_its_order() {
 
 /// A message left in the old queue would be stale by the time that link resumes or is closed.
 #[test]
-fn law_what_waits_for_a_neighbour_follows_its_stream_to_a_new_route_and_goes_first() {
+fn law_queued_messages_follow_their_stream_to_a_new_route() {
     for is_passed_on in [false, true] {
         // A line in the ring's order; no other link can be made by the nodes themselves.
         let mut mesh = Mesh::new(4, 1);

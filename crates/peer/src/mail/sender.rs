@@ -711,7 +711,7 @@ mod tests {
     }
 
     #[test]
-    fn law_a_deposit_waits_behind_a_moving_backlog_for_a_bounded_time() {
+    fn law_a_deposit_behind_a_backlog_gets_bounded_grace() {
         let holder = Did([1; 20]);
         let (mut peer, mut now) = (given(&[holder]), NOW);
         while arrived(&mut peer).is_none() {

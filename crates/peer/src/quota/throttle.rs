@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_are_limited_and_a_crowd_does_not_refill_a_drained_meter() {
+    fn a_crowd_does_not_refill_a_drained_meter() {
         let own = Some(Quotas {
             direct: Quota::per_second(0, 1_000),
             ..Quotas::default()

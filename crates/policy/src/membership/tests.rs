@@ -98,7 +98,7 @@ impl Party {
 }
 
 #[test]
-fn law_a_single_use_invitation_admits_one_account_across_restarts() {
+fn law_a_single_use_invitation_survives_restarts() {
     let mut owner = Party::owner(1);
     let ticket = owner.invite(0, 1);
     let (mut ann, mut ben) = (Party::invited(2, &ticket), Party::invited(3, &ticket));
@@ -114,7 +114,7 @@ fn law_a_single_use_invitation_admits_one_account_across_restarts() {
 }
 
 #[test]
-fn the_owner_enforces_expiry_and_revocation_whatever_the_ticket_says() {
+fn the_owner_enforces_expiry_and_revocation() {
     let mut owner = Party::owner(1);
     let id = owner.invite(0, 2).id();
     let mut ann = Party::invited(2, &invitation(owner.did(), 0, u64::MAX));
@@ -142,7 +142,7 @@ fn members_link_without_the_owner_even_with_a_stale_roster() {
 }
 
 #[test]
-fn law_claims_and_passes_bind_one_account_and_only_the_owner_signs() {
+fn law_claims_and_passes_bind_one_account() {
     let mut owner = Party::owner(1);
     let mut ann = owner.admit(2);
     let ben = owner.admit(3);
@@ -176,7 +176,7 @@ fn law_claims_and_passes_bind_one_account_and_only_the_owner_signs() {
 }
 
 #[test]
-fn law_a_removed_member_needs_an_invitation_issued_after_its_removal() {
+fn law_a_removed_member_needs_a_new_invitation() {
     let mut owner = Party::owner(1);
     let mut ann = owner.admit(2);
     let (shared, spare) = (owner.invite(10, 5), owner.invite(11, 1));

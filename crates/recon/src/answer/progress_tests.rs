@@ -76,7 +76,7 @@ fn exchange(broken: Option<Broken>) -> (Report, Result<(), [progress::Front; 2]>
 }
 
 #[test]
-fn law_the_progress_property_tells_a_broken_planner_from_the_real_one() {
+fn law_the_progress_property_catches_a_broken_planner() {
     let (report, checked) = exchange(None);
     assert_eq!((report.end, checked), (Some(End::Settled), Ok(())));
     assert!(report.planned > 0);

@@ -157,7 +157,7 @@ fn law_a_relay_that_repeats_itself_is_left_as_stalled() {
 }
 
 #[test]
-fn law_what_a_relay_names_and_withholds_is_reported_missing() {
+fn law_withheld_items_are_reported_missing() {
     let mut held = set(3);
     let mut relay = set(5);
     let mut initiator = Initiator::open(&mut held, Limits::default(), Patience::default(), 0);
@@ -312,7 +312,7 @@ fn law_silence_refusal_nonsense_and_a_lost_link_are_typed_ends() {
 
 /// Duplicate and refused pushes count towards the push limit, but do not reset the idle timeout.
 #[test]
-fn law_pushes_without_end_are_a_typed_end_and_old_ones_no_progress() {
+fn law_endless_pushes_end_with_a_typed_error() {
     let pushes = 100;
     let patience = Patience {
         pushes,
@@ -444,7 +444,7 @@ fn law_answers_to_nothing_asked_are_counted_and_dropped() {
 
 /// A refusal may carry a megabyte of text. It is truncated at a character boundary.
 #[test]
-fn law_a_peers_words_are_kept_up_to_a_bound() {
+fn law_peer_error_text_is_bounded() {
     let mut held = set(5);
     let mut relay = ItemSet::new();
     let mut initiator = Initiator::open(&mut held, Limits::default(), Patience::default(), 0);

@@ -224,7 +224,7 @@ fn law_a_bound_on_pushes_reopens_and_ends() {
 /// Items that share a seq cannot be split. If there are too many to list, the exchange ends as
 /// stalled instead of looping.
 #[test]
-fn law_what_cannot_be_split_ends_as_stalled() {
+fn law_an_unsplittable_range_ends_as_stalled() {
     let mut client: ItemSet = (1..=5_000).map(|n| Item { seq: 7, ..item(n) }).collect();
     let mut relay = Relay::new([item(1)]);
     let limits = Limits::default().push_ids(0);

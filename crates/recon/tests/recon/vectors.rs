@@ -388,7 +388,7 @@ fn list(what: &str, found: &[Id], case: &Value, key: &str) -> Checked {
 
 /// Cached fingerprints equal those computed directly from the records.
 #[test]
-fn law_a_kept_fingerprint_is_what_hashing_anew_gives() {
+fn law_a_cached_fingerprint_equals_a_fresh_one() {
     let mut set: ItemSet = (1..=5000).map(common::item).collect();
     let records: Vec<_> = set.iter().map(|item| item.record().unwrap()).collect();
     for range in [0..5000, 0..4096, 17..4200, 4990..5000, 0..0, 0..5000] {

@@ -422,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn law_what_can_be_admitted_no_more_takes_no_place_and_is_remembered_to_its_bound() {
+    fn law_inadmissible_mail_takes_no_slot() {
         let mut drain = drain();
         for number in 0..IN_HAND_MAX {
             drain.in_hand.insert(mail_id(digest(number)));
@@ -437,7 +437,7 @@ mod tests {
     }
 
     #[test]
-    fn law_who_holds_nothing_by_the_ring_leaves_room_for_those_who_do() {
+    fn law_non_holders_leave_room_for_holders() {
         let (holder, other) = (Did([2; 20]), Did([3; 20]));
         let mut drain = drain();
         drain.set_holders([holder]);

@@ -9,7 +9,7 @@ use overlane_relay::inbox::{Drain, DrainEvent, Event};
 use overlane_relay::log::Mutant;
 
 #[test]
-fn mail_is_copied_along_the_chain_drained_once_and_removed_everywhere() {
+fn mail_is_replicated_drained_and_removed() {
     let mut world = World::of(&[1, 2, 3]);
     let letters: Vec<_> = (0..40)
         .map(|it| mail(20 + (it % 4) as u8, it, T0_MS))
@@ -41,7 +41,7 @@ fn mail_is_copied_along_the_chain_drained_once_and_removed_everywhere() {
 }
 
 #[test]
-fn mail_a_holder_that_had_not_heard_brings_nothing_back() {
+fn mail_is_not_revived_by_a_stale_holder() {
     let mut world = World::of(&[1, 2, 3]);
     world.deposit(1, mail(20, 1, T0_MS), 20);
     world.reconcile(&[1, 2, 3]);
@@ -62,7 +62,7 @@ fn mail_a_holder_that_had_not_heard_brings_nothing_back() {
 }
 
 #[test]
-fn mail_a_holder_that_leaves_hands_on_and_a_racing_write_survives_s25() {
+fn mail_handoff_keeps_a_racing_write() {
     let mut world = World::of(&[1, 2, 3]);
     for number in 0..20 {
         world.deposit(1, mail(20, number, T0_MS), 20);
@@ -138,7 +138,7 @@ fn left_in_the_middle(mutant: Option<Mutant>) -> (usize, Vec<u8>) {
 }
 
 #[test]
-fn law_mail_that_came_while_a_reconciliation_ran_is_with_all_before_it_is_let_go_of() {
+fn law_mail_arriving_mid_sync_is_replicated_before_release() {
     assert_eq!(left_in_the_middle(None), (6, vec![]));
     assert_eq!(
         left_in_the_middle(Some(Mutant::HandOnWhatWasNotAsked)),
@@ -147,7 +147,7 @@ fn law_mail_that_came_while_a_reconciliation_ran_is_with_all_before_it_is_let_go
 }
 
 #[test]
-fn mail_survives_while_one_holder_of_the_chain_lives_s26() {
+fn mail_survives_while_one_holder_of_the_chain_lives() {
     let mut world = World::of(&[1, 2, 3]);
     for number in 0..10 {
         world.deposit(1, mail(20, number, T0_MS), 20);
@@ -169,7 +169,7 @@ fn mail_survives_while_one_holder_of_the_chain_lives_s26() {
 }
 
 #[test]
-fn mail_a_stranger_neither_fills_nor_shadows_an_inbox_s27() {
+fn mail_a_stranger_neither_fills_nor_shadows_an_inbox() {
     let mut world = World::of(&[1, 2, 3]);
     world.deposit(1, mail(20, 1, T0_MS), 20);
     // A node outside the chain claims to be a holder, and offers its mail.
@@ -219,7 +219,7 @@ fn mail_of_a_holder_that_lies_is_refused_and_nothing_else() {
 }
 
 #[test]
-fn mail_an_empty_or_silent_holder_proves_nothing_s12() {
+fn mail_an_empty_or_silent_holder_proves_nothing() {
     let mut world = World::of(&[1, 2, 3]);
     world.deposit(1, mail(20, 1, T0_MS), 20);
     world.reconcile(&[1, 2, 3]);
@@ -245,7 +245,7 @@ fn mail_an_empty_or_silent_holder_proves_nothing_s12() {
 }
 
 #[test]
-fn mail_that_was_taken_is_not_fetched_again_from_a_holder_that_comes_back_with_it() {
+fn mail_taken_is_not_fetched_from_a_returning_holder() {
     let mut world = World::of(&[1, 2, 3]);
     world.deposit(1, mail(20, 1, T0_MS), 20);
     world.reconcile(&[1, 2, 3]);
@@ -266,7 +266,7 @@ fn mail_that_was_taken_is_not_fetched_again_from_a_holder_that_comes_back_with_i
 }
 
 #[test]
-fn mail_a_holder_that_brings_what_was_taken_is_given_the_removal_at_once() {
+fn mail_taken_triggers_a_removal_at_its_holder() {
     let mut world = World::of(&[1, 2]);
     for sequence in 0..3 {
         world.deposit(1, mail(20, sequence, T0_MS), 20);
@@ -299,7 +299,7 @@ fn mail_that_was_taken_is_remembered_within_a_bound() {
 }
 
 #[test]
-fn mail_that_can_be_admitted_no_more_takes_no_place_and_is_not_fetched_again() {
+fn mail_that_is_inadmissible_is_not_fetched_again() {
     let mut world = World::of(&[1, 2, 3]);
     world.deposit(1, mail(20, 1, T0_MS), 20);
     world.reconcile(&[1, 2, 3]);

@@ -106,7 +106,7 @@ fn is_asked(drain: &mut Drain, now_ms: u64) -> bool {
 }
 
 #[test]
-fn mail_a_holder_that_never_ends_is_left_and_the_others_are_drained() {
+fn mail_an_endless_holder_is_abandoned() {
     let rounds = u64::from(DRAIN_ROUNDS_MAX);
     // It answers every request with new differing fingerprints.
     let (report, spoke) = drain_with_hostile(&mut |it| vec![answer(&cover(it))], 2 * rounds);
@@ -129,7 +129,7 @@ fn mail_a_holder_that_never_ends_is_left_and_the_others_are_drained() {
 
 /// Pushing the same mail once a second does not reset the idle timeout.
 #[test]
-fn mail_a_holder_that_gives_the_same_for_ever_is_left_as_one_that_is_silent() {
+fn mail_a_repeating_holder_counts_as_silent() {
     let mut world = World::of(&[1]);
     world.deposit(1, mail(20, 1, T0_MS), 20);
     let held = world.at(1).logs().store().clone();
@@ -163,7 +163,7 @@ fn mail_a_holder_that_gives_the_same_for_ever_is_left_as_one_that_is_silent() {
 /// A request dated in the future is dropped, and a running fetch blocks a new one. The fetch must
 /// therefore end when the clock is corrected.
 #[test]
-fn mail_a_holder_that_was_asked_while_the_clock_was_ahead_is_asked_again_once_it_is_right() {
+fn mail_holders_are_asked_again_after_a_clock_fix() {
     let mut world = World::of(&[1]);
     world.deposit(1, mail(20, 1, T0_MS), 20);
     world.drain.set_holders([did(1)]);
@@ -174,7 +174,7 @@ fn mail_a_holder_that_was_asked_while_the_clock_was_ahead_is_asked_again_once_it
 }
 
 #[test]
-fn mail_strangers_keep_no_owner_from_its_holder_and_are_forgotten() {
+fn mail_strangers_cannot_lock_out_an_owner() {
     let is_answered = |world: &mut World, stranger: usize, now_ms| {
         let mut account = did(LIAR);
         account.0[..8].copy_from_slice(&(stranger as u64).to_be_bytes());

@@ -9,7 +9,7 @@ use overlane_relay::inbox::{Frame, OutcomeKind};
 use overlane_relay::log::{Peer, Transmit};
 
 #[test]
-fn mail_a_receipt_leaves_when_the_mail_is_durable_and_is_the_same_again() {
+fn mail_receipts_are_durable_and_repeatable() {
     let mut world = World::of(&[1]);
     let letter = mail(20, 1, T0_MS);
     let digest = letter.digest();
@@ -41,7 +41,7 @@ fn mail_a_receipt_leaves_when_the_mail_is_durable_and_is_the_same_again() {
 }
 
 #[test]
-fn mail_that_did_not_become_durable_has_no_receipt_s14() {
+fn mail_that_did_not_become_durable_has_no_receipt() {
     let mut world = World::of(&[1]);
     let holder = world.at(1);
     holder.flush(T0_MS).unwrap();
@@ -56,7 +56,7 @@ fn mail_that_did_not_become_durable_has_no_receipt_s14() {
 }
 
 #[test]
-fn mail_is_taken_only_while_its_proof_lives_and_only_by_its_chain() {
+fn mail_needs_a_live_proof_and_the_right_chain() {
     let mut world = World::of(&[1]);
     world.now_ms = T0_MS + PROOF_TTL_DEFAULT_MS + 1;
     assert_eq!(world.deposit(1, mail(20, 1, T0_MS), 20), "inbox/not_fresh");
@@ -70,7 +70,7 @@ fn mail_is_taken_only_while_its_proof_lives_and_only_by_its_chain() {
 }
 
 #[test]
-fn mail_floods_take_from_themselves_and_what_made_room_is_told() {
+fn mail_floods_evict_themselves_and_are_reported() {
     let mut world = World::of(&[1]);
     // One slot with many origins fills the inbox.
     for sequence in 0..INBOX_MAILS {
@@ -123,7 +123,7 @@ fn mail_floods_take_from_themselves_and_what_made_room_is_told() {
 }
 
 #[test]
-fn mail_that_is_over_goes_and_its_sender_is_told_after_a_restart_too() {
+fn mail_expiry_is_reported_after_a_restart() {
     let mut world = World::of(&[1]);
     world.deposit(1, mail(20, 1, T0_MS), 20);
     world.now_ms = T0_MS + MAIL_LIFE_DEFAULT_MS;

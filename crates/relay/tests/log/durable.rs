@@ -5,7 +5,7 @@ use overlane_core::Coded;
 use overlane_relay::log::{Event, Frame, Full, LogStore, Logs, LogsError, Mutant, Retention};
 
 #[test]
-fn law_an_acknowledgement_waits_for_its_transaction_and_one_flush_acknowledges_all() {
+fn law_one_flush_releases_all_acknowledgements() {
     let mut host = node(Plain::of(&[1, 2], &[]));
     for number in 0..32 {
         send(&mut host, 1, &envelope(1, number));
@@ -53,7 +53,7 @@ fn law_an_envelope_is_numbered_once() {
 }
 
 #[test]
-fn law_a_failed_transaction_tells_nothing_and_closes() {
+fn law_a_failed_transaction_emits_nothing_and_closes() {
     for kept in [false, true] {
         let mut host = node(Plain::of(&[1], &[]));
         send(&mut host, 1, &envelope(1, 1));
@@ -82,7 +82,7 @@ fn law_a_failed_transaction_tells_nothing_and_closes() {
 /// Fails each commit in turn, with and without applying it. Every acknowledged envelope must be
 /// stored under its number.
 #[test]
-fn crash_what_was_acknowledged_is_held_whichever_transaction_fails() {
+fn crash_of_any_transaction_keeps_acknowledged_envelopes() {
     for fails in 1..=8 {
         for kept in [false, true] {
             let mut host = node(Plain::of(&[1], &[]));
@@ -129,7 +129,7 @@ fn retained(entries: u64, full: Full) -> Plain {
 }
 
 #[test]
-fn law_a_full_log_lets_go_of_its_oldest_and_no_author_has_more_than_its_share_of_it() {
+fn law_a_full_log_evicts_the_oldest_within_author_shares() {
     let mut host = node(retained(8, Full::Oldest));
     for number in 0..7 {
         send(&mut host, 1, &envelope(1, number));
@@ -258,13 +258,13 @@ fn flooded_by_slots(full: Full) -> usize {
 /// In a group's log, shares are per author, so extra connections gain no space. Under fair
 /// eviction, as in an inbox, shares are per slot.
 #[test]
-fn law_group_a_share_is_an_authors_by_however_many_slots_its_posts_come() {
+fn law_group_shares_are_per_author_across_slots() {
     assert_eq!(flooded_by_slots(Full::Oldest), 4);
     assert!(flooded_by_slots(Full::Fair) < 4, "the check sees it");
 }
 
 #[test]
-fn law_what_is_over_its_age_goes() {
+fn law_expired_envelopes_are_deleted() {
     let mut host = node(retained(8, Full::Oldest));
     send(&mut host, 1, &envelope(1, 0));
     host.flush(NOW_MS).unwrap();

@@ -70,7 +70,7 @@ fn law_logs_evictions_are_remembered_in_bounded_state() {
 }
 
 #[test]
-fn law_logs_hosts_of_different_sizes_come_to_rest_whichever_drives() {
+fn law_logs_hosts_of_different_sizes_converge() {
     for (node, with) in [(8, 9), (9, 8)] {
         let (mut small, mut large) = (keeping(10), keeping(MANY));
         fill(&mut small, 2, 1..MANY / 2);
@@ -89,7 +89,7 @@ fn law_logs_hosts_of_different_sizes_come_to_rest_whichever_drives() {
 }
 
 #[test]
-fn law_logs_a_small_follower_fetches_nothing_again_after_a_restart() {
+fn law_logs_a_small_follower_refetches_nothing() {
     let (mut follower, mut host) = (keeping(10), keeping(MANY));
     follower.follow(LOG, did(9)).unwrap();
     fill(&mut host, 2, 1..MANY / 2);
@@ -104,7 +104,7 @@ fn law_logs_a_small_follower_fetches_nothing_again_after_a_restart() {
 }
 
 #[test]
-fn law_logs_an_envelope_evicted_before_its_frame_leaves_does_not_stall_the_exchange() {
+fn law_logs_an_eviction_does_not_stall_an_exchange() {
     let mut mesh = Mesh::of([(8, keeping(4)), (9, keeping(100))]);
     fill(mesh.at(8), 2, 1..5);
     mesh.at(8).start_sync(LOG, did(9), NOW_MS).unwrap();
@@ -122,7 +122,7 @@ fn law_logs_an_envelope_evicted_before_its_frame_leaves_does_not_stall_the_excha
 }
 
 #[test]
-fn law_logs_a_full_log_without_tombstones_refuses_what_is_older_than_it() {
+fn law_logs_a_full_log_refuses_older_envelopes() {
     let mut host = keeping(10);
     fill(&mut host, 2, 1..31);
     // Release 0.1.0 wrote none of these rows.
@@ -155,7 +155,7 @@ fn law_logs_a_follower_adopts_a_new_number_and_sends_nothing() {
 }
 
 #[test]
-fn law_logs_mail_without_room_is_transferred_again_only_when_the_inbox_changes() {
+fn law_logs_mail_without_room_waits_for_an_inbox_change() {
     let inbox = |entries| {
         let mut node = keeping(entries);
         node.rules().retention.full = Full::Fair;

@@ -92,7 +92,7 @@ fn send(host: &mut Logs<MemoryLogs, GroupRules>, from: u8, envelope: &[u8]) -> S
 }
 
 #[test]
-fn group_posts_are_taken_from_members_and_hosts_and_from_nobody_else() {
+fn group_posts_come_only_from_members_and_hosts() {
     let (old, new) = (GroupKey::new(1, secret(30)), GroupKey::new(2, secret(31)));
     let mut rules = GroupRules::new(NETWORK, Retention::GROUP);
     let log = rules.set_roster(roster(1, &old, &[1, 2, 3])).unwrap();
@@ -172,7 +172,7 @@ fn flooded_by_a_host(mutant: Option<Mutant>) -> usize {
 }
 
 #[test]
-fn law_group_who_is_no_member_has_no_share_of_its_own() {
+fn law_group_non_members_have_no_share() {
     assert_eq!(flooded_by_a_host(None), 20);
     let broken = flooded_by_a_host(Some(Mutant::OneShareEach));
     assert!(broken < 20, "the mutant is not found: {broken}");

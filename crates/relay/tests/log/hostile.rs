@@ -48,7 +48,7 @@ fn host_allowing(posts: u64, allowance: Allowance) -> Node {
 }
 
 #[test]
-fn law_who_does_not_take_what_it_asked_for_is_answered_no_more() {
+fn law_a_peer_that_reads_nothing_gets_no_more_answers() {
     let mut host = host_of(3_000);
     ask(&mut host, 1, &everything());
     host.flush(NOW_MS).unwrap();
@@ -71,7 +71,7 @@ fn law_who_does_not_take_what_it_asked_for_is_answered_no_more() {
 }
 
 #[test]
-fn law_who_asks_for_everything_again_and_again_is_charged_for_it() {
+fn law_repeated_full_syncs_are_charged() {
     const PUSH_BYTES: u64 = 1 << 20;
     let allowance = Allowance {
         push_bytes: PUSH_BYTES,
@@ -204,7 +204,7 @@ fn law_a_stranger_learns_nothing_and_leaves_nothing() {
 }
 
 #[test]
-fn law_a_member_removed_while_it_synchronises_is_given_nothing_more() {
+fn law_removing_a_member_stops_its_sync() {
     let mut host = host_of(100);
     ask(&mut host, 1, &everything());
     host.flush(NOW_MS).unwrap();
@@ -281,7 +281,7 @@ fn law_group_authors_without_a_share_are_bounded() {
 }
 
 #[test]
-fn law_members_that_wait_for_nothing_give_their_place_to_another() {
+fn law_idle_members_are_evicted_for_others() {
     let mut host = node(Plain::of(&[1], &[9]));
     let frame = Frame::Send {
         log: LOG,

@@ -47,7 +47,7 @@ fn reconcile(mesh: &mut Mesh) -> (u64, u64) {
 }
 
 #[test]
-fn law_logs_the_shared_space_is_answered_without_loading_the_log() {
+fn law_logs_the_shared_space_needs_no_log_load() {
     let whole = POSTS * RECORD_BYTES as u64;
     let mut mesh = hosts();
     let (rounds, bytes) = reconcile(&mut mesh);
@@ -72,7 +72,7 @@ fn law_logs_the_shared_space_is_answered_without_loading_the_log() {
 
 /// Answering loads no log into memory, so the limit on a host's own reconciliations does not apply.
 #[test]
-fn law_logs_a_host_that_drives_as_many_reconciliations_as_it_may_answers_in_the_shared_space() {
+fn law_logs_a_busy_host_answers_in_the_shared_space() {
     let others: Vec<u8> = (20..20 + EXCHANGES_MAX as u8).collect();
     let holders = [&[8, 9], &others[..]].concat();
     let mut host = node(Plain::of(&[1, 2], &holders));

@@ -77,7 +77,7 @@ fn group_log_a_follower_catches_up_and_keeps_the_hosts_numbers() {
 }
 
 #[test]
-fn group_log_what_a_follower_posts_is_numbered_by_the_host_before_it_asks() {
+fn group_log_numbers_posts_before_a_follower_asks() {
     let mut mesh = behind(100, |_| false);
     let ids: Vec<_> = (0..5)
         .map(|number| {
@@ -159,7 +159,7 @@ fn reconciling_before_the_acks_is_safe_but_wasteful() {
 }
 
 #[test]
-fn group_log_what_the_host_refuses_is_told_with_its_reason_s29() {
+fn group_log_refusals_carry_their_reason() {
     let mut mesh = behind(40, |_| false);
     let post = envelope(1, 5);
     mesh.at(9).rules().refused.insert(id_of(&post));
@@ -188,7 +188,7 @@ fn group_log_what_the_host_refuses_is_told_with_its_reason_s29() {
 }
 
 #[test]
-fn group_log_two_hosts_that_numbered_apart_come_to_hold_the_same() {
+fn group_log_independent_hosts_converge() {
     let rules = Plain::of(&[1, 2, 3], &[8, 9]);
     let (mut one, mut two) = (node(rules.clone()), node(rules));
     for number in 0..2_000 {
@@ -231,7 +231,7 @@ fn group_log_two_hosts_that_numbered_apart_come_to_hold_the_same() {
 }
 
 #[test]
-fn group_log_an_exchange_that_ends_with_an_acknowledgement_has_ended() {
+fn group_log_exchange_can_end_with_an_ack() {
     let rules = Plain::of(&[1, 2], &[8, 9]);
     let (mut one, two) = (node(rules.clone()), node(rules));
     for number in 0..30 {
@@ -247,7 +247,7 @@ fn group_log_an_exchange_that_ends_with_an_acknowledgement_has_ended() {
 }
 
 #[test]
-fn law_pushes_leave_before_the_answer_and_after_they_are_durable() {
+fn law_durable_pushes_precede_the_answer() {
     let mut mesh = behind(200, |_| false);
     mesh.at(1).start_sync(LOG, did(9), NOW_MS).unwrap();
     mesh.at(1).flush(NOW_MS).unwrap();
@@ -264,7 +264,7 @@ fn law_pushes_leave_before_the_answer_and_after_they_are_durable() {
 }
 
 #[test]
-fn law_an_exchange_whose_peer_is_silent_or_gone_ends_with_its_reason() {
+fn law_an_exchange_with_a_lost_peer_ends_with_a_reason() {
     let mut mesh = behind(50, |_| false);
     let follower = mesh.at(1);
     follower.start_sync(LOG, did(9), NOW_MS).unwrap();
@@ -285,7 +285,7 @@ fn law_an_exchange_whose_peer_is_silent_or_gone_ends_with_its_reason() {
 }
 
 #[test]
-fn law_an_exchange_begun_while_the_clock_was_ahead_ends_once_it_is_right() {
+fn law_an_exchange_ends_after_a_clock_correction() {
     let ahead_ms = NOW_MS + 86_400_000;
     for opened in [false, true] {
         let mut mesh = behind(50, |_| false);
@@ -303,7 +303,7 @@ fn law_an_exchange_begun_while_the_clock_was_ahead_ends_once_it_is_right() {
 }
 
 #[test]
-fn law_a_host_that_numbered_anew_is_noticed_and_reconciled_in_the_shared_space() {
+fn law_a_renumbered_host_is_reconciled_in_the_shared_space() {
     let mut mesh = behind(3, |_| false);
     mesh.at(1).start_sync(LOG, did(9), NOW_MS).unwrap();
     mesh.settle();
@@ -368,7 +368,7 @@ fn law_an_answer_nobody_asked_for_does_nothing() {
 /// A post that the host refuses with a transient error is sent again, unlike one refused
 /// permanently.
 #[test]
-fn group_log_what_is_refused_for_a_reason_that_passes_is_sent_again() {
+fn group_log_retries_transient_refusals() {
     let mut mesh = behind(1, |_| false);
     mesh.at(9).rules().allowance.work_bytes = 700 * 1024;
     mesh.at(1).start_sync(LOG, did(9), NOW_MS).unwrap();

@@ -52,7 +52,7 @@ fn trimmed(mutant: Option<Mutant>) -> Result<Vec<u8>, String> {
 }
 
 #[test]
-fn law_a_log_of_which_less_is_kept_lets_go_of_the_rest_by_itself() {
+fn law_lowering_retention_trims_the_log() {
     let left = trimmed(None).unwrap();
     let of_one = left.iter().filter(|it| **it == 1).count();
     assert_eq!(

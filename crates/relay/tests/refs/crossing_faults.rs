@@ -176,7 +176,7 @@ fn law_crossing_29_a_frame_that_comes_again_is_not_read() {
 }
 
 #[test]
-fn crash_30_a_store_that_was_put_back_is_noticed_by_both() {
+fn crash_30_a_restored_store_is_noticed_by_both() {
     for who in [0, 1] {
         let mut mesh = pair();
         let backup = mesh.nodes[who].tables.clone();
@@ -208,7 +208,7 @@ fn crash_30_a_store_that_was_put_back_is_noticed_by_both() {
 
 /// Frames after a gap have no effect until the missing frame is retransmitted.
 #[test]
-fn law_a_gap_is_asked_for_and_nothing_is_done_before_it_is_filled() {
+fn law_a_gap_is_filled_before_processing() {
     let mut mesh = pair();
     let x = mesh.export(0);
     mesh.mention(0, 1, x);

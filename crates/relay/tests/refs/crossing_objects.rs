@@ -28,7 +28,7 @@ fn law_crossing_01_plain_drop() {
 }
 
 #[test]
-fn law_crossing_02_and_03_a_mention_crosses_a_drop_and_the_next_drop_is_executed() {
+fn law_crossing_02_and_03_a_mention_crosses_a_drop() {
     let mut mesh = pair();
     let x = mesh.export(0);
     let first = mesh.give(0, 1, x);
@@ -167,7 +167,7 @@ fn law_crossing_17_a_revocation_and_a_mention_cross_a_drop() {
 }
 
 #[test]
-fn law_crossing_18_a_hard_revocation_crosses_a_message_and_an_argument() {
+fn law_crossing_18_a_hard_revocation_crosses_a_message() {
     let mut mesh = pair();
     let x = mesh.export(0);
     let held = mesh.give(0, 1, x);
@@ -239,7 +239,7 @@ fn law_crossing_20_a_revoked_object_is_introduced_as_revoked() {
 }
 
 #[test]
-fn law_crossing_21_the_error_is_kept_for_the_importer_that_is_silent() {
+fn law_crossing_21_a_silent_importer_keeps_its_error() {
     for ends in [false, true] {
         let mut mesh = mesh(3, &[(0, 1), (0, 2)], Limits::default());
         let x = mesh.export(0);
@@ -287,7 +287,7 @@ fn law_crossing_22_a_result_outlives_its_target() {
 
 /// Node 1 re-exports an object of node 0 to node 2.
 #[test]
-fn law_crossing_25_a_third_party_drops_what_was_passed_on() {
+fn law_crossing_25_a_third_party_drops_a_forwarded_reference() {
     let mut mesh = mesh(3, &[(0, 1), (1, 2)], Limits::default());
     let x = mesh.export(0);
     let larry = mesh.give(0, 1, x);

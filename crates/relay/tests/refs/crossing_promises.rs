@@ -57,7 +57,7 @@ fn law_crossing_07_a_resolution_to_data_crosses_a_message() {
 }
 
 #[test]
-fn law_crossing_08_a_resolution_to_the_deciders_object_crosses_a_message() {
+fn law_crossing_08_an_object_resolution_crosses_a_message() {
     let (mut mesh, p, held) = promised();
     let y = mesh.export(0);
     mesh.resolve(0, p, Outcome::Reference(y.into()));
@@ -70,7 +70,7 @@ fn law_crossing_08_a_resolution_to_the_deciders_object_crosses_a_message() {
 }
 
 #[test]
-fn law_crossing_09_a_resolution_that_points_back_keeps_the_order() {
+fn law_crossing_09_a_back_resolution_keeps_the_order() {
     let (mut mesh, p, held) = promised();
     let door = mesh.nodes[1].door;
     mesh.send(1, held, Body::data(b"m1"));
@@ -96,7 +96,7 @@ fn law_crossing_09_a_resolution_that_points_back_keeps_the_order() {
 }
 
 #[test]
-fn law_crossing_10_a_rejection_that_mentions_something_crosses_a_message() {
+fn law_crossing_10_a_rejection_crosses_a_message() {
     let (mut mesh, p, held) = promised();
     let z = mesh.export(0);
     let rejection = Body {
@@ -147,7 +147,7 @@ fn law_crossing_11_a_resolution_crosses_an_argument() {
 }
 
 #[test]
-fn law_crossing_12_two_resolutions_cross_and_one_holds_the_other_promise() {
+fn law_crossing_12_nested_resolutions_cross() {
     let (mut mesh, x, x_there) = promised();
     let y_there = mesh.promise(1);
     let y = promise(mesh.give(1, 0, y_there));
@@ -224,7 +224,7 @@ fn handles(event: &Event) -> Vec<Local> {
 }
 
 #[test]
-fn law_crossing_14_a_promise_is_freed_by_the_last_acknowledgement() {
+fn law_crossing_14_the_last_ack_frees_a_promise() {
     for order in [[1, 2], [2, 1]] {
         let mut mesh = mesh(3, &[(0, 1), (0, 2)], Limits::default());
         let p = mesh.promise(0);
@@ -333,7 +333,7 @@ fn law_a_promise_is_not_resolved_to_a_promise() {
 
 /// If a promise with held messages is given a new decider, a stand-in promise is sent in its place.
 #[test]
-fn law_a_held_promise_is_passed_on_by_a_stand_in() {
+fn law_a_held_promise_is_forwarded_by_a_proxy() {
     let mut mesh = mesh(3, &[(0, 1), (0, 2)], Limits::default());
     let p = mesh.promise(0);
     let door = mesh.door(0, 1);

@@ -173,7 +173,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn prop_what_is_kept_is_what_there_is(acts in proptest::collection::vec(any::<(bool, u8)>(), 1..60)) {
+    fn prop_stored_tables_match_memory(acts in proptest::collection::vec(any::<(bool, u8)>(), 1..60)) {
         let mut pair = Pair::new();
         for (second, what) in acts {
             pair.act(usize::from(second), what);
@@ -184,7 +184,7 @@ proptest! {
 /// Fails each commit of a conversation in turn. No output is released, the tables refuse further
 /// changes, and reopening restores the previous state.
 #[test]
-fn crash_a_failed_commit_tells_nothing_and_closes_the_store() {
+fn crash_a_failed_commit_emits_nothing_and_closes_the_store() {
     for fails_at in 0..3 {
         let store = Rows {
             fails_at: Some(fails_at),

@@ -346,7 +346,7 @@ fn law_a_resolution_to_a_promise_breaks_it() {
 }
 
 #[test]
-fn law_messages_to_what_the_peer_knew_was_revoked_are_answered_and_counted() {
+fn law_messages_to_known_revoked_objects_are_counted() {
     let (mut mesh, x, _) = target();
     mesh.revoke(0, x, Hardness::Soft);
     // The peer acknowledges the REVOKE, but keeps sending to the object.
@@ -497,7 +497,7 @@ fn law_a_peer_that_stays_one_behind_ends() {
 
 /// The acknowledgement deadline does not apply while the peer is offline.
 #[test]
-fn law_a_peer_that_is_away_keeps_its_epoch() {
+fn law_an_offline_peer_keeps_its_epoch() {
     let (mut mesh, ..) = target();
     let step = mesh.nodes[0].tables.handle_disconnected(link(1));
     mesh.take(0, step);
@@ -548,7 +548,7 @@ fn law_a_chain_of_outcomes_longer_than_a_frame_is_refused() {
 }
 
 #[test]
-fn law_an_end_is_told_to_those_it_concerns() {
+fn law_an_epoch_end_notifies_those_affected() {
     let (mut mesh, x, _) = target();
     mesh.forge(1, 0, 0, vec![deliver(ours(0), None, &[theirs(1)])]);
     let held = mesh.handed(0)[0];
@@ -585,7 +585,7 @@ fn law_a_slow_drip_of_frames_stops_at_its_limit() {
 /// Repeated Resume frames cause at most one retransmission per interval, and the frames after a
 /// single loss cause only one request.
 #[test]
-fn law_what_is_missed_is_sent_again_once_a_pause() {
+fn law_retransmission_happens_once_per_backoff() {
     let mut mesh = mesh(2, &[(0, 1)], Limits::default());
     for _ in 0..10 {
         mesh.say(0, 1);
@@ -625,7 +625,7 @@ fn law_what_is_missed_is_sent_again_once_a_pause() {
 
 /// Rate windows and timers are persisted, and the clock may be a day earlier after a restart.
 #[test]
-fn law_what_was_kept_by_a_clock_that_was_ahead_holds_nothing_up() {
+fn law_a_clock_that_was_ahead_blocks_no_retransmission() {
     let (mut mesh, ..) = target();
     mesh.rest();
     let right_ms = mesh.now_ms;

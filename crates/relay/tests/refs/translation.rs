@@ -67,7 +67,7 @@ fn law_frames_without_a_number_are_counted() {
 
 /// The bootstrap object is an ordinary export: it is counted, and freed by a DROP.
 #[test]
-fn law_the_door_is_an_ordinary_reference() {
+fn law_the_bootstrap_object_is_an_ordinary_reference() {
     let mut mesh = pair();
     assert_eq!((mesh.view(0, 1).exports, mesh.view(0, 1).imports), (1, 1));
     let door = mesh.door(1, 0);
@@ -82,7 +82,7 @@ fn law_the_door_is_an_ordinary_reference() {
 
 /// An object is freed only when its last importer drops it.
 #[test]
-fn law_two_importers_hold_an_object_until_both_let_go() {
+fn law_an_object_lives_until_both_importers_drop_it() {
     let mut mesh = mesh(3, &[(0, 1), (0, 2)], Limits::default());
     let x = mesh.export(0);
     let one = mesh.give(0, 1, x);
@@ -125,7 +125,7 @@ fn law_drops_of_one_step_are_one_operation() {
 
 /// The answer to a forwarded message returns through the same node.
 #[test]
-fn law_an_answer_comes_back_the_way_of_the_question() {
+fn law_an_answer_retraces_its_question() {
     let mut mesh = mesh(3, &[(0, 1), (1, 2)], Limits::default());
     let x = mesh.export(2);
     let middle = mesh.give(2, 1, x);
@@ -250,7 +250,7 @@ fn law_a_resolved_promise_is_mentioned_by_a_fresh_name() {
 }
 
 #[test]
-fn law_the_application_resolves_only_what_it_decides_and_mentions_only_what_it_holds() {
+fn law_the_application_uses_only_its_own_references() {
     let mut mesh = pair();
     let x = mesh.export(0);
     let held = mesh.give(0, 1, x);

@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_is_reported_until_the_clock_is_set_or_the_reading_expires() {
+    fn an_offset_is_reported_until_fixed_or_expired() {
         let (mut clocks, now) = (Clocks::default(), Instant::now());
         clocks.record("a".into(), WALL_MS + 300_000, false, WALL_MS, now);
         clocks.record("b".into(), WALL_MS + 300_001, false, WALL_MS, now);

@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn law_handler_deadline_one_that_never_returns_holds_its_own_stream_and_no_longer() {
+    fn law_handler_deadline_blocks_only_its_own_stream() {
         let begun = handled(true);
         let others = begun.iter().filter(|(at_ms, _)| *at_ms == 0);
         assert_eq!(others.count(), 1 + 2 * 3, "no other waits: {begun:?}");

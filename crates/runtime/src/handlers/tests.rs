@@ -85,7 +85,7 @@ async fn served(
 }
 
 #[tokio::test]
-async fn law_handler_deadline_a_stuck_handler_is_ended_and_its_place_comes_free_once() {
+async fn law_handler_deadline_frees_a_stuck_slot_once() {
     let given = [(1, "stuck"), (1, "behind"), (2, "other")];
     let (words, mut places, now_ms) = served(&given).await;
     assert_eq!(now_ms, HANDLER_DEADLINE_MS);

@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn a_delegated_key_signs_while_the_accounts_word_lives_and_not_after() {
+    fn a_delegated_key_signs_only_while_delegated() {
         let (mut key, delegation) = delegated();
         let refused = |key: &DelegatedKey, network, now_ms| {
             let refused = key.signer(network, now_ms).expect_err("refused");
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_accounts_word_on_a_key_of_this_home_is_taken() {
+    fn only_a_delegation_of_this_homes_key_is_accepted() {
         let (mut key, delegation) = delegated();
         let (mut other, others) = delegated();
         let refused = key.accept(others.clone(), NETWORK, NOW_MS);
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn a_delegated_key_reads_back_open_and_sealed_and_no_changed_byte_does() {
+    fn a_delegated_key_round_trips_and_detects_changes() {
         let (mut key, delegation) = delegated();
         let dir = tempfile::tempdir().expect("a folder");
         let path = dir.path().join("delegated.key");

@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn neighbours_are_kept_within_their_bound_and_a_file_that_does_not_read_is_none() {
+    fn saved_neighbours_are_bounded_and_damage_is_ignored() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("neighbours");
         assert_eq!(read(&path), []);

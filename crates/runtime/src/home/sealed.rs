@@ -418,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_sealed_under_a_decomposed_passphrase_by_the_first_release_opens() {
+    fn a_key_with_a_decomposed_passphrase_still_opens() {
         let lock = |text: &str| KeyLock::passphrase(Zeroizing::new(text.into())).expect("long");
         let (nfc, nfd) = (lock("caf\u{e9} au lait"), lock("cafe\u{301} au lait"));
         let head = Head {
@@ -449,7 +449,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sealed_key_with_any_changed_byte_is_refused_and_its_costs_are_bounded() {
+    fn a_sealed_key_detects_changes_and_bounds_its_costs() {
         let [_, lock] = locks();
         let file = seal(&account(), &lock).expect("sealed");
         for at in 0..file.len() {

@@ -565,7 +565,7 @@ mod tests {
     }
 
     #[test]
-    fn law_a_store_is_reopened_only_after_the_driver_has_seen_its_failure() {
+    fn law_a_store_reopens_only_after_its_failure_is_seen() {
         for input in [0, 1] {
             let mut machine = recovering(vec![Ok(()), Ok(())]);
             let outage = round(&mut machine, Some(input), 0);

@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn law_bounded_wait_a_peers_batch_waits_for_what_is_being_verified() {
+    fn law_bounded_wait_a_batch_waits_for_verification() {
         let signer = signer(NOW.wall_ms);
         let frames = [5, 6, 7].map(|sequence| frame_of(&signer, life(NOW.wall_ms), sequence));
         let did = signer.did();

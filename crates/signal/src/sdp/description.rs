@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn a_browser_gets_mdns_and_extra_candidates_and_loopback_only_on_request() {
+    fn browser_candidates_are_filtered_by_request() {
         let offered = sdp(&[
             FINGERPRINT,
             HOST,

@@ -254,7 +254,7 @@ mod tests {
     /// Mail that its sender holds is on no link until it is fetched. When the link returns, the
     /// application offers the same bytes again, and the destination correctly refuses the duplicate.
     #[test]
-    fn law_a_second_copy_of_what_was_held_is_refused_and_blames_nobody() {
+    fn law_a_second_copy_of_held_mail_blames_nobody() {
         let signed = Signed {
             stream: StreamKey {
                 network: NetworkId(7),

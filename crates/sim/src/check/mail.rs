@@ -427,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn who_left_by_an_earlier_view_of_one_batch_may_have_handed_on() {
+    fn an_earlier_view_can_justify_a_handoff() {
         let mut mails = held(&[1, 2, 3, 4]);
         chain(&mut mails, 1, &[2, 3, 4]);
         chain(&mut mails, 1, &[1, 2, 3]);
@@ -442,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn a_view_that_was_in_force_when_a_batch_began_counts_and_no_older_one() {
+    fn views_count_from_the_start_of_a_batch() {
         let mut mails = held(&[1, 2, 3, 4]);
         chain(&mut mails, 1, &[2, 3, 4]);
         for _ in 0..3 {
@@ -461,7 +461,7 @@ mod tests {
     }
 
     #[test]
-    fn an_earlier_view_counts_only_where_all_its_honest_members_had_the_mail() {
+    fn an_earlier_view_needs_all_honest_replicas() {
         let views = |mails: &mut MailChecker| {
             chain(mails, 1, &[2, 3, 4]);
             chain(mails, 1, &[1, 2, 3]);
@@ -481,7 +481,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_in_the_chain_by_all_its_views_lets_go_of_nothing() {
+    fn a_holder_in_every_view_deletes_nothing() {
         let mut mails = held(&[1, 2, 3, 4]);
         assert_eq!(let_go(&mut mails), Err(LET_GO));
         let mut mails = held(&[1, 2, 3, 4]);
@@ -497,7 +497,7 @@ mod tests {
     }
 
     #[test]
-    fn views_that_were_over_before_the_look_before_last_are_not_kept() {
+    fn old_views_are_discarded() {
         let mut mails = held(&[1]);
         for round in 0..20 {
             chain(&mut mails, 1, &[2, 3, 10 + round]);

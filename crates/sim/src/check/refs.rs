@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn law_what_is_served_late_twice_or_elsewhere_is_noticed() {
+    fn law_late_repeated_or_misrouted_calls_are_detected() {
         let mut watch = ReferenceChecker::default();
         for number in 1..=4_u64 {
             watch.called(number, ONE);

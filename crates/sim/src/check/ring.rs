@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ideal_ring_breaks_nothing_and_each_invariant_is_seen_to_be_broken() {
+    fn each_ring_invariant_can_fail() {
         assert_eq!(check_ring_invariants(&ideal()), Ok(()));
         assert!(is_ideal(&ideal()).is_empty());
         let broken = |own: u8, successors: &[u8]| {
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_in_no_ring_yet_is_no_member() {
+    fn a_node_outside_a_ring_is_no_member() {
         let mut joining = ideal();
         joining.extend(ring(&[(25, &[], None)]));
         assert_eq!(check_ring_invariants(&joining), Ok(()));

@@ -56,7 +56,7 @@ fn the_invariants_hold_under_every_fault_and_a_seed_repeats() {
 
 /// In this run a clock steps back just before a message to a node without queues is signed.
 #[test]
-fn nothing_is_signed_for_good_under_a_delegation_that_is_dated_ahead() {
+fn a_future_delegation_signs_nothing_permanent() {
     let config = SimConfig {
         nodes: 6,
         minutes: 5,
@@ -175,7 +175,7 @@ fn sim_a_store_that_ignores_its_volume_is_caught() {
 }
 
 #[test]
-fn sim_an_outbox_that_is_not_told_of_a_restore_is_caught() {
+fn sim_an_outbox_unaware_of_a_restore_is_caught() {
     assert_caught(
         BrokenDelivery::UnmarkedRestore,
         "restores",

@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn law_the_directory_knows_the_leaf_of_every_number_and_position() {
+    fn law_the_directory_locates_every_leaf() {
         let leaves = [(floor(0), 3), (floor(10), 2), (floor(20), 4)];
         let mut directory: Directory = leaves.into_iter().collect();
         let of = |it: &Directory, seq| it.leaf_of(&floor(seq));
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn law_logs_a_kept_fingerprint_goes_with_a_change_between_its_ends_and_with_no_other() {
+    fn law_logs_only_changes_in_range_evict_a_fingerprint() {
         let range = 0..100;
         let fingerprint = Fingerprint([7; 32]);
         for (changed, stays) in [(9, true), (10, false), (15, false), (20, false), (21, true)] {

@@ -486,7 +486,7 @@ mod tests {
     /// A transaction uses each log's own directory, however many logs it changes. The cache shrinks
     /// afterwards.
     #[test]
-    fn law_logs_a_transaction_changes_more_logs_than_have_their_directories_in_memory() {
+    fn law_logs_a_transaction_may_exceed_the_directory_cache() {
         const LOGS: usize = 2 * DIRECTORIES_CACHED + 2;
         let name = |log: usize| LogId([log as u8; 32]);
         let mut store = open();
@@ -508,7 +508,7 @@ mod tests {
 
     /// A frequently used directory stays cached, whatever its key.
     #[test]
-    fn law_logs_the_directory_that_was_not_used_for_longest_goes_first() {
+    fn law_logs_directories_are_evicted_by_lru() {
         let name = |log: usize| LogId([log as u8; 32]);
         let mut store = open();
         for log in 0..3 * DIRECTORIES_CACHED {

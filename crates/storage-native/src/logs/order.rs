@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn law_logs_a_key_says_the_lower_bound_and_keys_sort_as_records_do() {
+    fn law_logs_keys_sort_as_records_do() {
         const LOG: LogId = LogId([5; 32]);
         for order in Order::BOTH {
             let mut keys = Vec::new();

@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn law_logs_a_store_of_the_form_before_is_given_its_index_by_name() {
+    fn law_logs_an_older_store_gets_a_name_index() {
         let filled = filled(Order::Names) as u64;
         for envelopes in [[0, 0, 0], [3, 0, 1], [filled, filled + 1, 5 * filled + 7]] {
             let disk = Disk::new();
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn law_logs_leaves_of_numbers_that_a_program_before_damaged_are_made_anew() {
+    fn law_logs_leaves_damaged_by_an_older_release_are_rebuilt() {
         let envelopes = [3, 1_000, 1];
         let damaged = || {
             let disk = Disk::new();
@@ -355,14 +355,14 @@ mod tests {
     }
 
     #[test]
-    fn crash_logs_a_store_of_the_form_before_is_whole_wherever_its_first_open_ends() {
+    fn crash_logs_an_interrupted_upgrade_loses_nothing() {
         let images = crashes().unwrap_or_else(|why| panic!("{why}"));
         println!("logs of form 1: {images} distinct crash images, 0 violations");
         assert!(images > 20, "{images}");
     }
 
     #[test]
-    fn law_logs_a_form_that_is_said_too_early_is_caught_by_a_crash() {
+    fn law_logs_an_early_version_bump_is_caught_by_a_crash() {
         let caught = Mutant::FormFirst.run(crashes);
         assert!(caught.is_err(), "{caught:?}");
     }

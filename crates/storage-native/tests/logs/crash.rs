@@ -206,7 +206,7 @@ fn enumerate(open: Open, steps: &[Step]) -> Result<usize, String> {
 }
 
 #[test]
-fn crash_logs_every_prefix_subset_and_tear_shows_one_of_two_states() {
+fn crash_logs_transactions_are_atomic() {
     let images = enumerate(open, &steps()).unwrap_or_else(|why| panic!("{why}"));
     println!("logs: {images} distinct crash images, 0 violations");
     assert!(images > 300, "{images}");
@@ -240,14 +240,14 @@ fn enumerate_with_recent_names() -> Result<usize, String> {
 }
 
 #[test]
-fn crash_logs_recent_names_are_whole_wherever_they_are_written_or_filed() {
+fn crash_logs_recent_names_are_atomic() {
     let images = enumerate_with_recent_names().unwrap_or_else(|why| panic!("{why}"));
     println!("recent names: {images} distinct crash images, 0 violations");
     assert!(images > 100, "{images}");
 }
 
 #[test]
-fn law_logs_recent_names_that_are_not_written_or_not_erased_are_caught_by_a_crash() {
+fn law_logs_broken_recent_names_are_caught_by_a_crash() {
     for mutant in [Mutant::RecentInMemory, Mutant::RecentStays] {
         let caught = mutant.run(enumerate_with_recent_names);
         assert!(caught.is_err(), "{mutant:?}: {caught:?}");

@@ -202,7 +202,7 @@ fn rounds(store: &mut LogsStore, held: &mut ItemSet) -> Vec<(u64, u64)> {
 
 /// Counts rows instead of time. Besides its own leaves, a range costs only a few rows to locate.
 #[test]
-fn law_logs_a_round_in_the_shared_space_reads_what_it_asks_about_and_not_the_log() {
+fn law_logs_a_shared_round_reads_only_its_ranges() {
     const ENVELOPES: u64 = 12_000;
     const RANGE_ROWS: u64 = 6;
     let disk = Disk::new();
@@ -315,7 +315,7 @@ fn law_logs_recent_names_are_answered_as_if_they_were_filed() {
 }
 
 #[test]
-fn law_logs_a_recent_name_makes_the_fingerprint_of_its_range_another() {
+fn law_logs_a_recent_name_changes_its_fingerprint() {
     let mut store = open(&Disk::new()).filing(1, 100);
     let mut seen = Vec::new();
     let all = (1..=500).map(|seq| append(LOG, seq)).collect();
@@ -330,7 +330,7 @@ fn law_logs_a_recent_name_makes_the_fingerprint_of_its_range_another() {
 
 /// Counts disk calls instead of time, including those that file names.
 #[test]
-fn law_logs_recent_names_are_bounded_and_save_most_writes_of_a_batch() {
+fn law_logs_recent_names_are_bounded_and_save_writes() {
     const BEFORE: u64 = 4 * LARGE_LOG_ENVELOPES as u64;
     let effects = |filing: fn(LogsStore) -> LogsStore| {
         let disk = Disk::new();

@@ -102,7 +102,7 @@ fn finish_upkeep(store: &mut LogsStore) -> Result<(), StoreError> {
 }
 
 #[test]
-fn law_a_clean_start_touches_little_and_an_unclean_one_writes_everything_back() {
+fn law_only_an_unclean_start_writes_everything_back() {
     let disk = Disk::new();
     drop(filled(&disk, 1_000, 16_000));
     let file_bytes = disk.image().file(&database()).unwrap().len() as u64;
@@ -175,7 +175,7 @@ fn prop_a_flipped_bit_is_never_served_and_salvage_corrects_it() {
 }
 
 #[test]
-fn law_a_write_does_not_give_a_damaged_neighbour_a_valid_checksum() {
+fn law_a_write_does_not_mask_a_damaged_neighbour() {
     let disk = Disk::new();
     drop(filled(&disk, 300, 100));
     let disk = changed(&disk.image(), |bytes| {
@@ -232,7 +232,7 @@ fn law_damage_to_a_sealed_commit_is_not_mistaken_for_a_crash() {
 }
 
 #[test]
-fn law_salvage_counts_what_it_loses_and_never_returns_a_deleted_row() {
+fn law_salvage_counts_losses_and_revives_no_deleted_row() {
     let disk = Disk::new();
     let mut store = filled(&disk, 200, 500);
     store
@@ -257,7 +257,7 @@ fn law_salvage_counts_what_it_loses_and_never_returns_a_deleted_row() {
 }
 
 #[test]
-fn law_the_space_of_deleted_envelopes_is_returned_even_across_a_restart() {
+fn law_deleted_envelopes_free_their_space() {
     for restart in [None, Some("clean"), Some("kill")] {
         let disk = Disk::new();
         let mut store = filled(&disk, 700, 16_000);

@@ -55,7 +55,7 @@ fn ended(node: &Node) -> &'static str {
 }
 
 #[test]
-fn law_either_side_put_back_from_a_copy_is_named() {
+fn law_a_restore_of_either_side_is_detected() {
     for put_back in [0, 1] {
         let home = tempfile::tempdir().unwrap();
         let (folder, aside) = (

@@ -112,7 +112,7 @@ fn enumerate(steps: &[Step]) -> Result<usize, String> {
 }
 
 #[test]
-fn crash_references_every_prefix_subset_and_tear_shows_one_of_two_states() {
+fn crash_references_commits_are_atomic() {
     let images = enumerate(&steps()).unwrap_or_else(|why| panic!("{why}"));
     println!("references: {images} distinct crash images, 0 violations");
     assert!(images > 1_000, "{images}");

@@ -40,7 +40,7 @@ fn rows_outlive_the_process_that_wrote_them() {
 }
 
 #[test]
-fn law_one_owner_is_named_and_what_is_no_store_of_references_is_refused() {
+fn law_one_owner_is_named_and_foreign_files_are_refused() {
     let home = tempfile::tempdir().unwrap();
     let held = RefsStore::open(home.path()).unwrap();
     let second = RefsStore::open(home.path()).unwrap_err();
@@ -88,7 +88,7 @@ fn law_rows_of_a_newer_form_are_refused_and_stay_as_they_are() {
 
 #[cfg(unix)]
 #[test]
-fn what_the_store_makes_is_its_owners_alone() {
+fn store_files_are_private() {
     use std::os::unix::fs::PermissionsExt as _;
     let home = tempfile::tempdir().unwrap();
     let folder = home.path().join("references");

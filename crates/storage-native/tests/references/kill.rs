@@ -214,7 +214,7 @@ impl Run {
 }
 
 #[test]
-fn crash_killed_between_receive_commit_and_transmit_each_message_is_taken_once() {
+fn crash_by_kill_delivers_each_message_once() {
     let step = std::env::var("OVERLANE_KILL_STEP").ok();
     let step = step.and_then(|step| step.parse().ok()).unwrap_or(STEP);
     let mut kills = 0;

@@ -270,7 +270,7 @@ impl Points {
 
 /// The other process.
 #[test]
-#[ignore = "run by crash_killed_between_receive_commit_and_transmit_each_message_is_taken_once"]
+#[ignore = "run by crash_by_kill_delivers_each_message_once"]
 fn child() {
     let folder = std::env::var("OVERLANE_TEST_FOLDER").unwrap();
     let dies_at = std::env::var("OVERLANE_TEST_DIES_AT").unwrap();

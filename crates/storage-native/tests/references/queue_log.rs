@@ -347,7 +347,7 @@ fn a_queue_store_changes_its_version_only_when_it_gets_a_log() {
 }
 
 #[test]
-fn law_logged_rows_drain_while_another_program_takes_every_free_byte() {
+fn law_logged_rows_drain_on_a_full_disk() {
     let (disk, body) = (Disk::new(), vec![7; 60_000]);
     let exhaust = || disk.set_capacity(disk.used_bytes().unwrap());
     disk.set_capacity(1 << 30);

@@ -95,7 +95,7 @@ fn law_a_store_that_took_its_room_drains_and_has_room_again() {
 }
 
 #[test]
-fn law_a_store_drains_and_reopens_while_another_program_takes_every_free_byte() {
+fn law_a_store_drains_and_reopens_on_a_full_disk() {
     for bytes in [700, 30_800] {
         let disk = small(12 * MIB);
         let mut store = open(&disk);

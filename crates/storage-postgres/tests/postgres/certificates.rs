@@ -43,7 +43,7 @@ const CERTIFY: &str = r#"
 
 #[test]
 #[ignore = "needs PostgreSQL: run scripts/postgres test"]
-fn interop_certificates_are_accepted_as_by_psql_and_plaintext_is_never_silent() {
+fn interop_certificates_are_accepted_as_by_psql() {
     let server = TestServer::create();
     let dir = server.dir().display();
     let made = Command::new("bash")

@@ -41,7 +41,7 @@ fn law_every_kind_of_copy_is_doubted_until_it_is_vouched_for() {
 
 #[test]
 #[ignore = "needs PostgreSQL: run scripts/postgres test"]
-fn a_restart_is_trusted_by_the_last_home_and_its_standby_and_by_all_once_they_serve() {
+fn a_restart_is_trusted_first_by_the_last_home() {
     let server = TestServer::create();
     let database = server.database();
     let (active, standby) = (database.database(), database.database());
@@ -70,7 +70,7 @@ fn a_restart_is_trusted_by_the_last_home_and_its_standby_and_by_all_once_they_se
 
 #[test]
 #[ignore = "needs PostgreSQL: run scripts/postgres test"]
-fn a_lease_does_not_outlast_its_holder_when_the_servers_clock_is_set_back() {
+fn a_clock_set_back_does_not_extend_a_lease() {
     let database = TestDatabase::create();
     drop(database.lease());
     let mut admin = database.session();

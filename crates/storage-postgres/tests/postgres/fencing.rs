@@ -69,7 +69,7 @@ fn law_every_store_checks_its_token() {
 
 #[test]
 #[ignore = "needs PostgreSQL: run scripts/postgres test"]
-fn law_a_holder_paused_inside_a_transaction_neither_blocks_a_takeover_nor_commits() {
+fn law_a_paused_holder_neither_blocks_nor_commits() {
     let database = TestDatabase::create();
     let proxy = Proxy::before(&database.url());
     let former = database_at(&proxy.url).acquire(Purpose::Serve).unwrap();
@@ -137,7 +137,7 @@ fn a_database_is_not_served_during_or_after_a_migration() {
 
 #[test]
 #[ignore = "needs PostgreSQL: run scripts/postgres test"]
-fn law_a_database_that_lost_a_commit_is_refused_by_all_until_it_is_recovered() {
+fn law_a_lost_commit_blocks_all_until_recovery() {
     let database = TestDatabase::create();
     let first = database.database();
     put(

@@ -113,7 +113,7 @@ impl Worker {
 
 #[test]
 #[ignore = "needs PostgreSQL: run scripts/postgres test"]
-fn law_one_transaction_at_a_time_has_a_sender_and_only_its_commit_removes_messages() {
+fn law_a_sender_is_locked_by_one_transaction_until_commit() {
     let fixture = Fixture::new();
     let [mut one, mut other, mut third] = [(); 3].map(|()| fixture.worker());
     fixture.append(1, 3, 1);
@@ -176,7 +176,7 @@ fn a_sender_whose_transactions_abort_does_not_starve_the_others() {
 
 #[test]
 #[ignore = "needs PostgreSQL: run scripts/postgres test"]
-fn a_failing_message_holds_up_its_sender_until_it_is_parked_and_is_kept() {
+fn a_failing_message_blocks_its_sender_until_parked() {
     let fixture = Fixture::new();
     let (mut worker, mut owner, bad) = (fixture.worker(), fixture.owner(), id(1, 2));
     fixture.append(1, 3, 1);
@@ -263,7 +263,7 @@ fn unordered_workers_share_a_sender_and_pass_its_retries() {
 
 #[test]
 #[ignore = "needs PostgreSQL: run scripts/postgres test"]
-fn workers_are_notified_while_messages_wait_and_batches_are_bounded() {
+fn workers_are_notified_and_batches_are_bounded() {
     let fixture = Fixture::new();
     let mut worker = fixture.worker();
     let mut table = MessageTable::open(&fixture.lease, fixture.namespace).unwrap();
@@ -345,7 +345,7 @@ fn a_worker_reaches_nothing_but_the_functions() {
 
 #[test]
 #[ignore = "needs PostgreSQL: run scripts/postgres test"]
-fn bad_arguments_are_refused_at_once_at_the_limits_of_the_outbox() {
+fn sql_arguments_are_checked_against_outbox_limits() {
     let fixture = Fixture::new();
     let mut worker = fixture.worker();
     let send = |rest: &str| format!("send('{PEER}', 'x', {rest})");

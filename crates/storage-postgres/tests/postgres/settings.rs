@@ -13,7 +13,7 @@ use crate::support::{database_at, eventually, put, refused, stored};
 
 #[test]
 #[ignore = "needs PostgreSQL: run scripts/postgres test"]
-fn law_no_default_of_the_role_and_no_function_of_another_changes_what_the_node_does() {
+fn law_role_defaults_and_foreign_functions_change_nothing() {
     let database = TestDatabase::create();
     let (mut admin, name) = (database.session(), database.name());
     let mut sql = format!(
@@ -105,7 +105,7 @@ impl Drop for Pooler {
 
 #[test]
 #[ignore = "needs PostgreSQL: run scripts/postgres test"]
-fn a_pool_works_in_session_mode_and_is_otherwise_refused_untouched() {
+fn a_pool_works_only_in_session_mode() {
     let (database, dir) = (TestDatabase::create(), tempfile::tempdir().unwrap());
     let (url, folder) = (database.url(), dir.path().display());
     let fields: Vec<_> = url.split([':', '@', '/']).collect();

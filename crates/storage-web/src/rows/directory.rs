@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_comes_back_and_no_flipped_bit_does() {
+    fn a_directory_round_trips_and_detects_bit_flips() {
         let names = (0_u64..3).map(|it| RecordName::of(&it.to_be_bytes()));
         let directory = Directory {
             frames_from: 7,

@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_comes_back() {
+    fn a_frame_round_trips() {
         let (row, changes) = frame();
         let frame = open(&row).unwrap();
         assert_eq!(
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn law_isolation_a_flipped_bit_of_a_frame_harms_one_cell_or_the_whole_frame_and_is_noticed() {
+    fn law_isolation_a_flipped_frame_bit_is_detected() {
         let (row, changes) = frame();
         let (mut one, mut whole) = (0, 0);
         for bit in 0..row.len() * 8 {
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn a_seal_comes_back_and_no_flipped_bit_does() {
+    fn a_seal_round_trips_and_detects_bit_flips() {
         let row = seal_row(4, &[name(1)]);
         assert_eq!(open_seal(&row), Some((4, vec![name(1)])));
         for bit in 0..row.len() * 8 {

@@ -115,7 +115,7 @@ async fn every_verdict_comes_out_and_holds_after_opening_again() {
 }
 
 #[wasm_bindgen_test]
-async fn a_reservation_is_covered_by_a_durable_lease_after_opening_again() {
+async fn a_lease_survives_reopening() {
     let subject = in_frames();
     let mut next = 0;
     for _ in 0..3 {
@@ -134,7 +134,7 @@ async fn a_reservation_is_covered_by_a_durable_lease_after_opening_again() {
 
 /// Changes staged during one write share the next batch.
 #[wasm_bindgen_test]
-async fn law_latency_what_is_in_flight_together_waits_for_two_transactions_at_most() {
+async fn law_latency_is_at_most_two_transactions() {
     let replay = replay(&in_frames()).await;
     let changes = harm::changes().length();
     let lone = replay.admit(item(0, 1, 1), Introducer::Own);
@@ -186,7 +186,7 @@ async fn law_fail_closed_a_batch_that_fails_fails_all_that_is_pending() {
 
 /// Reaching the capacity does not poison the store: only new records are refused.
 #[wasm_bindgen_test]
-async fn law_budget_a_full_store_refuses_new_streams_and_serves_the_others() {
+async fn law_budget_a_full_store_refuses_only_new_streams() {
     let config = WebConfig {
         records_max: 2,
         ..WebConfig::default()

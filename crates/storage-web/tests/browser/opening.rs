@@ -18,7 +18,7 @@ fn code(opened: Result<WebStore, StoreError>) -> &'static str {
 }
 
 #[wasm_bindgen_test]
-async fn law_release_every_change_is_strict_and_told_on_complete_s09() {
+async fn law_release_changes_are_strict_and_wait_for_complete() {
     for subject in [in_frames(), in_rows(), in_both()] {
         let mut store = subject.open(Budget::Ample).await.unwrap().0;
         let (strict, complete) = (harm::changes().length(), harm::complete());
@@ -45,7 +45,7 @@ async fn law_release_every_change_is_strict_and_told_on_complete_s09() {
 }
 
 #[wasm_bindgen_test]
-async fn law_release_an_engine_that_ignores_strictness_is_refused_s09() {
+async fn law_release_an_engine_that_ignores_strictness_is_refused() {
     let subject = in_frames();
     harm::ignore_durability(true);
     let opened = subject.open_with(subject.config()).await;
@@ -69,7 +69,7 @@ async fn law_release_an_engine_that_ignores_strictness_is_refused_s09() {
 }
 
 #[wasm_bindgen_test]
-async fn law_budget_a_full_store_refuses_and_evicts_nothing_s09() {
+async fn law_budget_a_full_store_refuses_and_evicts_nothing() {
     let subject = in_frames();
     let mut store = subject.open_with(subject.config()).await.unwrap();
     let mut model = Model::new();

@@ -171,7 +171,7 @@ fn law_a_reference_never_misses_within_the_delivery_bound() {
 }
 
 #[test]
-fn a_receiver_that_forgets_at_once_or_disclaims_nothing_is_caught() {
+fn broken_delegation_caches_are_caught() {
     let at_once = Rules {
         forgets_after_ms: 0,
         ..Rules::PROTOCOL
@@ -186,7 +186,7 @@ fn a_receiver_that_forgets_at_once_or_disclaims_nothing_is_caught() {
 }
 
 #[test]
-fn law_a_receiver_that_does_not_hold_one_asks_for_it_and_is_shown_it_again() {
+fn law_a_missing_delegation_is_requested_and_resent() {
     let mut shown = SentDelegations::new(Rules::PROTOCOL);
     let whole = outline(&delegation(1), &delegation(2));
     assert_eq!(shorten(&mut shown, &whole), None, "shown first");
@@ -232,7 +232,7 @@ fn law_a_receiver_that_does_not_hold_one_asks_for_it_and_is_shown_it_again() {
 }
 
 #[test]
-fn the_tables_are_bounded_and_a_full_one_disclaims_what_was_named_longest_ago() {
+fn delegation_tables_evict_by_lru() {
     let mut held = DelegationCache::new(Rules::PROTOCOL);
     let show = |held: &mut DelegationCache, number, now_ms| {
         out(held, outline(&delegation(number), &delegation(0)), now_ms);
@@ -311,7 +311,7 @@ fn the_tables_are_bounded_and_a_full_one_disclaims_what_was_named_longest_ago() 
 }
 
 #[test]
-fn statements_have_one_form_and_their_bound() {
+fn statements_are_canonical_and_bounded() {
     let statements = |known: usize, disclaimed: usize| Statements {
         known: (0..known as u64).map(digest).collect(),
         disclaimed: (0..disclaimed as u64).map(digest).collect(),
@@ -323,7 +323,7 @@ fn statements_have_one_form_and_their_bound() {
 }
 
 #[test]
-fn law_a_shortened_frame_is_what_the_payload_says_and_comes_out_as_it_was() {
+fn law_a_shortened_frame_round_trips() {
     let (origin, hop) = (signer(1), signer(2));
     for (origin, hop) in [(&origin, &origin), (&origin, &hop)] {
         let payload = payload(origin, hop, 1);

@@ -68,7 +68,7 @@ fn law_short_queues_stay_short_while_data_flows() {
 }
 
 #[test]
-fn who_answers_only_when_it_is_due_has_more_under_way() -> Result<(), Broken> {
+fn late_acks_leave_more_in_flight() -> Result<(), Broken> {
     let late = Rules {
         answers_early: false,
         ..Rules::PROTOCOL
@@ -105,7 +105,7 @@ fn spread(rules: [Rules; 2]) -> Result<(), Broken> {
 }
 
 #[test]
-fn law_a_sender_waits_for_no_early_grant_of_who_makes_none() -> Result<(), Broken> {
+fn law_a_sender_expects_early_grants_only_if_offered() -> Result<(), Broken> {
     spread(HONEST)?;
     spread([Rules::PROTOCOL, OLDER])?;
     spread([OLDER, Rules::PROTOCOL])?;
@@ -113,7 +113,7 @@ fn law_a_sender_waits_for_no_early_grant_of_who_makes_none() -> Result<(), Broke
 }
 
 #[test]
-fn a_sender_that_was_not_shown_early_grants_and_relies_on_them_waits() {
+fn assuming_early_grants_stalls_a_sender() {
     let credulous = Rules {
         early_if_shown: false,
         ..Rules::PROTOCOL
@@ -159,7 +159,7 @@ fn crossed(seed: u64, rules: [Rules; 2]) -> Result<bool, Broken> {
 }
 
 #[test]
-fn law_a_sender_waits_for_no_early_grant_that_finds_no_place() {
+fn law_a_sender_awaits_no_early_grant_without_a_slot() {
     let met = std::cell::Cell::new(0);
     for_each_seed(|seed| {
         met.set(met.get() + u32::from(crossed(seed, HONEST)?));
@@ -169,7 +169,7 @@ fn law_a_sender_waits_for_no_early_grant_that_finds_no_place() {
 }
 
 #[test]
-fn a_sender_that_asks_not_whether_early_grants_find_a_place_waits() {
+fn ignoring_grant_slots_stalls_a_sender() {
     let broken = Rules {
         early_needs_room: false,
         ..Rules::PROTOCOL
@@ -213,13 +213,13 @@ fn law_ends_that_measure_different_round_trips_agree_on_credit() {
 }
 
 #[test]
-fn a_sender_that_takes_an_early_acknowledgement_for_the_signal_waits() {
+fn misreading_an_early_ack_stalls_a_sender() {
     let law = caught(|seed| unequal_round_trips(seed, [RELEASED; 2]));
     assert_eq!(law, Some("no wait"));
 }
 
 #[test]
-fn law_short_queues_are_as_short_where_the_round_trip_was_rounded_up() {
+fn law_short_queues_survive_rtt_rounding() {
     let mut outgoing = Outgoing::default();
     let most = near(u64::from(LINK_WINDOW_DEFAULT_BYTES), true);
     outgoing.sent(Class::Application, most as usize, 1);

@@ -168,7 +168,7 @@ pub(super) fn control_frame() -> impl Strategy<Value = ControlFrame> {
 
 proptest! {
     #[test]
-    fn prop_a_control_frame_comes_back_and_fits_its_bound(frame in control_frame()) {
+    fn prop_control_frames_round_trip_within_their_bound(frame in control_frame()) {
         let bytes = frame.to_frame();
         prop_assert!(bytes.len() <= CONTROL_FRAME_MAX_BYTES);
         let Ok(Frame::Control(body)) = Frame::split(&bytes) else {
@@ -178,7 +178,7 @@ proptest! {
     }
 
     #[test]
-    fn prop_a_control_frame_has_one_form(frame in control_frame(), at: usize, bit in 0..8_u32) {
+    fn prop_control_frame_encoding_is_canonical(frame in control_frame(), at: usize, bit in 0..8_u32) {
         let mut body = to_vec(&frame);
         let at = at % body.len();
         body[at] ^= 1_u8 << bit;

@@ -217,7 +217,7 @@ fn a_malformed_control_frame_closes_the_link() {
 }
 
 #[test]
-fn greetings_out_of_place_close_the_link() {
+fn unexpected_hellos_close_the_link() {
     let class = Class::Storage;
     let hello = |network| Hello { network, ..HELLO() };
 
@@ -257,7 +257,7 @@ fn greetings_out_of_place_close_the_link() {
 }
 
 #[test]
-fn endings_out_of_place_close_the_link() {
+fn unexpected_fins_close_the_link() {
     let class = Class::Application;
 
     let mut lone = Scripted::opened(Windows::default());
@@ -283,7 +283,7 @@ fn endings_out_of_place_close_the_link() {
 }
 
 #[test]
-fn numbers_and_grants_for_what_was_not_sent_close_the_link() {
+fn acks_of_unsent_frames_close_the_link() {
     let grants = |lane: usize, frames, bytes, drained_bytes| {
         let mut credit = Credit {
             drained_bytes,
@@ -333,7 +333,7 @@ fn numbers_and_grants_for_what_was_not_sent_close_the_link() {
 }
 
 #[test]
-fn law_a_reader_of_nothing_is_held_to_the_windows_s16() {
+fn law_a_stalled_reader_is_limited_by_the_windows() {
     // the peer says HELLO, takes everything off its channels, and never answers again
     let mut lone = Scripted::opened(Windows::default());
     for _ in 0..40 {
@@ -362,7 +362,7 @@ fn law_a_reader_of_nothing_is_held_to_the_windows_s16() {
 }
 
 #[test]
-fn law_probes_pass_a_full_control_window_s15() {
+fn law_probes_pass_a_full_control_window() {
     // The peer keeps sending, and never acknowledges a grant.
     let mut lone = Scripted::opened(Windows::default());
     let mut frames = 0;
@@ -439,7 +439,7 @@ fn step() -> impl Strategy<Value = Step> {
 
 proptest! {
     #[test]
-    fn prop_nothing_that_comes_panics_or_grows(
+    fn prop_arbitrary_link_input_is_bounded(
         opened: bool,
         steps in proptest::collection::vec(step(), 0..300),
     ) {

@@ -133,12 +133,12 @@ fn progress(pair: &mut Pair) -> Result<(), Broken> {
 }
 
 #[test]
-fn law_order_nothing_lost_nothing_repeated_and_progress_s02() {
+fn law_order_nothing_lost_nothing_repeated_and_progress() {
     for_each_seed(|seed| traffic(seed, HONEST));
 }
 
 #[test]
-fn several_channels_a_class_taken_in_turn_are_caught_s02() {
+fn several_channels_a_class_taken_in_turn_are_caught() {
     let overtakes = true;
     let law = caught(|seed| traffic_over(seed, HONEST, overtakes));
     assert_eq!(law, Some("order"));
@@ -194,7 +194,7 @@ fn a_frame_that_the_transport_loses_is_not_lost_silently() -> Result<(), Broken>
 }
 
 #[test]
-fn law_a_window_is_filled_each_round_trip_s17() -> Result<(), Broken> {
+fn law_a_window_is_filled_each_round_trip() -> Result<(), Broken> {
     let frames = 1_600;
     // Each frame a message of its own.
     let alone = [Rules {
@@ -285,7 +285,7 @@ fn far(latency_ms: u64, frames: usize) -> Result<(u64, u8), Broken> {
 
 /// One window is sent per round trip, so a distant peer needs proportionally larger windows.
 #[test]
-fn law_a_far_peer_has_larger_windows_s17() -> Result<(), Broken> {
+fn law_a_far_peer_has_larger_windows() -> Result<(), Broken> {
     let frames = 600;
     for (latency_ms, wanted) in [(10, 1), (12, 1), (13, 2), (30, 3), (100, WINDOW_SCALE_MAX)] {
         let (took_ms, scale) = far(latency_ms, frames)?;
@@ -343,7 +343,7 @@ fn under_way(latency_ms: u64, rules: [Rules; 2]) -> Result<(Pair, u64), Broken> 
 }
 
 #[test]
-fn law_short_queues_a_near_peer_has_no_more_under_way_than_its_way_needs() -> Result<(), Broken> {
+fn law_short_queues_limit_a_near_peer_to_its_path() -> Result<(), Broken> {
     let window = u64::from(LINK_WINDOW_DEFAULT_BYTES);
     let frame = 17 * 1024;
     let (mut pair, bytes) = under_way(0, HONEST)?;
@@ -364,7 +364,7 @@ fn law_short_queues_a_near_peer_has_no_more_under_way_than_its_way_needs() -> Re
 }
 
 #[test]
-fn a_sender_that_fills_its_window_leaves_control_behind_all_of_it() -> Result<(), Broken> {
+fn a_full_window_delays_control_frames() -> Result<(), Broken> {
     let broken = Rules {
         short_queues: false,
         ..Rules::PROTOCOL
@@ -443,7 +443,7 @@ fn some_lanes() -> impl Iterator<Item = Vec<Class>> {
 }
 
 #[test]
-fn law_a_stalled_handler_holds_only_its_lane_s16() {
+fn law_a_stalled_handler_holds_only_its_lane() {
     for stalled in some_lanes() {
         isolation(&stalled, HONEST).unwrap_or_else(|broken| panic!("{stalled:?}: {broken}"));
     }
@@ -490,7 +490,7 @@ fn saturated(rules: [Rules; 2]) -> Result<(), Broken> {
 }
 
 #[test]
-fn law_probes_pass_a_saturated_link_s15() {
+fn law_probes_pass_a_saturated_link() {
     saturated(HONEST).unwrap();
 }
 
@@ -546,7 +546,7 @@ fn law_a_silent_peer_is_gone_even_if_only_one_way_is_cut() -> Result<(), Broken>
 // Bounded queues.
 
 #[test]
-fn law_a_channel_that_takes_nothing_grows_no_queue_s18() -> Result<(), Broken> {
+fn law_a_channel_that_takes_nothing_grows_no_queue() -> Result<(), Broken> {
     let mut pair = Pair::opened(5, Net::default(), HONEST)?;
     pair.net.buffer = 0;
     for _ in 0..LANE_IN_FLIGHT_MAX {
@@ -588,7 +588,7 @@ fn law_a_channel_that_takes_nothing_grows_no_queue_s18() -> Result<(), Broken> {
 }
 
 #[test]
-fn law_a_channel_that_takes_nothing_holds_no_more_bytes_than_its_bound_s18() -> Result<(), Broken> {
+fn law_a_stalled_channel_queues_bounded_bytes() -> Result<(), Broken> {
     let mut pair = Pair::opened(5, Net::default(), HONEST)?;
     pair.net.buffer = 0;
     for class in Class::ALL {
@@ -657,7 +657,7 @@ fn late_dials(seed: u64, rules: [Rules; 2]) -> Result<(), Broken> {
 }
 
 #[test]
-fn law_what_vanishes_before_a_channel_is_dialled_is_a_hello_sent_again() {
+fn law_a_lost_hello_is_retransmitted() {
     for_each_seed(|seed| late_dials(seed, HONEST));
 }
 
@@ -696,7 +696,7 @@ fn close_with_full_queues(seed: u64, closers: &[usize], rules: [Rules; 2]) -> Re
 }
 
 #[test]
-fn law_what_is_queued_is_delivered_before_a_link_ends() {
+fn law_queued_frames_are_delivered_before_close() {
     for closers in [&[0][..], &[1], &[0, 1]] {
         for_each_seed(|seed| close_with_full_queues(seed, closers, HONEST));
     }
@@ -713,7 +713,7 @@ fn closing_without_a_fin_loses_what_is_queued() {
 }
 
 #[test]
-fn closing_ends_at_its_deadline_when_a_handler_takes_nothing_s16() -> Result<(), Broken> {
+fn close_times_out_behind_a_stalled_handler() -> Result<(), Broken> {
     let mut pair = Pair::opened(5, Net::default(), HONEST)?;
     *pair.ends[1].takes.of_mut(Class::E2e) = ReadRate::Never;
     // More than the lane's window holds.

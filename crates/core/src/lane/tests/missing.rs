@@ -139,7 +139,7 @@ fn late(rules: Rules) -> (Vec<Vec<u8>>, Slow) {
 }
 
 #[test]
-fn law_a_frame_whose_delegation_was_forgotten_keeps_its_place_and_is_not_lost_s03() {
+fn law_a_frame_missing_its_delegation_keeps_its_order() {
     let (came, slow) = late(Rules::PROTOCOL);
     assert_eq!(came, [frame(1), frame(1), frame(3)], "whole, in order");
     let counters = slow.ends[1].status().counters;
@@ -151,7 +151,7 @@ fn law_a_frame_whose_delegation_was_forgotten_keeps_its_place_and_is_not_lost_s0
 }
 
 #[test]
-fn a_sender_that_forgets_what_it_refers_to_or_does_not_show_it_again_is_caught() {
+fn a_sender_that_never_resends_delegations_is_caught() {
     let silent = Rules {
         shows_again: false,
         ..Rules::PROTOCOL
@@ -168,7 +168,7 @@ fn a_sender_that_forgets_what_it_refers_to_or_does_not_show_it_again_is_caught()
 
 /// The sender stays until it has resent the missing delegation.
 #[test]
-fn law_a_link_that_closes_while_a_frame_misses_loses_nothing() {
+fn law_closing_during_a_delegation_miss_loses_nothing() {
     let mut slow = Slow::forgotten(Rules::PROTOCOL);
     slow.ends[0].close(slow.now_ms);
     slow.settle();
@@ -187,7 +187,7 @@ fn law_a_link_that_closes_while_a_frame_misses_loses_nothing() {
 /// A sender that never resends a delegation blocks only one lane of its own link, for a limited
 /// time.
 #[test]
-fn law_a_frame_that_misses_for_good_goes_on_as_it_is_after_its_time() {
+fn law_an_unresolved_frame_is_released_after_a_timeout() {
     let silent = Rules {
         shows_again: false,
         ..Rules::PROTOCOL
@@ -207,7 +207,7 @@ fn law_a_frame_that_misses_for_good_goes_on_as_it_is_after_its_time() {
 }
 
 #[test]
-fn what_waits_for_a_delegation_is_told_before_its_link_ends() {
+fn unresolved_frames_are_reported_before_close() {
     let silent = Rules {
         shows_again: false,
         ..Rules::PROTOCOL

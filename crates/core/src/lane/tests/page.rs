@@ -19,7 +19,7 @@ macro_rules! named {
 }
 
 #[test]
-fn the_page_tells_every_bound() {
+fn the_link_page_lists_every_limit() {
     let bounds = named![
         LANE_IN_FLIGHT_MAX,
         CONTROL_IN_FLIGHT_MAX,

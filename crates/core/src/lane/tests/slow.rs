@@ -55,7 +55,7 @@ fn a_transport_that_reports_no_progress_loses_a_slow_link() -> Result<(), Broken
 }
 
 #[test]
-fn law_progress_postpones_the_end_of_a_silent_link_only_within_a_bound() -> Result<(), Broken> {
+fn law_progress_extends_a_silent_link_within_a_bound() -> Result<(), Broken> {
     let frame_ms = FRAME_MAX_BYTES as u64 * 1_000 / BACKLOG_RATE_MIN_BYTES_PER_S;
     let silence_ms = PROBE_IDLE_MS + GONE_MS;
     for (progress_ms, end_ms) in [
@@ -77,7 +77,7 @@ fn law_progress_postpones_the_end_of_a_silent_link_only_within_a_bound() -> Resu
 }
 
 #[test]
-fn a_slow_handshake_gets_twice_its_deadline_and_repeats_few_hellos() -> Result<(), Broken> {
+fn a_slow_handshake_gets_twice_its_deadline() -> Result<(), Broken> {
     let mut pair = Pair::new(1, Net::default(), HONEST);
     (0..2).for_each(|side| pair.cut(side));
     // The transport connects after 6 s.

@@ -247,7 +247,7 @@ impl World for Clocks {
 }
 
 #[test]
-fn law_two_clocks_reopen_no_replay_in_any_state_of_a_small_world() {
+fn law_two_clocks_reopen_no_replay_in_any_state() {
     // Both have been admitted, so no later action may admit either again.
     let world = || Clocks::after(&[Action::OfferLive, Action::OfferMail]);
     let broken = [

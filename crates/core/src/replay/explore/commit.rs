@@ -334,7 +334,7 @@ impl World for Commit {
 }
 
 #[test]
-fn law_release_order_fail_closed_latency_hold_in_every_state_of_a_small_world_s14() {
+fn law_release_order_fail_closed_latency_in_every_state() {
     const OFFERS: &[Action] = &[
         Action::Offer(1, 40, 1),
         Action::Offer(1, 40, 2),

@@ -116,7 +116,7 @@ fn record() -> impl Strategy<Value = Record> {
 
 proptest! {
     #[test]
-    fn prop_a_record_is_its_bytes_and_lies_under_its_own_name(record in record()) {
+    fn prop_records_round_trip_under_their_own_name(record in record()) {
         let bytes = to_vec(&record);
         prop_assert!(bytes.len() <= RECORD_MAX_BYTES);
         prop_assert_eq!(Record::decode(&bytes), Ok(record.clone()));

@@ -464,7 +464,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn law_a_short_head_is_what_the_library_reads_in_its_one_form() {
+    fn law_short_heads_match_the_library() {
         let mut short = 0;
         for initial in u8::MIN..=u8::MAX {
             for second in u8::MIN..=u8::MAX {

@@ -157,7 +157,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn law_one_form_of_the_heads_written_without_a_library() {
+    fn law_written_heads_are_canonical() {
         let edges = [
             0,
             23,

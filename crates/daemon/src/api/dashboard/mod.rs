@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn the_page_is_whole_and_holds_nothing_that_its_policy_forbids() {
+    fn the_page_is_complete_and_obeys_its_policy() {
         let known: Vec<_> = FILES.iter().map(|(name, _, _)| *name).collect();
         let mut wanted = named(PAGE, "\"/dashboard/");
         for (_, _, script) in FILES.iter().filter(|(_, kind, _)| *kind == SCRIPT) {

@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_spans_say_adds_up_to_what_was_counted() {
+    fn span_totals_match_the_counters() {
         let mut history = History::default();
         history.handle_sample(sample(10_000, 3, 0));
         // A late sample.

@@ -170,7 +170,7 @@ impl Simulation {
 }
 
 #[test]
-fn sim_a_path_is_filled_within_a_second_and_its_queue_stays_short() {
+fn sim_a_path_fills_quickly_with_a_short_queue() {
     let near = Path {
         rtt_ms: 1,
         ..NARROW
@@ -218,7 +218,7 @@ fn sim_occasional_loss_does_not_lower_the_rate() {
 }
 
 #[test]
-fn sim_the_rate_follows_the_path_down_and_up_and_survives_an_outage() {
+fn sim_the_rate_tracks_the_path_and_survives_an_outage() {
     let mut simulation = Simulation::new(NARROW, 1);
     simulation.run(1_000);
     for (mbit, loss_percent) in [(2, 0), (20, 0), (20, 100), (20, 0)] {
@@ -310,7 +310,7 @@ fn sim_a_slow_path_is_filled_with_few_retransmissions() {
 }
 
 #[test]
-fn sim_the_rate_follows_a_path_that_becomes_a_thousand_times_slower_and_recovers() {
+fn sim_the_rate_tracks_a_thousandfold_slowdown() {
     let slow = Path {
         kbit: 16,
         queue_ms: 1_000,
@@ -329,7 +329,7 @@ fn sim_the_rate_follows_a_path_that_becomes_a_thousand_times_slower_and_recovers
 }
 
 #[test]
-fn only_data_without_an_input_is_redundant_and_only_while_earlier_data_is_delayed() {
+fn redundant_data_is_detected_only_during_delay() {
     let start = Instant::now();
     let (late, [mut a, mut b]) = (start + Duration::from_secs(1), ends(start));
     a.send(&record(0));
@@ -356,7 +356,7 @@ fn only_data_without_an_input_is_redundant_and_only_while_earlier_data_is_delaye
 }
 
 #[test]
-fn law_on_a_slow_path_acknowledgements_overtake_data_within_the_peers_replay_window() {
+fn law_acks_overtake_data_within_the_replay_window() {
     let numbered = |sequence: u64, bytes| record(sequence << 16)[..bytes].to_vec();
     let window = REPLAY_WINDOW_RECORDS as u64;
     for (allowed, expected) in [
@@ -393,7 +393,7 @@ fn law_on_a_slow_path_acknowledgements_overtake_data_within_the_peers_replay_win
 }
 
 #[test]
-fn packets_have_the_documented_layout_and_need_the_receivers_tag() {
+fn packets_have_the_documented_layout_and_tag() {
     let now = Instant::now();
     let [mut a, mut b] = ends(now);
     let packets = [0, 1, 2].map(|number| {
@@ -447,7 +447,7 @@ fn queues_are_bounded_and_false_acknowledgements_are_ignored() {
 }
 
 #[test]
-fn a_message_in_sctp_counts_against_the_backlog_until_it_is_sent() {
+fn sctp_messages_count_as_backlog_until_sent() {
     let now = Instant::now();
     let [mut a, _] = ends(now);
     a.expect(20 * 1_160);
@@ -464,7 +464,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
 
     #[test]
-    fn prop_every_record_arrives_once_and_in_order_and_then_no_timer_runs(
+    fn prop_records_arrive_once_and_in_order(
         (kbit, rtt_ms, queue_ms) in (1_000..100_000_u32, 0..300_u64, 1..100_u64),
         (loss_percent, jitter_ms) in (0..30_u64, 0..30_u64),
         (records, seed) in (1..300_u64, any::<u64>()),

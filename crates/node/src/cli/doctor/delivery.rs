@@ -268,7 +268,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn queues_get_a_warning_before_they_are_full_and_when_nobody_reads() {
+    fn nearly_full_or_unread_queues_get_a_warning() {
         let warnings = |outbox_bytes, queue_bytes, age_ms| -> Vec<_> {
             let mut report = DeliveryReport::default();
             (report.outbox.bytes, report.outbox.max_bytes) = (outbox_bytes, 1_000);

@@ -350,7 +350,7 @@ mod tests {
     use super::{Finding, Step, against};
 
     #[test]
-    fn a_clock_that_most_peers_disagree_with_is_wrong_and_one_peers_that_is_off_is_theirs() {
+    fn the_majority_of_peers_decides_whose_clock_is_off() {
         let finding = |skews: &[i64]| against(Step::good("clocks", "compare", ""), skews).finding;
         assert_eq!(finding(&[0, -900, 900]), Finding::Good);
         assert_eq!(finding(&[0, 100_000_000, 10]), Finding::Warning);

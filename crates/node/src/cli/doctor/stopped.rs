@@ -415,7 +415,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_word_of_the_account_that_ends_soon_is_warned_of_and_one_that_is_over_is_bad() {
+    fn an_expiring_delegation_warns_and_an_expired_one_fails() {
         let step = || Step::good("delegation", "look", "until then");
         let finding = |ends_ms, now_ms| ending(step(), ends_ms, now_ms, "ask".to_owned()).finding;
         assert_eq!(finding(ENDS_SOON_MS + 5, 5), Finding::Good);
@@ -425,7 +425,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_without_room_for_a_message_is_bad_and_one_with_little_is_warned_of() {
+    fn low_disk_space_warns_and_none_fails() {
         let finding = |free| room(String::new(), free).finding;
         assert_eq!(finding(0), Finding::Bad);
         assert_eq!(finding(FREE_NEEDED_BYTES - 1), Finding::Bad);

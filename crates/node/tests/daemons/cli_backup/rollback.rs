@@ -147,7 +147,7 @@ fn cli_a_restored_node_starts_at_once_and_refuses_only_replays() {
 }
 
 #[test]
-fn cli_a_cleared_record_and_a_replaced_damaged_store_reopen_no_replay() {
+fn cli_clearing_or_replacing_a_store_reopens_no_replay() {
     let mut pair = admitted_after_a_backup("files");
     let name = application_record(&pair.there);
     run(&pair.there, &["replay", "clear", &name, "--yes"]);

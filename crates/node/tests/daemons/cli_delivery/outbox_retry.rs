@@ -27,7 +27,7 @@ fn expire(pair: &Pair, lines: &str, key: &str) -> String {
 }
 
 #[test]
-fn expired_messages_arrive_once_by_retry_or_by_repeating_the_import() {
+fn expired_messages_arrive_once_by_retry_or_reimport() {
     let pair = unlinked();
     let to = pair.receiver.did();
     pair.send_lines("cancelled\ntoo\n", &[]);
@@ -58,7 +58,7 @@ fn expired_messages_arrive_once_by_retry_or_by_repeating_the_import() {
 }
 
 #[test]
-fn lines_that_may_have_arrived_are_neither_repeated_nor_called_sent() {
+fn uncertain_lines_are_not_repeated_or_called_sent() {
     let mut pair = Pair::linked();
     pair.deliver("first\n");
     assert_eq!(pair.receiver.running.terminate(), Some(0));

@@ -214,7 +214,7 @@ fn a_stopping_node_counts_no_failure() {
 }
 
 #[test]
-fn a_slow_reader_gets_each_message_once_and_a_collector_gets_all() {
+fn slow_readers_and_collectors_get_each_message_once() {
     let pair = Pair::linked();
     pair.deliver(&lines(24));
     let script = r#""$0" recv --no-ack --lease 3s --timeout 1 |

@@ -22,7 +22,7 @@ fn identity_step(place: &Place) -> (Value, i32) {
 }
 
 #[test]
-fn join_reports_whether_it_linked_and_doctor_fails_without_a_link() {
+fn join_and_doctor_report_a_missing_link() {
     let [here, offline, online] = [(); 3].map(|()| Place::with_node());
     let (_here, mut stopped, other) = (here.daemon(), offline.daemon(), online.daemon());
     let (dead, misdirected) = (

@@ -149,7 +149,7 @@ fn doctor_finds_parked_messages_and_a_damaged_queue_store() {
 }
 
 #[test]
-fn a_restored_receive_queue_redelivers_the_same_ids_and_reports_its_gap() {
+fn a_restored_receive_queue_redelivers_its_ids() {
     let mut pair = Pair::linked();
     let before = send(&pair, "before the backup");
     wait_for(&pair.here, "/outbox/messages", 0);
@@ -170,7 +170,7 @@ fn a_restored_receive_queue_redelivers_the_same_ids_and_reports_its_gap() {
 }
 
 #[test]
-fn a_restored_outbox_retransmits_without_duplicates_or_reused_ids() {
+fn a_restored_outbox_sends_no_duplicates() {
     for delivered_since in [false, true] {
         let mut pair = Pair::linked();
         let mut ids = vec![send(&pair, "first")];

@@ -20,7 +20,7 @@ async fn error_code(path: impl AsRef<Path>) -> &'static str {
 }
 
 #[tokio::test]
-async fn a_reopened_node_rejects_duplicates_and_serves_its_shared_files() {
+async fn a_reopened_node_keeps_replay_state_and_shares() {
     let (here, there) = (Place::new(), Place::new());
     let (sender, receiver) = (open(&here).await, open(&there).await);
     let did = sender

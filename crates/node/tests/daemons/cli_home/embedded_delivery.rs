@@ -167,7 +167,7 @@ async fn the_configuration_sets_both_budgets_and_the_failure_limit() {
 }
 
 #[tokio::test]
-async fn every_reader_gets_sealed_plain_and_large_messages_from_the_queue() {
+async fn every_reader_gets_every_kind_of_message() {
     let places = [Place::new(), Place::new()];
     let (alice, bob) = linked(&places).await;
     let large: Vec<u8> = (0..75_000_u32).flat_map(u32::to_be_bytes).collect();
@@ -351,7 +351,7 @@ async fn a_single_transaction_whose_commit_fails_is_never_confirmed() {
 }
 
 #[tokio::test]
-async fn a_request_gets_its_reply_and_an_expired_one_leaves_the_prefetch() {
+async fn requests_get_replies_and_expire_from_the_prefetch() {
     let place = Place::new();
     let node = open(&place).await;
     let request = |body, ms| {

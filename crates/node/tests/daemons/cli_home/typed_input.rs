@@ -65,7 +65,7 @@ fn cli_a_ticket_for_another_command_names_that_command() {
 }
 
 #[test]
-fn cli_text_after_receipt_is_sent_and_leaves_standard_input_to_the_loop() {
+fn cli_text_after_receipt_leaves_stdin_unread() {
     let pair = Pair::linked();
     let to = pair.receiver.did();
     let path = pair.here.dir.path().join("list");
@@ -90,7 +90,7 @@ fn cli_text_after_receipt_is_sent_and_leaves_standard_input_to_the_loop() {
 }
 
 #[test]
-fn cli_a_body_and_its_receipt_travel_through_standard_input_and_output() {
+fn cli_a_body_and_its_receipt_use_stdin_and_stdout() {
     let pair = Pair::linked();
     let to = pair.receiver.did();
     let args = ["send", to, "-", "--receipt-file", "-", "--wait", "1m"];

@@ -181,7 +181,7 @@ fn a_group_ticket_can_be_printed_again() {
 }
 
 #[test]
-fn fetch_waits_for_holders_after_a_start_and_take_saves_the_body() {
+fn fetch_waits_for_holders_and_take_saves_the_body() {
     let (here, there) = (Place::with_node(), Place::with_node());
     let holder = here.daemon();
     let key = ok(&there, &["id", "--json"]).json()["did_key"].take();
@@ -228,7 +228,7 @@ fn watch_saves_a_short_binary_body() {
 }
 
 #[test]
-fn export_unlocks_the_key_with_the_given_passphrase_or_names_the_variable() {
+fn export_uses_or_asks_for_the_passphrase() {
     let place = Place::new();
     for name in ["first", "second"] {
         let path = place.dir.path().join(name);

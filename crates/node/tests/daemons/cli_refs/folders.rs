@@ -15,7 +15,7 @@ fn out(place: &Place, args: &[&str]) -> String {
 }
 
 #[test]
-fn cli_a_folder_is_recreated_and_resumes_after_its_owner_restarts() {
+fn cli_a_folder_fetch_resumes_after_a_restart() {
     let (ann, ben) = (place(), place());
     let (mut at_ann, _at_ben) = (ann.daemon(), ben.daemon());
     let (from, to) = (
@@ -68,7 +68,7 @@ fn cli_a_folder_is_recreated_and_resumes_after_its_owner_restarts() {
 }
 
 #[test]
-fn cli_a_ticket_outlives_added_and_touched_files_and_a_changed_file_is_named() {
+fn cli_a_ticket_survives_additions_and_names_changed_files() {
     let (ann, ben) = (place(), place());
     let (mut at_ann, _at_ben) = (ann.daemon(), ben.daemon());
     let (from, indexes) = (
@@ -137,7 +137,7 @@ fn cli_a_ticket_outlives_added_and_touched_files_and_a_changed_file_is_named() {
 }
 
 #[test]
-fn cli_a_ticket_is_printed_alone_and_again_and_a_deleted_file_is_not_live() {
+fn cli_a_ticket_is_reprinted_and_a_deleted_file_is_not_live() {
     let (ann, ben) = (place(), place());
     let (mut at_ann, _at_ben) = (ann.daemon(), ben.daemon());
     let (file, content) = (ann.dir.path().join("notes"), bytes(100_000));
@@ -178,7 +178,7 @@ fn cli_a_ticket_is_printed_alone_and_again_and_a_deleted_file_is_not_live() {
 }
 
 #[test]
-fn cli_a_sent_file_is_saved_under_its_name_and_overwrites_nothing() {
+fn cli_a_sent_file_is_saved_under_its_name() {
     let pair = crate::support::Pair::linked();
     let (file, saved) = (
         pair.here.dir.path().join("my & é.txt"),

@@ -89,7 +89,7 @@ fn cli_leaf_with_one_link_uses_mail_groups_and_files() {
 }
 
 #[test]
-fn cli_leaves_of_a_private_overlay_link_directly_and_outlive_the_ring() {
+fn cli_private_leaves_link_directly_and_outlive_the_ring() {
     let mut owner = Host::running(&["--private"]);
     let (ann, ben) = (leaf_of(&owner, &[]), leaf_of(&owner, &[]));
     ann.tells(&ben, "through the gateway");
@@ -102,7 +102,7 @@ fn cli_leaves_of_a_private_overlay_link_directly_and_outlive_the_ring() {
 }
 
 #[test]
-fn cli_leaf_is_told_that_its_gateway_is_full() {
+fn cli_leaf_reports_a_full_gateway() {
     let mut gateway = Host::init(&[]);
     gateway.start(&["--set", "links.max=3"]);
     let _first = leaf_of(&gateway, &[]);

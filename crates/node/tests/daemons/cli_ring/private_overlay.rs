@@ -360,7 +360,7 @@ fn cli_private_expired_and_revoked_invitations_are_refused() {
 }
 
 #[test]
-fn cli_private_a_removal_reaches_an_offline_member_and_survives_restarts() {
+fn cli_private_removal_reaches_an_offline_member() {
     let mut owner = Host::running(&["--private"]);
     let [mut away, mut online, gone] = [(); 3].map(|()| Host::member_of(&owner));
     until("the roster spreads", || away.state_of(&gone) == "member");
@@ -390,7 +390,7 @@ fn cli_private_a_removal_reaches_an_offline_member_and_survives_restarts() {
 }
 
 #[test]
-fn cli_private_a_restored_owner_keeps_removals_and_revokes_invitations() {
+fn cli_private_restored_owner_keeps_removals() {
     let mut owner = Host::running(&["--private"]);
     let [ann, mut ben] = [(); 2].map(|()| Host::member_of(&owner));
     let unused = owner.invite(&[]);
@@ -459,7 +459,7 @@ fn cli_private_a_home_never_falls_back_to_open() {
 }
 
 #[test]
-fn cli_a_node_with_holding_off_refuses_mail_and_the_message_still_arrives() {
+fn cli_a_message_arrives_although_a_node_holds_no_mail() {
     let mut refuser = Host::init(&[]);
     refuser.start(&["--set", "inbox.hold=off", "--set", "relay.forward=off"]);
     let [sender, mut recipient] = [(); 2].map(|()| Host::member_of(&refuser));

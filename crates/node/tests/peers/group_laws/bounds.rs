@@ -106,7 +106,7 @@ fn law_group_bounds_refuse_by_name() {
 
 /// After the retention limit is lowered, the next post evicts as many entries as necessary.
 #[test]
-fn group_a_log_of_which_less_is_kept_from_now_on_takes_a_post_all_the_same() {
+fn group_accepts_posts_after_lowering_retention() {
     let mut owner = alone::over(MemoryLogs::default(), 0);
     let group = alone::group_of_two(&mut owner, 1).group;
     let bodies = vec![b"before".to_vec(); 2 * EVICTED_PER_CALL + 100];
@@ -126,7 +126,7 @@ fn group_a_log_of_which_less_is_kept_from_now_on_takes_a_post_all_the_same() {
 
 /// Maintenance evicts the excess entries even if nobody posts.
 #[test]
-fn group_a_log_of_which_less_is_kept_from_now_on_lets_go_of_the_rest_by_itself() {
+fn group_trims_its_log_after_lowering_retention() {
     let mut owner = alone::over(MemoryLogs::default(), 0);
     let group = alone::group_of_two(&mut owner, 1).group;
     let at_once = TRIM_PARTS_MAX * EVICTED_PER_CALL;
@@ -158,7 +158,7 @@ fn group_a_log_of_which_less_is_kept_from_now_on_lets_go_of_the_rest_by_itself()
 /// Outgoing messages, and the peers that they are queued for, are bounded while no lane accepts
 /// any.
 #[test]
-fn law_group_what_waits_to_be_said_is_bounded() {
+fn law_group_send_queues_are_bounded() {
     let mut net = Net::linked(2, 23);
     let group = net.team();
     net.run_for(EVERY_MS);
@@ -185,7 +185,7 @@ fn law_group_what_waits_to_be_said_is_bounded() {
 
 /// docs/protocol-groups.md states the limits of the code.
 #[test]
-fn group_the_page_tells_every_bound_as_it_is() {
+fn group_page_lists_every_limit() {
     let page =
         std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/protocol-groups.md");
     let part = std::fs::read_to_string(page).unwrap();

@@ -13,7 +13,7 @@ use crate::group_laws::alone::{acknowledged, group_of_two, over};
 use crate::group_laws::fixture::Net;
 
 #[test]
-fn law_group_what_a_host_acknowledged_it_has_after_a_crash() {
+fn law_group_acknowledged_posts_survive_a_crash() {
     for seed in 0..8 {
         println!("seed {seed}");
         let mut net = Net::linked(3, seed);
@@ -51,7 +51,7 @@ fn law_group_what_a_host_acknowledged_it_has_after_a_crash() {
 /// On a full disk, a local post fails and a remote one is not acknowledged. The pending posts
 /// arrive after the next restart.
 #[test]
-fn law_group_nothing_is_acknowledged_that_is_not_durable_on_a_full_disk() {
+fn law_group_full_disk_acknowledges_only_durable_posts() {
     for kept in [false, true] {
         let mut net = Net::linked(3, 7);
         let group = net.team();
@@ -95,7 +95,7 @@ fn law_group_nothing_is_acknowledged_that_is_not_durable_on_a_full_disk() {
 /// The durable store on a full disk: the first failing call reports the cause, and none of its
 /// posts is acknowledged.
 #[test]
-fn law_group_a_full_disk_under_the_durable_store_acknowledges_nothing() {
+fn law_group_full_durable_store_acknowledges_nothing() {
     let mut refused = 0;
     for at in 1..200 {
         let disk = Disk::new();

@@ -82,7 +82,7 @@ fn the_host_goes(goes: Goes, seed: u64, mutant: Option<Mutant>) -> Result<(), St
 }
 
 #[test]
-fn law_group_a_member_whose_host_dies_goes_on_with_another_and_nothing_is_lost_or_doubled() {
+fn law_group_failover_loses_and_repeats_nothing() {
     for seed in 0..6 {
         println!("seed {seed}");
         the_host_goes(Goes::Dies, seed, None).unwrap();
@@ -92,7 +92,7 @@ fn law_group_a_member_whose_host_dies_goes_on_with_another_and_nothing_is_lost_o
 }
 
 #[test]
-fn law_group_posts_that_wait_for_a_host_that_leaves_the_roster_go_to_another() {
+fn law_group_pending_posts_leave_a_removed_host() {
     for goes in [Goes::IsRemoved, Goes::IsRemovedAndDead] {
         for seed in 0..4 {
             println!("{goes:?}, seed {seed}");
@@ -107,7 +107,7 @@ fn law_group_posts_that_wait_for_a_host_that_leaves_the_roster_go_to_another() {
 /// A member waits for a host that is offline for less than the failover timeout, and keeps that
 /// host's numbering.
 #[test]
-fn group_a_host_that_comes_back_soon_is_followed_on() {
+fn group_keeps_a_host_that_returns_soon() {
     let mut net = Net::linked(4, 3);
     let group = two_hosts(&mut net);
     net.crash(1);
@@ -162,7 +162,7 @@ fn group_a_member_is_sent_to_another_host_by_its_user() {
 /// A host that was restored from a backup renumbers its posts. Its followers notice, and end up
 /// with every post once.
 #[test]
-fn law_group_a_host_that_numbered_anew_is_noticed_by_who_followed_it() {
+fn law_group_followers_notice_a_renumbered_host() {
     for seed in 0..2 {
         println!("seed {seed}");
         let mut net = Net::linked(4, seed);
@@ -195,7 +195,7 @@ fn law_group_a_host_that_numbered_anew_is_noticed_by_who_followed_it() {
 
 /// A post that reaches no host is refused once it is too old for any host to accept.
 #[test]
-fn group_posts_that_wait_for_longer_than_any_host_takes_them_are_refused() {
+fn group_refuses_posts_that_waited_too_long() {
     let mut net = Net::linked(4, 7);
     let group = two_hosts(&mut net);
     net.unlink(1, 3);
@@ -216,7 +216,7 @@ fn group_posts_that_wait_for_longer_than_any_host_takes_them_are_refused() {
 /// If a member fails over and the new host rejects its post, the post is reported as refused
 /// instead of being kept as if it had been posted.
 #[test]
-fn group_a_post_that_the_next_host_refuses_is_told_to_its_author() {
+fn group_reports_a_refusal_by_the_next_host() {
     let mut net = Net::linked(4, 8);
     let group = two_hosts(&mut net);
     net.crash(1);
@@ -295,7 +295,7 @@ fn restarted_after_going_over(by_user: bool, posts: usize, kept: bool) -> Result
 }
 
 #[test]
-fn law_group_the_host_that_a_member_went_over_to_is_asked_after_a_restart_too() {
+fn law_group_failover_survives_a_restart() {
     for by_user in [false, true] {
         for posts in [0, 5] {
             println!("by its user: {by_user}, {posts} posts");
@@ -309,7 +309,7 @@ fn law_group_the_host_that_a_member_went_over_to_is_asked_after_a_restart_too() 
 
 /// The failover timeout is configurable.
 #[test]
-fn group_a_host_may_be_gone_for_as_long_as_the_members_user_says() {
+fn group_failover_delay_is_configurable() {
     for (given_ms, gone_ms) in [
         (5_000, 5_000),
         (300_000, 300_000),
@@ -336,7 +336,7 @@ fn group_a_host_may_be_gone_for_as_long_as_the_members_user_says() {
 /// A post that the previous host had numbered counts as posted. The member keeps it even if the
 /// next host refuses it.
 #[test]
-fn group_what_a_host_had_numbered_stays_here_though_the_next_one_refuses_it() {
+fn group_keeps_numbered_posts_after_failover() {
     let mut net = Net::linked(4, 9);
     let group = two_hosts(&mut net);
     net.unlink(0, 1);
@@ -366,7 +366,7 @@ fn group_what_a_host_had_numbered_stays_here_though_the_next_one_refuses_it() {
 /// Posts that were held back by gaps in the lost host's numbering become readable after failover,
 /// and followers are notified.
 #[test]
-fn group_who_follows_is_told_that_nothing_is_held_back_by_the_numbers_of_a_host_that_is_gone() {
+fn group_followers_are_not_blocked_by_a_lost_host() {
     let mut net = Net::linked(3, 17);
     let group = two_hosts(&mut net);
     net.unlink(1, 2);
@@ -426,7 +426,7 @@ fn rows_read_for_posts(mutant: Option<Mutant>) -> (u64, u64) {
 }
 
 #[test]
-fn law_group_a_post_that_waits_costs_no_more_however_many_wait_before_it() {
+fn law_group_pending_posts_have_constant_cost() {
     let (first, more) = rows_read_for_posts(None);
     assert!(more <= first && more <= 2 * 200, "{first}, {more}");
     let (first, more) = rows_read_for_posts(Some(Mutant::CountTheStored));

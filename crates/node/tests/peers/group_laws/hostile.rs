@@ -81,7 +81,7 @@ fn law_group_a_stranger_costs_a_look_up_and_one_short_answer() {
 
 /// A member repeatedly requests everything, reads nothing, and sends an invalid RECON message.
 #[test]
-fn law_group_a_member_that_asks_for_everything_again_is_answered_once_it_took_what_it_asked_for() {
+fn law_group_repeated_full_syncs_get_backpressure() {
     let mut net = Net::linked(2, 3);
     let group = net.team();
     let bodies: Vec<_> = (0..900).map(|it| format!("{it:0>500}")).collect();
@@ -120,7 +120,7 @@ fn law_group_a_member_that_asks_for_everything_again_is_answered_once_it_took_wh
 /// A host advertises posts that it never sends, repeats itself, or stays silent. Each
 /// reconciliation fails with a reason, and the backoff grows.
 #[test]
-fn law_group_a_host_that_lies_is_asked_less_and_less() {
+fn law_group_backs_off_from_a_lying_host() {
     for lie in 0..3 {
         let mut net = Net::linked(2, lie);
         let group = net.team();
@@ -183,7 +183,7 @@ fn law_group_a_host_that_lies_is_asked_less_and_less() {
 
 /// A forged roster, an outdated one, and one for a group that the node has not joined.
 #[test]
-fn law_group_rosters_come_from_the_owner_alone_and_never_go_back() {
+fn law_group_rosters_are_owner_signed_and_monotonic() {
     let mut net = Net::linked(4, 37);
     let group = net.team();
     net.run_for(EVERY_MS);
@@ -370,7 +370,7 @@ fn numbered_by_a_liar(seq: u64, mutant: Option<Mutant>) -> Result<(), String> {
 }
 
 #[test]
-fn law_group_a_host_that_numbers_as_nobody_does_takes_nothing_from_a_member() {
+fn law_group_bad_numbering_costs_a_member_nothing() {
     for seq in [1, NUMBER_MAX + 1, u64::MAX - 1] {
         numbered_by_a_liar(seq, None).unwrap();
     }
@@ -380,7 +380,7 @@ fn law_group_a_host_that_numbers_as_nobody_does_takes_nothing_from_a_member() {
 
 /// A host keeps sending new answers that make no progress. Each reconciliation fails at its limit.
 #[test]
-fn group_a_host_that_never_ends_is_asked_less_and_less() {
+fn group_backs_off_from_an_endless_host() {
     let mut net = Net::linked(2, 23);
     let group = net.team();
     net.post(0, group, &["x"; 40]);
@@ -425,7 +425,7 @@ fn group_a_host_that_never_ends_is_asked_less_and_less() {
 
 /// A host announces new posts in the middle of every reconciliation.
 #[test]
-fn group_news_without_end_have_a_member_reconcile_no_oftener_than_that_costs() {
+fn group_endless_news_is_rate_limited() {
     let mut net = Net::linked(2, 25);
     let group = net.team();
     net.post(0, group, &["x"; 40]);

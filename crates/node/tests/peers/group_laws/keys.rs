@@ -113,7 +113,7 @@ fn away_over_rotations(rotations: usize, by_host: bool, given: bool) -> Result<(
 }
 
 #[test]
-fn law_group_a_member_away_over_changes_of_the_key_reads_what_was_posted_while_it_was_in() {
+fn law_group_offline_member_reads_across_key_changes() {
     for rotations in [2, 7] {
         for by_host in [false, true] {
             println!("{rotations} rotations, by the other host: {by_host}");
@@ -128,7 +128,7 @@ fn law_group_a_member_away_over_changes_of_the_key_reads_what_was_posted_while_i
 /// A later joiner gets no earlier roster, backs off its requests, and reads past the posts that it
 /// cannot decrypt.
 #[test]
-fn law_group_who_came_later_is_given_no_key_of_before() {
+fn law_group_newcomer_gets_no_earlier_key() {
     let mut net = Net::linked(4, 43);
     let group = net.create(0, &[]);
     let ticket = net.invite(0, group, 1);
@@ -159,7 +159,7 @@ fn law_group_who_came_later_is_given_no_key_of_before() {
 /// A host that later becomes a member follows the posts from then on. Earlier sealed posts do not
 /// block it.
 #[test]
-fn law_group_a_host_that_is_a_member_later_follows_what_is_posted_since() {
+fn law_group_host_turned_member_reads_later_posts() {
     let mut net = Net::linked(3, 59);
     let group = two_hosts(&mut net);
     net.post(0, group, &["before"]);
@@ -177,7 +177,7 @@ fn law_group_a_host_that_is_a_member_later_follows_what_is_posted_since() {
 
 /// A past roster yields no key if it is unsolicited, for another epoch, or not signed by the owner.
 #[test]
-fn law_group_rosters_of_epochs_that_are_over_count_only_where_they_were_asked_for() {
+fn law_group_past_rosters_count_only_if_requested() {
     let mut net = Net::linked(3, 47);
     let group = net.team();
     net.run_for(EVERY_MS);
@@ -275,7 +275,7 @@ fn started_alone(kept: bool) -> Result<(), String> {
 }
 
 #[test]
-fn law_group_keys_are_kept_sealed_and_a_start_reads_them_and_no_post() {
+fn law_group_keys_are_sealed_and_loaded_without_posts() {
     started_alone(true).unwrap();
     let broken = started_alone(false).unwrap_err();
     assert!(broken.contains("cannot read"), "{broken}");
@@ -285,7 +285,7 @@ fn law_group_keys_are_kept_sealed_and_a_start_reads_them_and_no_post() {
 /// posts by members that did not yet know of the removal. It can read a later epoch only if a
 /// member leaks that key.
 #[test]
-fn law_group_who_was_removed_reads_the_epochs_it_had_keys_of_and_no_other() {
+fn law_group_removed_member_reads_only_its_epochs() {
     let mut net = Net::linked(3, 71);
     let group = net.team();
     net.post(0, group, &["before"]);
@@ -387,7 +387,7 @@ fn in_again_after_a_break(given: bool) -> Result<(), String> {
 }
 
 #[test]
-fn law_group_who_was_out_for_a_while_has_the_keys_it_had_and_those_since_it_is_in_again() {
+fn law_group_readmitted_member_lacks_keys_of_its_absence() {
     in_again_after_a_break(true).unwrap();
     let broken = in_again_after_a_break(false).unwrap_err();
     assert!(broken.contains("[1, 5]"), "{broken}");

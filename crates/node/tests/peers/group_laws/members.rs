@@ -60,7 +60,7 @@ fn served_after_removal(mutant: Option<Mutant>) -> u64 {
 }
 
 #[test]
-fn law_group_a_member_removed_in_the_middle_of_a_sync_is_given_nothing_more() {
+fn law_group_removal_stops_a_running_sync() {
     assert_eq!(served_after_removal(None), 0);
     assert!(
         served_after_removal(Some(Mutant::ServeTheRemoved)) > 0,
@@ -70,7 +70,7 @@ fn law_group_a_member_removed_in_the_middle_of_a_sync_is_given_nothing_more() {
 
 /// A removed member cannot read posts from after its removal, but can still read earlier ones.
 #[test]
-fn law_group_gone_is_gone_and_what_was_read_can_still_be_read() {
+fn law_group_removal_is_final_and_keeps_old_posts() {
     let mut net = Net::linked(3, 9);
     let group = net.team();
     net.post(0, group, &["before"]);
@@ -127,7 +127,7 @@ fn law_group_gone_is_gone_and_what_was_read_can_still_be_read() {
 }
 
 #[test]
-fn group_left_is_left_and_its_log_is_deleted() {
+fn group_leave_deletes_the_log() {
     let mut net = Net::linked(3, 17);
     let group = net.team();
     let bodies = vec!["x"; 700];
@@ -164,7 +164,7 @@ fn group_left_is_left_and_its_log_is_deleted() {
 }
 
 #[test]
-fn group_left_while_its_owner_is_away_is_told_until_the_owner_answers() {
+fn group_leave_is_retried_until_the_owner_answers() {
     let mut net = Net::linked(3, 18);
     let group = net.team();
     net.post(0, group, &["x"]);
@@ -188,7 +188,7 @@ fn group_left_while_its_owner_is_away_is_told_until_the_owner_answers() {
 }
 
 #[test]
-fn group_left_is_told_for_no_longer_than_a_roster_lives_and_to_no_more_than_a_bound() {
+fn group_leave_notices_expire_and_are_bounded() {
     let mut net = Net::linked(2, 19);
     let mut groups = Vec::new();
     for _ in 0..=LEAVING_MAX {
@@ -219,7 +219,7 @@ fn group_left_is_told_for_no_longer_than_a_roster_lives_and_to_no_more_than_a_bo
 
 /// The owner renews a roster before it expires. An expired roster authorises nobody.
 #[test]
-fn group_a_roster_is_renewed_by_its_owner_and_serves_nobody_after_its_end() {
+fn group_rosters_are_renewed_and_expire() {
     let mut net = Net::linked(3, 31);
     let group = net.create(0, &[1]);
     let ticket = net.invite(0, group, 1);
@@ -264,7 +264,7 @@ fn of_four(net: &mut Net) -> GroupId {
 /// so the owner signs it again once its clock is correct. Its posts from that period then arrive at
 /// once.
 #[test]
-fn group_what_an_owner_does_while_its_clock_is_ahead_is_in_force_once_it_is_right() {
+fn group_changes_under_a_fast_clock_survive_correction() {
     const AHEAD_MS: i64 = 3_600_000;
     let mut net = Net::linked(4, 37);
     let group = of_four(&mut net);
@@ -296,7 +296,7 @@ fn group_what_an_owner_does_while_its_clock_is_ahead_is_in_force_once_it_is_righ
 /// An owner restored to a future-dated roster first fetches newer rosters from its hosts, and only
 /// then signs again. Members removed in the meantime stay out.
 #[test]
-fn group_an_owner_put_back_to_a_roster_dated_ahead_hears_its_hosts_before_it_signs() {
+fn group_restored_owner_consults_hosts_before_signing() {
     let mut net = Net::linked(4, 41);
     let group = of_four(&mut net);
     net.nodes[0].groups.ahead_ms = 3_600_000;
@@ -317,7 +317,7 @@ fn group_an_owner_put_back_to_a_roster_dated_ahead_hears_its_hosts_before_it_sig
 /// An owner restored from a backup learns the lost changes from its hosts. Members removed since
 /// then stay out, and members added since then are not dropped.
 #[test]
-fn law_group_an_owner_that_was_put_back_takes_nobody_in_again() {
+fn law_group_restored_owner_readmits_nobody() {
     let mut net = Net::linked(5, 31);
     let group = net.create(0, &[1]);
     let tickets: Vec<_> = [1, 2].map(|it| net.invite(0, group, it)).into();

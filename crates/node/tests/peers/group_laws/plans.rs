@@ -60,7 +60,7 @@ fn planned(held: usize, new: usize, waiting: usize, mutant: Option<Mutant>) -> R
 }
 
 #[test]
-fn law_group_a_plan_is_what_the_sync_then_moves_and_it_moves_no_post() {
+fn law_group_plan_predicts_the_sync_and_moves_nothing() {
     for (held, new, waiting) in [
         (0, 0, 0),
         (0, 300, 0),
@@ -77,7 +77,7 @@ fn law_group_a_plan_is_what_the_sync_then_moves_and_it_moves_no_post() {
 /// Plans with a host that has its own numbering. A plan neither changes the member's host nor
 /// starts a sync.
 #[test]
-fn group_a_plan_with_another_host_says_what_going_over_would_move() {
+fn group_plan_predicts_a_host_switch() {
     let mut net = Net::linked(4, 59);
     let group = two_hosts(&mut net);
     let both = |net: &mut Net, number: usize| {
@@ -125,7 +125,7 @@ fn group_a_plan_with_another_host_says_what_going_over_would_move() {
 
 /// A plan does not move the next scheduled reconciliation.
 #[test]
-fn group_no_sync_comes_of_a_plan() {
+fn group_plan_starts_no_sync() {
     let mut net = Net::linked(2, 61);
     let group = net.team();
     net.run_for(3 * EVERY_MS);

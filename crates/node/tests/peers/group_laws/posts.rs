@@ -51,7 +51,7 @@ fn law_group_everybody_reads_every_post_once_in_the_hosts_order() {
 }
 
 #[test]
-fn law_group_what_is_posted_arrives_once_whatever_the_way_loses() {
+fn law_group_posts_arrive_once_despite_loss() {
     for seed in 0..6 {
         println!("seed {seed}");
         let mut net = Net::linked(3, seed);
@@ -72,7 +72,7 @@ fn law_group_what_is_posted_arrives_once_whatever_the_way_loses() {
 }
 
 #[test]
-fn group_two_hosts_that_were_apart_come_to_hold_the_same() {
+fn group_partitioned_hosts_converge() {
     for seed in 0..4 {
         println!("seed {seed}");
         let mut net = Net::linked(4, seed);
@@ -133,7 +133,7 @@ fn group_two_hosts_that_were_apart_come_to_hold_the_same() {
 }
 
 #[test]
-fn group_a_member_away_for_thousands_of_posts_comes_back_and_knows_the_cost_before() {
+fn group_offline_member_gets_a_plan_and_catches_up() {
     let mut net = Net::linked(3, 11);
     let group = net.team();
     net.unlink(0, 2);
@@ -174,7 +174,7 @@ fn group_a_member_away_for_thousands_of_posts_comes_back_and_knows_the_cost_befo
 
 /// While posts arrive out of order, a following reader sees none before its predecessors.
 #[test]
-fn law_group_who_follows_reads_without_a_gap_while_posts_come_in() {
+fn law_group_followers_read_without_gaps() {
     let mut net = Net::linked(2, 13);
     let group = net.team();
     net.unlink(0, 1);

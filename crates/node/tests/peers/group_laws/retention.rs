@@ -126,12 +126,12 @@ fn evicted_posts_stay_evicted(hosts: bool, other: Retention) {
 }
 
 #[test]
-fn law_group_a_host_that_keeps_more_does_not_bring_evicted_posts_back() {
+fn law_group_larger_host_restores_no_evicted_post() {
     evicted_posts_stay_evicted(true, Retention::GROUP);
 }
 
 #[test]
-fn law_group_a_host_that_keeps_as_much_does_not_bring_evicted_posts_back() {
+fn law_group_equal_host_restores_no_evicted_post() {
     evicted_posts_stay_evicted(true, KEPT);
 }
 
@@ -141,7 +141,7 @@ fn law_group_an_author_does_not_bring_evicted_posts_back() {
 }
 
 #[test]
-fn law_group_a_node_that_keeps_less_catches_up_with_the_newest_posts() {
+fn law_group_smaller_node_gets_the_newest_posts() {
     for hosts in [false, true] {
         let small = Retention {
             entries: 20,
@@ -191,7 +191,7 @@ fn law_group_posts_evicted_by_bytes_or_age_stay_evicted() {
 }
 
 #[test]
-fn law_group_a_post_written_offline_is_accepted_although_newer_posts_were_evicted() {
+fn law_group_offline_post_is_accepted_despite_evictions() {
     for hosts in [false, true] {
         let small = Retention { entries: 8, ..KEPT };
         let (mut net, group) = pair(hosts, [small; 2]);
@@ -214,7 +214,7 @@ fn gone_over(retention: Retention) -> (Net, GroupId) {
 }
 
 #[test]
-fn law_group_a_post_that_never_reached_a_host_stays_on_record_by_name() {
+fn law_group_unsent_post_stays_on_record() {
     let (waiting, evicted) = (
         pair(false, [KEPT; 2]),
         gone_over(Retention { entries: 1, ..KEPT }),
@@ -248,7 +248,7 @@ fn law_group_a_post_that_never_reached_a_host_stays_on_record_by_name() {
 
 /// A host without tombstones refuses an old post that it once held as `log/too_old`.
 #[test]
-fn law_group_a_post_that_arrived_is_not_reported_as_refused_later() {
+fn law_group_accepted_post_is_never_reported_refused() {
     let (mut net, group) = gone_over(Retention::GROUP);
     net.groups(0).logs().rules().forget_evictions();
     post(&mut net, 1, group, 0..3);
@@ -267,7 +267,7 @@ fn law_group_a_post_that_arrived_is_not_reported_as_refused_later() {
 
 /// The host loses its newest posts and gives their numbers to others, below everything that the member still holds.
 #[test]
-fn law_group_a_member_that_skips_old_numbers_notices_a_restored_host() {
+fn law_group_skipping_member_notices_a_restored_host() {
     let small = Retention { entries: 5, ..KEPT };
     let (mut net, group) = pair(false, [Retention::GROUP, small]);
     post(&mut net, 0, group, 0..3);

@@ -23,7 +23,7 @@ fn pair(seed: u64) -> Mesh {
 }
 
 #[test]
-fn law_mail_of_one_that_is_alone_is_held_here_and_comes_once() {
+fn law_mail_of_a_lone_node_is_held_locally() {
     it_is_held_here_and_comes_once();
     let said = caught(
         Broken::MailToldBeforeDurable,
@@ -67,7 +67,7 @@ fn it_is_held_here_and_comes_once() {
 
 /// The sender lost all its neighbours at once, so it cannot reach any node that it knew.
 #[test]
-fn mail_of_one_that_lost_a_whole_ring_is_held_here_and_handed_over_when_it_is_back() {
+fn mail_held_in_isolation_is_handed_off_later() {
     let mut mesh = Mesh::new(5, 7);
     mesh.with_mail(INBOX_MAILS);
     for index in 1..5 {
@@ -102,7 +102,7 @@ fn mail_of_one_that_lost_a_whole_ring_is_held_here_and_handed_over_when_it_is_ba
 }
 
 #[test]
-fn mail_that_cannot_be_held_is_refused_by_one_that_is_alone_before_it_is_signed() {
+fn mail_that_cannot_be_held_is_refused_before_signing() {
     let mut mesh = pair(1);
     mesh.run_for(2 * MINUTE_MS);
     let to = mesh.nodes[1].did;

@@ -49,7 +49,7 @@ fn rest(mesh: &mut Mesh, nodes: &[usize], ms: u64) {
 }
 
 #[test]
-fn mail_that_nobody_took_in_its_time_is_told_to_have_expired_also_to_a_sender_that_was_away() {
+fn mail_expiry_reaches_an_offline_sender() {
     let mut mesh = ring_of(6, 1, INBOX_MAILS);
     let (away, from, holders) = cast(&mesh);
     let others = behind(&mesh, away);
@@ -125,7 +125,7 @@ fn mail_has_expired_though_one_that_held_it_never_comes_back() {
 }
 
 #[test]
-fn mail_that_made_room_for_mail_of_others_is_told_to_have_been_evicted() {
+fn mail_eviction_is_reported() {
     const MAILS: u64 = 4;
     let mut mesh = ring_of(6, 1, MAILS);
     let (away, from, holders) = cast(&mesh);
@@ -177,7 +177,7 @@ fn mail_that_made_room_for_mail_of_others_is_told_to_have_been_evicted() {
 
 /// All original holders have handed the mail off, so the sender knows none of the current ones.
 #[test]
-fn mail_that_was_handed_on_by_all_has_its_end_told_by_those_it_was_handed_to() {
+fn mail_outcome_comes_from_the_new_replicas() {
     let mut mesh = ring_of(7, 4, INBOX_MAILS);
     let away = 1;
     let others = behind(&mesh, away);
@@ -211,7 +211,7 @@ fn mail_that_was_handed_on_by_all_has_its_end_told_by_those_it_was_handed_to() {
 
 /// The new holders reported the outcome while the sender was offline, and the sender has no link to
 /// any of them.
-fn a_sender_that_was_away_hears_of_the_end_from_those_it_is_not_linked_to() {
+fn an_offline_sender_learns_outcomes_via_the_ring() {
     let mut mesh = ring_of(11, 4, INBOX_MAILS);
     let away = 1;
     let others = behind(&mesh, away);
@@ -254,11 +254,11 @@ fn a_sender_that_was_away_hears_of_the_end_from_those_it_is_not_linked_to() {
 }
 
 #[test]
-fn law_mail_has_its_end_told_also_by_those_its_sender_is_not_linked_to() {
-    a_sender_that_was_away_hears_of_the_end_from_those_it_is_not_linked_to();
+fn law_mail_outcomes_come_from_unlinked_holders() {
+    an_offline_sender_learns_outcomes_via_the_ring();
     let said = caught(
         Broken::HeirsNotSought,
-        a_sender_that_was_away_hears_of_the_end_from_those_it_is_not_linked_to,
+        an_offline_sender_learns_outcomes_via_the_ring,
     );
     assert!(said.contains("its end is told"), "{said}");
 }

@@ -35,7 +35,7 @@ fn held_by(mesh: &mut Mesh, from: usize) -> BTreeSet<Did> {
 }
 
 #[test]
-fn mail_counts_as_held_by_those_that_were_asked_and_by_nobody_else_that_says_so() {
+fn mail_counts_only_requested_holders() {
     let mut mesh = ring_of(6, 3, INBOX_MAILS);
     let (away, from, holders) = cast(&mesh);
     let stranger = behind(&mesh, away)[3];
@@ -136,7 +136,7 @@ fn mail_comes_from_the_others_while_one_holder_never_ends() {
 }
 
 #[test]
-fn law_mail_places_are_free_where_the_keeper_broke_off() {
+fn law_mail_slots_are_freed_when_the_worker_fails() {
     its_places_are_free();
     let said = caught(Broken::KeeperBreaksUntold, its_places_are_free);
     assert!(said.contains("its places are held for ever"), "{said}");
@@ -179,7 +179,7 @@ fn its_places_are_free() {
 
 /// If the sender would be the only holder and its mail worker has failed, the send fails at once.
 #[test]
-fn mail_that_nobody_but_its_sender_would_hold_is_refused_at_once_where_its_keeper_broke_off() {
+fn mail_is_refused_if_its_only_holder_failed() {
     let mut mesh = Mesh::new(2, 5);
     mesh.with_mail(INBOX_MAILS);
     mesh.link(0, 1);
@@ -242,7 +242,7 @@ fn who_was_never_met_has_its_key_told() {
 }
 
 #[test]
-fn law_mail_to_one_never_met_is_sealed_to_the_key_that_those_behind_its_place_tell() {
+fn law_mail_to_a_stranger_uses_the_key_from_its_successors() {
     who_was_never_met_has_its_key_told();
     let broken = Broken::KeysForgottenBehind;
     let said = caught(broken, who_was_never_met_has_its_key_told);

@@ -35,7 +35,7 @@ fn bodies(mesh: &Mesh) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn law_a_message_in_chunks_keeps_its_place_among_others_and_is_admitted_once() {
+fn law_a_chunked_message_is_ordered_and_admitted_once() {
     for seed in 0..12 {
         let mut mesh = Mesh::new(2, seed);
         mesh.link(0, 1);
@@ -195,7 +195,7 @@ fn law_a_message_in_chunks_that_a_bound_refused_may_come_again() {
 }
 
 #[test]
-fn law_a_peer_that_never_ends_its_messages_holds_no_more_than_its_share() {
+fn law_unfinished_messages_stay_within_their_share() {
     let mut mesh = Mesh::new(2, 3);
     mesh.link(0, 1);
     let to = mesh.nodes[1].did;
@@ -232,7 +232,7 @@ fn law_a_peer_that_never_ends_its_messages_holds_no_more_than_its_share() {
 }
 
 #[test]
-fn what_chunks_give_is_checked_as_a_whole() {
+fn reassembled_messages_are_verified() {
     let mut mesh = Mesh::new(2, 3);
     mesh.link(0, 1);
     let to = mesh.nodes[1].did;

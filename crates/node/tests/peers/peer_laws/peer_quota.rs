@@ -95,7 +95,7 @@ fn older_receivers_and_the_control_class_keep_the_default_pace() {
 }
 
 #[test]
-fn a_direct_quota_slows_a_sender_that_ignores_it_and_loses_nothing() {
+fn a_direct_quota_slows_a_sender_without_loss() {
     let quotas = quotas(|it| it.direct = Quota::per_second(10, 0));
     let mut mesh = linked(Some(quotas), QuotaHint::default());
     assert_eq!(lossless(&mut mesh, Class::Application, 0..100), 9_000);
@@ -126,7 +126,7 @@ fn a_lower_relayed_quota_is_announced_before_anything_is_lost() {
 }
 
 #[test]
-fn a_relayed_flood_is_refused_unless_its_origin_has_a_higher_quota() {
+fn a_relayed_flood_needs_a_higher_quota() {
     let mut mesh = relayed(for_sender(Quota::UNLIMITED));
     let sent = BURST + 100;
     assert!(lossless(&mut mesh, Class::Application, 0..sent) <= 1);
@@ -144,7 +144,7 @@ fn a_relayed_flood_is_refused_unless_its_origin_has_a_higher_quota() {
 }
 
 #[test]
-fn malformed_quota_notices_are_dropped_and_zero_rates_stall_nothing() {
+fn bad_quota_notices_stall_nothing() {
     let mut mesh = linked(None, QuotaHint::default());
     let zero = QuotaHint {
         messages_per_s: 0,

@@ -15,7 +15,7 @@ fn of(sent: &Receipt) -> Admission {
 }
 
 #[test]
-pub(super) fn law_a_receipt_is_signed_of_what_no_crash_takes_back() {
+pub(super) fn law_a_receipt_covers_only_durable_admissions() {
     let mut restored = 0;
     for seed in 0..60 {
         let mut mesh = Mesh::new(2, seed);
@@ -64,7 +64,7 @@ pub(super) fn law_a_receipt_is_signed_of_what_no_crash_takes_back() {
 }
 
 #[test]
-fn receipts_are_given_to_the_origin_alone_and_what_waits_is_bounded() {
+fn receipts_go_only_to_the_origin_and_are_bounded() {
     let mut mesh = Mesh::new(3, 7);
     mesh.link(0, 1);
     mesh.link(2, 1);

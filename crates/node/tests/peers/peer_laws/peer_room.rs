@@ -14,7 +14,7 @@ use crate::peer_laws::{frame, numbers};
 const SHARE: usize = DISPATCH_QUEUE_MAX / 2;
 
 #[test]
-pub(crate) fn law_room_a_slow_application_holds_its_class_and_loses_nothing_s16() {
+pub(crate) fn law_room_a_slow_application_blocks_only_its_class() {
     let mut mesh = Mesh::new(2, 9);
     mesh.link(0, 1);
     let receiver = mesh.nodes[1].did;
@@ -44,11 +44,11 @@ pub(crate) fn law_room_a_slow_application_holds_its_class_and_loses_nothing_s16(
 
 #[test]
 fn without_queues_the_application_holds_the_slots() {
-    without_queues(law_room_a_slow_application_holds_its_class_and_loses_nothing_s16);
+    without_queues(law_room_a_slow_application_blocks_only_its_class);
 }
 
 #[test]
-fn frames_of_lost_links_are_bounded_and_what_is_dropped_is_counted() {
+fn frames_of_lost_links_are_bounded_and_counted() {
     let mut mesh = Mesh::new(2, 21);
     mesh.nodes[1].takes = false;
     let (sender, to) = (mesh.nodes[0].signer.clone(), mesh.nodes[1].did);
@@ -84,7 +84,7 @@ fn frames_of_lost_links_are_bounded_and_what_is_dropped_is_counted() {
 }
 
 #[test]
-fn sends_are_paced_before_they_are_signed_and_bounded_before_that() {
+fn sends_are_bounded_and_paced_before_signing() {
     let mut mesh = Mesh::new(2, 17);
     mesh.link(0, 1);
     let receiver = mesh.nodes[1].did;
@@ -126,7 +126,7 @@ fn sends_are_paced_before_they_are_signed_and_bounded_before_that() {
 }
 
 #[test]
-fn law_share_a_lane_that_is_not_taken_leaves_places_to_other_peers() {
+fn law_share_a_stalled_lane_leaves_slots_free() {
     let mut mesh = Mesh::new(3, 23);
     mesh.link(0, 1);
     mesh.link(0, 2);

@@ -120,7 +120,7 @@ pub(crate) fn law_cancellation_is_never_lost_where_nothing_moves() {
 }
 
 #[test]
-fn what_is_with_the_driver_when_its_link_goes_is_taken_back() {
+fn frames_in_the_driver_are_reclaimed_on_link_loss() {
     let mut mesh = Mesh::new(2, 5);
     mesh.slow_lanes = true;
     let link = mesh.link(0, 1);

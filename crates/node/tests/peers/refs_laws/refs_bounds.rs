@@ -17,7 +17,7 @@ use crate::refs_laws::SECRET;
 use crate::refs_laws::fixture::{Net, broken, did, handle, send};
 
 #[test]
-fn law_calls_of_one_sender_are_bounded_and_those_over_it_are_told() {
+fn law_calls_are_bounded_per_sender() {
     let mut net = Net::new(2, 0);
     net.share(0, SECRET);
     let target = net.give(0, 1, SECRET);
@@ -44,7 +44,7 @@ fn law_calls_of_one_sender_are_bounded_and_those_over_it_are_told() {
 }
 
 #[test]
-fn law_a_node_that_is_away_holds_no_more_than_a_window_of_calls() {
+fn law_an_offline_node_holds_at_most_a_window_of_calls() {
     let limits = Limits {
         unacked_frames: 8,
         ..Limits::default()
@@ -66,7 +66,7 @@ fn law_a_node_that_is_away_holds_no_more_than_a_window_of_calls() {
 }
 
 #[test]
-fn law_what_a_node_offers_and_keeps_is_bounded() {
+fn law_offered_and_kept_references_are_bounded() {
     let mut net = Net::new(1, 0);
     let one = net.export(0);
     for _ in 1..EXPORTS_MAX {
@@ -117,7 +117,7 @@ fn law_the_largest_body_fits_and_one_over_a_frame_is_refused() {
 }
 
 #[test]
-fn law_strangers_are_bounded_idle_ones_give_way_and_what_is_over_is_answered() {
+fn law_strangers_are_bounded_and_idle_ones_evicted() {
     let (refs, now) = (&mut alone(0), NOW);
     for number in 0..FARS_MAX {
         refs.handle_linked(stranger(number), now);
@@ -213,7 +213,7 @@ fn stranger(number: usize) -> Did {
 }
 
 #[test]
-fn law_who_knocked_in_vain_and_went_away_gives_way_and_who_was_let_in_does_not() {
+fn law_refused_peers_are_evicted_before_accepted_ones() {
     for (secret, stays) in [(SECRET, true), ([0; 32], false)] {
         let (refs, guest, now) = (&mut alone(0), &mut alone(1), NOW);
         let (local, note) = (handle(asked(refs, Ask::Export)), Vec::new());

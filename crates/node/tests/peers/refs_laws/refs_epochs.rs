@@ -8,7 +8,7 @@ use crate::refs_laws::fixture::{Net, broken, did, promise, said};
 use crate::refs_laws::refs_bounds::begin;
 
 #[test]
-fn law_a_node_that_lost_its_store_begins_a_later_epoch_and_the_other_is_told() {
+fn law_a_lost_store_starts_a_new_epoch() {
     let mut net = Net::new(2, 0);
     net.share(0, SECRET);
     let before = net.give(0, 1, SECRET);
@@ -43,7 +43,7 @@ fn law_a_node_that_lost_its_store_begins_a_later_epoch_and_the_other_is_told() {
 }
 
 #[test]
-fn law_a_store_put_back_to_an_earlier_state_is_noticed_and_named() {
+fn law_a_restored_reference_store_is_detected() {
     let mut net = Net::new(2, 0);
     net.share(0, SECRET);
     let target = net.give(0, 1, SECRET);
@@ -73,7 +73,7 @@ fn law_a_store_put_back_to_an_earlier_state_is_noticed_and_named() {
 }
 
 #[test]
-fn law_two_that_ask_at_once_begin_one_epoch() {
+fn law_crossed_requests_start_one_epoch() {
     for seed in 0..16 {
         let mut net = Net::new(2, seed);
         net.share(0, SECRET);
@@ -103,7 +103,7 @@ fn law_two_that_ask_at_once_begin_one_epoch() {
 }
 
 #[test]
-fn law_epoch_pause_a_node_that_begins_again_and_again_makes_no_more_work() {
+fn law_epoch_pause_limits_repeated_restarts() {
     let mut net = Net::new(2, 0);
     for epoch in 1..=50 {
         net.inject(1, 0, &begin(epoch));

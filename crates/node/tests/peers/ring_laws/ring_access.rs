@@ -149,7 +149,7 @@ fn limited_ring(relaying: Relaying) -> (Mesh, usize, usize, Did) {
 }
 
 #[test]
-fn a_sender_is_told_that_a_relay_is_off_and_links_directly() {
+fn a_sender_links_directly_when_a_relay_is_off() {
     let mut off = Relaying::default();
     off.enabled = false;
     let (mut mesh, from, to, did) = limited_ring(off);

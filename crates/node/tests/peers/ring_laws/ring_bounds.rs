@@ -32,7 +32,7 @@ fn told(mesh: &Mesh, index: usize, reason: WhyUnreachable) -> usize {
 }
 
 #[test]
-fn a_neighbour_that_reads_nothing_leaves_the_rings_other_messages_their_places() {
+fn a_stalled_neighbour_leaves_ring_slots_free() {
     let mut mesh = ring_of(3, 21);
     settled(&mut mesh, 5 * MINUTE_MS, "three");
     let (deaf, other) = (mesh.nodes[1].did, mesh.nodes[2].did);
@@ -74,7 +74,7 @@ fn a_neighbour_that_reads_nothing_leaves_the_rings_other_messages_their_places()
 }
 
 #[test]
-fn what_waits_for_a_next_hop_is_bounded_and_the_rest_is_told_and_no_other_lane_waits() {
+fn next_hop_queues_are_bounded_and_report_overflow() {
     let mut mesh = Mesh::new(4, 22);
     mesh.apart = (1..4).collect();
     for index in 1..4 {
@@ -166,7 +166,7 @@ fn reports_count_for_the_latest_transactions_alone() {
 }
 
 #[test]
-fn reports_are_paced_and_what_is_dropped_without_one_is_counted() {
+fn reports_are_paced_and_silent_drops_counted() {
     let mut mesh = Mesh::new(3, 24);
     mesh.apart = (1..3).collect();
     mesh.link(0, 1);
@@ -211,7 +211,7 @@ fn limits(links_max: usize) -> Limits {
 /// A node with few link slots keeps the links that the ring needs and those that its user pinned.
 /// It evicts the others, oldest first.
 #[test]
-fn law_links_give_way_to_others_and_never_one_that_the_ring_needs_s24() {
+fn law_eviction_spares_links_that_the_ring_needs() {
     const NODES: usize = 14;
     let places = RING_RESERVE + 3;
     for seed in 1..=2 {
@@ -280,7 +280,7 @@ fn law_links_give_way_to_others_and_never_one_that_the_ring_needs_s24() {
 }
 
 #[test]
-fn a_link_more_than_there_are_connection_slots_is_closed_and_counted() {
+fn a_link_beyond_the_connection_slots_is_closed() {
     let now = overlane_node::peer::Now {
         wall_ms: START_MS,
         steady_ms: 0,
@@ -320,7 +320,7 @@ fn a_link_more_than_there_are_connection_slots_is_closed_and_counted() {
 /// A message to itself would make no routing progress at any relay, and would cost the node its
 /// links.
 #[test]
-fn a_node_that_asks_itself_is_told_so_and_keeps_its_links() {
+fn a_query_to_self_fails_and_keeps_the_links() {
     let mut mesh = ring_of(3, 23);
     settled(&mut mesh, 5 * MINUTE_MS, "three");
     let own = mesh.nodes[0].did;

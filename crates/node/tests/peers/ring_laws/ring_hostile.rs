@@ -46,7 +46,7 @@ fn says(mesh: &mut Mesh, liar: usize, message: &RingMessage) {
 }
 
 #[test]
-fn law_what_a_successor_lies_about_its_neighbours_is_refused_and_changes_nothing() {
+fn law_false_neighbour_lists_change_nothing() {
     let mut mesh = ring_of(3, 31);
     settled(&mut mesh, 5 * MINUTE_MS, "three");
     let first = mesh.peer(0).ring().unwrap().members().first().unwrap();
@@ -99,7 +99,7 @@ fn law_what_a_successor_lies_about_its_neighbours_is_refused_and_changes_nothing
 }
 
 #[test]
-fn a_node_whose_clock_is_off_by_more_than_the_skew_is_refused_until_it_is_right() {
+fn a_skewed_node_is_refused_until_corrected() {
     for (ahead_ms, taken) in [(CLOCK_SKEW_MS, true), (CLOCK_SKEW_MS + 1, false)] {
         let mut mesh = Mesh::new(2, 32);
         mesh.link(0, 1);

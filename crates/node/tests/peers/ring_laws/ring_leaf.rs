@@ -87,7 +87,7 @@ fn assert_outside_the_ring(mesh: &mut Mesh, ring: &[usize], leaves: Range<usize>
 }
 
 #[test]
-fn law_every_node_reaches_a_leaf_that_links_only_to_the_node_it_dialled() {
+fn law_a_leaf_is_reached_via_its_gateway() {
     let mut mesh = overlay(12, 4, 1);
     let ring: Vec<usize> = (0..12).collect();
     for leaf in 12..16 {
@@ -191,7 +191,7 @@ fn a_leaf_follows_ring_churn_and_outlives_its_gateway() {
 }
 
 #[test]
-fn mail_waits_for_an_offline_leaf_at_ring_nodes_and_a_leaf_sends_mail() {
+fn mail_works_to_and_from_a_leaf() {
     let mut mesh = overlay(6, 2, 3);
     let (away, sender) = (6, 7);
     let order = after(&mesh, away, 0..6);
@@ -236,7 +236,7 @@ fn mail_waits_for_an_offline_leaf_at_ring_nodes_and_a_leaf_sends_mail() {
 }
 
 #[test]
-fn a_single_node_holds_mail_for_its_leaves_and_a_leaf_holds_none() {
+fn a_single_node_holds_mail_for_its_leaves() {
     let mut mesh = overlay(1, 2, 4);
     join(&mut mesh, 1, 0);
     let id = mesh.mail(1, 2, b"hello");
@@ -298,7 +298,7 @@ fn two_leaves_link_after_a_message_and_unlink_when_idle() {
 }
 
 #[test]
-fn law_leaves_are_limited_and_give_way_to_ring_links() {
+fn law_leaves_are_limited_and_evicted_for_ring_links() {
     let mut mesh = overlay(1, 13, 6);
     mesh.peer(0).set_limits(&Limits {
         links_max: 12,

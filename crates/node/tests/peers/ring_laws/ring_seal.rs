@@ -81,7 +81,7 @@ fn law_a_relay_sees_nothing_of_a_sealed_message() {
 }
 
 #[test]
-fn law_a_relay_that_hears_a_plain_message_is_noticed() {
+fn law_a_relay_that_sees_plaintext_is_detected() {
     let said = caught(
         Broken::SentPlain,
         law_a_relay_sees_nothing_of_a_sealed_message,
@@ -122,7 +122,7 @@ fn law_sealed_and_plain_messages_of_a_stream_stay_in_order() {
 }
 
 #[test]
-fn law_a_key_that_is_not_known_is_asked_for_and_nothing_leaves_without_it() {
+fn law_sealing_waits_for_the_key_lookup() {
     let mut mesh = through_a_middle(3);
     let to = mesh.nodes[2].did;
     assert!(mesh.peer(1).keys_known() >= 1);
@@ -151,7 +151,7 @@ fn law_a_key_that_is_not_known_is_asked_for_and_nothing_leaves_without_it() {
 }
 
 #[test]
-fn law_questions_for_keys_are_bounded() {
+fn law_key_lookups_are_bounded() {
     let mut mesh = two(1);
     for number in 0..=ASKED_KEYS_MAX {
         let mut nobody = [0x5a; 20];
@@ -170,7 +170,7 @@ fn law_questions_for_keys_are_bounded() {
 }
 
 #[test]
-fn law_a_message_that_does_not_open_is_consumed_and_holds_nothing() {
+fn law_an_undecryptable_message_blocks_nothing() {
     let mut mesh = two(2);
     let to = mesh.nodes[1].did;
     // Sealed to another's key.

@@ -65,7 +65,7 @@ fn law_session_bodies_come_once_in_order_and_a_relay_sees_none() {
 }
 
 #[test]
-fn law_a_session_that_a_restart_lost_is_followed_by_another() {
+fn law_a_session_lost_in_a_restart_is_replaced() {
     let mut mesh = Mesh::new(2, 9);
     mesh.link(0, 1);
     mesh.join_ring();
@@ -90,7 +90,7 @@ fn law_a_session_that_a_restart_lost_is_followed_by_another() {
 }
 
 #[test]
-fn law_what_waits_for_a_session_has_one_result_and_its_bound() {
+fn law_session_sends_are_bounded_and_resolve_once() {
     let mut mesh = through_a_middle(4);
     // It is there, and its node takes no part: nothing of it comes back.
     let nobody = Did([0x5a; 20]);

@@ -135,7 +135,7 @@ fn send_sealed(from: &mut Peer, to: Did, number: u8, now: Now) -> Vec<(Class, Ve
 }
 
 #[test]
-fn law_blocks_are_link_frames_only_for_a_peer_that_announced_them_and_sets_no_quota() {
+fn law_blocks_use_link_frames_only_where_negotiated() {
     let bytes: Vec<u8> = (0..=u8::MAX).cycle().take(60 * 1024).collect();
     for (announced, quota, link_frames) in [
         (true, Quota::UNLIMITED, 4),
@@ -156,7 +156,7 @@ fn law_blocks_are_link_frames_only_for_a_peer_that_announced_them_and_sets_no_qu
 }
 
 #[test]
-fn link_frames_wait_for_room_take_turns_with_transactions_and_end_with_their_link() {
+fn link_frames_share_their_link_fairly() {
     let (mut from, to) = pair(true, Quota::UNLIMITED);
     from.send_block(to.did(), block(&[0; 40_000]), NOW).unwrap();
     assert_eq!(drain(&mut from, LaneAnswer::Full, NOW).frames.len(), 1);
@@ -223,7 +223,7 @@ fn only_acknowledgements_of_the_delivery_frames_are_link_frames() {
 }
 
 #[test]
-fn law_acknowledgements_hold_a_share_of_the_slots_until_they_are_released() {
+fn law_acks_hold_their_slots_until_released() {
     let (from, mut to) = pair(true, Quota::UNLIMITED);
     let frame = LinkFrame::Ack(&Frame::Ack(ACK).encode()).to_frame();
     let frames = vec![(Class::Control, frame); DISPATCH_QUEUE_MAX];
@@ -242,7 +242,7 @@ fn law_acknowledgements_hold_a_share_of_the_slots_until_they_are_released() {
 }
 
 #[test]
-fn law_a_context_is_reused_only_where_announced_and_for_its_lifetime() {
+fn law_context_reuse_is_negotiated_and_expires() {
     let later = Now {
         steady_ms: CONTEXT_LIFE_MS,
         ..NOW

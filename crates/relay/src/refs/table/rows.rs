@@ -150,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn law_undoing_to_a_savepoint_leaves_what_was_there() {
+    fn law_a_savepoint_rollback_restores_the_rows() {
         let mut rows = Rows::default();
         rows.insert(1, "one");
         rows.commit();

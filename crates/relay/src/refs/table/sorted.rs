@@ -226,7 +226,7 @@ mod tests {
 
     /// Keys inserted in order are stored densely, which is the purpose of this map.
     #[test]
-    fn law_runs_that_came_in_order_are_full_and_thin_ones_become_one() {
+    fn law_ordered_runs_are_full_and_sparse_ones_merge() {
         let mut sorted = Sorted::default();
         for key in 0..64 * RUN_MAX {
             sorted.insert(key, ());

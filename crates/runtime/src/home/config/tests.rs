@@ -135,7 +135,7 @@ fn more_peers_than_a_node_keeps_are_a_mistake() {
 }
 
 #[test]
-fn libraries_tell_errors_only_unless_they_are_named() {
+fn libraries_log_only_errors_unless_named() {
     use tracing::Level;
     let tells = |text: &str, target: &str, level: Level| {
         let filter: LogFilter = text.parse().expect("a filter");
@@ -350,7 +350,7 @@ fn every_key_is_in_the_table_once_and_is_read_as_it_is_written() {
 }
 
 #[test]
-fn a_flag_goes_before_the_environment_before_the_file_before_the_profile() {
+fn precedence_is_flag_environment_file_profile() {
     let value = |settings: &Settings, name: &str| {
         let mut all = settings.all();
         let found = all.find(|setting| setting.name == name).expect(name);
@@ -385,7 +385,7 @@ fn a_flag_goes_before_the_environment_before_the_file_before_the_profile() {
 }
 
 #[test]
-fn what_the_environment_and_flags_say_wrongly_is_told_with_their_names() {
+fn bad_flags_and_variables_are_named() {
     let of =
         |name: &str, value: &str| Sources::of_environment([(name.to_owned(), value.to_owned())]);
     for (name, value, words) in [
@@ -425,7 +425,7 @@ fn what_the_environment_and_flags_say_wrongly_is_told_with_their_names() {
 }
 
 #[test]
-fn every_mistake_of_a_file_is_told_at_once_and_in_order() {
+fn all_file_errors_are_reported_in_order() {
     let file = "netwrk = 1\nlisten = 3\n[links]\nmax = 1000\n[limit]\n[[peers]]\n";
     let mistakes = settings(file, &Sources::default()).expect_err("wrong");
     let lines: Vec<_> = mistakes

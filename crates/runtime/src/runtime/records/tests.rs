@@ -397,7 +397,7 @@ fn explore_by(scheduler: impl Scheduler + 'static, does: Store, fault: Fault) {
 }
 
 #[test]
-fn law_release_holds_in_every_schedule_of_the_hand_off_s14() {
+fn law_release_holds_in_every_schedule_of_the_hand_off() {
     explore(Store::Works, Fault::Nothing);
 }
 

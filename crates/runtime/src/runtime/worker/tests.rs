@@ -65,7 +65,7 @@ fn is_flush_of(output: Option<Output>, count: usize) -> bool {
 }
 
 #[tokio::test]
-async fn queued_inputs_share_flushes_and_are_committed_before_close_returns() {
+async fn queued_inputs_share_flushes_and_commit_on_close() {
     let (workers, worker, mut outputs) = start(None).await;
     let (release, blocked) = mpsc::channel();
     assert!(worker.send(Box::new(move || blocked.recv().unwrap())));
@@ -81,7 +81,7 @@ async fn queued_inputs_share_flushes_and_are_committed_before_close_returns() {
 }
 
 #[tokio::test]
-async fn the_timer_runs_a_round_and_dropping_the_owner_stops_the_worker() {
+async fn the_worker_runs_on_its_timer_and_stops_on_drop() {
     let (workers, _worker, mut outputs) = start(Some(5)).await;
     assert!(is_flush_of(outputs.recv().await, 1));
     drop(workers);

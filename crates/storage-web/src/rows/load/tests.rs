@@ -83,7 +83,7 @@ fn rows_and_frames_together_are_the_records() {
 }
 
 #[test]
-fn law_isolation_a_frame_that_is_gone_refuses_the_records_it_changed_and_no_other() {
+fn law_isolation_a_lost_frame_fails_only_its_records() {
     for (number, bad, good) in [
         (5, [0, 2], vec![1]),
         (7, [0, 2], vec![1]),
@@ -109,7 +109,7 @@ fn law_isolation_a_frame_that_is_gone_refuses_the_records_it_changed_and_no_othe
 }
 
 #[test]
-fn law_isolation_a_frame_of_which_no_bit_is_left_is_told_from_its_neighbours() {
+fn law_isolation_a_wiped_frame_is_detected() {
     let mut rows = store();
     for row in &mut rows {
         if row.key == Key::Frame(7) {
@@ -125,7 +125,7 @@ fn law_isolation_a_frame_of_which_no_bit_is_left_is_told_from_its_neighbours() {
 }
 
 #[test]
-fn a_store_that_cannot_tell_whose_changes_are_lost_is_damaged_as_a_whole() {
+fn an_unattributable_loss_damages_the_whole_store() {
     let lost = |gone: &[Key]| {
         let rows = store().into_iter();
         let rows = rows.filter(|row| !gone.contains(&row.key)).collect();
@@ -148,7 +148,7 @@ fn a_store_that_cannot_tell_whose_changes_are_lost_is_damaged_as_a_whole() {
 }
 
 #[test]
-fn law_missing_a_row_that_the_directory_names_and_one_it_does_not_are_bad() {
+fn law_missing_and_unlisted_rows_are_bad() {
     let mut rows = directory(1, &[0, 1]);
     rows.extend([row(1, 0), row(3, 0)]);
     let loaded = loaded(rows);
@@ -177,7 +177,7 @@ fn law_own_key_a_record_in_anothers_row_is_foreign() {
 }
 
 #[test]
-fn what_is_not_ours_is_counted_and_left_alone() {
+fn foreign_rows_are_counted_and_kept() {
     let mut rows = store();
     rows.push(text("anything", vec![1]));
     rows.push(Row {

@@ -201,7 +201,7 @@ impl World for Skew {
 }
 
 #[test]
-fn law_skew_stored_records_retire_safely_between_any_honest_clocks() {
+fn law_skew_retirement_is_safe_between_honest_clocks() {
     let broken = [
         Mutant::RetiresAtTheRecordedInstant,
         Mutant::RipensAfterTwoSkews,

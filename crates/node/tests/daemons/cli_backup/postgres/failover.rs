@@ -10,7 +10,7 @@ fn count(place: &Place, counter: &str) -> Value {
 
 #[test]
 #[ignore = "needs PostgreSQL: run scripts/postgres test"]
-fn cli_a_standby_takes_over_from_a_paused_and_from_a_killed_node() {
+fn cli_a_standby_takes_over_after_a_pause_or_kill() {
     let database = TestDatabase::create();
     let (first, peer) = (home_on(&database.url()), Place::with_node());
     let second = standby_of(&first);
@@ -72,7 +72,7 @@ fn cli_a_standby_takes_over_from_a_paused_and_from_a_killed_node() {
 
 #[test]
 #[ignore = "needs PostgreSQL: run scripts/postgres test"]
-fn cli_a_daemon_waits_for_its_database_and_resumes_after_a_crash_of_it() {
+fn cli_a_daemon_survives_a_database_crash() {
     let server = TestServer::create();
     let database = server.database();
     let (place, peer) = (home_on(&database.url()), Place::with_node());
@@ -104,7 +104,7 @@ fn cli_a_daemon_waits_for_its_database_and_resumes_after_a_crash_of_it() {
 
 #[test]
 #[ignore = "needs PostgreSQL: run scripts/postgres test"]
-fn cli_a_full_database_fails_closed_and_recovers_without_a_restart() {
+fn cli_a_full_database_fails_closed_and_recovers() {
     let database = TestDatabase::create();
     let (place, peer) = (home_on(&database.url()), Place::with_node());
     let (daemon, _other) = (active(&place), peer.daemon());
@@ -124,7 +124,7 @@ fn cli_a_full_database_fails_closed_and_recovers_without_a_restart() {
 
 #[test]
 #[ignore = "needs PostgreSQL: run scripts/postgres test"]
-fn cli_a_standby_has_the_groups_shares_and_membership_of_the_active_node() {
+fn cli_a_standby_has_the_active_nodes_state() {
     let database = TestDatabase::create();
     let first = Place::new();
     ok(&first, "init --private --listen 127.0.0.1:0");

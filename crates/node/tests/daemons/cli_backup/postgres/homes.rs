@@ -194,7 +194,7 @@ fn cli_a_restored_database_is_refused_until_it_is_recovered() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL: run scripts/postgres test"]
-async fn an_embedded_node_holds_the_lease_until_it_shuts_down_or_is_fenced() {
+async fn an_embedded_node_holds_the_lease_until_it_stops() {
     let blocking = tokio::task::spawn_blocking;
     let database = std::sync::Arc::new(blocking(TestDatabase::create).await.expect("created"));
     let place = home_on(&database.url());

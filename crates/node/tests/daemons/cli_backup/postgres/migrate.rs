@@ -29,7 +29,7 @@ fn create_schema(database: &TestDatabase, did: &str) {
 
 #[test]
 #[ignore = "needs PostgreSQL: run scripts/postgres test"]
-fn cli_an_interrupted_round_trip_keeps_every_store_and_serves_one_end_at_a_time() {
+fn cli_an_interrupted_migration_keeps_every_store() {
     let database = TestDatabase::create();
     let (place, peer) = (Place::with_node(), Place::with_node());
     let (mut daemon, other) = (active(&place), peer.daemon());

@@ -196,7 +196,7 @@ fn crash_between_moving_and_acknowledging_repeats_no_message() {
 
 #[test]
 #[ignore = "needs PostgreSQL: run scripts/postgres test"]
-fn crash_between_submitting_and_recording_repeats_no_send_and_a_late_commit_is_not_skipped() {
+fn crash_in_the_sql_bridge_repeats_and_skips_no_send() {
     let (peer, mut service) = (Peer::new(), Service::new());
     service.start(&[&peer], &[]);
     let (mut slow, to) = (service.database.session(), peer.daemon.did());
@@ -282,7 +282,7 @@ fn an_application_learns_how_each_send_ended() {
 
 #[test]
 #[ignore = "needs PostgreSQL: run scripts/postgres test"]
-fn a_full_outbox_refuses_sends_to_its_destination_until_it_drains() {
+fn a_full_outbox_refuses_sql_sends_until_it_drains() {
     let (mut peer, other, mut service) = (Peer::new(), Peer::new(), Service::new());
     let to = peer.daemon.did().to_owned();
     assert_eq!(peer.daemon.running.terminate(), Some(0));
@@ -311,7 +311,7 @@ fn a_full_outbox_refuses_sends_to_its_destination_until_it_drains() {
 }
 
 #[test]
-fn cli_a_namespace_that_cannot_go_to_sql_is_refused_in_the_configuration() {
+fn cli_an_invalid_sql_namespace_is_refused() {
     let place = Place::with_node();
     for (name, cause) in [
         ("sealed", "reserved"),
@@ -328,7 +328,7 @@ fn cli_a_namespace_that_cannot_go_to_sql_is_refused_in_the_configuration() {
 
 #[test]
 #[ignore = "needs PostgreSQL: run scripts/postgres test"]
-fn headers_go_from_sql_to_the_node_itself_and_a_request_finds_no_consumer() {
+fn sql_sends_headers_and_requests_to_self() {
     let mut service = Service::new();
     service.start(&[], &[JOBS]);
     let send = |trace: u8, kind: &str| {

@@ -76,7 +76,7 @@ fn refusals(place: &Place) -> u64 {
 }
 
 #[test]
-fn cli_contacts_are_edited_while_stopped_or_running_and_survive_a_restore() {
+fn cli_contacts_are_editable_and_survive_a_restore() {
     let (place, bob) = (Place::with_node(), Place::with_node());
     let (did, other) = (id(&bob, "did"), "ab".repeat(20));
     assert_eq!(object(&place, "contact list")["accept"], "anyone");
@@ -191,7 +191,7 @@ fn cli_a_name_works_wherever_a_did_does_and_appears_in_output() {
 }
 
 #[test]
-fn cli_refused_on_a_link_while_the_link_and_our_own_sends_keep_working() {
+fn cli_refused_on_a_link_that_stays_up() {
     for refusing in Refusing::BOTH {
         let pair = refusing.pair();
         let (here, there, to) = (&pair.here, &pair.there, pair.receiver.did());
@@ -267,7 +267,7 @@ fn cli_refused_through_a_relay_and_still_relayed_for() {
 }
 
 #[test]
-fn cli_refused_as_mail_and_told_by_mail() {
+fn cli_refused_as_mail_and_notified_by_mail() {
     for refusing in Refusing::BOTH {
         let (sender, holder) = (Place::with_node(), Place::with_node());
         let receiver = refusing.node(&id(&sender, "did"));

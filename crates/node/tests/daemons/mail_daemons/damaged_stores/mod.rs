@@ -113,7 +113,7 @@ fn assert_delivers(from: &Place, to: &Place, did: &str, body: &str) {
 }
 
 #[test]
-fn cli_a_flipped_bit_disables_one_service_and_repair_loses_nothing() {
+fn cli_a_flipped_bit_disables_one_service_until_repair() {
     let (here, there) = (init(Place::new()), init(Place::new()));
     let (other, daemon) = (there.daemon(), here.daemon());
     let did = daemon.did().to_owned();
@@ -190,7 +190,7 @@ fn cli_a_flipped_bit_disables_one_service_and_repair_loses_nothing() {
 }
 
 #[test]
-fn cli_damaged_queues_refuse_messages_which_arrive_after_the_repair() {
+fn cli_damaged_queues_resume_after_repair() {
     let (here, there) = (init(Place::new()), init(Place::new()));
     let (sender, daemon) = (there.daemon(), here.daemon());
     let did = daemon.did().to_owned();
@@ -306,7 +306,7 @@ fn cli_a_repaired_member_or_host_fetches_its_lost_posts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mail_a_repaired_holder_refills_and_taken_mail_is_not_delivered_again() {
+async fn mail_repaired_holder_refills_without_redelivery() {
     let mut nodes = ring_of(3, 64).await;
     let (mut owner, mut holder, mut sender) = (nodes.remove(2), nodes.remove(1), nodes.remove(0));
     let to = owner.did.clone();

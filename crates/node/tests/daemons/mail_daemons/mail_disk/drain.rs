@@ -19,7 +19,7 @@ fn assert_reports_a_full_disk(place: &Place) {
 }
 
 #[test]
-fn cli_a_queue_that_fills_its_disk_holds_the_sender_back_and_drains() {
+fn cli_a_full_queue_disk_applies_backpressure() {
     let Some(disk) = Disk::of("42m") else { return };
     let mut pair = Pair::of(Place::with_node(), node_on(&disk));
     let lines: String = (0..40)
@@ -54,7 +54,7 @@ fn cli_a_queue_that_fills_its_disk_holds_the_sender_back_and_drains() {
 }
 
 #[test]
-fn cli_an_outbox_that_fills_its_disk_refuses_sends_until_messages_are_cancelled() {
+fn cli_a_full_outbox_disk_refuses_sends() {
     let Some(disk) = Disk::small() else { return };
     let (place, offline) = (node_on(&disk), run(&init(Place::new()), &["id"]));
     let mut daemon = place.daemon();

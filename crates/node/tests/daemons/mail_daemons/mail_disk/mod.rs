@@ -137,7 +137,7 @@ fn texts(taken: &Answer) -> BTreeSet<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mail_a_full_disk_under_a_holder_has_nothing_acknowledged_that_is_lost() {
+async fn mail_holder_with_a_full_disk_loses_nothing() {
     let Some(disk) = Disk::small() else {
         return;
     };

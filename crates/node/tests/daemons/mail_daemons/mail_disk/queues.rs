@@ -31,7 +31,7 @@ fn assert_received_once(pair: &Pair, body: &str) {
 }
 
 #[test]
-fn a_sender_with_a_full_disk_fails_and_a_keyed_retry_arrives_once() {
+fn a_keyed_retry_after_a_full_disk_arrives_once() {
     let Some(disk) = Disk::of(DISK) else { return };
     let mut pair = Pair::of(node_on(&disk), Place::with_node());
     let (to, body) = (pair.receiver.did().to_owned(), "x".repeat(BODY_BYTES));
@@ -52,7 +52,7 @@ fn a_sender_with_a_full_disk_fails_and_a_keyed_retry_arrives_once() {
 }
 
 #[test]
-fn a_receiver_with_a_full_disk_confirms_nothing_and_loses_nothing() {
+fn a_receiver_with_a_full_disk_loses_nothing() {
     let Some(disk) = Disk::of(DISK) else { return };
     let mut pair = Pair::of(Place::with_node(), node_on(&disk));
     let body = "x".repeat(BODY_BYTES);

@@ -16,7 +16,7 @@ fn place_on(disk: &Disk) -> Place {
 }
 
 #[test]
-fn cli_queues_mail_groups_and_references_resume_without_a_restart() {
+fn cli_all_stores_resume_without_a_restart() {
     let Some(disk) = Disk::of("48m") else { return };
     let (here, there, away) = (
         init(place_on(&disk)),
@@ -120,7 +120,7 @@ fn cli_the_replay_store_resumes_and_still_refuses_replays() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reopened_store_breaks_old_handles_and_keeps_serving_kept_references() {
+async fn a_reopened_store_keeps_only_durable_references() {
     let Some(disk) = Disk::small() else { return };
     let place = place_on(&disk);
     let node = Node::open(place.home()).await.expect("a node");

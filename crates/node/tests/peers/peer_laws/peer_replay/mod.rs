@@ -89,7 +89,7 @@ fn law_two_clocks_a_fresh_link_confirms_a_clock_that_came_back() {
 }
 
 #[test]
-fn law_two_clocks_a_fresh_link_lets_go_what_is_spent_until_it_is_old() {
+fn law_two_clocks_a_fresh_link_allows_retirement() {
     for (waited_ms, retired) in [(0, 1), (WITNESS_LIFE_MS + 1, 0)] {
         let mut mesh = Mesh::new(3, waited_ms);
         let dids = [0, 1, 2].map(|index: usize| mesh.nodes[index].did);
@@ -131,7 +131,7 @@ fn delegating(count: usize, seed: u64) -> Mesh {
 }
 
 #[test]
-fn law_link_local_a_message_on_its_origins_link_writes_no_record() {
+fn law_link_local_direct_messages_write_no_record() {
     for seed in 0..20 {
         let mut mesh = delegating(2, seed);
         mesh.link(0, 1);

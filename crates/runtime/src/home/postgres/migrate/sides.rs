@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn law_a_stale_partial_copy_becomes_equal_and_keeps_what_was_right() {
+    fn law_a_stale_partial_copy_is_brought_up_to_date() {
         let dir = tempfile::tempdir().unwrap();
         let open = |name: &str, changes: Vec<LogChange>| {
             let mut store = LogsStore::open(&dir.path().join(name)).unwrap();

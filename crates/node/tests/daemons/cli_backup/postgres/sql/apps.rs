@@ -4,7 +4,7 @@ use super::{Peer, Service, eventually, ok, recv};
 
 #[test]
 #[ignore = "needs PostgreSQL: run scripts/postgres test"]
-fn applications_in_sql_have_their_own_keys_and_do_not_wait_for_one_another() {
+fn sql_applications_are_isolated() {
     let (peer, mut service) = (Peer::new(), Service::new());
     ok(&peer.place, "app add logs --queue-max-bytes 16KiB");
     service.start(&[&peer], &[]);

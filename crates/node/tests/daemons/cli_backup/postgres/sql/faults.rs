@@ -26,7 +26,7 @@ impl Service {
 
 #[test]
 #[ignore = "needs PostgreSQL: run scripts/postgres test"]
-fn law_a_new_home_fences_a_restored_database_and_delivers_what_it_reports() {
+fn law_a_new_home_fences_a_restored_database() {
     let (peer, mut service) = (Peer::new(), Service::new());
     let (to, dump) = (peer.daemon.did(), peer.place.dir.path().join("dump"));
     let dump = dump.to_str().expect("a path");
@@ -62,7 +62,7 @@ fn law_a_new_home_fences_a_restored_database_and_delivers_what_it_reports() {
 
 #[test]
 #[ignore = "needs PostgreSQL: run scripts/postgres test"]
-fn law_a_message_that_the_database_refuses_is_parked_and_stops_no_other() {
+fn law_a_message_refused_by_the_database_is_parked() {
     let (peer, mut service) = (Peer::new(), Service::new());
     service
         .database
