@@ -38,7 +38,7 @@ impl Peer {
         self.services.roster.received.pop_first()
     }
 
-    /// The [`Gate`](crate::membership::Gate) has a new membership: closes the links of non-members, and sends a
+    /// The [`Gate`] has a new membership: closes the links of non-members, and sends a
     /// changed roster on the others.
     pub fn handle_membership_changed(&mut self, now: Now) {
         let Some(membership) = self.policies.gate().current() else {
