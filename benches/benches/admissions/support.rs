@@ -7,8 +7,7 @@ use overlane_benches::full::{self, NETWORK, NOW_MS, digest, stream};
 use overlane_core::identity::{Account, Delegatee, Delegation, Life, Signer, VerifyContext};
 use overlane_core::replay::record::{Record, RecordId};
 use overlane_core::replay::{
-    Batch, BatchId, Candidate, Engine, EngineConfig, Introducer, Now, Outcome,
-    STREAM_CAPACITY,
+    Batch, BatchId, Candidate, Engine, EngineConfig, Introducer, Now, Outcome, STREAM_CAPACITY,
 };
 use overlane_core::store::{Change, Effect, Found, Scan, StoreError};
 use overlane_core::transaction::{Draft, Message, Namespace, Payload, RelayFields, Transaction};

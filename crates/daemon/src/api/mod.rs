@@ -137,7 +137,9 @@ pub use metrics::{METRICS_CONTENT_TYPE, metrics_page, metrics_text};
 pub use mode::{FullHealthReport, ModeName, ModeReport};
 pub use names::{ClassName, FaultName};
 pub use overlay::{InvitationReport, InviteReport, InviteRequest, MemberReport, OverlayReport};
-pub use queue_status::{AppDepthReport, AppReport, BacklogReport, DeliveryReport, DepthReport, FullStatusReport};
+pub use queue_status::{
+    AppDepthReport, AppReport, BacklogReport, DeliveryReport, DepthReport, FullStatusReport,
+};
 pub use references::{
     DropRequest, FetchLine, FetchRequest, FileReport, RawPart, ReasonReport, ReferenceReport,
     ReferencesReport, RevokeRequest, ShareRequest, SharedContent, SharedReport, TicketReport,
