@@ -41,7 +41,7 @@ pub use logs::{
     LOGS_WARMED_BYTES, LogIndex, LogsStore, NAME_LEAF_RECORDS, RECENT_NAMES_MAX,
 };
 pub use marked::{MARKER_LOG_MAX_BYTES, MarkedStore, MarkerFile};
-pub use queues::{QUEUE_LOG_SEGMENTS, QUEUES_CACHE_BYTES, QueuesStore};
+pub use queues::{QUEUE_LOG_SEGMENTS, QUEUES_CACHE_BYTES, QueuesStore, RowCipher};
 pub use refs::{REFS_CACHE_BYTES, RefsStore};
 
 /// Opens the store of this kind in a folder of the real file system, creating it if there is none.

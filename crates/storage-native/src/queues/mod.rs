@@ -10,6 +10,7 @@
 //! Reading and deleting messages writes too. The store therefore keeps a reserve file, draws on it
 //! when the volume is full, and reports no room for messages before that point.
 
+mod cipher;
 mod frame;
 mod log;
 mod overlay;
@@ -25,6 +26,7 @@ use overlane_core::store::queue::{Changes, QueueStore, Row};
 
 use crate::database::{Database, Form, SHORT_BYTES, stored_version};
 use crate::vfs::{DIRECT_BYTES, RealVfs, ReserveVfs, Vfs};
+pub use cipher::RowCipher;
 use log::{Log, Position};
 use overlay::{Change, Overlay, bytes_of};
 pub(crate) use salvage::salvage_log;
@@ -115,6 +117,7 @@ pub struct QueuesStore {
     reserve: Option<ReserveVfs>,
     /// Set if checkpoints run on a thread of their own.
     pause: Option<Arc<Mutex<()>>>,
+    cipher: Option<Box<dyn RowCipher>>,
     segment_bytes: usize,
     /// How much may still bypass the log.
     bypass_bytes: usize,
@@ -180,6 +183,13 @@ impl QueuesStore {
         self
     }
 
+    /// Passes every row that is committed or read through `cipher`.
+    #[must_use]
+    pub fn with_cipher(mut self, cipher: impl RowCipher + 'static) -> Self {
+        self.cipher = Some(Box::new(cipher));
+        self
+    }
+
     fn of(database: Database, segment_bytes: usize) -> Result<Self, StoreError> {
         let (folder, mut overlay) = (database.folder(), Overlay::default());
         let log = match table::position(&database)? {
@@ -197,6 +207,7 @@ impl QueuesStore {
             path,
             reserve: None,
             pause: None,
+            cipher: None,
             segment_bytes,
             bypass_bytes: 0,
             period: Period::default(),
@@ -424,7 +435,7 @@ impl Drop for QueuesStore {
 
 impl QueueStore for QueuesStore {
     fn first(&mut self, from: &[u8], to: &[u8]) -> Result<Option<Row>, StoreError> {
-        self.guarded(|this| {
+        let row = self.guarded(|this| {
             if from > to {
                 return Ok(None);
             }
@@ -436,11 +447,17 @@ impl QueueStore for QueuesStore {
                 false => this.table.first(from, to, |key| overlay.hides(key))?,
             };
             Ok(stored.or_else(|| logged.map(|(key, value)| (key.to_vec(), value.to_vec()))))
-        })
+        })?;
+        match (row, &mut self.cipher) {
+            (Some(row), Some(cipher)) => cipher.decrypt(row).map(Some),
+            (row, _) => Ok(row),
+        }
     }
 
     fn commit(&mut self, changes: &Changes) -> Result<(), StoreError> {
-        self.guarded(|this| this.write(changes))
+        let encrypted = self.cipher.as_mut().map(|it| it.encrypt(changes));
+        let encrypted = encrypted.transpose()?;
+        self.guarded(|this| this.write(encrypted.as_deref().unwrap_or(changes)))
     }
 
     fn room(&mut self) -> Option<u64> {
