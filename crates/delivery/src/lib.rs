@@ -25,6 +25,8 @@ mod machine;
 mod message;
 mod outbox;
 mod port;
+#[doc(hidden)]
+pub mod privacy;
 mod queue;
 mod repair;
 mod request;

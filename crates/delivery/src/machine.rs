@@ -30,7 +30,7 @@ use crate::{
 use calls::{Job, LOOPBACK};
 
 /// The version of the rows, whichever store holds them. Version 2 only adds to version 1.
-const ROWS_VERSION: u64 = 2;
+pub(crate) const ROWS_VERSION: u64 = 2;
 
 /// Input that shares one commit, at most.
 const ROUND_MAX_BYTES: usize = 4 << 20;

@@ -55,6 +55,7 @@ pub(crate) enum Table {
     Intact = 42,
     Request = 43,
     Replied = 44,
+    Salt = 60,
 }
 
 impl Table {
@@ -103,6 +104,8 @@ pub(crate) struct Rows {
     promised: BTreeMap<ConversationId, u64>,
     /// For each era with timers, a stamp before which none is due.
     timers: BTreeMap<u64, u64>,
+    /// The store's salt, once it was looked up.
+    salt: Option<Option<[u8; 32]>>,
 }
 
 impl Rows {
@@ -115,6 +118,7 @@ impl Rows {
             room: None,
             promised: BTreeMap::new(),
             timers: BTreeMap::new(),
+            salt: None,
         }
     }
 
@@ -145,6 +149,14 @@ impl Rows {
 
     pub(crate) fn get<T: Field>(&mut self, key: &[u8]) -> Stored<Option<T>> {
         Ok(self.first(key, key)?.map(|(_, value)| value))
+    }
+
+    /// The salt that hashes idempotency keys, if the store has one.
+    pub(crate) fn salt(&mut self) -> Stored<Option<[u8; 32]>> {
+        if self.salt.is_none() {
+            self.salt = Some(self.get(&Table::Salt.key(&[]))?);
+        }
+        Ok(self.salt.flatten())
     }
 
     /// The first row of a scope whose number is at least `from`, and that number.

@@ -57,6 +57,12 @@ record! {
     }
 }
 
+/// Whether a stored [`Incoming`] may hold the headers of an incomplete message.
+pub(crate) fn may_hold_headers(value: &[u8]) -> bool {
+    let incoming = <Incoming as crate::codec::Field>::from_bytes(&value.to_vec().into());
+    !incoming.is_ok_and(|it| it.partial.is_none())
+}
+
 impl Incoming {
     fn id(&self, cx: &Context) -> ConversationId {
         conversation_id(self.from, cx.own, self.epoch)

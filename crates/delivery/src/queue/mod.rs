@@ -27,6 +27,7 @@ use consume::Consumers;
 pub(crate) use consume::Demand;
 use extended::Intact;
 use intake::Intake;
+pub(crate) use intake::may_hold_headers;
 use mailed_acks::MailedAcks;
 use pages::Pages;
 pub(crate) use repair::repair;
