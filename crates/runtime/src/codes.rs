@@ -156,6 +156,12 @@ pub const ENTRIES: &[Entry] = &[
          recovered without a copy of its key",
     ),
     entry(
+        "home/queues_undecryptable",
+        "The queue store is encrypted, and the home's key file was replaced by another key.",
+        "put the earlier key file back; to discard the queued messages instead, delete the folder \
+         `queues` in the home and run `{overlane} store repair queues`",
+    ),
+    entry(
         "home/key_locked",
         "The account key is encrypted, and no passphrase or key file was given.",
         "set `key.passphrase_file` or `key.file` in config.toml, or OVERLANE_KEY_PASSPHRASE_FILE \

@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 
 use super::args::{Key, Lock};
 use super::config::config;
-use super::output::{Done, Failure, Output, Text};
+use super::output::{Done, Failure, Output, Text, notice};
 use super::{ask, replay};
 
 /// Runs a `key` command.
@@ -59,7 +59,10 @@ fn seal(home: &Home, asked: &Lock, output: &Output) -> Result<Done, Failure> {
     } else {
         home.seal_account(&home.account(&with).map_err(still_locked)?, &lock)?;
     }
-    output.answer(&json!({"sealed_under": lock.name()}), |_| match lock {
+    encrypt_queues(home, &lock);
+    let encrypted = home.queues_are_encrypted();
+    let answer = json!({"sealed_under": lock.name(), "queues_encrypted": encrypted});
+    output.answer(&answer, |_| match lock {
         KeyLock::Open if was_encrypted => format!(
             "the key in {} is now decrypted; anyone who can read it can act as this account",
             home.key_path().display()
@@ -79,6 +82,27 @@ fn seal(home: &Home, asked: &Lock, output: &Output) -> Result<Done, Failure> {
         ),
     })?;
     Ok(Done::Yes)
+}
+
+/// Encrypts the queues of a home whose key is sealed, or says that its next start will.
+pub(super) fn encrypt_queues(home: &Home, lock: &KeyLock) {
+    let encrypt = || Ok::<_, Failure>(home.unlocked(lock)?.encrypt_queues()?);
+    if home.queues_need_encryption()
+        && let Err(failure) = encrypt()
+    {
+        notice(format_args!(
+            "the queues stay unencrypted until the node next starts: {}",
+            failure.message()
+        ));
+    }
+}
+
+/// The home with access to its queues. If they are encrypted, this may prompt for the passphrase.
+pub(super) fn unlocked(home: &Home) -> Result<Home, Failure> {
+    match home.queues_are_encrypted() {
+        true => Ok(home.unlocked(&opening(home, &config(home)?)?)?),
+        false => Ok(home.clone()),
+    }
 }
 
 fn export(

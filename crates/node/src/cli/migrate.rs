@@ -12,10 +12,15 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 
 pub(super) fn migrate(home: &Home, to: Destination, output: &Output) -> Result<Done, Failure> {
     let settings = home.settings(&Sources::of_process())?;
-    let key_lock = match to == Destination::Embedded && home.is_delegated()? {
+    let is_delegated_export = to == Destination::Embedded && home.is_delegated()?;
+    let key_lock = match is_delegated_export || home.queues_are_encrypted() {
         true => keys::opening(home, &settings.config)?,
-        false => KeyLock::Open,
+        false => keys::unattended(home, &settings.config).unwrap_or(KeyLock::Open),
     };
+    if home.queues_are_encrypted() {
+        // Fails before the database is taken out of service.
+        home.unlocked(&key_lock)?;
+    }
     let mut shown = Instant::now();
     let migrated = home.migrate(to, (&settings, &key_lock), &mut |store| {
         if shown.elapsed() >= PROGRESS_EVERY {
@@ -28,6 +33,7 @@ pub(super) fn migrate(home: &Home, to: Destination, output: &Output) -> Result<D
             notice(format_args!("{verb} {}", amount(store)));
         }
     })?;
+    keys::encrypt_queues(home, &key_lock);
     let mut all = settings.all();
     let variable = all.find(|it| it.name == "postgres.url" && it.value.is_some());
     output.answer(&migrated, |migrated| {

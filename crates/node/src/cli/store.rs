@@ -104,6 +104,10 @@ fn database(
         report.next = Some(format!("{} store repair {}", output.overlane, store.name()));
         return Ok(report);
     }
+    // Encrypted queues need the key only if rows are lost, and the repair then says so.
+    let unlocked = (store == StoreName::Queues).then(|| super::keys::unlocked(home).ok());
+    drop(databases);
+    let databases = unlocked.flatten().as_ref().unwrap_or(home).databases()?;
     match with_progress(&databases, "repairing", store, || databases.repair(store)) {
         Ok(repair) => (report.state, report.repair) = (State::Repaired, Some(repair)),
         Err(error) => {

@@ -12,6 +12,7 @@ mod cli_backup;
 mod cli_config;
 mod cli_delivery;
 mod cli_doctor;
+mod cli_encrypted_queues;
 mod cli_explain;
 mod cli_group;
 mod cli_home;

@@ -19,6 +19,7 @@ use overlane_core::seal::SealingSecret;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
 use zeroize::Zeroizing;
 
+use super::encryption::QueueKeys;
 use super::sealed::{self, KeyLock, LockError, form};
 use super::{HomeError, files, key};
 
@@ -72,6 +73,10 @@ impl DelegatedKey {
     /// The secret that decrypts messages to this node.
     pub fn sealing(&self) -> SealingSecret {
         SealingSecret::from_seed(self.sealing.clone())
+    }
+
+    pub(super) fn queue_keys(&self) -> QueueKeys {
+        QueueKeys::derive(&*self.sealing)
     }
 
     /// Generates a new delegatee key and a request for its delegation. It replaces any earlier

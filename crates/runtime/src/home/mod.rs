@@ -31,6 +31,7 @@ mod backup;
 mod config;
 mod database;
 mod delegated;
+mod encryption;
 mod error;
 mod files;
 mod key;
@@ -87,6 +88,7 @@ pub use stores::StoreName;
 pub struct Home {
     dir: PathBuf,
     upstream: database::Upstream,
+    unlocked: encryption::Unlocked,
 }
 
 impl Home {
@@ -95,6 +97,7 @@ impl Home {
         Self {
             dir: dir.into(),
             upstream: Default::default(),
+            unlocked: Default::default(),
         }
     }
 
@@ -453,11 +456,12 @@ impl Home {
     }
 
     /// Opens the store of the outbox and the receive queue, creating it if there is none.
+    /// If it is encrypted, its messages need the [home's key](Self::unlocked).
     ///
     /// # Errors
     /// [`StoreError`]
     pub fn open_queues(&self) -> Result<QueuesStore, StoreError> {
-        QueuesStore::open(&self.queues_path())
+        self.open_queues_at(&self.queues_path())
     }
 
     /// Locks the home until the returned value is dropped.

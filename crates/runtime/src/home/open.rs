@@ -9,6 +9,7 @@ use overlane_core::identity::Account;
 use overlane_storage_native::StoreSummary;
 use zeroize::Zeroizing;
 
+use super::encryption::QueueKeys;
 use super::membership::MembershipFile;
 use super::{
     Config, Home, HomeError, HomeLock, KeyLock, Settings, Sources, Stillness, check_ripe, files,
@@ -51,13 +52,14 @@ impl Home {
         }
         #[cfg(not(feature = "postgres"))]
         self.refuse_postgres(settings)?;
-        let (mut builder, kind) = (self.builder(settings, key_lock)?, settings.config.store);
+        let (mut builder, queue_keys) = self.builder(settings, key_lock)?;
+        let (unlocked, kind) = (self.with_queue_keys(queue_keys), settings.config.store);
         let lock = Arc::new(self.lock()?);
         check_ripe(self)?;
         let stillness = Stillness::holding(Arc::clone(&lock));
         let store = self.open_store(kind)?;
         let replay = store.summary();
-        builder.home_stores = self.stores(store, kind, &stillness);
+        builder.home_stores = unlocked.stores(store, kind, &stillness);
         Ok(OpenHome {
             builder: self.with_files(builder, settings, ())?,
             lock,
@@ -68,12 +70,12 @@ impl Home {
         })
     }
 
-    /// A builder with the home's settings and key.
+    /// A builder with the home's settings and key, and the keys of its queue store.
     pub(super) fn builder(
         &self,
         settings: &Settings,
         key_lock: &KeyLock,
-    ) -> Result<NodeBuilder, NodeError> {
+    ) -> Result<(NodeBuilder, QueueKeys), NodeError> {
         let config = &settings.config;
         let builder = settings.extended.apply(configured(config)?);
         Ok(if self.is_delegated()? {
@@ -81,9 +83,11 @@ impl Home {
             // A clock that is behind may be corrected while the node runs.
             let issued_ms = key.delegation().map_or(0, |it| it.life().issued_ms);
             let signer = key.signer(config.network, Clock::wall_ms().max(issued_ms))?;
-            builder.delegated(signer, key.sealing())
+            (builder.delegated(signer, key.sealing()), key.queue_keys())
         } else {
-            builder.account(self.account(key_lock)?)
+            let account = self.account(key_lock)?;
+            let queue_keys = QueueKeys::of_account(self, &account)?;
+            (builder.account(account), queue_keys)
         })
     }
 

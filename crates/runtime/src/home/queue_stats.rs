@@ -4,16 +4,21 @@ use overlane_core::Did;
 use overlane_core::store::StoreError;
 use overlane_delivery::{Changes, QueueLimits, QueueStats, QueueStore, Queues, Row};
 
+use super::encryption::is_locked;
 use super::{Home, StoreName, files};
 use crate::NodeError;
 use crate::runtime::Clock;
 
-/// Discards the writes of a start, which belong to the node's next real start.
+/// Discards the writes of a start, which belong to the node's next real start. Without the home's key
+/// it sees only the rows that are not encrypted, which include the depths of the queues.
 pub(super) struct DryRun<S>(pub(super) S);
 
 impl<S: QueueStore> QueueStore for DryRun<S> {
     fn first(&mut self, from: &[u8], to: &[u8]) -> Result<Option<Row>, StoreError> {
-        self.0.first(from, to)
+        match self.0.first(from, to) {
+            Err(error) if is_locked(&error) => Ok(None),
+            row => row,
+        }
     }
 
     fn commit(&mut self, _: &Changes) -> Result<(), StoreError> {
@@ -27,7 +32,8 @@ impl<S: QueueStore> QueueStore for DryRun<S> {
 
 impl Home {
     /// The state of a stopped node's outbox and receive queue; `None` if it has no queue store yet,
-    /// or if this is a backup. Blocks, and changes no message.
+    /// or if this is a backup. Blocks, and changes no message. The age of an encrypted receive queue
+    /// is zero unless the home is [unlocked](Self::unlocked).
     ///
     /// # Errors
     /// The home is in use, or its queue store is damaged.

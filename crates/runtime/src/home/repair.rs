@@ -14,7 +14,7 @@ use overlane_peer::refs::{References, limits};
 use overlane_relay::refs::store::Store as _;
 use overlane_storage_native::repair::{self, DatabaseKind, Salvaged};
 use overlane_storage_native::vfs::{MeteredVfs, RealVfs, Vfs};
-use overlane_storage_native::{LogsStore, QUEUE_LOG_SEGMENTS, QueuesStore, RefsStore};
+use overlane_storage_native::{LogsStore, QUEUE_LOG_SEGMENTS, RefsStore};
 use serde::Serialize;
 
 use super::queue_stats::DryRun;
@@ -128,7 +128,7 @@ impl Databases {
         if store == StoreName::References {
             References::open(self.own, limits(), &RefsStore::open(path)?.rows()?, now)?;
         } else if store == StoreName::Queues {
-            let queues = Box::new(DryRun(QueuesStore::open(path)?));
+            let queues = Box::new(DryRun(self.home.open_queues_at(path)?));
             Queues::open(queues, self.own, QueueLimits::default(), [0; 32], now)?;
         }
         Ok(())
@@ -202,11 +202,11 @@ impl Databases {
                 ));
             }
             StoreName::Queues => {
-                let queues = Box::new(QueuesStore::open(path)?);
+                let queues = Box::new(self.home.open_queues_at(path)?);
                 let lost = |from: &[u8], to: &[u8]| salvaged.may_have_lost(from, to);
                 notes.extend(overlane_delivery::repair(queues, self.own, &lost, now)?.describe());
                 if salvaged.may_be_outdated() {
-                    overlane_delivery::mark_restored(&mut QueuesStore::open(path)?)?;
+                    overlane_delivery::mark_restored(&mut self.home.open_queues_at(path)?)?;
                     notes.push(
                         "Recent commits may be lost, as after a restore: acknowledged or cancelled \
                          messages may be delivered again with the same ids."

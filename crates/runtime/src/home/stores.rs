@@ -102,7 +102,7 @@ impl Home {
             }),
             queues: self.opener(StoreName::Queues, still, |home, still| {
                 let pause = Arc::clone(&still.checkpoints);
-                let store = home.open_queues()?.with_background_checkpoints(pause);
+                let store = home.start_queues()?.with_background_checkpoints(pause);
                 Ok(Box::new(still.keep(store)) as _)
             }),
         }

@@ -69,7 +69,7 @@ pub(in crate::cli) enum Key {
     Show,
     /// Encrypt the key on disk with a passphrase or key file; with neither, decrypt it
     ///
-    /// A running node is not affected. To start the node afterwards, type the passphrase, or set
+    /// This also encrypts the queues, for a running node at its next start. To start the node afterwards, type the passphrase, or set
     /// key.passphrase_file or key.file in the configuration.
     #[command(after_help = "Example: overlane key seal --passphrase-file secret.txt")]
     Seal(Lock),

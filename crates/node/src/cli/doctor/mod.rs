@@ -211,6 +211,7 @@ fn whole(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
     }
     if !home.is_in_postgres().unwrap_or_default() {
         steps.extend(storage::volatile(home));
+        steps.extend(storage::unencrypted(home));
     }
     steps.extend(socket::receive_buffer());
     match settled_status(home, output)? {

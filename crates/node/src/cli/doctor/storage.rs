@@ -36,6 +36,17 @@ pub(super) fn volatile(_: &Home) -> Option<Step> {
     None
 }
 
+/// Warns of queues in plaintext although the key is sealed.
+pub(super) fn unencrypted(home: &Home) -> Option<Step> {
+    let tried = "check that the queues are encrypted";
+    let found = "the key is encrypted, but the queue store is not";
+    let meaning = "anyone who can read the disk can read messages, even acknowledged ones";
+    let next = "start or restart the node, with free space for a copy of the queue store";
+    let step = Step::good("encryption", tried, found);
+    home.queues_need_encryption()
+        .then(|| step.but(Finding::Warning, meaning, next.to_owned()))
+}
+
 /// One step for each store of a running node whose directory was deleted.
 pub(super) fn deleted(home: &Home, output: &Output) -> Vec<Step> {
     let check = |store: &StoreName| {

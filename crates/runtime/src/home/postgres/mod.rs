@@ -184,7 +184,7 @@ impl PostgresHome {
         let doubt = self.vouch(&tenure)?;
         let (home, settings) = (&tenure.home, &self.0.settings);
         home.sync_delegation(key_lock)?;
-        let mut builder = home.builder(settings, key_lock)?;
+        let (mut builder, _) = home.builder(settings, key_lock)?;
         let replay = ReplayStore::open(&tenure)?;
         let summary = replay.summary();
         builder.home_stores = stores(&tenure, replay);

@@ -70,7 +70,7 @@ type Progress<'a> = &'a mut dyn FnMut(&MigratedStore);
 
 impl Home {
     /// Moves the data of a stopped node. Repeating an interrupted call resumes it, and a call in the
-    /// other direction cancels it. `key_lock` is used only by a delegated home.
+    /// other direction cancels it. `key_lock` is used only by a delegated home, and for encrypted queues.
     ///
     /// # Errors
     /// The home or the database is in use, the source is damaged, or the destination has other data.
@@ -98,7 +98,7 @@ impl Home {
         let url = url.ok_or_else(|| Mismatch::UrlMissing.error("postgres.url is not set"))?;
         let witness = marker.as_ref().map(Marker::witness);
         let postgres = PostgresHome(Arc::new(Shared {
-            home: Self::at(self.dir()),
+            home: self.unlocked(key_lock).unwrap_or_else(|_| self.clone()),
             settings: settings.clone(),
             database: Database::new(url.text.parse()?, owner, witness),
             marker: Mutex::new(marker),
