@@ -13,6 +13,7 @@ mod rows;
 #[cfg(any(test, feature = "testkit"))]
 #[doc(hidden)]
 pub mod testkit;
+mod wire;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::mpsc;
@@ -34,6 +35,7 @@ pub use ledger::{
 };
 use ledger::{Changed, Ledger};
 use rows::{LEDGER_ROWS, TAKEN_ROWS, key, read_ledger, read_taken};
+pub use wire::{INBOX_NAMESPACE, Said};
 
 /// The maximum number of concurrent reconciliations that this node starts. The logs allow more.
 pub const RECONCILED_AT_ONCE: usize = 3;

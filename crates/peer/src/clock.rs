@@ -63,7 +63,7 @@ impl Peer {
             true => tracing::warn!(seconds, "the clock jumped forward, or the machine slept"),
             false => tracing::warn!(seconds, "the clock jumped back"),
         }
-        self.restart_mail_round(now);
+        self.services.mail.restart_round(now);
         for remote in BTreeSet::from_iter(self.links.iter().map(|(_, remote)| remote)) {
             if let Some(notice) = notice() {
                 self.send_own(&ClockSubsystem, remote, notice, now);

@@ -103,11 +103,9 @@ pub use trace::{STORIES_MAX, STORY_STEPS_MAX, Step, Story, StoryOf};
 use inbound::InboundState;
 use inbound::reorder::InboundLane;
 use links::LinkTable;
-use mail::{MailState, TakeId};
+use mail::TakeId;
 use outbound::{OutKey, Outbound};
-use queues::QueuePort;
 use quota::QuotaState;
-use receipts::Receipts;
 use ring::RingState;
 use seal::Sealing;
 use services::{SUBSYSTEMS, Services};
@@ -132,9 +130,6 @@ pub struct Peer {
     counters: Counters,
     failure_reported: bool,
     services: Services,
-    mail: MailState,
-    queue_port: QueuePort,
-    receipts: Receipts,
     quota: QuotaState,
     stories: Traces,
     policies: Policies,
@@ -187,9 +182,6 @@ impl Peer {
             counters: Counters::default(),
             failure_reported: false,
             services: Services::default(),
-            mail: MailState::default(),
-            queue_port: QueuePort::default(),
-            receipts: Receipts::default(),
             quota: QuotaState::default(),
             stories: Traces::default(),
             policies: Policies::default(),
@@ -460,8 +452,12 @@ impl Peer {
                     Some(Staged::Reservation(stream, id, outgoing)) => {
                         self.reserved(stream, id, *outgoing, outcome, now);
                     }
-                    Some(Staged::Mail(digest)) => self.admitted_mail(digest, outcome, now),
-                    Some(Staged::Take(id, digest)) => self.taken_mail(id, digest, outcome, now),
+                    Some(Staged::Mail(digest)) => {
+                        self.mail_service(now).admitted_mail(digest, outcome)
+                    }
+                    Some(Staged::Take(id, digest)) => {
+                        self.mail_service(now).taken_mail(id, digest, outcome)
+                    }
                     None => {}
                 }
             }
@@ -475,7 +471,7 @@ impl Peer {
     }
 
     fn emit(&mut self, event: Event) {
-        self.queue_port.observe(&event);
+        self.services.delivery.observe(&event);
         self.effects.push_back(Effect::Event(event));
     }
 

@@ -6,7 +6,6 @@ use overlane_core::identity::Verified;
 use overlane_core::store::{Scan, StoreError};
 use overlane_core::transaction::Payload;
 use overlane_core::{Class, Did};
-use overlane_delivery::Input;
 
 use crate::{Event, Now, Peer, Refusal};
 
@@ -28,32 +27,9 @@ impl Peer {
         self.settle(now);
     }
 
-    /// The queue store has failed. Messages for it are refused before they are admitted, so that
-    /// they can arrive again later.
-    pub fn handle_queues_failed(&mut self, cause: String) {
-        self.queue_port.failure = Some(cause);
-    }
-
-    /// The queue store was reopened. `stored` is as for [`attach_queues`](Self::attach_queues).
-    pub fn handle_queues_reopened(
-        &mut self,
-        stored: Vec<(Did, overlane_core::TransactionDigest)>,
-        now: Now,
-    ) {
-        self.queue_port.failure = None;
-        for (origin, digest) in stored {
-            self.note_admitted(origin, digest, now);
-        }
-        for remote in self.linked_peers() {
-            self.queue_port.report(Input::Linked(remote));
-        }
-        // Holders still have the mail that was refused meanwhile.
-        self.fetch(now);
-    }
-
     /// Refuses an application's message that the receive queue could not store.
     pub(crate) fn check_queue(&self, payload: &Verified<Payload>) -> Result<(), Refusal> {
-        match &self.queue_port.failure {
+        match &self.services.delivery.failure {
             // Sessions bypass the queue.
             Some(cause) if payload.class() != Class::E2e => Err(Refusal::QueueFailed {
                 cause: cause.clone(),

@@ -10,6 +10,7 @@ use overlane_core::identity::Verified;
 use overlane_core::replay::DELIVERY_NAMESPACE;
 use overlane_core::transaction::{Message, Payload};
 use overlane_core::{Coded, Did};
+use overlane_delivery::Input;
 use overlane_delivery::wire::{Frame, Position};
 
 use super::reorder::InboundLane;
@@ -36,7 +37,7 @@ impl Peer {
     /// Whether the sender's outbox tracks the message, so that the receive queue must answer it.
     pub(crate) fn is_from_outbox(&self, payload: &Verified<Payload>, opened: &Message<'_>) -> bool {
         let positioned = Position::of(payload.transaction().tx_id()).is_some();
-        self.queue_port.attached && (positioned || is_delivery(opened))
+        self.services.delivery.attached && (positioned || is_delivery(opened))
     }
 
     /// Refuses a message that arrived on a link, and frees its dispatch slot.
@@ -51,10 +52,12 @@ impl Peer {
         self.note_step(trace_key(payload), Step::Refused { code }, now);
         self.refuse(link, lane, refusal.into());
         if !is_delivery(&payload.message()) {
-            self.notify_refused(payload.origin(), payload.digest(), now);
+            self.mail_service(now)
+                .notify_refused(payload.origin(), payload.digest());
         }
         if self.is_from_outbox(payload, &payload.message()) {
-            self.enqueue_refused(delivery, lane, bytes, now);
+            self.delivery_service(now)
+                .enqueue_live(Input::Refused, delivery, (lane, bytes));
         } else {
             self.free_slot(lane, bytes, now);
         }

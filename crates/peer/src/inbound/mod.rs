@@ -1,12 +1,13 @@
 //! The inbound path: frames are decoded, verified, staged for admission and dispatched.
 
+mod allowance;
 pub(crate) mod dispatch;
 mod filter;
 mod reassembly;
 pub(crate) mod refusal;
 pub(crate) mod reorder;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use overlane_core::identity::{Delegation, Verified, VerifyContext};
@@ -16,16 +17,17 @@ use overlane_core::transaction::{Accepted, ForkEvidence, Payload, VerifyError};
 use overlane_core::wire::cbor::from_slice;
 use overlane_core::wire::link_frame::LinkFrame;
 use overlane_core::{Class, Coded, Did};
+use overlane_delivery::{Allowance, Input};
 
 use crate::counters::count;
 use crate::links::{Link, LinkTable};
-use crate::queues::Fit;
 use crate::services::{Inbound, Stage};
 use crate::trace::{Step, trace_key};
 use crate::{
     Admission, Delivery, Effect, Event, LinkId, Now, Peer, PlaceId, Refusal, Released, Staged,
     VerifyTicket, is_reserved,
 };
+use allowance::Fit;
 use dispatch::Dispatch;
 use reorder::{InboundLane, InboundLanes};
 
@@ -44,6 +46,10 @@ pub(crate) struct InboundState {
     /// The lane and size of each message that the application has yet to consume.
     pub(crate) dispatched: BTreeMap<PlaceId, (InboundLane, u64)>,
     pub(crate) next_place: u64,
+    /// The room in the receive queue. `None` if the driver passes none on.
+    allowance: Option<Allowance>,
+    /// Lanes whose first message waits until those ahead of it are stored.
+    undecided: BTreeSet<InboundLane>,
 }
 
 /// A frame's verified payload or its refusal, before it is staged.
@@ -136,7 +142,7 @@ impl Peer {
             return self.refuse(link, lane, Refusal::LinkCut);
         }
         let read = match LinkFrame::parse(frame) {
-            Some(frame) => self.take_link_frame(link, frame).map(|()| None),
+            Some(frame) => self.take_link_frame(link, frame, now).map(|()| None),
             None => read((state, &self.links), self.did, class, frame).map(Some),
         };
         match read {
@@ -228,7 +234,7 @@ impl Peer {
     pub(crate) fn free_slot(&mut self, (peer, class): InboundLane, bytes: u64, now: Now) {
         self.inbound.dispatch.free_slot(class, peer, bytes);
         self.serve_waiting(class, now);
-        if self.queue_port.undecided.remove(&(peer, class)) {
+        if self.inbound.undecided.remove(&(peer, class)) {
             self.pump_lane((peer, class), now);
         }
     }
@@ -253,7 +259,7 @@ impl Peer {
                     match self.head_fits(lane, now) {
                         Fit::Yes => {}
                         Fit::Undecided => {
-                            self.queue_port.undecided.insert(lane);
+                            self.inbound.undecided.insert(lane);
                             return;
                         }
                         Fit::No => {
@@ -403,7 +409,7 @@ impl Peer {
         admitted: Delivery,
         now: Now,
     ) {
-        if self.poses_as_bundle(admitted.item()) {
+        if self.services.delivery.poses_as_bundle(admitted.item()) {
             self.counters.unclaimed = self.counters.unclaimed.saturating_add(1);
             return self.free_slot(lane, bytes, now);
         }
@@ -419,8 +425,12 @@ impl Peer {
         let Some(admitted) = self.route_inbound(Stage::Opened, inbound, bytes, now) else {
             return;
         };
-        if self.queue_port.attached {
-            return self.enqueue_live(&admitted, lane, bytes, now);
+        if self.services.delivery.attached {
+            return self.delivery_service(now).enqueue_live(
+                Input::Arrival,
+                &admitted,
+                (lane, bytes),
+            );
         }
         let place = PlaceId(self.inbound.next_place);
         self.inbound.next_place += 1;
@@ -436,15 +446,17 @@ impl Peer {
     /// With a receive queue, the sender gets its confirmation only once the body is stored.
     fn announce_admitted(&mut self, admitted: &Delivery, now: Now) {
         let payload = admitted.item();
-        let confirms = !self.queue_port.attached && self.accepts(payload.origin()).is_ok();
+        let confirms = !self.services.delivery.attached && self.accepts(payload.origin()).is_ok();
         if confirms {
-            self.note_admitted(payload.origin(), payload.digest(), now);
+            self.mail_service(now)
+                .note_admitted(payload.origin(), payload.digest());
         }
-        if !self.is_delivery_control(payload) {
+        if !self.services.delivery.is_own(&payload.message()) {
             self.emit_admitted(admitted);
         }
         if confirms && !is_reserved(&payload.message()) {
-            self.remember_admitted(Admission::of(payload), admitted.verdict(), now);
+            self.receipt_service(now)
+                .remember_admitted(Admission::of(payload), admitted.verdict());
         }
     }
 

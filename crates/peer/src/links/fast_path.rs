@@ -14,7 +14,7 @@ use overlane_core::wire::cbor::{CborError, Reader};
 use overlane_core::wire::link_frame::LinkFrame;
 
 use super::LinkTable;
-use crate::{BlockEvent, LinkId, Peer, Refusal, SealSeed};
+use crate::{BlockEvent, LinkId, Now, Peer, Refusal, SealSeed};
 
 /// How long a sealing context is used. That bounds its random nonces, and what a leaked key opens.
 const CONTEXT_LIFE_MS: u64 = 600_000;
@@ -82,6 +82,7 @@ impl Peer {
         &mut self,
         link: LinkId,
         frame: Result<LinkFrame<'_>, CborError>,
+        now: Now,
     ) -> Result<(), Refusal> {
         let Some(state) = self.links.links.get_mut(&link) else {
             return Ok(());
@@ -89,7 +90,7 @@ impl Peer {
         let (peer, block) = (state.peer, &mut state.fast.block);
         self.policies.member(peer)?;
         match frame.map_err(VerifyError::from)? {
-            LinkFrame::Ack(ack) => self.take_link_ack(peer, ack)?,
+            LinkFrame::Ack(ack) => self.delivery_service(now).take_link_ack(peer, ack)?,
             LinkFrame::BlockPiece(piece) => append(block, piece)?,
             LinkFrame::BlockEnd(piece) => {
                 append(block, piece)?;

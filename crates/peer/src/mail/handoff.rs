@@ -10,14 +10,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use overlane_core::replay::Now;
 use overlane_core::{Backoff, Did};
 use overlane_relay::inbox::Outcome;
 
-use super::Job;
-use super::wire::Said;
-use super::{ROUND_TICKS, TICK_MS};
-use crate::Peer;
+use super::{Job, MailContext, ROUND_TICKS, Said, TICK_MS};
 
 /// The maximum number of reported outcomes that wait for the ring to confirm their reporter.
 pub const HEIRS_WAITING_MAX: usize = 256;
@@ -94,13 +90,14 @@ impl Handoffs {
     }
 }
 
-impl Peer {
+impl MailContext<'_> {
     /// Looks up the holders of this node's mail whose outcome is unknown.
-    pub(super) fn seek_new_holders(&mut self, now: Now) {
-        let open = self.mail.sender.open_destinations();
-        for destination in self.mail.handoffs.due(&open, now.steady_ms) {
-            if !self.look_up(destination, false, now) {
-                self.mail.handoffs.answered(&destination, false);
+    pub(super) fn seek_new_holders(&mut self) {
+        let now = self.now();
+        let open = self.state().sender.open_destinations();
+        for destination in self.state().handoffs.due(&open, now.steady_ms) {
+            if !self.look_up(destination, false) {
+                self.state().handoffs.answered(&destination, false);
             }
         }
     }
@@ -110,46 +107,45 @@ impl Peer {
         &mut self,
         destination: Did,
         chain: Result<&[Did], &'static str>,
-        now: Now,
     ) {
         // An isolated node finds only itself.
-        let others = chain.is_ok_and(|chain| chain.iter().any(|it| *it != self.did));
-        let sought = self.mail.handoffs.answered(&destination, others);
+        let others = chain.is_ok_and(|chain| chain.iter().any(|it| *it != self.did()));
+        let sought = self.state().handoffs.answered(&destination, others);
         if let Ok(chain) = chain
             && sought
         {
-            let holders = self.mail.sender.holders();
+            let holders = self.state().sender.holders();
             for &holder in chain.iter().filter(|it| !holders.contains(it)) {
-                self.announce_presence(holder, now);
+                self.announce_presence(holder);
             }
         }
-        let said = std::mem::take(&mut self.mail.handoffs.said);
+        let said = std::mem::take(&mut self.state().handoffs.said);
         for (by, outcome) in said {
             if outcome.destination != destination {
-                self.mail.handoffs.said.push((by, outcome));
+                self.state().handoffs.said.push((by, outcome));
             } else if chain.is_ok_and(|chain| chain.contains(&by)) {
-                self.submit_mail_job(Job::HandedOn(by, outcome), false, now);
+                self.submit_mail_job(Job::HandedOn(by, outcome), false);
             }
         }
     }
 
     /// An unknown node reported an outcome. Asks the ring whether that node is a holder now.
-    pub(super) fn handle_new_holder(&mut self, by: Did, outcome: Outcome, now: Now) {
+    pub(super) fn handle_new_holder(&mut self, by: Did, outcome: Outcome) {
         let destination = outcome.destination;
-        let said = &mut self.mail.handoffs.said;
+        let said = &mut self.state().handoffs.said;
         if said.len() < HEIRS_WAITING_MAX && !said.contains(&(by, outcome)) {
             said.push((by, outcome));
             self.forget_chain(destination);
-            self.look_up(destination, false, now);
+            self.look_up(destination, false);
         }
     }
 
     /// Announces this node to a possible holder of its mail, which replies with the outcomes.
-    pub(super) fn announce_presence(&mut self, holder: Did, now: Now) {
-        if holder == self.did {
-            self.submit_mail_job(Job::Met(holder), false, now);
+    pub(super) fn announce_presence(&mut self, holder: Did) {
+        if holder == self.did() {
+            self.submit_mail_job(Job::Met(holder), false);
         } else {
-            self.send_mail_message(holder, &Said::Here, now);
+            self.send_mail_message(holder, &Said::Here);
         }
     }
 }

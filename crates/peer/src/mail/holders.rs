@@ -3,16 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use overlane_core::replay::Now;
 use overlane_core::ring::{RequestId, RingAnswer, RingError};
 use overlane_core::{Coded, Did, Fault};
 use overlane_relay::inbox::bounds::{CHAIN, INBOXES_MAX};
 use overlane_relay::log::Peer as LogPeer;
 
-use super::Job;
 use super::handoff::{HEIRS_SOUGHT_MAX, HEIRS_WAITING_MAX};
 use super::sender::SENDING_MAX;
-use crate::Peer;
+use super::{Job, MailContext};
 use crate::inbound::reorder::InboundLane;
 
 /// The maximum number of concurrent lookups.
@@ -142,27 +140,29 @@ impl Chains {
     }
 }
 
-impl Peer {
+impl MailContext<'_> {
     /// Handles a deposit, which is stored if this node is in the chain of `owner`.
-    pub(super) fn take_deposit(&mut self, owner: Did, deposit: Deposit, now: Now) {
+    pub(super) fn take_deposit(&mut self, owner: Did, deposit: Deposit) {
+        let now = self.now();
         if self.is_leaf() {
-            return self.refuse_deposit(&deposit, Declined::NotAHolder.code(), now);
+            return self.refuse_deposit(&deposit, Declined::NotAHolder.code());
         }
-        let chains = &mut self.mail.chains;
+        let chains = &mut self.state().chains;
         if let Some(chain) = chains.fresh(&owner, now.steady_ms) {
             let chain = chain.to_vec();
-            return self.pass_deposit(owner, deposit, &chain, now);
+            return self.pass_deposit(owner, deposit, &chain);
         }
         if chains.deposited >= DEPOSITS_WAITING_MAX || !chains.want(owner) {
-            return self.refuse_deposit(&deposit, Declined::Busy.code(), now);
+            return self.refuse_deposit(&deposit, Declined::Busy.code());
         }
         chains.deposited += 1;
         chains.deposits.entry(owner).or_default().push(deposit);
     }
 
     /// Another node announced that this one should hold an account's inbox.
-    pub(super) fn handle_announced(&mut self, owner: Did, by: Did, now: Now) {
-        let chains = &mut self.mail.chains;
+    pub(super) fn handle_announced(&mut self, owner: Did, by: Did) {
+        let now = self.now();
+        let chains = &mut self.state().chains;
         let room = chains.announced.len() < ANNOUNCED_OWNERS_MAX;
         let room = room || chains.announced.contains_key(&owner);
         if room && chains.fresh(&owner, now.steady_ms).is_none() && chains.want(owner) {
@@ -177,23 +177,24 @@ impl Peer {
     /// `changed`.
     pub(super) fn look_up_held(&mut self, changed: bool) {
         if changed {
-            self.mail.chains.known.clear();
+            self.state().chains.known.clear();
         }
-        let owners: Vec<Did> = self.mail.holdings.inboxes.keys().copied().collect();
+        let owners: Vec<Did> = self.state().holdings.inboxes.keys().copied().collect();
         for owner in owners {
-            self.mail.chains.known.remove(&owner);
-            self.mail.chains.want(owner);
+            self.state().chains.known.remove(&owner);
+            self.state().chains.want(owner);
         }
     }
 
     /// Looks up the holders for this node's mail to `destination`. `first` gives it priority.
     /// Returns `false` if the queue is full.
-    pub(super) fn look_up(&mut self, destination: Did, first: bool, now: Now) -> bool {
-        let chains = &mut self.mail.chains;
+    pub(super) fn look_up(&mut self, destination: Did, first: bool) -> bool {
+        let now = self.now();
+        let chains = &mut self.state().chains;
         let fresh = chains.fresh(&destination, now.steady_ms);
         match fresh.map(<[Did]>::to_vec) {
             Some(chain) => {
-                self.holders_known(destination, Ok(&chain), now);
+                self.holders_known(destination, Ok(&chain));
                 true
             }
             None if first => chains.want_first(destination),
@@ -202,30 +203,22 @@ impl Peer {
     }
 
     pub(super) fn forget_chain(&mut self, owner: Did) {
-        self.mail.chains.known.remove(&owner);
+        self.state().chains.known.remove(&owner);
     }
 
     /// Starts queued lookups, up to the concurrency limit. Returns whether there were any.
-    pub(super) fn pump_lookups(&mut self, now: Now) -> bool {
+    pub(super) fn pump_lookups(&mut self) -> bool {
         let mut any = false;
-        while self.mail.chains.lookups.len() < LOOKUPS_AT_ONCE {
-            let Some(owner) = self.mail.chains.next() else {
+        while self.state().chains.lookups.len() < LOOKUPS_AT_ONCE {
+            let Some(owner) = self.state().chains.next() else {
                 break;
             };
             any = true;
-            let alone = self.ring.is_alone();
-            let asked = match &mut self.ring.ring {
+            match self.ask_chain(owner) {
+                Ok(Some(request)) => drop(self.state().chains.lookups.insert(request, owner)),
                 // An isolated node is a ring of one, so it holds every inbox.
-                Some(_) if alone => {
-                    self.chain_known(owner, Ok(vec![self.did]), now);
-                    continue;
-                }
-                Some(ring) => ring.chain(owner, now.steady_ms),
-                None => Err(RingError::NotJoined),
-            };
-            match asked {
-                Ok(request) => drop(self.mail.chains.lookups.insert(request, owner)),
-                Err(error) => self.chain_known(owner, Err(error.code()), now),
+                Ok(None) => self.chain_known(owner, Ok(vec![self.did()])),
+                Err(error) => self.chain_known(owner, Err(error.code())),
             }
         }
         any
@@ -236,9 +229,8 @@ impl Peer {
         &mut self,
         request: RequestId,
         result: &Result<RingAnswer, RingError>,
-        now: Now,
     ) -> bool {
-        let Some(owner) = self.mail.chains.lookups.remove(&request) else {
+        let Some(owner) = self.state().chains.lookups.remove(&request) else {
             return false;
         };
         let chain = match result {
@@ -246,23 +238,27 @@ impl Peer {
             Ok(_) => Err("ring/other_answer"),
             Err(error) => Err(error.code()),
         };
-        self.chain_known(owner, chain, now);
+        self.chain_known(owner, chain);
         true
     }
 
-    fn chain_known(&mut self, owner: Did, named: Result<Vec<Did>, &'static str>, now: Now) {
-        let deposits = self.mail.chains.deposits.remove(&owner).unwrap_or_default();
-        let announced = self.mail.chains.announced.remove(&owner);
-        self.mail.chains.deposited -= deposits.len();
+    fn chain_known(&mut self, owner: Did, named: Result<Vec<Did>, &'static str>) {
+        let now = self.now();
+        let chains = &mut self.state().chains;
+        let deposits = chains.deposits.remove(&owner).unwrap_or_default();
+        let announced = chains.announced.remove(&owner);
+        chains.deposited -= deposits.len();
         let chain = named.map(|mut named| {
             let former = named.split_off(CHAIN.min(named.len()));
             (named, former)
         });
         match chain {
             Ok((chain, former)) => {
-                let mine = chain.contains(&self.did);
-                self.mail.chains.note(owner, chain.clone(), now.steady_ms);
-                if mine || self.mail.holdings.inboxes.contains_key(&owner) {
+                let mine = chain.contains(&self.did());
+                self.state()
+                    .chains
+                    .note(owner, chain.clone(), now.steady_ms);
+                if mine || self.state().holdings.inboxes.contains_key(&owner) {
                     let announced = announced.unwrap_or_default().into_iter();
                     let job = Job::Chain {
                         owner,
@@ -270,39 +266,39 @@ impl Peer {
                         asked: announced.filter(|by| former.contains(by)).collect(),
                         former,
                     };
-                    self.submit_mail_job(job, false, now);
+                    self.submit_mail_job(job, false);
                 }
                 for deposit in deposits {
-                    self.pass_deposit(owner, deposit, &chain, now);
+                    self.pass_deposit(owner, deposit, &chain);
                 }
-                self.holders_known(owner, Ok(&chain), now);
+                self.holders_known(owner, Ok(&chain));
             }
             Err(code) => {
                 for deposit in deposits {
-                    self.refuse_deposit(&deposit, code, now);
+                    self.refuse_deposit(&deposit, code);
                 }
-                self.holders_known(owner, Err(code), now);
+                self.holders_known(owner, Err(code));
             }
         }
     }
 
-    fn pass_deposit(&mut self, owner: Did, deposit: Deposit, chain: &[Did], now: Now) {
-        if !chain.contains(&self.did) {
-            return self.refuse_deposit(&deposit, Declined::NotAHolder.code(), now);
+    fn pass_deposit(&mut self, owner: Did, deposit: Deposit, chain: &[Did]) {
+        if !chain.contains(&self.did()) {
+            return self.refuse_deposit(&deposit, Declined::NotAHolder.code());
         }
-        if let Some(failure) = self.mail.failure() {
-            return self.refuse_deposit(&deposit, failure.code(), now);
+        if let Some(failure) = self.state().failure() {
+            return self.refuse_deposit(&deposit, failure.code());
         }
         let Deposit { payload, by, lane } = deposit;
-        self.mail.places.push_back(lane);
+        self.state().places.push_back(lane);
         let job = Job::Deposit {
             payload,
             by,
             owner,
             chain: chain.to_vec(),
-            signer: self.signer.clone(),
+            signer: self.signer().clone(),
         };
-        self.submit_mail_job(job, true, now);
+        self.submit_mail_job(job, true);
     }
 }
 
@@ -332,30 +328,39 @@ mod tests {
     fn law_announcements_cannot_exhaust_lookups() {
         let mut peer = peer();
         for number in 0..2 * ANNOUNCED_OWNERS_MAX {
-            peer.handle_announced(owner(number), Did([6; 20]), NOW);
+            peer.mail_service(NOW)
+                .handle_announced(owner(number), Did([6; 20]));
         }
-        let chains = &peer.mail.chains;
+        let chains = &peer.services.mail.chains;
         assert_eq!(chains.waiting.len(), ANNOUNCED_OWNERS_MAX);
         assert_eq!(chains.announced.len(), ANNOUNCED_OWNERS_MAX);
         // A second announcer for a waiting account is still recorded.
-        peer.handle_announced(owner(0), Did([7; 20]), NOW);
-        assert_eq!(peer.mail.chains.announced[&owner(0)].len(), 2);
-        peer.take_deposit(owner(usize::MAX), deposit(), NOW);
-        assert!(peer.mail.chains.wanted.contains(&owner(usize::MAX)));
+        peer.mail_service(NOW)
+            .handle_announced(owner(0), Did([7; 20]));
+        assert_eq!(peer.services.mail.chains.announced[&owner(0)].len(), 2);
+        peer.mail_service(NOW)
+            .take_deposit(owner(usize::MAX), deposit());
+        assert!(
+            peer.services
+                .mail
+                .chains
+                .wanted
+                .contains(&owner(usize::MAX))
+        );
     }
 
     #[test]
     fn law_user_lookups_come_first() {
         let mut peer = peer();
         for number in 0..4 {
-            assert!(peer.look_up(owner(number), false, NOW));
+            assert!(peer.mail_service(NOW).look_up(owner(number), false));
         }
         for number in [9, 2, 9, 8] {
-            assert!(peer.look_up(owner(number), true, NOW));
+            assert!(peer.mail_service(NOW).look_up(owner(number), true));
         }
         // A queued account is not queued twice.
-        assert!(peer.look_up(owner(2), false, NOW));
-        let chains = &mut peer.mail.chains;
+        assert!(peer.mail_service(NOW).look_up(owner(2), false));
+        let chains = &mut peer.services.mail.chains;
         let order: Vec<Did> = std::iter::from_fn(|| chains.next()).collect();
         assert_eq!(order, [9, 2, 8, 0, 1, 3].map(owner));
         assert!(chains.wanted.is_empty());
@@ -365,12 +370,13 @@ mod tests {
     #[test]
     fn law_mail_waits_only_for_a_lookup_that_is_made() {
         let mut peer = peer();
-        let filled = (0..).take_while(|&number| peer.mail.chains.want(owner(number)));
+        let filled = (0..).take_while(|&number| peer.services.mail.chains.want(owner(number)));
         assert_eq!(filled.count(), LOOKUPS_WAITING_MAX);
-        peer.take_deposit(owner(usize::MAX), deposit(), NOW);
-        let chains = &peer.mail.chains;
+        peer.mail_service(NOW)
+            .take_deposit(owner(usize::MAX), deposit());
+        let chains = &peer.services.mail.chains;
         assert_eq!((chains.deposited, chains.deposits.len()), (0, 0));
-        peer.take_deposit(owner(0), deposit(), NOW);
-        assert_eq!(peer.mail.chains.deposited, 1);
+        peer.mail_service(NOW).take_deposit(owner(0), deposit());
+        assert_eq!(peer.services.mail.chains.deposited, 1);
     }
 }

@@ -7,29 +7,27 @@
 //!
 //! The storage worker, [`Keeper`], owns the store. The peer passes it [`Work`] as
 //! [`Effect::Keep`](crate::Effect::Keep) and receives committed results through
-//! [`Peer::handle_kept`].
+//! [`Peer::handle_kept`](crate::Peer::handle_kept).
 //!
 //! Invariant: an incoming mail request holds a dispatch slot until it is processed, so a node that
 //! sends faster than the disk commits is paused.
 
+mod commands;
 #[cfg(test)]
 mod fixture;
 mod handoff;
 mod holders;
 mod recipient;
-mod recovery;
 mod refused;
 mod send_queue;
 mod sender;
-mod subsystem;
+mod service;
 mod types;
-mod wire;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use overlane_core::identity::Verified;
 use overlane_core::lane::bounds::BACKLOG_WAIT_MAX_MS;
-use overlane_core::replay::{CUSTODY_CAPACITY, Now};
+use overlane_core::replay::Now;
 use overlane_core::transaction::Payload;
 use overlane_core::{Coded, Did, TransactionDigest};
 use overlane_mailstore::{STORE_FAILED, claims};
@@ -37,14 +35,14 @@ use overlane_relay::log::Peer as LogPeer;
 
 use crate::counters::count;
 use crate::inbound::reorder::InboundLane;
-use crate::services::Subsystem;
-use crate::{Delivery, Effect as PeerEffect, Event, Peer, SendId};
+use crate::services::Context;
+use crate::{Delivery, Effect as PeerEffect, Event, SendId};
 use handoff::Handoffs;
 use holders::{Chains, Deposit};
 use recipient::Recipient;
 use send_queue::SendQueues;
 use sender::Sender;
-pub(crate) use subsystem::MailSubsystem;
+pub(crate) use service::is_mail_protocol;
 
 use crate::policy::{Holding, PolicyRefusal};
 
@@ -58,8 +56,8 @@ pub use overlane_mailstore::{
     SILENT_FOR_MS,
 };
 pub use overlane_mailstore::{
-    FORGET_EVERY, GONE_SLOT, Holdings, Job, Keeper, OWN_SLOT, RECONCILE_WAITING_MAX,
-    RECONCILED_AT_ONCE, Told, Work,
+    FORGET_EVERY, GONE_SLOT, Holdings, INBOX_NAMESPACE, Job, Keeper, OWN_SLOT,
+    RECONCILE_WAITING_MAX, RECONCILED_AT_ONCE, Said, Told, Work,
 };
 pub use recipient::{FETCHED_MAX, FETCHED_MAX_BYTES, GATHER_MS, SIGN_AFTER_MS};
 pub use send_queue::{SAYING_ALL_MAX_BYTES, SAYING_AT_ONCE, SAYING_MAX_BYTES};
@@ -67,7 +65,6 @@ pub use sender::{
     DELIVERED_WITHIN_MS, DEPOSITS_MAX, HELD_TOO_WITHIN_MS, HELD_WITHIN_MS, SENDING_MAX,
 };
 pub use types::{Arrived, Effect, InboxError, MailEvent, MailStatus, TakeId, WaitingMail};
-pub use wire::{INBOX_NAMESPACE, Said};
 
 /// The interval between maintenance runs, in milliseconds.
 pub const TICK_MS: u64 = 15_000;
@@ -105,6 +102,9 @@ pub struct MailCounters {
     /// Mail protocol messages that were malformed, and unsolicited receipts.
     pub malformed: u64,
 }
+
+/// Mail's view of the peer, through which it reaches its own state too.
+pub(crate) type MailContext<'a> = Context<'a, MailState>;
 
 /// The peer's state for mail.
 #[derive(Debug, Default)]
@@ -184,120 +184,53 @@ impl MailState {
     pub(crate) fn is_to_be_held(&self, id: SendId) -> bool {
         self.sender.is_to_be_held(id)
     }
+
+    /// Whether this is one of the latest transactions that the node confirms to their senders.
+    pub(crate) fn is_confirmed(&self, digest: &TransactionDigest) -> bool {
+        self.admitted.digests.contains_key(digest)
+    }
+
+    /// How many mails the replay engine is admitting.
+    pub(crate) fn admitting(&self) -> usize {
+        self.recipient.admitting.len()
+    }
+
+    /// Starts the next round of maintenance and fetching now, without waiting for the requests of
+    /// the last one.
+    pub(crate) fn restart_round(&mut self, now: Now) {
+        self.recipient.stop_waiting();
+        (self.ticks, self.next_tick_ms) = (0, now.steady_ms);
+    }
 }
 
-impl Peer {
-    /// Enables mail, both this node's own and that of others. The driver must run a [`Keeper`].
-    /// `seed` must be random: transaction ids are derived from it.
-    pub fn open_inbox(&mut self, seed: [u8; 32], now: Now) {
-        self.mail.open = true;
-        self.mail.out = SendQueues::new(seed);
-        self.mail.next_tick_ms = now.steady_ms;
-    }
-
-    /// Makes the ids of mail protocol messages unpredictable on a node without a mail store, too.
-    pub(crate) fn seed_mail(&mut self, seed: &[u8; 32]) {
-        if !self.mail.open {
-            self.mail.out = SendQueues::new(blake3::derive_key("overlane said of mail", seed));
-        }
-    }
-
-    /// This node's mail.
-    pub fn mail(&self) -> MailStatus {
-        let mail = &self.mail;
-        let mut counters = mail.counters.clone();
-        counters.unsaid = mail.out.dropped;
-        let (held, ended) = mail.sender.held();
-        MailStatus {
-            has_store: mail.open,
-            failure: mail.failure.clone(),
-            waiting: mail.recipient.waiting(),
-            custody: self.engine.custody(),
-            fetched: mail.recipient.fetched(),
-            full_until_ms: self.custody_full_until_ms(),
-            waits_until_ms: mail.recipient.waits_until_ms(),
-            holders: mail.recipient.holders.clone(),
-            drained: mail.recipient.drained.iter().copied().collect(),
-            sending: mail.sender.sending(),
-            held,
-            ended,
-            holdings: mail.holdings.clone(),
-            counters,
-        }
-    }
-
-    /// The error, if the mail store has failed.
-    pub fn mail_failure(&self) -> Option<&str> {
-        self.mail.failure.as_deref()
-    }
-
-    /// How many mails wait to be taken.
-    pub fn mails_waiting(&self) -> usize {
-        self.mail.recipient.takeable()
-    }
-
-    /// If custody is full: when its first entry expires.
-    fn custody_full_until_ms(&self) -> Option<u64> {
-        if self.engine.custody() < CUSTODY_CAPACITY || !self.mail.recipient.leaves_some() {
-            return None;
-        }
-        let entries = self.engine.receivers().flat_map(|it| &it.custody);
-        let spent_ms = entries.map(|it| it.spent_ms).min()?;
-        Some(overlane_core::replay::retire_after_ms(
-            overlane_core::Class::Application,
-            spent_ms,
-        ))
-    }
-
-    /// Fetches this node's mail from its holders now.
-    pub fn fetch(&mut self, now: Now) {
-        if self.mail.open {
-            self.fetch_mail(now);
-        }
-        self.settle(now);
-    }
-
-    /// Deposits a signed payload with a holder. The result goes to the payload's signer.
-    pub fn leave_mail(&mut self, holder: Did, payload: Vec<u8>, now: Now) {
-        self.send_mail_message(holder, &Said::Deposit(payload), now);
-        self.settle(now);
-    }
-
-    /// Takes the committed outputs of the mail store's worker.
-    pub fn handle_kept(&mut self, told: Vec<Told>, now: Now) {
-        for told in told {
-            self.handle_store_output(told, now);
-        }
-        self.settle(now);
-    }
-
-    fn handle_store_output(&mut self, told: Told, now: Now) {
+impl MailContext<'_> {
+    fn handle_store_output(&mut self, told: Told) {
         match told {
-            Told::Say(to, frame) if to == self.did => {
+            Told::Say(to, frame) if to == self.did() => {
                 let by = self.own_log_peer();
-                self.submit_mail_job(Job::Frame { by, frame }, false, now);
+                self.submit_mail_job(Job::Frame { by, frame }, false);
             }
-            Told::Say(to, frame) => self.send_mail_message(to, &Said::Inbox(frame), now),
-            Told::SayLog(to, frame) => self.send_mail_message(to, &Said::Log(frame), now),
-            Told::Refused(to, digest, code) if to == self.did => {
-                self.handle_not_held(to, digest, code.to_owned(), now);
+            Told::Say(to, frame) => self.send_mail_message(to, &Said::Inbox(frame)),
+            Told::SayLog(to, frame) => self.send_mail_message(to, &Said::Log(frame)),
+            Told::Refused(to, digest, code) if to == self.did() => {
+                self.handle_not_held(to, digest, code.to_owned());
             }
             Told::Refused(to, digest, code) => {
-                count(&mut self.mail.counters.turned_away, code);
+                count(&mut self.state().counters.turned_away, code);
                 let said = Said::Refused(digest, code.to_owned());
-                self.send_mail_message(to, &said, now);
+                self.send_mail_message(to, &said);
             }
-            Told::Receipt(proof) => self.handle_receipt(*proof, now),
-            Told::Outcome(by, outcome) => self.handle_outcome(by, outcome, now),
+            Told::Receipt(proof) => self.handle_receipt(*proof),
+            Told::Outcome(by, outcome) => self.handle_outcome(by, outcome),
             Told::Sent(digest, mail) => self.note_held(digest, mail.map(|mail| *mail)),
             Told::Remembered(digest) => self.handle_remembered(digest),
-            Told::Ended(digest) => self.handle_ended(digest, now),
-            Told::Announced { owner, by } if owner == self.did => {
-                self.handle_announced_own(by, now);
+            Told::Ended(digest) => self.handle_ended(digest),
+            Told::Announced { owner, by } if owner == self.did() => {
+                self.handle_announced_own(by);
             }
-            Told::Announced { owner, by } => self.handle_announced(owner, by, now),
-            Told::Fetched(mail) if self.refuses_mail(&mail, now) => {}
-            Told::Fetched(mail) => self.handle_fetched(mail, now),
+            Told::Announced { owner, by } => self.handle_announced(owner, by),
+            Told::Fetched(mail) if self.refuses_mail(&mail) => {}
+            Told::Fetched(mail) => self.handle_fetched(mail),
             Told::Drained {
                 from,
                 settled,
@@ -305,132 +238,121 @@ impl Peer {
                 never_ends,
             } => {
                 if let Some(code) = never_ends {
-                    count(&mut self.counters.refused, code);
+                    count(&mut self.counters().refused, code);
                 }
-                self.mail.fetching.remove(&from);
-                self.handle_drained(from, settled, now);
+                self.state().fetching.remove(&from);
+                self.handle_drained(from, settled);
                 if lets_go {
-                    self.sign_removals_soon(now);
+                    self.sign_removals_soon();
                 }
             }
-            Told::NotLetIn(code) => count(&mut self.counters.refused, code),
+            Told::NotLetIn(code) => count(&mut self.counters().refused, code),
             Told::Held(holdings) => {
                 for (&owner, &mails) in &holdings.inboxes {
                     self.note_holds(owner, mails);
                 }
-                self.mail.holdings = holdings;
+                self.state().holdings = holdings;
             }
             Told::Holds(owner, mails) => self.note_holds(owner, mails),
             Told::Done(places) => {
                 for _ in 0..places {
-                    if let Some(lane) = self.mail.places.pop_front() {
-                        self.free_slot(lane, 0, now);
+                    if let Some(lane) = self.state().places.pop_front() {
+                        self.release(lane);
                     }
                 }
             }
-            Told::Failed(cause) => self.mail_store_failed(cause, now),
+            Told::Failed(cause) => self.mail_store_failed(cause),
         }
     }
 
     /// The store failed and will not report on its pending jobs, so this frees their dispatch
     /// slots.
-    fn mail_store_failed(&mut self, cause: String, now: Now) {
-        if self.mail.failure.is_none() {
+    fn mail_store_failed(&mut self, cause: String) {
+        if self.state().failure.is_none() {
             tracing::error!(cause, "the mail store failed");
-            self.mail.failure = Some(cause);
+            self.state().failure = Some(cause);
         }
         self.ledger_failed();
-        self.own_deposits_failed(now);
-        for lane in std::mem::take(&mut self.mail.places) {
-            self.free_slot(lane, 0, now);
+        self.own_deposits_failed();
+        for lane in std::mem::take(&mut self.state().places) {
+            self.release(lane);
         }
     }
 
     /// Records how many mails are held here for `owner`.
     fn note_holds(&mut self, owner: Did, mails: u64) {
-        let before = self.mail.holdings.inboxes.insert(owner, mails);
+        let before = self.state().holdings.inboxes.insert(owner, mails);
         if before.unwrap_or_default() != mails {
-            self.emit(Event::Mail(MailEvent::Holds { owner, mails }));
+            self.notify(Event::Mail(MailEvent::Holds { owner, mails }));
         }
     }
 
-    /// Whether a payload belongs to the mail protocol.
-    pub(crate) fn is_mail_protocol(&self, payload: &Verified<Payload>) -> bool {
-        MailSubsystem.claims(self, &payload.message())
-    }
-
     /// Handles a mail protocol message. Its dispatch slot is freed once it has been processed.
-    fn handle_mail_message(
-        &mut self,
-        delivery: &Delivery,
-        lane: InboundLane,
-        slot: Option<u16>,
-        now: Now,
-    ) {
+    fn handle_mail_message(&mut self, delivery: &Delivery, lane: InboundLane, slot: Option<u16>) {
         let payload = delivery.item();
         let from = payload.origin();
         let said = match Said::from_body(payload.message().body()) {
-            Ok(said) if self.mail.open && self.mail.failure.is_none() => said,
+            Ok(said) if self.view().open && self.view().failure.is_none() => said,
             Ok(Said::Deposit(payload)) => {
                 let by = log_peer(from, slot);
                 let deposit = Deposit { payload, by, lane };
-                let failed = self.mail.failure();
+                let failed = self.state().failure();
                 let code = failed.map_or(InboxError::NoStore.code(), |it| it.code());
-                return self.refuse_deposit(&deposit, code, now);
+                return self.refuse_deposit(&deposit, code);
             }
             Ok(Said::Ask(digest)) => {
-                self.handle_ask(from, digest, now);
-                return self.free_slot(lane, 0, now);
+                self.handle_ask(from, digest);
+                return self.release(lane);
             }
-            Ok(_) => return self.free_slot(lane, 0, now),
+            Ok(_) => return self.release(lane),
             Err(_) => {
-                self.mail.counters.malformed += 1;
-                return self.free_slot(lane, 0, now);
+                self.state().counters.malformed += 1;
+                return self.release(lane);
             }
         };
         let by = log_peer(from, slot);
         match said {
             Said::Inbox(frame) => {
-                self.mail.places.push_back(lane);
-                self.submit_mail_job(Job::Frame { by, frame }, true, now);
+                self.state().places.push_back(lane);
+                self.submit_mail_job(Job::Frame { by, frame }, true);
             }
             Said::Log(frame) => {
-                self.mail.places.push_back(lane);
-                self.submit_mail_job(Job::Log { by, frame }, true, now);
+                self.state().places.push_back(lane);
+                self.submit_mail_job(Job::Log { by, frame }, true);
             }
             Said::Here => {
-                self.mail.places.push_back(lane);
-                self.submit_mail_job(Job::Met(from), true, now);
+                self.state().places.push_back(lane);
+                self.submit_mail_job(Job::Met(from), true);
             }
             Said::Deposit(payload) => {
                 let deposit = Deposit { payload, by, lane };
                 match claims(&deposit.payload) {
                     Some((owner, _)) => match self.may_hold(owner, &deposit) {
-                        Ok(()) => self.take_deposit(owner, deposit, now),
+                        Ok(()) => self.take_deposit(owner, deposit),
                         Err(refusal) => {
-                            count(&mut self.counters.refused, refusal.code());
-                            self.refuse_deposit(&deposit, refusal.code(), now);
+                            count(&mut self.counters().refused, refusal.code());
+                            self.refuse_deposit(&deposit, refusal.code());
                         }
                     },
                     None => {
-                        self.mail.counters.malformed += 1;
-                        self.free_slot(lane, 0, now);
+                        self.state().counters.malformed += 1;
+                        self.release(lane);
                     }
                 }
             }
             Said::Refused(digest, code) => {
-                if !self.take_refusal(from, digest, &code, now) {
-                    self.handle_not_held(from, digest, code, now);
+                if !self.take_refusal(from, digest, &code) {
+                    self.handle_not_held(from, digest, code);
                 }
-                self.free_slot(lane, 0, now);
+                self.release(lane);
             }
             Said::Ask(digest) => {
-                self.handle_ask(from, digest, now);
-                self.free_slot(lane, 0, now);
+                self.handle_ask(from, digest);
+                self.release(lane);
             }
             Said::Have(digest) => {
-                self.handle_have(from, digest, now);
-                self.free_slot(lane, 0, now);
+                self.handle_have(from, digest);
+                self.release(lane);
             }
         }
     }
@@ -439,115 +361,114 @@ impl Peer {
     fn may_hold(&self, owner: Did, deposit: &Deposit) -> Result<(), PolicyRefusal> {
         // A member may bring a non-member's mail. The store's worker verifies the claimed origin
         // later.
-        if self.policies.gate().current().is_some()
+        if self.gate().current().is_some()
             && let Ok(payload) = Payload::from_frame(&deposit.payload)
             && let Ok((stream, _)) = payload.transaction().claims()
         {
-            self.policies.member(stream.origin)?;
+            self.policies().member(stream.origin)?;
         }
-        self.policies.hold(&Holding {
+        self.policies().hold(&Holding {
             owner,
             by: deposit.by.account,
             bytes: deposit.payload.len(),
         })
     }
 
-    fn handle_ask(&mut self, from: Did, digest: TransactionDigest, now: Now) {
-        if self.mail.admitted.ask(digest, from) {
-            self.send_mail_message(from, &Said::Have(digest), now);
+    fn handle_ask(&mut self, from: Did, digest: TransactionDigest) {
+        if self.state().admitted.ask(digest, from) {
+            self.send_mail_message(from, &Said::Have(digest));
         }
     }
 
     /// Records a durable admission, and confirms it if its origin has asked.
-    pub(crate) fn note_admitted(&mut self, origin: Did, digest: TransactionDigest, now: Now) {
-        if self.mail.admitted.note(digest, origin) == Some(origin) {
-            self.send_mail_message(origin, &Said::Have(digest), now);
+    pub(crate) fn note_admitted(&mut self, origin: Did, digest: TransactionDigest) {
+        if self.state().admitted.note(digest, origin) == Some(origin) {
+            self.send_mail_message(origin, &Said::Have(digest));
         }
     }
 
-    /// Whether this is one of the latest transactions that the node confirms to their senders.
-    pub(crate) fn is_confirmed(&self, digest: &TransactionDigest) -> bool {
-        self.mail.admitted.digests.contains_key(digest)
-    }
-
-    fn refuse_deposit(&mut self, deposit: &Deposit, code: &'static str, now: Now) {
-        count(&mut self.mail.counters.turned_away, code);
+    fn refuse_deposit(&mut self, deposit: &Deposit, code: &'static str) {
+        count(&mut self.state().counters.turned_away, code);
         let by = deposit.by.account;
         if let Some((_, digest)) = claims(&deposit.payload) {
-            self.send_mail_message(by, &Said::Refused(digest, code.to_owned()), now);
+            self.send_mail_message(by, &Said::Refused(digest, code.to_owned()));
         }
-        self.free_slot(deposit.lane, 0, now);
+        self.release(deposit.lane);
     }
 
     /// The link to `remote` is moving a backlog.
-    pub(crate) fn mail_backlog(&mut self, remote: Did, now: Now) {
-        self.postpone_sending(remote, now);
+    pub(crate) fn mail_backlog(&mut self, remote: Did) {
+        let now = self.now();
+        self.postpone_sending(remote);
         // Maintenance ends every fetch that has brought no complete mail since the previous run.
-        if let Some(since_ms) = self.mail.fetching.get(&remote) {
+        if let Some(since_ms) = self.state().fetching.get(&remote) {
             let latest_ms = since_ms.saturating_add(BACKLOG_WAIT_MAX_MS);
             let due_ms = now.steady_ms.saturating_add(TICK_MS).min(latest_ms);
-            self.mail.next_tick_ms = self.mail.next_tick_ms.max(due_ms);
+            let mail = self.state();
+            mail.next_tick_ms = mail.next_tick_ms.max(due_ms);
         }
     }
 
-    fn mail_timeout(&mut self, now: Now) {
-        if !self.mail.open {
+    fn mail_timeout(&mut self) {
+        let now = self.now();
+        if !self.state().open {
             return;
         }
-        self.sender_timeout(now);
-        self.recipient_timeout(now);
-        if self.mail.next_tick_ms > now.steady_ms {
+        self.sender_timeout();
+        self.recipient_timeout();
+        if self.state().next_tick_ms > now.steady_ms {
             return;
         }
-        self.mail.next_tick_ms = now.steady_ms.saturating_add(TICK_MS);
-        self.mail.ticks = self.mail.ticks.wrapping_add(1);
-        self.submit_mail_job(Job::Maintain, false, now);
-        if self.mail.ticks % ROUND_TICKS == 1 {
+        let mail = self.state();
+        mail.next_tick_ms = now.steady_ms.saturating_add(TICK_MS);
+        mail.ticks = mail.ticks.wrapping_add(1);
+        self.submit_mail_job(Job::Maintain, false);
+        if self.state().ticks % ROUND_TICKS == 1 {
             self.look_up_held(false);
-            self.fetch_mail(now);
-            self.sign_removals(now);
-            self.request_outcomes(now);
-            self.seek_new_holders(now);
+            self.fetch_mail();
+            self.sign_removals();
+            self.request_outcomes();
+            self.seek_new_holders();
         }
     }
 
     /// Does pending mail work. Returns whether there was any.
-    fn serve_mail(&mut self, now: Now) -> bool {
-        if !self.mail.open {
+    fn serve_mail(&mut self) -> bool {
+        if !self.state().open {
             // A node without a mail store still confirms arrivals.
-            return self.pump_freed(now);
+            return self.pump_freed();
         }
-        let mut any = self.pump_freed(now);
-        if !self.mail.begun.is_empty() {
-            self.request_confirmations(now);
+        let mut any = self.pump_freed();
+        if !self.state().begun.is_empty() {
+            self.request_confirmations();
             any = true;
         }
-        let ring = self.ring.ring.as_ref();
-        let before = ring.and_then(|ring| ring.members().predecessor());
-        let moved = std::mem::replace(&mut self.mail.before, before) != before;
-        if self.note_holders(now) || moved {
+        let before = self.predecessor();
+        let moved = std::mem::replace(&mut self.state().before, before) != before;
+        if self.note_holders() || moved {
             self.look_up_held(true);
             any = true;
         }
-        any |= self.pump_lookups(now);
+        any |= self.pump_lookups();
         any
     }
 
-    fn pump_freed(&mut self, now: Now) -> bool {
-        let freed = std::mem::take(&mut self.mail.freed);
+    fn pump_freed(&mut self) -> bool {
+        let freed = std::mem::take(&mut self.state().freed);
         let any = !freed.is_empty();
         for to in freed {
-            self.pump_mail(to, now);
+            self.pump_mail(to);
         }
         any
     }
 
-    fn submit_mail_job(&mut self, job: Job, holds_place: bool, now: Now) {
-        if !self.mail.open || self.mail.failure.is_some() {
+    fn submit_mail_job(&mut self, job: Job, holds_place: bool) {
+        let now = self.now();
+        if !self.state().open || self.state().failure.is_some() {
             return;
         }
         if let Job::Fetch(holders) = &job {
-            let fetching = &mut self.mail.fetching;
+            let fetching = &mut self.state().fetching;
             fetching
                 .retain(|_, since_ms| now.steady_ms < since_ms.saturating_add(BACKLOG_WAIT_MAX_MS));
             for &holder in holders {
@@ -555,7 +476,7 @@ impl Peer {
             }
         }
         let now_ms = now.wall_ms;
-        self.effects.push_back(PeerEffect::Keep(Work {
+        self.emit(PeerEffect::Keep(Work {
             job,
             now_ms,
             holds_place,
@@ -564,7 +485,7 @@ impl Peer {
 
     fn own_log_peer(&self) -> LogPeer {
         LogPeer {
-            account: self.did,
+            account: self.did(),
             slot: OWN_SLOT,
         }
     }

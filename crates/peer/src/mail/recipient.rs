@@ -14,18 +14,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use overlane_core::identity::Verified;
 use overlane_core::mail::{HoldProof, Mail};
-use overlane_core::replay::{
-    self, CUSTODY_CAPACITY, Candidate, Custodial, Introducer, Now, Outcome,
-};
+use overlane_core::replay::{self, CUSTODY_CAPACITY, Candidate, Custodial, Outcome};
 use overlane_core::transaction::Payload;
 use overlane_core::{Coded, Did, StreamKey, TransactionDigest};
 use overlane_relay::inbox::bounds::CHAIN;
 
-use super::Job;
 use super::types::{Effect, InboxError, MailEvent, TakeId, WaitingMail};
+use super::{Job, MailContext};
 use crate::counters::count;
 use crate::trace::{Step, trace_key};
-use crate::{Effect as PeerEffect, Event, Peer, Released, Staged};
+use crate::{Effect as PeerEffect, Event, Released};
 
 /// The maximum number of fetched mails that wait for custody.
 pub const FETCHED_MAX: usize = 2_048;
@@ -54,7 +52,7 @@ pub(super) struct Recipient {
     fetched: BTreeMap<(StreamKey, u64, TransactionDigest), Box<Mail>>,
     fetched_bytes: usize,
     /// Mails that the replay engine is admitting.
-    admitting: BTreeMap<TransactionDigest, HoldProof>,
+    pub(super) admitting: BTreeMap<TransactionDigest, HoldProof>,
     custody: BTreeMap<TransactionDigest, InCustody>,
     taking: BTreeSet<TransactionDigest>,
     came: u64,
@@ -130,27 +128,16 @@ impl Recipient {
     }
 }
 
-impl Peer {
-    /// Takes the mail with this digest, or else the oldest, out of custody. Once that is durable,
-    /// [`Effect::Taken`] returns the mail.
-    pub fn take_mail(&mut self, id: TakeId, digest: Option<TransactionDigest>, now: Now) {
-        if let Err(error) = self.try_take(id, digest, now) {
-            self.effects
-                .push_back(PeerEffect::Mail(Effect::Taken(id, Err(error))));
-        }
-        self.settle(now);
-    }
-
-    fn try_take(
+impl MailContext<'_> {
+    pub(super) fn try_take(
         &mut self,
         id: TakeId,
         digest: Option<TransactionDigest>,
-        now: Now,
     ) -> Result<(), InboxError> {
-        if !self.mail.open {
+        if !self.state().open {
             return Err(InboxError::NoStore);
         }
-        let owner = &mut self.mail.recipient;
+        let owner = &mut self.state().recipient;
         let first = || {
             owner
                 .custody
@@ -162,16 +149,8 @@ impl Peer {
         let held = owner.custody.remove(&digest);
         let held = held.ok_or(InboxError::NotWaiting { digest })?;
         owner.taking.insert(digest);
-        let ticket = self.engine.stage_take(held.mail, now);
-        self.staged.insert(ticket, Staged::Take(Some(id), digest));
+        self.stage_take(Some(id), held.mail);
         Ok(())
-    }
-
-    /// Ends the custody of a mail that the receive queue has dealt with.
-    pub(crate) fn end_custody(&mut self, mail: Custodial<Verified<Payload>>, now: Now) {
-        let digest = mail.item().digest();
-        let ticket = self.engine.stage_take(mail, now);
-        self.staged.insert(ticket, Staged::Take(None, digest));
     }
 
     /// Handles the engine's outcome for taking a mail.
@@ -180,77 +159,79 @@ impl Peer {
         id: Option<TakeId>,
         digest: TransactionDigest,
         outcome: Released,
-        now: Now,
     ) {
-        self.mail.recipient.taking.remove(&digest);
+        self.state().recipient.taking.remove(&digest);
         let result = match outcome {
             Outcome::Admitted(admitted) => {
-                self.mail.counters.taken += 1;
+                self.state().counters.taken += 1;
                 if id.is_some() {
-                    self.note_step(trace_key(admitted.item()), Step::Taken, now);
+                    self.note_step(trace_key(admitted.item()), Step::Taken);
                 }
-                self.release_mail(digest, now);
+                self.release_mail(digest);
                 Ok(Box::new(admitted))
             }
             Outcome::Refused { refusal, .. } => {
                 // It has left custody, or the store failed. Its holders keep it.
-                self.submit_mail_job(Job::NotKept(digest), false, now);
+                self.submit_mail_job(Job::NotKept(digest), false);
                 Err(refusal.into())
             }
             _ => Err(InboxError::NotWaiting { digest }),
         };
-        self.effects
-            .extend(id.map(|id| PeerEffect::Mail(Effect::Taken(id, result))));
-        self.admit_fetched(now);
-        if self.mail.recipient.left_some && self.mail.recipient.fetched.is_empty() {
-            self.mail.recipient.left_some = false;
-            self.fetch_mail(now);
+        if let Some(id) = id {
+            self.emit(PeerEffect::Mail(Effect::Taken(id, result)));
+        }
+        self.admit_fetched();
+        if self.state().recipient.left_some && self.state().recipient.fetched.is_empty() {
+            self.state().recipient.left_some = false;
+            self.fetch_mail();
         }
     }
 
     /// Lets the holders delete a mail.
-    fn release_mail(&mut self, digest: TransactionDigest, now: Now) {
-        self.submit_mail_job(Job::Taken(digest), false, now);
-        self.sign_removals_soon(now);
+    fn release_mail(&mut self, digest: TransactionDigest) {
+        self.submit_mail_job(Job::Taken(digest), false);
+        self.sign_removals_soon();
     }
 
     /// Schedules one signed removal for all mail that is taken in the next moment.
-    pub(super) fn sign_removals_soon(&mut self, now: Now) {
+    pub(super) fn sign_removals_soon(&mut self) {
+        let now = self.now();
         let at_ms = now.steady_ms.saturating_add(SIGN_AFTER_MS);
-        self.mail.recipient.sign_at_ms.get_or_insert(at_ms);
+        self.state().recipient.sign_at_ms.get_or_insert(at_ms);
     }
 
     /// Updates the holders of this node's inbox from the ring. Returns whether they changed.
-    pub(super) fn note_holders(&mut self, now: Now) -> bool {
-        let holders = self.ring.own_holders();
+    pub(super) fn note_holders(&mut self) -> bool {
+        let holders = self.own_holders();
         let holders = holders.get(..CHAIN).unwrap_or(holders);
-        if self.mail.recipient.holders == holders {
+        if self.view().recipient.holders == holders {
             return false;
         }
         let holders = holders.to_vec();
-        let owner = &mut self.mail.recipient;
+        let owner = &mut self.state().recipient;
         owner.drained.retain(|it| holders.contains(it));
         owner.holders.clone_from(&holders);
-        self.emit(Event::Mail(MailEvent::Holders(holders.clone())));
-        self.submit_mail_job(Job::Holders(holders), false, now);
-        self.fetch_mail(now);
-        self.request_outcomes(now);
+        self.notify(Event::Mail(MailEvent::Holders(holders.clone())));
+        self.submit_mail_job(Job::Holders(holders), false);
+        self.fetch_mail();
+        self.request_outcomes();
         true
     }
 
     /// Fetches this node's mail from all holders.
-    pub(super) fn fetch_mail(&mut self, now: Now) {
-        let holders = self.mail.recipient.holders.clone();
-        self.fetch_from(holders, now);
+    pub(super) fn fetch_mail(&mut self) {
+        let holders = self.state().recipient.holders.clone();
+        self.fetch_from(holders);
     }
 
     /// Another node announced that it holds mail for this one.
-    pub(super) fn handle_announced_own(&mut self, by: Did, now: Now) {
-        self.fetch_from(vec![by], now);
+    pub(super) fn handle_announced_own(&mut self, by: Did) {
+        self.fetch_from(vec![by]);
     }
 
-    fn fetch_from(&mut self, holders: Vec<Did>, now: Now) {
-        let owner = &mut self.mail.recipient;
+    fn fetch_from(&mut self, holders: Vec<Did>) {
+        let now = self.now();
+        let owner = &mut self.state().recipient;
         // Holders that the ring names are always asked. Other announcers are limited to the number
         // that can be handing off at once.
         let others = owner.asked.keys().filter(|it| !owner.holders.contains(it));
@@ -267,35 +248,36 @@ impl Peer {
         owner.asked.extend(fresh.iter().map(|it| (*it, before)));
         let until_ms = now.steady_ms.saturating_add(GATHER_MS);
         owner.gather_until_ms.get_or_insert(until_ms);
-        self.submit_mail_job(Job::Fetch(fresh), false, now);
+        self.submit_mail_job(Job::Fetch(fresh), false);
     }
 
-    pub(super) fn handle_fetched(&mut self, mail: Box<Mail>, now: Now) {
+    pub(super) fn handle_fetched(&mut self, mail: Box<Mail>) {
         let (payload, bytes) = (mail.payload(), mail.payload().data_bytes());
         let digest = payload.digest();
         let holder = mail.hold_proof().signer();
         if let Err(refusal) = self.policy_allows(payload, holder) {
             let code = refusal.code();
-            count(&mut self.counters.refused, code);
-            self.note_step(trace_key(payload), Step::CameAsMail { holder }, now);
-            self.note_step(trace_key(payload), Step::Refused { code }, now);
-            return self.submit_mail_job(Job::NotKept(digest), false, now);
+            count(&mut self.counters().refused, code);
+            self.note_step(trace_key(payload), Step::CameAsMail { holder });
+            self.note_step(trace_key(payload), Step::Refused { code });
+            return self.submit_mail_job(Job::NotKept(digest), false);
         }
-        let owner = &mut self.mail.recipient;
+        let owner = &mut self.state().recipient;
         let key = (payload.stream(), payload.sequence(), digest);
         let room = owner.fetched.len() < FETCHED_MAX
             && owner.fetched_bytes.saturating_add(bytes) <= FETCHED_MAX_BYTES;
         if !room {
             owner.left_some = true;
-            return self.submit_mail_job(Job::NotKept(digest), false, now);
+            return self.submit_mail_job(Job::NotKept(digest), false);
         }
         owner.fetched_bytes += bytes;
         owner.fetched_ever += 1;
         owner.fetched.insert(key, mail);
     }
 
-    pub(super) fn handle_drained(&mut self, from: Did, settled: bool, now: Now) {
-        let owner = &mut self.mail.recipient;
+    pub(super) fn handle_drained(&mut self, from: Did, settled: bool) {
+        let now = self.now();
+        let owner = &mut self.state().recipient;
         let before = owner.asked.remove(&from);
         if settled && owner.holders.contains(&from) {
             owner.drained.insert(from);
@@ -305,85 +287,79 @@ impl Peer {
             // Pushed mail may have taken another route and still be behind the holder's last
             // answer. A new fetch gets it again, so the holder is drained only once a fetch brings
             // nothing. Silent holders do not delay this.
-            return self.fetch_from(vec![from], now);
+            return self.fetch_from(vec![from]);
         }
         if !owner.asked.is_empty() {
             return;
         }
         owner.gather_until_ms = None;
-        self.admit_fetched(now);
-    }
-
-    /// How many mails the replay engine is admitting.
-    pub(crate) fn mails_admitting(&self) -> usize {
-        self.mail.recipient.admitting.len()
+        self.admit_fetched();
     }
 
     /// Admits fetched mail in order, as far as custody and the receive queue have room.
-    pub(crate) fn admit_fetched(&mut self, now: Now) {
-        if self.mail.recipient.gather_until_ms.is_some() {
+    pub(crate) fn admit_fetched(&mut self) {
+        if self.state().recipient.gather_until_ms.is_some() {
             return;
         }
-        let keys: Vec<_> = self.mail.recipient.fetched.keys().copied().collect();
+        let keys: Vec<_> = self.state().recipient.fetched.keys().copied().collect();
         let mut blocked = BTreeSet::new();
         for key in keys {
             let (stream, sequence, digest) = key;
-            let known = self.engine.receiver(&stream).is_some_and(|record| {
+            let known = self.engine().receiver(&stream).is_some_and(|record| {
                 let entry = record.custody.iter().find(|it| it.sequence == sequence);
                 entry.is_some_and(|it| it.digest == digest)
             });
             // The engine's count includes the mails that it is admitting.
-            let room = self.engine.custody() < CUSTODY_CAPACITY;
-            let fetched = self.mail.recipient.fetched.get(&key);
+            let room = self.engine().custody() < CUSTODY_CAPACITY;
+            let fetched = self.view().recipient.fetched.get(&key);
             let fits = || fetched.is_none_or(|it| self.mail_fits(it.payload()));
             // A later mail must not overtake one that waits.
             if !known && (!room || blocked.contains(&stream) || !fits()) {
                 blocked.insert(stream);
                 continue;
             }
-            let Some(mail) = self.mail.recipient.forget(&key) else {
+            let Some(mail) = self.state().recipient.forget(&key) else {
                 continue;
             };
             let hold = mail.hold_proof().clone();
-            self.mail.recipient.admitting.insert(digest, hold);
-            let payload = mail.into_payload();
-            let ticket = self.engine.stage_admission(payload, Introducer::Inbox, now);
-            self.staged.insert(ticket, Staged::Mail(digest));
+            self.state().recipient.admitting.insert(digest, hold);
+            self.stage_admission(mail.into_payload());
         }
     }
 
     /// Handles the engine's outcome for admitting a mail.
-    pub(crate) fn admitted_mail(&mut self, digest: TransactionDigest, outcome: Released, now: Now) {
-        let Some(hold) = self.mail.recipient.admitting.remove(&digest) else {
+    pub(crate) fn admitted_mail(&mut self, digest: TransactionDigest, outcome: Released) {
+        let Some(hold) = self.state().recipient.admitting.remove(&digest) else {
             return;
         };
         match outcome {
             Outcome::InCustody(mail) => {
                 let (of, holder) = (trace_key(mail.item()), hold.signer());
-                self.note_step(of, Step::CameAsMail { holder }, now);
-                self.note_step(of, Step::InCustody, now);
+                self.note_step(of, Step::CameAsMail { holder });
+                self.note_step(of, Step::InCustody);
                 let origin = mail.item().origin();
                 // The node's own probes stay in custody for the caller that left them.
-                if self.queue_port.attached && origin != self.did {
-                    self.mail.counters.fetched += 1;
-                    return self.enqueue_mail(mail, &hold, now);
+                if self.queues().attached && origin != self.did() {
+                    self.state().counters.fetched += 1;
+                    return self.enqueue_mail(mail, &hold);
                 }
-                self.mail.recipient.came += 1;
-                let came = self.mail.recipient.came;
+                let owner = &mut self.state().recipient;
+                owner.came += 1;
+                let came = owner.came;
                 let held = InCustody { mail, hold, came };
-                if self.mail.recipient.custody.insert(digest, held).is_none() {
-                    self.mail.counters.fetched += 1;
-                    self.emit(Event::Mail(MailEvent::Waits { origin, digest }));
+                if owner.custody.insert(digest, held).is_none() {
+                    self.state().counters.fetched += 1;
+                    self.notify(Event::Mail(MailEvent::Waits { origin, digest }));
                 }
             }
             Outcome::Refused { refusal, item } => {
                 if let Some(item) = &item {
                     let (of, holder) = (trace_key(item), hold.signer());
-                    self.note_step(of, Step::CameAsMail { holder }, now);
+                    self.note_step(of, Step::CameAsMail { holder });
                     let code = refusal.code();
-                    self.note_step(of, Step::Refused { code }, now);
+                    self.note_step(of, Step::Refused { code });
                 }
-                self.mail_refused(digest, &refusal, item, now);
+                self.mail_refused(digest, &refusal, item);
             }
             other => tracing::error!(
                 ?other,
@@ -401,14 +377,12 @@ impl Peer {
             replay::Refusal::Replay { .. } => true,
             // A sequence outside every gap proves nothing: the origin may have signed another
             // transaction with it.
-            replay::Refusal::Stale { .. } => {
-                self.mail.admitted.digests.contains_key(&mail.digest())
-            }
+            replay::Refusal::Stale { .. } => self.view().is_confirmed(&mail.digest()),
             _ => false,
         };
         admitted
-            && mail.issued_ms() > self.engine.fence().until_ms(&stream)
-            && replay::spent_ms(stream.class, mail.last_ms()) >= self.engine.floor().mail_ms
+            && mail.issued_ms() > self.engine().fence().until_ms(&stream)
+            && replay::spent_ms(stream.class, mail.last_ms()) >= self.engine().floor().mail_ms
     }
 
     fn mail_refused(
@@ -416,26 +390,25 @@ impl Peer {
         digest: TransactionDigest,
         refusal: &replay::Refusal,
         item: Option<Verified<Payload>>,
-        now: Now,
     ) {
         let code = refusal.code();
         if item
             .as_ref()
             .is_some_and(|it| self.had_before(it, refusal) && self.needs_no_copy(it))
         {
-            return self.release_mail(digest, now);
+            return self.release_mail(digest);
         }
         match refusal {
             replay::Refusal::RelayCustodyFull { .. } => {
-                self.mail.recipient.left_some = true;
-                self.submit_mail_job(Job::NotKept(digest), false, now);
+                self.state().recipient.left_some = true;
+                self.submit_mail_job(Job::NotKept(digest), false);
             }
             // Only the wall clock says that it has expired, and that clock may be corrected.
             replay::Refusal::SpentMail { floor_ms, .. }
-                if *floor_ms > self.engine.floor().mail_ms =>
+                if *floor_ms > self.engine().floor().mail_ms =>
             {
-                count(&mut self.mail.counters.put_off, code);
-                self.submit_mail_job(Job::NotKept(digest), false, now);
+                count(&mut self.state().counters.put_off, code);
+                self.submit_mail_job(Job::NotKept(digest), false);
             }
             // These refusals are permanent, so the mail is not fetched again.
             replay::Refusal::Replay { .. }
@@ -443,11 +416,11 @@ impl Peer {
             | replay::Refusal::Fork(_)
             | replay::Refusal::Fenced { .. }
             | replay::Refusal::SpentMail { .. } => {
-                self.submit_mail_job(Job::Lost(digest), false, now);
-                count(&mut self.mail.counters.lost, code);
+                self.submit_mail_job(Job::Lost(digest), false);
+                count(&mut self.state().counters.lost, code);
                 if let Some(item) = item {
                     let origin = Candidate::stream(&item).origin;
-                    self.emit(Event::Mail(MailEvent::Lost {
+                    self.notify(Event::Mail(MailEvent::Lost {
                         origin,
                         digest,
                         code,
@@ -455,27 +428,29 @@ impl Peer {
                 }
             }
             _ => {
-                count(&mut self.mail.counters.put_off, code);
-                self.submit_mail_job(Job::NotKept(digest), false, now);
+                count(&mut self.state().counters.put_off, code);
+                self.submit_mail_job(Job::NotKept(digest), false);
             }
         }
     }
 
-    pub(super) fn recipient_timeout(&mut self, now: Now) {
+    pub(super) fn recipient_timeout(&mut self) {
+        let now = self.now();
         let over = |due: &mut u64| *due <= now.steady_ms;
-        if self.mail.recipient.gather_until_ms.take_if(over).is_some() {
+        let owner = &mut self.state().recipient;
+        if owner.gather_until_ms.take_if(over).is_some() {
             // A holder that has not answered is asked again at the next maintenance.
-            self.mail.recipient.asked.clear();
-            self.admit_fetched(now);
+            owner.asked.clear();
+            self.admit_fetched();
         }
-        if self.mail.recipient.sign_at_ms.take_if(over).is_some() {
-            self.sign_removals(now);
+        if self.state().recipient.sign_at_ms.take_if(over).is_some() {
+            self.sign_removals();
         }
     }
 
-    pub(super) fn sign_removals(&mut self, now: Now) {
-        let signer = self.signer.clone();
-        self.submit_mail_job(Job::SignRemovals(signer), false, now);
+    pub(super) fn sign_removals(&mut self) {
+        let signer = self.signer().clone();
+        self.submit_mail_job(Job::SignRemovals(signer), false);
     }
 }
 
@@ -485,6 +460,7 @@ mod tests {
 
     use super::super::fixture::{NOW, mail, peer, signer};
     use super::*;
+    use crate::{Now, Peer};
 
     /// The number of fetches since the last call.
     fn asked(peer: &mut Peer) -> usize {
@@ -499,52 +475,53 @@ mod tests {
     /// Simulates a mail arriving from a holder.
     fn fetched(peer: &mut Peer) {
         let held = Mail::hold(mail(3, 1), &signer(4), NOW.wall_ms, MAIL_LIFE_DEFAULT_MS);
-        peer.handle_fetched(Box::new(held.unwrap()), NOW);
+        peer.mail_service(NOW)
+            .handle_fetched(Box::new(held.unwrap()));
     }
 
     #[test]
     fn law_mail_is_admitted_once_holders_drain_or_time_out() {
         let holder = Did([4; 20]);
         let mut peer = peer();
-        peer.mail.recipient.holders = vec![holder];
-        peer.fetch_mail(NOW);
+        peer.services.mail.recipient.holders = vec![holder];
+        peer.mail_service(NOW).fetch_mail();
         assert_eq!(asked(&mut peer), 1);
         for _ in 0..3 {
             fetched(&mut peer);
-            peer.handle_drained(holder, true, NOW);
+            peer.mail_service(NOW).handle_drained(holder, true);
             assert_eq!(asked(&mut peer), 1, "something came: it is asked again");
-            assert!(peer.mail.recipient.gather_until_ms.is_some());
+            assert!(peer.services.mail.recipient.gather_until_ms.is_some());
         }
-        peer.handle_drained(holder, true, NOW);
+        peer.mail_service(NOW).handle_drained(holder, true);
         assert_eq!(asked(&mut peer), 0);
-        assert_eq!(peer.mail.recipient.gather_until_ms, None);
+        assert_eq!(peer.services.mail.recipient.gather_until_ms, None);
         // It is asked again at once, even while another is silent. A holder whose fetch failed is
         // not.
         let silent = Did([5; 20]);
-        peer.mail.recipient.holders.push(silent);
-        peer.fetch_mail(NOW);
+        peer.services.mail.recipient.holders.push(silent);
+        peer.mail_service(NOW).fetch_mail();
         assert_eq!(asked(&mut peer), 1);
         fetched(&mut peer);
-        peer.handle_drained(holder, true, NOW);
+        peer.mail_service(NOW).handle_drained(holder, true);
         assert_eq!(asked(&mut peer), 1);
-        peer.handle_drained(holder, true, NOW);
+        peer.mail_service(NOW).handle_drained(holder, true);
         assert!(
-            peer.mail.recipient.gather_until_ms.is_some(),
+            peer.services.mail.recipient.gather_until_ms.is_some(),
             "one is awaited"
         );
-        peer.handle_drained(silent, false, NOW);
+        peer.mail_service(NOW).handle_drained(silent, false);
         assert_eq!(asked(&mut peer), 0);
-        assert_eq!(peer.mail.recipient.gather_until_ms, None);
-        peer.mail.recipient.holders.pop();
+        assert_eq!(peer.services.mail.recipient.gather_until_ms, None);
+        peer.services.mail.recipient.holders.pop();
         // A holder that never runs dry is asked only until the deadline.
-        peer.fetch_mail(NOW);
+        peer.mail_service(NOW).fetch_mail();
         let late = Now {
             steady_ms: NOW.steady_ms + GATHER_MS,
             ..NOW
         };
         fetched(&mut peer);
-        peer.handle_drained(holder, true, late);
+        peer.mail_service(late).handle_drained(holder, true);
         assert_eq!(asked(&mut peer), 1, "the first question alone");
-        assert_eq!(peer.mail.recipient.gather_until_ms, None);
+        assert_eq!(peer.services.mail.recipient.gather_until_ms, None);
     }
 }

@@ -5,19 +5,18 @@ use overlane_core::transaction::Data;
 use overlane_core::{Did, TransactionDigest};
 use overlane_delivery::REFUSED;
 
-use super::{Job, Said};
-use crate::{Now, Peer};
+use super::{Job, MailContext, Said};
 
-impl Peer {
+impl MailContext<'_> {
     /// Tells a sender that waits for a confirmation that none will come. Older releases ignore it.
-    pub(crate) fn notify_refused(&mut self, sender: Did, digest: TransactionDigest, now: Now) {
-        self.send_mail_message(sender, &Said::Refused(digest, REFUSED.to_owned()), now);
+    pub(crate) fn notify_refused(&mut self, sender: Did, digest: TransactionDigest) {
+        self.send_mail_message(sender, &Said::Refused(digest, REFUSED.to_owned()));
     }
 
     /// Drops a fetched mail of a refused sender, unless the receive queue must answer it.
     ///
     /// Its holders keep it until it expires: if they released it, they would report it as taken.
-    pub(super) fn refuses_mail(&mut self, mail: &Mail, now: Now) -> bool {
+    pub(super) fn refuses_mail(&mut self, mail: &Mail) -> bool {
         let payload = mail.payload();
         let Err(refusal) = self.accepts(payload.origin()) else {
             return false;
@@ -29,9 +28,9 @@ impl Peer {
         if self.is_from_outbox(payload, &message) {
             return false;
         }
-        self.note_refused_mail(payload, refusal, now);
-        self.notify_refused(payload.origin(), payload.digest(), now);
-        self.submit_mail_job(Job::Lost(payload.digest()), false, now);
+        self.note_refused_mail(payload, refusal);
+        self.notify_refused(payload.origin(), payload.digest());
+        self.submit_mail_job(Job::Lost(payload.digest()), false);
         true
     }
 }

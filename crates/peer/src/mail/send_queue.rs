@@ -9,11 +9,9 @@ use std::collections::{BTreeMap, VecDeque};
 use overlane_core::transaction::Data;
 use overlane_core::{Did, TransactionDigest, TxId};
 
-use super::MailSubsystem;
-use super::wire::Said;
+use super::{MailContext, Said};
 use crate::seal::session::SESSION_SENDS;
-use crate::{Outgoing, Peer, Receipt, SendError, SendId};
-use overlane_core::replay::Now;
+use crate::{Outgoing, Receipt, SendError, SendId};
 
 /// The maximum number of mail protocol messages in flight to one node.
 pub const SAYING_AT_ONCE: usize = 16;
@@ -119,26 +117,26 @@ impl SendQueues {
     }
 }
 
-impl Peer {
+impl MailContext<'_> {
     /// Queues a mail protocol message.
-    pub(super) fn send_mail_message(&mut self, to: Did, said: &Said, now: Now) {
+    pub(super) fn send_mail_message(&mut self, to: Did, said: &Said) {
         match said.to_data() {
             Some(data) => {
-                self.mail.out.queue(to, data);
-                self.pump_mail(to, now);
+                self.state().out.queue(to, data);
+                self.pump_mail(to);
             }
-            None => self.mail.out.dropped += 1,
+            None => self.state().out.dropped += 1,
         }
     }
 
-    pub(super) fn pump_mail(&mut self, to: Did, now: Now) {
-        while let Some((id, name, data)) = self.mail.out.next(to) {
-            self.submit_own(&MailSubsystem, id, Outgoing::new(to, data, name), now);
+    pub(super) fn pump_mail(&mut self, to: Did) {
+        while let Some((id, name, data)) = self.state().out.next(to) {
+            self.submit(id, Outgoing::new(to, data, name));
         }
     }
 
     /// Whether this is the digest of a recent mail protocol message.
     pub(super) fn is_recent_mail_message(&self, digest: &TransactionDigest) -> bool {
-        self.mail.out.recent.contains(digest)
+        self.view().out.recent.contains(digest)
     }
 }

@@ -12,24 +12,18 @@ mod presigned;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use overlane_core::identity::VerifyContext;
 use overlane_core::lane::bounds::BACKLOG_WAIT_MAX_MS;
 use overlane_core::mail::{HoldProof, MAIL_DATA_MAX_BYTES, check_holdable};
-use overlane_core::replay::Now;
 use overlane_core::transaction::Payload;
 use overlane_core::{Class, Coded, Did, TransactionDigest};
 use overlane_delivery::REFUSED;
 use overlane_relay::inbox::{Outcome, OutcomeKind};
 
-use super::HeldElsewhere;
-use super::Job;
-use super::STORE_FAILED;
 use super::types::{Arrived, Effect, InboxError, MailEvent};
-use super::wire::Said;
+use super::{HeldElsewhere, Job, MailContext, MailState, STORE_FAILED, Said};
+use crate::services::SendResult;
 use crate::trace::Step;
-use crate::{
-    Effect as PeerEffect, Event, Outgoing, Peer, Receipt, SendError, SendId, claims_sealed,
-};
+use crate::{Effect as PeerEffect, Event, Outgoing, Receipt, SendId, claims_sealed};
 
 /// The maximum number of messages that wait to be delivered or held.
 pub const SENDING_MAX: usize = 1_024;
@@ -130,31 +124,13 @@ impl Sender {
     }
 }
 
-impl Peer {
-    /// Like [`send`](Self::send), but [`Effect::Arrived`] then reports whether the destination
-    /// admitted the message or other nodes hold it. Only a sealed message, or one to be sealed,
-    /// within the size limit of mail can be held. Any other is delivered or fails.
-    pub fn send_or_hold(&mut self, id: SendId, outgoing: Outgoing, now: Now) {
-        if let Some(refused) = self.cannot_hold() {
-            self.send(id, outgoing, now);
-            return self.arrived(id, Err(refused));
-        }
-        if !may_be_held(&outgoing) {
-            self.mail.sender.asked.insert(id);
-            return self.send(id, outgoing, now);
-        }
-        self.mail.sender.asked.insert(id);
-        self.mail.sender.holdable.insert(id);
-        // Without a route it is still signed, in order to be held.
-        self.start_send_without_route(id, outgoing, now);
-    }
-
+impl MailState {
     /// Handles the result of a send. If it is to be delivered or held, starts tracking it.
-    pub(crate) fn note_mail_sent(&mut self, id: SendId, result: &Result<Receipt, SendError>) {
-        if !self.mail.sender.asked.remove(&id) {
+    pub(crate) fn note_sent(&mut self, id: SendId, result: &SendResult) {
+        if !self.sender.asked.remove(&id) {
             return;
         }
-        self.mail.sender.holdable.remove(&id);
+        self.sender.holdable.remove(&id);
         if let Ok(receipt) = result {
             let digest = receipt.digest;
             let sending = Sending {
@@ -166,37 +142,55 @@ impl Peer {
                 tries: 0,
                 asked: BTreeSet::new(),
             };
-            self.mail.sender.sending.insert(digest, sending);
-            self.mail.begun.push(digest);
+            self.sender.sending.insert(digest, sending);
+            self.begun.push(digest);
         }
+    }
+}
+
+impl MailContext<'_> {
+    pub(super) fn send_or_hold(&mut self, id: SendId, outgoing: Outgoing) {
+        if let Some(refused) = self.cannot_hold() {
+            self.send_as(id, outgoing);
+            return self.arrived(id, Err(refused));
+        }
+        if !may_be_held(&outgoing) {
+            self.state().sender.asked.insert(id);
+            return self.send_as(id, outgoing);
+        }
+        self.state().sender.asked.insert(id);
+        self.state().sender.holdable.insert(id);
+        // Without a route it is still signed, in order to be held.
+        self.start_send_without_route(id, outgoing);
     }
 
     /// Requests confirmation of the messages sent since the last call.
-    pub(super) fn request_confirmations(&mut self, now: Now) {
-        for digest in std::mem::take(&mut self.mail.begun) {
-            let Some(sending) = self.mail.sender.sending.get_mut(&digest) else {
+    pub(super) fn request_confirmations(&mut self) {
+        let now = self.now();
+        for digest in std::mem::take(&mut self.state().begun) {
+            let Some(sending) = self.state().sender.sending.get_mut(&digest) else {
                 continue;
             };
             sending.due_ms = now.steady_ms.saturating_add(DELIVERED_WITHIN_MS);
             let destination = sending.receipt.stream.destination;
-            match self.route_own(destination, (None, None)) {
-                Some(_) => self.send_mail_message(destination, &Said::Ask(digest), now),
+            match self.has_route(destination) {
+                true => self.send_mail_message(destination, &Said::Ask(digest)),
                 // There is no route, so the message was not sent and its destination cannot be
                 // asked.
-                None => self.look_for_holders(digest, now),
+                false => self.look_for_holders(digest),
             }
         }
     }
 
     /// A destination confirmed that it admitted a message.
-    pub(super) fn handle_have(&mut self, from: Did, digest: TransactionDigest, now: Now) {
-        let sender = &mut self.mail.sender;
+    pub(super) fn handle_have(&mut self, from: Did, digest: TransactionDigest) {
+        let sender = &mut self.state().sender;
         let its = |it: &Sending| it.receipt.stream.destination == from;
         if sender.sending.get(&digest).is_some_and(its)
             && let Some(sending) = sender.sending.remove(&digest)
         {
-            if !self.queue_port.carries_message(sending.id) {
-                self.note_delivered(digest, now);
+            if !self.queues().carries_message(sending.id) {
+                self.note_delivered(digest);
             }
             self.arrived(sending.id, Ok(Arrived::Delivered));
         }
@@ -208,47 +202,41 @@ impl Peer {
         from: Did,
         digest: TransactionDigest,
         code: &str,
-        now: Now,
     ) -> bool {
-        let sending = &mut self.mail.sender.sending;
+        let sending = &mut self.state().sender.sending;
         let its = |it: &Sending| code == REFUSED && it.receipt.stream.destination == from;
         if sending.get(&digest).is_some_and(its)
             && let Some(refused) = sending.remove(&digest)
         {
-            self.note_later(digest, Step::Refused { code: REFUSED }, now);
+            self.note_later(digest, Step::Refused { code: REFUSED });
             self.arrived(refused.id, Err(InboxError::Refused { destination: from }));
             return true;
         }
         false
     }
 
-    pub(crate) fn note_delivered(&mut self, digest: TransactionDigest, now: Now) {
-        self.mail.counters.delivered += 1;
-        self.note_later(digest, Step::Delivered, now);
+    pub(crate) fn note_delivered(&mut self, digest: TransactionDigest) {
+        self.state().counters.delivered += 1;
+        self.note_later(digest, Step::Delivered);
     }
 
     /// A holder claims that the destination took a message; whether that ends the send. A node with
     /// queues reports delivery only on the destination's own confirmation, and asks for it.
-    fn holder_claims_taken(
-        &mut self,
-        destination: Did,
-        digest: TransactionDigest,
-        now: Now,
-    ) -> bool {
-        if self.queue_port.attached {
-            self.send_mail_message(destination, &Said::Ask(digest), now);
+    fn holder_claims_taken(&mut self, destination: Did, digest: TransactionDigest) -> bool {
+        if self.queues().attached {
+            self.send_mail_message(destination, &Said::Ask(digest));
         } else {
-            self.handle_have(destination, digest, now);
+            self.handle_have(destination, digest);
         }
-        !self.queue_port.attached
+        !self.queues().attached
     }
 
     /// A relay reported a message as undeliverable. Returns whether to hide that from the
     /// application.
-    pub(crate) fn mail_unreachable(&mut self, digest: &TransactionDigest, now: Now) -> bool {
-        if let Some(sending) = self.mail.sender.sending.get(digest) {
+    pub(crate) fn mail_unreachable(&mut self, digest: &TransactionDigest) -> bool {
+        if let Some(sending) = self.state().sender.sending.get(digest) {
             if matches!(sending.state, State::Asked) {
-                self.look_for_holders(*digest, now);
+                self.look_for_holders(*digest);
             }
             return false;
         }
@@ -256,9 +244,10 @@ impl Peer {
     }
 
     /// Starts the wait again for every answer that must cross the link to `remote`.
-    pub(super) fn postpone_sending(&mut self, remote: Did, now: Now) {
-        let is_only_link = self.links().all(|(_, linked)| linked == remote);
-        for sending in self.mail.sender.sending.values_mut() {
+    pub(super) fn postpone_sending(&mut self, remote: Did) {
+        let now = self.now();
+        let is_only_link = self.linked_peers().iter().all(|it| *it == remote);
+        for sending in self.state().sender.sending.values_mut() {
             let crosses = match &sending.state {
                 State::Asked => sending.receipt.stream.destination == remote,
                 State::Looking => is_only_link,
@@ -274,30 +263,29 @@ impl Peer {
         }
     }
 
-    pub(super) fn sender_timeout(&mut self, now: Now) {
+    pub(super) fn sender_timeout(&mut self) {
+        let now = self.now();
         let due = |it: &Sending| it.due_ms <= now.steady_ms && it.due_ms > 0;
         let due: Vec<TransactionDigest> = {
-            let sending = self.mail.sender.sending.iter();
+            let sending = self.state().sender.sending.iter();
             sending.filter(|it| due(it.1)).map(|it| *it.0).collect()
         };
         for digest in due {
-            let state = self.mail.sender.sending.get(&digest).map(|it| &it.state);
+            let state = self.state().sender.sending.get(&digest).map(|it| &it.state);
             match state {
-                Some(State::Asked) => self.look_for_holders(digest, now),
-                Some(State::Looking) => self.no_holders(digest, "ring/no_answer", now),
-                Some(State::Given { .. }) => self.end_deposit(digest, now),
+                Some(State::Asked) => self.look_for_holders(digest),
+                Some(State::Looking) => self.no_holders(digest, "ring/no_answer"),
+                Some(State::Given { .. }) => self.end_deposit(digest),
                 None => {}
             }
         }
     }
 
     /// Looks up the holders for a message, if it can be held.
-    fn look_for_holders(&mut self, digest: TransactionDigest, now: Now) {
-        let context = VerifyContext {
-            network: self.network,
-            now_ms: now.wall_ms,
-        };
-        let Some(sending) = self.mail.sender.sending.get_mut(&digest) else {
+    fn look_for_holders(&mut self, digest: TransactionDigest) {
+        let now = self.now();
+        let context = self.verify_context();
+        let Some(sending) = self.state().sender.sending.get_mut(&digest) else {
             return;
         };
         let destination = sending.receipt.stream.destination;
@@ -312,48 +300,45 @@ impl Peer {
         };
         if let Err(error) = holdable {
             let id = sending.id;
-            self.mail.sender.sending.remove(&digest);
-            self.mail.counters.not_held += 1;
+            self.state().sender.sending.remove(&digest);
+            self.state().counters.not_held += 1;
             let code = error.code();
-            self.note_later(digest, Step::NotHeld { code }, now);
+            self.note_later(digest, Step::NotHeld { code });
             return self.arrived(id, Err(InboxError::NotHoldable { destination, error }));
         }
         // If the lookup queue is full, the timeout retries it.
-        self.look_up(destination, true, now);
+        self.look_up(destination, true);
     }
 
     /// Handles the result of looking up the holders for `destination`.
-    pub(super) fn holders_known(
-        &mut self,
-        destination: Did,
-        chain: Result<&[Did], &'static str>,
-        now: Now,
-    ) {
+    pub(super) fn holders_known(&mut self, destination: Did, chain: Result<&[Did], &'static str>) {
         let looking = |it: &Sending| {
             matches!(it.state, State::Looking) && it.receipt.stream.destination == destination
         };
-        let sending = self.mail.sender.sending.iter();
+        let sending = self.state().sender.sending.iter();
         let looking: Vec<TransactionDigest> =
             sending.filter(|it| looking(it.1)).map(|it| *it.0).collect();
         for digest in looking {
             match chain {
-                Ok(chain) if !chain.is_empty() => self.deposit_with(digest, chain, now),
-                Ok(_) => self.no_holders(digest, "ring/no_answer", now),
-                Err(code) => self.no_holders(digest, code, now),
+                Ok(chain) if !chain.is_empty() => self.deposit_with(digest, chain),
+                Ok(_) => self.no_holders(digest, "ring/no_answer"),
+                Err(code) => self.no_holders(digest, code),
             }
         }
-        self.new_holders_known(destination, chain, now);
+        self.new_holders_known(destination, chain);
     }
 
-    fn deposit_with(&mut self, digest: TransactionDigest, chain: &[Did], now: Now) {
-        let Some(sending) = self.mail.sender.sending.get_mut(&digest) else {
+    fn deposit_with(&mut self, digest: TransactionDigest, chain: &[Did]) {
+        let now = self.now();
+        let sender = &mut self.state().sender;
+        let Some(sending) = sender.sending.get_mut(&digest) else {
             return;
         };
         sending.tries = sending.tries.saturating_add(1);
         sending.due_ms = now.steady_ms.saturating_add(HELD_WITHIN_MS);
         sending.asked.extend(chain);
         // A holder that inherited this mail answers with the receipt of an earlier holder.
-        if let Some(earlier) = self.mail.sender.held.get(&digest) {
+        if let Some(earlier) = sender.held.get(&digest) {
             sending.asked.extend(earlier.by.keys());
         }
         sending.state = State::Given {
@@ -364,28 +349,30 @@ impl Peer {
         let destination = sending.receipt.stream.destination;
         let payload = sending.receipt.signed.to_vec();
         for &to in chain {
-            if to == self.did && self.mail.failure.is_some() {
-                self.handle_not_held(to, digest, STORE_FAILED.to_owned(), now);
-            } else if to == self.did {
+            if to == self.did() && self.state().failure.is_some() {
+                self.handle_not_held(to, digest, STORE_FAILED.to_owned());
+            } else if to == self.did() {
                 let job = Job::Deposit {
                     payload: payload.clone(),
                     by: self.own_log_peer(),
                     owner: destination,
                     chain: chain.to_vec(),
-                    signer: self.signer.clone(),
+                    signer: self.signer().clone(),
                 };
-                self.submit_mail_job(job, false, now);
+                self.submit_mail_job(job, false);
             } else {
-                self.send_mail_message(to, &Said::Deposit(payload.clone()), now);
+                self.send_mail_message(to, &Said::Deposit(payload.clone()));
             }
         }
     }
 
     /// Handles a verified receipt. It counts only if its signer was asked to hold this mail.
-    pub(super) fn handle_receipt(&mut self, proof: HoldProof, now: Now) {
+    pub(super) fn handle_receipt(&mut self, proof: HoldProof) {
+        let now = self.now();
         let (digest, by) = (proof.digest(), proof.signer());
-        let Some(sending) = self.mail.sender.sending.get_mut(&digest) else {
-            return self.handle_late_receipt(&proof, now);
+        let is_local = by == self.did();
+        let Some(sending) = self.state().sender.sending.get_mut(&digest) else {
+            return self.handle_late_receipt(&proof);
         };
         let given = match &mut sending.state {
             State::Given { to, receipts, .. } if sending.asked.contains(&by) => {
@@ -395,27 +382,27 @@ impl Peer {
             _ => None,
         };
         let Some((to, receipts)) = given else {
-            self.mail.counters.malformed += 1;
+            self.state().counters.malformed += 1;
             return;
         };
         to.remove(&by);
         receipts.push(proof);
         // The local receipt comes at once, and says nothing about the latency of the others.
-        if by != self.did {
+        if !is_local {
             let due_ms = now.steady_ms.saturating_add(HELD_TOO_WITHIN_MS);
             sending.due_ms = sending.due_ms.min(due_ms);
         }
         if to.is_empty() {
-            self.end_deposit(digest, now);
+            self.end_deposit(digest);
         }
     }
 
     /// A late receipt adds one more holder.
-    fn handle_late_receipt(&mut self, proof: &HoldProof, now: Now) {
+    fn handle_late_receipt(&mut self, proof: &HoldProof) {
         let (digest, by) = (proof.digest(), proof.signer());
-        let recording = self.mail.sender.recording.get_mut(&digest);
+        let recording = self.state().sender.recording.get_mut(&digest);
         let Some(held) = recording.filter(|it| it.asked.contains(&by)) else {
-            self.mail.counters.malformed += 1;
+            self.state().counters.malformed += 1;
             return;
         };
         held.asked.remove(&by);
@@ -425,18 +412,12 @@ impl Peer {
             by: vec![(by, proof.until_ms())],
             asked: held.asked.iter().copied().collect(),
         };
-        self.submit_mail_job(job, false, now);
+        self.submit_mail_job(job, false);
     }
 
     /// A node refused a deposit.
-    pub(super) fn handle_not_held(
-        &mut self,
-        from: Did,
-        digest: TransactionDigest,
-        code: String,
-        now: Now,
-    ) {
-        let Some(sending) = self.mail.sender.sending.get_mut(&digest) else {
+    pub(super) fn handle_not_held(&mut self, from: Did, digest: TransactionDigest, code: String) {
+        let Some(sending) = self.state().sender.sending.get_mut(&digest) else {
             return;
         };
         let State::Given { to, refused, .. } = &mut sending.state else {
@@ -447,38 +428,38 @@ impl Peer {
         }
         refused.insert(from, code);
         if to.is_empty() {
-            self.end_deposit(digest, now);
+            self.end_deposit(digest);
         }
     }
 
     /// The local store failed, so every unconfirmed deposit with it is refused.
-    pub(super) fn own_deposits_failed(&mut self, now: Now) {
-        let sending = self.mail.sender.sending.iter();
+    pub(super) fn own_deposits_failed(&mut self) {
+        let sending = self.state().sender.sending.iter();
         let digests: Vec<TransactionDigest> = sending.map(|it| *it.0).collect();
         for digest in digests {
-            self.handle_not_held(self.did, digest, STORE_FAILED.to_owned(), now);
+            self.handle_not_held(self.did(), digest, STORE_FAILED.to_owned());
         }
     }
 
-    fn no_holders(&mut self, digest: TransactionDigest, code: &'static str, now: Now) {
-        let Some(sending) = self.mail.sender.sending.get_mut(&digest) else {
+    fn no_holders(&mut self, digest: TransactionDigest, code: &'static str) {
+        let Some(sending) = self.state().sender.sending.get_mut(&digest) else {
             return;
         };
         sending.tries = sending.tries.saturating_add(1);
         let destination = sending.receipt.stream.destination;
         if sending.tries < DEPOSITS_MAX {
-            return self.look_for_holders(digest, now);
+            return self.look_for_holders(digest);
         }
         let id = sending.id;
-        self.mail.sender.sending.remove(&digest);
-        self.mail.counters.not_held += 1;
-        self.note_later(digest, Step::NotHeld { code }, now);
+        self.state().sender.sending.remove(&digest);
+        self.state().counters.not_held += 1;
+        self.note_later(digest, Step::NotHeld { code });
         self.arrived(id, Err(InboxError::NoHolder { destination, code }));
     }
 
     /// Ends a deposit attempt once all holders have answered or timed out.
-    fn end_deposit(&mut self, digest: TransactionDigest, now: Now) {
-        let Some(sending) = self.mail.sender.sending.get(&digest) else {
+    fn end_deposit(&mut self, digest: TransactionDigest) {
+        let Some(sending) = self.view().sender.sending.get(&digest) else {
             return;
         };
         let destination = sending.receipt.stream.destination;
@@ -491,32 +472,32 @@ impl Peer {
         let (unheld, tries, only_here) = (
             receipts.is_empty(),
             sending.tries,
-            sending.asked.iter().eq([&self.did]),
+            sending.asked.iter().eq([&self.did()]),
         );
         let id = sending.id;
         // One holder may lie, so its claim is considered only if nobody holds the mail.
         if unheld
             && refused.values().any(|code| code == "inbox/removed")
-            && self.holder_claims_taken(destination, digest, now)
+            && self.holder_claims_taken(destination, digest)
         {
             return;
         }
         // If no other node could be asked, the local store's error is the result.
         if unheld
             && only_here
-            && let Some(failed) = self.mail.failure()
+            && let Some(failed) = self.state().failure()
         {
-            self.mail.sender.sending.remove(&digest);
-            self.mail.counters.not_held += 1;
+            self.state().sender.sending.remove(&digest);
+            self.state().counters.not_held += 1;
             let code = failed.code();
-            self.note_later(digest, Step::NotHeld { code }, now);
+            self.note_later(digest, Step::NotHeld { code });
             return self.arrived(id, Err(failed));
         }
         if unheld && tries < DEPOSITS_MAX {
             self.forget_chain(destination);
-            return self.look_for_holders(digest, now);
+            return self.look_for_holders(digest);
         }
-        let Some(ended) = self.mail.sender.sending.remove(&digest) else {
+        let Some(ended) = self.state().sender.sending.remove(&digest) else {
             return;
         };
         let (id, mut asked) = (ended.id, ended.asked);
@@ -527,19 +508,19 @@ impl Peer {
             return;
         };
         if receipts.is_empty() {
-            self.mail.counters.not_held += 1;
+            self.state().counters.not_held += 1;
             let refused = InboxError::NotHeld {
                 destination,
                 refused,
             };
             let code = refused.code();
-            self.note_later(digest, Step::NotHeld { code }, now);
+            self.note_later(digest, Step::NotHeld { code });
             return self.arrived(id, Err(refused));
         }
-        self.mail.counters.held += 1;
+        self.state().counters.held += 1;
         for proof in &receipts {
             let (by, until_ms) = (proof.signer(), proof.until_ms());
-            self.note_later(digest, Step::Held { by, until_ms }, now);
+            self.note_later(digest, Step::Held { by, until_ms });
         }
         let by: Vec<(Did, u64)> = {
             let by = receipts.iter().map(|it| (it.signer(), it.until_ms()));
@@ -558,23 +539,23 @@ impl Peer {
             receipts,
             asked,
         };
-        self.mail.sender.recording.insert(digest, recording);
-        self.submit_mail_job(job, false, now);
-        if self.mail.failure.is_some() {
+        self.state().sender.recording.insert(digest, recording);
+        self.submit_mail_job(job, false);
+        if self.state().failure.is_some() {
             self.ledger_failed();
         }
     }
 
     /// A held mail is now in the ledger.
     pub(super) fn handle_remembered(&mut self, digest: TransactionDigest) {
-        if let Some(held) = self.mail.sender.recording.remove(&digest) {
+        if let Some(held) = self.state().sender.recording.remove(&digest) {
             self.arrived(held.id, Ok(Arrived::Held(held.receipts)));
         }
     }
 
     /// The ledger cannot be written. The mail is held regardless, so this reports it as held.
     pub(super) fn ledger_failed(&mut self) {
-        let waiting = std::mem::take(&mut self.mail.sender.recording);
+        let waiting = std::mem::take(&mut self.state().sender.recording);
         for held in waiting.into_values() {
             self.arrived(held.id, Ok(Arrived::Held(held.receipts)));
         }
@@ -583,20 +564,20 @@ impl Peer {
     /// Updates the copy of a ledger entry.
     pub(super) fn note_held(&mut self, digest: TransactionDigest, mail: Option<HeldElsewhere>) {
         match mail {
-            Some(mail) => drop(self.mail.sender.held.insert(digest, mail)),
-            None => drop(self.mail.sender.held.remove(&digest)),
+            Some(mail) => drop(self.state().sender.held.insert(digest, mail)),
+            None => drop(self.state().sender.held.remove(&digest)),
         }
     }
 
     /// A held mail's outcome is now in the ledger.
-    pub(super) fn handle_ended(&mut self, digest: TransactionDigest, now: Now) {
-        let held = self.mail.sender.held.get(&digest);
+    pub(super) fn handle_ended(&mut self, digest: TransactionDigest) {
+        let held = self.state().sender.held.get(&digest);
         let Some((destination, end)) = held.and_then(|it| Some((it.destination, it.end?))) else {
             return;
         };
         let (by, kind) = (end.by, end.kind);
-        self.note_later(digest, Step::Ended { by, kind }, now);
-        self.emit(Event::Mail(MailEvent::Ended {
+        self.note_later(digest, Step::Ended { by, kind });
+        self.notify(Event::Mail(MailEvent::Ended {
             destination,
             digest,
             kind: end.kind,
@@ -605,28 +586,28 @@ impl Peer {
     }
 
     /// Asks the holders of this node's mail for its outcomes.
-    pub(super) fn request_outcomes(&mut self, now: Now) {
-        for holder in self.mail.sender.holders() {
-            self.announce_presence(holder, now);
+    pub(super) fn request_outcomes(&mut self) {
+        for holder in self.state().sender.holders() {
+            self.announce_presence(holder);
         }
     }
 
     /// Handles an outcome that the ledger could not apply: it arrived before all receipts had, or
     /// from a new holder.
-    pub(super) fn handle_outcome(&mut self, by: Did, outcome: Outcome, now: Now) {
+    pub(super) fn handle_outcome(&mut self, by: Did, outcome: Outcome) {
         let Outcome {
             digest,
             destination,
             kind,
             ..
         } = outcome;
-        if self.mail.sender.recording.contains_key(&digest) {
-            return self.submit_mail_job(Job::Outcome(by, outcome), false, now);
+        if self.state().sender.recording.contains_key(&digest) {
+            return self.submit_mail_job(Job::Outcome(by, outcome), false);
         }
-        if self.mail.sender.held.contains_key(&digest) {
-            return self.handle_new_holder(by, outcome, now);
+        if self.state().sender.held.contains_key(&digest) {
+            return self.handle_new_holder(by, outcome);
         }
-        let Some(sending) = self.mail.sender.sending.get_mut(&digest) else {
+        let Some(sending) = self.state().sender.sending.get_mut(&digest) else {
             return;
         };
         let State::Given { to, receipts, .. } = &mut sending.state else {
@@ -637,21 +618,20 @@ impl Peer {
             return;
         }
         if kind == OutcomeKind::Taken {
-            self.holder_claims_taken(destination, digest, now);
+            self.holder_claims_taken(destination, digest);
         } else {
             receipts.retain(|it| it.signer() != by);
         }
     }
 
     pub(super) fn arrived(&mut self, id: SendId, result: Result<Arrived, InboxError>) {
-        if self.queue_port.take_arrived(id, &result) {
+        if self.report_to_outbox(id, &result) {
             return;
         }
         if let Err(error) = &result {
-            crate::counters::count(&mut self.counters.sends_refused, error.code());
+            crate::counters::count(&mut self.counters().sends_refused, error.code());
         }
-        self.effects
-            .push_back(PeerEffect::Mail(Effect::Arrived(id, result)));
+        self.emit(PeerEffect::Mail(Effect::Arrived(id, result)));
     }
 }
 
@@ -669,6 +649,7 @@ mod tests {
 
     use super::super::fixture::{NOW, peer};
     use super::*;
+    use crate::Peer;
 
     const DIGEST: TransactionDigest = TransactionDigest([4; 32]);
 
@@ -698,7 +679,7 @@ mod tests {
             tries: DEPOSITS_MAX,
             asked: to.iter().copied().collect(),
         };
-        peer.mail.sender.sending.insert(DIGEST, sending);
+        peer.services.mail.sender.sending.insert(DIGEST, sending);
         peer
     }
 
@@ -716,8 +697,8 @@ mod tests {
         let (mut peer, mut now) = (given(&[holder]), NOW);
         while arrived(&mut peer).is_none() {
             now.steady_ms += 1_000;
-            peer.mail_backlog(holder, now);
-            peer.sender_timeout(now);
+            peer.mail_service(now).mail_backlog(holder);
+            peer.mail_service(now).sender_timeout();
         }
         assert_eq!(
             now.steady_ms - NOW.steady_ms,
@@ -731,7 +712,8 @@ mod tests {
     fn one_holder_cannot_claim_delivery() {
         let holders = [Did([1; 20]), Did([2; 20])];
         let says = |peer: &mut Peer, holder, code: &str| {
-            peer.handle_not_held(holder, DIGEST, code.to_owned(), NOW);
+            peer.mail_service(NOW)
+                .handle_not_held(holder, DIGEST, code.to_owned());
         };
         let mut peer = given(&holders);
         says(&mut peer, holders[0], "inbox/removed");

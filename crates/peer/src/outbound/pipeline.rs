@@ -71,7 +71,7 @@ impl Peer {
         }
         let neighbour = relay.next_hop;
         self.note_sent(id, &receipt, neighbour);
-        if !self.queue_port.carries_message(id) && !self.is_unsent(&receipt.digest) {
+        if !self.services.delivery.carries_message(id) && !self.is_unsent(&receipt.digest) {
             self.note_send(id, &receipt, Step::OfferedAgain, now);
         }
         self.note_route(id, &receipt, neighbour, now);
@@ -128,7 +128,7 @@ impl Peer {
             let counter = match entry.paced {
                 _ if is_own(entry.id) => &mut self.counters.ring_sent,
                 Some(_) => &mut self.counters.sent,
-                None if first_offer || self.queue_port.carries_message(entry.id) => {
+                None if first_offer || self.services.delivery.carries_message(entry.id) => {
                     &mut self.counters.sent
                 }
                 None => &mut self.counters.offered_again,
@@ -165,7 +165,7 @@ impl Peer {
         };
         self.inbound.chunks.handle_backlog(link, now);
         self.ring_backlog(remote, now);
-        self.mail_backlog(remote, now);
+        self.mail_service(now).mail_backlog(remote);
     }
 
     /// Reserves a sequence for each message of the stream that may be signed now.
@@ -203,7 +203,7 @@ impl Peer {
         let way = way.filter(|(_, relay)| self.may_route(id, destination, relay.next_hop));
         if let Outcome::Reserved(reservation) = &outcome
             && (self.outbound.sign_only.contains(&id)
-                || way.is_none() && self.mail.is_to_be_held(id))
+                || way.is_none() && self.services.mail.is_to_be_held(id))
         {
             let direct = RelayFields::direct(destination);
             let signed = self.sign(outgoing, reservation, direct, now);
@@ -260,7 +260,7 @@ impl Peer {
         self.place_all_elsewhere(link, lanes.into_iter().flatten().collect(), now);
         if self.route_own(peer, (None, None)).is_none() {
             // A message that can be held is still signed when its turn comes.
-            let stays = |id| self.mail.is_to_be_held(id);
+            let stays = |id| self.services.mail.is_to_be_held(id);
             let drained = self.outbound.drain_waiting(peer, stays);
             for (id, bytes) in drained {
                 self.abandon(id, bytes, None, peer);
@@ -384,7 +384,7 @@ impl Peer {
             }
             None if entry.id == FORWARDED => self.drop_forwarded(&entry.receipt, now),
             // It is signed already, so it can be held as it is.
-            None if self.mail.is_to_be_held(entry.id) => {
+            None if self.services.mail.is_to_be_held(entry.id) => {
                 let to = entry.receipt.stream.destination;
                 self.outbound.end(entry.id, to, entry.bytes, entry.paced);
                 self.sent(entry.id, Ok(entry.receipt));

@@ -6,15 +6,14 @@ use overlane_core::mail::HoldProof;
 use overlane_core::replay::{Custodial, DELIVERY_NAMESPACE, LINK_LOCAL_TAG, Verdict};
 use overlane_core::transaction::{Message, Payload};
 use overlane_core::{Class, Did, TransactionDigest};
-use overlane_delivery::wire::Position;
 use overlane_delivery::{Arrival, Carrier, Input, MailInfo, Source};
 
-use super::QueueSubsystem;
+use super::{DeliveryContext, QueuePort};
 use crate::inbound::reorder::InboundLane;
 use crate::mail::MailEvent;
-use crate::services::{Subsystem, namespace_of};
+use crate::services::namespace_of;
 use crate::trace::Step;
-use crate::{Admission, Delivery, Event, Now, Peer, is_reserved};
+use crate::{Admission, Delivery, Event, is_reserved};
 
 /// An arrival that the queues have not released.
 pub(super) struct Ticket {
@@ -34,72 +33,33 @@ enum Holds {
     Custody(Box<Custodial<Verified<Payload>>>),
 }
 
-pub(super) fn is_link_local(payload: &Verified<Payload>) -> bool {
+pub(crate) fn is_link_local(payload: &Verified<Payload>) -> bool {
     payload.is_sealed() && payload.transaction().tx_id().0.starts_with(&LINK_LOCAL_TAG)
 }
 
-impl Peer {
-    /// Whether a payload that is not opened yet is an acknowledgement or a probe.
-    pub(crate) fn is_delivery_control(&self, payload: &Verified<Payload>) -> bool {
-        QueueSubsystem.claims(self, &payload.message())
-    }
-
+impl QueuePort {
     /// Whether a transaction avoided durable admission by posing as a bundle.
     pub(crate) fn poses_as_bundle(&self, payload: &Verified<Payload>) -> bool {
-        self.queue_port.attached
-            && is_link_local(payload)
-            && !QueueSubsystem.claims(self, &payload.message())
+        self.attached && is_link_local(payload) && !self.is_own(&payload.message())
     }
 
-    /// Whether admitting this transaction left its body here. With a queue, a crash can come
-    /// between admission and storage.
-    pub(crate) fn has_body_of(&self, digest: &TransactionDigest) -> bool {
-        !self.queue_port.attached || self.is_confirmed(digest)
+    /// Whether this transaction is on its way into the receive queue.
+    pub(crate) fn is_storing(&self, digest: &TransactionDigest) -> bool {
+        self.tickets.values().any(|it| it.of.digest == *digest)
     }
+}
 
-    /// Whether the holders may drop their copy of a transaction that was admitted before.
-    pub(crate) fn needs_no_copy(&self, payload: &Verified<Payload>) -> bool {
-        let digest = payload.digest();
-        self.has_body_of(&digest)
-            || Position::of(payload.transaction().tx_id()).is_some()
-            || self
-                .queue_port
-                .tickets
-                .values()
-                .any(|it| it.of.digest == digest)
-    }
-
+impl DeliveryContext<'_> {
+    /// With [`Input::Refused`], the receive queue only answers the outbox of a refused sender.
     pub(crate) fn enqueue_live(
-        &mut self,
-        delivery: &Delivery,
-        lane: InboundLane,
-        bytes: u64,
-        now: Now,
-    ) {
-        self.enqueue_as(Input::Arrival, delivery, (lane, bytes), now);
-    }
-
-    /// Lets the receive queue answer the outbox of a refused sender.
-    pub(crate) fn enqueue_refused(
-        &mut self,
-        delivery: &Delivery,
-        lane: InboundLane,
-        bytes: u64,
-        now: Now,
-    ) {
-        self.enqueue_as(Input::Refused, delivery, (lane, bytes), now);
-    }
-
-    fn enqueue_as(
         &mut self,
         input: AsInput,
         delivery: &Delivery,
         (lane, bytes): (InboundLane, u64),
-        now: Now,
     ) {
         let (payload, verdict) = (delivery.item(), delivery.verdict());
         let opened = payload.is_open().then(|| payload.message());
-        let arrival = self.arrival(payload, verdict, opened, lane.0, now);
+        let arrival = self.arrival(payload, verdict, opened, lane.0);
         let (of, link_local) = (Admission::of(payload), is_link_local(payload));
         self.enqueue(
             input,
@@ -114,36 +74,31 @@ impl Peer {
     }
 
     /// A mail that does not open is queued as it came.
-    pub(crate) fn enqueue_mail(
-        &mut self,
-        mail: Custodial<Verified<Payload>>,
-        hold: &HoldProof,
-        now: Now,
-    ) {
+    pub(crate) fn enqueue_mail(&mut self, mail: Custodial<Verified<Payload>>, hold: &HoldProof) {
         let (payload, verdict, holder) = (mail.item(), mail.verdict(), hold.signer());
         let opened = self.open_now(payload);
         let opened = opened.as_ref().map(|data| data.message());
         if opened
             .is_some_and(|it| is_reserved(&it) && namespace_of(&it) != Some(DELIVERY_NAMESPACE))
         {
-            self.counters.unclaimed = self.counters.unclaimed.saturating_add(1);
-            return self.end_custody(mail, now);
+            self.count_unclaimed();
+            return self.end_custody(mail);
         }
         let mut input: AsInput = Input::Arrival;
         if let Some(refusal) = self.screen(
             payload.origin(),
             &opened.unwrap_or_else(|| payload.message()),
         ) {
-            self.note_refused_mail(payload, refusal, now);
+            self.note_refused_mail(payload, refusal);
             input = Input::Refused;
         }
-        let mut arrival = self.arrival(payload, verdict, opened, holder, now);
+        let mut arrival = self.arrival(payload, verdict, opened, holder);
         arrival.source.mail = Some(MailInfo {
             holder,
             held_ms: hold.held_ms(),
         });
         let origin = payload.origin();
-        self.note_account(origin, payload.origin_delegation().account(), now);
+        self.note_account(origin, payload.origin_delegation().account());
         let (of, holds) = (Admission::of(payload), Holds::Custody(Box::new(mail)));
         self.enqueue(
             input,
@@ -165,11 +120,11 @@ impl Peer {
         verdict: Verdict,
         opened: Option<Message<'_>>,
         via: Did,
-        now: Now,
     ) -> Arrival {
+        let now = self.now();
         let message = opened.unwrap_or_else(|| payload.message());
         Arrival {
-            ticket: self.queue_port.next_ticket,
+            ticket: self.view().next_ticket,
             via,
             tx_id: payload.transaction().tx_id(),
             source: Source {
@@ -192,43 +147,42 @@ impl Peer {
     }
 
     fn enqueue(&mut self, input: AsInput, arrival: Arrival, ticket: Ticket) {
-        let port = &mut self.queue_port;
+        let port = self.state();
         port.next_ticket += 1;
         port.mails += usize::from(matches!(ticket.holds, Holds::Custody(_)));
         port.tickets.insert(arrival.ticket, ticket);
         port.report(input(Box::new(arrival)));
     }
 
-    pub(super) fn confirm_stored(&mut self, ticket: u64, mail: bool, now: Now) {
+    pub(super) fn confirm_stored(&mut self, ticket: u64, mail: bool) {
         let Some(&Ticket {
             of,
             verdict,
             link_local,
             ..
-        }) = self.queue_port.tickets.get(&ticket)
+        }) = self.state().tickets.get(&ticket)
         else {
             return;
         };
         let (origin, digest) = (of.stream.origin, of.digest);
-        self.note_later(digest, Step::HandedOver, now);
+        self.note_later(digest, Step::HandedOver);
         if !link_local {
-            self.note_admitted(origin, digest, now);
-            self.remember_admitted(of, verdict, now);
+            self.confirm(of, verdict);
         }
         if mail {
-            self.emit(Event::Mail(MailEvent::Waits { origin, digest }));
+            self.notify(Event::Mail(MailEvent::Waits { origin, digest }));
         }
     }
 
-    pub(super) fn release_arrival(&mut self, ticket: u64, now: Now) {
-        if let Some(from) = self.queue_port.link_acks.remove(&ticket) {
-            return self.free_slot((from, Class::Control), 0, now);
+    pub(super) fn release_arrival(&mut self, ticket: u64) {
+        if let Some(from) = self.state().link_acks.remove(&ticket) {
+            return self.release((from, Class::Control));
         }
-        match self.queue_port.tickets.remove(&ticket).map(|it| it.holds) {
-            Some(Holds::Slot(lane, bytes)) => self.free_slot(lane, bytes, now),
+        match self.state().tickets.remove(&ticket).map(|it| it.holds) {
+            Some(Holds::Slot(lane, bytes)) => self.release_bytes(lane, bytes),
             Some(Holds::Custody(mail)) => {
-                self.queue_port.mails -= 1;
-                self.end_custody(*mail, now);
+                self.state().mails -= 1;
+                self.end_custody(*mail);
             }
             None => {}
         }

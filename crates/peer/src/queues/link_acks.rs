@@ -3,25 +3,20 @@
 //! They use the control lane, so they do not wait behind messages that go the same way.
 
 use bytes::Bytes;
+use overlane_core::Did;
 use overlane_core::transaction::VerifyError;
 use overlane_core::wire::cbor::Reader;
-use overlane_core::wire::link_frame::LinkFrame;
-use overlane_core::{Class, Did};
 use overlane_delivery::Input;
 use overlane_delivery::wire::Frame;
 
-use crate::{Now, Peer, Refusal};
+use super::DeliveryContext;
+use crate::Refusal;
 
-impl Peer {
+impl DeliveryContext<'_> {
     /// Sends a delivery frame as a link frame, if it is an acknowledgement for a peer that takes
     /// them. A probe is never one, because it must stay behind the bundles that it asks about.
-    pub(super) fn send_link_ack(&mut self, to: Did, frame: &Bytes, now: Now) -> bool {
-        let lane = self.fast_lane(to, Class::Control);
-        let lane = lane.filter(|_| matches!(Frame::decode(frame), Ok(Frame::Ack(_))));
-        if let Some(lane) = lane {
-            self.send_link_frame(lane, LinkFrame::Ack(frame), None, now);
-        }
-        lane.is_some()
+    pub(super) fn send_link_ack(&mut self, to: Did, frame: &Bytes) -> bool {
+        matches!(Frame::decode(frame), Ok(Frame::Ack(_))) && self.try_send_ack(to, frame)
     }
 
     /// Passes an acknowledgement to the outbox. It holds a dispatch slot until it is released.
@@ -29,13 +24,13 @@ impl Peer {
         let Ok(Frame::Ack(ack)) = Frame::decode(&Bytes::copy_from_slice(frame)) else {
             return Err(VerifyError::from(Reader::invalid(0, "acknowledgement")).into());
         };
-        let port = &mut self.queue_port;
-        if !port.attached {
+        if !self.view().attached {
             return Ok(());
         }
-        if !self.inbound.dispatch.try_slot(Class::Control, from) {
+        if !self.try_control_slot(from) {
             return Err(Refusal::QueueFull);
         }
+        let port = self.state();
         let ticket = port.next_ticket;
         port.next_ticket += 1;
         port.link_acks.insert(ticket, from);

@@ -3,8 +3,8 @@
 //! With queues attached, admitted messages and fetched mail go to the receive queue instead of to
 //! the application, and the node confirms a transaction only once its body is stored there.
 
-mod allowance;
 mod arrivals;
+mod commands;
 mod link_acks;
 mod sends;
 
@@ -13,22 +13,25 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use overlane_core::replay::DELIVERY_NAMESPACE;
 use overlane_core::ring::WhyUnreachable;
 use overlane_core::transaction::Message;
-use overlane_core::{Class, Did, TransactionDigest};
-use overlane_delivery::{Action, Allowance, Input, Route};
+use overlane_core::{Class, Did};
+use overlane_delivery::{Action, Input, Route};
+use overlane_policy::membership::Gate;
 use overlane_relay::inbox::OutcomeKind;
 use zeroize::Zeroizing;
 
-use crate::inbound::reorder::InboundLane;
 use crate::mail::MailEvent;
-use crate::services::{Inbound, SendResult, Subsystem, namespace_of};
+use crate::services::{Context, Inbound, SendResult, Service, Services, namespace_of};
 use crate::trace::Step;
-use crate::{AskId, Event, Now, Peer, SendId};
-pub(crate) use allowance::Fit;
+use crate::{AskId, Effect, Event, SendId};
 use arrivals::Ticket;
+pub(crate) use arrivals::is_link_local;
 use sends::Tracked;
 
 /// Reported keys that are remembered. At the limit, all are reported again when they are next used.
 const KEYS_REPORTED_MAX: usize = 4_096;
+
+/// Delivery's view of the peer, through which it reaches its own state too.
+pub(crate) type DeliveryContext<'a> = Context<'a, QueuePort>;
 
 /// The peer's state for delivery.
 #[derive(Default)]
@@ -44,11 +47,7 @@ pub(crate) struct QueuePort {
     /// The senders of unreleased acknowledgements that came as link frames, by ticket.
     link_acks: BTreeMap<u64, Did>,
     /// How many of the tickets are for mail.
-    mails: usize,
-    /// `None` if the driver passes none on.
-    allowance: Option<Allowance>,
-    /// Lanes whose first message waits until those ahead of it are stored.
-    pub(crate) undecided: BTreeSet<InboundLane>,
+    pub(crate) mails: usize,
     sends: BTreeMap<SendId, Tracked>,
     /// Transactions that were signed in order to be mailed.
     to_mail: Vec<(Tracked, bytes::Bytes)>,
@@ -66,6 +65,12 @@ impl std::fmt::Debug for QueuePort {
 }
 
 impl QueuePort {
+    /// Whether a message belongs to the delivery protocol. Before it is opened, only an
+    /// acknowledgement or a probe does.
+    pub(crate) fn is_own(&self, message: &Message<'_>) -> bool {
+        self.attached && namespace_of(message) == Some(DELIVERY_NAMESPACE)
+    }
+
     pub(crate) fn report(&mut self, input: Input) {
         if self.attached {
             self.inputs.push_back(input);
@@ -98,58 +103,28 @@ impl QueuePort {
     }
 }
 
-impl Peer {
-    /// Attaches [`Queues`](overlane_delivery::Queues), before the first link. `stored` comes from
-    /// its `receiptable`, and `seed` must be random and secret.
-    ///
-    /// The driver then passes everything from [`poll_queue_input`](Self::poll_queue_input) to the
-    /// queues, and their actions to [`handle_queue_action`](Self::handle_queue_action).
-    pub fn attach_queues(
-        &mut self,
-        stored: Vec<(Did, TransactionDigest)>,
-        seed: [u8; 32],
-        now: Now,
-    ) {
-        self.queue_port.attached = true;
-        *self.queue_port.seed = seed;
-        self.name_own_messages(seed);
-        if !self.delegate_replay(DELIVERY_NAMESPACE) {
-            tracing::info!(
-                "no link-local namespace is left for delivery; bundles cost an extra flush"
-            );
-        }
-        for (origin, digest) in stored {
-            self.note_admitted(origin, digest, now);
-        }
-    }
-
-    /// The next input for the queues. Drain it after [`poll_effect`](Self::poll_effect).
-    pub fn poll_queue_input(&mut self) -> Option<Input> {
-        self.queue_port.inputs.pop_front()
-    }
-
+impl DeliveryContext<'_> {
     /// Gives the queues a node's public key, and returns whether it is known. They keep it only if
     /// they have a conversation with that node.
     fn report_key(&mut self, node: Did) -> bool {
         let Some(key) = self.account_key(node) else {
             return false;
         };
-        self.queue_port.report(Input::Key(Box::new(key)));
+        self.state().report(Input::Key(Box::new(key)));
         true
     }
 
     /// Like [`report_key`](Self::report_key), for a node that has a conversation.
     fn report_key_once(&mut self, node: Did) {
-        if self.queue_port.keys_reported.len() >= KEYS_REPORTED_MAX {
-            self.queue_port.keys_reported.clear();
+        if self.state().keys_reported.len() >= KEYS_REPORTED_MAX {
+            self.state().keys_reported.clear();
         }
-        if !self.queue_port.keys_reported.contains(&node) && self.report_key(node) {
-            self.queue_port.keys_reported.insert(node);
+        if !self.state().keys_reported.contains(&node) && self.report_key(node) {
+            self.state().keys_reported.insert(node);
         }
     }
 
-    /// Does what the queues ask for.
-    pub fn handle_queue_action(&mut self, action: Action, now: Now) {
+    fn handle_action(&mut self, action: Action) {
         match action {
             Action::Send {
                 route: Route::Control,
@@ -170,8 +145,8 @@ impl Peer {
                 frame,
                 route,
             } => {
-                if route != Route::Control || !self.send_link_ack(to, &frame, now) {
-                    self.send_frame(to, token, &frame, route, now);
+                if route != Route::Control || !self.send_link_ack(to, &frame) {
+                    self.send_frame(to, token, &frame, route);
                 }
             }
             Action::Sign {
@@ -181,50 +156,54 @@ impl Peer {
                 namespace,
                 body,
             } => {
-                self.sign_single(to, token, position, (&namespace, &body), now);
+                self.sign_single(to, token, position, (&namespace, &body));
             }
-            Action::Offer { to, token, signed } => self.offer_single(to, token, signed, now),
-            Action::Ping(to) => self.ping_for_queues(to, now),
-            Action::AskReceipt(to, carrier) => self.ask_receipt_of(to, carrier, now),
-            Action::Stored { ticket, mail } => self.confirm_stored(ticket, mail, now),
-            Action::Release(ticket) => self.release_arrival(ticket, now),
-            Action::Delivered(carrier) => self.note_delivered(carrier.digest, now),
+            Action::Offer { to, token, signed } => self.offer_single(to, token, signed),
+            Action::Ping(to) => self.ping_for_queues(to),
+            Action::AskReceipt(to, carrier) => self.ask_receipt_of(to, carrier),
+            Action::Stored { ticket, mail } => self.confirm_stored(ticket, mail),
+            Action::Release(ticket) => self.release_arrival(ticket),
+            Action::Delivered(carrier) => self.note_delivered(carrier.digest),
             Action::Consumed(carrier, messages) => {
-                self.counters.dispatched = self.counters.dispatched.saturating_add(messages);
-                self.note_later(carrier.digest, Step::Taken, now);
+                let counters = self.counters();
+                counters.dispatched = counters.dispatched.saturating_add(messages);
+                self.note_later(carrier.digest, Step::Taken);
             }
         }
-        self.settle(now);
     }
 }
 
-/// Attaches delivery to the peer.
-#[derive(Debug)]
-pub(crate) struct QueueSubsystem;
-
-impl Subsystem for QueueSubsystem {
-    fn claims(&self, peer: &Peer, message: &Message<'_>) -> bool {
-        peer.queue_port.attached && namespace_of(message) == Some(DELIVERY_NAMESPACE)
+impl Service for QueuePort {
+    fn of(services: &Services) -> &Self {
+        &services.delivery
     }
 
-    fn receive(&self, peer: &mut Peer, inbound: Inbound, now: Now) {
-        peer.enqueue_live(&inbound.delivery, inbound.lane, 0, now);
+    fn of_mut(services: &mut Services) -> &mut Self {
+        &mut services.delivery
     }
 
-    fn link_up(&self, peer: &mut Peer, remote: Did, _: Now) {
-        peer.queue_port.report(Input::Linked(remote));
+    fn claims(&self, _: &Gate, message: &Message<'_>) -> bool {
+        self.is_own(message)
     }
 
-    fn link_down(&self, peer: &mut Peer, remote: Did, _: Now) {
-        peer.queue_port.report(Input::Unlinked(remote));
+    fn receive(cx: &mut DeliveryContext<'_>, inbound: Inbound) {
+        cx.enqueue_live(Input::Arrival, &inbound.delivery, (inbound.lane, 0));
     }
 
-    fn settle(&self, peer: &mut Peer, now: Now) -> bool {
-        peer.mail_signed(now)
+    fn link_up(cx: &mut DeliveryContext<'_>, remote: Did) {
+        cx.state().report(Input::Linked(remote));
     }
 
-    fn own_send_done(&self, peer: &mut Peer, id: SendId, _: Did, result: &SendResult) {
-        peer.note_mail_sent(id, result);
-        peer.queue_port.send_done(id, result);
+    fn link_down(cx: &mut DeliveryContext<'_>, remote: Did) {
+        cx.state().report(Input::Unlinked(remote));
+    }
+
+    fn settle(cx: &mut DeliveryContext<'_>) -> bool {
+        cx.mail_signed()
+    }
+
+    fn send_done(&mut self, id: SendId, _: Did, result: &SendResult) -> Option<Effect> {
+        self.note_sent(id, result);
+        None
     }
 }

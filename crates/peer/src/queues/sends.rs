@@ -9,10 +9,10 @@ use overlane_delivery::wire::Position;
 use overlane_delivery::{Carrier, Hold, Input, Outcome, Route};
 use zeroize::Zeroizing;
 
-use super::{QueuePort, QueueSubsystem};
+use super::{DeliveryContext, QueuePort};
 use crate::mail::{Arrived, InboxError};
 use crate::services::SendResult;
-use crate::{Ask, AskId, Now, Outgoing, Peer, SealSeed, SendError, SendId};
+use crate::{AskId, Outgoing, SealSeed, SendError, SendId};
 
 /// Pings for the outbox at once. They share the ring's requests with its own maintenance.
 const PINGS_MAX: usize = 16;
@@ -57,7 +57,7 @@ impl QueuePort {
         self.report(Input::Result(tracked.to, tracked.token, outcome));
     }
 
-    pub(super) fn send_done(&mut self, id: SendId, result: &SendResult) {
+    pub(super) fn note_sent(&mut self, id: SendId, result: &SendResult) {
         let Some(tracked) = self.sends.remove(&id) else {
             return;
         };
@@ -133,13 +133,10 @@ impl QueuePort {
     }
 }
 
-impl Peer {
+impl DeliveryContext<'_> {
     fn track(&mut self, to: Did, token: u64, step: Step) -> (SendId, TxId) {
-        let (id, tx_id) = self.next_own_send();
-        self.queue_port
-            .sends
-            .insert(id, Tracked { to, token, step });
-        self.claim_send(&QueueSubsystem, id, to);
+        let (id, tx_id) = self.claim_send(to);
+        self.state().sends.insert(id, Tracked { to, token, step });
         (id, tx_id)
     }
 
@@ -151,7 +148,7 @@ impl Peer {
             .ok()
     }
 
-    pub(super) fn send_frame(&mut self, to: Did, token: u64, frame: &[u8], route: Route, now: Now) {
+    pub(super) fn send_frame(&mut self, to: Did, token: u64, frame: &[u8], route: Route) {
         let (id, mut tx_id) = self.track(to, token, Step::Sending(route));
         let Some(data) = self.data_for(id, DELIVERY_NAMESPACE, frame) else {
             return;
@@ -160,10 +157,10 @@ impl Peer {
             *tag = LINK_LOCAL_TAG;
         }
         let mut outgoing = Outgoing::new(to, data, tx_id);
-        outgoing.seal = (route != Route::Control).then(|| self.queue_port.seal_seed());
+        outgoing.seal = (route != Route::Control).then(|| self.state().seal_seed());
         match route {
-            Route::Mail | Route::LiveOrMail => self.sign_only(id, outgoing, now),
-            Route::Control | Route::Live | Route::Receiptable => self.send(id, outgoing, now),
+            Route::Mail | Route::LiveOrMail => self.sign_only(id, outgoing),
+            Route::Control | Route::Live | Route::Receiptable => self.send_as(id, outgoing),
         }
     }
 
@@ -173,55 +170,48 @@ impl Peer {
         token: u64,
         position: Position,
         (namespace, body): (&[u8], &[u8]),
-        now: Now,
     ) {
         let (id, _) = self.track(to, token, Step::Signing);
         // After the clock steps back, the delegation is dated ahead until it is renewed. A signature
         // under it would never verify, and this message is signed only once.
-        let delegation = self.signer.delegation();
-        if let Err(error) = delegation.check_live(&self.verify_context(now)) {
+        if let Err(error) = self.check_delegation() {
             return self.sent(id, Err(SendError::NotDelegated(error)));
         }
         let Some(data) = self.data_for(id, &String::from_utf8_lossy(namespace), body) else {
             return;
         };
         let mut outgoing =
-            Outgoing::new(to, data, position.to_tx_id()).sealed(self.queue_port.seal_seed());
+            Outgoing::new(to, data, position.to_tx_id()).sealed(self.state().seal_seed());
         // It is never signed again, so it lives as long as a proof can.
         outgoing.ttl_ms = PROOF_TTL_MAX_MS;
-        self.sign_only(id, outgoing, now);
+        self.sign_only(id, outgoing);
     }
 
-    pub(super) fn offer_single(&mut self, to: Did, token: u64, signed: Bytes, now: Now) {
+    pub(super) fn offer_single(&mut self, to: Did, token: u64, signed: Bytes) {
         let (id, _) = self.track(to, token, Step::Offering);
-        self.deliver_or_hold(id, signed, true, now);
+        self.deliver_or_hold(id, signed, true);
     }
 
     /// Mails what was signed for that; `false` if there was nothing.
-    pub(super) fn mail_signed(&mut self, now: Now) -> bool {
-        let signed = std::mem::take(&mut self.queue_port.to_mail);
+    pub(super) fn mail_signed(&mut self) -> bool {
+        let signed = std::mem::take(&mut self.state().to_mail);
         let any = !signed.is_empty();
         for (Tracked { to, token, step }, signed) in signed {
             let (id, _) = self.track(to, token, Step::Offering);
-            self.deliver_or_hold(
-                id,
-                signed,
-                matches!(step, Step::Sending(Route::LiveOrMail)),
-                now,
-            );
+            self.deliver_or_hold(id, signed, matches!(step, Step::Sending(Route::LiveOrMail)));
         }
         any
     }
 
-    pub(super) fn ping_for_queues(&mut self, to: Did, now: Now) {
-        if self.route_own(to, (None, None)).is_none() {
-            self.queue_port.report(Input::Unreachable(to));
-        } else if self.ring().is_none() {
-            self.queue_port.report(Input::Online(to));
-        } else if self.queue_port.pings.len() < PINGS_MAX {
-            let id = AskId(self.next_own_send().0.0);
-            self.queue_port.pings.insert(id, to);
-            self.ask(id, Ask::Ping(to), now);
+    pub(super) fn ping_for_queues(&mut self, to: Did) {
+        if !self.has_route(to) {
+            self.state().report(Input::Unreachable(to));
+        } else if !self.has_ring() {
+            self.state().report(Input::Online(to));
+        } else if self.state().pings.len() < PINGS_MAX {
+            let id = self.next_ask_id();
+            self.state().pings.insert(id, to);
+            self.ask_ping(id, to);
         }
     }
 }

@@ -21,9 +21,10 @@ use overlane_core::replay::{Now, Verdict};
 use overlane_core::transaction::{Data, Message, Namespace, Payload};
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
 use overlane_core::{Class, Did, StreamKey, TransactionDigest};
-use overlane_delivery::{Carrier, Input};
+use overlane_delivery::Carrier;
+use overlane_policy::membership::Gate;
 
-use crate::services::{Inbound, Subsystem, namespace_of};
+use crate::services::{Context, Inbound, Service, Services, namespace_of};
 use crate::{Effect, Peer};
 
 pub use owed::RECEIPTS_OWED_MAX;
@@ -78,33 +79,29 @@ pub(crate) struct Receipts {
 }
 
 impl Peer {
+    pub(crate) fn receipt_service(&mut self, now: Now) -> Context<'_, Receipts> {
+        Context::new(self, now)
+    }
+
     /// Requests the receipt for a transaction of this node from its destination. It arrives at most
     /// once, as [`Effect::Receipt`]. Returns `false` if too many receipts are awaited.
     #[must_use]
     pub fn ask_receipt(&mut self, of: Admission, now: Now) -> bool {
-        let waited = &mut self.receipts.waited;
+        let waited = &mut self.services.receipts.waited;
         if !waited.contains(&of) && waited.len() >= RECEIPTS_WAITED_MAX {
             return false;
         }
         waited.insert(of);
         let ask = ReceiptMessage::Ask(of.stream.class, of.sequence, of.digest);
-        self.send_receipt_message(of.stream.destination, &ask, now);
+        self.receipt_service(now)
+            .send_receipt_message(of.stream.destination, &ask);
         self.settle(now);
         true
     }
 
-    /// Asks for a receipt on behalf of the outbox.
-    pub(crate) fn ask_receipt_of(&mut self, to: Did, of: Carrier, now: Now) {
-        self.send_receipt_message(
-            to,
-            &ReceiptMessage::Ask(Class::Application, of.sequence, of.digest),
-            now,
-        );
-    }
-
     /// Stops waiting for a receipt.
     pub fn give_up_receipt(&mut self, of: &Admission) {
-        self.receipts.waited.remove(of);
+        self.services.receipts.waited.remove(of);
     }
 
     /// The numbers of unanswered requests, awaited receipts and remembered admissions.
@@ -114,16 +111,27 @@ impl Peer {
             owed,
             waited,
             ..
-        } = &self.receipts;
+        } = &self.services.receipts;
         (owed.len(), waited.len(), remembered.len())
+    }
+}
+
+impl Context<'_, Receipts> {
+    /// Asks for a receipt on behalf of the outbox.
+    pub(crate) fn ask_receipt_of(&mut self, to: Did, of: Carrier) {
+        self.send_receipt_message(
+            to,
+            &ReceiptMessage::Ask(Class::Application, of.sequence, of.digest),
+        );
     }
 
     /// Remembers a durable admission, and answers a waiting request for it.
-    pub(crate) fn remember_admitted(&mut self, of: Admission, verdict: Verdict, now: Now) {
+    pub(crate) fn remember_admitted(&mut self, of: Admission, verdict: Verdict) {
+        let now = self.now();
         let Some(entered) = Entered::of(verdict) else {
             return;
         };
-        let receipts = &mut self.receipts;
+        let receipts = self.state();
         receipts.remembered.insert(of, (entered, now.wall_ms));
         receipts.order.push_back(of);
         if receipts.order.len() > ADMISSIONS_REMEMBERED_MAX
@@ -132,18 +140,18 @@ impl Peer {
             receipts.remembered.remove(&oldest);
         }
         if receipts.owed.take(&of) {
-            self.answer_receipt(of, entered, now.wall_ms, now);
+            self.answer_receipt(of, entered, now.wall_ms);
         }
     }
 
     /// Takes an admitted message about receipts.
-    fn handle_receipts(&mut self, from: Did, body: &[u8], now: Now) {
+    fn handle_receipts(&mut self, from: Did, body: &[u8]) {
         match from_slice(body) {
             Ok(ReceiptMessage::Ask(class, sequence, digest)) => {
                 let stream = StreamKey {
-                    network: self.network,
+                    network: self.network(),
                     origin: from,
-                    destination: self.did,
+                    destination: self.did(),
                     class,
                 };
                 let of = Admission {
@@ -151,30 +159,32 @@ impl Peer {
                     sequence,
                     digest,
                 };
-                self.owe_receipt(of, now);
+                self.owe_receipt(of);
             }
-            Ok(ReceiptMessage::Receipt(signed)) => self.take_receipt(*signed, now),
-            Err(_) => self.counters.unclaimed = self.counters.unclaimed.saturating_add(1),
+            Ok(ReceiptMessage::Receipt(signed)) => self.take_receipt(*signed),
+            Err(_) => self.count_unclaimed(),
         }
     }
 
-    fn owe_receipt(&mut self, of: Admission, now: Now) {
-        if let Some(&(entered, durable_ms)) = self.receipts.remembered.get(&of) {
-            return self.answer_receipt(of, entered, durable_ms, now);
+    fn owe_receipt(&mut self, of: Admission) {
+        let now = self.now();
+        if let Some(&(entered, durable_ms)) = self.state().remembered.get(&of) {
+            return self.answer_receipt(of, entered, durable_ms);
         }
         // While a write is pending, a window may contain entries that are not durable yet.
-        let record = self.engine.receiver(&of.stream);
+        let record = self.engine().receiver(&of.stream);
         let held = record.and_then(|record| record.window.at(of.sequence));
         let kept = self.has_body_of(&of.digest) && self.accepts(of.stream.origin).is_ok();
-        if held == Some(of.digest) && self.engine.pending() == 0 && kept {
-            return self.answer_receipt(of, Entered::Before, now.wall_ms, now);
+        if held == Some(of.digest) && self.engine().pending() == 0 && kept {
+            return self.answer_receipt(of, Entered::Before, now.wall_ms);
         }
-        let forgotten = self.receipts.owed.note(of);
-        let counter = &mut self.counters.receipts_forgotten;
+        let forgotten = self.state().owed.note(of);
+        let counter = &mut self.counters().receipts_forgotten;
         *counter = counter.saturating_add(u64::from(forgotten));
     }
 
-    fn answer_receipt(&mut self, of: Admission, entered: Entered, durable_ms: u64, now: Now) {
+    fn answer_receipt(&mut self, of: Admission, entered: Entered, durable_ms: u64) {
+        let now = self.now();
         let subject = AdmissionSubject {
             stream: of.stream,
             sequence: of.sequence,
@@ -186,17 +196,18 @@ impl Peer {
             issued_ms: now.wall_ms,
             ttl_ms: RECEIPT_TTL_MAX_MS,
         };
-        match Statement::sign(subject, &self.signer, life) {
+        match Statement::sign(subject, self.signer(), life) {
             Ok(signed) => {
                 let said = ReceiptMessage::Receipt(Box::new(signed));
-                self.send_receipt_message(of.stream.origin, &said, now);
+                self.send_receipt_message(of.stream.origin, &said);
             }
             Err(error) => tracing::error!(%error, "cannot sign a receipt"),
         }
     }
 
     /// Accepts a receipt if it was requested and its transaction's destination signed it.
-    fn take_receipt(&mut self, signed: AdmissionReceipt, now: Now) {
+    fn take_receipt(&mut self, signed: AdmissionReceipt) {
+        let now = self.now();
         let subject = signed.subject();
         let of = Admission {
             stream: subject.stream,
@@ -204,49 +215,53 @@ impl Peer {
             digest: subject.digest,
         };
         let checked = receipt::verify(signed, now.wall_ms);
-        if checked.is_ok() && of.stream.origin == self.did {
+        if checked.is_ok() && of.stream.origin == self.did() {
             let carrier = Carrier {
                 sequence: of.sequence,
                 digest: of.digest,
             };
-            self.queue_port
-                .report(Input::Confirmed(of.stream.destination, carrier));
+            self.confirm_to_outbox(of.stream.destination, carrier);
         }
         match checked {
-            Ok(receipt) if self.receipts.waited.remove(&of) => {
+            Ok(receipt) if self.state().waited.remove(&of) => {
                 let receipt = Box::new(receipt);
-                self.effects.push_back(Effect::Receipt { of, receipt });
+                self.emit(Effect::Receipt { of, receipt });
             }
-            _ => self.counters.unclaimed = self.counters.unclaimed.saturating_add(1),
+            _ => self.count_unclaimed(),
         }
     }
 
-    fn send_receipt_message(&mut self, to: Did, said: &ReceiptMessage, now: Now) {
+    fn send_receipt_message(&mut self, to: Did, said: &ReceiptMessage) {
         let body = to_vec(said);
         let message = Message::Application {
             namespace: Namespace::new(RECEIPTS_NAMESPACE).unwrap_or_default(),
             body: &body,
         };
         match Data::parse(to_vec(&message)) {
-            Ok(data) => self.send_own(&ReceiptSubsystem, to, data, now),
+            Ok(data) => self.send(to, data),
             Err(error) => tracing::error!(%error, "cannot encode a receipt message"),
         }
     }
 }
 
-/// Attaches receipts to the peer. It ignores send results: the origin retries a lost request.
-#[derive(Debug)]
-pub(crate) struct ReceiptSubsystem;
+/// Send results are ignored: the origin retries a lost request.
+impl Service for Receipts {
+    fn of(services: &Services) -> &Self {
+        &services.receipts
+    }
 
-impl Subsystem for ReceiptSubsystem {
-    fn claims(&self, _: &Peer, message: &Message<'_>) -> bool {
+    fn of_mut(services: &mut Services) -> &mut Self {
+        &mut services.receipts
+    }
+
+    fn claims(&self, _: &Gate, message: &Message<'_>) -> bool {
         namespace_of(message) == Some(RECEIPTS_NAMESPACE)
     }
 
-    fn receive(&self, peer: &mut Peer, inbound: Inbound, now: Now) {
+    fn receive(cx: &mut Context<'_, Self>, inbound: Inbound) {
         let payload = inbound.delivery.item();
-        peer.handle_receipts(payload.origin(), payload.message().body(), now);
-        peer.free_slot(inbound.lane, 0, now);
+        cx.handle_receipts(payload.origin(), payload.message().body());
+        cx.release(inbound.lane);
     }
 }
 

@@ -217,7 +217,7 @@ impl Peer {
         reports.recent.remove(&digest);
         reports.order.retain(|of| *of != digest);
         count(&mut self.counters.unreachable, why.code());
-        let of_mail = recent.request.is_none() && self.mail_unreachable(&digest, now);
+        let of_mail = recent.request.is_none() && self.mail_service(now).mail_unreachable(&digest);
         match recent.request.zip(self.ring.ring.as_mut()) {
             Some((request, ring)) => {
                 ring.handle_unreachable(request, reporter, why, now.steady_ms);

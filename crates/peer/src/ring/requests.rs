@@ -112,7 +112,7 @@ impl Peer {
     }
 
     fn report_answer(&mut self, id: AskId, result: Result<RingAnswer, RingError>) {
-        if !self.queue_port.take_pong(id, result.is_ok()) {
+        if !self.services.delivery.take_pong(id, result.is_ok()) {
             self.effects.push_back(Effect::Asked { id, result });
         }
     }
@@ -125,7 +125,7 @@ impl Peer {
     ) {
         if self.key_answered(request, &result, now)
             || self.leaf_answered(request, &result, now)
-            || self.chain_answered(request, &result, now)
+            || self.mail_service(now).chain_answered(request, &result)
             || self.reference_ping_done(request, result.is_ok(), now)
         {
             return;

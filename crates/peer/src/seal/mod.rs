@@ -178,7 +178,7 @@ impl Peer {
             *tickets += 1;
             // Mail may be opened days later, by whichever release runs then.
             let may_reuse = !self.outbound.is_sign_only(id)
-                && !self.mail.is_to_be_held(id)
+                && !self.services.mail.is_to_be_held(id)
                 && ContextKey::can_seal(&outgoing.data);
             let seed = outgoing.seal.as_ref().filter(|_| may_reuse);
             let links = &mut self.links;

@@ -1,18 +1,30 @@
 //! The [`Service`] trait, and the narrow view of the peer that a service gets.
+//!
+//! This file has what every service may use. The modules below add what only one may, and hold every
+//! call from one service to another.
+
+mod delivery;
+mod mail;
+mod receipts;
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::marker::PhantomData;
+use std::sync::Arc;
 
-use overlane_core::Did;
+use overlane_core::identity::{Signer, Verified};
+use overlane_core::replay::Engine;
 use overlane_core::ring::RequestId;
-use overlane_core::transaction::{Data, Message};
+use overlane_core::transaction::{Data, Message, Payload};
+use overlane_core::{Did, TransactionDigest};
 use overlane_policy::membership::Gate;
 use zeroize::Zeroizing;
 
 use super::{Inbound, SendResult, Services, Stage, Subsystem};
 use crate::inbound::reorder::InboundLane;
-use crate::{Effect, Now, Outgoing, Peer, SendId};
+use crate::policy::PolicyRefusal;
+use crate::trace::Step;
+use crate::{Counters, Effect, Event, Now, Outgoing, Peer, SendId};
 
 /// A protocol that uses the transport without being part of it. The implementing type is its state.
 ///
@@ -57,6 +69,10 @@ pub(crate) trait Service: Debug + Sized + 'static {
     fn is_durable(&self) -> bool {
         true
     }
+
+    fn is_settled(&self) -> bool {
+        self.is_durable()
+    }
 }
 
 /// Everything that service `S` can do to the peer while it handles one input.
@@ -86,6 +102,36 @@ impl<'a, S: Service> Context<'a, S> {
         S::of_mut(&mut self.peer.services)
     }
 
+    /// The state, for reading beside the other queries.
+    pub(crate) fn view(&self) -> &S {
+        S::of(&self.peer.services)
+    }
+
+    pub(crate) fn did(&self) -> Did {
+        self.peer.did
+    }
+
+    pub(crate) fn signer(&self) -> &Arc<Signer> {
+        &self.peer.signer
+    }
+
+    pub(crate) fn engine(&self) -> &Engine<Verified<Payload>> {
+        &self.peer.engine
+    }
+
+    pub(crate) fn counters(&mut self) -> &mut Counters {
+        &mut self.peer.counters
+    }
+
+    /// Whether the node accepts messages from `sender`.
+    pub(crate) fn accepts(&self, sender: Did) -> Result<(), PolicyRefusal> {
+        self.peer.accepts(sender)
+    }
+
+    pub(crate) fn has_route(&self, to: Did) -> bool {
+        self.peer.route_own(to, (None, None)).is_some()
+    }
+
     /// The membership of the private overlay, if there is one.
     pub(crate) fn gate(&self) -> &Gate {
         self.peer.policies.gate()
@@ -112,6 +158,39 @@ impl<'a, S: Service> Context<'a, S> {
 
     pub(crate) fn emit(&mut self, effect: Effect) {
         self.peer.effects.push_back(effect);
+    }
+
+    pub(crate) fn notify(&mut self, event: Event) {
+        self.peer.emit(event);
+    }
+
+    /// Adds a step to a transaction's trace, if it has one.
+    pub(crate) fn note_later(&mut self, digest: TransactionDigest, step: Step) {
+        self.peer.note_later(digest, step, self.now);
+    }
+
+    /// Sends under an id that the application or [`Context::claim_send`] has allocated.
+    pub(crate) fn send_as(&mut self, id: SendId, outgoing: Outgoing) {
+        self.peer.send(id, outgoing, self.now);
+    }
+
+    /// Ends a send that has not reached the transport.
+    pub(crate) fn sent(&mut self, id: SendId, result: SendResult) {
+        self.peer.sent(id, result);
+    }
+
+    /// Opens a sealed payload on this thread.
+    pub(crate) fn open_now(&self, payload: &Verified<Payload>) -> Option<Data> {
+        self.peer.open_now(payload)
+    }
+
+    /// Counts and traces a mail whose sender is not accepted.
+    pub(crate) fn note_refused_mail(
+        &mut self,
+        payload: &Verified<Payload>,
+        refusal: PolicyRefusal,
+    ) {
+        self.peer.note_refused_mail(payload, refusal, self.now);
     }
 
     /// Sends `data` as it is, over any route.
@@ -208,5 +287,9 @@ impl<S: Service> Subsystem for Attached<S> {
 
     fn is_durable(&self, peer: &Peer) -> bool {
         S::of(&peer.services).is_durable()
+    }
+
+    fn is_settled(&self, peer: &Peer) -> bool {
+        S::of(&peer.services).is_settled()
     }
 }

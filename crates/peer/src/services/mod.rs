@@ -1,9 +1,8 @@
 //! The protocols that run on top of admission, and how the [`Peer`] dispatches to them.
 //!
-//! A [`Service`](context::Service) uses the transport, and sees only a
-//! [`Context`](context::Context). To add one, put its state in [`Services`] and list it in
-//! [`SUBSYSTEMS`]. The transport's own protocols (mail, receipts, quotas and the like) share state
-//! with the message path, so they implement [`Subsystem`] directly.
+//! A [`Service`] uses the transport, and sees only a [`Context`]. To add one, put its state in
+//! [`Services`] and list it in [`SUBSYSTEMS`]. The transport's own notices (quotas, declined relays
+//! and clock steps) control its lanes and links, so they implement [`Subsystem`] directly.
 //!
 //! A message in a reserved namespace never reaches the application. It goes to the subsystem that
 //! claims it, or is counted and dropped. It holds its dispatch slot until the subsystem frees it,
@@ -19,19 +18,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
 use overlane_core::transaction::{Data, Message};
-use overlane_core::{Did, TxId};
+use overlane_core::{Did, TransactionDigest, TxId};
 
 use crate::clock::ClockSubsystem;
 use crate::inbound::reorder::InboundLane;
-use crate::mail::{MailSubsystem, Said};
-use crate::queues::QueueSubsystem;
+use crate::mail::{MailState, is_mail_protocol};
+use crate::queues::QueuePort;
 use crate::quota::QuotaSubsystem;
-use crate::receipts::ReceiptSubsystem;
+use crate::receipts::Receipts;
 use crate::refs::RESERVED_NAMESPACES;
 use crate::ring::relay_limit::RelaySubsystem;
 use crate::{Delivery, Effect, LinkId, Now, Outgoing, Peer, Receipt, SendError, SendId};
 use blocks::BlockService;
 use context::attach;
+pub(crate) use context::{Context, Service};
 use groups::GroupService;
 use refs::ReferenceService;
 use roster::RosterService;
@@ -41,9 +41,9 @@ pub(crate) const SUBSYSTEMS: &[&dyn Subsystem] = &[
     attach::<ReferenceService>(),
     attach::<BlockService>(),
     attach::<GroupService>(),
-    &MailSubsystem,
-    &ReceiptSubsystem,
-    &QueueSubsystem,
+    attach::<MailState>(),
+    attach::<Receipts>(),
+    attach::<QueuePort>(),
     &QuotaSubsystem,
     attach::<RosterService>(),
     &RelaySubsystem,
@@ -58,6 +58,17 @@ pub(crate) struct Services {
     blocks: BlockService,
     groups: GroupService,
     roster: RosterService,
+    pub(crate) mail: MailState,
+    pub(crate) receipts: Receipts,
+    pub(crate) delivery: QueuePort,
+}
+
+impl Services {
+    /// Whether admitting this transaction left its body here. With a queue, a crash can come
+    /// between admission and storage.
+    fn has_body_of(&self, digest: &TransactionDigest) -> bool {
+        !self.delivery.attached || self.services.mail.is_confirmed(digest)
+    }
 }
 
 /// The result of a send: the message is in a lane, or it was not sent.
@@ -121,9 +132,6 @@ pub(crate) trait Subsystem: Debug + Sync {
 
     /// One of its own sends finished. This can happen inside [`Peer::send_own`].
     fn own_send_done(&self, _peer: &mut Peer, _id: SendId, _to: Did, _result: &SendResult) {}
-
-    /// One of the application's sends finished.
-    fn user_send_done(&self, _peer: &mut Peer, _id: SendId, _result: &SendResult) {}
 
     /// Whether it has no commit outstanding. Shutdown always waits for this.
     fn is_durable(&self, _peer: &Peer) -> bool {
@@ -215,12 +223,10 @@ impl Peer {
 
     /// Reports a send's result to the subsystem that owns it, or else to the application.
     pub(crate) fn route_result(&mut self, id: SendId, result: SendResult) {
+        self.services.mail.note_sent(id, &result);
         if let Some((owner, to)) = self.services.own_sends.in_flight.remove(&id) {
             self.services.own_sends.direct_only.remove(&id);
             return owner.own_send_done(self, id, to, &result);
-        }
-        for subsystem in SUBSYSTEMS {
-            subsystem.user_send_done(self, id, &result);
         }
         self.effects.push_back(Effect::Sent { id, result });
     }
@@ -269,8 +275,5 @@ fn in_reserved_namespace(message: &Message<'_>) -> bool {
 
 /// Whether only the node itself may send this message.
 pub fn is_reserved(message: &Message<'_>) -> bool {
-    match message {
-        Message::Storage(body) => Said::is_said(body),
-        _ => in_reserved_namespace(message),
-    }
+    is_mail_protocol(message) || in_reserved_namespace(message)
 }

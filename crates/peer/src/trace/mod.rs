@@ -15,6 +15,7 @@ use overlane_core::transaction::{HOP_BUDGET_MAX, Payload};
 use overlane_core::{Class, Did, StreamKey, TransactionDigest};
 use overlane_relay::inbox::OutcomeKind;
 
+use crate::mail::is_mail_protocol;
 use crate::outbound::FORWARDED;
 use crate::{LinkId, Now, Peer, PlaceId, Receipt, SendId};
 
@@ -282,7 +283,7 @@ impl Peer {
     /// Records a step of a send. The ids of the node's own protocols begin at [`OWN_IDS`].
     pub(crate) fn note_send(&mut self, id: SendId, receipt: &Receipt, step: Step, now: Now) {
         let is_internal =
-            id.0 >= OWN_IDS && id != FORWARDED && !self.queue_port.carries_message(id);
+            id.0 >= OWN_IDS && id != FORWARDED && !self.services.delivery.carries_message(id);
         let control = receipt.stream.class == Class::Control;
         self.note_in_buffer(trace_key_in(receipt), is_internal || control, step, now);
     }
@@ -292,8 +293,9 @@ impl Peer {
         let made = HOP_BUDGET_MAX.saturating_sub(payload.relay().hop_budget);
         let hops = made.saturating_add(1);
         let control = payload.stream().class == Class::Control;
-        let is_internal =
-            control || self.is_mail_protocol(payload) || self.is_delivery_control(payload);
+        let is_internal = control
+            || is_mail_protocol(&payload.message())
+            || self.services.delivery.is_own(&payload.message());
         self.note_in_buffer(
             trace_key(payload),
             is_internal,

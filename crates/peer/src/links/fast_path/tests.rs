@@ -19,7 +19,7 @@ use zeroize::Zeroizing;
 
 use super::*;
 use crate::refs::Block;
-use crate::{DISPATCH_QUEUE_MAX, Effect, LaneAnswer, Now, Outgoing, Quota, SendId};
+use crate::{DISPATCH_QUEUE_MAX, Effect, LaneAnswer, Outgoing, Quota, SendId};
 
 const LINK: LinkId = LinkId(1);
 

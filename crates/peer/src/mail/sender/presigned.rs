@@ -1,21 +1,14 @@
 //! Delivers or holds a transaction that was signed earlier.
 
 use bytes::Bytes;
-use overlane_core::replay::Now;
 use overlane_core::transaction::Payload;
 
-use super::{InboxError, SENDING_MAX};
-use crate::{Peer, Receipt, SendId};
+use super::{InboxError, MailContext, SENDING_MAX};
+use crate::{Receipt, SendId};
 
-impl Peer {
-    /// Like [`send_or_hold`](Self::send_or_hold), for the bytes of [`Receipt::signed`].
-    pub fn offer_or_hold(&mut self, id: SendId, signed: Bytes, now: Now) {
-        self.deliver_or_hold(id, signed, true, now);
-        self.settle(now);
-    }
-
+impl MailContext<'_> {
     /// Unless `live`, the transaction goes straight to the holders.
-    pub(crate) fn deliver_or_hold(&mut self, id: SendId, signed: Bytes, live: bool, now: Now) {
+    pub(crate) fn deliver_or_hold(&mut self, id: SendId, signed: Bytes, live: bool) {
         let receipt = Payload::from_frame(&signed).ok().and_then(|payload| {
             let (stream, digest) = payload.transaction().claims().ok()?;
             let sequence = payload.transaction().sequence();
@@ -26,7 +19,7 @@ impl Peer {
                 signed: signed.clone(),
             })
         });
-        let sender = &self.mail.sender;
+        let sender = &self.state().sender;
         let twice = receipt.as_ref().is_some_and(|it| {
             sender.sending.contains_key(&it.digest) || sender.recording.contains_key(&it.digest)
         });
@@ -34,35 +27,31 @@ impl Peer {
             .cannot_hold()
             .or(twice.then_some(InboxError::TooManySends))
         {
-            self.offer_again(id, &signed, None, now);
+            self.offer_again(id, &signed);
             return self.arrived(id, Err(refused));
         }
-        self.mail.sender.asked.insert(id);
-        let Some(receipt) = receipt.filter(|it| it.stream.destination != self.did) else {
-            return self.offer_again(id, &signed, None, now);
+        self.state().sender.asked.insert(id);
+        let Some(receipt) = receipt.filter(|it| it.stream.destination != self.did()) else {
+            return self.offer_again(id, &signed);
         };
-        self.mail.sender.holdable.insert(id);
-        if live
-            && self
-                .route_own(receipt.stream.destination, (None, None))
-                .is_some()
-        {
-            return self.offer_again(id, &signed, None, now);
+        self.state().sender.holdable.insert(id);
+        if live && self.has_route(receipt.stream.destination) {
+            return self.offer_again(id, &signed);
         }
         let digest = receipt.digest;
         self.sent(id, Ok(receipt));
-        self.mail.begun.retain(|begun| *begun != digest);
-        self.look_for_holders(digest, now);
+        self.state().begun.retain(|begun| *begun != digest);
+        self.look_for_holders(digest);
     }
 
     /// Why no further message can be given to holders now.
     pub(super) fn cannot_hold(&self) -> Option<InboxError> {
-        if !self.mail.open {
+        if !self.view().open {
             Some(InboxError::NoStore)
-        } else if self.mail.sender.sending() >= SENDING_MAX {
+        } else if self.view().sender.sending() >= SENDING_MAX {
             Some(InboxError::TooManySends)
         } else {
-            self.mail.failure()
+            self.view().failure()
         }
     }
 }
@@ -83,7 +72,7 @@ mod tests {
         let (digest, destination) = (proof.digest(), stream.destination);
         for (earlier, accepted) in [(proof.signer(), 1), (Did([5; 20]), 0)] {
             let (mut peer, by) = (peer(), [(earlier, proof.until_ms())].into());
-            peer.note_held(
+            peer.mail_service(NOW).note_held(
                 digest,
                 Some(HeldElsewhere {
                     digest,
@@ -98,12 +87,12 @@ mod tests {
                 digest,
                 signed: Bytes::new(),
             };
-            peer.mail.sender.asked.insert(SendId(1));
-            peer.note_mail_sent(SendId(1), &Ok(receipt));
-            peer.deposit_with(digest, &[Did([6; 20])], NOW);
-            peer.handle_receipt(proof.clone(), NOW);
-            peer.end_deposit(digest, NOW);
-            assert_eq!(peer.mail.counters.held, accepted);
+            peer.services.mail.sender.asked.insert(SendId(1));
+            peer.services.mail.note_sent(SendId(1), &Ok(receipt));
+            peer.mail_service(NOW).deposit_with(digest, &[Did([6; 20])]);
+            peer.mail_service(NOW).handle_receipt(proof.clone());
+            peer.mail_service(NOW).end_deposit(digest);
+            assert_eq!(peer.services.mail.counters.held, accepted);
         }
     }
 }

@@ -12,9 +12,9 @@ use overlane_core::{Class, Coded};
 use overlane_delivery::Allowance;
 use overlane_delivery::wire::Position;
 
-use super::arrivals::is_link_local;
 use crate::inbound::reorder::InboundLane;
 use crate::inbound::slot_bytes;
+use crate::queues::is_link_local;
 use crate::trace::{Step, trace_key};
 use crate::{Effect, Now, Peer, Refusal, is_reserved};
 
@@ -31,21 +31,21 @@ impl Peer {
     /// Takes the receive queue's [`allowance`](overlane_delivery::Queues::allowance). Call it before
     /// passing on the actions of the same round.
     pub fn handle_queue_allowance(&mut self, allowance: Allowance, now: Now) {
-        if self.queue_port.allowance.as_ref() == Some(&allowance) {
+        if self.inbound.allowance.as_ref() == Some(&allowance) {
             return;
         }
         self.resume_senders(&allowance);
-        self.queue_port.allowance = Some(allowance);
-        for lane in std::mem::take(&mut self.queue_port.undecided) {
+        self.inbound.allowance = Some(allowance);
+        for lane in std::mem::take(&mut self.inbound.undecided) {
             self.pump_lane(lane, now);
         }
-        self.admit_fetched(now);
+        self.mail_service(now).admit_fetched();
         self.settle(now);
     }
 
     /// Whether the first message of a lane, which is for this node, may be admitted.
     pub(crate) fn head_fits(&mut self, lane: InboundLane, now: Now) -> Fit {
-        let ((peer, class), allowance) = (lane, &self.queue_port.allowance);
+        let ((peer, class), allowance) = (lane, &self.inbound.allowance);
         let (Some(Ok(payload)), Some(allowance)) = (self.inbound.arrivals.head(lane), allowance)
         else {
             return Fit::Yes;
@@ -75,12 +75,12 @@ impl Peer {
     }
 
     fn pending_mails(&self) -> usize {
-        self.mails_admitting() + self.queue_port.mails
+        self.services.mail.admitting() + self.services.delivery.mails
     }
 
     /// Close to the limit, each lane admits one transaction at a time.
     fn fits(&self, payload: &Verified<Payload>, has_pending: bool) -> Fit {
-        let Some(allowance) = &self.queue_port.allowance else {
+        let Some(allowance) = &self.inbound.allowance else {
             return Fit::Yes;
         };
         let fits = |pending| allowance.fits(payload.origin(), slot_bytes(payload), pending);

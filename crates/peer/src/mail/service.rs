@@ -1,0 +1,68 @@
+//! Attaches mail to the peer. It also runs without a mail store, to refuse deposits and confirm
+//! arrivals.
+
+use overlane_core::Did;
+use overlane_core::transaction::Message;
+use overlane_policy::membership::Gate;
+
+use super::{Job, MailContext, MailState, Said};
+use crate::services::{Inbound, SendResult, Service, Services, Stage};
+use crate::{Effect, SendId};
+
+/// Whether a message belongs to the mail protocol.
+pub(crate) fn is_mail_protocol(message: &Message<'_>) -> bool {
+    matches!(message, Message::Storage(body) if Said::is_said(body))
+}
+
+impl Service for MailState {
+    const STAGE: Stage = Stage::Admitted;
+
+    fn of(services: &Services) -> &Self {
+        &services.mail
+    }
+
+    fn of_mut(services: &mut Services) -> &mut Self {
+        &mut services.mail
+    }
+
+    fn claims(&self, _: &Gate, message: &Message<'_>) -> bool {
+        is_mail_protocol(message)
+    }
+
+    fn receive(cx: &mut MailContext<'_>, inbound: Inbound) {
+        let slot = cx.connection_slot(inbound.link);
+        cx.handle_mail_message(&inbound.delivery, inbound.lane, slot);
+    }
+
+    fn link_up(cx: &mut MailContext<'_>, remote: Did) {
+        cx.submit_mail_job(Job::Met(remote), false);
+    }
+
+    fn link_down(cx: &mut MailContext<'_>, remote: Did) {
+        cx.submit_mail_job(Job::Unlinked(remote), false);
+    }
+
+    fn due_ms(&self) -> Option<u64> {
+        let tick_ms = self.open.then_some(self.next_tick_ms);
+        let due = [tick_ms, self.sender.due_ms(), self.recipient.due_ms()];
+        due.into_iter().flatten().min()
+    }
+
+    fn timeout(cx: &mut MailContext<'_>) {
+        cx.mail_timeout();
+    }
+
+    fn settle(cx: &mut MailContext<'_>) -> bool {
+        cx.serve_mail()
+    }
+
+    fn send_done(&mut self, _: SendId, to: Did, result: &SendResult) -> Option<Effect> {
+        self.out.send_done(to, result);
+        self.freed.insert(to);
+        None
+    }
+
+    fn is_settled(&self) -> bool {
+        self.places.is_empty() && self.out.is_empty() && self.begun.is_empty()
+    }
+}

@@ -1,0 +1,68 @@
+//! The methods of [`Peer`] through which a driver connects the queues.
+
+use overlane_core::replay::DELIVERY_NAMESPACE;
+use overlane_core::{Did, TransactionDigest};
+use overlane_delivery::{Action, Input};
+
+use super::DeliveryContext;
+use crate::{Now, Peer};
+
+impl Peer {
+    pub(crate) fn delivery_service(&mut self, now: Now) -> DeliveryContext<'_> {
+        DeliveryContext::new(self, now)
+    }
+
+    /// Attaches [`Queues`](overlane_delivery::Queues), before the first link. `stored` comes from
+    /// its `receiptable`, and `seed` must be random and secret.
+    ///
+    /// The driver then passes everything from [`poll_queue_input`](Self::poll_queue_input) to the
+    /// queues, and their actions to [`handle_queue_action`](Self::handle_queue_action).
+    pub fn attach_queues(
+        &mut self,
+        stored: Vec<(Did, TransactionDigest)>,
+        seed: [u8; 32],
+        now: Now,
+    ) {
+        self.services.delivery.attached = true;
+        *self.services.delivery.seed = seed;
+        self.name_own_messages(seed);
+        if !self.delegate_replay(DELIVERY_NAMESPACE) {
+            tracing::info!(
+                "no link-local namespace is left for delivery; bundles cost an extra flush"
+            );
+        }
+        for (origin, digest) in stored {
+            self.mail_service(now).note_admitted(origin, digest);
+        }
+    }
+
+    /// The next input for the queues. Drain it after [`poll_effect`](Self::poll_effect).
+    pub fn poll_queue_input(&mut self) -> Option<Input> {
+        self.services.delivery.inputs.pop_front()
+    }
+
+    /// Does what the queues ask for.
+    pub fn handle_queue_action(&mut self, action: Action, now: Now) {
+        self.delivery_service(now).handle_action(action);
+        self.settle(now);
+    }
+
+    /// The queue store has failed. Messages for it are refused before they are admitted, so that
+    /// they can arrive again later.
+    pub fn handle_queues_failed(&mut self, cause: String) {
+        self.services.delivery.failure = Some(cause);
+    }
+
+    /// The queue store was reopened. `stored` is as for [`attach_queues`](Self::attach_queues).
+    pub fn handle_queues_reopened(&mut self, stored: Vec<(Did, TransactionDigest)>, now: Now) {
+        self.services.delivery.failure = None;
+        for (origin, digest) in stored {
+            self.mail_service(now).note_admitted(origin, digest);
+        }
+        for remote in self.linked_peers() {
+            self.services.delivery.report(Input::Linked(remote));
+        }
+        // Holders still have the mail that was refused meanwhile.
+        self.fetch(now);
+    }
+}

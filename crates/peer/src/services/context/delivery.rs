@@ -1,0 +1,115 @@
+//! What only delivery may do: sign without sending, use link frames, and call on mail and receipts.
+
+use bytes::Bytes;
+use overlane_core::identity::{AccountKey, DelegationError, Verified};
+use overlane_core::replay::{Custodial, Verdict};
+use overlane_core::transaction::{Message, Payload};
+use overlane_core::wire::link_frame::LinkFrame;
+use overlane_core::{Class, Did, TransactionDigest, TxId};
+use overlane_delivery::Carrier;
+
+use super::attach;
+use crate::inbound::reorder::InboundLane;
+use crate::policy::PolicyRefusal;
+use crate::queues::{DeliveryContext, QueuePort};
+use crate::{Admission, Ask, AskId, Outgoing, SendId};
+
+impl DeliveryContext<'_> {
+    // Sending.
+
+    /// Allocates the ids of a send whose result comes back to delivery.
+    pub(crate) fn claim_send(&mut self, to: Did) -> (SendId, TxId) {
+        let (id, tx_id) = self.peer.next_own_send();
+        self.peer.claim_send(attach::<QueuePort>(), id, to);
+        (id, tx_id)
+    }
+
+    /// Whether a signature made now would verify.
+    pub(crate) fn check_delegation(&self) -> Result<(), DelegationError> {
+        let context = self.peer.verify_context(self.now);
+        self.peer.signer.delegation().check_live(&context)
+    }
+
+    pub(crate) fn sign_only(&mut self, id: SendId, outgoing: Outgoing) {
+        self.peer.sign_only(id, outgoing, self.now);
+    }
+
+    /// Returns `false` if no link to `to` takes a link frame now.
+    pub(crate) fn try_send_ack(&mut self, to: Did, frame: &[u8]) -> bool {
+        let lane = self.peer.fast_lane(to, Class::Control);
+        if let Some(lane) = lane {
+            self.peer
+                .send_link_frame(lane, LinkFrame::Ack(frame), None, self.now);
+        }
+        lane.is_some()
+    }
+
+    pub(crate) fn has_ring(&self) -> bool {
+        self.peer.ring().is_some()
+    }
+
+    pub(crate) fn next_ask_id(&mut self) -> AskId {
+        AskId(self.peer.next_own_send().0.0)
+    }
+
+    /// The answer goes to [`QueuePort::take_pong`], possibly before this returns.
+    pub(crate) fn ask_ping(&mut self, id: AskId, to: Did) {
+        self.peer.ask(id, Ask::Ping(to), self.now);
+    }
+
+    // Receiving.
+
+    /// Takes a dispatch slot for a link frame, if one is free.
+    pub(crate) fn try_control_slot(&mut self, from: Did) -> bool {
+        self.peer.inbound.dispatch.try_slot(Class::Control, from)
+    }
+
+    /// Like [`release`](Self::release), for a message that is still charged `bytes`.
+    pub(crate) fn release_bytes(&mut self, lane: InboundLane, bytes: u64) {
+        self.peer.free_slot(lane, bytes, self.now);
+    }
+
+    /// Why an opened message is refused.
+    pub(crate) fn screen(&self, sender: Did, message: &Message<'_>) -> Option<PolicyRefusal> {
+        self.peer.screen(sender, message)
+    }
+
+    pub(crate) fn account_key(&self, node: Did) -> Option<AccountKey> {
+        self.peer.account_key(node)
+    }
+
+    pub(crate) fn note_account(&mut self, node: Did, key: &AccountKey) {
+        self.peer.note_account(node, key, self.now);
+    }
+
+    // Mail and receipts.
+
+    pub(crate) fn deliver_or_hold(&mut self, id: SendId, signed: Bytes, live: bool) {
+        self.peer
+            .mail_service(self.now)
+            .deliver_or_hold(id, signed, live);
+    }
+
+    pub(crate) fn note_delivered(&mut self, digest: TransactionDigest) {
+        self.peer.mail_service(self.now).note_delivered(digest);
+    }
+
+    /// Ends the custody of a mail that the receive queue has dealt with.
+    pub(crate) fn end_custody(&mut self, mail: Custodial<Verified<Payload>>) {
+        self.peer.mail_service(self.now).stage_take(None, mail);
+    }
+
+    /// Lets mail and receipts confirm a transaction whose body is stored.
+    pub(crate) fn confirm(&mut self, of: Admission, verdict: Verdict) {
+        self.peer
+            .mail_service(self.now)
+            .note_admitted(of.stream.origin, of.digest);
+        self.peer
+            .receipt_service(self.now)
+            .remember_admitted(of, verdict);
+    }
+
+    pub(crate) fn ask_receipt_of(&mut self, to: Did, of: Carrier) {
+        self.peer.receipt_service(self.now).ask_receipt_of(to, of);
+    }
+}

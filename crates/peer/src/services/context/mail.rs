@@ -1,0 +1,140 @@
+//! What only mail may do: follow the ring, admit fetched mail, and hand it to the receive queue.
+
+use overlane_core::Did;
+use overlane_core::identity::{Verified, VerifyContext};
+use overlane_core::mail::HoldProof;
+use overlane_core::replay::{Custodial, Introducer};
+use overlane_core::ring::{RequestId, RingError};
+use overlane_core::transaction::{Message, Payload};
+use overlane_delivery::wire::Position;
+use overlane_policy::Policies;
+
+use super::attach;
+use crate::mail::{Arrived, InboxError, MailContext, MailState, TakeId};
+use crate::queues::QueuePort;
+use crate::trace::{Step, TraceKey};
+use crate::{LinkId, Outgoing, Refusal, SendId, Staged};
+
+impl MailContext<'_> {
+    // The ring and its links.
+
+    pub(crate) fn is_leaf(&self) -> bool {
+        self.peer.is_leaf()
+    }
+
+    pub(crate) fn predecessor(&self) -> Option<Did> {
+        self.peer.ring.ring.as_ref()?.members().predecessor()
+    }
+
+    /// The nodes that should hold this node's mail, nearest first.
+    pub(crate) fn own_holders(&self) -> &[Did] {
+        self.peer.ring.own_holders()
+    }
+
+    /// Asks the ring for the holders of an inbox. Returns `None` if this node is alone in it.
+    pub(crate) fn ask_chain(&mut self, owner: Did) -> Result<Option<RequestId>, RingError> {
+        let alone = self.peer.ring.is_alone();
+        match &mut self.peer.ring.ring {
+            Some(_) if alone => Ok(None),
+            Some(ring) => ring.chain(owner, self.now.steady_ms).map(Some),
+            None => Err(RingError::NotJoined),
+        }
+    }
+
+    pub(crate) fn connection_slot(&self, link: LinkId) -> Option<u16> {
+        self.peer.links.link(link).map(|link| link.slot.number())
+    }
+
+    // Sending.
+
+    /// Sends a mail protocol message under mail's own id.
+    pub(crate) fn submit(&mut self, id: SendId, outgoing: Outgoing) {
+        self.peer
+            .submit_own(attach::<MailState>(), id, outgoing, self.now);
+    }
+
+    pub(crate) fn start_send_without_route(&mut self, id: SendId, outgoing: Outgoing) {
+        self.peer.start_send_without_route(id, outgoing, self.now);
+    }
+
+    pub(crate) fn offer_again(&mut self, id: SendId, signed: &[u8]) {
+        self.peer.offer_again(id, signed, None, self.now);
+    }
+
+    // Admission.
+
+    pub(crate) fn verify_context(&self) -> VerifyContext {
+        self.peer.verify_context(self.now)
+    }
+
+    pub(crate) fn policies(&self) -> &Policies {
+        &self.peer.policies
+    }
+
+    pub(crate) fn policy_allows(
+        &self,
+        mail: &Verified<Payload>,
+        holder: Did,
+    ) -> Result<(), Refusal> {
+        self.peer.policy_allows(mail, holder)
+    }
+
+    /// The outcome goes to [`admitted_mail`](Self::admitted_mail).
+    pub(crate) fn stage_admission(&mut self, mail: Verified<Payload>) {
+        let digest = mail.digest();
+        let ticket = self
+            .peer
+            .engine
+            .stage_admission(mail, Introducer::Inbox, self.now);
+        self.peer.staged.insert(ticket, Staged::Mail(digest));
+    }
+
+    /// Ends a mail's custody. The outcome goes to [`taken_mail`](Self::taken_mail).
+    pub(crate) fn stage_take(&mut self, id: Option<TakeId>, mail: Custodial<Verified<Payload>>) {
+        let digest = mail.item().digest();
+        let ticket = self.peer.engine.stage_take(mail, self.now);
+        self.peer.staged.insert(ticket, Staged::Take(id, digest));
+    }
+
+    pub(crate) fn note_step(&mut self, of: TraceKey, step: Step) {
+        self.peer.note_step(of, step, self.now);
+    }
+
+    // Delivery.
+
+    pub(crate) fn queues(&self) -> &QueuePort {
+        &self.peer.services.delivery
+    }
+
+    /// Gives the outbox the result of an offer. Returns `false` if the offer was not the outbox's.
+    pub(crate) fn report_to_outbox(
+        &mut self,
+        id: SendId,
+        result: &Result<Arrived, InboxError>,
+    ) -> bool {
+        self.peer.services.delivery.take_arrived(id, result)
+    }
+
+    pub(crate) fn is_from_outbox(&self, mail: &Verified<Payload>, opened: &Message<'_>) -> bool {
+        self.peer.is_from_outbox(mail, opened)
+    }
+
+    /// Whether the receive queue has room for a mail.
+    pub(crate) fn mail_fits(&self, mail: &Verified<Payload>) -> bool {
+        self.peer.mail_fits(mail)
+    }
+
+    pub(crate) fn enqueue_mail(&mut self, mail: Custodial<Verified<Payload>>, hold: &HoldProof) {
+        self.peer
+            .delivery_service(self.now)
+            .enqueue_mail(mail, hold);
+    }
+
+    /// Whether the holders may drop their copy of a transaction that was admitted before.
+    pub(crate) fn needs_no_copy(&self, mail: &Verified<Payload>) -> bool {
+        let digest = mail.digest();
+        self.peer.services.has_body_of(&digest)
+            || Position::of(mail.transaction().tx_id()).is_some()
+            || self.queues().is_storing(&digest)
+    }
+}

@@ -1,0 +1,24 @@
+//! What only receipts may do: see whether a body is stored, and confirm a message to the outbox.
+
+use overlane_core::{Did, NetworkId, TransactionDigest};
+use overlane_delivery::{Carrier, Input};
+
+use super::Context;
+use crate::receipts::Receipts;
+
+impl Context<'_, Receipts> {
+    pub(crate) fn network(&self) -> NetworkId {
+        self.peer.network
+    }
+
+    pub(crate) fn has_body_of(&self, digest: &TransactionDigest) -> bool {
+        self.peer.services.has_body_of(digest)
+    }
+
+    pub(crate) fn confirm_to_outbox(&mut self, to: Did, carrier: Carrier) {
+        self.peer
+            .services
+            .delivery
+            .report(Input::Confirmed(to, carrier));
+    }
+}
