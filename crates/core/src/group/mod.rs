@@ -19,11 +19,13 @@
 //! those posts.
 
 mod error;
+mod history;
 mod key;
 mod post;
 mod roster;
 
 pub use error::GroupError;
+pub use history::{HistorySubject, SignedHistory};
 pub use key::{GroupKey, WRAPPED_KEY_MAX_BYTES};
 pub use post::{POST_BODY_MAX_BYTES, POST_MAX_BYTES, Post, PostSubject};
 pub use roster::{
