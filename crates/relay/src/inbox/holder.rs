@@ -204,6 +204,15 @@ impl<S: LogStore> Inboxes<S> {
         self.logs.rules().may_hold = Some(may_hold);
     }
 
+    /// Like [`ask_before_held`](Self::ask_before_held), for a policy that decides by the mail's
+    /// origin.
+    pub fn check_origins(
+        &mut self,
+        check: impl FnMut(Did) -> std::result::Result<(), Refusal> + Send + 'static,
+    ) {
+        self.logs.rules().may_hold_from = Some(Box::new(check));
+    }
+
     /// The underlying logs, for queries.
     pub fn logs(&mut self) -> &mut Logs<S, InboxRules> {
         &mut self.logs

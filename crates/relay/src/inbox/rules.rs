@@ -82,12 +82,16 @@ pub(super) struct Inbox {
 /// recipient, that holder, and the mail's size in bytes.
 pub type MayHold = Box<dyn FnMut(Did, Did, usize) -> Result<(), Refusal> + Send>;
 
+/// A policy that decides by a mail's origin whether to store it from another holder.
+pub(super) type MayHoldFrom = Box<dyn FnMut(Did) -> Result<(), Refusal> + Send>;
+
 /// The inboxes that this node holds, or has not finished handing off.
 pub struct InboxRules {
     pub(super) network: NetworkId,
     pub(super) own: Did,
     pub(super) inboxes: BTreeMap<LogId, Inbox>,
     pub(super) may_hold: Option<MayHold>,
+    pub(super) may_hold_from: Option<MayHoldFrom>,
     retention: Retention,
 }
 
@@ -108,6 +112,7 @@ impl InboxRules {
             own,
             inboxes: BTreeMap::new(),
             may_hold: None,
+            may_hold_from: None,
             retention: retention(INBOX_MAILS),
         }
     }
@@ -269,6 +274,9 @@ impl Rules for InboxRules {
     ) -> Result<Judged, Refusal> {
         let mail = self.read(log, envelope, now_ms);
         let mail = mail.map_err(|error| Refusal::rules(&error))?;
+        if let Some(may_hold_from) = &mut self.may_hold_from {
+            may_hold_from(mail.origin())?;
+        }
         if let Some(may_hold) = &mut self.may_hold {
             may_hold(mail.destination(), *from, envelope.len())?;
         }
