@@ -3,7 +3,9 @@
 use overlane_core::identity::{AccountKey, Delegation, VerifyContext};
 use overlane_core::lane::bounds::{HELD_DEFAULT_MAX_BYTES, QUEUED_MAX};
 use overlane_core::lane::{ControlFrame, Session, SessionConfig, SessionEvent};
-use overlane_core::overlay::{Credential, Invitation, OverlayId, RosterMessage};
+use overlane_core::overlay::{
+    Anchor, Charter, Credential, Invitation, OverlayId, RecoveryKey, RosterMessage,
+};
 use overlane_core::replay::Fence;
 use overlane_core::replay::marker::Marker;
 use overlane_core::seal::{SealContext, SealingSecret, open};
@@ -113,6 +115,18 @@ fn overlay(bytes: &[u8]) {
     let network = CONTEXT.network;
     let _ = String::from_utf8_lossy(bytes).parse::<Invitation>();
     one_form::<Invitation>(bytes);
+    let _ = String::from_utf8_lossy(bytes).parse::<RecoveryKey>();
+    let _ = String::from_utf8_lossy(bytes).parse::<Anchor>();
+    one_form::<RecoveryKey>(bytes);
+    if let Some(charter) = one_form::<Charter>(bytes) {
+        let text = charter.to_text();
+        assert_eq!(Charter::from_text(&text).as_ref(), Some(&charter));
+        if let Some((anchor, succession)) = charter.anchor.zip(charter.succession) {
+            let owner = anchor.signer();
+            let overlay = OverlayId { network, owner };
+            let _ = anchor.subject().verifies(overlay, &succession);
+        }
+    }
     if let Some(credential) = one_form::<Credential>(bytes) {
         let owner = credential.owner;
         let overlay = OverlayId { network, owner };
@@ -125,7 +139,8 @@ fn overlay(bytes: &[u8]) {
             .map(|it| it.verify(overlay, owner).is_some());
         let _ = credential.pass.map(|it| overlay.verify(it));
     }
-    if let Some(RosterMessage::Roster(roster)) = one_form(bytes) {
+    if let Some(RosterMessage::Roster(roster) | RosterMessage::Amendment(roster)) = one_form(bytes)
+    {
         let owner = roster.signer();
         assert!(roster.subject().covers(roster.subject()));
         let _ = OverlayId { network, owner }.verify(*roster);

@@ -1,6 +1,6 @@
 //! What a node shows in an offer or answer to prove that it belongs to a private overlay.
 
-use super::{Claim, VERSION, expect_versioned, sign};
+use super::{Charter, Claim, VERSION, expect_versioned, sign};
 use crate::identity::{Signer, Statement, StatementError, Subject, Verified, sealed};
 use crate::ids::Did;
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
@@ -60,7 +60,7 @@ impl<'a> Decode<'a> for PassSubject {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Credential {
-    /// The owner of the overlay that the sender belongs to.
+    /// The founder of the overlay that the sender belongs to.
     pub owner: Did,
     /// The sender's pass.
     pub pass: Option<Pass>,
@@ -68,6 +68,9 @@ pub struct Credential {
     pub claim: Option<Claim>,
     /// In an answer of the owner: the pass of the node that dialled.
     pub grant: Option<Pass>,
+    /// The sender's charter; `None` from a release that has none. It is encoded separately, so that
+    /// such a release can read the other fields.
+    pub charter: Option<Charter>,
 }
 
 impl Credential {
@@ -78,6 +81,7 @@ impl Credential {
             pass: None,
             claim: None,
             grant: None,
+            charter: None,
         }
     }
 
@@ -108,6 +112,7 @@ impl<'a> Decode<'a> for Credential {
             pass: reader.value()?,
             claim: reader.value()?,
             grant: reader.value()?,
+            charter: None,
         })
     }
 }

@@ -5,12 +5,19 @@
 //! it a [`Pass`] for members that have not seen that roster yet.
 //!
 //! Passes and rosters never expire and are verified without a clock, so members keep working while
-//! the owner is offline. Only a later change by the owner supersedes them.
+//! the owner is offline. Only a later change supersedes them.
+//!
+//! A [`Charter`] shares this power with administrators, or moves it to a new owner.
 
+mod charter;
 mod credential;
 mod invitation;
 mod roster;
 
+pub use charter::{
+    ADMINS_MAX, APPOINTMENTS_MAX, Anchor, Appointments, Charter, NotARecoveryKey, RecoveryKey,
+    Succession,
+};
 pub use credential::{Credential, Pass, PassSubject};
 pub use invitation::{Claim, Invitation, InvitationId};
 pub use roster::{
@@ -29,7 +36,7 @@ const VERSION: u64 = 1;
 pub struct OverlayId {
     /// The network that its members sign for.
     pub network: NetworkId,
-    /// The account that admits and removes members.
+    /// Its founder, who is the owner until a [`Succession`] names another.
     pub owner: Did,
 }
 

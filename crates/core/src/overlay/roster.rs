@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{VERSION, expect_versioned, sign};
+use super::{Charter, VERSION, expect_versioned, sign};
 use crate::identity::{Signer, Statement, StatementError, Subject, Verified, sealed, transcript};
 use crate::ids::Did;
 use crate::wire::bounds::DATA_MAX_BYTES;
@@ -79,7 +79,7 @@ impl Roster {
     /// Records a change.
     pub fn set(&mut self, account: Did, standing: Standing) {
         self.entries.insert(account, standing);
-        self.prune();
+        self.prune(ROSTER_ENTRIES_MAX);
     }
 
     /// Whether this roster knows every change that `other` knows.
@@ -100,8 +100,18 @@ impl Roster {
             floor_ms: self.floor_ms.max(other.floor_ms),
             entries: entries.filter(latest).collect(),
         };
-        merged.prune();
+        merged.prune(ROSTER_ENTRIES_MAX);
         merged
+    }
+
+    /// The roster with every change after `latest_ms` moved back to that time.
+    #[must_use]
+    pub fn clamped(mut self, latest_ms: u64) -> Self {
+        self.floor_ms = self.floor_ms.min(latest_ms);
+        for standing in self.entries.values_mut() {
+            standing.since_ms = standing.since_ms.min(latest_ms);
+        }
+        self
     }
 
     /// A hash of its content.
@@ -119,8 +129,8 @@ impl Roster {
 
     /// Drops the oldest removals until the roster fits. Only a merge of two nearly full, nearly
     /// disjoint rosters runs out of removals; its oldest members then need a new invitation.
-    fn prune(&mut self) {
-        while self.entries.len() > ROSTER_ENTRIES_MAX
+    pub(super) fn prune(&mut self, entries_max: usize) {
+        while self.entries.len() > entries_max
             && let Some((account, oldest)) = self
                 .entries()
                 .min_by_key(|(_, it)| (!it.removed, it.since_ms))
@@ -181,6 +191,10 @@ pub enum RosterMessage {
     Digest([u8; 32]),
     /// Kind 1: the sender's roster, unverified.
     Roster(Box<SignedRoster>),
+    /// Kind 2: an unverified roster whose signer is not the current owner.
+    Amendment(Box<SignedRoster>),
+    /// Kind 3: the sender's charter, unverified.
+    Charter(Box<Charter>),
 }
 
 impl Encode for RosterMessage {
@@ -189,6 +203,8 @@ impl Encode for RosterMessage {
         match self {
             Self::Digest(digest) => writer.uint(0).value(digest),
             Self::Roster(roster) => writer.uint(1).value(&**roster),
+            Self::Amendment(roster) => writer.uint(2).value(&**roster),
+            Self::Charter(charter) => writer.uint(3).value(&**charter),
         };
     }
 }
@@ -200,6 +216,8 @@ impl<'a> Decode<'a> for RosterMessage {
         match reader.uint()? {
             0 => reader.value().map(Self::Digest),
             1 => Ok(Self::Roster(Box::new(reader.value()?))),
+            2 => Ok(Self::Amendment(Box::new(reader.value()?))),
+            3 => Ok(Self::Charter(Box::new(reader.value()?))),
             _ => Err(Reader::invalid(at, "kind of roster message")),
         }
     }
