@@ -17,7 +17,7 @@ use overlane_peer::driver::link::http::printable;
 
 pub use client::{Client, REDIRECTS_MAX};
 pub use overlane_peer::driver::link::http::{
-    CONTENT_TYPE, HttpError, LINK_PATH, OFFER_PATH, REFUSAL_CODE_MAX_BYTES,
+    CONTENT_TYPE, HttpError, LINK_PATH, NAME_PATH, OFFER_PATH, REFUSAL_CODE_MAX_BYTES,
     REFUSAL_MESSAGE_MAX_BYTES, Refusal, URL_MAX_BYTES,
 };
 pub use overlane_peer::driver::link::url::{NodeUrl, URL_SEPARATOR};

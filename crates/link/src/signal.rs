@@ -24,7 +24,7 @@ use tokio::net::TcpListener;
 
 use super::error::LinkError;
 use super::forwarded::Requests;
-use super::http::{CONTENT_TYPE, LINK_PATH, OFFER_PATH, Refusal};
+use super::http::{CONTENT_TYPE, LINK_PATH, NAME_PATH, OFFER_PATH, Refusal};
 use super::links::Links;
 use super::server::{Remote, ServerLimits, serve_sources};
 use super::web::WebSocketMode;
@@ -40,8 +40,10 @@ const ALLOW_PRIVATE_NETWORK: HeaderName =
 /// The routes that other nodes call.
 pub fn router(links: Links) -> Router {
     let deadline = links.config().signal_deadline();
+    let named = |route: &str| format!("{NAME_PATH}{{name}}{route}");
     Router::new()
         .route(OFFER_PATH, post(offer).options(preflight))
+        .route(&named(OFFER_PATH), post(offer).options(preflight))
         .layer(DefaultBodyLimit::max(SIGNAL_MAX_BYTES))
         .layer(middleware::from_fn_with_state(
             (links.clone(), deadline),
@@ -49,6 +51,7 @@ pub fn router(links: Links) -> Router {
         ))
         .route_layer(middleware::map_response(allow_any_origin))
         .route(LINK_PATH, get(link))
+        .route(&named(LINK_PATH), get(link))
         .with_state((links, Requests::default()))
 }
 

@@ -77,6 +77,7 @@ pub struct NodeBuilder {
     pub(crate) leaf: bool,
     pub(crate) contacts: crate::contacts::Contacts,
     pub(crate) accept: crate::contacts::Accept,
+    pub(crate) name: Option<String>,
 }
 
 impl NodeBuilder {
@@ -120,6 +121,7 @@ impl NodeBuilder {
             leaf: false,
             contacts: Default::default(),
             accept: Default::default(),
+            name: None,
         }
     }
 

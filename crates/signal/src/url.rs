@@ -7,7 +7,7 @@ use http::Uri;
 use overlane_core::ring::TICKET_URLS_MAX;
 use overlane_core::{Coded, Fault};
 
-use super::http::{HttpError, OFFER_PATH, URL_MAX_BYTES, printable};
+use super::http::{HttpError, NAME_PATH, OFFER_PATH, URL_MAX_BYTES, printable};
 
 /// Separates the alternative URLs of one node.
 pub const URL_SEPARATOR: &str = ",";
@@ -27,7 +27,7 @@ pub struct NodeUrl {
 }
 
 impl NodeUrl {
-    /// Parses one URL. A trailing [`OFFER_PATH`] is dropped.
+    /// Parses one URL. A trailing [`OFFER_PATH`] is dropped, as is a name after [`NAME_PATH`].
     ///
     /// # Errors
     /// [`HttpError::Url`].
@@ -81,7 +81,7 @@ impl NodeUrl {
             Some("") => Some(default_port),
             rest => rest.and_then(|it| it.strip_prefix(':')?.parse().ok()),
         };
-        let mut prefix = uri.path();
+        let mut prefix = uri.path().split(NAME_PATH).next().unwrap_or_default();
         while let Some(shorter) = prefix.strip_suffix('/').or(prefix.strip_suffix(OFFER_PATH)) {
             prefix = shorter;
         }

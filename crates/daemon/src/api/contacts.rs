@@ -6,7 +6,8 @@ use overlane_core::ring::Ticket;
 use overlane_core::{Did, NetworkId};
 use overlane_runtime::contacts::{ContactList, Contacts, Identifier};
 use overlane_runtime::groups::GroupTicket;
-use overlane_runtime::refs;
+use overlane_runtime::membership::MembershipError;
+use overlane_runtime::{NodeError, refs};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -67,6 +68,14 @@ pub(super) struct AddContactRequest {
     peer: String,
     /// Whether to stay linked to the address in an invitation ticket. The default is true.
     join: Option<bool>,
+}
+
+/// A ticket that may name its node.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct TicketContactRequest {
+    /// A ticket to an open network. `POST /v1/overlay/join` saves the name in an invitation.
+    ticket: String,
 }
 
 /// Selects an account.
@@ -213,6 +222,27 @@ pub(super) async fn add(
         let Json(_) = handlers::add_peer(daemon, request).await?;
     }
     Ok(changed)
+}
+
+/// Adds a ticket's node under the name in the ticket, unless the node or the name is already listed.
+#[utoipa::path(post, path = "/v1/contacts/ticket", request_body = TicketContactRequest,
+    responses((status = 200, description = "the account", body = ContactChanged), Refused))]
+pub(super) async fn add_ticket_contact(
+    State(daemon): Shared,
+    asked: JsonRequest<TicketContactRequest>,
+) -> Answer<ContactChanged> {
+    let Json(Object(TicketContactRequest { ticket })) = asked?;
+    let ticket = ticket.parse::<Ticket>();
+    let ticket = ticket.map_err(|it| NodeError::from(MembershipError::from(it)))?;
+    let contacts = daemon.node.contacts();
+    let changed = contacts
+        .add_from(&ticket, daemon.node.known_peers())
+        .await?;
+    Ok(Json(ContactChanged {
+        contact: report(&contacts.list(), ticket.did),
+        changed,
+        peer_url: None,
+    }))
 }
 
 /// Removes a contact's name. A blocked account stays blocked.

@@ -12,7 +12,7 @@
 //! | `GET /v1/apps` | [`AppsReport`] |
 //! | `POST /v1/apps` with [`AddAppRequest`], `DELETE /v1/apps`, `POST /v1/apps/token` | [`AppChanged`] |
 //! | `GET /v1/contacts` | [`ContactsReport`] |
-//! | `POST /v1/contacts`, `DELETE /v1/contacts`, `POST /v1/contacts/block`, `POST /v1/contacts/unblock` | [`ContactChanged`] |
+//! | `POST /v1/contacts`, `DELETE /v1/contacts`, `POST /v1/contacts/block`, `POST /v1/contacts/unblock`, `POST /v1/contacts/ticket` | [`ContactChanged`] |
 //! | `GET /v1/peers` | [`FullPeersReport`], which extends [`PeersReport`] |
 //! | `POST /v1/peers`, `DELETE /v1/peers` with [`PeerRequest`] | [`PeerChanged`] |
 //! | `POST /v1/ping` with [`DestinationRequest`] | [`PingReport`] |

@@ -75,6 +75,9 @@ pub struct InviteRequest {
     pub uses: Option<u32>,
     /// Where the invited node reaches this one; those of `GET /v1/urls` by default.
     pub urls: Vec<String>,
+    /// The contact name for the first account that it admits, unless that name is taken by then.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
 }
 
 /// A new invitation.
@@ -207,7 +210,7 @@ pub(super) async fn invite_member(
     let lifetime = request.lifetime_ms.map(Duration::from_millis);
     let uses = request.uses.unwrap_or(options.uses);
     options.lifetime = lifetime.unwrap_or(options.lifetime);
-    (options.uses, options.urls) = (uses, request.urls);
+    (options.uses, options.urls, options.name) = (uses, request.urls, request.name);
     let invitation = daemon.node.invite(options).await?;
     Ok(Json(InviteReport {
         ticket: invitation.to_string(),

@@ -202,6 +202,7 @@ fn routes() -> OpenApiRouter<Arc<Daemon>> {
         .routes(routes!(apps::replace_app_token))
         .routes(routes!(contacts::block))
         .routes(routes!(contacts::unblock))
+        .routes(routes!(contacts::add_ticket_contact))
         .routes(routes!(super::overlay::show_overlay))
         .routes(routes!(super::overlay::invite_member))
         .routes(routes!(super::overlay::join_overlay))

@@ -14,6 +14,8 @@ use super::state::Shared;
 pub struct UrlsReport {
     /// At most four, the preferred one first; none if the node does not listen.
     pub urls: Vec<String>,
+    /// The name that the node's tickets give it.
+    pub name: Option<String>,
 }
 
 /// Lists the URLs at which other nodes can dial this one.
@@ -21,5 +23,6 @@ pub struct UrlsReport {
     responses((status = 200, description = "success", body = UrlsReport), Refused))]
 pub(super) async fn urls(State(daemon): Shared) -> Json<UrlsReport> {
     let urls = daemon.node.urls();
-    Json(UrlsReport { urls })
+    let name = daemon.node.contacts().list().own_name().map(str::to_owned);
+    Json(UrlsReport { urls, name })
 }

@@ -110,7 +110,7 @@ pub(super) enum Command {
     /// no rights. In a private overlay only the owner can invite; the ticket is a secret that admits one
     /// account within 7 days, unless --uses or --expires says otherwise.
     #[command(
-        after_help = "Example: overlane invite --url http://192.0.2.1:7420\n         overlane invite --expires 1h --uses 5"
+        after_help = "Example: overlane invite ann\n         overlane invite --url http://192.0.2.1:7420\n         overlane invite --expires 1h --uses 5"
     )]
     Invite(Invite),
     /// Join a network with a ticket from `overlane invite`

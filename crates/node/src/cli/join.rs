@@ -6,19 +6,20 @@ use axum::http::Method;
 use overlane_core::Fault;
 use overlane_core::overlay::Invitation;
 use overlane_core::ring::Ticket;
-use overlane_node::api::{Cause, Client, PeerChanged, PeerReport, PeerRequest};
+use overlane_node::api::{Cause, Client, ContactChanged, PeerChanged, PeerReport, PeerRequest};
+use overlane_node::contacts::{ticket_name, valid_name};
 use overlane_node::home::{Home, Sources};
 use serde::Serialize;
 use serde_json::json;
 
 use super::config::config;
 use super::dials::{await_peers, code_in, has_failed, is_linked, remedy};
-use super::output::{Done, Failure, Output, Text};
+use super::output::{Done, Failure, Output, Text, names, notice};
 use super::{ask, only_if_running, peers};
 
 #[derive(Serialize)]
-struct Joined {
-    did: String,
+pub(super) struct Joined {
+    pub(super) did: String,
     urls: Vec<String>,
     changed: bool,
     running: bool,
@@ -38,6 +39,25 @@ struct FailedDial {
     next: Option<String>,
 }
 
+/// A ticket from `invite`, to an open network or a private overlay.
+pub(super) struct NodeTicket {
+    pub(super) node: Ticket,
+    invitation: Option<Invitation>,
+}
+
+impl NodeTicket {
+    pub(super) fn parse(text: &str) -> Result<Self, Failure> {
+        let invitation = Invitation::is_invitation(text)
+            .then(|| text.parse::<Invitation>())
+            .transpose()?;
+        let node = match &invitation {
+            Some(invitation) => invitation.ticket().clone(),
+            None => text.parse()?,
+        };
+        Ok(Self { node, invitation })
+    }
+}
+
 /// Keeps a link to the node of a ticket from now on, and waits up to `wait_s` for it.
 pub(super) fn join(
     home: &Home,
@@ -45,36 +65,55 @@ pub(super) fn join(
     wait_s: u64,
     output: &Output,
 ) -> Result<Done, Failure> {
-    let is_private = Invitation::is_invitation(ticket);
-    let invitation = is_private
-        .then(|| ticket.parse::<Invitation>())
-        .transpose()?;
-    let ticket = match &invitation {
-        Some(invitation) => invitation.ticket().clone(),
-        None => ticket.parse()?,
-    };
-    check(home, &ticket)?;
-    // The addresses lead to one node, so they are one peer.
-    let url = peers::named(&ticket.urls.join(","))?;
-    let answer = match &invitation {
-        Some(invitation) => accept(home, invitation)?,
-        None => peers::change(home, Method::POST, &PeerRequest { url: url.clone() })?,
-    };
-    let mut joined = Joined {
-        did: ticket.did.to_string(),
-        urls: ticket.urls,
-        running: answer.is_some(),
-        private: is_private,
-        changed: match answer {
+    let mut joined = Joined::save(home, &NodeTicket::parse(ticket)?, output)?;
+    if joined.running {
+        joined.await_link(home, wait_s, output)?;
+    }
+    output.answer(&joined, |joined| describe(joined, &output.overlane))?;
+    Ok(joined.done())
+}
+
+impl Joined {
+    /// Saves the ticket's peer, invitation and name, through the daemon if one runs.
+    pub(super) fn save(home: &Home, ticket: &NodeTicket, output: &Output) -> Result<Self, Failure> {
+        check(home, &ticket.node)?;
+        // The addresses lead to one node, so they are one peer.
+        let url = peers::named(&ticket.node.urls.join(","))?;
+        let answer = match &ticket.invitation {
+            Some(invitation) => accept(home, invitation)?,
+            None => peers::change(home, Method::POST, &PeerRequest { url: url.clone() })?,
+        };
+        let running = answer.is_some();
+        let changed = match answer {
             Some(answer) => answer.changed,
             None => peers::add_without_daemon(home, &url)?,
-        },
-        linked: None,
-        failure: None,
-    };
-    if joined.running && wait_s > 0 {
+        };
+        save_name(home, &ticket.node, running, output);
+        Ok(Self {
+            did: ticket.node.did.to_string(),
+            urls: url.split(',').map(str::to_owned).collect(),
+            changed,
+            running,
+            private: ticket.invitation.is_some(),
+            linked: None,
+            failure: None,
+        })
+    }
+
+    /// Waits up to `wait_s` for the running node's first dial.
+    pub(super) fn await_link(
+        &mut self,
+        home: &Home,
+        wait_s: u64,
+        output: &Output,
+    ) -> Result<(), Failure> {
+        self.running = true;
+        if wait_s == 0 {
+            return Ok(());
+        }
+        let url = self.urls.join(",");
         let is_inviter =
-            |peer: &PeerReport| is_linked(peer) && peer.did.as_ref() == Some(&joined.did);
+            |peer: &PeerReport| is_linked(peer) && peer.did.as_ref() == Some(&self.did);
         let has_result =
             |peer: &PeerReport| peer.url == url && (is_linked(peer) || has_failed(peer));
         let peers = await_peers(home, Duration::from_secs(wait_s), output, |peers| {
@@ -82,15 +121,48 @@ pub(super) fn join(
         })?;
         let linked = peers.iter().any(is_inviter);
         let failed = peers.iter().find(|it| !linked && it.url == url);
-        joined.linked = Some(linked);
-        joined.failure = failed.map(|it| failed_dial(it, wait_s, output));
+        self.linked = Some(linked);
+        self.failure = failed.map(|it| failed_dial(it, wait_s, output));
+        Ok(())
     }
-    output.answer(&joined, |joined| describe(joined, &output.overlane))?;
-    Ok(if joined.linked == Some(false) {
-        Done::No
-    } else {
-        Done::Yes
-    })
+
+    pub(super) fn done(&self) -> Done {
+        match self.linked {
+            Some(false) => Done::No,
+            _ => Done::Yes,
+        }
+    }
+}
+
+/// Makes the name in a ticket a contact. A failure is only a warning, because the link needs no name.
+fn save_name(home: &Home, ticket: &Ticket, running: bool, output: &Output) {
+    let Some(name) = ticket_name(ticket) else {
+        return;
+    };
+    let save = || -> Result<(), Failure> {
+        let name = valid_name(&name)?;
+        if running {
+            let (client, body) = (Client::of(home), json!({"ticket": ticket.to_string()}));
+            let call = client.call(Method::POST, "/v1/contacts/ticket", &body);
+            let _: Option<ContactChanged> = ask(async { only_if_running(call.await) })?;
+        } else {
+            let home = home.lock_for_editing()?;
+            let known = home.neighbours().iter().map(|it| it.did).collect();
+            let contacts = names::load(&home)?;
+            ask(async { Ok(contacts.add_from(ticket, known).await?) })?;
+        }
+        if names::load(home)?.list().get(ticket.did).is_some() {
+            return Ok(());
+        }
+        let message = format!("{name} already identifies another node");
+        Err(Failure::new("contact/name_taken", Fault::Usage, message))
+    };
+    if let Err(failure) = save() {
+        let (cause, overlane, did) = (failure.message(), &output.overlane, ticket.did);
+        notice(format_args!(
+            "warning: the name in the ticket was not saved: {cause}; choose one: {overlane} contact add NAME {did}"
+        ));
+    }
 }
 
 /// Saves an invitation. A running daemon also adds its owner as a peer, and says so.
@@ -154,7 +226,7 @@ fn failed_dial(peer: &PeerReport, wait_s: u64, output: &Output) -> FailedDial {
     }
 }
 
-fn describe(joined: &Joined, overlane: &str) -> Text {
+pub(super) fn describe(joined: &Joined, overlane: &str) -> Text {
     let did = &joined.did;
     let goal = match joined.private {
         true => format!("the private overlay of {did}"),

@@ -7,6 +7,7 @@ use overlane_node::api::{
     Client, DestinationRequest, FullStatusReport, InviteReport, InviteRequest, PingReport,
     RouteReport, UrlsReport, counted, instant,
 };
+use overlane_node::contacts::{named_ticket, valid_name};
 use overlane_node::home::Home;
 use overlane_node::link::http::URL_SEPARATOR;
 use overlane_node::membership::MembershipError;
@@ -14,7 +15,7 @@ use serde::Serialize;
 
 use super::advertise::advertise;
 use super::args::Invite;
-use super::output::{Done, Failure, Output, Text, notice};
+use super::output::{Done, Failure, Output, Text, names, notice};
 use super::{ask, members, peers};
 
 #[derive(Serialize)]
@@ -53,9 +54,13 @@ pub(super) fn invite(home: &Home, asked: &Invite, output: &Output) -> Result<Don
         let failure = Failure::from(MembershipError::NotPrivate);
         return Err(failure.and("its tickets cannot expire or be used up"));
     }
+    if let Some(name) = &asked.name {
+        check_guest_name(home, &valid_name(name)?, is_private, output);
+    }
+    // An older daemon lacks the route, and has one URL.
+    let listed = ask(async { Ok(client.get::<UrlsReport>("/v1/urls").await) })?;
+    let own_name = listed.as_ref().ok().and_then(|it| it.name.clone());
     let urls: Vec<String> = if given.is_empty() {
-        // An older daemon lacks the route, and has one URL.
-        let listed = ask(async { Ok(client.get::<UrlsReport>("/v1/urls").await) })?;
         listed.map_or_else(|_| Vec::from_iter(report.url), |it| it.urls)
     } else {
         let list = peers::named(&given.join(URL_SEPARATOR))?;
@@ -83,7 +88,7 @@ pub(super) fn invite(home: &Home, asked: &Invite, output: &Output) -> Result<Don
             did: did.parse().map_err(invalid)?,
             urls: urls.clone(),
         };
-        (ticket.to_string(), None)
+        (named_ticket(ticket, own_name.as_deref()).to_string(), None)
     };
     let invited = Invited {
         ticket,
@@ -107,6 +112,20 @@ pub(super) fn invite(home: &Home, asked: &Invite, output: &Output) -> Result<Don
     Ok(Done::Yes)
 }
 
+/// Warns if the account that uses the ticket will not get this name.
+fn check_guest_name(home: &Home, name: &str, is_private: bool, output: &Output) {
+    let overlane = &output.overlane;
+    if !is_private {
+        notice(format_args!(
+            "warning: only a private overlay learns who uses a ticket; name that node later: {overlane} contact add {name} DID"
+        ));
+    } else if names::load(home).is_ok_and(|it| it.list().resolve(name, []).is_ok()) {
+        notice(format_args!(
+            "warning: {name} is already a contact, and no other account gets that name; to free it: {overlane} contact remove {name}"
+        ));
+    }
+}
+
 /// Has the daemon issue an invitation to its private overlay.
 fn issue(client: &Client, asked: &Invite, urls: &[String]) -> Result<(String, Terms), Failure> {
     let mut request = InviteRequest::default();
@@ -114,6 +133,7 @@ fn issue(client: &Client, asked: &Invite, urls: &[String]) -> Result<(String, Te
         .expires
         .map(|it| it.as_millis().try_into().unwrap_or(u64::MAX));
     (request.uses, request.urls) = (asked.uses, urls.to_vec());
+    request.name.clone_from(&asked.name);
     let InviteReport {
         ticket,
         id,

@@ -2,6 +2,7 @@
 //!
 //! A file that cannot be loaded is an error and never an empty list, which would lift every block.
 
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::Path;
 
@@ -18,6 +19,9 @@ const VERSION: u32 = 1;
 struct Stored<T> {
     version: u32,
     contacts: T,
+    /// Releases without this field ignore it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    guests: BTreeMap<String, String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -44,13 +48,18 @@ fn decode(bytes: &[u8]) -> Result<ContactList, Box<dyn std::error::Error>> {
     let text = crate::input::TextEncoding::detect(bytes, None)
         .and_then(|encoding| encoding.to_utf8(bytes.to_vec().into()))
         .map_err(|cause| format!("it {cause}"))?;
-    let Stored { version, contacts } = serde_json::from_slice(&text)?;
+    let Stored {
+        version,
+        contacts,
+        guests,
+    } = serde_json::from_slice(&text)?;
     if version != VERSION {
         return Err(
             format!("it has format version {version}; use the release that wrote it").into(),
         );
     }
     let mut list = ContactList::default();
+    list.guests = guests;
     for entry in serde_json::from_value::<Vec<Entry>>(contacts)? {
         let did: Did = entry.did.parse()?;
         let key: Option<AccountKey> = entry.did_key.map(|key| key.parse()).transpose()?;
@@ -78,6 +87,7 @@ pub(super) fn write(home: &Home, list: &ContactList) -> Result<(), HomeError> {
     let stored = Stored {
         version: VERSION,
         contacts: entries.collect::<Vec<_>>(),
+        guests: list.guests.clone(),
     };
     let text = serde_json::to_string_pretty(&stored);
     let text = text.map_err(|error| HomeError::io("write", path)(error.into()))?;
@@ -99,6 +109,7 @@ mod tests {
         assert!(!list.accepts(Did([2; 20])));
         let account = overlane_core::identity::Account::ed25519([3; 32].into()).unwrap();
         list.add("cy", account.key().clone().into()).unwrap();
+        list.guests.insert("3fa85f6457174562".into(), "dee".into());
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("contacts.json");
         assert!(read(&path).unwrap().is_empty());

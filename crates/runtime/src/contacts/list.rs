@@ -68,7 +68,10 @@ pub struct ContactList {
     entries: BTreeMap<Did, Contact>,
     /// By name in lower case.
     names: BTreeMap<String, Did>,
+    /// The name for each invitation's guest, by the invitation's id.
+    pub(super) guests: BTreeMap<String, String>,
     pub(super) own: Option<Did>,
+    pub(super) own_name: Option<String>,
     pub(super) accept: Accept,
 }
 
@@ -113,11 +116,7 @@ impl ContactList {
     }
 
     pub(super) fn add(&mut self, name: &str, peer: Identifier) -> Result<(), ContactError> {
-        let name = &*composed(name.trim());
-        if !is_name(name) {
-            let name = excerpt(name);
-            return Err(ContactError::BadName { name });
-        }
+        let name = &*valid_name(name)?;
         if let Some(did) = self.named(name).filter(|did| *did != peer.did) {
             let name = name.to_owned();
             return Err(ContactError::NameTaken { name, did });
@@ -163,6 +162,19 @@ impl ContactList {
 /// Some keyboards and file systems type an accented letter as two code points.
 fn composed(name: &str) -> Cow<'_, str> {
     ComposingNormalizerBorrowed::new_nfc().normalize(name)
+}
+
+/// The form of `name` that a contact list stores.
+///
+/// # Errors
+/// [`ContactError::BadName`]
+pub fn valid_name(name: &str) -> Result<String, ContactError> {
+    let name = composed(name.trim());
+    if !is_name(&name) {
+        let name = excerpt(&name);
+        return Err(ContactError::BadName { name });
+    }
+    Ok(name.into_owned())
 }
 
 /// A name is one shell word and contains nothing that a terminal or a page interprets.

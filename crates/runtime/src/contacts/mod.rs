@@ -16,6 +16,7 @@ mod error;
 mod file;
 mod identifier;
 mod list;
+mod tickets;
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
@@ -29,7 +30,8 @@ use crate::{Node, NodeBuilder, NodeError};
 
 pub use error::ContactError;
 pub use identifier::{Identifier, PREFIX_MAX_DIGITS, PREFIX_MIN_DIGITS};
-pub use list::{Accept, CONTACTS_MAX, Contact, ContactList, NAME_MAX_CHARS};
+pub use list::{Accept, CONTACTS_MAX, Contact, ContactList, NAME_MAX_CHARS, valid_name};
+pub use tickets::{named_ticket, ticket_name};
 
 /// A node's contacts. Clones share one list.
 ///
@@ -116,9 +118,9 @@ impl Contacts {
     }
 
     /// Applies the settings that are not in the file. Called before the list is shared.
-    pub(crate) fn configure(&self, own: Did, accept: Accept) {
+    pub(crate) fn configure(&self, own: Did, own_name: Option<String>, accept: Accept) {
         let mut list = ContactList::clone(&self.list());
-        (list.own, list.accept) = (Some(own), accept);
+        (list.own, list.own_name, list.accept) = (Some(own), own_name, accept);
         self.replace(list);
     }
 }
@@ -150,7 +152,7 @@ impl Home {
             home: Some(self.clone()),
             editing: Mutex::default(),
         }));
-        contacts.configure(own, accept);
+        contacts.configure(own, None, accept);
         Ok(contacts)
     }
 }
@@ -159,6 +161,13 @@ impl NodeBuilder {
     /// Whose messages the node accepts; [`Accept::Anyone`] by default.
     pub fn accept(mut self, accept: Accept) -> Self {
         self.accept = accept;
+        self
+    }
+
+    /// The name that this node's tickets give it. Nodes that join add it to their contacts, if it
+    /// is a [valid name](valid_name).
+    pub fn name(mut self, name: impl Into<String>) -> Self {
+        self.name = Some(name.into());
         self
     }
 }

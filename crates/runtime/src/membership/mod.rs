@@ -34,6 +34,7 @@ pub use overlane_peer::membership::{
 };
 pub(crate) use registrar::Registrar;
 
+use crate::contacts::{named_ticket, valid_name};
 use crate::home::peer_url;
 use crate::runtime::Clock;
 use crate::{Node, NodeBuilder, NodeError};
@@ -63,6 +64,8 @@ pub struct InviteOptions {
     pub uses: u32,
     /// Where the invited node reaches this one; [`Node::urls`] if empty.
     pub urls: Vec<String>,
+    /// The contact name for the first account that it admits, unless that name is taken by then.
+    pub name: Option<String>,
 }
 
 impl Default for InviteOptions {
@@ -71,6 +74,7 @@ impl Default for InviteOptions {
             lifetime: Duration::from_secs(7 * 86_400),
             uses: 1,
             urls: Vec::new(),
+            name: None,
         }
     }
 }
@@ -121,7 +125,9 @@ impl Node {
     ///
     /// # Errors
     /// [`NodeError::Membership`]: this node owns no overlay, or the options are invalid.
+    /// [`NodeError::Contacts`]: the name is invalid, or cannot be saved.
     pub async fn invite(&self, options: InviteOptions) -> Result<Invitation, NodeError> {
+        let name = options.name.as_deref().map(valid_name).transpose()?;
         let urls = match options.urls.is_empty() {
             true => self.urls(),
             false => options.urls,
@@ -132,6 +138,7 @@ impl Node {
             did: self.did(),
             urls: urls.split(URL_SEPARATOR).map(str::to_owned).collect(),
         };
+        let ticket = named_ticket(ticket, self.contacts().list().own_name());
         let now_ms = Clock::wall_ms();
         let lifetime_ms = u64::try_from(options.lifetime.as_millis()).unwrap_or(u64::MAX);
         let seed = Zeroizing::new(self.parts().identity.nonce());
@@ -141,6 +148,10 @@ impl Node {
         registrar
             .edit(move |membership, _| membership.invite(&issued, options.uses, now_ms))
             .await?;
+        if let Some(name) = name {
+            self.contacts().name_guests(registrar.gate()).await;
+            self.contacts().expect_guest(invitation.id(), name).await?;
+        }
         Ok(invitation)
     }
 
@@ -160,11 +171,19 @@ impl Node {
     }
 
     /// The first step of [`join`](Self::join): saves the invitation for the next dial to its owner.
+    /// A name in it becomes a contact, as with [`add_from`](crate::contacts::Contacts::add_from).
     ///
     /// # Errors
     /// [`NodeError::Membership`]
     pub async fn accept_invitation(&self, invitation: &Invitation) -> Result<(), NodeError> {
-        Ok(self.parts().registrar.accept(invitation.clone()).await?)
+        self.parts().registrar.accept(invitation.clone()).await?;
+        let named = self
+            .contacts()
+            .add_from(invitation.ticket(), self.known_peers());
+        if let Err(error) = named.await {
+            tracing::warn!(%error, "ignoring the name in a ticket");
+        }
+        Ok(())
     }
 
     /// Removes a member from the overlay that this node owns, and revokes the invitation that

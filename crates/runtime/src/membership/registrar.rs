@@ -20,6 +20,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::{Denied, Membership, MembershipError, MembershipStore, OverlaySettings, at_start};
+use crate::contacts::Contacts;
 use crate::runtime::{Clock, Command, Identity};
 
 /// The delay before a failed save is retried.
@@ -32,6 +33,7 @@ pub(crate) struct Registrar(Arc<Shared>);
 struct Shared {
     gate: Gate,
     identity: Arc<Identity>,
+    contacts: Contacts,
     /// Held for the whole of a change. Only blocking threads lock it.
     disk: Mutex<Disk>,
     /// The latest unverified roster of each neighbour, so that none can displace another's.
@@ -71,7 +73,11 @@ impl Disk {
 
 impl Registrar {
     /// The registrar of an open node.
-    pub(crate) fn new(store: Option<Box<dyn MembershipStore>>, identity: Arc<Identity>) -> Self {
+    pub(crate) fn new(
+        store: Option<Box<dyn MembershipStore>>,
+        identity: Arc<Identity>,
+        contacts: Contacts,
+    ) -> Self {
         let disk = Disk {
             store,
             is_behind: false,
@@ -80,6 +86,7 @@ impl Registrar {
         Self(Arc::new(Shared {
             gate: Gate::default(),
             identity,
+            contacts,
             disk: Mutex::new(disk),
             rosters: Mutex::default(),
             refusal: Mutex::default(),
@@ -91,10 +98,11 @@ impl Registrar {
     pub(crate) async fn open(
         settings: OverlaySettings,
         identity: Arc<Identity>,
+        contacts: Contacts,
     ) -> Result<Self, MembershipError> {
         let node = (identity.network(), identity.did());
         let owner = settings.is_own.then_some(node.1).or(settings.owner);
-        let this = Self::new(settings.store, identity);
+        let this = Self::new(settings.store, identity, contacts);
         let load = move |shared: &Shared, disk: &mut Disk| {
             let saved = disk.store.as_mut().map_or(Ok(None), |it| it.load())?;
             if let Some(membership) = at_start(saved.clone(), owner, node)? {
@@ -106,6 +114,7 @@ impl Registrar {
             Ok(())
         };
         this.with_disk(load).await?;
+        this.0.contacts.name_guests(this.gate()).await;
         Ok(this)
     }
 
@@ -272,7 +281,9 @@ impl Admission for Registrar {
         let judged = self.update(if_unsaved, move |it, signer| {
             Ok(it.handle_offer(peer, credential.as_ref(), signer, Clock::wall_ms())?)
         });
-        judged.await.map(Some).map_err(denial)
+        let answer = judged.await.map_err(denial)?;
+        self.0.contacts.name_guests(self.gate()).await;
+        Ok(Some(answer))
     }
 
     async fn answer(&self, peer: Did, credential: Option<Credential>) -> Result<(), Denied> {

@@ -96,7 +96,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     };
     let identity = Arc::new(identity?);
     let contacts = builder.contacts.clone();
-    contacts.configure(identity.did(), builder.accept);
+    contacts.configure(identity.did(), builder.name.take(), builder.accept);
     builder.policies.set_contacts(contacts.clone());
     // Fallible steps come first, so that a failed start leaves nothing running.
     let listener = match builder.listen {
@@ -104,7 +104,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         None => None,
     };
     let overlay = std::mem::take(&mut builder.overlay);
-    let registrar = Registrar::open(overlay, Arc::clone(&identity)).await?;
+    let registrar = Registrar::open(overlay, Arc::clone(&identity), contacts.clone()).await?;
     let policies = builder.policies.clone().holding_mail(builder.holds_mail);
     builder.policies = policies.in_overlay(registrar.gate().clone());
     let (worked_out, worked) = mpsc::unbounded_channel();

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use overlane_core::ring::Ticket;
+use overlane_runtime::contacts::named_ticket;
 use overlane_runtime::membership::InviteOptions;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
@@ -126,6 +127,7 @@ pub(in crate::api) async fn invite(
     if urls.is_empty() {
         return Err(ApiError::NoUrl);
     }
-    let ticket = Ticket { network, did, urls }.to_string();
+    let contacts = daemon.node.contacts().list();
+    let ticket = named_ticket(Ticket { network, did, urls }, contacts.own_name()).to_string();
     Ok(Json(NodeTicketReport { ticket }))
 }

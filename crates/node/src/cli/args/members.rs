@@ -8,6 +8,9 @@ use overlane_node::input::parse_duration;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Invite {
+    /// In a private overlay: the contact name for the account that uses the ticket
+    #[arg(conflicts_with = "uses")]
+    pub(in crate::cli) name: Option<String>,
     /// The URL at which others reach this node, if it differs from the listen address
     ///
     /// Repeat it for up to four URLs. Their hosts are added to links.advertise.

@@ -41,6 +41,8 @@ pub struct ExtendedConfig {
     pub postgres_namespaces: Option<Vec<String>>,
     /// Whether the node is a leaf.
     pub leaf: bool,
+    /// The name that the node's tickets give it.
+    pub name: Option<String>,
 }
 
 impl Default for ExtendedConfig {
@@ -58,6 +60,7 @@ impl Default for ExtendedConfig {
             postgres_url: None,
             postgres_namespaces: None,
             leaf: false,
+            name: None,
         }
     }
 }
@@ -77,6 +80,7 @@ impl ExtendedConfig {
         }
         let advertised = self.advertised.iter().cloned();
         let builder = advertised.fold(builder, NodeBuilder::advertise);
+        let builder = self.name.iter().fold(builder, NodeBuilder::name);
         let builder = self
             .overlay_owner
             .into_iter()

@@ -40,6 +40,7 @@ const SQL_NAMESPACES_MAX: usize = 16;
 /// A key of the configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Key {
+    Name,
     Profile,
     Network,
     Listen,
@@ -161,6 +162,14 @@ const QUEUE_BUDGET: Kind = Kind::Number(1 << 10, 1 << 44);
 
 /// All keys in file order, top-level keys first.
 pub const KEYS: &[KeySpec] = &[
+    KeySpec {
+        key: Key::Name,
+        name: "name",
+        kind: Kind::Text("1 to 32 letters, digits or `-_.@`", "ben"),
+        unit: "",
+        what: "The name that this node's tickets give it. A node that joins adds it to its \
+             contacts, unless it already uses that name.",
+    },
     KeySpec {
         key: Key::Profile,
         name: "profile",

@@ -5,6 +5,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use crate::PEERS_MAX;
+use crate::contacts::valid_name;
 use crate::input::{parse_duration_in, parse_listen_address, parse_local_address, parse_size};
 use overlane_core::NetworkId;
 use overlane_core::seal::SEALED_NAMESPACE;
@@ -58,6 +59,12 @@ pub(super) fn set(
     match spec.key {
         Key::PostgresUrl => extended.postgres_url = optional(value)?,
         Key::PostgresNamespaces => extended.postgres_namespaces = Some(namespaces(spec, value)?),
+        Key::Name => {
+            let name = optional::<String>(value)?.map(|it| valid_name(&it));
+            extended.name = name
+                .transpose()
+                .map_err(|it| wrong(value, it.to_string()))?;
+        }
         Key::Profile => drop(parsed::<super::Profile>(value)?),
         Key::Network => {
             let number = number(spec, value)?;
@@ -154,6 +161,7 @@ pub(super) fn written(config: &Config, extended: &ExtendedConfig, key: Key) -> O
     } = config;
     let number = |number: u64| Value::from(i64::try_from(number).unwrap_or(i64::MAX));
     Some(match key {
+        Key::Name => extended.name.as_deref()?.into(),
         Key::Profile => profile.name().into(),
         Key::Network => number(network.0.into()),
         Key::Listen => listen.to_string().into(),

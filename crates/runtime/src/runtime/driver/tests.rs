@@ -58,7 +58,7 @@ impl TestDriver {
             identity: Arc::clone(identity),
             courier: Signalling::new(links.clone(), commands_out.downgrade(), Default::default()),
             observer: Default::default(),
-            registrar: Registrar::new(None, Arc::clone(identity)),
+            registrar: Registrar::new(None, Arc::clone(identity), Default::default()),
             questions: BTreeMap::new(),
             receipts: BTreeMap::new(),
             next_ask: 0,

@@ -1,0 +1,179 @@
+//! Names that come with tickets: the inviter's own, and the one that it chose for its guest.
+//!
+//! The inviter's name ends the ticket's first URL, as [`NAME_PATH`] and the name in hexadecimal.
+//! Releases without names accept such a ticket, because a node also serves its routes below that
+//! path. The guest's name stays in the inviter's contacts until the invitation is redeemed.
+//!
+//! Invariant: neither name changes a contact, or what any text resolved to before.
+
+use std::collections::BTreeMap;
+
+use overlane_core::Did;
+use overlane_core::overlay::InvitationId;
+use overlane_core::ring::{TICKET_URL_MAX_BYTES, Ticket};
+use overlane_link::http::NAME_PATH;
+use overlane_peer::membership::Gate;
+
+use super::list::valid_name;
+use super::{ContactError, ContactList, Contacts};
+use crate::membership::Membership;
+
+/// The name that a ticket gives its node. It is unchecked text from another machine.
+pub fn ticket_name(ticket: &Ticket) -> Option<String> {
+    let (_, name) = ticket.urls.first()?.rsplit_once(NAME_PATH)?;
+    Some(String::from_utf8_lossy(&hex::decode(name).ok()?).into_owned())
+}
+
+/// Adds `name` to a ticket, unless its first URL has no room for it.
+pub fn named_ticket(mut ticket: Ticket, name: Option<&str>) -> Ticket {
+    if let Some((url, name)) = ticket.urls.first_mut().zip(name) {
+        let named = format!("{url}{NAME_PATH}{}", hex::encode(name));
+        if named.len() <= TICKET_URL_MAX_BYTES {
+            *url = named;
+        }
+    }
+    ticket
+}
+
+impl Contacts {
+    /// Names a ticket's node as the ticket suggests. Nothing changes if the node is already listed,
+    /// or if the name identifies a contact or one of the `known` peers.
+    ///
+    /// # Errors
+    /// The name is invalid, the list is full, or it cannot be saved.
+    pub async fn add_from(&self, ticket: &Ticket, known: Vec<Did>) -> Result<bool, ContactError> {
+        let (Some(name), did) = (ticket_name(ticket), ticket.did) else {
+            return Ok(false);
+        };
+        self.edit(move |list| list.suggest(&name, did, known).map(drop))
+            .await
+    }
+
+    /// Keeps `name` for the account that redeems the invitation `id`.
+    pub(crate) async fn expect_guest(
+        &self,
+        id: InvitationId,
+        name: String,
+    ) -> Result<bool, ContactError> {
+        self.edit(move |list| {
+            list.guests.insert(id.to_string(), name);
+            Ok(())
+        })
+        .await
+    }
+
+    /// Names the guests that have been admitted, and forgets the names of revoked invitations.
+    /// After a failure or a crash, the next call catches up.
+    pub(crate) async fn name_guests(&self, gate: &Gate) {
+        if self.list().settled_guests(gate).is_empty() {
+            return;
+        }
+        let gate = gate.clone();
+        let named = self.edit(move |list| {
+            for (id, guest) in list.settled_guests(&gate) {
+                if let Some((name, guest)) = list.guests.remove(&id).zip(guest)
+                    && !matches!(list.suggest(&name, guest, Vec::new()), Ok(true))
+                    && list.get(guest).is_none()
+                {
+                    tracing::warn!(%guest, "a new member has no name, because its name is taken");
+                }
+            }
+            Ok(())
+        });
+        if let Err(error) = named.await {
+            tracing::warn!(%error, "cannot save the name of a new member");
+        }
+    }
+}
+
+impl ContactList {
+    /// The name that this node's tickets give it.
+    pub fn own_name(&self) -> Option<&str> {
+        self.own_name.as_deref()
+    }
+
+    /// Adds a contact, unless the account or the name is in use. Returns whether it did.
+    fn suggest(&mut self, name: &str, did: Did, known: Vec<Did>) -> Result<bool, ContactError> {
+        let name = valid_name(name)?;
+        // A name wins over `self` and over a DID prefix, so it could divert their messages.
+        let is_taken = name.eq_ignore_ascii_case("self")
+            || self.resolve(&name, known).is_ok_and(|it| it.did != did);
+        if is_taken || self.get(did).is_some() {
+            return Ok(false);
+        }
+        self.add(&name, did.into()).map(|()| true)
+    }
+
+    /// The invitations with a name that are redeemed, each with its guest, or no longer on record.
+    fn settled_guests(&self, gate: &Gate) -> Vec<(String, Option<Did>)> {
+        if self.guests.is_empty() {
+            return Vec::new();
+        }
+        let membership = gate.current();
+        let issued = membership.as_deref().map(Membership::invitations);
+        let mut settled: BTreeMap<String, Option<Did>> =
+            self.guests.keys().map(|id| (id.clone(), None)).collect();
+        for invitation in issued.unwrap_or_default() {
+            let id = invitation.id().to_string();
+            if settled.remove(&id).is_some()
+                && let Some(guest) = invitation.admitted.first()
+            {
+                settled.insert(id, Some(*guest));
+            }
+        }
+        settled.into_iter().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use overlane_core::NetworkId;
+
+    use super::*;
+    use crate::home::peer_url;
+
+    const BEN: Did = Did([0xbe; 20]);
+
+    fn ticket(url: &str, name: Option<&str>) -> Ticket {
+        let (network, urls) = (NetworkId(1), vec![url.to_owned(), "http://b:2".to_owned()]);
+        let did = BEN;
+        named_ticket(Ticket { network, did, urls }, name)
+    }
+
+    #[test]
+    fn a_name_travels_in_a_ticket_and_leaves_its_address_unchanged() {
+        for url in ["http://a:1", "https://a/node"] {
+            for name in [None, Some("ben"), Some("太郎"), Some("a/b,\u{1b}")] {
+                let read: Ticket = ticket(url, name).to_string().parse().unwrap();
+                assert_eq!(ticket_name(&read).as_deref(), name);
+                let address = peer_url(&read.urls.join(",")).unwrap();
+                assert_eq!(address, format!("{url},http://b:2"));
+            }
+        }
+        let long = format!("https://a/{}", "x".repeat(TICKET_URL_MAX_BYTES - 12));
+        assert_eq!(ticket(&long, Some("ben")), ticket(&long, None));
+    }
+
+    #[test]
+    fn law_a_suggested_name_displaces_nothing() {
+        let (ann, peer) = (Did([0xaa; 20]), Did([0xcc; 20]));
+        let mut list = ContactList::default();
+        list.add("ann", ann.into()).unwrap();
+        list.update(Did([1; 20]), |it| it.blocked = true).unwrap();
+        let before = list.clone();
+        for (name, did) in [
+            ("ANN", BEN),
+            ("self", BEN),
+            ("aaaa", BEN),
+            ("cccc", BEN),
+            ("other", ann),
+            ("blocked", Did([1; 20])),
+        ] {
+            assert!(!list.suggest(name, did, vec![peer]).unwrap(), "{name}");
+        }
+        assert!(list.suggest("\u{1b}[2J", BEN, vec![]).is_err());
+        assert_eq!(list, before);
+        assert!(list.suggest("ben", BEN, vec![peer]).unwrap());
+        assert_eq!(list.name(BEN), Some("ben"));
+    }
+}
