@@ -66,7 +66,8 @@ pub enum DeliveryError {
     /// The namespace is reserved.
     #[error("\"sealed\" and namespaces that start with \"overlane/\" are reserved: choose another")]
     ReservedNamespace,
-    /// Not returned any more: a node can send to itself.
+    /// The HTTP API was given this node's own address. There, only the word `self` queues a message
+    /// locally; the Rust API accepts the address.
     #[error("the destination is this node itself: name another node")]
     ToItself,
     /// The time to live is out of range.

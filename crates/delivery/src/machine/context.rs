@@ -1,0 +1,87 @@
+//! The state that the outbox and the receive queue share, and through which they stage outputs.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use overlane_core::Did;
+use overlane_core::replay::Now;
+
+use super::Output;
+use super::calls::LOOPBACK;
+use crate::apps::Apps;
+use crate::clock::Clock;
+use crate::rows::Rows;
+use crate::wire::Frame;
+use crate::{Action, DeliveryError, QueueCounters, QueueLimits, RequestId, Response, Route};
+
+/// What the outbox and the receive queue share.
+pub(crate) struct Context {
+    pub(crate) rows: Rows,
+    pub(crate) own: Did,
+    pub(crate) now: Now,
+    pub(crate) clock: Clock,
+    /// The nodes that have a link to this one.
+    pub(crate) linked: BTreeSet<Did>,
+    pub(crate) limits: QueueLimits,
+    pub(crate) apps: Apps,
+    pub(crate) counters: QueueCounters,
+    /// Bytes charged to the outbox's budget.
+    pub(crate) outbox_bytes: u64,
+    /// Bytes of expired messages that are kept for a retry.
+    pub(crate) expired_bytes: u64,
+    /// Whether consumers read large bodies with [`Queues::read_part`](super::Queues::read_part).
+    pub(crate) reads_parts: bool,
+    pub(super) random: blake3::OutputReader,
+    pub(super) last_token: u64,
+    /// Outputs that wait for the next commit.
+    pub(super) staged: Vec<Output>,
+    /// Frames that this node has sent to itself.
+    pub(super) loopback: Vec<Bytes>,
+}
+
+impl Context {
+    pub(crate) fn act(&mut self, action: Action) {
+        match action {
+            Action::Send { to, frame, .. } if to == self.own => self.loopback.push(frame),
+            Action::Stored {
+                ticket: LOOPBACK, ..
+            } => {}
+            action => self.staged.push(Output::Action(action)),
+        }
+    }
+
+    pub(crate) fn send(&mut self, to: Did, token: u64, frame: &Frame, route: Route) {
+        let frame = frame.encode();
+        self.act(Action::Send {
+            to,
+            token,
+            frame,
+            route,
+        });
+    }
+
+    pub(crate) fn respond(&mut self, id: RequestId, response: Response) {
+        self.staged.push(Output::Response(id, Ok(response)));
+    }
+
+    pub(crate) fn refuse(&mut self, id: RequestId, error: DeliveryError) {
+        self.staged.push(Output::Response(id, Err(error)));
+    }
+
+    pub(crate) fn random(&mut self) -> u64 {
+        let mut bytes = [0; 8];
+        self.random.fill(&mut bytes);
+        u64::from_be_bytes(bytes)
+    }
+
+    /// A number greater than all earlier ones.
+    pub(crate) fn token(&mut self) -> u64 {
+        self.last_token += 1;
+        self.last_token
+    }
+
+    /// The monotonic time after this delay.
+    pub(crate) fn after(&self, delay_ms: u64) -> u64 {
+        self.now.steady_ms.saturating_add(delay_ms)
+    }
+}

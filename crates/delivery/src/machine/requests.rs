@@ -1,0 +1,193 @@
+//! Passes the application's requests to the outbox or the receive queue.
+
+use bytes::Bytes;
+use overlane_core::replay::Now;
+use overlane_core::store::StoreError;
+
+use super::calls::Job;
+use super::{INPUT_BYTES, Output, Queues};
+use crate::label::Answer;
+use crate::outbox::Operation;
+use crate::rows::Stored;
+use crate::{DeliveryError, NewMessage, QueueStats, Request, RequestId, Response};
+
+impl Queues {
+    /// Takes a request. `id` must differ from those of all unanswered requests.
+    pub fn request(&mut self, id: RequestId, request: Request, now: Now) {
+        self.set_time(now);
+        self.round_bytes += INPUT_BYTES;
+        if let Some(failure) = self.failure.clone() {
+            let response = match request {
+                Request::Stats => Ok(Response::Stats(self.stats())),
+                _ => Err(failure.into()),
+            };
+            return self.outputs.push_back(Output::Response(id, response));
+        }
+        self.unanswered.insert(id);
+        let served = self.serve(id, request).transpose();
+        if let Some(Err(error)) = served.map(|response| self.stage(id, response)) {
+            self.fail(error);
+        }
+    }
+
+    pub(super) fn stage(
+        &mut self,
+        id: RequestId,
+        response: Result<Response, DeliveryError>,
+    ) -> Stored {
+        match response {
+            Err(DeliveryError::StoreFailed(error)) => return Err(error),
+            response => self.cx.staged.push(Output::Response(id, response)),
+        }
+        Ok(())
+    }
+
+    /// `None` if the request is answered later.
+    pub(super) fn serve(
+        &mut self,
+        id: RequestId,
+        request: Request,
+    ) -> Result<Option<Response>, DeliveryError> {
+        let Self {
+            cx, outbox, queue, ..
+        } = self;
+        let one = |status| Response::Statuses(vec![status]);
+        Ok(match request {
+            Request::Send(to, messages) => {
+                self.round_bytes += messages.iter().map(|it| it.body.len()).sum::<usize>();
+                self.sends.push((id, to, messages));
+                None
+            }
+            Request::Call(to, message) => {
+                self.defer(id, Job::Call(to, message));
+                None
+            }
+            Request::Reply(to, message) => {
+                self.defer(id, Job::Reply((to, Answer::Consumer), message));
+                None
+            }
+            Request::Decline(to) => {
+                let empty = NewMessage::new(Bytes::new());
+                self.defer(id, Job::Reply((to, Answer::NoConsumer), empty));
+                None
+            }
+            Request::Status(message, until) => outbox.status(cx, id, message, until)?.map(one),
+            Request::Cancel(message) => Some(one(outbox.cancel(cx, message)?)),
+            Request::CancelAll(to) => {
+                outbox.begin_bulk(id, to, None, Operation::Cancel);
+                None
+            }
+            Request::Retry(message) => Some(one(outbox.retry(cx, message)?)),
+            Request::RetryAll { to, unconfirmed } => {
+                outbox.begin_bulk(id, to, None, Operation::Retry(unconfirmed));
+                None
+            }
+            Request::MailAcks => {
+                self.stopping.push(id);
+                None
+            }
+            Request::ListOutbox {
+                to,
+                failed,
+                after,
+                limit,
+            } => Some(Response::Statuses(outbox.list(
+                cx,
+                (to, None),
+                failed,
+                after,
+                limit,
+            )?)),
+            Request::Receive {
+                consumer,
+                mut filter,
+                limit,
+                lease_ms,
+                wait,
+            } => {
+                if filter.at_most_once {
+                    // Such readers return transactions, and a message to oneself has none.
+                    filter.except_senders.insert(cx.own);
+                }
+                queue.requests.note_consumer(cx, consumer, &filter);
+                queue.receive(crate::queue::Demand {
+                    id,
+                    consumer,
+                    filter,
+                    limit,
+                    lease_ms,
+                    wait,
+                });
+                None
+            }
+            Request::Settle(ids, how, consumer) => {
+                if let (Some(acks), crate::Disposition::Ack) = (&mut self.acks, how) {
+                    acks.insert(id);
+                }
+                Some(Response::Ids(queue.settle_all(cx, ids, how, consumer)?))
+            }
+            Request::Nack(tokens, nack) => Some(Response::Ids(queue.nack(cx, tokens, &nack)?)),
+            Request::Extend(tokens, lease_ms) => {
+                Some(Response::Ids(queue.extend(cx, tokens, lease_ms)))
+            }
+            Request::Outlook(consumer, filter) => {
+                Some(Response::Outlook(queue.outlook(cx, consumer, &filter)))
+            }
+            Request::Inspect { id, body } => Some(Response::Messages(Vec::from_iter(
+                queue.inspect(cx, id, body)?,
+            ))),
+            Request::Close(consumer) => {
+                queue.close(cx, consumer)?;
+                Some(Response::Done)
+            }
+            Request::ListQueue {
+                filter,
+                parked,
+                limit,
+            } => Some(Response::Messages(
+                queue.list(cx, &filter, parked, limit, false)?,
+            )),
+            Request::Peek(filter, limit) => Some(Response::Messages(
+                queue.list(cx, &filter, false, limit, true)?,
+            )),
+            Request::PeekParked(filter, limit) => Some(Response::Messages(
+                queue.list(cx, &filter, true, limit, true)?,
+            )),
+            Request::Abandon(other) => {
+                if queue.abandon(other) || outbox.abandon(other) {
+                    cx.respond(other, Response::Done);
+                }
+                Some(Response::Done)
+            }
+            Request::Stats => Some(Response::Stats(self.read_stats()?)),
+            Request::App(request) => Some(Response::Apps(self.serve_app(request)?)),
+            Request::As(grant, request) => self.serve_as(id, grant, *request)?,
+        })
+    }
+
+    /// The statistics of both queues, uncommitted changes included.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub fn read_stats(&mut self) -> Result<Box<QueueStats>, StoreError> {
+        let oldest_age_ms = self.queue.oldest_age_ms(&mut self.cx)?;
+        let mut stats = self.stats();
+        stats.queue.oldest_age_ms = oldest_age_ms;
+        stats.disk_full = self.cx.rows.room() < crate::BUNDLE_BYTES as u64
+            || self.outbox.lacks_disk(&mut self.cx)
+            || self.queue.lacks_disk(&mut self.cx);
+        Ok(stats)
+    }
+
+    fn stats(&self) -> Box<QueueStats> {
+        let mut stats = QueueStats {
+            counters: self.cx.counters,
+            failure: self.failure.clone(),
+            ..QueueStats::default()
+        };
+        self.outbox.report(&self.cx, &mut stats);
+        self.queue.report(&self.cx, &mut stats);
+        self.report_apps(&mut stats);
+        Box::new(stats)
+    }
+}
