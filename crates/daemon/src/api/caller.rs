@@ -5,7 +5,6 @@
 
 use std::convert::Infallible;
 use std::fs;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use axum::extract::FromRequestParts;
@@ -14,7 +13,7 @@ use axum::http::request::Parts;
 use axum::serve::IncomingStream;
 
 use super::error::ApiError;
-use super::socket::LocalListener;
+use super::socket::{LocalListener, client_process_id};
 
 /// The process that made a request. It is unknown on TCP, and in another PID namespace.
 #[derive(Debug, Clone, Copy, Default)]
@@ -24,7 +23,7 @@ pub(super) struct Caller {
 
 impl Connected<IncomingStream<'_, LocalListener>> for Caller {
     fn connect_info(stream: IncomingStream<'_, LocalListener>) -> Self {
-        let pid = stream.io().peer_cred().ok().and_then(|it| it.pid());
+        let pid = client_process_id(stream.io());
         Self { pid }
     }
 }
@@ -74,7 +73,7 @@ impl Caller {
 }
 
 fn inode(path: &Path) -> Option<(u64, u64)> {
-    fs::metadata(path).ok().map(|it| (it.dev(), it.ino()))
+    Some(overlane_os::file_id_at(path, &fs::metadata(path).ok()?))
 }
 
 /// Compares the longest part of `path` that exists here or below `root`.

@@ -3,7 +3,6 @@
 mod connection;
 
 use std::io::ErrorKind;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use axum::body::{Body, Bytes};
@@ -14,8 +13,8 @@ use hyper_util::rt::TokioIo;
 use overlane_core::Fault;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::net::UnixStream;
 
+use super::socket;
 use super::types::Refusal;
 use crate::home::Home;
 pub(super) use connection::ESCAPED;
@@ -46,8 +45,8 @@ impl Client {
     /// # Errors
     /// [`ClientError`]
     pub async fn process_id(&self) -> Result<Option<i32>, ClientError> {
-        let credentials = self.connect().await?.peer_cred();
-        let pid = credentials.map_err(|cause| self.broken(&cause))?.pid();
+        let pid = socket::server_process_id(&self.connect().await?);
+        let pid = pid.map_err(|cause| self.broken(&cause))?;
         Ok(pid.filter(|pid| *pid > 0))
     }
 
@@ -186,8 +185,8 @@ impl Client {
         Err(ClientError::Refused(refusal))
     }
 
-    async fn connect(&self) -> Result<UnixStream, ClientError> {
-        super::socket::connect(&self.socket)
+    async fn connect(&self) -> Result<socket::Stream, ClientError> {
+        socket::connect(&self.socket)
             .await
             .map_err(|cause| match cause.kind() {
                 // No socket, or one that was left by a daemon that was killed.
@@ -203,9 +202,9 @@ impl Client {
 
     /// The error to report if the node belongs to another user.
     fn not_ours(&self) -> Option<ClientError> {
-        let owner = std::fs::metadata(&self.socket).ok()?.uid();
-        let own = rustix::process::geteuid();
-        (!own.is_root() && owner != own.as_raw()).then(|| ClientError::NotOurs {
+        let owner = overlane_os::access_at(&self.socket).ok()?.owner;
+        let own = overlane_os::user();
+        (own != overlane_os::ROOT && owner != own).then(|| ClientError::NotOurs {
             socket: self.socket.clone(),
         })
     }

@@ -13,10 +13,8 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::fs::File;
 use std::io::{ErrorKind, Read};
 use std::net::{IpAddr, SocketAddr};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -355,19 +353,13 @@ fn new_token() -> Result<Zeroizing<String>, GateError> {
 }
 
 fn read(path: &Path) -> Result<Option<Zeroizing<String>>, GateError> {
-    let no_follow = rustix::fs::OFlags::NOFOLLOW.bits().cast_signed();
-    let file = File::options()
-        .read(true)
-        .custom_flags(no_follow)
-        .open(path);
-    let file = match file {
+    let file = match overlane_os::open_no_follow(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         other => other.map_err(HomeError::io("open", path))?,
     };
-    let about = file.metadata().map_err(HomeError::io("inspect", path))?;
+    let about = overlane_os::access(&file).map_err(HomeError::io("inspect", path))?;
     let name = || path.display().to_string();
-    let own = about.uid() == rustix::process::geteuid().as_raw();
-    if !own || about.mode() & 0o077 != 0 {
+    if !about.is_private() {
         return Err(GateError::TokenOpen { path: name() });
     }
     let mut text = Zeroizing::new(String::new());

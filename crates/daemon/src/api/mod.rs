@@ -95,6 +95,7 @@ mod report;
 mod role;
 mod server;
 mod share_copies;
+#[cfg_attr(windows, path = "pipe.rs")]
 mod socket;
 mod sql_status;
 mod standby;

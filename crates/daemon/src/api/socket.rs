@@ -7,10 +7,13 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use overlane_os::ROOT;
 use tokio::net::{UnixListener, UnixStream, unix};
 use tracing::warn;
 
 use crate::home::{Home, HomeError, HomeLock};
+
+pub(super) type Stream = UnixStream;
 
 /// The longest socket path the platform binds, in bytes, without the closing zero.
 const SOCKET_PATH_MAX_BYTES: usize = if cfg!(target_os = "linux") { 107 } else { 103 };
@@ -67,7 +70,7 @@ fn bind_as(first: &Path, path: &Path) -> io::Result<LocalListener> {
     fs::rename(first, path)?;
     Ok(LocalListener {
         listener,
-        user: rustix::process::geteuid().as_raw(),
+        user: overlane_os::user(),
     })
 }
 
@@ -75,6 +78,16 @@ fn bind_as(first: &Path, path: &Path) -> io::Result<LocalListener> {
 pub(super) async fn connect(path: &Path) -> io::Result<UnixStream> {
     let short = ShortPath::to(path)?;
     UnixStream::connect(&short.path).await
+}
+
+/// The daemon's process, if it is visible.
+pub(super) fn server_process_id(stream: &Stream) -> io::Result<Option<i32>> {
+    Ok(stream.peer_cred()?.pid())
+}
+
+/// The caller's process, if it is visible.
+pub(super) fn client_process_id(stream: &Stream) -> Option<i32> {
+    stream.peer_cred().ok()?.pid()
 }
 
 /// A path that fits a socket address. Linux reaches a deep directory through its descriptor.
@@ -117,6 +130,7 @@ pub struct LocalListener {
 impl LocalListener {
     fn admits(&self, stream: &UnixStream) -> bool {
         match stream.peer_cred() {
+            // Root can become any user, so refusing it protects nothing.
             Ok(peer) if peer.uid() == self.user || peer.uid() == ROOT => true,
             Ok(peer) => {
                 warn!(
@@ -132,9 +146,6 @@ impl LocalListener {
         }
     }
 }
-
-/// Root can become any user, so refusing it protects nothing.
-const ROOT: u32 = 0;
 
 impl axum::serve::Listener for LocalListener {
     type Io = UnixStream;

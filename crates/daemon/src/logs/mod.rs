@@ -69,7 +69,7 @@ impl Logs {
         let (level, reload) = reload::Layer::new(filter.targets());
         let mut key = [0; 32];
         let key = getrandom::fill(&mut key).is_ok().then_some(key);
-        let folder = std::env::var("HOME").ok();
+        let folder = std::env::var(overlane_os::HOME_VARIABLE).ok();
         let redactor = Arc::new(Redactor::new(key, folder));
         let kept: Arc<Mutex<RecentLines>> = Arc::default();
         let writer = Writer {

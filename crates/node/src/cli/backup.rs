@@ -3,7 +3,7 @@
 //! This process writes the backup, because the daemon may have another user and another view of the
 //! file system.
 
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use axum::http::Method;
@@ -100,7 +100,8 @@ fn from_older(home: &Home, client: &Client, to: &Path) -> Result<Backup, Failure
         });
     }
     // Concurrent backups take turns. On a file system without locks, one of them may fail instead.
-    let _turn = File::open(home.dir()).and_then(|dir| dir.lock().map(|()| dir));
+    let turn = overlane_os::Dir::open(&home.dir().join(".")).and_then(|dir| dir.lock_file());
+    let _turn = turn.and_then(|file| file.lock().map(|()| file));
     let staging = home.dir().join(STAGING);
     let _ = fs::remove_dir_all(&staging);
     let copied = take(&home_of_daemon(home, client)?.join(STAGING))

@@ -17,6 +17,8 @@ use super::output::{Done, Failure, Output};
 /// The program that opens a page in the user's browser.
 const OPENER: &str = if cfg!(target_os = "macos") {
     "open"
+} else if cfg!(windows) {
+    "explorer"
 } else {
     "xdg-open"
 };
@@ -72,7 +74,8 @@ fn open_page(home: &Home, url: &str) -> Result<(), Failure> {
         .stderr(Stdio::null())
         .status();
     let status = opener.map_err(|cause| failed(cause.to_string()))?;
-    match status.success() {
+    // Explorer exits with 1 even if it succeeds.
+    match status.success() || cfg!(windows) {
         true => Ok(()),
         false => Err(failed(status.to_string())),
     }

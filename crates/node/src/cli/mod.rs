@@ -40,8 +40,10 @@ mod replay;
 mod role;
 mod run;
 mod send;
+#[cfg_attr(windows, path = "service_windows.rs")]
 mod service;
 mod share;
+mod signals;
 #[cfg(feature = "sim")]
 mod sim;
 mod standby;
@@ -265,6 +267,9 @@ fn shell_word(text: &str) -> String {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/._-+:,@%=".contains(&byte);
     if !text.is_empty() && text.bytes().all(plain) {
         return text.to_owned();
+    }
+    if cfg!(windows) {
+        return format!("\"{}\"", text.replace(['"', '%', '$', '`'], "?"));
     }
     format!("'{}'", text.replace('\'', r"'\''"))
 }

@@ -14,12 +14,13 @@ use overlane_storage_native::StoreSummary;
 use serde::Serialize;
 use serde_json::json;
 use tokio::net::TcpListener;
-use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::sync::oneshot;
 
 use super::args::Run;
 use super::config::sources_with;
 use super::output::{Done, Failure, Output, Text, size};
 use super::service::{self, ReadyGuard};
+use super::signals::{self, Interrupt, Terminate};
 use super::{identity, keys, no_runtime, standby};
 
 /// The daemon's startup report.
@@ -64,6 +65,8 @@ pub(super) fn run(home: &Home, run: Run, output: &Output) -> Result<Done, Failur
     let settings = home.settings(&run.sources())?;
     let config = settings.config.clone();
     let logs = Logs::start(&config.log, config.logs);
+    #[cfg(windows)]
+    signals::accept_stop_requests();
     for (name, meant) in &settings.strays {
         tracing::warn!(
             name,
@@ -99,7 +102,7 @@ pub(super) fn run(home: &Home, run: Run, output: &Output) -> Result<Done, Failur
     runtime.block_on(async {
         let mut daemon = Daemon {
             // Install the handlers before starting anything that needs a graceful shutdown.
-            stop: Stop::listen()?,
+            stop: Stop::listen()?.or_end_of_input(run.stop_on_eof)?,
             home,
             output,
             config,
@@ -123,6 +126,8 @@ pub(super) fn run(home: &Home, run: Run, output: &Output) -> Result<Done, Failur
         }
     })?;
     output.answer(&json!({"up": false}), |_| "node has stopped".to_owned())?;
+    #[cfg(windows)]
+    overlane_os::service::report(overlane_os::service::State::Stopped);
     Ok(Done::Yes)
 }
 
@@ -299,6 +304,7 @@ impl Run {
             metrics,
             log,
             leaf,
+            stop_on_eof: _,
             set: _,
         } = self;
         let mut flag = |flag: &str, name: &str, value: Option<String>| {
@@ -433,28 +439,38 @@ const NEXT_STEPS: [(&str, &str); 5] = [
 
 /// The signals that ask a daemon to end.
 pub(super) struct Stop {
-    interrupt: Signal,
-    terminate: Signal,
+    interrupt: Interrupt,
+    terminate: Terminate,
+    end_of_input: Option<oneshot::Receiver<()>>,
 }
 
 impl Stop {
     pub(super) fn listen() -> Result<Self, Failure> {
-        let listen = |kind| {
-            signal(kind).map_err(|cause| {
-                let message = format!("cannot install signal handlers: {cause}");
-                Failure::new("cli/no_signals", Fault::Usage, message)
-            })
-        };
         Ok(Self {
-            interrupt: listen(SignalKind::interrupt())?,
-            terminate: listen(SignalKind::terminate())?,
+            interrupt: signals::interrupt().map_err(no_signals)?,
+            terminate: signals::terminate().map_err(no_signals)?,
+            end_of_input: None,
         })
+    }
+
+    fn or_end_of_input(mut self, is_wanted: bool) -> Result<Self, Failure> {
+        let ended = is_wanted.then(signals::end_of_input);
+        self.end_of_input = ended.transpose().map_err(no_signals)?;
+        Ok(self)
     }
 
     pub(super) async fn asked(&mut self) {
         tokio::select! {
             _ = self.interrupt.recv() => {}
             _ = self.terminate.recv() => {}
+            Some(_) = async { Some(self.end_of_input.as_mut()?.await) } => {}
         }
+        // Only a signal counts as a second request.
+        self.end_of_input = None;
     }
+}
+
+fn no_signals(cause: std::io::Error) -> Failure {
+    let message = format!("cannot install signal handlers: {cause}");
+    Failure::new("cli/no_signals", Fault::Usage, message)
 }

@@ -275,6 +275,7 @@ fn default_target(about: &About) -> PathBuf {
     let odd = |letter: char| letter == '/' || letter == '\\' || letter.is_control();
     match name.is_empty() || name.starts_with(['.', '-']) || name.contains(odd) {
         true => "fetched".into(),
+        false if cfg!(windows) => overlane_os::windows_name(name).into(),
         false => name.into(),
     }
 }

@@ -5,8 +5,6 @@ use std::time::Duration;
 use overlane_core::Fault;
 use overlane_node::api::Client;
 use overlane_node::home::{Home, HomeError};
-use rustix::io::Errno;
-use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
@@ -41,12 +39,9 @@ pub(super) fn stop(home: &Home, wait: Duration, output: &Output) -> Result<Done,
 }
 
 fn terminate(pid: Option<i32>) -> Result<(), Failure> {
-    let cause = match pid
-        .and_then(Pid::from_raw)
-        .map(|pid| kill_process(pid, Signal::TERM))
-    {
-        Some(Ok(()) | Err(Errno::SRCH)) => return Ok(()),
-        Some(Err(errno)) => errno.to_string(),
+    let cause = match pid.map(overlane_os::request_stop) {
+        Some(Ok(())) => return Ok(()),
+        Some(Err(error)) => error.to_string(),
         None => "it runs in another container or PID namespace".to_owned(),
     };
     let message = format!("cannot signal the node: {cause}");

@@ -3,7 +3,6 @@
 //! No key, token or message is read, and credentials in the configuration are omitted. Identifiers
 //! and addresses pass through the log's redactor.
 
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use overlane_core::Fault;
@@ -30,14 +29,16 @@ pub(super) fn bundle(home: &Home, file: &Path, output: &Output) -> Result<Done, 
     let text = text.map_err(|cause| failed(cause.into()))?;
     let mut key = [0; 32];
     random(&mut key)?;
-    let redactor = Redactor::new(key, std::env::var("HOME").ok());
-    let folder = home.dir().display().to_string();
+    let as_json = |path: String| path.replace('\\', r"\\");
+    let redactor = Redactor::new(
+        key,
+        std::env::var(overlane_os::HOME_VARIABLE).ok().map(as_json),
+    );
+    let folder = as_json(home.dir().display().to_string());
     let text = redactor.redact(&text.replace(&folder, "HOME"));
     // Keep the file private whatever the umask. It is redacted, but still shows the node's
     // activity.
-    let mut private = std::fs::OpenOptions::new();
-    private.write(true).create_new(true).mode(0o600);
-    files::write(file, text.as_bytes(), |path| private.open(path))?;
+    files::write(file, text.as_bytes(), overlane_os::create_private)?;
     let name = file.display().to_string();
     let answer = json!({"file": name, "bytes": text.len()});
     output.answer(&answer, |_| {

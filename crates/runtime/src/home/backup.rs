@@ -599,7 +599,10 @@ fn list(root: &Path, name: &Path, listed: &mut Vec<Listed>) -> Result<(), HomeEr
         bytes = bytes.saturating_add(count as u64);
     }
     listed.push(Listed {
-        path: name.display().to_string(),
+        // The same on every system, so that a backup can move between them.
+        path: name
+            .to_string_lossy()
+            .replace(std::path::MAIN_SEPARATOR, "/"),
         bytes,
         blake3: hasher.finalize().to_hex().to_string(),
     });

@@ -1,9 +1,10 @@
 //! Atomic writes of small files. After a crash, a file has either its old or its new contents.
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::fs;
 use std::io::{ErrorKind, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
+
+use overlane_os::{self as os, ROOT};
 
 use super::HomeError;
 
@@ -17,11 +18,7 @@ pub(super) const PRIVATE: u32 = 0o600;
 /// directory keeps its mode.
 pub(super) fn private_dir(dir: &Path) -> Result<(), HomeError> {
     let created = missing(dir);
-    DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(dir)
-        .map_err(HomeError::io("create the directory", dir))?;
+    os::create_private_dirs(dir).map_err(HomeError::io("create the directory", dir))?;
     if created.is_empty() {
         // It may be new too, but its parent may be on a file system that refuses a flush.
         let _ = flush(&dir.join(".."));
@@ -37,27 +34,25 @@ pub(super) fn missing(path: &Path) -> Vec<&Path> {
 
 /// Flushes a file, or the entries of a directory.
 pub(super) fn flush(path: &Path) -> Result<(), HomeError> {
-    let flushed = File::open(path).and_then(|file| file.sync_all());
-    flushed.map_err(HomeError::io("flush", path))
+    os::flush(path).map_err(HomeError::io("flush", path))
 }
 
 /// Makes the directory entry of `path` durable.
 pub(super) fn flush_entry(path: &Path) -> Result<(), HomeError> {
-    let flushed = match File::open(folder_of(path)) {
+    let flushed = match os::flush(folder_of(path)) {
         // A directory can be writable without being readable.
-        #[cfg(target_os = "linux")]
         Err(error) if error.kind() == ErrorKind::PermissionDenied => {
-            File::open(path).and_then(|file| Ok(rustix::fs::syncfs(file)?))
+            os::flush_file_system(path).unwrap_or(Err(error))
         }
-        opened => opened.and_then(|dir| dir.sync_all()),
+        flushed => flushed,
     };
     flushed.map_err(HomeError::io("flush", folder_of(path)))
 }
 
 /// The user and group of `dir`, if this process is root and the directory is another user's.
 pub(super) fn other_owner(dir: &Path) -> Option<(u32, u32)> {
-    let about = fs::metadata(dir).ok()?;
-    (rustix::process::geteuid().is_root() && about.uid() != 0).then(|| (about.uid(), about.gid()))
+    let about = os::access_at(dir).ok()?;
+    (os::user() == ROOT && about.owner != ROOT).then_some((about.owner, about.group))
 }
 
 /// The write permission of other users.
@@ -66,21 +61,21 @@ const OTHERS_WRITE: u32 = 0o002;
 /// Checks that other users cannot modify `dir`. Anyone who can rename its entries can substitute
 /// trusted files.
 pub(super) fn check_folder(dir: &Path) -> Result<(), HomeError> {
-    let about = fs::metadata(dir).map_err(HomeError::io("inspect", dir))?;
+    let about = os::access_at(dir).map_err(HomeError::io("inspect", dir))?;
     let open = |cause: String| HomeError::FolderOpen {
         path: dir.to_owned(),
         cause,
     };
-    let user = rustix::process::geteuid().as_raw();
+    let user = os::user();
     // Root is trusted as an owner, because it can change any file anyway.
-    if about.uid() != user && about.uid() != 0 {
+    if about.owner != user && about.owner != ROOT {
         return Err(open(format!(
             "the directory belongs to user {}, but this process runs as user {user}",
-            about.uid()
+            about.owner
         )));
     }
-    if about.mode() & OTHERS_WRITE != 0 {
-        let mode = about.mode() & 0o7777;
+    if about.mode & OTHERS_WRITE != 0 {
+        let mode = about.mode;
         return Err(open(format!(
             "the directory has mode {mode:04o}: other users can replace its files"
         )));
@@ -99,9 +94,7 @@ pub(super) fn exists(path: &Path) -> Result<bool, HomeError> {
 
 /// Creates an empty file that only its owner can read.
 pub(super) fn create_empty(path: &Path) -> std::io::Result<()> {
-    let mut options = OpenOptions::new();
-    options.append(true).create(true).mode(PRIVATE);
-    options.open(path).map(drop)
+    os::open_private(path).map(drop)
 }
 
 /// The file's parent directory; the current directory for a bare name.
@@ -123,8 +116,7 @@ impl super::Home {
     /// The most that a copy may take in the home: half of the free space, so the stores keep room.
     #[doc(hidden)]
     pub fn spare_bytes(&self) -> u64 {
-        let volume = rustix::fs::statvfs(self.dir());
-        volume.map_or(0, |it| it.f_bavail.saturating_mul(it.f_frsize) / 2)
+        os::free_bytes(self.dir()).map_or(0, |free| free / 2)
     }
 
     /// Atomically and durably replaces a file that only its owner can read.
@@ -136,9 +128,7 @@ impl super::Home {
 
 /// Durably writes a new private file. Unlike [`replace`], it uses no other name in the directory.
 pub(super) fn create(path: &Path, bytes: &[u8]) -> Result<(), HomeError> {
-    let mut options = OpenOptions::new();
-    options.write(true).create_new(true).mode(PRIVATE);
-    let mut file = options.open(path).map_err(HomeError::io("write", path))?;
+    let mut file = os::create_private(path).map_err(HomeError::io("write", path))?;
     if let Err(error) = file.write_all(bytes).and_then(|()| file.sync_all()) {
         let _ = fs::remove_file(path);
         return Err(HomeError::io("write", path)(error));
@@ -157,16 +147,11 @@ pub(super) fn replace(path: &Path, bytes: &[u8], mode: u32) -> Result<(), HomeEr
         _ => {}
     }
     let write = || -> std::io::Result<()> {
-        let mut options = OpenOptions::new();
-        let mut file = options
-            .write(true)
-            .create_new(true)
-            .mode(mode)
-            .open(&temporary)?;
+        let mut file = os::create_with_mode(&temporary, mode)?;
         file.write_all(bytes)?;
         file.sync_all()?;
         fs::rename(&temporary, path)?;
-        File::open(folder_of(path))?.sync_all()
+        os::flush(folder_of(path))
     };
     write().map_err(HomeError::io("write", path))
 }

@@ -3,7 +3,6 @@
 
 use std::fs::File;
 use std::io::Read;
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
 use overlane_core::identity::{Account, AccountKey};
@@ -35,11 +34,7 @@ pub(super) fn public(path: &Path) -> Result<(AccountKey, &'static str), HomeErro
 pub(super) fn bytes(path: &Path) -> Result<Zeroizing<Vec<u8>>, HomeError> {
     // Check the open file, so that it cannot be swapped between the check and the read. Symbolic
     // links are not followed, because another user may control the target.
-    let file = File::options()
-        .read(true)
-        .custom_flags(no_follow())
-        .open(path)
-        .map_err(HomeError::io("open", path))?;
+    let file = overlane_os::open_no_follow(path).map_err(HomeError::io("open", path))?;
     check(&file, path)?;
     let mut bytes = Zeroizing::new(Vec::with_capacity(1024));
     file.take(KEY_FILE_MAX_BYTES + 1)
@@ -56,16 +51,16 @@ pub(super) fn bytes(path: &Path) -> Result<Zeroizing<Vec<u8>>, HomeError> {
 }
 
 fn check(file: &File, path: &Path) -> Result<(), HomeError> {
-    let about = file.metadata().map_err(HomeError::io("inspect", path))?;
-    let user = rustix::process::geteuid().as_raw();
-    if about.uid() != user {
+    let about = overlane_os::access(file).map_err(HomeError::io("inspect", path))?;
+    let user = overlane_os::user();
+    if about.owner != user {
         return Err(HomeError::KeyOwner {
             path: path.to_owned(),
-            owner: about.uid(),
+            owner: about.owner,
             user,
         });
     }
-    let mode = about.mode() & 0o7777;
+    let mode = about.mode;
     if mode & OTHERS != 0 {
         return Err(HomeError::KeyMode {
             path: path.to_owned(),
@@ -73,9 +68,4 @@ fn check(file: &File, path: &Path) -> Result<(), HomeError> {
         });
     }
     Ok(())
-}
-
-fn no_follow() -> i32 {
-    // The standard library takes the flag as a signed integer.
-    rustix::fs::OFlags::NOFOLLOW.bits().cast_signed()
 }

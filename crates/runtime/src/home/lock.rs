@@ -1,14 +1,10 @@
 //! Allows one daemon per home. The operating system holds the lock, so it is released however the
 //! process exits. The file's contents only identify the holder.
 
-use std::fs::File;
+use std::fs::{File, TryLockError};
 use std::io::ErrorKind::{QuotaExceeded, StorageFull};
 use std::io::{Read, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
-
-use rustix::fs::{FlockOperation, flock};
-use rustix::io::Errno;
 
 use super::HomeError;
 
@@ -21,14 +17,7 @@ pub struct HomeLock {
 
 impl HomeLock {
     pub(super) fn take(path: &Path, home: &Path) -> Result<Self, HomeError> {
-        let mut file = File::options()
-            .read(true)
-            .write(true)
-            .create(true)
-            .truncate(false)
-            .mode(0o600)
-            .open(path)
-            .map_err(HomeError::io("open", path))?;
+        let mut file = overlane_os::open_private(path).map_err(HomeError::io("open", path))?;
         lock(&mut file, path, home)?;
         name_holder(&mut file).map_err(HomeError::io("write", path))?;
         Ok(Self { _file: file })
@@ -43,13 +32,13 @@ impl HomeLock {
 }
 
 fn lock(file: &mut File, path: &Path, home: &Path) -> Result<(), HomeError> {
-    match flock(&*file, FlockOperation::NonBlockingLockExclusive) {
+    match overlane_os::try_lock(file) {
         Ok(()) => Ok(()),
-        Err(Errno::WOULDBLOCK) => Err(HomeError::InUse {
+        Err(TryLockError::WouldBlock) => Err(HomeError::InUse {
             path: home.to_owned(),
             pid: holder(file),
         }),
-        Err(errno) => Err(HomeError::io("lock", path)(errno.into())),
+        Err(TryLockError::Error(error)) => Err(HomeError::io("lock", path)(error)),
     }
 }
 

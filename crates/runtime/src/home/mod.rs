@@ -101,7 +101,8 @@ impl Home {
         }
     }
 
-    /// The default home: `$XDG_DATA_HOME/overlane`, or `~/.local/share/overlane`.
+    /// The default home: `$XDG_DATA_HOME/overlane`, or `~/.local/share/overlane`. On Windows, the
+    /// second is `%LOCALAPPDATA%\overlane`.
     ///
     /// # Errors
     /// [`HomeError::Nowhere`] when the environment names neither.
@@ -110,7 +111,10 @@ impl Home {
         let data = named("XDG_DATA_HOME").map(PathBuf::from);
         // The XDG base directory specification requires ignoring a relative path.
         let data = data.filter(|path| path.is_absolute());
-        let data = data.or_else(|| Some(PathBuf::from(named("HOME")?).join(".local/share")));
+        let data = data.or_else(|| match cfg!(windows) {
+            true => named("LOCALAPPDATA").map(PathBuf::from),
+            false => Some(PathBuf::from(named("HOME")?).join(".local/share")),
+        });
         data.map(|data| Self::at(data.join("overlane")))
             .ok_or(HomeError::Nowhere)
     }

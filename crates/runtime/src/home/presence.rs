@@ -3,7 +3,6 @@
 //! Once the node has opened a database, an empty file beside its directory says that it must exist.
 //! The replay store has its own marker.
 
-use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use overlane_core::store::StoreError;
@@ -48,8 +47,7 @@ impl Home {
         if store == StoreName::Replay || files::exists(&marker).unwrap_or_default() {
             return;
         }
-        let created =
-            files::create_empty(&marker).and_then(|()| File::open(self.dir())?.sync_all());
+        let created = files::create_empty(&marker).and_then(|()| overlane_os::flush(self.dir()));
         if let Err(error) = created {
             tracing::warn!(%error, path = %marker.display(), "cannot create a store's marker");
         }

@@ -229,7 +229,7 @@ impl Databases {
         for name in segments.chain(["database", "kind"].map(str::to_owned)) {
             let (from, to) = (path.join(&name), kept.join(&name));
             if files::exists(&from)? && fs::hard_link(&from, &to).is_err() {
-                let copied = fs::copy(&from, &to).and_then(|_| fs::File::open(&to)?.sync_all());
+                let copied = fs::copy(&from, &to).and_then(|_| overlane_os::flush(&to));
                 copied.map_err(HomeError::io("copy", &from))?;
             }
         }

@@ -1,8 +1,6 @@
 //! Reads the passphrase or key file that decrypts a sealed account key.
 
-use std::fs::File;
 use std::io::Read;
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use zeroize::Zeroizing;
@@ -56,8 +54,8 @@ fn read(path: &Path, max_bytes: usize) -> Result<Zeroizing<Vec<u8>>, HomeError> 
         path: path.to_owned(),
         cause: cause.to_string(),
     };
-    let file = File::open(path).map_err(unreadable)?;
-    let mode = file.metadata().map_err(unreadable)?.mode() & 0o7777;
+    let file = overlane_os::open_input(path).map_err(unreadable)?;
+    let mode = overlane_os::access(&file).map_err(unreadable)?.mode;
     if mode & FORBIDDEN_MODE_BITS != 0 {
         let path = path.to_owned();
         return Err(HomeError::SecretMode { path, mode });

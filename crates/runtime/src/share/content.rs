@@ -1,7 +1,6 @@
 //! Reads a file or folder in the process that named it, for a node that may see other files.
 
 use std::fs;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use super::folder::Listing;
@@ -15,8 +14,9 @@ use super::{About, Note, ShareError};
 pub fn identity(path: &Path) -> Result<String, ShareError> {
     let metadata = fs::metadata(path).map_err(ShareError::unreadable(path))?;
     let mut hasher = blake3::Hasher::new();
-    hasher.update(&metadata.dev().to_be_bytes());
-    hasher.update(&metadata.ino().to_be_bytes());
+    let (device, inode) = overlane_os::file_id_at(path, &metadata);
+    hasher.update(&device.to_be_bytes());
+    hasher.update(&inode.to_be_bytes());
     if metadata.is_dir() {
         Listing::of(path)?.identify(&mut hasher);
     }

@@ -3,15 +3,13 @@
 //! Data goes to `TARGET.HASH.part` and gets the target's name only when its hash is right. Nothing
 //! that exists is overwritten.
 
-use std::ffi::OsStr;
-use std::fs::{self, File};
+use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Read, Write};
-use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{CWD, FlockOperation, flock};
+use overlane_os::{open_own_file, path_from_bytes, write_behind};
 
-use super::unpack::{Unpacker, open_own_file};
+use super::unpack::Unpacker;
 use super::{About, ShareError};
 
 /// The part of the target's name that fits into the temporary name.
@@ -125,18 +123,18 @@ impl Download {
         {
             let removed = match self.sink {
                 Sink::File(_) => fs::remove_file(&self.partial),
-                Sink::Folder(_) => fs::remove_dir_all(&self.partial),
+                Sink::Folder(unpacker) => unpacker.remove(),
             };
             removed.map_err(ShareError::unwritable(&self.partial))?;
             let expected = self.about.hash;
             return Err(ShareError::WrongHash { expected });
         }
-        let moved = match &self.sink {
-            Sink::File(file) => move_file(file, &self.partial, &self.target),
+        let moved = match self.sink {
+            Sink::File(file) => move_file(&file, &self.partial, &self.target),
             Sink::Folder(unpacker) => unpacker.move_to(&self.target),
         };
         let parent = self.target.parent().filter(|it| !it.as_os_str().is_empty());
-        match moved.and_then(|()| File::open(parent.unwrap_or(Path::new(".")))?.sync_all()) {
+        match moved.and_then(|()| overlane_os::flush(parent.unwrap_or(Path::new(".")))) {
             Err(error) if error.kind() == ErrorKind::AlreadyExists => {
                 Err(ShareError::Exists { path: self.target })
             }
@@ -144,15 +142,6 @@ impl Download {
         }
     }
 }
-
-/// Starts to write the file's dirty pages from offset `from` on, without waiting. It is only a hint.
-#[cfg(target_os = "linux")]
-fn write_behind(file: &File, from: u64) {
-    let _ = rustix::fs::fadvise(file, from, None, rustix::fs::Advice::DontNeed);
-}
-
-#[cfg(not(target_os = "linux"))]
-fn write_behind(_: &File, _: u64) {}
 
 fn partial_path(target: &Path, about: &About) -> PathBuf {
     let name = target.file_name().unwrap_or_default();
@@ -164,16 +153,19 @@ fn partial_path(target: &Path, about: &About) -> PathBuf {
             .map(|it| it.1)
             .collect::<String>()
             .into(),
-        None => {
-            OsStr::from_bytes(name.as_bytes().get(..STEM_MAX_BYTES).unwrap_or_default()).to_owned()
-        }
+        None => path_from_bytes(
+            name.as_encoded_bytes()
+                .get(..STEM_MAX_BYTES)
+                .unwrap_or_default(),
+        )
+        .into(),
     };
     name.push(format!(".{:.16}.part", hex::encode(about.hash)));
     target.with_file_name(name)
 }
 
 fn resume_file(path: &Path, size: u64, hasher: &mut blake3::Hasher) -> io::Result<File> {
-    let file = open_own_file(CWD, path, 0o666)?;
+    let file = open_own_file(path, 0o666)?;
     lock(&file)?;
     file.set_len(io::copy(&mut (&file).take(size), hasher)?)?;
     Ok(file)
@@ -181,8 +173,8 @@ fn resume_file(path: &Path, size: u64, hasher: &mut blake3::Hasher) -> io::Resul
 
 /// Keeps two fetches from writing the same data. A file system without locks is used without.
 pub(super) fn lock(file: &File) -> io::Result<()> {
-    match flock(file, FlockOperation::NonBlockingLockExclusive) {
-        Err(rustix::io::Errno::WOULDBLOCK) => Err(io::Error::other("another fetch is writing it")),
+    match overlane_os::try_lock(file) {
+        Err(TryLockError::WouldBlock) => Err(io::Error::other("another fetch is writing it")),
         _ => Ok(()),
     }
 }

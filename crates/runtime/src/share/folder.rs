@@ -1,10 +1,9 @@
 //! Lists a shared folder and reads it as one stream.
 
-use std::ffi::OsStr;
 use std::fs::{self, Metadata};
 use std::io::{self, Write};
-use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
+#[cfg(unix)]
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -109,7 +108,11 @@ impl Listing {
         {
             hasher.update(&stamp.modified_ns.to_be_bytes());
             end = end.saturating_add(entry.size);
-            files.push((root.join(OsStr::from_bytes(&entry.path)), stamp, end));
+            files.push((
+                root.join(overlane_os::path_from_bytes(&entry.path)),
+                stamp,
+                end,
+            ));
         }
         let regular = manifest
             .entries()
@@ -208,10 +211,12 @@ fn walk(root: &Path) -> Result<(Vec<Found>, usize), ShareError> {
         let unreadable = ShareError::unreadable(&directory);
         for child in fs::read_dir(&directory).map_err(&unreadable)? {
             let child = child.map_err(&unreadable)?;
-            // This does not follow a link.
-            let metadata = child
-                .metadata()
-                .map_err(ShareError::unreadable(&child.path()))?;
+            // Neither follows a link. The size in a directory entry of Windows can be out of date.
+            let metadata = match cfg!(windows) {
+                true => fs::symlink_metadata(child.path()),
+                false => child.metadata(),
+            };
+            let metadata = metadata.map_err(ShareError::unreadable(&child.path()))?;
             let Some((kind, size)) = classify(&metadata) else {
                 skipped += 1;
                 continue;
@@ -220,8 +225,12 @@ fn walk(root: &Path) -> Result<(Vec<Found>, usize), ShareError> {
                 return Err(too_large(root)(ManifestError::TooLarge));
             }
             let path = relative.join(child.file_name());
-            let entry = Entry::new(path.as_os_str().as_bytes().to_vec(), kind, size);
-            let (stamp, created) = (Stamp::of(&metadata), created(&metadata).max(not_before));
+            let names = Vec::from_iter(path.iter().map(|it| it.as_encoded_bytes()));
+            let entry = Entry::new(names.join(&b'/'), kind, size);
+            let (stamp, created) = (
+                Stamp::of(&child.path(), &metadata),
+                created(&metadata).max(not_before),
+            );
             found.push(Found {
                 entry,
                 stamp,
@@ -237,14 +246,19 @@ fn walk(root: &Path) -> Result<(Vec<Found>, usize), ShareError> {
 fn created(metadata: &Metadata) -> Duration {
     let created = metadata.created().ok();
     let created = created.and_then(|at| at.duration_since(UNIX_EPOCH).ok());
-    created.unwrap_or_else(|| Duration::from_secs(metadata.ctime().unsigned_abs()))
+    #[cfg(unix)]
+    let created = created.or(Some(Duration::from_secs(metadata.ctime().unsigned_abs())));
+    created.unwrap_or_default()
 }
 
 fn classify(metadata: &Metadata) -> Option<(EntryKind, u64)> {
     if metadata.is_dir() {
         return Some((EntryKind::Directory, 0));
     }
-    let kind = match metadata.permissions().mode() & 0o100 {
+    #[cfg(windows)]
+    let kind = EntryKind::File;
+    #[cfg(unix)]
+    let kind = match metadata.mode() & 0o100 {
         0 => EntryKind::File,
         _ => EntryKind::Executable,
     };

@@ -5,10 +5,9 @@
 //! cannot name a changed file.
 
 use std::collections::BTreeSet;
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use overlane_core::wire::cbor::{Reader, Writer};
@@ -60,11 +59,11 @@ impl Index {
         let (mut files, mut stamps) = (self.files.iter(), Vec::new());
         // A directory is checked before its contents, so no link is followed.
         for entry in self.manifest.entries() {
-            let name = Path::new(OsStr::from_bytes(&entry.path));
+            let name = &overlane_os::path_from_bytes(&entry.path);
             let path = root.join(name);
             let mut check = || -> Result<Stamp, Unavailable> {
                 let metadata = fs::symlink_metadata(&path)?;
-                let stamp = Stamp::of(&metadata);
+                let stamp = Stamp::of(&path, &metadata);
                 let same = match entry.kind {
                     EntryKind::Directory => metadata.is_dir(),
                     _ if !metadata.is_file() || stamp.size != entry.size => false,

@@ -74,7 +74,7 @@ impl Source {
             };
             (listing.size(), hash, listing.fingerprint, Some(inspected))
         } else if metadata.is_file() {
-            let (stamp, mut hasher) = (Stamp::of(&metadata), blake3::Hasher::new());
+            let (stamp, mut hasher) = (Stamp::of(&whole, &metadata), blake3::Hasher::new());
             stamp.hash_into(&whole, &mut hasher)?;
             (
                 stamp.size,
@@ -101,7 +101,7 @@ impl Source {
         indexes: &Indexes,
     ) -> Result<Self, Unservable> {
         let metadata = fs::symlink_metadata(path).map_err(Unavailable::from)?;
-        let stamp = Stamp::of(&metadata);
+        let stamp = Stamp::of(path, &metadata);
         let source = if !about.is_folder() {
             let same = metadata.is_file()
                 && stamp.size == about.size

@@ -3,14 +3,12 @@
 use std::collections::HashMap;
 use std::fmt;
 use std::fs::{File, Metadata};
-use std::io::{self, Read, Write};
-use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
+use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::time::UNIX_EPOCH;
 
 use overlane_relay::manifest::ENTRIES_MAX;
-use rustix::fs::OFlags;
 
 use super::ShareError;
 
@@ -79,7 +77,11 @@ pub(super) struct Stamp {
 }
 
 impl Stamp {
-    pub(super) fn of(metadata: &Metadata) -> Self {
+    pub(super) fn of(path: &Path, metadata: &Metadata) -> Self {
+        Self::new(overlane_os::file_id_at(path, metadata), metadata)
+    }
+
+    fn new(inode: (u64, u64), metadata: &Metadata) -> Self {
         let since = metadata
             .modified()
             .ok()
@@ -87,15 +89,13 @@ impl Stamp {
         Self {
             size: metadata.len(),
             modified_ns: since.map_or(0, |since| u64::try_from(since.as_nanos()).unwrap_or(0)),
-            inode: (metadata.dev(), metadata.ino()),
+            inode,
         }
     }
 
     fn open(&self, path: &Path) -> io::Result<File> {
-        // Opening a named pipe would otherwise block.
-        let flags = (OFlags::NONBLOCK | OFlags::NOFOLLOW).bits().cast_signed();
-        let file = File::options().read(true).custom_flags(flags).open(path)?;
-        match Self::of(&file.metadata()?) == *self {
+        let file = overlane_os::open_no_follow(path)?;
+        match Self::new(overlane_os::file_id(&file)?, &file.metadata()?) == *self {
             true => Ok(file),
             false => Err(io::Error::other("it has changed")),
         }
@@ -105,7 +105,9 @@ impl Stamp {
     pub(super) fn read(&self, path: &Path, at: u64, bytes: usize) -> io::Result<Vec<u8>> {
         let left = usize::try_from(self.size.saturating_sub(at)).unwrap_or(usize::MAX);
         let mut part = vec![0; bytes.min(left)];
-        self.open(path)?.read_exact_at(&mut part, at)?;
+        let mut file = self.open(path)?;
+        file.seek(SeekFrom::Start(at))?;
+        file.read_exact(&mut part)?;
         Ok(part)
     }
 

@@ -6,22 +6,17 @@
 //! The staging directory holds the stream's head in `manifest` and the folder in `content`. Files
 //! are written in order, so their sizes say where to resume.
 
-use std::ffi::OsStr;
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Write};
-use std::os::fd::AsFd;
-use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
+use overlane_os::{self as os, Dir};
 use overlane_relay::manifest::{Entry, EntryKind, LENGTH_BYTES, MANIFEST_MAX_BYTES, Manifest};
-use rustix::fs::{AtFlags, CWD, Mode, OFlags, RawMode, mkdirat, openat, unlinkat};
-use rustix::io::Errno;
 
 use super::ShareError;
 use super::download::lock;
 
-const MANIFEST: &str = "manifest";
+const MANIFEST: &[u8] = b"manifest";
 const CONTENT: &str = "content";
 
 /// A larger folder is flushed with its whole file system, which is then faster.
@@ -30,7 +25,8 @@ const FLUSHED_SINGLY_MAX: usize = 256;
 #[derive(Debug)]
 pub(super) struct Unpacker {
     path: PathBuf,
-    staging: File,
+    staging: Dir,
+    _lock: File,
     size: u64,
     /// The head of the stream, until it is complete.
     head: Vec<u8>,
@@ -48,9 +44,11 @@ impl Unpacker {
         size: u64,
         hasher: &mut blake3::Hasher,
     ) -> Result<Self, ShareError> {
+        let (staging, _lock) = open_staging(path).map_err(ShareError::unwritable(path))?;
         let mut unpacker = Self {
             path: path.to_owned(),
-            staging: open_staging(path).map_err(ShareError::unwritable(path))?,
+            staging,
+            _lock,
             size,
             head: Vec::new(),
             manifest: None,
@@ -66,7 +64,7 @@ impl Unpacker {
 
     fn resume(&mut self, hasher: &mut blake3::Hasher) -> io::Result<()> {
         let mut head = Vec::new();
-        let stored = open_own_file(&self.staging, MANIFEST, 0o600)?;
+        let stored = self.staging.open_own_file(MANIFEST, 0o600)?;
         stored
             .take((LENGTH_BYTES + MANIFEST_MAX_BYTES) as u64)
             .read_to_end(&mut head)?;
@@ -81,7 +79,7 @@ impl Unpacker {
             if self.current.is_some() {
                 // Only a power cut leaves files after an incomplete one.
                 if let Ok((parent, name)) = self.parent_of(entry) {
-                    let _ = unlinkat(&parent, name, AtFlags::empty());
+                    let _ = parent.remove_file(name);
                 }
                 continue;
             }
@@ -137,10 +135,13 @@ impl Unpacker {
             return Ok(&[]);
         };
         let manifest = self.parse(head)?;
-        let stored = open_own_file(&self.staging, MANIFEST, 0o600).and_then(|mut file| {
-            file.set_len(0)?;
-            file.write_all(head)
-        });
+        let stored = self
+            .staging
+            .open_own_file(MANIFEST, 0o600)
+            .and_then(|mut file| {
+                file.set_len(0)?;
+                file.write_all(head)
+            });
         stored.map_err(ShareError::unwritable(&self.path))?;
         let rest = bytes
             .get(head.len().saturating_sub(before)..)
@@ -154,7 +155,10 @@ impl Unpacker {
         while self.current.is_none()
             && let Some(entry) = self.entries().get(self.next)
         {
-            let path = self.path.join(CONTENT).join(OsStr::from_bytes(&entry.path));
+            let path = self
+                .path
+                .join(CONTENT)
+                .join(os::path_from_bytes(&entry.path));
             let file = self
                 .create(entry, false)
                 .map_err(ShareError::unwritable(&path))?;
@@ -175,27 +179,21 @@ impl Unpacker {
     fn create(&self, entry: &Entry, resuming: bool) -> io::Result<Option<File>> {
         let (parent, name) = self.parent_of(entry)?;
         let mode = match entry.kind {
-            EntryKind::Directory => return make_directory(&parent, name).map(|_| None),
+            EntryKind::Directory => return parent.make_child(name).map(|_| None),
             EntryKind::Executable => 0o777,
             _ => 0o666,
         };
-        if resuming {
-            return open_own_file(&parent, name, mode).map(Some);
+        match resuming {
+            true => parent.open_own_file(name, mode).map(Some),
+            false => parent.create_file(name, mode).map(Some),
         }
-        let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
-        Ok(Some(
-            openat(&parent, name, flags, Mode::from_raw_mode(mode))?.into(),
-        ))
     }
 
-    fn parent_of<'e>(&self, entry: &'e Entry) -> io::Result<(File, &'e OsStr)> {
-        let mut names = entry
-            .path
-            .split(|byte| *byte == b'/')
-            .map(OsStr::from_bytes);
+    fn parent_of<'e>(&self, entry: &'e Entry) -> io::Result<(Dir, &'e [u8])> {
+        let mut names = entry.path.split(|byte| *byte == b'/');
         let name = names.next_back().unwrap_or_default();
-        let content = make_directory(&self.staging, CONTENT)?;
-        Ok((names.try_fold(content, open_directory)?, name))
+        let content = self.staging.make_child(CONTENT.as_bytes())?;
+        Ok((names.try_fold(content, |dir, name| dir.child(name))?, name))
     }
 
     pub(super) fn is_complete(&self) -> bool {
@@ -203,78 +201,49 @@ impl Unpacker {
     }
 
     /// Flushes the folder, moves it to `target` and removes the staging directory.
-    pub(super) fn move_to(&self, target: &Path) -> io::Result<()> {
+    pub(super) fn move_to(self, target: &Path) -> io::Result<()> {
         self.flush()?;
-        // A rename would replace an empty directory, so the name is claimed first.
-        fs::create_dir(target)?;
-        rustix::fs::renameat(&self.staging, CONTENT, CWD, target).inspect_err(|_| {
-            let _ = fs::remove_dir(target);
-        })?;
-        fs::remove_dir_all(&self.path)
+        self.staging.move_out(CONTENT.as_bytes(), target)?;
+        self.remove()
+    }
+
+    /// Removes the staging directory, which Windows does only once it is closed.
+    pub(super) fn remove(self) -> io::Result<()> {
+        let path = self.path.clone();
+        drop(self);
+        fs::remove_dir_all(path)
     }
 
     fn flush(&self) -> io::Result<()> {
-        let content = make_directory(&self.staging, CONTENT)?;
-        if self.entries().len() > FLUSHED_SINGLY_MAX {
-            #[cfg(target_os = "linux")]
-            return Ok(rustix::fs::syncfs(&content)?);
+        self.staging.make_child(CONTENT.as_bytes())?;
+        if self.entries().len() > FLUSHED_SINGLY_MAX
+            && let Some(flushed) = os::flush_file_system(&self.path)
+        {
+            return flushed;
         }
         for entry in self.entries() {
             let (parent, name) = self.parent_of(entry)?;
-            let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-            File::from(openat(&parent, name, flags, Mode::empty())?).sync_all()?;
+            parent.flush(name)?;
         }
-        content.sync_all()
+        self.staging.flush(CONTENT.as_bytes())
     }
 }
 
-fn open_staging(path: &Path) -> io::Result<File> {
-    let created = DirBuilder::new().mode(0o700).create(path);
+/// Returns the directory and its lock.
+fn open_staging(path: &Path) -> io::Result<(Dir, File)> {
+    let created = os::create_private_dir(path);
     let existed = created
         .as_ref()
         .is_err_and(|it| it.kind() == ErrorKind::AlreadyExists);
     if !existed {
         created?;
     }
-    let staging = open_directory(CWD, path)?;
+    let staging = Dir::open(path)?;
     // Its name is predictable, and its owner could change the folder after the check of the hash.
-    if existed && staging.metadata()?.uid() != rustix::process::geteuid().as_raw() {
+    if existed && staging.access()?.owner != os::user() {
         return Err(io::Error::other("it belongs to another user"));
     }
-    lock(&staging)?;
-    Ok(staging)
-}
-
-fn open_directory(parent: impl AsFd, name: impl AsRef<Path>) -> io::Result<File> {
-    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    Ok(openat(parent, name.as_ref(), flags, Mode::empty())?.into())
-}
-
-/// Opens a directory, and creates it if necessary.
-fn make_directory(parent: &File, name: impl AsRef<Path>) -> io::Result<File> {
-    match mkdirat(parent, name.as_ref(), Mode::from_raw_mode(0o777)) {
-        Ok(()) | Err(Errno::EXIST) => open_directory(parent, name),
-        Err(errno) => Err(errno.into()),
-    }
-}
-
-/// Opens or creates a regular file for reading and writing, never through a link of either kind.
-pub(super) fn open_own_file(
-    parent: impl AsFd,
-    name: impl AsRef<Path>,
-    mode: RawMode,
-) -> io::Result<File> {
-    let flags =
-        OFlags::RDWR | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-    let file = File::from(openat(
-        parent,
-        name.as_ref(),
-        flags,
-        Mode::from_raw_mode(mode),
-    )?);
-    let metadata = file.metadata()?;
-    match metadata.is_file() && metadata.nlink() <= 1 {
-        true => Ok(file),
-        false => Err(io::Error::other("a link or special file is in the way")),
-    }
+    let file = staging.lock_file()?;
+    lock(&file)?;
+    Ok((staging, file))
 }

@@ -1,8 +1,7 @@
 //! The operating system's file system.
 //!
-//! Only Linux is tested. Apple targets use `F_FULLFSYNC`, because `fsync` stops at the drive's
-//! cache there. Windows cannot flush a folder, so every rename and removal is write-through
-//! (`MoveFileExW`). On other targets, a rename is as durable as the file system makes it.
+//! Apple targets use `F_FULLFSYNC`, because `fsync` stops at the drive's cache there. On Windows,
+//! files inherit the permissions of their folder.
 //!
 //! The stores assume that renames are atomic, which needs a journaling file system, and that a
 //! flush reaches the device.
@@ -25,7 +24,7 @@ pub struct RealVfs;
 
 impl Vfs for RealVfs {
     fn create_folder(&self, path: &Path) -> io::Result<()> {
-        platform::folder_builder().create(path)
+        platform::create_folder(path)
     }
 
     fn list(&self, folder: &Path) -> io::Result<Vec<Entry>> {
@@ -61,11 +60,11 @@ impl Vfs for RealVfs {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        platform::rename(from, to)
+        fs::rename(from, to)
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        platform::remove(path)
+        fs::remove_file(path)
     }
 
     fn flush_folder(&self, folder: &Path) -> io::Result<()> {
@@ -81,6 +80,11 @@ impl Vfs for RealVfs {
         // A volume without a limit, such as ramfs, reports no blocks.
         let volume = rustix::fs::statvfs(path).ok()?;
         (volume.f_blocks > 0).then(|| volume.f_bavail.saturating_mul(volume.f_frsize))
+    }
+
+    #[cfg(windows)]
+    fn free_bytes(&self, path: &Path) -> Option<u64> {
+        overlane_os::free_bytes(path.ancestors().find(|it| it.is_dir())?).ok()
     }
 }
 
@@ -172,12 +176,10 @@ mod platform {
 
     use rustix::fs::{FlockOperation, flock};
 
-    use super::{File, OpenOptions, Path, fs, io};
+    use super::{File, OpenOptions, Path, io};
 
-    pub(super) fn folder_builder() -> DirBuilder {
-        let mut builder = DirBuilder::new();
-        builder.mode(0o700);
-        builder
+    pub(super) fn create_folder(path: &Path) -> io::Result<()> {
+        DirBuilder::new().mode(0o700).create(path)
     }
 
     pub(super) fn options() -> OpenOptions {
@@ -209,14 +211,6 @@ mod platform {
     #[cfg(not(target_os = "linux"))]
     pub(super) fn end_direct(_file: &File) -> io::Result<()> {
         Ok(())
-    }
-
-    pub(super) fn rename(from: &Path, to: &Path) -> io::Result<()> {
-        fs::rename(from, to)
-    }
-
-    pub(super) fn remove(path: &Path) -> io::Result<()> {
-        fs::remove_file(path)
     }
 
     pub(super) fn read_at(file: &File, into: &mut [u8], offset: u64) -> io::Result<usize> {
@@ -263,18 +257,11 @@ mod platform {
 
 #[cfg(windows)]
 mod platform {
-    use std::ffi::OsString;
-    use std::fs::DirBuilder;
-    use std::os::windows::fs::{FileExt, OpenOptionsExt};
+    use std::os::windows::fs::FileExt;
 
-    use super::{File, OpenOptions, Path, fs, io};
+    pub(super) use overlane_os::{create_private_dir as create_folder, flush as flush_folder};
 
-    const FILE_SHARE_READ: u32 = 1;
-    const ERROR_SHARING_VIOLATION: i32 = 32;
-
-    pub(super) fn folder_builder() -> DirBuilder {
-        DirBuilder::new()
-    }
+    use super::{File, OpenOptions, Path, io};
 
     pub(super) fn options() -> OpenOptions {
         OpenOptions::new()
@@ -286,19 +273,6 @@ mod platform {
 
     pub(super) fn end_direct(_file: &File) -> io::Result<()> {
         Ok(())
-    }
-
-    pub(super) fn rename(from: &Path, to: &Path) -> io::Result<()> {
-        atomicwrites::replace_atomic(from, to)
-    }
-
-    // Removal has no write-through form, so first rename the file, which has one. The next open
-    // removes any temporary file that a crash leaves.
-    pub(super) fn remove(path: &Path) -> io::Result<()> {
-        let mut aside = OsString::from(path.as_os_str());
-        aside.push(".tmp");
-        rename(path, Path::new(&aside))?;
-        fs::remove_file(aside)
     }
 
     pub(super) fn read_at(file: &File, into: &mut [u8], offset: u64) -> io::Result<usize> {
@@ -313,22 +287,9 @@ mod platform {
         file.sync_data()
     }
 
-    // Every rename and removal was already written through.
-    pub(super) fn flush_folder(_folder: &Path) -> io::Result<()> {
-        Ok(())
-    }
-
     pub(super) fn lock(path: &Path) -> io::Result<File> {
-        options()
-            .read(true)
-            .write(true)
-            .create(true)
-            .truncate(false)
-            .share_mode(FILE_SHARE_READ)
-            .open(path)
-            .map_err(|error| match error.raw_os_error() {
-                Some(ERROR_SHARING_VIOLATION) => io::ErrorKind::WouldBlock.into(),
-                _ => error,
-            })
+        let file = overlane_os::open_private(path)?;
+        overlane_os::try_lock(&file)?;
+        Ok(file)
     }
 }

@@ -20,6 +20,9 @@ pub(in crate::cli) struct Run {
     /// Run as a leaf, which forwards nothing and holds no mail for others
     #[arg(long)]
     pub(in crate::cli) leaf: bool,
+    /// Stop when standard input ends, as it does when a parent process exits
+    #[arg(long)]
+    pub(in crate::cli) stop_on_eof: bool,
     #[command(flatten)]
     pub(in crate::cli) set: Set,
 }

@@ -37,7 +37,7 @@ pub(super) fn number(text: &str) -> Result<u64, ParseIntError> {
 /// A file that the library opens by name, with `-` for standard input.
 pub(super) fn file_or_stdin(path: PathBuf) -> PathBuf {
     match path.to_str() {
-        Some("-") => "/dev/stdin".into(),
+        Some("-") => overlane_os::STDIN_PATH.into(),
         _ => path,
     }
 }

@@ -132,10 +132,9 @@ fn run(
         let mut stdin = tempfile()?;
         stdin.write_all(&body)?;
         stdin.rewind()?;
-        let mut shell = Command::new("/bin/sh");
+        let mut shell = overlane_os::shell(command);
         set_headers(&mut shell, &message.headers)?;
         shell
-            .args(["-c", command])
             .env("OVERLANE_MESSAGE_ID", &message.id)
             .env("OVERLANE_LEASE", lease(message))
             .env(

@@ -5,11 +5,11 @@
 //! and acknowledges nothing is collecting a batch, so its window doubles, ever sooner.
 
 use std::collections::VecDeque;
-use std::io;
 use std::time::{Duration, Instant};
 
 use overlane_node::delivery::LEASES_MAX;
-use rustix::fs::{FileType, fstat};
+pub(super) use overlane_os::stdout_has_reader as has_reader;
+use overlane_os::unread_stdout_bytes as unread_bytes;
 
 /// The lease is divided into this many periods.
 const PERIODS: u32 = 8;
@@ -18,24 +18,6 @@ const PERIODS: u32 = 8;
 const PATIENCE: Duration = Duration::from_secs(2);
 
 const WAIT_MIN: Duration = Duration::from_millis(5);
-
-fn output_type() -> Option<FileType> {
-    let stat = fstat(io::stdout()).ok()?;
-    Some(FileType::from_raw_mode(stat.st_mode))
-}
-
-/// Whether a program reads the standard output.
-pub(super) fn has_reader() -> bool {
-    matches!(output_type(), Some(FileType::Fifo | FileType::Socket))
-}
-
-/// The bytes that the reader has yet to take, if the standard output is a pipe.
-fn unread_bytes() -> u64 {
-    match output_type() {
-        Some(FileType::Fifo) => rustix::io::ioctl_fionread(io::stdout()).unwrap_or_default(),
-        _ => 0,
-    }
-}
 
 pub(super) struct Window {
     /// The most messages that may be unacknowledged.

@@ -1,12 +1,12 @@
 //! Saves message bodies durably.
 
-use std::fs::{self, File, Permissions};
+use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use overlane_core::Fault;
 use overlane_node::logs::escape_line;
+use overlane_os::windows_name;
 use tempfile::NamedTempFile;
 
 use crate::cli::output::Failure;
@@ -96,10 +96,8 @@ impl SaveDir {
     }
 
     fn temporary(&self) -> io::Result<NamedTempFile> {
-        // The umask applies, as it does to any new file.
-        tempfile::Builder::new()
-            .permissions(Permissions::from_mode(0o666))
-            .tempfile_in(&self.0)
+        // Unlike the default, this gives the permissions of any new file.
+        tempfile::Builder::new().make_in(&self.0, |path| File::create_new(path))
     }
 
     fn unwritable(&self, cause: &io::Error) -> Failure {
@@ -119,7 +117,11 @@ pub(super) fn safe_name(name: &str) -> String {
         _ if escape_line(letter.encode_utf8(&mut [0; 4])).len() != letter.len_utf8() => '_',
         _ => letter,
     });
-    safe.collect()
+    let safe: String = safe.collect();
+    match cfg!(windows) {
+        true => windows_name(&safe),
+        false => safe,
+    }
 }
 
 /// The names to try for a file: its own, then ones that ever more file systems accept.
@@ -132,23 +134,6 @@ fn spellings(name: &str, id: &str) -> [String; 4] {
         .map(|it| if it.is_ascii_graphic() { it } else { '_' })
         .collect();
     [name, windows, ascii, format!("{id}.body")]
-}
-
-/// Follows the rules of Windows, which FAT, exFAT, NTFS and SMB mounts may enforce.
-fn windows_name(name: &str) -> String {
-    let kept = name.trim_end_matches(['.', ' ']);
-    let stem = kept
-        .split('.')
-        .next()
-        .unwrap_or_default()
-        .trim_end()
-        .to_ascii_uppercase();
-    let numbered = stem.trim_end_matches(char::is_numeric);
-    let is_device = matches!(&*stem, "CON" | "PRN" | "AUX" | "NUL")
-        || (matches!(numbered, "COM" | "LPT") && stem.chars().count() == 4);
-    let kept = kept.replace(['<', '>', ':', '"', '|', '?', '*'], "_");
-    let (start, end) = (usize::from(is_device), name.len() - kept.len());
-    format!("{}{kept}{}", "_".repeat(start), "_".repeat(end))
 }
 
 fn split_extension(name: &str) -> (&str, &str) {
@@ -190,7 +175,7 @@ fn candidates<'a>(name: &'a str, id: &'a str) -> impl Iterator<Item = String> + 
 fn holds(path: &Path, body: &[u8]) -> bool {
     fs::symlink_metadata(path).is_ok_and(|it| it.is_file() && it.len() == body.len() as u64)
         && fs::read(path).is_ok_and(|it| it == body)
-        && File::open(path).and_then(|it| it.sync_all()).is_ok()
+        && overlane_os::flush(path).is_ok()
 }
 
 fn create_durably(dir: &Path) -> io::Result<()> {
@@ -206,7 +191,7 @@ fn create_durably(dir: &Path) -> io::Result<()> {
 /// Makes the directory entry of a file durable.
 pub(in crate::cli) fn sync_parent(path: &Path) -> io::Result<()> {
     let parent = path.parent().filter(|it| !it.as_os_str().is_empty());
-    match File::open(parent.unwrap_or(Path::new(".")))?.sync_all() {
+    match overlane_os::flush(parent.unwrap_or(Path::new("."))) {
         // Some network and FUSE file systems cannot sync a directory.
         Err(error)
             if matches!(

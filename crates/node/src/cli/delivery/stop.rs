@@ -4,8 +4,9 @@ use std::future::pending;
 use std::time::Duration;
 use std::{io, process, thread};
 
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
+
+use crate::cli::signals;
 
 /// How long a write to a reader that has stalled can delay the stop.
 const WRITE_GRACE: Duration = Duration::from_secs(5);
@@ -30,8 +31,8 @@ impl Stop {
             .build()?;
         let (mut terminate, interrupt) = {
             let _entered = runtime.enter();
-            let interrupt = has_handler.then(|| signal(SignalKind::interrupt()));
-            (signal(SignalKind::terminate())?, interrupt.transpose()?)
+            let interrupt = has_handler.then(signals::interrupt);
+            (signals::terminate()?, interrupt.transpose()?)
         };
         let (sender, receiver) = watch::channel(None);
         let watch = async move {

@@ -195,8 +195,7 @@ fn folder(home: &Home, output: &Output) -> Step {
         let meaning = "the node cannot start";
         return Step::failed("folder", tried, &Failure::from(error), meaning, output);
     }
-    let writes = rustix::fs::Access::WRITE_OK | rustix::fs::Access::EXEC_OK;
-    match rustix::fs::access(home.dir(), writes) {
+    match overlane_os::check_writable(home.dir()) {
         Ok(()) => Step::good("folder", tried, "the home directory is writable"),
         Err(cause) => {
             let meaning = "the node cannot start";
@@ -214,9 +213,7 @@ fn folder(home: &Home, output: &Output) -> Step {
 
 pub(super) fn disk(home: &Home) -> Step {
     let tried = format!("measure the free space under {}", home.dir().display());
-    let free =
-        rustix::fs::statvfs(home.dir()).map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize));
-    match free {
+    match overlane_os::free_bytes(home.dir()) {
         Err(cause) => Step::good(
             "disk",
             tried,

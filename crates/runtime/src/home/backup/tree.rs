@@ -1,9 +1,8 @@
 //! Reads and writes the files of a home as a sequence of pieces, so that the reader and the writer
 //! can be different processes.
 
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Component, Path, PathBuf};
 
 use overlane_storage_native::vfs::RESERVE_FILE;
@@ -41,7 +40,19 @@ pub(super) fn read(
     sink: &mut dyn FnMut(Piece<'_>) -> Result<(), BackupError>,
 ) -> Result<(), BackupError> {
     let (path, text) = (root.join(name), name.to_string_lossy());
-    let opened = fs::metadata(&path).and_then(|it| match it.is_file() || it.is_dir() {
+    if path.is_dir() {
+        sink(Piece::Directory(&text))?;
+        for entry in entries(&path)? {
+            if let Some(inside) = entry
+                .file_name()
+                .filter(|it| !SKIPPED.iter().any(|name| **it == **name))
+            {
+                read(root, &name.join(inside), owner, sink)?;
+            }
+        }
+        return Ok(());
+    }
+    let opened = fs::metadata(&path).and_then(|it| match it.is_file() {
         true => File::open(&path).map(Some),
         false => Ok(None),
     });
@@ -56,19 +67,8 @@ pub(super) fn read(
         Err(error) => return Err(HomeError::io("read", &path)(error).into()),
     };
     let metadata = file.metadata().map_err(HomeError::io("inspect", &path))?;
-    if metadata.is_dir() {
-        sink(Piece::Directory(&text))?;
-        for entry in entries(&path)? {
-            if let Some(inside) = entry
-                .file_name()
-                .filter(|it| !SKIPPED.iter().any(|name| **it == **name))
-            {
-                read(root, &name.join(inside), owner, sink)?;
-            }
-        }
-        return Ok(());
-    }
-    if let Some(owner) = owner.filter(|it| *it != metadata.uid()) {
+    let access = overlane_os::access(&file).map_err(HomeError::io("inspect", &path))?;
+    if let Some(owner) = owner.filter(|it| *it != access.owner) {
         let cause = format!("the file does not belong to user {owner}, who owns the home");
         return Err(HomeError::FolderOpen { path, cause }.into());
     }
@@ -103,11 +103,9 @@ impl Writer {
     pub(super) fn write(&mut self, piece: Piece<'_>) -> io::Result<()> {
         match piece {
             Piece::Begin { .. } => Ok(()),
-            Piece::Directory(name) => DirBuilder::new().mode(0o700).create(self.path(name)?),
+            Piece::Directory(name) => overlane_os::create_private_dir(&self.path(name)?),
             Piece::File(name) => {
-                let mut options = File::options();
-                options.write(true).create_new(true).mode(files::PRIVATE);
-                self.file = Some(options.open(self.path(name)?)?);
+                self.file = Some(overlane_os::create_private(&self.path(name)?)?);
                 Ok(())
             }
             Piece::Data(data) => {

@@ -3,15 +3,14 @@
 //! Invariant: a backup is reported only after its files, their list and the directory entries that
 //! lead to it are flushed. A backup that fails is removed.
 
-use std::fs::{self, DirBuilder, File};
-use std::io::{self, ErrorKind};
-use std::os::unix::fs::{DirBuilderExt, fchown};
+use std::fs;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use overlane_os::Dir;
 use overlane_storage_native::kind_of;
 use overlane_storage_native::vfs::RealVfs;
-use rustix::fs::{CWD, Dir, Mode, OFlags, openat};
 
 use super::tree::{self, Piece};
 use super::{Backup, BackupError, COPIED, FORM, LIST, checked, list};
@@ -24,7 +23,7 @@ pub struct BackupWriter {
     dir: PathBuf,
     tree: tree::Writer,
     /// The directories that it created, outermost first. Empty once the backup is complete.
-    created: Vec<(PathBuf, File)>,
+    created: Vec<(PathBuf, Dir)>,
     /// The user and group of the home, if root backs up another user's.
     owner: Option<(u32, u32)>,
     did: Option<String>,
@@ -48,8 +47,8 @@ impl BackupWriter {
             return Err(writer.failed("it is inside a store of the home"));
         }
         for dir in files::missing(to).into_iter().rev() {
-            let made = DirBuilder::new().mode(0o700).create(dir);
-            match made.and_then(|()| open_unlinked(CWD, dir)) {
+            let made = overlane_os::create_private_dir(dir);
+            match made.and_then(|()| Dir::open(dir)) {
                 Ok(handle) => writer.created.push((dir.to_owned(), handle)),
                 Err(error) if error.kind() == ErrorKind::AlreadyExists && dir != to => {}
                 Err(error) => return Err(writer.failed(error)),
@@ -137,9 +136,9 @@ impl BackupWriter {
     /// without owners refuses this, and the backup is still good.
     fn hand_over(&self) {
         if let Some((owner, ((_, dir), parents))) = self.owner.zip(self.created.split_last()) {
-            let _ = chown_tree(dir, owner);
+            let _ = dir.give_to(owner, true);
             for (_, parent) in parents {
-                let _ = fchown(parent, Some(owner.0), Some(owner.1));
+                let _ = parent.give_to(owner, false);
             }
         }
     }
@@ -156,8 +155,10 @@ impl BackupWriter {
 impl Drop for BackupWriter {
     fn drop(&mut self) {
         // Whatever remains has no list of files, or one that does not match, so it is never restored.
-        for (dir, _) in self.created.iter().rev() {
-            let _ = match *dir == self.dir {
+        for (dir, handle) in self.created.drain(..).rev() {
+            // Windows does not remove an open directory.
+            drop(handle);
+            let _ = match dir == self.dir {
                 true => fs::remove_dir_all(dir),
                 false => fs::remove_dir(dir),
             };
@@ -175,22 +176,4 @@ fn is_in_a_store(home: &Home, to: &Path) -> bool {
     stores
         .filter_map(|it| it.canonicalize().ok())
         .any(|it| parent.starts_with(it))
-}
-
-fn open_unlinked(dir: impl std::os::fd::AsFd, name: impl rustix::path::Arg) -> io::Result<File> {
-    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-    Ok(openat(dir, name, flags, Mode::empty())?.into())
-}
-
-/// Works on descriptors and changes a directory last, so the new owner cannot redirect it.
-fn chown_tree(file: &File, (user, group): (u32, u32)) -> io::Result<()> {
-    if file.metadata()?.is_dir() {
-        for entry in Dir::read_from(file)? {
-            let entry = entry?;
-            if ![c".", c".."].contains(&entry.file_name()) {
-                chown_tree(&open_unlinked(file, entry.file_name())?, (user, group))?;
-            }
-        }
-    }
-    fchown(file, Some(user), Some(group))
 }

@@ -20,7 +20,6 @@ mod write;
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
 use std::net::{IpAddr, SocketAddr};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use crate::Limits;
@@ -235,7 +234,7 @@ struct RawFile {
 fn written(path: &Path) -> Result<RawFile, HomeError> {
     let read = || -> io::Result<RawFile> {
         let mut file = File::open(path)?;
-        let mode = file.metadata()?.mode() & 0o7777;
+        let mode = overlane_os::access(&file)?.mode;
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes)?;
         let text = String::from_utf8(bytes).map_err(|error| {

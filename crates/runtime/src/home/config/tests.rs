@@ -1,6 +1,7 @@
 //! Tests of parsing, displaying and writing the configuration.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 
 use super::keys::nearest;
 use super::*;

@@ -1,0 +1,90 @@
+//! The file and process calls that differ between Unix and Windows.
+//!
+//! Both implementations export the same items, so callers need no conditional code. Permissions are
+//! described in Unix terms; Windows derives them from a file's access control list.
+
+use std::fs::File;
+use std::io;
+use std::path::Path;
+
+#[cfg(unix)]
+mod unix;
+#[cfg(unix)]
+use unix as system;
+#[cfg(windows)]
+mod windows;
+#[cfg(windows)]
+use windows as system;
+
+pub use system::{
+    Dir, access, access_at, check_writable, create_private_dir, create_private_dirs,
+    create_with_mode, file_id, file_id_at, flush, flush_file_system, free_bytes, open_input,
+    open_no_follow, open_own_file, open_private, path_from_bytes, request_stop, shell,
+    stdout_has_reader, try_lock, unread_stdout_bytes, user, write_behind,
+};
+#[cfg(all(windows, feature = "pipe"))]
+pub use windows::pipe;
+#[cfg(windows)]
+pub use windows::service;
+
+/// The user who can access every file. Windows never reports it.
+pub const ROOT: u32 = 0;
+
+/// The environment variable that names the user's home directory.
+pub const HOME_VARIABLE: &str = if cfg!(windows) { "USERPROFILE" } else { "HOME" };
+
+/// The path for which [`open_input`] opens standard input.
+pub const STDIN_PATH: &str = "/dev/stdin";
+
+/// Who can access a file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Access {
+    /// Comparable with [`user`].
+    pub owner: u32,
+    /// Always 0 on Windows.
+    pub group: u32,
+    /// The permission bits.
+    pub mode: u32,
+}
+
+impl Access {
+    /// Whether only this process's user has access.
+    pub fn is_private(self) -> bool {
+        self.owner == user() && self.mode & 0o077 == 0
+    }
+}
+
+/// A file's device and inode.
+pub type FileId = (u64, u64);
+
+/// Creates a file that only its owner can access. Fails if it exists.
+pub fn create_private(path: &Path) -> io::Result<File> {
+    create_with_mode(path, 0o600)
+}
+
+fn require_unlinked(file: File, links: u64) -> io::Result<File> {
+    match file.metadata()?.is_file() && links <= 1 {
+        true => Ok(file),
+        false => Err(io::Error::other("a link or special file is in the way")),
+    }
+}
+
+/// Changes a name to follow the rules of Windows, which FAT, exFAT, NTFS and SMB mounts may enforce.
+pub fn windows_name(name: &str) -> String {
+    let kept = name.trim_end_matches(['.', ' ']);
+    let stem = kept
+        .split('.')
+        .next()
+        .unwrap_or_default()
+        .trim_end()
+        .to_ascii_uppercase();
+    let numbered = stem.trim_end_matches(char::is_numeric);
+    let is_device = matches!(&*stem, "CON" | "PRN" | "AUX" | "NUL" | "CONIN$" | "CONOUT$")
+        || (matches!(numbered, "COM" | "LPT") && stem.chars().count() == 4);
+    let kept = kept.replace(|it: char| it < ' ' || r#"<>:"/\|?*"#.contains(it), "_");
+    let (start, end) = (usize::from(is_device), name.len() - kept.len());
+    format!("{}{kept}{}", "_".repeat(start), "_".repeat(end))
+}
+
+#[cfg(test)]
+mod tests;

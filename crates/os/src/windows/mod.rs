@@ -1,0 +1,69 @@
+//! Windows. The Unix module documents the items that both export.
+
+#![expect(unsafe_code, reason = "the standard library lacks these Win32 calls")]
+#![allow(missing_docs, reason = "documented once, for Unix")]
+
+mod files;
+#[cfg(feature = "pipe")]
+pub mod pipe;
+mod security;
+pub mod service;
+
+use std::ffi::OsStr;
+use std::io;
+use std::os::windows::ffi::OsStrExt;
+use std::os::windows::io::{AsRawHandle, FromRawHandle, OwnedHandle};
+use std::os::windows::process::CommandExt;
+use std::process::Command;
+
+pub use files::{
+    Dir, access_at, check_writable, create_private_dir, create_private_dirs, create_with_mode,
+    file_id, file_id_at, flush, flush_file_system, free_bytes, open_input, open_no_follow,
+    open_own_file, open_private, path_from_bytes, try_lock, write_behind,
+};
+pub use security::{access, user};
+pub use service::request_stop;
+use windows_sys::Win32::Foundation::{HANDLE, INVALID_HANDLE_VALUE};
+use windows_sys::Win32::Storage::FileSystem::{FILE_TYPE_PIPE, GetFileType};
+use windows_sys::core::BOOL;
+
+pub fn shell(line: &str) -> Command {
+    let mut shell = Command::new(std::env::var_os("ComSpec").unwrap_or_else(|| "cmd.exe".into()));
+    // `/v:on` enables `!NAME!`, which, unlike `%NAME%`, is never parsed as part of the command.
+    shell.raw_arg(format!("/d /v:on /s /c \"{line}\""));
+    shell
+}
+
+pub fn stdout_has_reader() -> bool {
+    // SAFETY: the call accepts any handle.
+    unsafe { GetFileType(io::stdout().as_raw_handle()) == FILE_TYPE_PIPE }
+}
+
+pub fn unread_stdout_bytes() -> u64 {
+    0
+}
+
+fn wide(text: impl AsRef<OsStr>) -> Vec<u16> {
+    text.as_ref().encode_wide().chain([0]).collect()
+}
+
+fn check(succeeded: BOOL) -> io::Result<()> {
+    match succeeded {
+        0 => Err(io::Error::last_os_error()),
+        _ => Ok(()),
+    }
+}
+
+fn is(error: &io::Error, code: u32) -> bool {
+    error.raw_os_error() == Some(code.cast_signed())
+}
+
+/// # Safety
+/// `handle` is the result of the latest call, and nothing else owns it.
+unsafe fn owned(handle: HANDLE) -> io::Result<OwnedHandle> {
+    match handle.is_null() || handle == INVALID_HANDLE_VALUE {
+        true => Err(io::Error::last_os_error()),
+        // SAFETY: the handle is open, and the caller hands it over.
+        false => Ok(unsafe { OwnedHandle::from_raw_handle(handle) }),
+    }
+}
