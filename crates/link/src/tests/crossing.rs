@@ -19,6 +19,21 @@ async fn standing(node: &mut Node, dialed_here: bool) -> LinkId {
     }
 }
 
+/// Waits until a link is up and `old` is down. The end whose new link opens first closes the old
+/// one, so the other end can see the two events in either order.
+async fn replacement(node: &mut Node, old: LinkId) -> (LinkId, DownReason) {
+    let (mut new, mut ended) = (None, None);
+    while new.is_none() || ended.is_none() {
+        match node.next().await {
+            LinkEvent::Up { link, .. } => assert_eq!(new.replace(link), None),
+            LinkEvent::Down { link, reason, .. } if link == old => ended = Some(reason),
+            LinkEvent::Room { .. } => {}
+            other => panic!("expected a replacement, got {other:?}"),
+        }
+    }
+    new.zip(ended).unwrap()
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn law_crossed_dials_keep_the_smaller_dids_link() {
     for _ in 0..5 {
@@ -43,7 +58,7 @@ async fn law_crossed_dials_keep_the_smaller_dids_link() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_later_dial_replaces_the_link_whoever_dials() {
+async fn a_later_dial_from_either_end_replaces_the_link() {
     for a_dials_again in [true, false] {
         let Pair {
             mut a,
@@ -57,12 +72,9 @@ async fn a_later_dial_replaces_the_link_whoever_dials() {
         let (from, to) = if a_dials_again { (&a, &b) } else { (&b, &a) };
         let up = must("a link", from.links.dial(&to.url)).await.unwrap();
         assert_eq!(up.peer, to.did());
-        let (new_at_a, _) = a.up().await;
-        let (new_at_b, _) = b.up().await;
-        assert_ne!((new_at_a, new_at_b), (at_a, at_b));
-        // Whoever is told last closes; the other is told by the peer or by itself.
-        for (node, old, new) in [(&mut a, at_a, new_at_a), (&mut b, at_b, new_at_b)] {
-            let reason = node.down(old).await;
+        for (node, old) in [(&mut a, at_a), (&mut b, at_b)] {
+            let (new, reason) = replacement(node, old).await;
+            assert_ne!(new, old);
             assert!(
                 reason == DownReason::Replaced { by: new } || reason.code() == "link/closed_peer",
                 "{reason}"
