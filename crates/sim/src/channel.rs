@@ -78,6 +78,12 @@ impl World<'_> {
                 Transmission::Takes(ms) => {
                     let late_ms = state.lateness_ms(side, &message);
                     let line_ms = self.net.occupy(from, to, message.len(), self.now_ms);
+                    if line_ms > 0 {
+                        self.trace.note(self.now_ms, &[b"slow line"], || {
+                            let bytes = message.len();
+                            format!("the slow line from node {from} to node {to} takes {bytes} bytes of class {class}")
+                        });
+                    }
                     if self.phase == Phase::Faults {
                         // A lost message is retransmitted with backoff, however soon the loss ends.
                         self.fault_lasts_until(self.now_ms + ms);
