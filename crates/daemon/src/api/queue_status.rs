@@ -251,3 +251,26 @@ impl BoundReport {
         ]
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_long_silence_or_a_divergence_is_stuck() {
+        let is_stuck = |problem: &str, oldest_age_ms| {
+            let backlog = BacklogReport {
+                to: String::new(),
+                messages: 1,
+                oldest_age_ms,
+                problem: Some(problem.to_owned()),
+            };
+            backlog.is_stuck()
+        };
+        assert!(!is_stuck("delivery/no_answer", SILENCE_MAX_MS));
+        assert!(is_stuck("delivery/no_answer", SILENCE_MAX_MS + 1));
+        assert!(is_stuck("delivery/diverged", 0));
+        assert!(!is_stuck("delivery/offline", u64::MAX));
+        assert!(!is_stuck("delivery/receiver_full", u64::MAX));
+    }
+}
