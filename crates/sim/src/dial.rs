@@ -247,6 +247,7 @@ impl World<'_> {
             offer,
             source,
         } = brought;
+        self.admit_offer(to, &offer)?;
         let now = self.now_at(to);
         let context = VerifyContext {
             network: NETWORK,

@@ -149,8 +149,9 @@ impl World<'_> {
             Notice::Sent(id, result) => self.sent(node, id, result),
             Notice::References(effect) => self.handle_reference_effect(node, effect),
             Notice::Mail(effect) => self.handle_mail_effect(node, effect),
+            Notice::Roster(_, roster) => _ = self.receive_roster(node, *roster),
             Notice::Event(event) => self.handle_peer_event(node, event),
-            Notice::Block(_) | Notice::Roster(..) => {}
+            Notice::Block(_) => {}
             Notice::SessionMessage(..) | Notice::Receipt(..) => self.unexpected(node),
         }
     }
@@ -194,6 +195,7 @@ impl World<'_> {
             }
             return;
         };
+        self.note_access_frame(node, &frame);
         let seen = self.decode_outgoing(node, &frame);
         let at = self
             .running(node)
@@ -278,6 +280,7 @@ impl World<'_> {
         });
         self.check(&Observation::Dispatched { node, signed });
         self.single_dispatched(node, signed.digest);
+        self.note_access_dispatched(node, signed);
     }
 
     fn sent(&mut self, node: usize, id: SendId, result: Result<Receipt, SendError>) {
@@ -295,6 +298,7 @@ impl World<'_> {
         self.mail_signed(node, id, result.as_ref().ok());
         match result {
             Ok(receipt) => {
+                self.note_access_signed(node, &receipt);
                 let signed = Signed {
                     stream: receipt.stream,
                     sequence: receipt.sequence,
@@ -373,6 +377,7 @@ impl World<'_> {
                     });
                 if !self.involves_hostile(node, peer, &refusal)
                     && !self.is_caused_by_tiny_table(node, &refusal)
+                    && !self.is_caused_by_access(node, &refusal)
                 {
                     let state = self.nodes.get(node);
                     let ring = state.and_then(|it| it.running.as_ref()?.host.ring());

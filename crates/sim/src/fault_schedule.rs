@@ -271,6 +271,7 @@ impl World<'_> {
         self.retransmit_blocked();
         self.net.heal();
         self.heal_conditions();
+        self.heal_access();
         for node in 0..self.nodes.len() {
             self.set_clock(node, 0);
         }
@@ -328,7 +329,7 @@ impl World<'_> {
                 let healed_ms = self.healed_after_ms.unwrap_or_default();
                 let for_ms = since_heal_ms - healed_ms;
                 self.note_settled();
-                if self.delivery_continues() || self.tiny_continues() {
+                if self.delivery_continues() || self.tiny_continues() || self.access_continues() {
                     return;
                 }
                 self.read_groups();
@@ -364,9 +365,9 @@ impl World<'_> {
     }
 
     /// Describes nodes that are down, configured links that are not up at both ends, and ring defects.
-    fn missing(&self) -> Vec<String> {
+    pub(super) fn missing(&self) -> Vec<String> {
         let mut missing = self.ring_defects();
-        for node in &self.nodes {
+        for node in self.nodes.iter().filter(|it| !self.is_retired(it.number)) {
             if node.running.is_none() {
                 missing.push(format!("node {} is down", node.number));
             }

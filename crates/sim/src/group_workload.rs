@@ -64,7 +64,7 @@ impl World<'_> {
 
     /// Whether a node's clock and delegation are correctly dated. Each node refuses a future-dated
     /// signature until a different time.
-    fn is_dated_right(&self, node: usize) -> bool {
+    pub(super) fn is_dated_right(&self, node: usize) -> bool {
         let Some(node) = self.nodes.get(node) else {
             return false;
         };
@@ -293,6 +293,7 @@ impl World<'_> {
                     }
                 }
             }
+            (GroupRequest::Access, Ok(reply)) => _ = self.access_answered(node, reply),
             (GroupRequest::Follow(number), Ok(Reply::Page(page))) => {
                 self.followed(node, number, &page.posts);
             }

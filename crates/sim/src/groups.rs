@@ -54,6 +54,8 @@ pub(super) enum GroupRequest {
     List,
     Read(usize, Option<Did>),
     Follow(usize),
+    /// Any request of the access scenario.
+    Access,
 }
 
 /// An input of the group worker.
@@ -171,7 +173,7 @@ impl SimGroup {
 impl World<'_> {
     /// Chooses the members and the host of each group.
     pub(super) fn begin_groups(&mut self) {
-        if !self.config.has_groups() || self.nodes.len() < NODES_LEAST {
+        if !self.config.has_groups() || self.nodes.len() < NODES_LEAST || self.access.is_some() {
             return;
         }
         for number in 0..self.config.groups {
@@ -231,6 +233,7 @@ impl World<'_> {
             self.is_broken(Broken::DeafKeeper),
             self.is_broken(Broken::AnyPost),
         );
+        let deaf = deaf || self.ignores_rosters(number);
         let retention = self.limits_of(number).retention;
         let forgets = self.breaks_retention(BrokenRetention::EvictedReturn);
         let (seed, names) = (seed_of(&mut self.rng), *seed_of(&mut self.rng));
@@ -333,6 +336,7 @@ impl World<'_> {
         if let Some(node) = self.nodes.get_mut(node) {
             node.group_disk.wrote(false);
         }
+        self.watch_group_roster(node);
         for effect in effects {
             self.handle_group_output(incarnation, effect);
         }

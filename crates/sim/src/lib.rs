@@ -10,6 +10,7 @@
 //! **liveness** must hold too: every link recovers, and new messages arrive. Each invariant has a
 //! checker that sees only external behaviour, and [`Broken`] variants that the checker must catch.
 
+mod access;
 mod apps;
 mod channel;
 mod check;
@@ -43,6 +44,7 @@ mod tiny;
 mod trace;
 mod world;
 
+pub use access::{ACCESS_NODES_MIN, Access, AccessError};
 pub use apps::{APPLICATIONS_NAMESPACE, Application, Outbox};
 pub use check::{VIOLATIONS_KEPT_MAX, Violation};
 pub use config::{
@@ -51,9 +53,9 @@ pub use config::{
 };
 pub use delivery::{DELIVERIES_PER_MINUTE_MAX, Deliveries, DeliveriesError, DeliveryCounts};
 pub use names::{
-    Act, Acts, Broken, BrokenDelivery, BrokenRetention, Chosen, Condition, Conditions, Fault,
-    Faults, Named, Topology, UnknownAct, UnknownBroken, UnknownBrokenDelivery,
-    UnknownBrokenRetention, UnknownCondition, UnknownFault, UnknownTopology,
+    Act, Acts, Broken, BrokenAccess, BrokenDelivery, BrokenRetention, Chosen, Condition,
+    Conditions, Fault, Faults, Named, Topology, UnknownAct, UnknownBroken, UnknownBrokenAccess,
+    UnknownBrokenDelivery, UnknownBrokenRetention, UnknownCondition, UnknownFault, UnknownTopology,
 };
 pub use report::{Counts, GroupCounts, MailCounts, Minute, Phase, ReferenceCounts, Report};
 pub use tiny::TinyLimits;
@@ -121,6 +123,16 @@ impl<'t> Sim<'t> {
     pub fn with_tiny_limits(mut self, limits: TinyLimits) -> Self {
         self.world.draw_tiny_limits(limits);
         self
+    }
+
+    /// Makes the network a private overlay whose members are removed, blocked, restored and replaced.
+    /// This replaces the group workload and disables references. Call it last.
+    ///
+    /// # Errors
+    /// The scenario cannot be run on this network.
+    pub fn with_access(mut self, access: Access) -> Result<Self, AccessError> {
+        self.world.add_access(access)?;
+        Ok(self)
     }
 
     /// Runs to completion, calling `minute` after each simulated minute.

@@ -13,7 +13,7 @@ const LEAVE_WITHIN_MS: u64 = 100;
 
 impl World<'_> {
     pub(super) fn start(&mut self, number: usize) {
-        if self.waits_for_turn(number) {
+        if self.waits_for_turn(number) || self.is_kept_offline(number) {
             return self.after(1_000, Event::Start(number));
         }
         let torn = self.config.faults.has(Fault::Crash) && self.phase == Phase::Faults;
@@ -87,6 +87,7 @@ impl World<'_> {
         self.dirty_nodes.insert(number);
         self.limit_replay(number);
         self.begin_mail(number, mail);
+        self.begin_access(number);
         self.begin_references(number, references);
         if let Err(error) = self.start_group_worker(number, groups) {
             let node = self.nodes.get_mut(number);

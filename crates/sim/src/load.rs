@@ -51,7 +51,8 @@ impl World<'_> {
             Topology::Ring => self.nodes.iter().map(|it| it.did).collect(),
         };
         let drawn = self.any_of(candidates.len());
-        candidates.get(drawn).copied().filter(|&to| to != own)
+        let to = candidates.get(drawn).copied().filter(|&to| to != own)?;
+        (!self.is_retired(*self.by_did.get(&to)?)).then_some(to)
     }
 
     /// Sends a burst to a random destination.

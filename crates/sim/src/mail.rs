@@ -118,7 +118,7 @@ impl World<'_> {
         }
     }
 
-    fn send_one(&mut self, from: usize, to: usize, size_bytes: u64) {
+    pub(super) fn send_one(&mut self, from: usize, to: usize, size_bytes: u64) {
         let (name, seed) = (*seed_of(&mut self.rng), seed_of(&mut self.rng));
         let now = self.now_at(from);
         let Some((destination, key)) = self.nodes.get(to).map(|it| (it.did, it.key())) else {

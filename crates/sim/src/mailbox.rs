@@ -146,6 +146,16 @@ impl LogsDisk {
         }
     }
 
+    /// A backup of the store.
+    pub(super) fn image(&self) -> Image {
+        self.disk.image()
+    }
+
+    /// Replaces the store of a stopped node with a backup.
+    pub(super) fn restore(&mut self, backup: &Image) {
+        self.disk = Disk::from_image(backup);
+    }
+
     /// Shuts down gracefully.
     pub(super) fn close(&mut self, mut worker: impl StoreWorker) {
         worker.finish();

@@ -255,6 +255,25 @@ named! {
     }
 }
 
+named! {
+    /// A deliberate defect of membership, contacts or keys.
+    #[non_exhaustive]
+    BrokenAccess, UnknownBrokenAccess, "broken variant of access" {
+        /// A home goes back in time although nobody restored it.
+        LostWrites = "lost-writes",
+        /// A restored owner ignores the rosters of its members.
+        DeafOwner = "deaf-owner",
+        /// Nodes check membership only when a link opens.
+        OpenGate = "open-gate",
+        /// Holders do not check membership.
+        ServingHolder = "serving-holder",
+        /// Nodes do not consult their contacts.
+        IgnoredBlock = "ignored-block",
+        /// A replaced node keeps the delegation of its lost disk.
+        StaleDelegation = "stale-delegation",
+    }
+}
+
 impl Broken {
     /// The corresponding ring mutant, if the defect is in the ring.
     pub(super) const fn ring_mutant(self) -> Option<RingMutant> {

@@ -42,6 +42,8 @@ pub(super) struct SimNode {
     pub(super) number: usize,
     pub(super) did: Did,
     account: Account,
+    /// Its signer and the seed of its decryption key, if the account key is kept elsewhere.
+    delegated: Option<(Signer, Zeroizing<[u8; 32]>)>,
     signatures: SignatureCache,
     pub(super) clock: Clock,
     pub(super) store: SimStore,
@@ -185,6 +187,7 @@ impl SimNode {
             number,
             did: account.did(),
             account,
+            delegated: None,
             signatures: signatures.clone(),
             clock: Clock {
                 started_ms: 0,
@@ -255,7 +258,32 @@ impl SimNode {
 
     /// Its account's decryption key.
     pub(super) fn sealing(&self) -> Option<SealingSecret> {
-        SealingSecret::of_account(&self.account)
+        match &self.delegated {
+            Some((_, seed)) => Some(SealingSecret::from_seed(seed.clone())),
+            None => SealingSecret::of_account(&self.account),
+        }
+    }
+
+    /// Gives a node that has never started an account of the kind that can be kept offline.
+    pub(super) fn use_offline_account(&mut self, rng: &mut Seeded) -> Option<()> {
+        self.account = Account::secp256k1(seed_of(rng)).ok()?;
+        self.did = self.account.did();
+        Some(())
+    }
+
+    /// Gives a stopped node a new decryption key and, with `issued_ms`, a new delegation.
+    pub(super) fn install_delegated_key(
+        &mut self,
+        issued_ms: Option<u64>,
+        rng: &mut Seeded,
+    ) -> Option<()> {
+        let earlier = self.delegated.take();
+        let signer = match issued_ms {
+            Some(issued_ms) => self.signer(issued_ms, rng)?,
+            None => earlier?.0,
+        };
+        self.delegated = Some((signer, seed_of(rng)));
+        Some(())
     }
 
     pub(super) fn key(&self) -> AccountKey {
@@ -278,8 +306,11 @@ impl SimNode {
             .then_some(())
     }
 
-    /// A signer with a new delegatee.
+    /// A signer with a new delegatee, unless the node cannot issue a delegation.
     pub(super) fn signer(&self, now_ms: u64, rng: &mut Seeded) -> Option<Signer> {
+        if let Some((signer, _)) = &self.delegated {
+            return Some(signer.clone());
+        }
         let delegatee = Delegatee::from_seed(seed_of(rng));
         let signer = delegated(&self.account, delegatee, NETWORK, now_ms)?;
         Some(signer.recording_in(&self.signatures))

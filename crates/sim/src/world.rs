@@ -18,6 +18,7 @@ use overlane_peer::driver::rule::Mark;
 use overlane_peer::{Now, VerifyTicket};
 use overlane_storage_native::disk::Seeded;
 
+use super::access::Scenario;
 use super::apps::Applications;
 use super::check::{
     Checks, GroupChecker, Observation, Signed, check_node_bounds, check_session_bounds,
@@ -121,6 +122,8 @@ pub(super) enum Event {
     Delivery(Incarnation, Step),
     /// The conditions of the delivery workload change.
     Condition(Change),
+    /// A step of the access scenario.
+    Access,
     /// All nodes are switched off for months.
     Outage,
     /// An event of the fault schedule.
@@ -184,6 +187,7 @@ pub(super) struct World<'t> {
     pub(super) group_checker: GroupChecker,
     pub(super) delivery: Workload,
     pub(super) tiny: Option<Tiny>,
+    pub(super) access: Option<Scenario>,
     pub(super) checks: Checks,
     pub(super) ring_checker: RingChecker,
     pub(super) trace: Trace<'t>,
@@ -244,6 +248,7 @@ impl<'t> World<'t> {
             group_checker: GroupChecker::default(),
             delivery: Workload::default(),
             tiny: None,
+            access: None,
             ring_checker: RingChecker::default(),
             trace,
             applications: Applications::default(),
@@ -343,6 +348,7 @@ impl<'t> World<'t> {
             Event::Delivery(incarnation, step) => self.delivery_step(incarnation, step),
             Event::Condition(change) => self.change_conditions(change),
             Event::Fault(fault_event) => self.handle_fault_event(fault_event),
+            Event::Access => _ = self.access_step(),
             Event::Outage => self.outage(),
             Event::PeriodicCheck => self.run_periodic_checks(),
             Event::Minute => {}

@@ -419,6 +419,9 @@ pub(super) struct Sim {
     /// Draw tiny limits for every store from the seed, and skip months ahead
     #[arg(long)]
     pub(super) tiny_limits: bool,
+    /// Run a private overlay whose members are removed, blocked, restored and replaced
+    #[arg(long)]
+    pub(super) access: bool,
     /// Inject a known bug; an unknown name lists the choices
     #[arg(long, value_name = "NAME")]
     pub(super) broken: Option<super::sim::Defect>,

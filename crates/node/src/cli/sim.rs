@@ -6,8 +6,9 @@ use std::time::Instant;
 use overlane_core::Fault as Whose;
 use overlane_node::api::counted;
 use overlane_node::sim::{
-    Broken, BrokenDelivery, BrokenRetention, Conditions, Deliveries, DeliveryCounts, Faults,
-    GroupCounts, MailCounts, Minute, ReferenceCounts, Report, Sim, SimConfig, TinyLimits,
+    Access, Broken, BrokenAccess, BrokenDelivery, BrokenRetention, Conditions, Deliveries,
+    DeliveryCounts, Faults, GroupCounts, MailCounts, Minute, ReferenceCounts, Report, Sim,
+    SimConfig, TinyLimits,
 };
 use serde_json::{Value, json};
 
@@ -23,6 +24,7 @@ pub(super) enum Defect {
     Network(Broken),
     Delivery(BrokenDelivery),
     Retention(BrokenRetention),
+    Access(BrokenAccess),
 }
 
 impl std::str::FromStr for Defect {
@@ -35,11 +37,18 @@ impl std::str::FromStr for Defect {
         if let Ok(broken) = name.parse() {
             return Ok(Self::Retention(broken));
         }
+        if let Ok(broken) = name.parse() {
+            return Ok(Self::Access(broken));
+        }
         name.parse().map(Self::Network).map_err(|unknown| {
             let names: Vec<_> = BrokenDelivery::ALL.iter().map(|it| it.name()).collect();
             let tiny: Vec<_> = BrokenRetention::ALL.iter().map(|it| it.name()).collect();
-            let (names, tiny) = (names.join(", "), tiny.join(", "));
-            format!("{unknown}; with --deliveries also {names}; with --tiny-limits also {tiny}")
+            let access: Vec<_> = BrokenAccess::ALL.iter().map(|it| it.name()).collect();
+            let (names, tiny, access) = (names.join(", "), tiny.join(", "), access.join(", "));
+            format!(
+                "{unknown}; with --deliveries also {names}; with --tiny-limits also {tiny}; \
+                 with --access also {access}"
+            )
         })
     }
 }
@@ -105,7 +114,18 @@ fn run(config: SimConfig, asked: &args::Sim, output: &Output) -> Result<Report, 
         };
         tiny.as_mut().ok_or_else(off)?.broken = Some(broken);
     }
-    let command = deliveries.command(&config) + &tiny.map(|it| it.flags()).unwrap_or_default();
+    let mut access = asked.access.then(Access::default);
+    if let Some(Defect::Access(broken)) = asked.broken {
+        let off = || {
+            cannot(format!(
+                "{broken} only shows in a private overlay: add --access"
+            ))
+        };
+        access.as_mut().ok_or_else(off)?.broken = Some(broken);
+    }
+    let command = deliveries.command(&config)
+        + &tiny.map(|it| it.flags()).unwrap_or_default()
+        + &access.map(|it| it.flags()).unwrap_or_default();
     let sim = match asked.trace {
         true => Sim::traced(config, |line| {
             let _ = writeln!(std::io::stderr().lock(), "{line}");
@@ -118,6 +138,12 @@ fn run(config: SimConfig, asked: &args::Sim, output: &Output) -> Result<Report, 
         .map_err(|error| cannot(error.to_string()))?;
     let sim = match tiny {
         Some(limits) => sim.with_tiny_limits(limits),
+        None => sim,
+    };
+    let sim = match access {
+        Some(access) => sim
+            .with_access(access)
+            .map_err(|it| cannot(it.to_string()))?,
         None => sim,
     };
     let began = Instant::now();

@@ -4,6 +4,7 @@
 //! dispatched messages and responses to the user. A violation is recorded with its time, and the run
 //! continues.
 
+pub(crate) mod access;
 mod bounds;
 mod delivery;
 mod groups;
