@@ -24,10 +24,21 @@ pub const ENTRIES: &[Entry] = &[
         START,
     ),
     entry(
+        "group/diverged",
+        "This node has seen two branches of the group's roster, as after a restore of its owner. It refuses to post \
+         while a removed account has its current key.",
+        "bring the owner's node online to merge them; upgrade it first if it runs release 0.2.0 or older",
+    ),
+    entry(
         "group/evicted_unconfirmed",
         "This node evicted one of its own posts before a host confirmed it, so the post may not have arrived.",
         "post it again if the group lacks it, and raise `groups.keep_posts`, `groups.keep_max_bytes` \
          or `groups.keep_ms` on this node",
+    ),
+    entry(
+        "group/excluded",
+        "The account was removed from this node's private overlay.",
+        "admit it to the overlay again first",
     ),
     entry(
         "group/full",
@@ -52,9 +63,8 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "group/member_key_unknown",
         "The owner was restored from a backup and lacks the public key of a member who was added \
-         after it.",
-        "invite that member again by its did:key, or remove it; `{overlane} group list --json` \
-         lists the members",
+         after it, so that member has no current group key.",
+        "bring both nodes online, or have the owner invite that member again by its did:key",
     ),
     entry(
         "group/name_taken",

@@ -68,7 +68,9 @@ pub enum GroupsError {
         account: Did,
     },
     /// A member's public key is unknown, so it cannot be given the next group key.
-    #[error("the public key of member {account} is unknown: invite it again by its did:key")]
+    #[error(
+        "the group's owner lacks the public key of member {account}, and gets it when both are online"
+    )]
     MemberKeyUnknown {
         /// The account.
         account: Did,
@@ -142,6 +144,18 @@ pub enum GroupsError {
         "the idempotency key was already used for different posts to this group: use a new key"
     )]
     KeyReused,
+    /// The rosters have diverged, and a removed account has this node's current key.
+    #[error(
+        "the group's rosters have diverged, and a removed account has the current key: \
+         posting resumes once the owner's node has merged them"
+    )]
+    Diverged,
+    /// The account was removed from this node's private overlay.
+    #[error("{account} was removed from the overlay, so it cannot be in this node's groups")]
+    Excluded {
+        /// The account.
+        account: Did,
+    },
 }
 
 impl Coded for GroupsError {
@@ -173,6 +187,8 @@ impl Coded for GroupsError {
             Self::NotHere { .. } => "group/not_here",
             Self::Closed => "group/closed",
             Self::KeyReused => "group/key_reused",
+            Self::Diverged => "group/diverged",
+            Self::Excluded { .. } => "group/excluded",
             Self::LeafCannotHost => "leaf/cannot_host",
         }
     }
@@ -184,6 +200,7 @@ impl Coded for GroupsError {
             Self::StoreFailed { .. } => Fault::StoreFailedClosed,
             Self::Full | Self::PostsWaiting | Self::AsksFull => Fault::RefusedByBound,
             Self::NoRoster
+            | Self::Diverged
             | Self::NoAnswer { .. }
             | Self::Unreachable { .. }
             | Self::NotHere { .. }

@@ -25,7 +25,10 @@ impl<S: LogStore> Groups<S> {
                 entries,
                 bytes,
             }) => self.greeting_answered(from, log, revision, (entries, bytes), now),
-            Ok(Said::Roster(bytes)) => self.handle_roster(from, bytes, now),
+            Ok(Said::Roster(bytes)) => self.handle_roster(from, bytes, None, now),
+            Ok(Said::History { roster, history }) => {
+                self.handle_roster(from, roster, Some(history), now);
+            }
             Ok(Said::News(log)) => self.handle_news(from, log, now),
             Ok(Said::Leave(log)) => self.handle_leave(from, log, now),
             Ok(Said::NotHere(log)) => self.handle_not_here(from, log, now),
@@ -90,15 +93,22 @@ impl<S: LogStore> Groups<S> {
         let Some(group) = self.groups.get_mut(&log) else {
             return;
         };
-        let own = group.revision();
-        let newer = group.row.roster.clone().filter(|_| own > revision);
+        if revision == 0 {
+            // It has no roster, or it is about to compare this node's.
+            group.compared.insert(from);
+        }
+        // Revision 0 makes the other node send its roster first.
+        let own = match group.compared.contains(&from) {
+            true => group.revision(),
+            false => 0,
+        };
         if follows && group.is_host(&self.did) {
             let until_ms = now.steady_ms.saturating_add(FOLLOW_MS);
             let told = false;
             group.followers.insert(from, Follower { until_ms, told });
         }
-        if let Some(roster) = newer {
-            self.send(from, &Said::Roster(&roster));
+        if own > revision {
+            self.send_roster(from, log);
         }
         let greeted = Said::Greeted {
             log,

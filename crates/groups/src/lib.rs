@@ -14,6 +14,7 @@
 //! - **Asked for.** Only this node's user can make it host or follow a group.
 //! - **Listed.** A log is served only to accounts on the current roster, and requested only from
 //!   its hosts. Any other sender costs one lookup and one short reply.
+//! - **No way back.** A removal survives a restore of the owner, as long as one node has seen it.
 //! - **Comes to rest.** This node runs one operation at a time per host, and at most [`SYNCS_MAX`]
 //!   reconciliations in all. A failed one is retried with backoff.
 //!
@@ -27,11 +28,14 @@ mod clock;
 pub mod codes;
 mod effect;
 mod error;
+mod exchange;
 mod failover;
+mod history;
 mod idempotency;
 mod inbound;
 mod leaving;
 mod open;
+mod owner;
 mod past_rosters;
 mod plans;
 mod read;
@@ -65,6 +69,10 @@ pub use effect::{
     Ask, AskId, CourseView, Effect, GroupEvent, GroupView, Page, PlanView, PostView, Posted, Reply,
 };
 pub use error::GroupsError;
+pub use exchange::BRANCHES_MAX;
+#[doc(hidden)]
+pub use history::History;
+pub use history::{HISTORY_ACCOUNTS_MAX, HISTORY_ROSTERS_MAX};
 pub use idempotency::POST_KEY_KEPT_MS;
 pub use leaving::{LEAVING_MAX, LEAVING_MS};
 pub use open::{OpenError, Own};
@@ -192,6 +200,10 @@ pub struct Groups<S: LogStore> {
     /// How long a primary host may be silent before failover.
     host_gone_ms: u64,
     leaf: bool,
+    /// When the store was restored from a backup, in Unix milliseconds.
+    restored_ms: Option<u64>,
+    /// The accounts that this node keeps out of its own groups.
+    excluded: BTreeSet<Did>,
     /// The latest reading of both clocks.
     last: Now,
     failure: Option<String>,
@@ -220,6 +232,9 @@ impl<S: LogStore> Groups<S> {
                 sync.resumes_ms = None;
                 sync.due_ms = now.steady_ms;
             }
+        }
+        for log in self.owned(|it| it.has(&peer) && !it.members.contains_key(&peer)) {
+            self.ask_for_keys(log, Some(peer));
         }
         if self.failure.is_none() {
             self.leaving_linked(peer, now);

@@ -15,8 +15,8 @@ use zeroize::Zeroizing;
 use super::leaving::Leaving;
 use super::past_rosters::{EarlierRow, RosterInfo};
 use super::rows::{
-    COMPLETE_ROWS, EARLIER_ROWS, FLOOR_ROWS, GROUP_ROWS, GroupRow, HOME_ROWS, KEY_ROWS,
-    LEAVING_ROWS, LEFT_ROWS, MEMBER_ROWS, of_key,
+    COMPLETE_ROWS, EARLIER_ROWS, FLOOR_ROWS, GROUP_ROWS, GroupRow, HISTORY_ROWS, HOME_ROWS,
+    KEY_ROWS, LEAVING_ROWS, LEFT_ROWS, MEMBER_ROWS, of_key,
 };
 use super::state::Group;
 use super::{GONE_MS, GroupCounters, Groups};
@@ -103,6 +103,8 @@ impl<S: LogStore> Groups<S> {
             maintain_ms: now.steady_ms,
             host_gone_ms: GONE_MS,
             leaf: false,
+            restored_ms: None,
+            excluded: BTreeSet::new(),
             last: now,
             failure: None,
             counters: GroupCounters::default(),
@@ -178,6 +180,10 @@ fn read<S: LogStore>(
     }
     for (log, group) in &mut groups {
         // One group at a time, because together they may be large.
+        let histories = store.rows(&super::rows::key(HISTORY_ROWS, log, &[]));
+        for (key, value) in histories.map_err(unreadable)? {
+            group.histories = from_slice(&value).map_err(|_| corrupt(&key))?;
+        }
         let earlier = store.rows(&super::rows::key(EARLIER_ROWS, log, &[]));
         for (key, value) in earlier.map_err(unreadable)? {
             let read = earlier_roster(&key, &value);
@@ -202,7 +208,7 @@ fn earlier_roster(key: &[u8], value: &[u8]) -> Option<(u64, RosterInfo)> {
 }
 
 /// Decodes a stored group. Its roster was verified on arrival, so it is checked as of its issue
-/// time here. Expiry is checked where it matters.
+/// time here.
 fn group(
     network: NetworkId,
     key: &[u8],

@@ -186,7 +186,12 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// Stores the roster of a past epoch. Returns whether there was room.
-    fn store_earlier(&mut self, log: LogId, roster: &Verified<Roster>, last: bool) -> bool {
+    pub(super) fn store_earlier(
+        &mut self,
+        log: LogId,
+        roster: &Verified<Roster>,
+        last: bool,
+    ) -> bool {
         let own = self.did;
         let Some(group) = self.groups.get_mut(&log).filter(|it| it.is_host(&own)) else {
             return true;

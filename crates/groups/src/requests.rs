@@ -1,13 +1,11 @@
 //! Handles the user's requests.
 
-use std::collections::BTreeMap;
-
 use overlane_core::Did;
-use overlane_core::group::{GroupId, GroupKey, Post};
+use overlane_core::group::{GroupError, GroupId, Post};
 use overlane_core::seal::SealingKey;
 use overlane_relay::log::{EnvelopeId, LogId, LogStore, LogsError, Numbering, Refusal};
 
-use super::rosters::Draft;
+use super::history::{History, Role};
 use super::rows::GroupRow;
 use super::state::{Group, HostRequest};
 use super::{
@@ -85,7 +83,7 @@ impl<S: LogStore> Groups<S> {
         now: Now,
     ) -> Result<GroupView, GroupsError> {
         self.check_name(&name)?;
-        let own = self.secret.as_ref().ok_or(GroupsError::NoSealingKey)?.key();
+        hosts.iter().try_for_each(|it| self.check_allowed(*it))?;
         let drawn = self.draw();
         let nonce: [u8; 16] = drawn.first_chunk().copied().unwrap_or_default();
         let group = GroupId::of(self.network, self.did, &nonce);
@@ -97,16 +95,14 @@ impl<S: LogStore> Groups<S> {
             hosts: Vec::new(),
             roster: None,
         };
-        let draft = Draft {
-            nonce,
-            revision: 1,
-            key: GroupKey::new(1, self.draw()),
-            members: BTreeMap::from([(self.did, own)]),
-            hosts,
-        };
+        let mut history = History::default();
+        history.admit(self.did, Role::Member, now.wall_ms);
+        for host in hosts {
+            history.admit(host, Role::Host, now.wall_ms);
+        }
         let log = LogId::group(group);
         self.groups.insert(log, Group::new(row));
-        if let Err(refused) = self.sign_roster(group, draft, now) {
+        if let Err(refused) = self.sign_roster(log, nonce, history, None, now) {
             self.groups.remove(&log);
             return Err(refused);
         }
@@ -121,32 +117,36 @@ impl<S: LogStore> Groups<S> {
         hosts: bool,
         now: Now,
     ) -> Result<GroupTicket, GroupsError> {
-        self.note_member(group, account, member);
-        let mut draft = self.next_draft(group, Some(account))?;
-        let is_in = draft.members.contains_key(&account);
-        let is_host = draft.hosts.contains(&account);
+        let (log, mut history) = (LogId::group(group), self.own_history(group)?);
+        self.check_allowed(account)?;
+        let is_in = history.has(&account, Role::Member);
+        let is_host = history.has(&account, Role::Host);
+        if let Some(key) = member.filter(|_| is_in) {
+            self.set_member_key(log, account, key, now);
+            history = self.own_history(group)?;
+        }
         if (is_in || member.is_none()) && (is_host || !hosts) {
             return Err(GroupsError::InAlready { account });
         }
-        if let Some(key) = member {
-            draft.members.insert(account, key);
+        if let (Some(key), Some(known)) = (member.filter(|_| !is_in), self.groups.get_mut(&log)) {
+            known.members.insert(account, key);
+            history.admit(account, Role::Member, now.wall_ms);
         }
         if hosts && !is_host {
-            draft.hosts.push(account);
+            history.admit(account, Role::Host, now.wall_ms);
         }
-        self.sign_roster(group, draft, now)?;
+        let published = self.publish(log, history, None, now);
+        if let Some(known) = self.groups.get_mut(&log).filter(|it| !it.has(&account)) {
+            known.members.remove(&account);
+        }
+        published?;
         self.ticket(group)
     }
 
-    /// Stores the sealing key of a listed member, if the owner lacks it.
-    fn note_member(&mut self, group: GroupId, account: Did, key: Option<SealingKey>) {
-        let log = LogId::group(group);
-        let own = self.did;
-        let owned = self.groups.get_mut(&log).filter(|it| it.row.owner == own);
-        let listed = owned.filter(|it| it.has(&account) && !it.members.contains_key(&account));
-        if let (Some(group), Some(key)) = (listed, key) {
-            group.members.insert(account, key);
-            self.store_group(log);
+    fn check_allowed(&self, account: Did) -> Result<(), GroupsError> {
+        match self.excluded.contains(&account) {
+            true => Err(GroupsError::Excluded { account }),
+            false => Ok(()),
         }
     }
 
@@ -230,13 +230,18 @@ impl<S: LogStore> Groups<S> {
         }
         let known = self.groups.get(&log);
         let known = known.ok_or(GroupsError::NotKnown { group })?;
-        if known.roster.is_none() {
-            return Err(GroupsError::NoRoster);
+        let roster = known.roster.as_ref().ok_or(GroupsError::NoRoster)?;
+        let (author, epoch) = (self.did, roster.subject().epoch());
+        if !known.has(&author) {
+            return Err(GroupError::NotAMember { group, author }.into());
         }
-        let author = self.did;
-        let not_in = overlane_core::group::GroupError::NotAMember { group, author };
-        let key = known.has(&author).then(|| known.key().cloned()).flatten();
-        let key = key.ok_or(not_in)?;
+        if known.is_key_exposed() {
+            return Err(GroupsError::Diverged);
+        }
+        if known.lacks_key(&author) {
+            return Err(GroupsError::MemberKeyUnknown { account: author });
+        }
+        let key = known.key().cloned().ok_or(GroupError::NoKey { epoch })?;
         let hosts = known.is_host(&author);
         // Earlier posts that are still waiting must be numbered first.
         while self.groups.get(&log).is_some_and(|it| it.numbers_waiting) {

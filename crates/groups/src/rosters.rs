@@ -1,19 +1,16 @@
-//! Rosters. The owner creates and changes them, and a newer one is accepted from any node.
-
-use std::collections::BTreeMap;
+//! Installs and maintains rosters and their keys.
 
 use overlane_core::Did;
-use overlane_core::group::{
-    GroupError, GroupId, GroupKey, Membership, ROSTER_TTL_MAX_MS, Roster, RosterSubject,
-};
-use overlane_core::identity::{CLOCK_SLACK_MS, Life, Verified, VerifyContext};
-use overlane_core::seal::SealingKey;
-use overlane_core::wire::cbor::{from_slice, to_vec};
+use overlane_core::group::{GroupId, GroupKey, Roster};
+use overlane_core::identity::{CLOCK_SLACK_MS, Life, Verified};
+use overlane_core::wire::cbor::to_vec;
 use overlane_relay::log::{Access, EARLIEST_MS, LogId, LogStore, Numbering};
 
+use super::owner::wrapped_key;
 use super::past_rosters::earlier_row;
 use super::rows::{
-    COMPLETE_ROWS, FLOOR_ROWS, GROUP_ROWS, HOME_ROWS, KEY_ROWS, LEFT_ROWS, MEMBER_ROWS, key,
+    COMPLETE_ROWS, FLOOR_ROWS, GROUP_ROWS, HISTORY_ROWS, HOME_ROWS, KEY_ROWS, LEFT_ROWS,
+    MEMBER_ROWS, key,
 };
 use super::state::Group;
 use super::wire::Said;
@@ -26,91 +23,10 @@ use crate::Now;
 /// The number of posts that one call deletes from the log of a group that was left.
 const DELETED_PER_CALL: usize = 256;
 
-/// The content of a roster before it is signed.
-pub(super) struct Draft {
-    pub(super) nonce: [u8; 16],
-    pub(super) revision: u64,
-    pub(super) key: GroupKey,
-    pub(super) members: BTreeMap<Did, SealingKey>,
-    pub(super) hosts: Vec<Did>,
-}
-
 impl<S: LogStore> Groups<S> {
-    /// Signs a roster and installs it.
-    pub(super) fn sign_roster(
-        &mut self,
-        group: GroupId,
-        draft: Draft,
-        now: Now,
-    ) -> Result<(), GroupsError> {
-        let Draft {
-            nonce,
-            revision,
-            key,
-            members,
-            hosts,
-        } = draft;
-        let mut listed = Vec::with_capacity(members.len());
-        for (member, to) in &members {
-            let seed = self.draw();
-            let key = key.wrap(group, *member, to, seed)?;
-            let member = *member;
-            listed.push(Membership { member, key });
-        }
-        let subject = RosterSubject::new(nonce, revision, key.epoch(), listed, hosts)?;
-        let life = Life {
-            issued_ms: now.wall_ms,
-            ttl_ms: ROSTER_TTL_MAX_MS,
-        };
-        let signed = Roster::sign(subject, &self.signer, life).map_err(GroupError::from)?;
-        let context = VerifyContext {
-            network: self.network,
-            now_ms: now.wall_ms,
-        };
-        let roster = Verified::verify(signed, &context).map_err(GroupError::from)?;
-        let log = LogId::group(group);
-        if let Some(known) = self.groups.get_mut(&log) {
-            known.members = members;
-        }
-        self.install_roster(log, roster, None, now)
-    }
-
-    /// Handles a roster from another node.
-    pub(super) fn handle_roster(&mut self, from: Did, bytes: &[u8], now: Now) {
-        let taken = self.try_roster(from, bytes, now);
-        match taken {
-            Ok(true) => self.counters.rosters += 1,
-            Ok(false) => {}
-            Err(_) => self.counters.rosters_refused += 1,
-        }
-    }
-
-    fn try_roster(&mut self, from: Did, bytes: &[u8], now: Now) -> Result<bool, GroupsError> {
-        // The cheap checks come before the signature check.
-        let claimed: Roster = from_slice(bytes).map_err(GroupError::from)?;
-        let group = claimed.group();
-        let log = LogId::group(group);
-        let known = self.groups.get(&log);
-        let known = known.ok_or(GroupsError::NotKnown { group })?;
-        let current = known
-            .revision()
-            .max(known.row.least_revision.saturating_sub(1));
-        let found = claimed.subject().revision();
-        if found <= current {
-            return Ok(false);
-        }
-        let context = VerifyContext {
-            network: self.network,
-            now_ms: now.wall_ms,
-        };
-        let roster = Roster::read(bytes, &context)?;
-        self.install_roster(log, roster, Some(from), now)?;
-        Ok(true)
-    }
-
     /// Installs a roster. From now on it decides who is served and which hosts this node syncs
     /// with.
-    fn install_roster(
+    pub(super) fn install_roster(
         &mut self,
         log: LogId,
         roster: Verified<Roster>,
@@ -122,6 +38,8 @@ impl<S: LogStore> Groups<S> {
         let known = self.groups.get(&log);
         let last = known.and_then(|it| it.roster.clone());
         let before = known.map(|it| it.hosts().to_vec());
+        let epoch = roster.subject().epoch();
+        let has_new_key = last.as_ref().is_some_and(|it| it.subject().epoch() < epoch);
         self.take_key(log, &roster);
         self.take_members(log, &roster);
         if let Some(group) = self.groups.get_mut(&log) {
@@ -143,16 +61,18 @@ impl<S: LogStore> Groups<S> {
                 group.followers.remove(&follower);
             }
         }
+        if has_new_key {
+            // Followers post under the old key until they have the roster.
+            self.notify_followers(log, &own, now);
+        }
         // A removed host gets the roster too, so that it stops serving removed members.
         let tells = |it: &Group| it.row.owner == own || it.is_host(&own);
         let gone = before.filter(|_| self.groups.get(&log).is_some_and(tells));
         let gone = gone.unwrap_or_default();
-        if let Some(bytes) = self.groups.get(&log).and_then(|it| it.row.roster.clone()) {
-            for host in gone {
-                let still = self.groups.get(&log).is_some_and(|it| it.is_host(&host));
-                if !still && host != own {
-                    self.send(host, &Said::Roster(&bytes));
-                }
+        for host in gone {
+            let still = self.groups.get(&log).is_some_and(|it| it.is_host(&host));
+            if !still && host != own {
+                self.send_roster(host, log);
             }
         }
         // The other hosts get it with a greeting, which is due now.
@@ -170,8 +90,7 @@ impl<S: LogStore> Groups<S> {
         Ok(())
     }
 
-    /// At the owner: forgets the members that this roster omits, so that no later roster restores
-    /// them. An owner that was restored from a backup may get its own roster from other nodes.
+    /// At the owner: forgets the sealing keys of the accounts that this roster omits.
     fn take_members(&mut self, log: LogId, roster: &Verified<Roster>) {
         let own = self.did;
         let owned = self.groups.get_mut(&log).filter(|it| it.row.owner == own);
@@ -186,6 +105,11 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
+    /// The roster's key, if it gives this node one.
+    pub(super) fn unwrap_key(&self, roster: &Verified<Roster>) -> Option<GroupKey> {
+        roster.key(self.did, self.secret.as_ref()?).ok()
+    }
+
     /// Unwraps and stores the key of the roster's epoch, if this node is a member.
     pub(super) fn take_key(&mut self, log: LogId, roster: &Verified<Roster>) {
         let Some(secret) = self.secret.as_ref() else {
@@ -193,8 +117,7 @@ impl<S: LogStore> Groups<S> {
         };
         let own = self.did;
         let epoch = roster.subject().epoch();
-        let listed = roster.subject().members().iter();
-        let Some(wrapped) = listed.into_iter().find(|it| it.member == own) else {
+        let Some(wrapped) = wrapped_key(roster, own) else {
             return;
         };
         let Some(group) = self.groups.get_mut(&log) else {
@@ -207,7 +130,7 @@ impl<S: LogStore> Groups<S> {
             Ok(key) => {
                 group.keys.insert(epoch, key);
                 let row = key_row(&log, epoch);
-                self.logs.put_row(row, Some(wrapped.key.clone()));
+                self.logs.put_row(row, Some(wrapped));
                 let oldest = group.keys.first_key_value().map(|(epoch, _)| *epoch);
                 if let Some(oldest) = oldest.filter(|_| group.keys.len() > KEYS_MAX) {
                     group.keys.remove(&oldest);
@@ -276,6 +199,7 @@ impl<S: LogStore> Groups<S> {
         self.logs.put_row(key(COMPLETE_ROWS, &log, &[]), None);
         self.logs.put_row(key(FLOOR_ROWS, &log, &[]), None);
         self.logs.put_row(key(HOME_ROWS, &log, &[]), None);
+        self.logs.put_row(key(HISTORY_ROWS, &log, &[]), None);
         for epoch in group.earlier.epochs() {
             self.logs.put_row(earlier_row(&log, epoch), None);
         }
@@ -333,63 +257,8 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    /// Removes an account from the roster, and begins an epoch without it.
-    pub(super) fn remove(
-        &mut self,
-        group: GroupId,
-        account: Did,
-        now: Now,
-    ) -> Result<(), GroupsError> {
-        let mut draft = self.next_draft(group, Some(account))?;
-        let was = draft.members.len() + draft.hosts.len();
-        let member = draft.members.remove(&account).is_some();
-        draft.hosts.retain(|host| *host != account);
-        if was == draft.members.len() + draft.hosts.len() {
-            return Err(GroupsError::NotIn { account });
-        }
-        if account == self.did {
-            let members = was.saturating_sub(2);
-            return Err(GroupsError::OwnerStays { members });
-        }
-        if member {
-            let epoch = draft.key.epoch().saturating_add(1);
-            draft.key = GroupKey::new(epoch, self.draw());
-            self.logs
-                .put_row(key(MEMBER_ROWS, &LogId::group(group), &account.0), None);
-        }
-        self.sign_roster(group, draft, now)
-    }
-
-    /// The owner's next roster, as a copy of the current one. The key of `about` may be unknown,
-    /// because the caller changes that entry.
-    pub(super) fn next_draft(
-        &self,
-        group: GroupId,
-        about: Option<Did>,
-    ) -> Result<Draft, GroupsError> {
-        let known = self.groups.get(&LogId::group(group));
-        let known = known.ok_or(GroupsError::NotKnown { group })?;
-        let owner = known.row.owner;
-        if owner != self.did {
-            return Err(GroupsError::NotOwner { owner });
-        }
-        let roster = known.roster.as_ref().ok_or(GroupsError::NoRoster)?;
-        let listed = roster.subject().members().iter().map(|it| it.member);
-        let mut unknown = listed.filter(|it| !known.members.contains_key(it) && about != Some(*it));
-        if let Some(account) = unknown.next() {
-            return Err(GroupsError::MemberKeyUnknown { account });
-        }
-        Ok(Draft {
-            nonce: *roster.subject().nonce(),
-            revision: roster.subject().revision().saturating_add(1),
-            key: known.key().cloned().ok_or(GroupsError::NoSealingKey)?,
-            members: known.members.clone(),
-            hosts: roster.subject().hosts().to_vec(),
-        })
-    }
-
-    /// Renews this node's own rosters that are half expired or dated ahead, deletes expired data,
-    /// and stops serving groups whose roster has expired.
+    /// Renews this node's own rosters that are half expired or dated ahead, reports diverged ones,
+    /// and deletes expired data. An expired roster stays in force, so a group outlives its owner.
     pub(super) fn maintain(&mut self, now: Now) {
         self.logs.forget_idle(now.wall_ms);
         let groups = &self.groups;
@@ -412,6 +281,11 @@ impl<S: LogStore> Groups<S> {
             let settled_ms = self.logs.settled_ms(now.wall_ms);
             let since_ms = settled_ms.saturating_sub(REFUSED_KEPT_MS);
             self.prune_refused(&log, REFUSED_MAX, since_ms);
+            self.ask_for_keys(log, None);
+            if self.groups.get(&log).is_some_and(Group::is_diverged) {
+                let host = self.primary_host(&log);
+                self.report_divergence(log, host, now);
+            }
             let Some(group) = self.groups.get(&log) else {
                 continue;
             };
@@ -419,13 +293,6 @@ impl<S: LogStore> Groups<S> {
                 continue;
             };
             let life = roster.life();
-            // It only seemed to have expired, while the clock was ahead.
-            if now.wall_ms <= life.last_ms()
-                && self.logs.rules().roster(&log).is_none()
-                && let Err(error) = self.logs.rules().set_roster(roster.clone())
-            {
-                tracing::warn!(group = %GroupId(log.0), %error, "cannot restore the group's roster");
-            }
             let half_ms = life.issued_ms.saturating_add(life.ttl_ms / 2);
             // It was signed while this node's clock was ahead. Others refuse it until that date, so
             // its removals have no effect.
@@ -435,11 +302,11 @@ impl<S: LogStore> Groups<S> {
             // An owner restored from a backup must first get any newer roster from its hosts.
             let told = self.opened_ms.saturating_add(MAINTAIN_MS) <= now.steady_ms;
             let again = half_ms <= now.wall_ms
+                || group.is_diverged()
+                || self.lists_excluded(group)
                 || ahead && told && !is_ahead(self.signer.delegation().life(), now);
             if group.row.owner == self.did && again {
                 self.renew(log, now);
-            } else if life.last_ms() < now.wall_ms && self.logs.rules().forget(&log) {
-                tracing::warn!(group = %GroupId(log.0), "the group's roster has expired; its owner must renew it");
             }
         }
     }
@@ -457,16 +324,6 @@ impl<S: LogStore> Groups<S> {
         }
         self.maintain_ms = now.steady_ms.saturating_add(TRIM_AGAIN_MS);
         Ok(())
-    }
-
-    fn renew(&mut self, log: LogId, now: Now) {
-        let group = GroupId(log.0);
-        let renewed = self
-            .next_draft(group, None)
-            .and_then(|draft| self.sign_roster(group, draft, now));
-        if let Err(error) = renewed {
-            tracing::warn!(%group, %error, "cannot renew the group's roster");
-        }
     }
 }
 

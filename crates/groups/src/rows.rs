@@ -13,6 +13,7 @@
 //! | `98`, log | a member's primary host after a failover |
 //! | `99`, log, post | `[1, refused_ms, code]`: an own post that no host accepted |
 //! | `9a`, digest of an idempotency key, index | `[1, posted_ms, digest of the bodies, post]` |
+//! | `9b`, log | `[1, [signed history, …]]` |
 
 use overlane_core::Did;
 use overlane_core::group::GROUP_HOSTS_MAX;
@@ -30,6 +31,7 @@ pub(super) const FLOOR_ROWS: u8 = 0x97;
 pub(super) const HOME_ROWS: u8 = 0x98;
 pub(super) const REFUSED_ROWS: u8 = 0x99;
 pub(super) const IDEMPOTENCY_ROWS: u8 = 0x9a;
+pub(super) const HISTORY_ROWS: u8 = 0x9b;
 
 /// One group.
 #[derive(Debug, Clone, PartialEq, Eq)]

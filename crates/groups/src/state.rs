@@ -8,6 +8,7 @@ use overlane_core::identity::Verified;
 use overlane_core::seal::SealingKey;
 
 use super::AskId;
+use super::exchange::Histories;
 use super::past_rosters::{EarlierRosters, RosterFetch};
 use super::rows::GroupRow;
 use crate::Now;
@@ -17,6 +18,11 @@ use crate::Now;
 pub(super) struct Group {
     pub(super) row: GroupRow,
     pub(super) roster: Option<Verified<Roster>>,
+    pub(super) histories: Histories,
+    /// A roster of another branch, until the owner has merged it.
+    pub(super) rival: Option<Roster>,
+    /// The nodes whose rosters this node has seen since it started.
+    pub(super) compared: BTreeSet<Did>,
     /// The group keys, by epoch.
     pub(super) keys: BTreeMap<u64, GroupKey>,
     /// No missing key of this epoch or an earlier one is awaited.
@@ -101,6 +107,9 @@ impl Group {
         Self {
             row,
             roster: None,
+            histories: Histories::default(),
+            rival: None,
+            compared: BTreeSet::new(),
             keys: BTreeMap::new(),
             floor: 0,
             earlier: EarlierRosters::default(),

@@ -83,9 +83,11 @@ impl<S: LogStore> Groups<S> {
         let Some(group) = self.groups.get(&log) else {
             return;
         };
+        // Revision 0 makes the other host send its roster first.
+        let asks_first = group.is_host(&self.did) && !group.compared.contains(&host);
         let greet = Said::Greet {
             log,
-            revision: group.revision(),
+            revision: if asks_first { 0 } else { group.revision() },
             follows: true,
         };
         let said = self.send(host, &greet);
@@ -145,11 +147,15 @@ impl<S: LogStore> Groups<S> {
         if !matches!(sync.stage, Stage::Greeting(_)) {
             return;
         }
-        let group = self.groups.get(&log);
-        let own = group.map_or(0, super::state::Group::revision);
-        let newer = group.and_then(|it| it.row.roster.clone());
-        if let Some(roster) = newer.filter(|_| own > revision) {
-            self.send(from, &Said::Roster(&roster));
+        let Some(group) = self.groups.get_mut(&log) else {
+            return;
+        };
+        if revision == 0 {
+            group.compared.insert(from);
+        }
+        let own = group.revision();
+        if own > revision && (group.compared.contains(&from) || !group.is_host(&self.did)) {
+            self.send_roster(from, log);
         }
         self.ask_for_earlier(log, from, now);
         self.answered(log, from, now);
@@ -188,7 +194,16 @@ impl<S: LogStore> Groups<S> {
 
     pub(super) fn handle_not_here(&mut self, from: Did, log: LogId, now: Now) {
         self.confirm_left(from, log);
+        let was_waiting = self
+            .sync(&log, &from)
+            .is_some_and(|it| it.stage != Stage::Idle);
         self.failed(log, from, "group/not_here", now);
+        // A restored owner may lack this roster's removals. A removed node offers it ever more rarely.
+        let failures = self.sync(&log, &from).map_or(0, |it| it.failures);
+        let is_owner = self.groups.get(&log).is_some_and(|it| it.row.owner == from);
+        if was_waiting && is_owner && failures.is_power_of_two() {
+            self.send_roster(from, log);
+        }
         if self.sync(&log, &from).is_some() {
             self.logs.give_up(log, from);
         }

@@ -100,12 +100,18 @@ impl<S: LogStore> Groups<S> {
         let group = group.ok_or(GroupsError::NotKnown { group: id })?;
         let roster = group.roster.as_ref();
         let members = roster.map(|it| it.subject().members().iter().map(|it| it.member).collect());
+        // A stuck roster affects every host.
+        let stuck = match () {
+            () if group.is_diverged() => Some("group/diverged"),
+            () if group.lacks_key(&self.did) => Some("group/member_key_unknown"),
+            () => None,
+        };
         let courses = group.courses.iter().map(|(with, sync)| CourseView {
             with: *with,
             stage: sync.stage.name(),
             settled_ms: sync.settled_ms,
             failures: sync.failures,
-            error: sync.error.clone(),
+            error: stuck.map(str::to_owned).or_else(|| sync.error.clone()),
         });
         Ok(GroupView {
             group: id,

@@ -79,6 +79,13 @@ pub enum Said<'a> {
         /// The epoch that was asked for.
         epoch: u64,
     },
+    /// `[45, roster, history]`: my roster, with one of the owner's signed histories.
+    History {
+        /// The roster.
+        roster: &'a [u8],
+        /// The history.
+        history: &'a [u8],
+    },
 }
 
 /// The bytes of one frame.
@@ -150,6 +157,9 @@ impl Encode for Said<'_> {
             }
             Self::Earlier(roster) => writer.array(2).uint(8).bytes(roster),
             Self::NoEarlier { log, epoch } => writer.array(3).uint(9).value(&log.0).uint(*epoch),
+            Self::History { roster, history } => {
+                writer.array(3).uint(45).bytes(roster).bytes(history)
+            }
         };
     }
 }
@@ -185,6 +195,10 @@ impl<'a> Decode<'a> for Said<'a> {
             (9, 3) => Self::NoEarlier {
                 log: log(reader)?,
                 epoch: reader.uint()?,
+            },
+            (45, 3) => Self::History {
+                roster: reader.bytes()?,
+                history: reader.bytes()?,
             },
             _ => return Err(Reader::invalid(at, "group message")),
         })
@@ -229,6 +243,10 @@ mod tests {
                 revision: 3,
             },
             Said::Earlier(&small),
+            Said::History {
+                roster: &small,
+                history: &small,
+            },
             Said::NoEarlier { log, epoch: 1 },
         ] {
             let data = said.to_data().unwrap();

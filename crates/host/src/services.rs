@@ -71,6 +71,7 @@ pub fn feed_groups<S: LogStore>(groups: &mut Groups<S>, input: Heard, now: Now) 
         Heard::Message { delivery, .. } => {
             let payload = delivery.item();
             groups.handle_message(payload.origin(), payload.message().body(), now);
+            groups.learn_key(payload.origin_delegation().account(), payload.origin(), now);
         }
         Heard::Linked(remote) => groups.handle_linked(remote, now),
         Heard::Unlinked(remote) => groups.handle_unlinked(remote, now),

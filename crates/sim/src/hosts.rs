@@ -237,6 +237,7 @@ impl World<'_> {
                 liar.roster.get_or_insert_with(|| roster.to_vec());
                 return Some(data).filter(|_| attack != Some(Attack::Keeps));
             }
+            (Some(Attack::Keeps), Ok(Said::History { .. })) => return None,
             _ => return Some(data),
         };
         // If the result exceeds the message size limit, send the original.

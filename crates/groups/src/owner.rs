@@ -1,0 +1,318 @@
+//! The owner's side of a group: changes its history, merges other branches, and signs rosters.
+//!
+//! Invariant: a new roster outranks every known one, and keeps a key only if every account that may
+//! have that key is still a member.
+
+use std::collections::BTreeSet;
+
+use overlane_core::Did;
+use overlane_core::group::{
+    GroupError, GroupId, GroupKey, HistorySubject, Membership, ROSTER_TTL_MAX_MS, Roster,
+    RosterSubject, SignedHistory,
+};
+use overlane_core::identity::{AccountKey, Life, Verified, VerifyContext};
+use overlane_core::seal::SealingKey;
+use overlane_core::wire::cbor::to_vec;
+use overlane_relay::log::{LogId, LogStore};
+
+use super::exchange::Histories;
+use super::history::{History, Role, roles};
+use super::state::Group;
+use super::wire::Said;
+use super::{Groups, GroupsError};
+use crate::Now;
+
+impl<S: LogStore> Groups<S> {
+    /// Declares that the store was restored from a backup at this Unix time. Until an owner has seen
+    /// every account's roster, it can then remove accounts that it does not list, and starts epochs
+    /// above any that it may have lost.
+    pub fn set_restored_ms(&mut self, restored_ms: u64) {
+        self.restored_ms = Some(restored_ms);
+    }
+
+    /// Keeps these accounts out of the groups that this node owns. It replaces the previous set.
+    pub fn exclude(&mut self, accounts: BTreeSet<Did>, now: Now) {
+        self.note(now);
+        self.excluded = accounts;
+        self.excluded.remove(&self.did);
+        for log in self.owned(|it| self.lists_excluded(it)) {
+            self.renew(log, now);
+        }
+    }
+
+    /// Offers the public key of a message's sender. A restored owner lacks the keys of the members
+    /// that it invited after the backup.
+    pub fn learn_key(&mut self, account: &AccountKey, did: Did, now: Now) {
+        for log in self.owned(|it| it.has(&did) && !it.members.contains_key(&did)) {
+            if let Some(key) = SealingKey::of_account(account) {
+                self.set_member_key(log, did, key, now);
+            }
+        }
+    }
+
+    /// Stores a listed member's sealing key, and gives it the group key if the roster does not.
+    pub(super) fn set_member_key(&mut self, log: LogId, member: Did, key: SealingKey, now: Now) {
+        let Some(group) = self.groups.get_mut(&log) else {
+            return;
+        };
+        group.members.insert(member, key);
+        let lacks_key = group.lacks_key(&member);
+        self.store_group(log);
+        if lacks_key {
+            self.renew(log, now);
+            self.send_roster(member, log);
+        }
+    }
+
+    /// Greets the members whose keys the owner lacks. Any reply carries the key.
+    pub(super) fn ask_for_keys(&mut self, log: LogId, only: Option<Did>) {
+        let own = self.did;
+        let Some(group) = self.groups.get(&log).filter(|it| it.row.owner == own) else {
+            return;
+        };
+        let members = group.roster.iter().flat_map(|it| it.subject().members());
+        let unknown = members.map(|it| it.member).filter(|it| {
+            *it != own && !group.members.contains_key(it) && only.is_none_or(|only| only == *it)
+        });
+        for member in unknown.collect::<Vec<_>>() {
+            let greet = Said::Greet {
+                log,
+                revision: 0,
+                follows: false,
+            };
+            self.send(member, &greet);
+        }
+    }
+
+    /// The groups that this node owns and `filter` selects. None after a store failure.
+    pub(super) fn owned(&self, filter: impl Fn(&Group) -> bool) -> Vec<LogId> {
+        let groups = self.groups.iter().filter(|_| self.failure.is_none());
+        let owned = groups.filter(|(_, it)| it.row.owner == self.did && filter(it));
+        owned.map(|(log, _)| *log).collect()
+    }
+
+    pub(super) fn lists_excluded(&self, group: &Group) -> bool {
+        let mut listed = group.roster.iter().flat_map(|it| roles(it.subject()));
+        listed.any(|(account, _)| self.excluded.contains(&account))
+    }
+
+    /// The history of a group that this node owns. An older release kept none, so it starts from
+    /// the roster.
+    pub(super) fn own_history(&self, group: GroupId) -> Result<History, GroupsError> {
+        let known = self.groups.get(&LogId::group(group));
+        let known = known.ok_or(GroupsError::NotKnown { group })?;
+        let owner = known.row.owner;
+        if owner != self.did {
+            return Err(GroupsError::NotOwner { owner });
+        }
+        let mut history = known.histories.merged.clone();
+        history.infer(known.roster.as_ref().ok_or(GroupsError::NoRoster)?);
+        Ok(history)
+    }
+
+    /// Removes an account from the roster, and begins an epoch without it.
+    pub(super) fn remove(
+        &mut self,
+        group: GroupId,
+        account: Did,
+        now: Now,
+    ) -> Result<(), GroupsError> {
+        let (log, mut history) = (LogId::group(group), self.own_history(group)?);
+        if account == self.did {
+            let members = self.groups.get(&log).map_or(0, Group::others);
+            return Err(GroupsError::OwnerStays { members });
+        }
+        if !history.lists(&account) {
+            // A roster that the restore lost may have given it the current key.
+            let epoch = self.unused_epoch(log);
+            history.epoch = epoch
+                .ok_or(GroupsError::NotIn { account })?
+                .max(history.epoch.saturating_add(1));
+        }
+        history.remove(account, now.wall_ms);
+        self.publish(log, history, None, now)
+    }
+
+    /// Signs the roster again, with today's date.
+    pub(super) fn renew(&mut self, log: LogId, now: Now) {
+        if self.logs.is_full() {
+            self.commit(now);
+        }
+        let group = GroupId(log.0);
+        let history = self.own_history(group);
+        if let Err(error) = history.and_then(|it| self.publish(log, it, None, now)) {
+            tracing::warn!(%group, %error, "cannot renew the group's roster");
+        }
+    }
+
+    /// Merges a roster that this account signed earlier. Returns whether that took a new roster.
+    ///
+    /// Only removals count if the sender is not listed: it may be an account that was invited and
+    /// removed after the backup, and shows the roster from in between.
+    pub(super) fn merge(
+        &mut self,
+        log: LogId,
+        other: &Verified<Roster>,
+        theirs: Option<History>,
+        is_listed: bool,
+        now: Now,
+    ) -> Result<bool, GroupsError> {
+        let group = GroupId(log.0);
+        let before = self.own_history(group)?;
+        let mut history = before.clone();
+        if let Some(theirs) = theirs {
+            history.merge(&theirs);
+        }
+        history.infer(other);
+        history.revision = history.revision.max(other.subject().revision());
+        history.epoch = history.epoch.max(other.subject().epoch());
+        if !is_listed {
+            let merged = std::mem::replace(&mut history, before.clone());
+            history.merge_removals(&merged);
+        }
+        let current = self.groups.get(&log).and_then(|it| it.roster.as_deref());
+        let is_outranked = current.is_some_and(|it| {
+            *it == **other || it.subject().revision() > other.subject().revision()
+        });
+        if history == before && is_outranked && self.safe_key(log, &history, Some(other)).is_some()
+        {
+            return Ok(false);
+        }
+        tracing::info!(%group, "merging a roster that this node had lost");
+        self.publish(log, history, Some(other), now)?;
+        let current = self.groups.get(&log).and_then(Group::key);
+        if current.is_some_and(|it| it.epoch() > other.subject().epoch()) {
+            // Its key opens the posts of its branch.
+            self.take_key(log, other);
+            self.store_earlier(log, other, false);
+        }
+        self.ask_for_keys(log, None);
+        Ok(true)
+    }
+
+    /// Signs and installs the roster that follows from `history`. `other` is a merged roster.
+    pub(super) fn publish(
+        &mut self,
+        log: LogId,
+        mut history: History,
+        other: Option<&Verified<Roster>>,
+        now: Now,
+    ) -> Result<(), GroupsError> {
+        let roster = self.groups.get(&log).and_then(|it| it.roster.as_ref());
+        let nonce = *roster.ok_or(GroupsError::NoRoster)?.subject().nonce();
+        if other.is_some() {
+            history.fit(self.did, now.wall_ms);
+        }
+        self.sign_roster(log, nonce, history, other, now)
+    }
+
+    /// Like [`publish`](Self::publish), also for a group without a roster.
+    pub(super) fn sign_roster(
+        &mut self,
+        log: LogId,
+        nonce: [u8; 16],
+        mut history: History,
+        other: Option<&Verified<Roster>>,
+        now: Now,
+    ) -> Result<(), GroupsError> {
+        let group = GroupId(log.0);
+        let own_key = self.secret.as_ref().ok_or(GroupsError::NoSealingKey)?.key();
+        for account in &self.excluded {
+            if history.lists(account) {
+                tracing::info!(%group, %account, "removing an account that left the overlay");
+                history.remove(*account, now.wall_ms);
+            }
+        }
+        let key = match self.safe_key(log, &history, other) {
+            Some(key) => key,
+            None => {
+                let least = self.unused_epoch(log).unwrap_or_default();
+                GroupKey::new(least.max(history.epoch.saturating_add(1)), self.draw())
+            }
+        };
+        let known = self.groups.get_mut(&log);
+        let known = known.ok_or(GroupsError::NotKnown { group })?;
+        known.members.insert(self.did, own_key);
+        let (sealing, current) = (known.members.clone(), known.roster.clone());
+        let mut members = Vec::new();
+        for member in history.accounts(Role::Member) {
+            let key = match sealing.get(&member) {
+                Some(to) => key.wrap(group, member, to, self.draw())?,
+                // It stays a member, and gets a new key once its own is known.
+                None => (current.iter().chain(other))
+                    .filter(|it| it.subject().epoch() == key.epoch())
+                    .find_map(|it| wrapped_key(it, member))
+                    .unwrap_or_default(),
+            };
+            members.push(Membership { member, key });
+        }
+        let revision = history.revision.saturating_add(1);
+        let hosts = history.accounts(Role::Host).collect();
+        let subject = RosterSubject::new(nonce, revision, key.epoch(), members, hosts)?;
+        let life = Life {
+            issued_ms: now.wall_ms,
+            ttl_ms: ROSTER_TTL_MAX_MS,
+        };
+        let context = VerifyContext {
+            network: self.network,
+            now_ms: now.wall_ms,
+        };
+        let roster = Roster::sign(subject, &self.signer, life)
+            .and_then(|it| Verified::verify(it, &context))
+            .map_err(GroupError::from)?;
+        history.record(&roster);
+        let subject = HistorySubject::new(group, to_vec(&history));
+        let signed = SignedHistory::sign(subject, &self.signer, life).map_err(GroupError::from)?;
+        if let Some(known) = self.groups.get_mut(&log) {
+            known.histories = Histories::of(vec![(signed, history)]);
+        }
+        self.store_histories(log);
+        self.install_roster(log, roster, None, now)
+    }
+
+    /// The key of the latest epoch, unless two branches have different ones or a removed account has it.
+    fn safe_key(
+        &self,
+        log: LogId,
+        history: &History,
+        other: Option<&Verified<Roster>>,
+    ) -> Option<GroupKey> {
+        let rosters = self.groups.get(&log)?.roster.iter().chain(other);
+        let mut latest: Option<GroupKey> = None;
+        for roster in rosters.filter(|it| it.subject().epoch() == history.epoch) {
+            let key = self.unwrap_key(roster)?;
+            let mut members = roster.subject().members().iter();
+            if !members.all(|it| history.has(&it.member, Role::Member))
+                || latest.is_some_and(|it| *it.to_secret() != *key.to_secret())
+            {
+                return None;
+            }
+            latest = Some(key);
+        }
+        latest
+    }
+
+    /// While a restored owner may still learn of lost rosters: an epoch above all of theirs. Two keys
+    /// for one epoch would leave each branch's posts unreadable on the other.
+    fn unused_epoch(&self, log: LogId) -> Option<u64> {
+        let group = self.groups.get(&log)?;
+        let mut listed = roles(group.roster.as_ref()?.subject());
+        let is_unsure = listed.any(|(it, _)| it != self.did && !group.compared.contains(&it));
+        Some(self.restored_ms.filter(|_| is_unsure)? / 1_000)
+    }
+}
+
+impl Group {
+    /// Whether the roster lists the member without a key, because the owner lacked its public key.
+    pub(super) fn lacks_key(&self, member: &Did) -> bool {
+        let roster = self.roster.as_deref();
+        self.has(member) && roster.is_some_and(|it| wrapped_key(it, *member).is_none())
+    }
+}
+
+/// The group key that the roster seals to a member, if any.
+pub(super) fn wrapped_key(roster: &Roster, member: Did) -> Option<Vec<u8>> {
+    let mut members = roster.subject().members().iter();
+    let found = members.find(|it| it.member == member && !it.key.is_empty());
+    found.map(|it| it.key.clone())
+}
