@@ -33,3 +33,9 @@ pub use fault::{Coded, Fault};
 pub use ids::{Class, Did, NetworkId, StreamKey, TransactionDigest, TxId};
 #[doc(hidden)]
 pub use seeded::Seeded;
+
+/// The operating system's generator, which a driver passes to the state machines that make secrets.
+///
+/// Without one, or if it returns `None`, a machine derives its secrets from its seed. Simulations
+/// rely on that to be deterministic.
+pub type Entropy = fn() -> Option<zeroize::Zeroizing<[u8; 32]>>;

@@ -188,6 +188,7 @@ pub struct Groups<S: LogStore> {
     /// The secret from which nonces, keys and jitter are derived.
     seed: Zeroizing<[u8; 32]>,
     drawn: u64,
+    entropy: Option<overlane_core::Entropy>,
     lines: BTreeMap<Did, SendQueue>,
     strays: usize,
     /// Requests that wait for other nodes.
@@ -457,8 +458,16 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
+    /// Draws group keys and nonces from `entropy` instead of deriving them from the seed.
+    pub fn use_entropy(&mut self, entropy: overlane_core::Entropy) {
+        self.entropy = Some(entropy);
+    }
+
     /// 32 unpredictable bytes that never repeat.
     fn draw(&mut self) -> Zeroizing<[u8; 32]> {
+        if let Some(fresh) = self.entropy.and_then(|draw| draw()) {
+            return fresh;
+        }
         let drawn = blake3::keyed_hash(&self.seed, &self.drawn.to_be_bytes());
         self.drawn = self.drawn.wrapping_add(1);
         Zeroizing::new(*drawn.as_bytes())

@@ -94,6 +94,7 @@ impl<S: LogStore> Groups<S> {
             leaving,
             seed: own.seed,
             drawn: 0,
+            entropy: None,
             lines: BTreeMap::new(),
             strays: 0,
             waiting: 0,

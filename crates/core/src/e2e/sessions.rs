@@ -8,6 +8,7 @@ use super::bounds::{
 use super::error::{SessionError, SessionRefusal};
 use super::frame::{E2E_MARKER, SessionId, WireMessage};
 use super::noise::{self, FIRST_BYTES, SECOND_BYTES, TAG_BYTES};
+use crate::Entropy;
 use crate::identity::transcript;
 use crate::ids::{Did, NetworkId};
 use crate::seal::{SealingKey, SealingSecret};
@@ -96,6 +97,7 @@ pub struct Sessions {
     own: Did,
     secret: Arc<SealingSecret>,
     random: Zeroizing<[u8; 32]>,
+    entropy: Option<Entropy>,
     peers: BTreeMap<Did, PeerSessions>,
     uses: u64,
     counters: SessionCounters,
@@ -170,11 +172,17 @@ impl Sessions {
             own,
             secret,
             random: seed,
+            entropy: None,
             peers: BTreeMap::new(),
             uses: 0,
             counters: SessionCounters::default(),
             actions: VecDeque::new(),
         }
+    }
+
+    /// Draws ephemeral keys from `entropy`, so that the state does not predict later ones either.
+    pub fn use_entropy(&mut self, entropy: Entropy) {
+        self.entropy = Some(entropy);
     }
 
     // Queries.
@@ -572,6 +580,9 @@ impl Sessions {
     /// Derives an ephemeral key and advances the ratchet, so the state cannot reproduce earlier
     /// keys.
     fn draw(&mut self) -> Zeroizing<[u8; 32]> {
+        if let Some(fresh) = self.entropy.and_then(|draw| draw()) {
+            return fresh;
+        }
         let mut of = self.random.clone();
         if mutant!(DrawsTheSame) {
             *of = [0; 32];

@@ -11,8 +11,8 @@
 //! ChaCha20-Poly1305. Auth mode is unnecessary because the origin already signs the enclosing
 //! transaction, and it would need the account's own key for every message.
 //!
-//! Sealing has no forward secrecy: a leaked secret decrypts everything that was sealed to it. E2E
-//! sessions provide forward secrecy.
+//! A leaked secret decrypts everything that was sealed to it. Forward secrecy comes from sealing to
+//! the key of a [`DailyCard`], whose owner later erases it.
 
 mod admitted;
 mod card;
@@ -21,7 +21,7 @@ mod error;
 mod key;
 mod reuse;
 
-pub use card::{CARD_TTL_MAX_MS, CardSubject, ContactCard};
+pub use card::{CARD_TTL_MAX_MS, CardSubject, ContactCard, DailyCard, DailySubject};
 pub use direct::{
     SEALED_NAMESPACE, SEALED_OVERHEAD_BYTES, SealContext, SealedMessage, is_sealed, open, seal,
     seal_data, sealed_bytes,
