@@ -4,7 +4,7 @@
 //! so they need no signature and no replay record. They take a payload's place in a lane, with its
 //! marker, and are sent only to a node that has announced them.
 
-use super::bounds::{BATCH_MAX_BYTES, MARKER_BYTES};
+use super::bounds::{DATA_MAX_BYTES, MARKER_BYTES};
 use super::cbor::{CborError, Reader, Writer};
 use super::frame::PAYLOAD_MARKER;
 
@@ -14,8 +14,9 @@ const HEAD: u8 = 0x82;
 /// The marker, the array's head, the kind and the head of the bytes.
 const OVERHEAD_BYTES: usize = MARKER_BYTES + 1 + 1 + 3;
 
-/// The most data in one link frame. It then delays other lanes no longer than a batch does.
-pub const LINK_FRAME_DATA_MAX_BYTES: usize = BATCH_MAX_BYTES - OVERHEAD_BYTES;
+/// The most data in one link frame, as in a transaction. A lane's window counts messages, so smaller
+/// pieces would not fill a long path.
+pub const LINK_FRAME_DATA_MAX_BYTES: usize = DATA_MAX_BYTES;
 
 /// A link frame: `[kind, bytes]`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,10 +24,8 @@ pub const LINK_FRAME_DATA_MAX_BYTES: usize = BATCH_MAX_BYTES - OVERHEAD_BYTES;
 pub enum LinkFrame<'a> {
     /// Kind 0: an acknowledgement, as the delivery namespace encodes it.
     Ack(&'a [u8]),
-    /// Kind 1: a piece of a file block, which the next piece continues.
-    BlockPiece(&'a [u8]),
-    /// Kind 2: the last piece of a file block.
-    BlockEnd(&'a [u8]),
+    /// Kind 2: the body of a file block.
+    Block(&'a [u8]),
 }
 
 impl<'a> LinkFrame<'a> {
@@ -34,8 +33,7 @@ impl<'a> LinkFrame<'a> {
     pub fn to_frame(self) -> Vec<u8> {
         let (kind, bytes) = match self {
             Self::Ack(bytes) => (0, bytes),
-            Self::BlockPiece(bytes) => (1, bytes),
-            Self::BlockEnd(bytes) => (2, bytes),
+            Self::Block(bytes) => (2, bytes),
         };
         let mut frame = Vec::with_capacity(OVERHEAD_BYTES + bytes.len());
         frame.extend_from_slice(&PAYLOAD_MARKER);
@@ -58,8 +56,7 @@ impl<'a> LinkFrame<'a> {
                 return Err(Reader::invalid(2, "size of a link frame"));
             }
             (0, bytes) => Self::Ack(bytes),
-            (1, bytes) => Self::BlockPiece(bytes),
-            (2, bytes) => Self::BlockEnd(bytes),
+            (2, bytes) => Self::Block(bytes),
             _ => return Err(Reader::invalid(1, "kind of link frame")),
         };
         reader.finish()?;
@@ -75,8 +72,7 @@ mod tests {
     fn golden_link_frames() {
         for (frame, bytes) in [
             (LinkFrame::Ack(b"a"), b"OvPy\x82\x00\x41a"),
-            (LinkFrame::BlockPiece(b"b"), b"OvPy\x82\x01\x41b"),
-            (LinkFrame::BlockEnd(b"c"), b"OvPy\x82\x02\x41c"),
+            (LinkFrame::Block(b"c"), b"OvPy\x82\x02\x41c"),
         ] {
             assert_eq!(frame.to_frame(), bytes);
             assert_eq!(LinkFrame::parse(bytes), Some(Ok(frame)));
@@ -87,10 +83,10 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_link_frame_is_the_size_of_a_batch() {
-        let frame = |bytes| LinkFrame::BlockEnd(&vec![0; bytes]).to_frame();
+    fn the_largest_link_frame_fits_a_lane() {
+        let frame = |bytes| LinkFrame::Block(&vec![0; bytes]).to_frame();
         let largest = frame(LINK_FRAME_DATA_MAX_BYTES);
-        assert_eq!(largest.len(), BATCH_MAX_BYTES);
+        assert!(largest.len() <= crate::wire::bounds::FRAME_MAX_BYTES);
         assert!(matches!(LinkFrame::parse(&largest), Some(Ok(_))));
         let larger = frame(LINK_FRAME_DATA_MAX_BYTES + 1);
         assert!(matches!(LinkFrame::parse(&larger), Some(Err(_))));

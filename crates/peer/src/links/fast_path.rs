@@ -9,8 +9,7 @@ use std::sync::Arc;
 use overlane_core::Did;
 use overlane_core::seal::{ContextKey, SealContext, SealingKey};
 use overlane_core::transaction::VerifyError;
-use overlane_core::wire::bounds::DATA_MAX_BYTES;
-use overlane_core::wire::cbor::{CborError, Reader};
+use overlane_core::wire::cbor::CborError;
 use overlane_core::wire::link_frame::LinkFrame;
 
 use super::LinkTable;
@@ -27,8 +26,6 @@ pub(super) struct FastPath {
     sealing: Option<(Arc<ContextKey>, SealingKey, u64)>,
     /// The key of the peer's latest context.
     opening: Option<Arc<ContextKey>>,
-    /// The pieces of a block that has not ended.
-    block: Vec<u8>,
 }
 
 impl LinkTable {
@@ -84,32 +81,19 @@ impl Peer {
         frame: Result<LinkFrame<'_>, CborError>,
         now: Now,
     ) -> Result<(), Refusal> {
-        let Some(state) = self.links.links.get_mut(&link) else {
+        let Some(peer) = self.links.link(link).map(|it| it.peer) else {
             return Ok(());
         };
-        let (peer, block) = (state.peer, &mut state.fast.block);
         self.policies.member(peer)?;
         match frame.map_err(VerifyError::from)? {
             LinkFrame::Ack(ack) => self.delivery_service(now).take_link_ack(peer, ack)?,
-            LinkFrame::BlockPiece(piece) => append(block, piece)?,
-            LinkFrame::BlockEnd(piece) => {
-                append(block, piece)?;
-                let body = std::mem::take(block).into();
-                self.report_block(BlockEvent::Received(peer, body));
+            LinkFrame::Block(body) => {
+                self.report_block(BlockEvent::Received(peer, body.to_vec().into()));
             }
             _ => self.counters.unclaimed = self.counters.unclaimed.saturating_add(1),
         }
         Ok(())
     }
-}
-
-fn append(block: &mut Vec<u8>, piece: &[u8]) -> Result<(), VerifyError> {
-    if block.len() + piece.len() > DATA_MAX_BYTES {
-        return Err(Reader::invalid(0, "size of a block").into());
-    }
-    block.reserve_exact(DATA_MAX_BYTES - block.len());
-    block.extend_from_slice(piece);
-    Ok(())
 }
 
 #[cfg(test)]

@@ -4,7 +4,6 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use overlane_core::transaction::Message;
-use overlane_core::wire::bounds::DATA_MAX_BYTES;
 use overlane_core::wire::link_frame::{LINK_FRAME_DATA_MAX_BYTES, LinkFrame};
 use overlane_core::{Class, Did};
 use overlane_policy::membership::Gate;
@@ -29,7 +28,7 @@ impl Peer {
     #[doc(hidden)]
     pub fn send_block(&mut self, to: Did, block: Block<'_>, now: Now) -> Option<SendId> {
         self.links.to(to)?;
-        if let Some(id) = self.send_in_link_frames(to, block, now) {
+        if let Some(id) = self.send_in_link_frame(to, block, now) {
             return Some(id);
         }
         let data = block.to_data()?;
@@ -38,26 +37,13 @@ impl Peer {
         Some(id)
     }
 
-    /// Sends blocks as link frames where a peer has announced them. This is off by default, because
-    /// their small pieces are slower than transactions on long, fast paths.
-    #[doc(hidden)]
-    pub fn use_link_frames_for_blocks(&mut self) {
-        self.services.blocks.uses_link_frames = true;
-    }
-
     /// A quota counts only transactions, so a peer that has set one gets no blocks this way.
-    fn send_in_link_frames(&mut self, to: Did, block: Block<'_>, now: Now) -> Option<SendId> {
+    fn send_in_link_frame(&mut self, to: Did, block: Block<'_>, now: Now) -> Option<SendId> {
         let lane = self.fast_lane(to, Class::Application);
-        let lane =
-            lane.filter(|_| self.services.blocks.uses_link_frames && self.has_no_direct_quota(to))?;
-        let body = Some(block.to_body()).filter(|it| it.len() <= DATA_MAX_BYTES)?;
+        let lane = lane.filter(|_| self.has_no_direct_quota(to))?;
+        let body = Some(block.to_body()).filter(|it| it.len() <= LINK_FRAME_DATA_MAX_BYTES)?;
         let (id, _) = self.next_own_send();
-        let mut pieces = body.chunks(LINK_FRAME_DATA_MAX_BYTES);
-        let last = pieces.next_back()?;
-        for piece in pieces {
-            self.send_link_frame(lane, LinkFrame::BlockPiece(piece), None, now);
-        }
-        self.send_link_frame(lane, LinkFrame::BlockEnd(last), Some(id), now);
+        self.send_link_frame(lane, LinkFrame::Block(&body), Some(id), now);
         Some(id)
     }
 
@@ -82,7 +68,6 @@ impl Peer {
 /// The peer's state for blocks.
 #[derive(Debug, Default)]
 pub(super) struct BlockService {
-    uses_link_frames: bool,
     /// `None` until the driver first polls for events.
     events: Option<VecDeque<BlockEvent>>,
 }

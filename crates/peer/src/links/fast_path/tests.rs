@@ -10,7 +10,6 @@ use overlane_core::identity::{Account, Delegatee, Delegation, Life, Signer, Veri
 use overlane_core::seal::SealingSecret;
 use overlane_core::store::Scan;
 use overlane_core::transaction::{Data, Message, Namespace, Payload};
-use overlane_core::wire::bounds::BATCH_MAX_BYTES;
 use overlane_core::wire::cbor::to_vec;
 use overlane_core::{Class, NetworkId, TxId};
 use overlane_delivery::wire::{Ack, Flow, Frame, Probe};
@@ -54,7 +53,6 @@ fn peer(number: u8) -> Peer {
     peer.open_with(SealingSecret::for_account(&account).unwrap().into());
     peer.attach_queues(Vec::new(), [number; 32], NOW);
     peer.poll_block();
-    peer.use_link_frames_for_blocks();
     peer
 }
 
@@ -138,15 +136,15 @@ fn send_sealed(from: &mut Peer, to: Did, number: u8, now: Now) -> Vec<(Class, Ve
 fn law_blocks_use_link_frames_only_where_negotiated() {
     let bytes: Vec<u8> = (0..=u8::MAX).cycle().take(60 * 1024).collect();
     for (announced, quota, link_frames) in [
-        (true, Quota::UNLIMITED, 4),
+        (true, Quota::UNLIMITED, 1),
         (false, Quota::UNLIMITED, 0),
         (true, Quota::per_second(0, 1 << 20), 0),
     ] {
         let (mut from, mut to) = pair(announced, quota);
         let id = from.send_block(to.did(), block(&bytes), NOW).unwrap();
         let frames = sent(&mut from);
-        let small = |it: &&(Class, Vec<u8>)| is_link_frame(it) && it.1.len() <= BATCH_MAX_BYTES;
-        assert_eq!(frames.iter().filter(small).count(), link_frames);
+        let unsigned = frames.iter().filter(|it| is_link_frame(it));
+        assert_eq!(unsigned.count(), link_frames);
         assert!(matches!(from.poll_block(), Some(BlockEvent::Sent(it)) if it == id));
         assert_eq!(deliver(&mut to, &frames).credits, frames.len());
         let body = block(&bytes).to_body();
@@ -158,13 +156,15 @@ fn law_blocks_use_link_frames_only_where_negotiated() {
 #[test]
 fn link_frames_share_their_link_fairly() {
     let (mut from, to) = pair(true, Quota::UNLIMITED);
-    from.send_block(to.did(), block(&[0; 40_000]), NOW).unwrap();
+    for _ in 0..3 {
+        from.send_block(to.did(), block(&[0; 40_000]), NOW).unwrap();
+    }
     assert_eq!(drain(&mut from, LaneAnswer::Full, NOW).frames.len(), 1);
     assert!(send_sealed(&mut from, to.did(), 1, NOW).is_empty());
     from.handle_lane_room(LINK, Class::Application, NOW);
     let kinds: Vec<_> = sent(&mut from).iter().map(is_link_frame).collect();
     assert_eq!(kinds, [true, false, true, true]);
-    assert!(from.poll_block().is_some());
+    assert_eq!(from_fn(|| from.poll_block()).count(), 3);
 
     let id = from.send_block(to.did(), block(b"late"), NOW).unwrap();
     drain(&mut from, LaneAnswer::Full, NOW);
@@ -179,7 +179,7 @@ fn law_a_link_frames_credit_waits_for_the_frames_ahead_of_it() {
     let (mut from, mut to) = pair(true, Quota::UNLIMITED);
     let signed = send_sealed(&mut from, to.did(), 1, NOW);
     to.handle_frame(LINK, Class::Application, &signed[0].1, NOW);
-    let frame = LinkFrame::BlockEnd(b"x").to_frame();
+    let frame = LinkFrame::Block(b"x").to_frame();
     to.handle_frame(LINK, Class::Application, &frame, NOW);
     assert!(to.poll_block().is_some());
     let is_credit = |it: &Effect| matches!(it, Effect::Taken { .. });
@@ -188,12 +188,12 @@ fn law_a_link_frames_credit_waits_for_the_frames_ahead_of_it() {
 }
 
 #[test]
-fn a_malformed_link_frame_or_an_endless_block_cuts_the_link() {
+fn a_malformed_link_frame_or_an_oversized_block_cuts_the_link() {
     let probe = Frame::Probe(Probe { epoch: 1, nonce: 2 }).encode();
     for frames in [
         vec![b"OvPy\x82\x09\x40".to_vec()],
         vec![LinkFrame::Ack(&probe).to_frame()],
-        vec![LinkFrame::BlockPiece(&[0; 16_000]).to_frame(); 4],
+        vec![LinkFrame::Block(&[0; 64_000]).to_frame()],
     ] {
         let (_, mut to) = pair(true, Quota::UNLIMITED);
         let frames: Vec<_> = frames.into_iter().map(|it| (Class::Control, it)).collect();
