@@ -18,7 +18,7 @@
 //! Invariants:
 //!
 //! - **Short queues.** Data in flight to a near peer never exceeds [`near`], which is lower while
-//!   that peer grants early.
+//!   that peer grants early, or else twice the size of the latest message.
 //! - **No wait for what does not come.** A sender never holds a frame back for an early grant that
 //!   will not be sent.
 //! - **Credit.** An honest sender never exceeds its grant, and a receiver detects at once if one
@@ -79,9 +79,9 @@ impl Outgoing {
                 // A fraction of a millisecond is measured as none or as one.
                 let ms = if is_near(unscaled_bytes, ms) { 0 } else { ms };
                 let pipe = PIPE_BYTES_PER_MS.saturating_mul(ms);
-                windows
-                    .link_bytes
-                    .min(pipe.max(near(windows.link_bytes, early)))
+                // With room for only one large message, each end would wait for the other in turn.
+                let least = near(windows.link_bytes, early).max(2 * size);
+                windows.link_bytes.min(pipe.max(least))
             }
         };
         payloads <= LANE_PAYLOADS_MAX

@@ -226,3 +226,14 @@ fn law_short_queues_survive_rtt_rounding() {
     let room = |ms| outgoing.has_room((Windows::default(), Some(ms), true), Class::E2e, 1, 1);
     assert_eq!([0, 1, 2].map(room), [false, false, true]);
 }
+
+#[test]
+fn two_of_the_largest_frames_may_be_in_flight_to_a_near_peer() {
+    let (mut outgoing, bytes) = (Outgoing::default(), crate::wire::bounds::FRAME_MAX_BYTES);
+    let room = [(); 3].map(|()| {
+        let room = outgoing.has_room((Windows::default(), Some(0), true), Class::E2e, bytes, 1);
+        outgoing.sent(Class::E2e, bytes, 1);
+        room
+    });
+    assert_eq!(room, [true, true, false]);
+}
