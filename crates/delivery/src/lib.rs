@@ -43,13 +43,13 @@ pub use id::MessageId;
 pub use label::{Headers, check_headers};
 pub use lease::{LeaseToken, Nack, Outlook};
 pub use limits::*;
-pub use machine::{Output, Queues, mark_restored};
+pub use machine::{Aside, Output, Queues, mark_restored};
 pub use message::{
     Carrier, Filter, Hold, MailInfo, MessageInfo, NewMessage, QueuedMessage, REFUSED, Reply,
     SendState, SendStatus, Source,
 };
 pub use outbox::HEADERS_DROPPED;
-pub use overlane_core::store::queue::{Changes, QueueStore, Row};
+pub use overlane_core::store::queue::{Changes, Flush, QueueStore, Row};
 pub use port::{Action, Arrival, Input, Outcome, Route};
 pub use queue::Allowance;
 pub use repair::{QueueLosses, repair};

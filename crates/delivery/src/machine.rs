@@ -1,6 +1,7 @@
 //! Both queues over one store: gathers inputs, commits once, then releases the outputs.
 
 mod apps;
+mod aside;
 mod calls;
 mod commit;
 mod context;
@@ -25,6 +26,7 @@ use crate::{
     Action, DeliveryError, NewMessage, QueueCounters, QueueLimits, QueueStore, RequestId, Response,
     accounts, features,
 };
+pub use aside::Aside;
 use calls::Job;
 pub(crate) use context::Context;
 
@@ -77,6 +79,7 @@ pub struct Queues {
     commit_at_ms: Option<u64>,
     /// The consumers' acks whose answers are staged; `None` if those never wait.
     acks: Option<BTreeSet<RequestId>>,
+    asides: VecDeque<Aside>,
     /// Until when the next message is expected.
     arriving_until_ms: u64,
     failure: Option<StoreError>,
@@ -169,6 +172,7 @@ impl Queues {
             committed_ms: now.steady_ms,
             commit_at_ms: None,
             acks: None,
+            asides: VecDeque::new(),
             arriving_until_ms: 0,
             failure: None,
             outputs: VecDeque::new(),
@@ -209,7 +213,8 @@ impl Queues {
     }
 
     /// From now on, while a consumer waits and messages keep arriving, an ack shares the commit of the
-    /// next arrival instead of delaying it. Its answer then takes up to 2 ms longer.
+    /// next arrival instead of delaying it. Its answer then takes up to 2 ms longer. An ack that needs
+    /// a sync of its own is answered through [`poll_aside`](Self::poll_aside), if the store allows it.
     pub fn let_acks_wait(&mut self) {
         self.acks.get_or_insert_default();
     }

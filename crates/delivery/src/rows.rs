@@ -1,9 +1,12 @@
 //! Typed access to the store, with the changes of the next commit laid over it.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use overlane_core::store::StoreError;
+use overlane_core::store::queue::Flush;
 
 use crate::clock::{Clock, era_of, start_of};
 use crate::codec::Field;
@@ -96,6 +99,8 @@ pub(crate) struct Rows {
     changes: Changes,
     /// Whether an output may depend on the changes.
     urgent: bool,
+    /// Whether the latest commit is durable, if it was made aside.
+    aside: Option<Arc<AtomicBool>>,
     /// The size of the changes.
     changed_bytes: u64,
     /// The store's room, once this round has asked for it.
@@ -114,6 +119,7 @@ impl Rows {
             store,
             changes: Changes::new(),
             urgent: false,
+            aside: None,
             changed_bytes: 0,
             room: None,
             promised: BTreeMap::new(),
@@ -313,8 +319,32 @@ impl Rows {
         if urgent {
             self.changed_bytes = 0;
             self.store.commit(&std::mem::take(&mut self.changes))?;
+            self.aside = None;
         }
         Ok(urgent)
+    }
+
+    /// Commits without waiting for the disk, if the store can.
+    pub(crate) fn commit_aside(&mut self) -> Stored<Option<Flush>> {
+        (self.urgent, self.room, self.changed_bytes, self.aside) = (false, None, 0, None);
+        let changes = std::mem::take(&mut self.changes);
+        let Some(flush) = self.store.commit_aside(&changes)? else {
+            return Ok(None);
+        };
+        let durable = Arc::clone(self.aside.insert(Arc::default()));
+        let flush = move || flush().map(|()| durable.store(true, Ordering::Release));
+        Ok(Some(Box::new(flush)))
+    }
+
+    /// Whether a commit that was made aside may not be durable yet.
+    pub(crate) fn is_flushing(&self) -> bool {
+        let aside = self.aside.as_ref();
+        aside.is_some_and(|durable| !durable.load(Ordering::Acquire))
+    }
+
+    /// Makes the next [`commit`](Self::commit) write, even without changes.
+    pub(crate) fn require_commit(&mut self) {
+        self.urgent = true;
     }
 
     pub(crate) fn maintain(&mut self) -> Stored<bool> {

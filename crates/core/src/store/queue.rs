@@ -10,6 +10,9 @@ pub type Row = (Vec<u8>, Vec<u8>);
 /// New values by key. `None` deletes the row.
 pub type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
 
+/// Makes the changes of [`QueueStore::commit_aside`] durable. It blocks, and may run on any thread.
+pub type Flush = Box<dyn FnOnce() -> Result<(), StoreError> + Send>;
+
 /// An ordered key-value store with atomic, durable commits. Calls may block.
 ///
 /// After any error the caller makes no further call until the store is reopened.
@@ -25,6 +28,15 @@ pub trait QueueStore: Send {
     /// # Errors
     /// The write failed. The reopened store holds either all of the changes or none.
     fn commit(&mut self, changes: &Changes) -> Result<(), StoreError>;
+
+    /// Applies all changes, and may leave it to a [`Flush`] to make them durable. Later commits do
+    /// not wait for that, and also make them durable. With `None` they are durable already.
+    ///
+    /// # Errors
+    /// As [`commit`](Self::commit).
+    fn commit_aside(&mut self, changes: &Changes) -> Result<Option<Flush>, StoreError> {
+        self.commit(changes).map(|()| None)
+    }
 
     /// How many more bytes of messages the store can take while keeping its reserve, or `None` if
     /// it cannot tell. Both queues lower their budgets to it. Called at most once for each commit.

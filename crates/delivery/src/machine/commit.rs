@@ -30,6 +30,9 @@ const COMMIT_DELAY_MS: u64 = 10;
 pub(super) const ARRIVING_MS: u64 = 10;
 const ACK_DELAY_MS: u64 = 2;
 
+/// This many tickets may wait with a delayed commit, so that they do not wake the driver by themselves.
+const RELEASES_DELAYED_MAX: usize = 4;
+
 /// A node that is still joining the ring holds its own mail, and hands it off once it has joined. A
 /// stop waits until this long after the first link.
 const HANDOFF_MS: u64 = 2_500;
@@ -46,6 +49,8 @@ impl Queues {
         }
         if self.commit_at_ms.is_none() || self.failure.is_some() {
             self.release_staged();
+        } else if self.acks.is_some() && self.retransmittable.len() <= RELEASES_DELAYED_MAX {
+            return;
         }
         let released = self.retransmittable.drain(..).map(Action::Release);
         self.outputs.extend(released.map(Output::Action));
@@ -144,6 +149,13 @@ impl Queues {
         }
         self.commit_at_ms = None;
         self.cx.clock.save_with_commit(&mut self.cx.rows);
+        if self.can_commit_aside() {
+            self.committed_ms = now_ms;
+            return self.commit_aside();
+        }
+        if self.cx.rows.is_flushing() && !self.cx.staged.is_empty() {
+            self.cx.rows.require_commit();
+        }
         if self.cx.rows.commit()? {
             self.committed_ms = now_ms;
         } else if self.compact_at_ms().is_some_and(|at_ms| at_ms <= now_ms) {

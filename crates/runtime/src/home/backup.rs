@@ -194,6 +194,15 @@ impl<S: QueueStore> QueueStore for Kept<S> {
         self.store.commit(changes)
     }
 
+    /// A flush may overlap a backup, which then has the store from before or after its commit.
+    fn commit_aside(
+        &mut self,
+        changes: &Changes,
+    ) -> Result<Option<overlane_delivery::Flush>, StoreError> {
+        let _held = self.still.hold();
+        self.store.commit_aside(changes)
+    }
+
     fn room(&mut self) -> Option<u64> {
         self.store.room()
     }

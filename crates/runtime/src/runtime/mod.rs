@@ -9,6 +9,7 @@ mod courier;
 mod driver;
 #[cfg(test)]
 mod fixture;
+mod flusher;
 mod groups;
 mod identity;
 mod mailroom;

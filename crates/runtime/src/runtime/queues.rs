@@ -11,12 +11,13 @@ use overlane_delivery::{
 };
 use overlane_peer::Now;
 
+use super::flusher::Flusher;
 use super::recovery::{Failure, Opened, refusing};
 use super::suspends::Suspends;
 use super::worker::{BoxMachine, Machine, Output};
 use crate::error::NodeError;
 
-/// Receives the response to a request, on the worker's thread.
+/// Receives the response to a request, on the worker's thread or the [`Flusher`]'s.
 pub(crate) type Reply = Box<dyn FnOnce(Result<Response, DeliveryError>) + Send>;
 
 pub(crate) enum QueueInput {
@@ -112,6 +113,7 @@ impl QueueSetup {
         queues.use_allowance();
         queues.let_acks_wait();
         QueueMachine {
+            flusher: Flusher::default(),
             queues,
             backlog: self.backlog.clone(),
             linked: self.linked.clone(),
@@ -143,6 +145,8 @@ impl QueueStore for Closed {
 }
 
 struct QueueMachine {
+    /// Dropped before the store that it writes to.
+    flusher: Flusher,
     queues: Queues,
     backlog: Backlog,
     linked: Linked,
@@ -235,6 +239,12 @@ impl Machine for QueueMachine {
         self.answers
             .drain(..)
             .for_each(|(reply, response)| reply(response));
+        while let Some(aside) = self.queues.poll_aside() {
+            let requests = aside.requests();
+            let replies = requests.filter_map(|id| self.replies.remove_entry(&id));
+            let replies = replies.collect();
+            self.flusher.submit((aside, replies));
+        }
         None
     }
 

@@ -13,9 +13,10 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 
 use overlane_core::store::StoreError;
-use overlane_core::store::queue::Changes;
+use overlane_core::store::queue::{Changes, Flush};
 
 use super::SEGMENT_BYTES;
+use super::drafts::{self, DraftBytes, Drafts};
 use super::frame::{Encoder, Frame, LogId};
 use crate::folder::Folder;
 use crate::journal::fields::FieldReader;
@@ -26,6 +27,11 @@ use crate::vfs::{DIRECT_BYTES, OpenMode, Vfs, failed};
 /// The oldest is checkpointed when the last is begun, so a row has two whole segments' time to be
 /// deleted.
 pub(super) const SEGMENTS: usize = 4;
+
+/// Zeros ahead of a frame save the next ones a file extension, which costs about as much as writing
+/// this many bytes. So only a run of frames up to this size gets them, in proportion to its length.
+const SMALL_FRAME_BYTES: usize = 32 << 10;
+const ZEROS_PER_SMALL_BYTE: usize = 4;
 
 /// What the database knows of its log.
 #[derive(Debug, Clone, Copy)]
@@ -89,25 +95,36 @@ pub(super) fn read(
     folder: &Path,
     index: usize,
 ) -> Result<Option<SegmentBytes>, StoreError> {
-    let path = folder.join(file_name(index));
-    let mut file = match vfs.open(&path, OpenMode::Read) {
+    read_file(vfs, &folder.join(file_name(index)))
+}
+
+pub(super) fn read_file(vfs: &dyn Vfs, path: &Path) -> Result<Option<SegmentBytes>, StoreError> {
+    let mut file = match vfs.open(path, OpenMode::Read) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        file => file.map_err(failed("open", &path))?,
+        file => file.map_err(failed("open", path))?,
     };
-    let file_bytes = file.length().map_err(failed("measure", &path))?;
+    let file_bytes = file.length().map_err(failed("measure", path))?;
     let blocks = (file_bytes.min(SEGMENT_BYTES as u64) as usize).div_ceil(DIRECT_BYTES);
     Ok(Some(read_segment(file.as_mut(), blocks)))
 }
 
-/// Removes the segments of a log that has ended.
+fn file_names() -> impl Iterator<Item = String> {
+    let drafts = drafts::FILE_NAMES.map(str::to_owned);
+    (0..SEGMENTS).map(file_name).chain(drafts)
+}
+
+/// Removes the files of a log that has ended.
 pub(super) fn remove(folder: &Folder) -> Result<(), StoreError> {
-    (0..SEGMENTS).try_for_each(|index| folder.remove_if_there(&file_name(index)))
+    file_names().try_for_each(|name| folder.remove_if_there(&name))
 }
 
 pub(super) struct Log {
     id: LogId,
     segments: Segments,
     encoder: Encoder,
+    pub(super) drafts: Drafts,
+    /// The size of the frames since the last large one.
+    small_run_bytes: usize,
     /// The number of the latest frame.
     pub(super) last: u64,
     /// The frames up to this one are covered by a durable checkpoint.
@@ -117,8 +134,8 @@ pub(super) struct Log {
 impl Log {
     /// Creates an empty log. It exists once the database holds its position.
     pub(super) fn create(folder: &Folder, segment_bytes: usize) -> Result<Self, StoreError> {
-        for index in 0..SEGMENTS {
-            let path = folder.path.join(file_name(index));
+        for name in file_names() {
+            let path = folder.path.join(name);
             let created = folder.vfs.open(&path, OpenMode::Create);
             created.map_err(failed("create", &path))?;
         }
@@ -139,17 +156,20 @@ impl Log {
             id,
             segments: Segments::open_growing(folder, SEGMENTS, segment_bytes / DIRECT_BYTES)?,
             encoder: Encoder::default(),
+            drafts: Drafts::open(folder)?,
+            small_run_bytes: 0,
             last: covered,
             covered,
         })
     }
 
-    /// Passes the frames that are not covered to `apply`, in order. It needs no free space.
+    /// Passes the frames that are not covered to `apply` with their numbers, in order, and then a
+    /// draft of the next. It needs no free space.
     pub(super) fn recover(
         folder: &Folder,
         segment_bytes: usize,
         position: Position,
-        mut apply: impl FnMut(&Frame<'_>),
+        mut apply: impl FnMut(u64, &Frame<'_>),
     ) -> Result<Self, StoreError> {
         let damaged = |cause: String| StoreError::Damaged {
             path: folder.path.display().to_string(),
@@ -173,10 +193,16 @@ impl Log {
             log.last += 1;
             let end = found.block + found.frame.bytes.len().div_ceil(DIRECT_BYTES);
             log.segments.resume(found.segment, end, log.last);
-            apply(&found.frame);
+            apply(log.last, &found.frame);
         }
         let highest = frames.keys().next_back().copied().unwrap_or_default();
-        if log.last < highest.max(position.reached) {
+        let drafts = DraftBytes::read(folder.vfs.as_ref(), &folder.path)?;
+        if !drafts.is_readable() {
+            let error = io::Error::other("a block of a draft is unreadable");
+            return Err(failed("read", &folder.path)(error));
+        }
+        let has_successor = drafts.latest(log.id, log.last + 2).is_some();
+        if log.last < highest.max(position.reached) || has_successor {
             let number = log.last + 1;
             return Err(damaged(format!("frame {number} of its log is unreadable")));
         }
@@ -185,6 +211,10 @@ impl Log {
             log.segments.resume(found.segment, found.block, log.last);
             let frame = log.encoder.repeat(&found.frame);
             log.segments.append(frame, log.last)?;
+        }
+        if let Some(draft) = drafts.latest(log.id, log.last + 1) {
+            log.drafts.resume(&draft)?;
+            apply(log.last + 1, &draft);
         }
         Ok(log)
     }
@@ -208,7 +238,13 @@ impl Log {
         if !fits {
             return Ok(false);
         }
-        let padded_bytes = frame_bytes + usize::from(grows) * segments.zeros_after(frame_bytes);
+        self.small_run_bytes = match frame_bytes <= SMALL_FRAME_BYTES {
+            true => self.small_run_bytes.saturating_add(frame_bytes),
+            false => 0,
+        };
+        let zeros_max = self.small_run_bytes.saturating_mul(ZEROS_PER_SMALL_BYTE);
+        let zeros = segments.zeros_after(frame_bytes).min(zeros_max);
+        let padded_bytes = frame_bytes + usize::from(grows) * zeros;
         let number = self.last + 1;
         let bytes = self
             .encoder
@@ -216,6 +252,12 @@ impl Log {
         segments.append_padded(bytes, blocks, number)?;
         self.last = number;
         Ok(true)
+    }
+
+    /// Adds a commit to the draft of the next frame, unless that would then exceed `max_bytes`.
+    pub(super) fn draft(&mut self, changes: &Changes, max_bytes: usize) -> Option<Flush> {
+        let next = (self.id, self.last + 1);
+        self.drafts.add(next, changes, max_bytes)
     }
 
     /// Appends an empty frame, so that damage to the last commit cannot pass for a torn write.
@@ -240,11 +282,12 @@ impl Log {
     /// Removes from the disk the segments that are covered, and old frames in the others.
     pub(super) fn erase(&mut self) -> Result<(), StoreError> {
         self.encoder.shrink();
+        self.drafts.erase()?;
         self.segments.trim(self.covered)
     }
 
     /// Whether its files are empty.
     pub(super) fn is_blank(&self) -> bool {
-        self.segments.is_blank()
+        self.segments.is_blank() && self.drafts.is_blank()
     }
 }

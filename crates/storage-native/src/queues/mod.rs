@@ -5,24 +5,29 @@
 //! A backlog would be written twice, so its large commits go straight to the database. So does
 //! every commit on a volume that is short of space.
 //!
-//! Invariant: the database, with the frames above its position applied, holds every commit.
+//! Invariant: the database, with the frames above its position and a [draft](drafts) of the next
+//! applied, holds every commit.
 //!
 //! Reading and deleting messages writes too. The store therefore keeps a reserve file, draws on it
 //! when the volume is full, and reports no room for messages before that point.
 
 mod cipher;
+mod drafts;
 mod frame;
 mod log;
 mod overlay;
 mod salvage;
 mod table;
 
+use std::borrow::Cow;
+use std::cell::Cell;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 use overlane_core::store::StoreError;
-use overlane_core::store::queue::{Changes, QueueStore, Row};
+use overlane_core::store::queue::{Changes, Flush, QueueStore, Row};
 
 use crate::database::{Database, Form, SHORT_BYTES, stored_version};
 use crate::vfs::{DIRECT_BYTES, RealVfs, ReserveVfs, Vfs};
@@ -64,6 +69,14 @@ const READ_SEGMENTS: usize = 2;
 /// commits of at least this fraction of a segment.
 const BYPASS_SEGMENTS: usize = 32;
 const BYPASS_FRACTION: usize = 32;
+
+/// A draft is written whole each time, so a frame replaces one that reaches this size.
+const DRAFT_MAX_BYTES: usize = 256 << 10;
+
+/// Measuring the free space takes four system calls. No writer uses up this much in that time, so the
+/// result is reused.
+const AMPLE_BYTES: u64 = 4 << 30;
+const AMPLE_FOR: Duration = Duration::from_millis(100);
 
 /// Steps of background work in a period. Each period ends with a checkpoint of the one before it,
 /// whose frames are erased [`ERASE_STEP`] steps later.
@@ -121,6 +134,8 @@ pub struct QueuesStore {
     segment_bytes: usize,
     /// How much may still bypass the log.
     bypass_bytes: usize,
+    /// A recent measurement of ample free space.
+    ample: Cell<Option<(Instant, u64)>>,
     period: Period,
     poisoned: Option<String>,
 }
@@ -193,9 +208,14 @@ impl QueuesStore {
     fn of(database: Database, segment_bytes: usize) -> Result<Self, StoreError> {
         let (folder, mut overlay) = (database.folder(), Overlay::default());
         let log = match table::position(&database)? {
-            Some(position) => Some(Log::recover(folder, segment_bytes, position, |frame| {
-                overlay.apply(frame.number, frame.changes());
-            })?),
+            Some(position) => Some(Log::recover(
+                folder,
+                segment_bytes,
+                position,
+                |number, frame| {
+                    overlay.apply(number, frame.changes());
+                },
+            )?),
             None => log::remove(folder).map(|()| None)?,
         };
         let (vfs, path) = (Arc::clone(&folder.vfs), folder.path.clone());
@@ -210,6 +230,7 @@ impl QueuesStore {
             cipher: None,
             segment_bytes,
             bypass_bytes: 0,
+            ample: Cell::new(None),
             period: Period::default(),
             poisoned: None,
         })
@@ -237,7 +258,13 @@ impl QueuesStore {
     }
 
     fn free_bytes(&self) -> Option<u64> {
-        self.vfs.free_bytes(&self.path)
+        if let Some((_, bytes)) = self.ample.get().filter(|it| it.0.elapsed() < AMPLE_FOR) {
+            return Some(bytes);
+        }
+        let free_bytes = self.vfs.free_bytes(&self.path);
+        let ample = free_bytes.filter(|bytes| *bytes >= AMPLE_BYTES);
+        self.ample.set(ample.map(|bytes| (Instant::now(), bytes)));
+        free_bytes
     }
 
     fn is_short(&self) -> bool {
@@ -259,6 +286,11 @@ impl QueuesStore {
     fn write(&mut self, changes: &Changes) -> Result<(), StoreError> {
         self.end_checkpoint(false)?;
         self.period.active = true;
+        let merged = match &self.log {
+            Some(log) => log.drafts.check().map(|()| log.drafts.merged(changes))?,
+            None => Cow::Borrowed(changes),
+        };
+        let changes = &*merged;
         let bytes: usize = borrowed(changes).map(bytes_of).sum();
         let bulk = self.bypass_bytes > 0 && bytes >= self.segment_bytes / BYPASS_FRACTION;
         if bulk {
@@ -274,6 +306,22 @@ impl QueuesStore {
             }
         }
         Ok(())
+    }
+
+    fn write_aside(&mut self, changes: &Changes) -> Result<Option<Flush>, StoreError> {
+        let (short, max_bytes) = (self.is_short(), DRAFT_MAX_BYTES.min(self.segment_bytes / 2));
+        if let Some(log) = self.log.as_mut().filter(|_| !short) {
+            log.drafts.check()?;
+            if let Some(flush) = log.draft(changes, max_bytes) {
+                self.overlay.apply(log.last + 1, borrowed(changes));
+                return Ok(Some(flush));
+            }
+        }
+        self.write(changes).map(|()| None)
+    }
+
+    fn has_draft(&self) -> bool {
+        self.log.as_ref().is_some_and(|log| log.drafts.is_pending())
     }
 
     /// Commits to the log, and returns `false` if that has no room.
@@ -292,6 +340,7 @@ impl QueuesStore {
                 && self.overlay.memory_bytes() <= 2 * overlay_bytes
                 && log.append(changes, !short)?
             {
+                log.drafts.supersede();
                 break (log.last, log.must_cover());
             }
             if !self.end_checkpoint(true)? {
@@ -312,6 +361,10 @@ impl QueuesStore {
     /// Commits to the database, together with everything in the log.
     fn write_through(&mut self, changes: &Changes) -> Result<(), StoreError> {
         self.end_checkpoint(true)?;
+        if let Some(log) = &mut self.log {
+            // A draft becomes obsolete only with the number of its frame.
+            log.last += u64::from(log.drafts.is_pending());
+        }
         let position = self.log.as_ref().map(|log| log.position(log.last));
         let logged = self.overlay.changes();
         let logged = logged.filter(|(key, _)| !changes.contains_key(*key));
@@ -319,11 +372,15 @@ impl QueuesStore {
         self.table.read_bytes = 0;
         self.table
             .change(|database| table::write(database, all, position))?;
+        if let Some(log) = &mut self.log {
+            log.drafts.supersede();
+        }
         self.cover(position);
         Ok(())
     }
 
     /// Starts a checkpoint of the frames up to `covered`, unless one is running or would not fit.
+    /// There must be no draft, which would hide rows of those frames.
     fn begin_checkpoint(&mut self, covered: u64) -> Result<(), StoreError> {
         let Some(log) = self.log.as_ref().filter(|_| !self.table.is_busy()) else {
             return Ok(());
@@ -369,7 +426,7 @@ impl QueuesStore {
     fn drain(&mut self) -> Result<(), StoreError> {
         self.end_checkpoint(true)?;
         let is_behind = self.log.as_ref().is_some_and(|log| log.last > log.covered);
-        if is_behind {
+        if is_behind || self.has_draft() {
             if !self.fits(self.overlay.bytes()) {
                 return Ok(());
             }
@@ -386,6 +443,14 @@ impl QueuesStore {
             self.bypass_bytes = 0;
         }
         let short = self.is_short();
+        if let Some(log) = &self.log {
+            log.drafts.check()?;
+        }
+        // Sealing the log and checkpointing it both need the draft's changes in a frame.
+        let ends_period = self.period.step + 1 == PERIOD_STEPS;
+        if self.has_draft() && (idle || ends_period) {
+            self.write(&Changes::new())?;
+        }
         if short {
             self.drain()?;
         }
@@ -401,6 +466,7 @@ impl QueuesStore {
             log.erase()?;
         } else if self.period.step == 0 {
             log.end_segment();
+            log.drafts.erase()?;
             let due = std::mem::replace(&mut self.period.previous_end, log.last);
             if due > log.covered {
                 self.begin_checkpoint(due)?;
@@ -458,6 +524,12 @@ impl QueueStore for QueuesStore {
         let encrypted = self.cipher.as_mut().map(|it| it.encrypt(changes));
         let encrypted = encrypted.transpose()?;
         self.guarded(|this| this.write(encrypted.as_deref().unwrap_or(changes)))
+    }
+
+    fn commit_aside(&mut self, changes: &Changes) -> Result<Option<Flush>, StoreError> {
+        let encrypted = self.cipher.as_mut().map(|it| it.encrypt(changes));
+        let encrypted = encrypted.transpose()?;
+        self.guarded(|this| this.write_aside(encrypted.as_deref().unwrap_or(changes)))
     }
 
     fn room(&mut self) -> Option<u64> {

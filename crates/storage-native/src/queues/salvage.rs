@@ -6,6 +6,7 @@ use std::path::Path;
 use overlane_core::store::StoreError;
 use redb::ReadableTableMetadata as _;
 
+use super::drafts::DraftBytes;
 use super::frame::{self, Frame, LogId};
 use super::log::{self, Position, SEGMENTS};
 use super::table::{self, ROWS, ROWS_TABLE};
@@ -36,7 +37,8 @@ pub(crate) fn salvage_log(
         }
         if let Some(position) = stored.or(guessed) {
             damage.corrected_pages += correct_frames(&mut segments, position.id);
-            replay(&segments, position, copy, damage)?;
+            let drafts = DraftBytes::read(vfs, folder)?;
+            replay((&segments, &drafts), position, copy, damage)?;
         }
     }
     copy.read(|transaction| Ok(transaction.open_table(ROWS)?.len()?))
@@ -83,7 +85,7 @@ fn correct_frames(segments: &mut [SegmentBytes], id: LogId) -> u64 {
 }
 
 fn replay(
-    segments: &[SegmentBytes],
+    (segments, drafts): (&[SegmentBytes], &DraftBytes),
     position: Position,
     copy: &mut Database,
     damage: &mut Damage,
@@ -107,8 +109,12 @@ fn replay(
         rows.extend(changes.map(|(key, value)| (key, (value, false))));
         last = number;
     }
-    if last < position.reached {
+    let has_successor = drafts.latest(position.id, last + 2).is_some();
+    if last < position.reached || has_successor || !drafts.is_readable() {
         lose_commits(damage);
+    }
+    if let Some(draft) = drafts.latest(position.id, last + 1) {
+        rows.extend(draft.changes().map(|(key, value)| (key, (value, false))));
     }
     for (key, _) in rows.iter().filter(|(_, (_, lost))| *lost) {
         damage.gaps.push(Gap::of_key(ROWS_TABLE, key));

@@ -86,6 +86,7 @@ fn after_power_cut(disk: &Disk) -> Disk {
 
 enum Step {
     Commit(Changes),
+    Aside(Changes),
     Maintain,
     Compact,
     Restart,
@@ -100,11 +101,16 @@ fn script() -> Vec<Step> {
         changes.extend(delete(number).into_iter().filter(|_| number % 3 == 1));
         Step::Commit(changes)
     };
+    let aside = |number: usize| {
+        let changes = put(0, &[100 + number as u8]).into_iter();
+        Step::Aside(changes.chain(delete(number)).collect())
+    };
     let mut steps: Vec<_> = (0..15).map(|number| commit(number, 600)).collect();
-    steps.extend([Step::Kill, commit(15, 5_000), commit(16, 13_000)]);
-    steps.push(commit(17, 9));
+    steps.extend([aside(2), aside(3), Step::Kill, aside(5), commit(15, 5_000)]);
+    steps.extend([aside(6), commit(16, 13_000), commit(17, 9), aside(8)]);
     steps.extend((0..STEPS).map(|_| Step::Maintain));
-    steps.extend([commit(18, 9), Step::Compact, commit(19, 9)]);
+    steps.extend([commit(18, 9), aside(9), Step::Compact]);
+    steps.extend([commit(19, 9), aside(11)]);
     steps.extend([Step::Restart, commit(20, 9)]);
     steps
 }
@@ -112,6 +118,9 @@ fn script() -> Vec<Step> {
 fn take_step(disk: &Disk, store: &mut Option<QueuesStore>, step: &Step) -> Result<(), StoreError> {
     match (step, store.as_mut()) {
         (Step::Commit(changes), Some(store)) => return store.commit(changes),
+        (Step::Aside(changes), Some(store)) => {
+            return store.commit_aside(changes)?.map_or(Ok(()), |flush| flush());
+        }
         (Step::Maintain, Some(store)) => return store.maintain().map(drop),
         (Step::Compact, Some(store)) => return store.compact(),
         (Step::Kill, _) => disk.cut_off(|| *store = None),
@@ -145,7 +154,7 @@ fn enumerate() -> Result<usize, String> {
     for step in script() {
         let (from, before) = (disk.position(), state.clone());
         take_step(&disk, &mut store, &step).unwrap();
-        if let Step::Commit(changes) = &step {
+        if let Step::Commit(changes) | Step::Aside(changes) = &step {
             apply(&mut state, changes);
         }
         spans.push((from + 1..=disk.position(), before, state.clone()));
@@ -197,7 +206,7 @@ fn fail_every_call(kind: FaultKind, stride: usize) -> Result<(), String> {
         let (mut before, mut after, for_good) = (Rows::new(), Rows::new(), false);
         disk.fail(FaultPlan { kind, at, for_good });
         for step in script() {
-            if let Step::Commit(changes) = &step {
+            if let Step::Commit(changes) | Step::Aside(changes) = &step {
                 apply(&mut after, changes);
             }
             if take_step(&disk, &mut store, &step).is_err() {
@@ -239,7 +248,10 @@ fn prop_queue_reads_match_a_model_while_checkpoints_run() {
             let value = (below(3) > 0).then(|| vec![round as u8; bytes]);
             changes.insert(key(below(200)), value);
         }
-        store.commit(&changes).unwrap();
+        match below(2) {
+            0 => store.commit(&changes).unwrap(),
+            _ => (store.commit_aside(&changes).unwrap()).map_or((), |flush| flush().unwrap()),
+        }
         apply(&mut model, &changes);
         let from = below(200);
         let (from, to) = (key(from), key(from + below(9)));
@@ -271,6 +283,60 @@ fn a_commit_to_the_queue_log_is_one_write_and_one_flush() {
     let after = disk.calls();
     assert_eq!(after.changes - before.changes, 100);
     assert_eq!(after.file_flushes - before.file_flushes, 100);
+}
+
+#[test]
+fn law_a_commit_neither_waits_for_a_draft_nor_loses_it() {
+    let disk = Disk::new();
+    let mut store = open(&disk);
+    store.commit(&put(1, b"acknowledged")).unwrap();
+    let before = disk.calls().file_flushes;
+    let flush = store.commit_aside(&delete(1)).unwrap().unwrap();
+    assert_eq!(rows(&mut store), Ok(Rows::new()));
+    store.commit(&put(2, b"arrived")).unwrap();
+    flush().unwrap();
+    assert_eq!(disk.calls().file_flushes - before, 1);
+    let durable = rows(&mut open(&after_power_cut(&disk)));
+    assert_eq!(durable, Ok([(key(2), b"arrived".to_vec())].into()));
+    let late = store.commit_aside(&delete(2)).unwrap().unwrap();
+    disk.cut_off(|| drop(store));
+    assert!(late().is_err());
+}
+
+#[test]
+fn a_draft_survives_a_repair_and_exposes_a_damaged_frame_before_it() {
+    for damaged in [false, true] {
+        let disk = Disk::new();
+        let mut store = open(&disk);
+        store.commit(&put(1, b"logged")).unwrap();
+        store.commit_aside(&put(2, b"aside")).unwrap().unwrap()().unwrap();
+        let mut image = disk.image();
+        if damaged {
+            image.put(&file("segment-0"), vec![0; BLOCK]);
+        }
+        let disk = Disk::from_image(&image);
+        let (from, to) = (Path::new(FOLDER), Path::new("/copy"));
+        let salvaged = repair::salvage(disk.vfs(), from, to, DatabaseKind::Queues).unwrap();
+        assert_eq!(salvaged.may_be_outdated(), damaged);
+        let mut copy = QueuesStore::open_on(disk.vfs(), to).unwrap();
+        assert_eq!(rows(&mut copy).unwrap().len(), if damaged { 0 } else { 2 });
+        assert_eq!(QueuesStore::open_on(disk.vfs(), from).is_err(), damaged);
+    }
+}
+
+#[test]
+fn small_commits_between_large_ones_add_few_zeros() {
+    let disk = Disk::new();
+    let vfs = Arc::new(MeteredVfs::new(disk.vfs()));
+    let mut store = QueuesStore::open_on(vfs.clone(), Path::new(FOLDER)).unwrap();
+    store.commit(&put(0, b"first")).unwrap();
+    let (before, body) = (vfs.written_bytes(), vec![7; MIB / 4]);
+    for _ in 0..16 {
+        store.commit(&put(1, &body)).unwrap();
+        store.commit(&delete(1)).unwrap();
+    }
+    let written_bytes = (vfs.written_bytes() - before) as usize;
+    assert!(written_bytes < 18 * body.len(), "{written_bytes}");
 }
 
 #[test]
