@@ -8,6 +8,7 @@
 
 pub(crate) mod client;
 mod eyeballs;
+mod proxies;
 mod redirect;
 mod tls;
 

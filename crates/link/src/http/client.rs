@@ -9,13 +9,13 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
-use hyper_util::client::proxy::matcher::Matcher;
 use hyper_util::rt::TokioIo;
 use overlane_core::wire::bounds::SIGNAL_MAX_BYTES;
 use overlane_peer::driver::link::url::is_local;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::JoinSet;
 
+use super::proxies::Proxies;
 use super::redirect::redirected;
 use super::{
     CONTENT_TYPE, Failure, HttpError, NodeUrl, OFFER_PATH, Posted, Roots, eyeballs, judge,
@@ -37,7 +37,7 @@ pub(crate) type Stream = Box<dyn Io>;
 #[derive(Debug, Clone)]
 pub struct Client {
     roots: Roots,
-    proxies: Arc<Matcher>,
+    proxies: Arc<Proxies>,
 }
 
 impl Default for Client {
@@ -49,18 +49,13 @@ impl Default for Client {
 impl Client {
     /// A client that trusts `roots` and obeys `HTTP_PROXY`, `HTTPS_PROXY`, `ALL_PROXY` and `NO_PROXY`.
     pub fn new(roots: Roots) -> Self {
-        // The matcher applies `*` to names only, and nodes are often dialled by address.
-        let excluded = std::env::var("NO_PROXY").or_else(|_| std::env::var("no_proxy"));
-        if excluded.is_ok_and(|hosts| hosts.split(',').any(|it| it.trim() == "*")) {
-            return Self::with_proxies(roots, Matcher::builder().build());
-        }
-        Self::with_proxies(roots, Matcher::from_env())
+        Self::with_proxies(roots, Proxies::from_env())
     }
 
-    pub(crate) fn with_proxies(roots: Roots, proxies: Matcher) -> Self {
+    pub(crate) fn with_proxies(roots: Roots, proxies: impl Into<Proxies>) -> Self {
         Self {
             roots,
-            proxies: Arc::new(proxies),
+            proxies: Arc::new(proxies.into()),
         }
     }
 
@@ -143,18 +138,24 @@ impl Client {
 
     fn proxy_for(&self, url: &NodeUrl) -> Result<Option<Proxy>, Failure> {
         let uri = url.to_string().parse().map_err(Failure::unreachable)?;
-        let Some(proxy) = self.proxies.intercept(&uri).filter(|_| !url.is_local()) else {
+        if url.is_local() {
+            return Ok(None);
+        }
+        // The value is not shown: a malformed one may contain a password.
+        let invalid = |variable: &str| {
+            Failure::unreachable(format!(
+                "the variable {variable} is not http[s]://[USER:PASSWORD@]HOST:PORT"
+            ))
+        };
+        let Some(proxy) = self.proxies.intercept(&uri).map_err(invalid)? else {
             return Ok(None);
         };
         if !matches!(proxy.uri().scheme_str(), Some("http" | "https")) {
             tracing::warn!("SOCKS proxies are not supported; connecting directly");
             return Ok(None);
         }
-        // The value is not shown: a malformed one may contain a password.
-        let invalid =
-            |_| Failure::unreachable("a proxy variable is not http[s]://[USER:PASSWORD@]HOST:PORT");
         Ok(Some(Proxy {
-            url: NodeUrl::parse(&proxy.uri().to_string()).map_err(invalid)?,
+            url: NodeUrl::parse(&proxy.uri().to_string()).map_err(|_| invalid("for the proxy"))?,
             authorization: proxy.basic_auth().cloned(),
         }))
     }
