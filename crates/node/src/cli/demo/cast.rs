@@ -1,4 +1,4 @@
-//! The three nodes.
+//! The demo's nodes.
 
 use std::path::Path;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use crate::cli::output::Failure;
 /// How long a node may take to admit or refuse a frame. On loopback it takes milliseconds.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(20);
 
-/// One of the demo's three nodes.
+/// One of the demo's nodes.
 pub(super) struct Actor {
     pub(super) name: &'static str,
     pub(super) account: Account,
@@ -42,6 +42,13 @@ pub(super) enum Answer {
 impl Actor {
     /// Creates a node in its own folder, and starts it.
     pub(super) async fn start(name: &'static str, folder: &Path) -> Result<Self, Failure> {
+        let mut actor = Self::new(name, folder)?;
+        actor.restart().await?;
+        Ok(actor)
+    }
+
+    /// Creates a stopped node in its own folder.
+    pub(super) fn new(name: &'static str, folder: &Path) -> Result<Self, Failure> {
         let account = new_account()?;
         let home = Home::at(folder.join(name));
         let config = Config {
@@ -49,14 +56,12 @@ impl Actor {
             ..Config::default()
         };
         home.init(&account, &config, &KeyLock::Open)?;
-        let mut actor = Self {
+        Ok(Self {
             name,
             account,
             home,
             running: None,
-        };
-        actor.restart().await?;
-        Ok(actor)
+        })
     }
 
     /// Starts the node from its stored state.

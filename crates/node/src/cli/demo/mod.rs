@@ -1,11 +1,11 @@
-//! `demo`: three nodes in this process, each with its own account and store in a temporary folder,
-//! linked over WebRTC on loopback.
+//! `demo`: nodes with their own accounts and stores in a temporary folder, linked over WebRTC on
+//! loopback.
 //!
-//! Alice sends, and the replay windows of Bob and Carol give their verdicts. The verdicts are real:
-//! a step with an unexpected one makes the demo exit with code 1.
+//! First a message survives an offline peer and two crashes. Then Alice sends, and the replay windows
+//! of Bob and Carol give their verdicts. An unexpected result makes the demo exit with code 1.
 
 mod cast;
-mod crash;
+mod durable;
 mod forge;
 mod tell;
 
@@ -16,6 +16,7 @@ use overlane_core::{Did, Fault, NetworkId};
 use overlane_node::Receipt;
 
 use cast::{Actor, Answer};
+use durable::{Daemon, Recovered};
 use forge::{Forger, tampered};
 use tell::{Expected, Line, Narrator};
 
@@ -42,8 +43,9 @@ pub(super) fn demo(output: &Output) -> Result<Done, Failure> {
     let runtime = runtime.map_err(super::no_runtime)?;
     let mut narrator = Narrator::new(output);
     runtime.block_on(async {
+        let recovered = durable::survive(folder.path(), &narrator).await?;
         let mut story = Story::begin(folder.path(), &mut narrator).await?;
-        let told = story.tell(&mut narrator).await;
+        let told = story.tell(recovered, &mut narrator).await;
         story.end().await;
         told
     })?;
@@ -70,6 +72,7 @@ impl Story {
         let alice = Actor::start("alice", folder).await?;
         let bob = Actor::start("bob", folder).await?;
         let carol = Actor::start("carol", folder).await?;
+        narrator.say("\nReplayed and forged messages are refused\n")?;
         narrator.say("started three nodes, each with its own account and store:")?;
         for actor in [&alice, &bob, &carol] {
             narrator.say(&format!("  {:<6} {}", actor.name, actor.did()))?;
@@ -87,10 +90,14 @@ impl Story {
         })
     }
 
-    async fn tell(&mut self, narrator: &mut Narrator<'_>) -> Result<(), Failure> {
+    async fn tell(
+        &mut self,
+        recovered: Recovered,
+        narrator: &mut Narrator<'_>,
+    ) -> Result<(), Failure> {
         let signed = self.honest(narrator).await?;
         self.dishonest(&signed, narrator).await?;
-        self.restart(&signed, narrator).await
+        self.restart(&signed, recovered, narrator).await
     }
 
     /// The steps with an honest sender on an unreliable network.
@@ -172,19 +179,24 @@ impl Story {
         narrator.tell(line, Expected::error("payload/wrong_destination"))
     }
 
-    /// The steps that show that a restart loses no replay state.
+    /// The steps that show that a restart loses no replay state. The last one also reports
+    /// `recovered`, because every JSON line is a step with a verdict.
     async fn restart(
         &mut self,
         signed: &Signed,
+        recovered: Recovered,
         narrator: &mut Narrator<'_>,
     ) -> Result<(), Failure> {
         self.bob.stop().await;
         narrator.say("\nbob stops his node")?;
         let line = self.evidence(signed)?;
         narrator.tell(line, Expected::verdict("Fork"))?;
-        let recovered = crash::survive(&mut self.alice, &mut self.bob, narrator).await?;
+        drop(Daemon::start(&self.bob)?);
+        self.alice.stop().await;
+        self.alice.restart().await?;
+        self.bob.restart().await?;
         self.alice.link_to(&self.bob).await?;
-        narrator.say("alice restarts and links to bob\n")?;
+        narrator.say("\nbob's node runs again and is killed; both nodes restart")?;
         let step = "the first message is replayed after the crash";
         let again = self
             .alice

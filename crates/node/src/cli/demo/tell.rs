@@ -9,7 +9,7 @@ use overlane_node::{Receipt, Refusal};
 use serde::Serialize;
 
 use super::cast::Answer;
-use super::crash::Recovered;
+use super::durable::Recovered;
 use super::verdict_of;
 use crate::cli::output::{Done, Failure, Output};
 
