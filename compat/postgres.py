@@ -125,7 +125,10 @@ def create(program: Program, database: Database, archive: Path) -> None:
     for name, port in PORTS.items():
         Home(program, name)("init", "--listen", f"127.0.0.1:{port}")
     config = Path("bank/config.toml")
-    config.write_text(config.read_text().replace("[postgres]", '[postgres]\nnamespaces = ["orders"]'))
+    text = config.read_text()
+    if "[postgres]" not in text:
+        text += "\n[postgres]\n"
+    config.write_text(text.replace("[postgres]", '[postgres]\nnamespaces = ["orders"]'))
     start(bank)
     psql(database.url, GRANT)
     client.start()

@@ -248,7 +248,11 @@ impl Reader<'_> {
 
     fn record_syntax_error(&mut self, error: &TomlError) {
         let at = error.span().map(|span| span.start);
-        self.in_file(at, error.message().to_owned());
+        let mut cause = error.message().to_owned();
+        if cause.contains("duplicate key") {
+            cause += "; the key or its table is already in the file, so remove this line and use `overlane config set KEY VALUE`";
+        }
+        self.in_file(at, cause);
     }
 
     /// Reads the keys of one table of the file.
@@ -270,7 +274,7 @@ impl Reader<'_> {
                         format!("invalid type: \"{dotted}\" must be a table, as in [{dotted}]");
                     self.in_file(at, cause);
                 }
-                _ if !name.contains('.') && named(name).is_some() => {
+                _ if !name.contains('.') && (named(name).is_some() || is_table_name(name)) => {
                     let cause = format!(
                         "unknown key \"{dotted}\"; \"{name}\" belongs to no table, so move it above the first table"
                     );
@@ -381,6 +385,11 @@ impl Reader<'_> {
             self.record_invalid(spec.1, &origin, InvalidValue { at: None, cause });
         }
     }
+}
+
+fn is_table_name(name: &str) -> bool {
+    let mut tables = KEYS.iter().filter_map(|spec| spec.name.split_once('.'));
+    tables.any(|(table, _)| table == name)
 }
 
 /// The error message for an unknown key.

@@ -55,7 +55,8 @@ pub fn config_page() -> String {
     let mut page = String::from(
         "# Configuration\n\nA node reads `config.toml` in its home directory at startup. Flags \
          override environment variables, which override the file. Unset keys use the default of \
-         the `profile`.\n\n`overlane run --set KEY=VALUE` sets any key. A key's environment \
+         the `profile`.\n\n`overlane config set KEY VALUE` saves a key in the file, and \
+         `overlane run --set KEY=VALUE` overrides it. A key's environment \
          variable is `OVERLANE_` followed by its name in capitals, with `_` for each dot. \
          Separate list items there with commas.\n\n- `overlane config check` reports every error \
          with its line and a suggestion, and exits with code 2 if there is any.\n- `overlane \

@@ -16,9 +16,8 @@ pub(super) const PEERS_MAX: usize = 1_024;
 pub(super) const PEER_KEYS: &[&str] = &["did", "messages_per_s", "bytes_per_s"];
 
 /// The commented entry in a new `config.toml`.
-pub(super) const PEER_EXAMPLE: &str = "# [[quota.peers]]\n\
-    # did = \"0f1e2d3c4b5a69788796a5b4c3d2e1f00f1e2d3c\"\n\
-    # messages_per_s = 1000\n# bytes_per_s = 0\n";
+pub(super) const PEER_EXAMPLE: &str = "# quota.peers = [{ did = \
+    \"0f1e2d3c4b5a69788796a5b4c3d2e1f00f1e2d3c\", messages_per_s = 1000 }]\n";
 
 pub(super) fn read_rate(value: &Value, unit: &str) -> Result<Option<NonZeroU32>, InvalidValue> {
     let rate = u32::try_from(quantity(value, unit)?).ok();

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use toml_edit::{Array, DocumentMut, Item, Value};
+use toml_edit::{Array, DocumentMut, Item, Table, Value};
 
 use super::keys::{KEYS, Key, KeySpec, Kind};
 use super::{Config, ExtendedConfig, RawFile, values, written};
@@ -13,39 +13,29 @@ use crate::home::{HomeError, files};
 const WIDTH: usize = 98;
 
 /// Keys that are written even when they have their default value.
-const WRITTEN: &[Key] = &[
-    Key::Network,
-    Key::Listen,
-    Key::Store,
-    Key::Peers,
-    Key::Log,
-    Key::LinksRequire,
-];
+const WRITTEN: &[Key] = &[Key::Network, Key::Listen, Key::Store, Key::Peers, Key::Log];
 
 impl Config {
     /// Renders this configuration as TOML, with a comment on every key.
+    ///
+    /// Keys are dotted and no table is opened, so that a key or table can be added at either end.
     pub fn to_toml(&self) -> String {
         let mut file = String::from(
             "# Overlane node configuration, read at startup. Every key is optional.\n# Flags and \
              environment variables override this file. `overlane config show --origin` prints\n# \
-             the effective values, and `overlane config explain KEY` describes a key.\n",
+             the effective values, and `overlane config explain KEY` describes a key.\n\
+             # `overlane config set KEY VALUE` edits this file.\n",
         );
         let default = Self::of(self.profile);
-        let mut table = "";
         for spec in KEYS {
-            let (of, name) = spec.name.rsplit_once('.').unwrap_or(("", spec.name));
-            let tables = matches!(spec.kind, Kind::Tables(..));
-            if of != table && !tables {
-                table = of;
-                file += &format!("\n[{of}]");
-            }
+            let name = spec.name;
             file += "\n";
             file += &key_comment(spec);
             if spec.key == Key::QuotaPeers {
                 file += super::quota::PEER_EXAMPLE;
                 continue;
             }
-            if tables {
+            if matches!(spec.kind, Kind::Tables(..)) {
                 file += &self.servers(spec);
                 continue;
             }
@@ -130,17 +120,32 @@ pub(in crate::home) fn write_value(
     key: &str,
     value: Option<Value>,
 ) -> Result<(), HomeError> {
-    let RawFile { text: before, mode } = written(path)?;
+    let RawFile { text, mode } = written(path)?;
+    let text = edited(&text, path, table, key, value)?;
+    files::replace(path, text.as_bytes(), mode)
+}
+
+/// The text of the file at `path` after [`write_value`].
+pub(super) fn edited(
+    before: &str,
+    path: &Path,
+    table: Option<&str>,
+    key: &str,
+    value: Option<Value>,
+) -> Result<String, HomeError> {
     let mut document: DocumentMut =
         before
             .parse()
             .map_err(|error: toml_edit::TomlError| HomeError::Config {
                 path: path.to_owned(),
-                line: line(&before, error.span().map_or(0, |span| span.start)),
+                line: line(before, error.span().map_or(0, |span| span.start)),
                 cause: error.message().to_owned(),
             })?;
+    // A header would capture the keys that a user adds below it.
+    let mut dotted = Table::new();
+    dotted.set_dotted(true);
     let parent = match table {
-        Some(name) => document.entry(name).or_insert(toml_edit::table()),
+        Some(name) => document.entry(name).or_insert(Item::Table(dotted)),
         None => document.as_item_mut(),
     };
     let parent = parent
@@ -152,7 +157,7 @@ pub(in crate::home) fn write_value(
         })?;
     let Some(mut value) = value else {
         parent.remove(key);
-        return files::replace(path, document.to_string().as_bytes(), mode);
+        return Ok(document.to_string());
     };
     let decor = parent
         .get(key)
@@ -167,7 +172,7 @@ pub(in crate::home) fn write_value(
         Some(there) => *there = value,
         None => drop(parent.insert(key, value)),
     }
-    files::replace(path, document.to_string().as_bytes(), mode)
+    Ok(document.to_string())
 }
 
 fn line(text: &str, start: usize) -> usize {

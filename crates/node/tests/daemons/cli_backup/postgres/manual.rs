@@ -72,8 +72,7 @@ impl Manual {
     fn configure(&self, lines: &str) {
         let path = self.place.home().join("config.toml");
         let text = fs::read_to_string(&path).expect("the configuration");
-        let text = text.replace("\n[postgres]\n", &format!("\n[postgres]\n{lines}"));
-        fs::write(path, text).expect("written");
+        fs::write(path, format!("{lines}{text}")).expect("written");
     }
 }
 

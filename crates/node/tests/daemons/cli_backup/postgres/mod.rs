@@ -22,14 +22,8 @@ fn home_on(url: &str) -> Place {
 }
 
 fn configure(place: &Place, url: &str) {
-    let path = place.home().join("config.toml");
-    let text = fs::read_to_string(&path).expect("the configuration");
-    let lines = text
-        .lines()
-        .filter(|it| !it.starts_with("url = \"postgres"));
-    let text = lines.collect::<Vec<_>>().join("\n");
-    let text = text.replace("[postgres]", &format!("[postgres]\nurl = \"{url}\""));
-    fs::write(path, text).expect("written");
+    let set = place.overlane(["config", "set", "postgres.url", url]);
+    assert_eq!(set.code, 0, "{set:?}");
 }
 
 /// A home as an operator sets it up on another machine: the key and the configuration.
