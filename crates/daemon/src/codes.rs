@@ -97,7 +97,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "api/not_running",
         "No node is running in this home directory.",
-        "start it in another terminal with `{overlane} run`",
+        "start it with `{overlane} start`, or in the foreground with `{overlane} run`",
     ),
     entry(
         "api/not_watching",

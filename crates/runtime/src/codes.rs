@@ -207,7 +207,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "home/not_initialised",
         "This home directory has no node yet.",
-        "create one with `{overlane} init`",
+        "create and run one with `{overlane} start`, or only create it with `{overlane} init`",
     ),
     entry(
         "home/nowhere",

@@ -11,6 +11,7 @@ mod replay;
 mod request;
 mod run;
 mod send;
+mod start;
 mod store;
 mod values;
 
@@ -36,15 +37,16 @@ pub(super) use request::Request;
 pub(super) use run::{Config, Run, Set};
 pub(super) use send::{Receipt, Send};
 use send::{SEND_HELP, class_name};
+use start::START_HELP;
+pub(super) use start::Start;
 pub(super) use store::Store;
 pub(super) use values::DAY_MS;
 use values::{number, real_path, seconds};
 
 const OVERVIEW: &str = "\
-Example: overlane init                 create an account and a configuration
-         overlane run                  run the node until Ctrl-C
-         overlane invite               print a ticket; on another node: overlane join TICKET
-         overlane send DID \"hello\"     send a message
+Example: overlane start --private --listen 0.0.0.0 --name ben
+         overlane invite ann           print a ticket; on Ann's machine: overlane start TICKET
+         overlane send ann \"hello\"     send a message
          overlane recv                 print incoming messages
 
 Exit codes: 0 success, 1 negative answer or misbehaving peer, 2 usage error, 3 limit reached,
@@ -83,6 +85,13 @@ pub(super) struct Global {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
+    /// Run the node in the background; with a ticket, join that network
+    ///
+    /// Creates the home if need be, saves --listen and --name in its configuration, and returns when the
+    /// node is ready. With a ticket it also waits for the link; exit code 1 if that fails, while the node
+    /// keeps dialling. Repeating the command is safe. The log is overlane.log in the home.
+    #[command(after_help = START_HELP)]
+    Start(Start),
     /// Create an account and a configuration in the home directory
     #[command(after_help = "Example: overlane --home /tmp/second init --listen 127.0.0.1:7421")]
     Init(Init),
@@ -245,7 +254,7 @@ pub(super) enum Command {
         /// The node: a contact name, a DID or its prefix, a did:key or a PeerId
         did: String,
     },
-    /// Check, show and explain the configuration
+    /// Set, check, show and explain the configuration
     #[command(subcommand, after_help = "Example: overlane config show --origin")]
     Config(Config),
     /// Manage the account key and its delegations
@@ -338,7 +347,7 @@ pub(super) enum Command {
         after_help = "Example: overlane bench\n         overlane bench --serve\n         overlane bench TICKET --time 10s"
     )]
     Bench(Bench),
-    /// Show replay protection and a message surviving kill -9, with three nodes on loopback
+    /// Show a message surviving an offline peer and kill -9, then replay protection
     #[command(after_help = "Example: overlane demo --json")]
     Demo,
     /// Simulate a network with faults and check the protocol's invariants

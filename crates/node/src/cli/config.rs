@@ -1,4 +1,4 @@
-//! `config`: checks, shows and explains the configuration.
+//! `config`: edits, checks, shows and explains the configuration.
 
 use overlane_core::Fault;
 use overlane_node::api::counted;
@@ -10,7 +10,11 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::args::{Config as Asked, Set};
-use super::output::{Done, Failure, Output};
+use super::files;
+use super::output::{Done, Failure, Output, notice};
+
+/// Longer than any value.
+const VALUE_MAX_BYTES: usize = 1 << 20;
 
 /// The effective configuration from the file and the environment, for commands without `--set`.
 pub(super) fn config(home: &Home) -> Result<Config, Failure> {
@@ -29,10 +33,50 @@ pub(super) fn sources_with(set: &Set) -> Sources {
 /// Runs a `config` command.
 pub(super) fn config_of(home: &Home, asked: &Asked, output: &Output) -> Result<Done, Failure> {
     match asked {
+        Asked::Set { key, value } => save(home, key.trim(), value, output),
         Asked::Check(set) => check(home, set, output),
         Asked::Show { origin, set } => show(home, set, *origin, output),
         Asked::Explain { key, page } => explain(key.as_deref(), *page, output),
     }
+}
+
+fn save(home: &Home, name: &str, value: &str, output: &Output) -> Result<Done, Failure> {
+    let bytes = match value {
+        files::STANDARD => files::read_limited(value.as_ref(), VALUE_MAX_BYTES)?,
+        _ => value.as_bytes().to_vec(),
+    };
+    let text = String::from_utf8_lossy(&bytes);
+    let changed = home.set_config(name, text.trim_start_matches('\u{feff}'))?;
+    let variable = key(name).map(KeySpec::environment).unwrap_or_default();
+    if std::env::var_os(&variable).is_some() {
+        notice(format_args!(
+            "warning: {variable} is set, and overrides the file"
+        ));
+    }
+    // The value as the node reads it, without credentials.
+    let saved = match home.settings(&Sources::default()) {
+        Ok(settings) => settings.all().find(|it| it.name == name),
+        Err(error) => {
+            let (failure, overlane) = (Failure::from(error), &output.overlane);
+            notice(format_args!(
+                "warning: {}; list all errors: {overlane} config check",
+                failure.message()
+            ));
+            None
+        }
+    };
+    let (value, path) = (saved.and_then(|it| it.value), home.config_path());
+    let answer = json!({"key": name, "value": value, "changed": changed, "config": path.display().to_string()});
+    output.answer(&answer, |_| {
+        let line = value
+            .as_ref()
+            .map_or(name.to_owned(), |it| format!("{name} = {it}"));
+        match changed {
+            true => format!("saved {line}; it applies when the node next starts"),
+            false => format!("{line} is already saved"),
+        }
+    })?;
+    Ok(Done::Yes)
 }
 
 fn check(home: &Home, set: &Set, output: &Output) -> Result<Done, Failure> {

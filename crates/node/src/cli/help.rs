@@ -11,7 +11,7 @@ use super::args::Cli;
 type Group = (&'static str, &'static [&'static str]);
 
 const EVERYDAY: &[Group] = &[
-    ("Run a node", &["init", "run", "status", "doctor"]),
+    ("Run a node", &["start", "stop", "status", "doctor"]),
     ("Connect", &["invite", "join", "contact"]),
     (
         "Send and receive",
@@ -31,7 +31,7 @@ const OTHERS: &[Group] = &[
     (
         "Administer",
         &[
-            "stop", "config", "key", "backup", "restore", "store", "replay",
+            "init", "run", "config", "key", "backup", "restore", "store", "replay",
         ],
     ),
     (

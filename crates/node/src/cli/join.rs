@@ -239,7 +239,7 @@ pub(super) fn describe(joined: &Joined, overlane: &str) -> Text {
         }
         (None, true) => format!("joining {goal}; check the link with: {overlane} peer list"),
         (None, false) => {
-            format!("saved the ticket; to join {goal}, start the node: {overlane} run")
+            format!("saved the ticket; to join {goal}, start the node: {overlane} start")
         }
     }];
     if let Some(failure) = &joined.failure {

@@ -47,6 +47,7 @@ mod signals;
 #[cfg(feature = "sim")]
 mod sim;
 mod standby;
+mod start;
 mod status;
 mod stop;
 mod store;
@@ -155,6 +156,8 @@ fn run(
         Command::Log { filter, lines } => log::log(&home, filter, lines, &output),
         Command::SupportBundle { file } => support::bundle(&home, &file, &output),
         Command::Key(asked) => keys::key(&home, &asked, &output),
+        Command::Start(args) => start::start(&home, &args, &output),
+        Command::Run(run) if run.background => start::background::serve(&home, run, &output),
         Command::Run(run) => run::run(&home, run, &output).map_err(service::mention_sandbox),
         Command::Stop { wait } => stop::stop(&home, wait, &output),
         Command::Status => status::status(&home, &output),

@@ -74,7 +74,10 @@ pub(super) fn run(home: &Home, run: Run, output: &Output) -> Result<Done, Failur
             "ignoring an environment variable that matches no configuration key"
         );
     }
-    let key_lock = keys::opening(home, &config)?;
+    let key_lock = match run.background {
+        true => super::start::background::key_lock(home, &config)?,
+        false => keys::opening(home, &config)?,
+    };
     let tcp = Tcp {
         metrics: config.metrics.map(metrics_listener).transpose()?,
         api: config.api.listen.map(api_listener).transpose()?,
@@ -313,6 +316,7 @@ impl Run {
             log,
             leaf,
             stop_on_eof: _,
+            background: _,
             set: _,
         } = self;
         let mut flag = |flag: &str, name: &str, value: Option<String>| {

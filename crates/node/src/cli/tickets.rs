@@ -1,6 +1,7 @@
 //! Reads a command's ticket from standard input, and names the right command for a misplaced one.
 
 use overlane_core::Fault;
+use overlane_node::contacts::NAME_MAX_CHARS;
 
 use super::args::{Bench, Command, Contact, Groups, Key};
 use super::files;
@@ -66,19 +67,40 @@ const DELEGATION: Kind = Kind {
     code: "delegation/malformed",
 };
 
+const KINDS: [Kind; 7] = [NETWORK, PRIVATE, GROUP, SHARE, BENCH, REQUEST, DELEGATION];
+
 fn read(text: &mut String) -> Result<(), Failure> {
     if text == files::STANDARD {
         let bytes = files::read_limited(files::STANDARD.as_ref(), TICKET_MAX_BYTES)?;
         *text = String::from_utf8_lossy(&bytes).into_owned();
     }
-    *text = text.trim_start_matches('\u{feff}').trim().to_owned();
+    *text = unwrapped(text);
     Ok(())
+}
+
+/// A ticket without what mail, chat and terminals add: quotes, line breaks and a full stop. Other
+/// text, such as a contact's name, is only trimmed.
+fn unwrapped(text: &str) -> String {
+    const ADDED: &str = "\"'`‘’“”„«»<>\\\u{ad}\u{200b}\u{2060}\u{feff}";
+    let word = text.replace(|it: char| it.is_whitespace() || ADDED.contains(it), "");
+    let is_ticket = KINDS.iter().any(|kind| word.starts_with(kind.prefix));
+    match is_ticket && word.chars().count() > NAME_MAX_CHARS {
+        true => word.trim_end_matches(['.', ',']).to_owned(),
+        false => text.trim_start_matches('\u{feff}').trim().to_owned(),
+    }
 }
 
 /// Replaces a ticket of `-` with standard input, and refuses a ticket of another command.
 pub(super) fn resolve(command: &mut Command, output: &Output) -> Result<(), Failure> {
     let (text, expected) = match command {
         Command::Join { ticket, .. } => (ticket, NETWORK),
+        Command::Start(start) if !start.ticket.is_empty() => {
+            start.ticket = vec![start.ticket.concat()];
+            let Some(ticket) = start.ticket.first_mut() else {
+                return Ok(());
+            };
+            (ticket, NETWORK)
+        }
         Command::Group(Groups::Join { ticket, .. }) => (ticket, GROUP),
         Command::Fetch(fetch) => (&mut fetch.ticket, SHARE),
         Command::Bench(Bench {
@@ -91,7 +113,7 @@ pub(super) fn resolve(command: &mut Command, output: &Output) -> Result<(), Fail
         _ => return Ok(()),
     };
     read(text)?;
-    let mut kinds = [NETWORK, PRIVATE, GROUP, SHARE, BENCH, REQUEST, DELEGATION].into_iter();
+    let mut kinds = KINDS.into_iter();
     match kinds.find(|kind| text.starts_with(kind.prefix)) {
         Some(Kind { name, command, .. }) if command != expected.command => {
             let overlane = &output.overlane;

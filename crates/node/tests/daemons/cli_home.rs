@@ -66,10 +66,7 @@ fn cli_init_explains_every_key_of_the_configuration() {
         }
         explained = line.starts_with('#');
     }
-    assert_eq!(
-        keys,
-        ["network", "listen", "store", "peers", "log", "require"]
-    );
+    assert_eq!(keys, ["network", "listen", "store", "peers", "log"]);
 }
 
 #[test]
@@ -168,6 +165,8 @@ fn cli_every_command_has_help_with_an_example() {
     let place = Place::new();
     for command in [
         &[][..],
+        &["start"],
+        &["config", "set"],
         &["init"],
         &["run"],
         &["id"],

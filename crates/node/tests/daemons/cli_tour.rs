@@ -13,6 +13,10 @@ const README: &str = include_str!("../../../../README.md");
 /// The marker that follows each block of commands in the output.
 const MARK: &str = "-- end of block --";
 
+/// Stops the shell's jobs, and the nodes that `start` left in the background.
+const CLEAN_UP: &str = r#"kill $(jobs -p) 2>/dev/null || true
+for log in $(find ~ -name overlane.log); do overlane --home "${log%/*}" stop >/dev/null; done"#;
+
 /// Commands, and what they print if the page says so.
 #[derive(Debug)]
 struct Block {
@@ -97,7 +101,11 @@ fn cli_readme_commands_work_as_printed() {
         // The program is already built, and these tests are already running.
         let lines = block.commands.lines();
         let lines: Vec<_> = lines.filter(|it| !it.starts_with("cargo ")).collect();
-        block.commands = lines.join("\n");
+        block.commands = (lines.join("\n"))
+            .replace("# On Ben's machine", "export OVERLANE_HOME=ben")
+            .replace("# On Ann's machine", "export OVERLANE_HOME=ann")
+            .replace("overlane invite ann", "ticket=$(overlane invite ann)")
+            .replace("TICKET", "$ticket");
     }
     assert!(blocks.iter().any(|it| it.printed.is_some()), "{blocks:?}");
     run(&blocks);
@@ -135,10 +143,7 @@ fn run(blocks: &[Block]) {
         program.parent().expect("its folder").display(),
         std::env::var("PATH").expect("a PATH")
     );
-    let script = format!(
-        "trap 'kill $(jobs -p) 2>/dev/null || true' EXIT\n{}",
-        here(&script)
-    );
+    let script = format!("trap '{CLEAN_UP}' EXIT\n{}", here(&script));
     let mut bash = Command::new("bash");
     bash.args(["-eu", "-o", "pipefail", "-c", &script]);
     for (name, _) in std::env::vars_os() {

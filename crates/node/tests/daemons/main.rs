@@ -28,6 +28,7 @@ mod cli_replay;
 mod cli_ring;
 mod cli_service;
 mod cli_socket;
+mod cli_start;
 mod cli_tour;
 mod delivery_chaos;
 mod mail_daemons;

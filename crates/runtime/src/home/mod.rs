@@ -9,6 +9,7 @@
 //!   config.toml        0600  the configuration; may contain credentials
 //!   groups/                  the logs of groups, in an embedded database
 //!   overlane.lock            locked by the running node; contains its process id
+//!   overlane.log       0600  the log of a node that `start` ran; `.1` is its previous part
 //!   overlane.sock      0600  the local API, while the daemon runs
 //!   membership         0600  the members and invitations of a private overlay
 //!   contacts.json      0600  contact names and blocks
@@ -172,6 +173,18 @@ impl Home {
     /// The path of the local API's socket.
     pub fn socket_path(&self) -> PathBuf {
         self.dir.join("overlane.sock")
+    }
+
+    /// The path of the log of a node that runs in the background.
+    pub fn log_path(&self) -> PathBuf {
+        self.dir.join("overlane.log")
+    }
+
+    /// Creates that log if it is missing, readable only by its owner.
+    #[doc(hidden)]
+    pub fn create_log(&self) -> Result<(), HomeError> {
+        let path = self.log_path();
+        files::create_empty(&path).map_err(HomeError::io("create", &path))
     }
 
     /// The path of the API token file.

@@ -77,7 +77,7 @@ class Api:
         except aiohttp.ClientConnectorError as error:
             if isinstance(error.os_error, PermissionError):
                 raise OverlaneError("api/not_ours", "usage", f"the node on {name} runs as another user") from error
-            message = f"no node is running on {name}; start it with `overlane run`"
+            message = f"no node is running on {name}; start it with `overlane start`"
             raise OverlaneError("api/not_running", "unreachable", message) from error
         except aiohttp.ClientError as error:
             if self._session.closed:

@@ -277,10 +277,16 @@ class AsyncNode:
     async def _change_contact(self, method: str, path: str, body: Mapping[str, str]) -> Contact:
         return parse(Contact, (await self._api.call(method, f"/v1/contacts{path}", None, body))["contact"])
 
-    async def invite(self, *, urls: Iterable[str] = (), uses: int | None = None, expires: float | None = None) -> str:
-        """Returns a ticket for `join`. In a private overlay it is a secret, which `uses` and `expires` limit."""
+    async def invite(
+        self, name: str | None = None, *, urls: Iterable[str] = (), uses: int | None = None, expires: float | None = None
+    ) -> str:
+        """Returns a ticket for `join`.
+
+        In a private overlay it is a secret, which `uses` and `expires` limit, and its user becomes the contact `name`.
+        """
         options = [("url", url) for url in urls] + [("uses", uses), ("expires", duration(expires))]
-        report = await self._command("invite", *(f"--{name}={value}" for name, value in options if value is not None))
+        flags = [f"--{flag}={value}" for flag, value in options if value is not None]
+        report = await self._command("invite", *flags, "--", *([] if name is None else [name]))
         return str(report["ticket"])
 
     async def join(self, ticket: str) -> str:

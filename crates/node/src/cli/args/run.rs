@@ -20,6 +20,9 @@ pub(in crate::cli) struct Run {
     /// Run as a leaf, which forwards nothing and holds no mail for others
     #[arg(long)]
     pub(in crate::cli) leaf: bool,
+    /// Run as the background process of `overlane start`
+    #[arg(long, hide = true)]
+    pub(in crate::cli) background: bool,
     /// Stop when standard input ends, as it does when a parent process exits
     #[arg(long)]
     pub(in crate::cli) stop_on_eof: bool,
@@ -42,6 +45,19 @@ fn key_and_value(text: &str) -> Result<(String, String), &'static str> {
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum Config {
+    /// Save a key's value in config.toml; a running node reads it at its next start
+    ///
+    /// The value is checked first, and the rest of the file is kept. Separate list items with commas.
+    #[command(
+        after_help = "Example: overlane config set queue.max_bytes 64MiB\n         overlane config set links.advertise node.example,2001:db8::7"
+    )]
+    Set {
+        /// The configuration key
+        key: String,
+        /// Its value, or - for standard input, which keeps a password out of the shell's history
+        #[arg(allow_negative_numbers = true)]
+        value: String,
+    },
     /// Validate the configuration; exit code 2 if it has errors
     ///
     /// Checks the file, environment variables and flags, and reports each error with its location.

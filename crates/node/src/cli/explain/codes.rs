@@ -115,6 +115,11 @@ pub(super) const ENTRIES: &[Entry] = &[
         "check the target of the redirection and its free space",
     ),
     entry(
+        "cli/start_failed",
+        "The background node could not be run, exited early or took too long to get ready.",
+        "read its log, or run it in the foreground with `{overlane} run`; for a slow disk, raise --wait",
+    ),
+    entry(
         "cli/stop_refused",
         "The node's process cannot be signalled from here.",
         "run `{overlane} stop` as the node's user and in its container, or use its service manager",

@@ -1,0 +1,41 @@
+//! Arguments of `start`.
+
+use std::net::{IpAddr, SocketAddr};
+
+use clap::Args;
+use overlane_node::home::Config;
+use overlane_node::input::parse_listen_address;
+
+use super::values::seconds;
+
+pub(super) const START_HELP: &str = "\
+Example: overlane start --private --listen 0.0.0.0:7420 --name ben
+         overlane start TICKET     join with a ticket from `overlane invite`
+         overlane start            start again, as after a reboot";
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct Start {
+    /// A ticket from `overlane invite`, or - for standard input
+    // Several words, because the shell splits a ticket that was wrapped.
+    pub(in crate::cli) ticket: Vec<String>,
+    /// Own a private overlay: a network that only accounts invited by this node can use
+    #[arg(long, conflicts_with = "ticket")]
+    pub(in crate::cli) private: bool,
+    /// The address on which other nodes connect; 0.0.0.0 for other machines [default: a free port on 127.0.0.1, from 7420]
+    #[arg(long, value_name = "HOST:PORT", value_parser = listen_address)]
+    pub(in crate::cli) listen: Option<SocketAddr>,
+    /// The name that this node's tickets give it
+    #[arg(long, value_name = "NAME")]
+    pub(in crate::cli) name: Option<String>,
+    /// How long to wait for the link to the ticket's node; 0 does not wait
+    #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = seconds::<u64, 86_400>)]
+    pub(in crate::cli) wait: u64,
+}
+
+/// An address without a port gets the default one.
+fn listen_address(text: &str) -> Result<SocketAddr, String> {
+    match text.trim().trim_matches(['[', ']']).parse::<IpAddr>() {
+        Ok(ip) => Ok(SocketAddr::new(ip, Config::default().listen.port())),
+        Err(_) => parse_listen_address(text),
+    }
+}

@@ -1,0 +1,296 @@
+//! `start`: creates the home if need be, runs its node in the background, and joins with a ticket.
+//!
+//! Every step keeps what is already in place, so the command can be repeated at any point.
+
+pub(super) mod background;
+
+use std::io::ErrorKind;
+use std::net::{SocketAddr, TcpListener};
+use std::time::{Duration, Instant};
+
+use overlane_core::Fault;
+use overlane_node::NodeError;
+use overlane_node::api::{Client, ModeName, StatusReport};
+use overlane_node::contacts::valid_name;
+use overlane_node::home::{Config, Home, KeyLock, Sources};
+use overlane_node::link::http::NodeUrl;
+use serde::Serialize;
+
+use super::args::Start;
+use super::config::config;
+use super::join::{self, Joined, NodeTicket};
+use super::output::{Done, Failure, Output, Text, notice};
+use super::{ask, identity, keys, members, only_if_running, standby};
+
+/// How long a node may take to open its stores, unless `--wait` is longer.
+const READY_WITHIN: Duration = Duration::from_secs(120);
+
+/// How long to wait for a process that has the home but no API, as while it starts or stops.
+const BUSY_WITHIN: Duration = Duration::from_secs(15);
+
+const BUSY_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The ports that a new home tries, from the default one.
+const PORTS_TRIED: usize = 100;
+
+#[derive(Serialize)]
+struct Started {
+    up: bool,
+    mode: ModeName,
+    /// Whether this command created the home.
+    created: bool,
+    was_running: bool,
+    /// `None` if the node runs in another container.
+    pid: Option<i32>,
+    did: String,
+    name: Option<String>,
+    /// `None` for a standby.
+    url: Option<String>,
+    home: String,
+    /// `None` for a node that was running already, which may log elsewhere.
+    log: Option<String>,
+    /// What `join` reports, given a ticket.
+    joined: Option<Joined>,
+}
+
+/// A daemon that answers.
+struct Running {
+    mode: ModeName,
+    pid: Option<i32>,
+    url: Option<String>,
+}
+
+pub(super) fn start(home: &Home, args: &Start, output: &Output) -> Result<Done, Failure> {
+    let ticket = args.ticket.first().map(|it| NodeTicket::parse(it));
+    let ticket = ticket.transpose()?;
+    let name = args.name.as_deref().map(valid_name).transpose()?;
+    let listen = args.listen.map(|it| it.to_string());
+    let chosen = [("listen", listen), ("name", name)];
+    let steps = Steps {
+        home,
+        args,
+        ticket: ticket.as_ref(),
+        chosen: (chosen.into_iter())
+            .filter_map(|(key, value)| Some((key, value?)))
+            .collect(),
+        output,
+    };
+    let began = Instant::now();
+    let mut started = loop {
+        match steps.run() {
+            Err(failure) if is_busy(&failure) && began.elapsed() < BUSY_WITHIN => {
+                std::thread::sleep(BUSY_POLL_INTERVAL);
+            }
+            ended => break ended.map_err(|it| with_start_remedy(it, output))?,
+        }
+    };
+    if let Some(joined) = &mut started.joined {
+        joined.await_link(home, args.wait, output)?;
+    }
+    output.answer(&started, |started| describe(started, output))?;
+    Ok(started.joined.as_ref().map_or(Done::Yes, Joined::done))
+}
+
+/// Whether another process is creating, starting or stopping this node.
+fn is_busy(failure: &Failure) -> bool {
+    ["home/in_use", "home/already_initialised", "api/broken"].contains(&failure.code())
+}
+
+fn with_start_remedy(failure: Failure, output: &Output) -> Failure {
+    match failure.code() {
+        "node/listen" | "node/listen_in_use" => failure.with_remedy(format!(
+            "choose a free port on an address of this machine: {} start --listen HOST:PORT",
+            output.overlane
+        )),
+        _ => failure,
+    }
+}
+
+struct Steps<'a> {
+    home: &'a Home,
+    args: &'a Start,
+    ticket: Option<&'a NodeTicket>,
+    /// The configuration keys that flags set.
+    chosen: Vec<(&'static str, String)>,
+    output: &'a Output,
+}
+
+impl Steps<'_> {
+    fn run(&self) -> Result<Started, Failure> {
+        let (home, output) = (self.home, self.output);
+        let was_running = running(home)?.is_some();
+        let created = !home.is_initialised()?;
+        if !was_running && !created {
+            drop(home.lock()?);
+        }
+        // An address that cannot work is not saved.
+        if let Some(address) = self.args.listen.filter(|_| !was_running) {
+            check_free(address)?;
+        }
+        if created {
+            self.create()?;
+        }
+        if self.args.private {
+            self.make_private(was_running)?;
+        }
+        self.configure(was_running)?;
+        // Saved first, so that a guest never runs as an open node.
+        let joined = self.ticket.map(|it| Joined::save(home, it, output));
+        let joined = joined.transpose()?;
+        if !was_running {
+            let key_lock = keys::opening(home, &config(home)?)?;
+            // As flags, the keys also override the environment.
+            let flag = |(key, value): &(&str, String)| format!("--set={key}={value}");
+            let flags: Vec<String> = self.chosen.iter().map(flag).collect();
+            let wait = READY_WITHIN.max(Duration::from_secs(self.args.wait));
+            background::spawn(home, &flags, &key_lock, wait, output)?;
+        }
+        let log = home.log_path().display().to_string();
+        let Some(Running { mode, pid, url }) = running(home)? else {
+            let message = format!("the node has stopped again; see {log}");
+            return Err(Failure::new(
+                "cli/start_failed",
+                Fault::Unreachable,
+                message,
+            ));
+        };
+        Ok(Started {
+            up: true,
+            mode,
+            created,
+            was_running,
+            pid,
+            did: home.account_key()?.0.did().to_string(),
+            name: home.settings(&Sources::of_process())?.extended.name,
+            url,
+            home: home.dir().display().to_string(),
+            log: (!was_running).then_some(log),
+            joined,
+        })
+    }
+
+    fn create(&self) -> Result<(), Failure> {
+        // Stores without a key belong to an account whose key is missing. Never replace that account.
+        if self.home.store_path().exists() {
+            let failure = self.home.require_account().map_err(Failure::from);
+            failure.map_err(|it| {
+                it.and("it has stores but no key")
+                    .with_remedy("put its account.key back, or choose another home")
+            })?;
+        }
+        let mut config = Config::default();
+        let mut inviter_ports = Vec::new();
+        if let Some(NodeTicket { node, .. }) = self.ticket {
+            config.network = node.network;
+            let urls = node.urls.iter().filter_map(|it| NodeUrl::parse(it).ok());
+            inviter_ports.extend(urls.map(|it| it.port()));
+        }
+        // The inviter may be a stopped node on this machine, which needs its port back.
+        let ports = (config.listen.port()..).take(PORTS_TRIED);
+        let free = (ports.filter(|port| !inviter_ports.contains(port)))
+            .map(|port| SocketAddr::new(config.listen.ip(), port))
+            .find(|address| check_free(*address).is_ok());
+        config.listen = self.args.listen.or(free).unwrap_or(config.listen);
+        let account = identity::new_account()?;
+        Ok(self.home.init(&account, &config, &KeyLock::Open)?)
+    }
+
+    fn make_private(&self, is_running: bool) -> Result<(), Failure> {
+        let home = self.home;
+        match members::report(home)?.role.as_str() {
+            "owner" => Ok(()),
+            "open" | "invited" if is_running => {
+                let message = "the node is running, and does not own a private overlay";
+                let failure = Failure::new("overlay/not_private", Fault::Usage, message);
+                let overlane = &self.output.overlane;
+                Err(failure.with_remedy(format!("run `{overlane} stop`, then this command again")))
+            }
+            "open" | "invited" => Ok(home.make_private(&home.settings(&Sources::of_process())?)?),
+            _ => {
+                let message = "this node is a member of another account's private overlay";
+                let failure = Failure::new("overlay/already_joined", Fault::Usage, message);
+                Err(failure.with_remedy("leave out --private, or choose another home"))
+            }
+        }
+    }
+
+    fn configure(&self, is_running: bool) -> Result<(), Failure> {
+        for (key, value) in &self.chosen {
+            if self.home.set_config(key, value)? && is_running {
+                let overlane = &self.output.overlane;
+                notice(format_args!(
+                    "warning: --{key} is saved, and applies after: {overlane} stop, then {overlane} start"
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn check_free(address: SocketAddr) -> Result<(), NodeError> {
+    match TcpListener::bind(address) {
+        Ok(_) => Ok(()),
+        Err(error) if error.kind() == ErrorKind::AddrInUse => {
+            Err(NodeError::ListenInUse { address })
+        }
+        Err(error) => Err(NodeError::Listen {
+            address,
+            cause: error.to_string(),
+        }),
+    }
+}
+
+fn running(home: &Home) -> Result<Option<Running>, Failure> {
+    let client = Client::of(home);
+    ask(async {
+        let (mode, url) = match client.get::<StatusReport>("/v1/status").await {
+            Err(error) if error.code() == standby::REFUSAL => (ModeName::Standby, None),
+            answer => match only_if_running(answer)? {
+                Some(status) => (ModeName::Active, status.url),
+                None => return Ok(None),
+            },
+        };
+        let pid = only_if_running(client.process_id().await)?.flatten();
+        Ok(Some(Running { mode, pid, url }))
+    })
+}
+
+fn describe(started: &Started, output: &Output) -> Text {
+    let overlane = &output.overlane;
+    let mut text = Text::new(match (started.was_running, started.created) {
+        (true, _) => "the node is already running",
+        (false, true) => "created a node, which now runs in the background",
+        (false, false) => "the node now runs in the background",
+    });
+    text.field("did", &started.did);
+    if let Some(name) = &started.name {
+        text.field("name", name);
+    }
+    let is_local = |url: &str| NodeUrl::parse(url).is_ok_and(|it| it.is_local());
+    match started.url.as_deref() {
+        Some(url) if is_local(url) && started.joined.is_none() => text.field(
+            "url",
+            format_args!("{url} (only this machine; others need --listen 0.0.0.0)"),
+        ),
+        Some(url) => text.field("url", url),
+        None => text.field("mode", "standby"),
+    };
+    text.field("home", &started.home);
+    if let Some(log) = &started.log {
+        text.field("log", log);
+    }
+    match &started.joined {
+        Some(joined) => {
+            text.line("").append(join::describe(joined, overlane));
+            if matches!(joined.done(), Done::Yes) {
+                let did = &joined.did;
+                text.line(format_args!("next: {overlane} send {did} hello"));
+            }
+        }
+        None if started.created => {
+            text.line("").line(format_args!("next: {overlane} invite"));
+        }
+        None => {}
+    }
+    text
+}
