@@ -22,11 +22,14 @@ use overlane_core::identity::{Signer, VerifyContext};
 use overlane_core::replay::Now;
 use overlane_core::transaction::Payload;
 use overlane_core::{Coded, Did, Fault, NetworkId, TransactionDigest};
+use overlane_policy::membership::Removals;
 use overlane_policy::{Holding, Policies};
 use overlane_relay::inbox::{
     Bound, Drain, DrainEvent, End, Event, Frame, InboxRefusal, Inboxes, InboxesError, Outcome,
 };
-use overlane_relay::log::{Frame as LogFrame, LogId, LogStore, Peer as LogPeer, Refusal};
+use overlane_relay::log::{
+    Frame as LogFrame, LogId, LogStore, LogsError, Peer as LogPeer, Refusal,
+};
 
 pub use job::{Holdings, Job, Told, Work};
 pub use ledger::{
@@ -76,6 +79,8 @@ pub struct Keeper<S: LogStore> {
     brought: Vec<(Did, TransactionDigest)>,
     /// The codes of the policy's refusals since the last flush.
     policy_refusals: Option<mpsc::Receiver<&'static str>>,
+    policies: Policies,
+    removals: Removals,
     maintained: u64,
     failed: bool,
 }
@@ -120,16 +125,28 @@ impl<S: LogStore> Keeper<S> {
             bad_frames: 0,
             brought: Vec::new(),
             policy_refusals: None,
+            policies: Policies::default(),
+            removals: Removals::default(),
             maintained: 0,
             failed: false,
         })
     }
 
-    /// Sets the policy for mail that other holders hand off.
+    /// Sets the policy for mail that other holders hand off, and the overlay whose removed members'
+    /// mail is deleted.
     #[doc(hidden)]
     pub fn ask_policy(&mut self, policies: Policies) {
         let (refuses, refused) = mpsc::channel();
         self.policy_refusals = Some(refused);
+        self.removals = Removals::new(policies.gate().clone());
+        self.policies = policies.clone();
+        let (members, refuses_origin) = (policies.clone(), refuses.clone());
+        self.inboxes.check_origins(move |origin| {
+            members.member(origin).map_err(|refusal| {
+                let _ = refuses_origin.send(refusal.code());
+                Refusal::rules(&refusal)
+            })
+        });
         self.inboxes
             .ask_before_held(Box::new(move |owner, by, bytes| {
                 let mail = Holding { owner, by, bytes };
@@ -197,6 +214,9 @@ impl<S: LogStore> Keeper<S> {
     }
 
     fn do_job(&mut self, job: Job, now_ms: u64) -> Fatal<S::Error> {
+        if let Some(removed) = self.removals.poll() {
+            self.delete_mail_from(&removed, now_ms)?;
+        }
         // Another node's message was admitted, so its clock agrees with this one.
         if let Job::Deposit { by, .. } | Job::Log { by, .. } | Job::Frame { by, .. } = &job
             && by.account != self.own
@@ -285,6 +305,25 @@ impl<S: LogStore> Keeper<S> {
         Ok(())
     }
 
+    /// Deletes the mail of removed members, which a recipient that was offline would still accept.
+    fn delete_mail_from(&mut self, removed: &BTreeSet<Did>, now_ms: u64) -> Fatal<S::Error> {
+        // The store lists only committed mail.
+        self.inboxes.flush(now_ms)?;
+        for owner in self.inboxes.owners() {
+            let log = LogId::inbox(&owner);
+            let entries = self.inboxes.logs().store().entries(&log, 0, usize::MAX);
+            let entries = entries.map_err(LogsError::Store)?;
+            for entry in entries.iter().filter(|it| removed.contains(&it.author)) {
+                if self.inboxes.logs().is_full() {
+                    self.inboxes.flush(now_ms)?;
+                }
+                self.inboxes.logs().remove(&log, &entry.id)?;
+                self.touched.insert(owner);
+            }
+        }
+        self.inboxes.flush(now_ms)
+    }
+
     fn deposit(
         &mut self,
         payload: &[u8],
@@ -311,6 +350,12 @@ impl<S: LogStore> Keeper<S> {
         };
         let brings_its_own = payload.origin() == by.account;
         let (origin, digest) = (payload.origin(), payload.digest());
+        // The origin may have been removed while the job was queued.
+        if let Err(refusal) = self.policies.member(origin) {
+            let refused = Told::Refused(by.account, digest, refusal.code());
+            self.told.push(refused);
+            return Ok(());
+        }
         self.touched.insert(payload.stream().destination);
         self.brought.push((by.account, digest));
         match self.inboxes.handle_deposit(payload, by, signer, now_ms) {

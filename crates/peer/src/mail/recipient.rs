@@ -321,6 +321,12 @@ impl MailContext<'_> {
             let Some(mail) = self.state().recipient.forget(&key) else {
                 continue;
             };
+            // Its origin may have been removed since the fetch.
+            if let Err(refusal) = self.policies().member(stream.origin) {
+                self.note_refused_mail(mail.payload(), refusal);
+                self.submit_mail_job(Job::NotKept(digest), false);
+                continue;
+            }
             let hold = mail.hold_proof().clone();
             self.state().recipient.admitting.insert(digest, hold);
             self.stage_admission(mail.into_payload());

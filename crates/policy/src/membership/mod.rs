@@ -15,6 +15,7 @@ mod error;
 mod file;
 mod gate;
 mod invitations;
+mod removals;
 #[cfg(test)]
 mod tests;
 
@@ -32,6 +33,7 @@ pub use error::{Denied, MembershipError};
 pub use gate::Gate;
 use invitations::Invitations;
 pub use invitations::{INVITATION_LIFETIME_MAX_MS, INVITATIONS_MAX, IssuedInvitation};
+pub use removals::Removals;
 
 /// One node's view of its private overlay.
 #[derive(Debug, Clone, PartialEq, Eq)]

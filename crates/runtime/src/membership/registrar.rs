@@ -1,11 +1,11 @@
 //! Serialises changes to the membership, saves them and publishes them.
 //!
 //! A change that this node decides (an invitation, admission, removal or join) takes effect only
-//! once it is durable. A change that the owner signed elsewhere takes effect even if the disk is
-//! full, so that a removal is never held up, and saving it is retried.
+//! once it is durable. A change that the owner signed elsewhere takes effect before it is
+//! saved, so that no slow or full disk holds up a removal, and saving it is retried.
 
-use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -34,10 +34,12 @@ struct Shared {
     gate: Gate,
     identity: Arc<Identity>,
     contacts: Contacts,
-    /// Held for the whole of a change. Only blocking threads lock it.
+    /// Held during a save. Only blocking threads lock it.
     disk: Mutex<Disk>,
-    /// The latest unverified roster of each neighbour, so that none can displace another's.
-    rosters: Mutex<BTreeMap<Did, SignedRoster>>,
+    /// Held while the gate is compared and replaced, but never during a save.
+    publishing: Mutex<()>,
+    /// Whether the published membership is ahead of the saved one.
+    is_unsaved: AtomicBool,
     refusal: Mutex<Option<(String, String)>>,
     /// Wakes [`Registrar::run`].
     wake: Notify,
@@ -45,8 +47,6 @@ struct Shared {
 
 struct Disk {
     store: Option<Box<dyn MembershipStore>>,
-    /// Whether the published membership is ahead of the saved one.
-    is_behind: bool,
     is_closed: bool,
 }
 
@@ -65,9 +65,8 @@ impl Disk {
         };
         let store = self.store.as_mut();
         let store = store.ok_or_else(|| MembershipError::NotSaved(cause.to_owned()))?;
-        store.save(membership)?;
-        self.is_behind = false;
-        Ok(())
+        let saved = store.save(membership);
+        saved.inspect_err(|error| tracing::error!(%error, "cannot save a membership change"))
     }
 }
 
@@ -80,7 +79,6 @@ impl Registrar {
     ) -> Self {
         let disk = Disk {
             store,
-            is_behind: false,
             is_closed: false,
         };
         Self(Arc::new(Shared {
@@ -88,7 +86,8 @@ impl Registrar {
             identity,
             contacts,
             disk: Mutex::new(disk),
-            rosters: Mutex::default(),
+            publishing: Mutex::default(),
+            is_unsaved: AtomicBool::new(false),
             refusal: Mutex::default(),
             wake: Notify::new(),
         }))
@@ -126,14 +125,16 @@ impl Registrar {
         lock(&self.0.refusal).clone()
     }
 
-    /// Queues a neighbour's roster for [`run`](Self::run).
+    /// Applies a neighbour's roster at once, ahead of any mail that follows it.
     pub(crate) fn receive(&self, from: Did, roster: SignedRoster) {
-        lock(&self.0.rosters).insert(from, roster);
-        self.0.wake.notify_one();
+        let adopted = self.0.apply(|it, signer| it.handle_roster(roster, signer));
+        if let Err(error) = adopted {
+            tracing::warn!(%from, %error, "ignoring a roster");
+        }
     }
 
-    /// Applies received rosters, retries saves and reports changes, until the driver has ended.
-    pub(crate) async fn run(self, driver: mpsc::WeakSender<Command>) {
+    /// Reports changes to the driver and to `on_change`, and saves them, until the driver has ended.
+    pub(crate) async fn run(self, driver: mpsc::WeakSender<Command>, on_change: impl Fn() + Send) {
         let mut is_behind = false;
         loop {
             let woken = self.0.wake.notified();
@@ -141,15 +142,7 @@ impl Registrar {
                 true => drop(timeout(SAVE_RETRY, woken).await),
                 false => woken.await,
             }
-            let rosters = std::mem::take(&mut *lock(&self.0.rosters));
-            for (from, roster) in rosters {
-                let adopt = move |it: &mut Membership, signer: &Signer| {
-                    it.handle_roster(roster.clone(), signer)
-                };
-                if let Err(error) = self.update(IfUnsaved::Apply, adopt).await {
-                    tracing::warn!(%from, %error, "ignoring a roster");
-                }
-            }
+            on_change();
             let Some(driver) = driver.upgrade() else {
                 return;
             };
@@ -159,10 +152,7 @@ impl Registrar {
             }
             drop(driver);
             let catch_up = |shared: &Shared, disk: &mut Disk| {
-                if let Some(current) = shared.gate.current().filter(|_| disk.is_behind) {
-                    let _ = disk.save(&current);
-                }
-                Ok((!disk.is_closed).then_some(disk.is_behind))
+                Ok((!disk.is_closed).then(|| !shared.catch_up(disk)))
             };
             match self.with_disk(catch_up).await {
                 Ok(Some(still)) => is_behind = still,
@@ -173,7 +163,8 @@ impl Registrar {
 
     /// Waits for a save in progress and refuses later ones. Another process may take the home next.
     pub(crate) async fn close(&self) {
-        let close = |_: &Shared, disk: &mut Disk| {
+        let close = |shared: &Shared, disk: &mut Disk| {
+            shared.catch_up(disk);
             (disk.store, disk.is_closed) = (None, true);
             Ok(())
         };
@@ -184,12 +175,12 @@ impl Registrar {
     /// Saves `invitation`, which makes an open node private.
     pub(super) async fn accept(&self, invitation: Invitation) -> Result<(), MembershipError> {
         self.with_disk(move |shared, disk| {
-            let (current, identity) = (shared.gate.current(), &shared.identity);
-            let node = (identity.network(), identity.did());
-            let next =
-                Membership::invited(current.as_deref(), node, &invitation, Clock::wall_ms())?;
-            *lock(&shared.refusal) = None;
-            shared.commit(disk, next, IfUnsaved::Reject)
+            let node = (shared.identity.network(), shared.identity.did());
+            shared.commit(disk, |current| {
+                let next = Membership::invited(current, node, &invitation, Clock::wall_ms())?;
+                *lock(&shared.refusal) = None;
+                Ok(((), Some(next)))
+            })
         })
         .await
     }
@@ -202,30 +193,27 @@ impl Registrar {
         self.update(IfUnsaved::Reject, change).await
     }
 
-    /// Applies `change`. It first runs on a copy without the lock, so that refusals and ordinary
-    /// handshakes never wait for the disk. Dropping the future does not interrupt a change.
+    /// Applies `change`. It first runs on a copy, so that refusals and ordinary handshakes never
+    /// wait for the disk. Dropping the future does not interrupt a change.
     async fn update<T: Send + 'static>(
         &self,
         if_unsaved: IfUnsaved,
         change: impl Fn(&mut Membership, &Signer) -> Result<T, MembershipError> + Send + 'static,
     ) -> Result<T, MembershipError> {
-        let attempt = move |shared: &Shared| {
-            let current = shared.gate.current().ok_or(MembershipError::NotPrivate)?;
-            let mut next = Membership::clone(&current);
-            let value = change(&mut next, &shared.identity.signer())?;
-            Ok::<_, MembershipError>((value, (next != *current).then_some(next)))
-        };
-        if let (value, None) = attempt(&self.0)? {
+        if if_unsaved == IfUnsaved::Apply {
+            let (value, is_changed) = self.0.apply(change)?;
+            if is_changed {
+                self.with_disk(|shared, disk| Ok(shared.catch_up(disk)))
+                    .await?;
+            }
             return Ok(value);
         }
-        self.with_disk(move |shared, disk| {
-            let (value, next) = attempt(shared)?;
-            if let Some(next) = next {
-                shared.commit(disk, next, if_unsaved)?;
-            }
-            Ok(value)
-        })
-        .await
+        let current = self.0.gate.current();
+        if let (value, None) = self.0.attempt(current.as_deref(), &change)? {
+            return Ok(value);
+        }
+        self.with_disk(move |shared, disk| shared.commit(disk, |it| shared.attempt(it, &change)))
+            .await
     }
 
     async fn with_disk<T: Send + 'static>(
@@ -239,24 +227,62 @@ impl Registrar {
 }
 
 impl Shared {
-    fn commit(
+    /// Runs `change` on a copy, and returns the copy if it differs.
+    fn attempt<T>(
+        &self,
+        current: Option<&Membership>,
+        change: impl FnOnce(&mut Membership, &Signer) -> Result<T, MembershipError>,
+    ) -> Result<(T, Option<Membership>), MembershipError> {
+        let current = current.ok_or(MembershipError::NotPrivate)?;
+        let mut next = current.clone();
+        let value = change(&mut next, &self.identity.signer())?;
+        Ok((value, (next != *current).then_some(next)))
+    }
+
+    /// Publishes a change without waiting for the disk. Also returns whether anything changed.
+    fn apply<T>(
+        &self,
+        change: impl FnOnce(&mut Membership, &Signer) -> Result<T, MembershipError>,
+    ) -> Result<(T, bool), MembershipError> {
+        let _publishing = lock(&self.publishing);
+        let (value, next) = self.attempt(self.gate.current().as_deref(), change)?;
+        let Some(next) = next else {
+            return Ok((value, false));
+        };
+        self.gate.publish(next);
+        self.is_unsaved.store(true, Ordering::SeqCst);
+        self.wake.notify_one();
+        Ok((value, true))
+    }
+
+    /// Saves a change and then publishes it. It starts over if [`apply`](Self::apply) ran meanwhile.
+    fn commit<T>(
         &self,
         disk: &mut Disk,
-        next: Membership,
-        if_unsaved: IfUnsaved,
-    ) -> Result<(), MembershipError> {
-        if let Err(error) = disk.save(&next) {
-            if !disk.is_closed {
-                tracing::error!(%error, "cannot save a membership change");
+        change: impl Fn(Option<&Membership>) -> Result<(T, Option<Membership>), MembershipError>,
+    ) -> Result<T, MembershipError> {
+        loop {
+            let base = self.gate.current();
+            let (value, next) = change(base.as_deref())?;
+            let Some(next) = next else {
+                return Ok(value);
+            };
+            disk.save(&next)?;
+            let _publishing = lock(&self.publishing);
+            if self.gate.current() == base {
+                self.gate.publish(next);
+                self.wake.notify_one();
+                return Ok(value);
             }
-            if if_unsaved == IfUnsaved::Reject {
-                return Err(error);
-            }
-            disk.is_behind = true;
         }
-        self.gate.publish(next);
-        self.wake.notify_one();
-        Ok(())
+    }
+
+    /// Saves the published membership if the disk is behind. Returns whether it is up to date.
+    fn catch_up(&self, disk: &mut Disk) -> bool {
+        let is_saved = !self.is_unsaved.swap(false, Ordering::SeqCst)
+            || self.gate.current().is_none_or(|it| disk.save(&it).is_ok());
+        self.is_unsaved.fetch_or(!is_saved, Ordering::SeqCst);
+        is_saved
     }
 }
 

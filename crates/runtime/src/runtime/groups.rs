@@ -11,6 +11,7 @@ use overlane_peer::groups::{
     ASKS_WAITING_MAX, Ask, AskId, Effect, GONE_MS, GroupEvent, Groups, GroupsError, Own,
     RefusedPost, Reply,
 };
+use overlane_peer::membership::{Gate, Removals};
 use overlane_peer::{Heard, Now};
 use overlane_relay::log::{LogStore, Retention};
 use tokio::sync::{Semaphore, broadcast, oneshot};
@@ -28,6 +29,8 @@ pub(crate) enum GroupInput {
     Heard(Heard),
     /// The node's signer was rotated.
     Signer(Arc<Signer>),
+    /// The overlay's membership changed.
+    Membership,
     /// A request from an API caller.
     Ask(GroupAsk),
     /// A request for this node's refused posts to a group.
@@ -52,6 +55,8 @@ pub(crate) struct GroupSettings {
     pub(crate) host_gone: Duration,
     pub(crate) retention: Retention,
     pub(crate) leaf: bool,
+    /// When the home was restored, until its operator confirms that.
+    pub(crate) restored_ms: Option<u64>,
 }
 
 impl Default for GroupSettings {
@@ -60,6 +65,7 @@ impl Default for GroupSettings {
             host_gone: Duration::from_millis(GONE_MS),
             retention: Retention::GROUP,
             leaf: false,
+            restored_ms: None,
         }
     }
 }
@@ -70,6 +76,7 @@ pub(crate) type OpenGroups = Box<
             Own,
             broadcast::Sender<GroupEvent>,
             GroupSettings,
+            Gate,
             Now,
         ) -> Result<BoxMachine<GroupInput>, NodeError>
         + Send,
@@ -77,14 +84,18 @@ pub(crate) type OpenGroups = Box<
 
 /// Erases the type of `store`.
 pub(crate) fn opens<S: LogStore + Send + 'static>(store: S) -> OpenGroups {
-    Box::new(move |own, events, settings, now| {
+    Box::new(move |own, events, settings, gate, now| {
         let mut groups = Groups::open(store, own, now)?;
         let gone_ms = u64::try_from(settings.host_gone.as_millis()).unwrap_or(u64::MAX);
         groups.set_host_gone_ms(gone_ms);
         groups.set_retention(settings.retention);
         groups.set_leaf(settings.leaf);
+        if let Some(restored_ms) = settings.restored_ms {
+            groups.set_restored_ms(restored_ms);
+        }
         Ok(Box::new(GroupMachine {
             groups,
+            removals: Removals::new(gate),
             asked: BTreeMap::new(),
             next_ask: 0,
             events,
@@ -176,16 +187,28 @@ pub(super) fn stand_in(failure: &Failure) -> BoxMachine<GroupInput> {
 
 struct GroupMachine<S: LogStore> {
     groups: Groups<S>,
+    removals: Removals,
     asked: BTreeMap<AskId, oneshot::Sender<Result<Reply, GroupsError>>>,
     next_ask: u64,
     events: broadcast::Sender<GroupEvent>,
+}
+
+impl<S: LogStore> GroupMachine<S> {
+    /// Runs before every input, so that no post after a removal uses a key that the account has.
+    fn exclude_removed(&mut self, now: Now) {
+        if let Some(removed) = self.removals.poll() {
+            self.groups.exclude(removed, now);
+        }
+    }
 }
 
 impl<S: LogStore> Machine for GroupMachine<S> {
     type Input = GroupInput;
 
     fn handle(&mut self, input: GroupInput, now: Now) {
+        self.exclude_removed(now);
         match input {
+            GroupInput::Membership => {}
             GroupInput::Heard(heard) => feed_groups(&mut self.groups, heard, now),
             GroupInput::Signer(signer) => self.groups.sign_with(signer),
             GroupInput::Ask(GroupAsk { ask, key, reply }) => {
@@ -206,6 +229,7 @@ impl<S: LogStore> Machine for GroupMachine<S> {
     }
 
     fn handle_timeout(&mut self, now: Now) {
+        self.exclude_removed(now);
         self.groups.handle_timeout(now);
     }
 

@@ -255,7 +255,13 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         tokio::spawn(driver.run(inbox)),
         messages.clone(),
     ));
-    tokio::spawn(registrar.clone().run(commands.downgrade()));
+    let worker = groups.clone();
+    let wake_groups = move || {
+        if let Some(worker) = &worker {
+            worker.send(groups::GroupInput::Membership);
+        }
+    };
+    tokio::spawn(registrar.clone().run(commands.downgrade(), wake_groups));
     for peer in &peers {
         supervisor.add(peer);
     }

@@ -148,6 +148,7 @@ impl Stores {
         }
         if let Some(source) = Source::of(builder.groups.take(), home.groups) {
             let (account, settings) = (Arc::clone(identity), builder.group_settings);
+            let gate = builder.policies.gate().clone();
             let start = move |open: OpenGroups, now| {
                 let own = Own {
                     signer: account.signer(),
@@ -155,7 +156,7 @@ impl Stores {
                     seed: Zeroizing::new(account.nonce()),
                 };
                 Ok((
-                    open(own, group_events.clone(), settings, now)?,
+                    open(own, group_events.clone(), settings, gate.clone(), now)?,
                     Opened::Groups,
                 ))
             };

@@ -25,6 +25,7 @@ use overlane_delivery::{
 use overlane_host::{Report, StoreInput, feed_groups};
 use overlane_peer::groups::{self, Groups, Own, Said};
 use overlane_peer::inbox::Keeper;
+use overlane_peer::membership::Removals;
 use overlane_peer::policy::Policies;
 use overlane_peer::refs::Commit;
 use overlane_peer::{Heard, Now};
@@ -89,6 +90,7 @@ pub(crate) struct Stores {
     queues: Queues,
     mail: Keeper<LogImage>,
     groups: Groups<LogImage>,
+    removals: Removals,
     journal: Journal,
     /// The peer bounds its inputs by dispatch slots, and the application's are its pending promises.
     inputs: VecDeque<Input>,
@@ -121,6 +123,7 @@ impl Stores {
         let receiptable = queues.receiptable()?;
         let mut mail = Keeper::open(image.mail, network, did, INBOX_MAILS, now.wall_ms)
             .map_err(|error| Error::new("store/damaged", Fault::StoreFailedClosed, error))?;
+        let removals = Removals::new(setup.policies.gate().clone());
         mail.ask_policy(setup.policies);
         let mut groups = Groups::open(image.groups, setup.own, now)?;
         groups.set_leaf(true);
@@ -129,6 +132,7 @@ impl Stores {
             queues,
             mail,
             groups,
+            removals,
             journal,
             inputs: VecDeque::new(),
             outputs: VecDeque::new(),
@@ -173,6 +177,9 @@ impl Stores {
         self.poll_timeout().filter(|due| *due <= now.steady_ms)?;
         let mut has_mail = !std::mem::replace(&mut self.has_run, true);
         self.mail.handle_clock(now);
+        if let Some(removed) = self.removals.poll() {
+            self.groups.exclude(removed, now);
+        }
         self.groups.handle_timeout(now);
         while let Some(input) = self.inputs.pop_front() {
             has_mail |= matches!(input, Input::Host(StoreInput::Mail(_)));
