@@ -274,10 +274,15 @@ pub(super) enum Command {
     ///
     /// The original node must never run again. Sequence numbers are advanced so that none is signed
     /// twice, and the command reports how messages received since the backup are kept from being replayed.
+    /// Access that was revoked since the backup comes back, and `doctor` warns of it until `--confirm`.
     #[command(after_help = "Example: overlane --home /srv/overlane restore /mnt/backup/monday")]
     Restore {
         /// The backup directory
-        from: PathBuf,
+        #[arg(required_unless_present = "confirm")]
+        from: Option<PathBuf>,
+        /// Accept the shares, contacts, tokens and members of a restored home, and end the warnings
+        #[arg(long, conflicts_with = "from")]
+        confirm: bool,
     },
     /// Check the node's health in one line; exit code 1 if it is unhealthy
     #[command(after_help = "Example: overlane health --wait 10 --links 1")]

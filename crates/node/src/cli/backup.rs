@@ -12,9 +12,9 @@ use overlane_node::api::{BackupLine, BackupReport, BackupRequest, Client, Nothin
 use overlane_node::home::{self, Backup, BackupError, BackupWriter, Home, Piece};
 use serde_json::{Value, json};
 
-use super::ask;
 use super::output::{Done, Failure, Output, Text};
 use super::progress::Progress;
+use super::{ask, depths};
 
 /// The directory in the home where a daemon without `/v1/backup/stream` writes its backup first.
 const STAGING: &str = "backup.tmp";
@@ -126,12 +126,31 @@ pub(super) fn restore(home: &Home, from: &Path, output: &Output) -> Result<Done,
     let backup = home::restore(home, from)?;
     let cost = backup.cost();
     let dir = home.dir().display().to_string();
-    let answer = json!({"did": backup.did, "taken_ms": backup.taken_ms, "home": dir, "cost": cost});
+    let shares = home.restore_review().and_then(|it| it.references);
+    let answer = json!({
+        "did": backup.did, "taken_ms": backup.taken_ms, "home": dir, "cost": cost, "shares": shares,
+    });
     output.answer(&answer, |_| {
-        Text::page(&format!(
-            "Restored {} to {dir}\n{cost}\nStart the node: {} run",
-            backup.did, output.overlane
-        ))
+        let mut text = Text::page(&format!("Restored {} to {dir}\n{cost}", backup.did));
+        if let Some(shares) = shares.as_ref().filter(|it| !it.is_empty()) {
+            text.line(format_args!(
+                "Warning: these shares may have been revoked since the backup, and will be served again: {}",
+                depths::list(shares.iter().map(u64::to_string), ", ")
+            ));
+        }
+        text.line(format_args!("Start the node: {} run", output.overlane));
+        text
+    })?;
+    Ok(Done::Yes)
+}
+
+pub(super) fn confirm(home: &Home, output: &Output) -> Result<Done, Failure> {
+    let confirmed = home.confirm_restore()?;
+    output.answer(&json!({"confirmed": confirmed}), |_| {
+        Text::new(match confirmed {
+            true => "confirmed the restored shares, contacts, tokens and members",
+            false => "no restore is waiting for confirmation",
+        })
     })?;
     Ok(Done::Yes)
 }

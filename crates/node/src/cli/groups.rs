@@ -521,6 +521,7 @@ fn host_state(group: &GroupReport, host: &str) -> String {
         return if group.host { "this node" } else { "standby" }.to_owned();
     };
     match (&course.error, course.stage.as_str(), course.settled_ms) {
+        (Some(code), ..) if course.failures == 0 => format!("waiting for the owner ({code})"),
         (Some(code), ..) => format!("{} ({code})", counted(course.failures, "failed attempt")),
         (None, "asking" | "reconciling", _) => "synchronising".to_owned(),
         (None, _, Some(ms)) => format!("last synchronised {}", instant(ms)),

@@ -152,7 +152,10 @@ fn run(
         Command::Id => identity::id(&home, &output),
         Command::Config(asked) => config::config_of(&home, &asked, &output),
         Command::Backup { to } => backup::backup(&home, &to, &output),
-        Command::Restore { from } => backup::restore(&home, &from, &output),
+        Command::Restore { from, confirm } => match from.filter(|_| !confirm) {
+            Some(from) => backup::restore(&home, &from, &output),
+            None => backup::confirm(&home, &output),
+        },
         Command::Log { filter, lines } => log::log(&home, filter, lines, &output),
         Command::SupportBundle { file } => support::bundle(&home, &file, &output),
         Command::Key(asked) => keys::key(&home, &asked, &output),

@@ -333,6 +333,9 @@ impl Backup {
         format!(
             "This is the state of {}. Stop the original node for good before you restore it.\n\
              - Later changes to peers, references and groups are lost.\n\
+             - Access that was revoked since then is back: revoked shares, blocked contacts, replaced \
+             application tokens, and removed members until a peer reports the removal. `doctor` warns \
+             of each until `restore --confirm`. Invitations are revoked.\n\
              - The restored node starts at once. It refuses mail and other transactions that were \
              signed before the restore; senders' outboxes retransmit their messages.\n\
              - Messages in the backup's receive queue are redelivered with the same ids, even if a \

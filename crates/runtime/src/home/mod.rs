@@ -46,6 +46,7 @@ mod presence;
 mod queue_stats;
 mod recovery;
 mod repair;
+mod review;
 mod sealed;
 mod secrets;
 mod store;
@@ -78,6 +79,7 @@ pub use open::OpenHome;
 pub use postgres::{ActiveHome, Destination, Migrated, MigratedStore, Mode, PostgresHome};
 pub use recovery::{Loss, Recovered, clear_record, read_fence, recover};
 pub use repair::{Databases, Repair};
+pub use review::RestoreReview;
 pub use sealed::{
     KEY_FILE_MAX_BYTES, KEY_FILE_MIN_BYTES, KeyLock, LockError, PASSPHRASE_MAX_BYTES,
     PASSPHRASE_MIN_BYTES,

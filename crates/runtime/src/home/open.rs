@@ -107,6 +107,7 @@ impl Home {
             }
         });
         builder.restore_shares = true;
+        builder.group_settings.restored_ms = self.restore_review().and_then(|it| it.restored_ms);
         builder.share_indexes = Some(self.dir().join("share-indexes"));
         builder.contacts = self.contacts(settings.extended.accept)?;
         Ok(builder)

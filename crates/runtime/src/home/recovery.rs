@@ -94,6 +94,7 @@ pub(super) fn recover_locked(
 ) -> Result<Recovered, BackupError> {
     if matches!(loss, Loss::WholeHome) {
         home.revoke_invitations()?;
+        home.start_review(home.read_served_references())?;
     }
     let path = home.store_path();
     let open = || -> Result<_, BackupError> {

@@ -4,6 +4,7 @@
 //! a daemon, it checks what a start would need, and needs no network. With one, it queries the
 //! daemon and opens nothing that the daemon holds.
 
+mod access;
 mod delivery;
 mod leaf;
 mod mail;
@@ -248,6 +249,7 @@ fn whole(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
             steps.extend(damaged);
         }
     }
+    steps.extend(access::steps(home, output));
     Ok(steps)
 }
 

@@ -34,6 +34,7 @@ impl PostgresHome {
         now_ms: impl FnOnce() -> u64,
     ) -> Result<Recovered, NodeError> {
         tenure.home.revoke_invitations()?;
+        tenure.home.start_review(None)?;
         let mut store = ReplayStore::open(tenure)?;
         let scan = store.scan()?;
         // The clock is read under the lease, after the last admission of any node.
