@@ -33,7 +33,7 @@ export class Api {
 
   /**
    * @param {string} name The home or the URL, for error messages.
-   * @param {{ socket?: string, url?: string }} address
+   * @param {{ socket?: () => string, url?: string }} address
    * @param {string | undefined} token
    */
   constructor(name, address, token) {
@@ -65,7 +65,13 @@ export class Api {
       ...(this.#token && { authorization: `Bearer ${this.#token}` }),
       ...(key !== undefined && { "idempotency-key": `%"${encodeURIComponent(key)}"` }),
     };
-    const outgoing = request(url, { method, socketPath: this.#address.socket, headers: http, signal });
+    let socketPath;
+    try {
+      socketPath = this.#address.socket?.();
+    } catch (error) {
+      throw this.#failure(error, signal);
+    }
+    const outgoing = request(url, { method, socketPath, headers: http, signal });
     this.#requests.add(outgoing);
     outgoing.on("close", () => this.#requests.delete(outgoing));
     try {

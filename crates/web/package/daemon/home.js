@@ -1,6 +1,6 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { closeSync, existsSync, openSync } from "node:fs";
+import { closeSync, existsSync, openSync, readFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { homedir } from "node:os";
 import { join, resolve } from "node:path";
@@ -14,9 +14,21 @@ const SOCKET_PATH_MAX_BYTES = 107;
 /** @type {Record<number, Fault>} */
 const EXIT_FAULTS = { 1: "peer_misbehaved", 2: "usage", 3: "refused_by_bound", 4: "store_failed_closed" };
 
-// The shell becomes the daemon. Its subshell stops their process group when standard input closes, which the
-// system also does for a killed process.
-const WATCHDOG = 'exec 3<&0; (read -r _ <&3; kill 0) >/dev/null 2>&1 & exec "$@" </dev/null 3<&-';
+/**
+ * On Windows, the socket file names a pipe. A running daemon keeps writers out of the file. Otherwise, the name in it
+ * may be another user's by now.
+ * @param {string} path
+ */
+function pipeName(path) {
+  try {
+    closeSync(openSync(path, "r+"));
+  } catch (error) {
+    const { code } = /** @type {{ code?: string }} */ (error);
+    if (code === "EBUSY") return readFileSync(path, "utf8");
+    if (code === "EPERM") throw Object.assign(new Error(`cannot open ${path}`), { code: "EACCES" });
+  }
+  throw Object.assign(new Error(`${path} is missing or stale`), { code: "ECONNREFUSED" });
+}
 
 async function freeAddress() {
   const probe = createServer().listen(0, "127.0.0.1");
@@ -56,15 +68,17 @@ export class Home {
    * @param {string} [program]
    */
   constructor(path, program = "overlane") {
-    const { OVERLANE_HOME, XDG_DATA_HOME } = process.env;
+    const { OVERLANE_HOME, XDG_DATA_HOME, LOCALAPPDATA } = process.env;
+    const data = XDG_DATA_HOME || (process.platform === "win32" && LOCALAPPDATA) || join(homedir(), ".local/share");
     /** @type {string} */
-    this.path = resolve(path ?? (OVERLANE_HOME || join(XDG_DATA_HOME || join(homedir(), ".local/share"), "overlane")));
+    this.path = resolve(path ?? (OVERLANE_HOME || join(data, "overlane")));
     this.#program = program;
   }
 
   /** @returns {string} */
   socket() {
     const path = join(this.path, "overlane.sock");
+    if (process.platform === "win32") return pipeName(path);
     if (Buffer.byteLength(path) <= SOCKET_PATH_MAX_BYTES || process.platform !== "linux" || !existsSync(this.path)) return path;
     // Linux reaches a deep directory through its descriptor.
     return `/proc/self/fd/${(this.#directory ??= openSync(this.path, "r"))}/overlane.sock`;
@@ -99,12 +113,13 @@ export class Home {
     await this.run(["init", "--if-missing", `--listen=${listen ?? (await freeAddress())}`, ...(isPrivate ? ["--private"] : [])]);
     this.created ||= isNew;
     const options = Object.entries(settings).map(([key, value]) => `--set=${key}=${value}`).concat(listen ? `--listen=${listen}` : []);
-    const command = ["-c", WATCHDOG, "overlane", this.#program, `--home=${this.path}`, "--json", "run", ...options];
+    // The system closes the daemon's input even if this process is killed.
+    const command = [`--home=${this.path}`, "--json", "run", "--stop-on-eof", ...options];
     // In its own session, the daemon outlives a Ctrl-C for as long as this process needs it.
-    const daemon = spawn("/bin/sh", command, { stdio: ["pipe", "pipe", "inherit"], detached: true });
+    const daemon = spawn(this.#program, command, { stdio: ["pipe", "pipe", "inherit"], detached: true });
     const exited = once(daemon, "exit");
     await result(daemon.stdout).catch(async (error) => {
-      daemon.kill();
+      daemon.stdin.destroy();
       await exited;
       throw error;
     });
@@ -115,7 +130,7 @@ export class Home {
 
   async close() {
     this.#daemon?.ref();
-    this.#daemon?.kill();
+    this.#daemon?.stdin?.destroy();
     await this.exited;
     if (this.#directory !== undefined) closeSync(this.#directory);
     this.#directory = undefined;

@@ -61,7 +61,7 @@ export async function open(path, options = {}) {
   try {
     for (;;) {
       try {
-        return await attach(new Api(home.path, { socket: home.socket() }, token), home);
+        return await attach(new Api(home.path, { socket: () => home.socket() }, token), home);
       } catch (error) {
         if (!isGone(error) || hasCode(error, "api/standby") || options.start === false || home.exited) throw error;
       }

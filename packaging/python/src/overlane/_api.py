@@ -1,6 +1,7 @@
 """Calls the daemon's HTTP API, and reports every failure as an `OverlaneError`."""
 
 import json
+import sys
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
@@ -10,6 +11,7 @@ from urllib.parse import quote
 import aiohttp
 import cbor2
 
+from ._pipe import PipeConnector
 from ._records import OverlaneError
 
 CBOR = "application/cbor"
@@ -34,8 +36,9 @@ class Api:
     def __init__(self, address: Address) -> None:
         self._address = address
         headers = {"Accept": CBOR} | ({"Authorization": f"Bearer {address.token}"} if address.token else {})
+        local = PipeConnector if sys.platform == "win32" else aiohttp.UnixConnector
         # With a limit, calls that wait could hold up the calls that they wait for.
-        connector = aiohttp.UnixConnector(address.socket, limit=0) if address.socket else aiohttp.TCPConnector(limit=0)
+        connector = local(address.socket, limit=0) if address.socket else aiohttp.TCPConnector(limit=0)
         # The daemon bounds each wait.
         self._session = aiohttp.ClientSession(connector=connector, headers=headers, timeout=aiohttp.ClientTimeout())
 

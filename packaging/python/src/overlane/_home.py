@@ -16,13 +16,10 @@ from ._records import Fault, OverlaneError
 SOCKET_PATH_MAX_BYTES = 107
 EXIT_FAULTS: dict[int, Fault] = {1: "peer_misbehaved", 2: "usage", 3: "refused_by_bound", 4: "store_failed_closed"}
 
-# The shell becomes the daemon. Its subshell stops their process group when standard input closes, which the
-# system also does for a killed process. PR_SET_PDEATHSIG would need Linux, and would fire when a thread ends.
-WATCHDOG = 'exec 3<&0; (read -r _ <&3; kill 0) >/dev/null 2>&1 & exec "$@" </dev/null 3<&-'
-
 
 def default_home() -> Path:
-    data = os.environ.get("XDG_DATA_HOME") or Path.home() / ".local/share"
+    local = os.environ.get("LOCALAPPDATA") if sys.platform == "win32" else None
+    data = os.environ.get("XDG_DATA_HOME") or local or Path.home() / ".local/share"
     return Path(os.environ.get("OVERLANE_HOME") or Path(data, "overlane"))
 
 
@@ -30,7 +27,7 @@ def installed_program() -> str:
     """The wheel's program, which is not on the path unless its environment is activated."""
     for distribution in importlib.metadata.distributions(name="overlane"):
         for file in distribution.files or []:
-            if file.name == "overlane" and os.path.isfile(file.locate()):
+            if file.name in ("overlane", "overlane.exe") and os.path.isfile(file.locate()):
                 return str(file.locate())
     return "overlane"
 
@@ -83,9 +80,11 @@ class Home:
         # The port is saved, so that tickets outlive a restart.
         self.run("init", "--if-missing", f"--listen={listen or free_address()}", *["--private"] * private)
         options = [f"--set={key}={value}" for key, value in settings.items()] + [f"--listen={listen}"] * bool(listen)
-        command = ["/bin/sh", "-c", WATCHDOG, "overlane", *self._command("run", *options)]
-        # In its own session, the daemon outlives a Ctrl-C for as long as this process needs it.
-        daemon = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True)
+        # The system closes the daemon's input even if this process is killed.
+        command, pipe = self._command("run", "--stop-on-eof", *options), subprocess.PIPE
+        # In its own session or group, the daemon outlives a Ctrl-C for as long as this process needs it.
+        group = getattr(subprocess, "CREATE_NEW_PROCESS_GROUP", 0)
+        daemon = subprocess.Popen(command, stdin=pipe, stdout=pipe, start_new_session=True, creationflags=group)
         self._daemon = daemon
         assert daemon.stdout
         try:
@@ -101,8 +100,9 @@ class Home:
     def _stop_daemon(self) -> None:
         daemon, self._daemon = self._daemon, None
         if daemon:
-            # A forked process may hold the watchdog's pipe open.
-            daemon.terminate()
+            # A forked process may hold the daemon's input open. Windows has no fork, and would kill the daemon.
+            if sys.platform != "win32":
+                daemon.terminate()
             with daemon:
                 daemon.wait()
 
