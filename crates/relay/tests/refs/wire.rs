@@ -1,21 +1,11 @@
 //! The wire format of frames and operations: canonical encoding, bounded lists and strict decoding.
 
-#![allow(
-    clippy::expect_used,
-    clippy::indexing_slicing,
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test fails by panicking"
-)]
-
-#[allow(dead_code, reason = "one of the harnesses is used here")]
-#[path = "../fuzz/harness.rs"]
-mod harness;
-
 use overlane_core::wire::cbor::CborReason;
 use overlane_relay::refs::wire::*;
 use proptest::collection::vec;
 use proptest::prelude::*;
+
+use crate::harness;
 
 fn ids() -> impl Strategy<Value = WireId> {
     let number = prop_oneof![0..4_u64, Just(WireId::NUMBER_MAX), 0..=WireId::NUMBER_MAX];

@@ -1,20 +1,11 @@
 //! Runs the fuzz harnesses on the committed corpus, on mutations of it, and on random input.
 
-#![allow(
-    clippy::expect_used,
-    clippy::indexing_slicing,
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test fails by panicking"
-)]
-
-#[path = "../fuzz/harness.rs"]
-mod harness;
-
 use overlane_relay::refs::wire::Frame;
 use proptest::prelude::*;
 use proptest::sample::Index;
 use std::path::Path;
+
+use crate::harness;
 
 type Harness = fn(&[u8]);
 

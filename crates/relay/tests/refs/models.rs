@@ -1,19 +1,7 @@
 //! Runs the model checker at a size that fits a test run. `examples/refs_check.rs` explores
 //! further.
 
-#![allow(
-    clippy::expect_used,
-    clippy::indexing_slicing,
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test fails by panicking"
-)]
-
-#[allow(dead_code, reason = "shared with the example")]
-#[allow(unreachable_pub, reason = "shared with the example")]
-mod check;
-
-use check::suite::{BROKEN, Size, honest, hostile};
+use crate::check::suite::{BROKEN, Size, honest, hostile};
 
 /// The state limit for a test run. The example has none by default.
 const STATES_MAX: usize = 30_000;
