@@ -5,15 +5,15 @@ use overlane_core::replay::{Gaps, Introducer, STREAM_CAPACITY, Window, spent_ms}
 use overlane_core::{Class, Did, NetworkId, StreamKey, TransactionDigest};
 
 /// The network of the streams.
-pub const NETWORK: NetworkId = NetworkId(1);
+pub(crate) const NETWORK: NetworkId = NetworkId(1);
 
 /// When they were used last, in milliseconds of Unix time.
-pub const NOW_MS: u64 = 1_800_000_000_000;
+pub(crate) const NOW_MS: u64 = 1_800_000_000_000;
 
 const PAIRS: u64 = STREAM_CAPACITY as u64 / Class::ALL.len() as u64;
 
 /// The stream of this number, below [`STREAM_CAPACITY`].
-pub fn stream(number: u64) -> StreamKey {
+pub(crate) fn stream(number: u64) -> StreamKey {
     let class = Class::ALL.get((number / PAIRS) as usize % Class::ALL.len());
     // Real DIDs are hashes.
     let hash = blake3::hash(&(number % PAIRS).to_be_bytes());
@@ -32,7 +32,7 @@ pub fn stream(number: u64) -> StreamKey {
 }
 
 /// The digest of a stream's transaction.
-pub fn digest(stream: &StreamKey, sequence: u64) -> TransactionDigest {
+pub(crate) fn digest(stream: &StreamKey, sequence: u64) -> TransactionDigest {
     let mut digest = [0; 32];
     let origin = stream.origin.0.iter().copied();
     let bytes = origin.chain(sequence.to_be_bytes());
@@ -44,7 +44,7 @@ pub fn digest(stream: &StreamKey, sequence: u64) -> TransactionDigest {
 }
 
 /// A receiver record of 32 admitted transactions.
-pub fn receiver(number: u64) -> ReceiverRecord {
+pub(crate) fn receiver(number: u64) -> ReceiverRecord {
     let stream = stream(number);
     let mut window = Window::first(0, digest(&stream, 0));
     for sequence in 1..32 {
@@ -65,7 +65,7 @@ pub fn receiver(number: u64) -> ReceiverRecord {
 }
 
 /// Every record of both tables.
-pub fn records() -> impl Iterator<Item = Record> {
+pub(crate) fn records() -> impl Iterator<Item = Record> {
     let streams = 0..STREAM_CAPACITY as u64;
     let senders = streams.clone().map(|number| {
         Record::Sender(SenderRecord {
@@ -77,18 +77,4 @@ pub fn records() -> impl Iterator<Item = Record> {
     });
     let receivers = streams.map(|number| Record::Receiver(Box::new(receiver(number))));
     receivers.chain(senders)
-}
-
-#[cfg(test)]
-mod tests {
-    use overlane_core::wire::cbor::to_vec;
-
-    use super::*;
-
-    #[test]
-    fn every_record_that_benches_run_on_restores() {
-        for record in records() {
-            assert_eq!(Record::decode(&to_vec(&record)), Ok(record));
-        }
-    }
 }

@@ -1,9 +1,11 @@
 //! Fixtures for the admission benches: a full table, a payload, and a folder on a real disk.
 
+#[path = "../../src/full.rs"]
+mod full;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use overlane_benches::full::{self, NETWORK, NOW_MS, digest, stream};
 use overlane_core::identity::{Account, Delegatee, Delegation, Life, Signer, VerifyContext};
 use overlane_core::replay::record::{Record, RecordId};
 use overlane_core::replay::{
@@ -15,6 +17,8 @@ use overlane_core::wire::cbor::to_vec;
 use overlane_core::{StreamKey, TransactionDigest, TxId};
 use overlane_storage_native::{FILES_BUDGET_BYTES, JOURNAL_BUDGET_BYTES, StoreAdmin, StoreKind};
 use zeroize::Zeroizing;
+
+use full::{NETWORK, NOW_MS, digest, stream};
 
 /// Records written at once while a store is filled.
 const FILL_AT_ONCE: usize = 1_024;

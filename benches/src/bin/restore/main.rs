@@ -6,6 +6,9 @@
 //! admitted transactions each, and 16,384 sender streams. This process then opens and scans the
 //! journal and restores the replay engine, as a node does at startup.
 
+#[path = "../../full.rs"]
+mod full;
+
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
@@ -13,7 +16,6 @@ use std::time::Instant;
 
 use anyhow::Context as _;
 use clap::Parser;
-use overlane_benches::full;
 use overlane_core::identity::Verified;
 use overlane_core::replay::{Engine, EngineConfig, Now, STREAM_CAPACITY};
 use overlane_core::store::{Change, Effect};

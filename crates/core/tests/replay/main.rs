@@ -9,6 +9,7 @@
 mod support;
 
 mod bad_records;
+mod bench_records;
 mod custody;
 mod gaps;
 mod group_commit;

@@ -1,2 +1,0 @@
-//! Programs and criterion benches that measure Overlane.
-pub mod full;
