@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use overlane_core::identity::{
-    Account, DELEGATION_TTL_DEFAULT_MS, DELEGATION_TTL_MAX_MS, Delegatee, Delegation, Life, Signer,
-    VerifyContext,
+    Account, DELEGATION_TTL_DEFAULT_MS, DELEGATION_TTL_MAX_MS, Delegatee, Delegation, Life,
+    SignatureCache, Signer, VerifyContext,
 };
 use overlane_core::transaction::{Data, Message, Namespace};
 use overlane_core::wire::cbor::to_vec;
@@ -14,6 +14,11 @@ use overlane_core::{Class, NetworkId};
 use zeroize::Zeroizing;
 
 use super::NETWORK;
+
+thread_local! {
+    /// The signatures that this test has made. Verifying them again would take a third of its time.
+    pub(super) static SIGNATURES: SignatureCache = SignatureCache::default();
+}
 
 /// A signer of its own account, under a delegation issued at `issued_ms`.
 pub(crate) fn signer(number: u8, network: NetworkId, issued_ms: u64) -> Arc<Signer> {
@@ -72,7 +77,8 @@ fn delegate(account: &Account, delegatee: u8, network: NetworkId, life: Life) ->
     };
     let delegation = Delegation::issue(account, &delegatee, network, life).unwrap();
     let delegation = delegation.verify(&context).unwrap();
-    Arc::new(Signer::new(delegatee, delegation).unwrap())
+    let signer = Signer::new(delegatee, delegation).unwrap();
+    Arc::new(SIGNATURES.with(|cache| signer.recording_in(cache)))
 }
 
 /// A message of this class.

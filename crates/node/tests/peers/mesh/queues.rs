@@ -55,6 +55,8 @@ pub(super) struct QueueWorker {
     queues: Option<Queues>,
     pub(super) inputs: VecDeque<Input>,
     last_request: u64,
+    /// The timeout as of the last run. Polling it before every step would be slow.
+    due_ms: Option<u64>,
 }
 
 impl QueueWorker {
@@ -75,13 +77,13 @@ impl QueueWorker {
 
     pub(super) fn crash(&mut self) {
         self.queues = None;
+        self.due_ms = None;
         self.inputs.clear();
     }
 
     /// Its timers run as time passes, but never advance it: some are days away.
     pub(super) fn has_work(&self, now: Now) -> bool {
-        let due_ms = self.queues.as_ref().and_then(Queues::poll_timeout);
-        !self.inputs.is_empty() || due_ms.is_some_and(|it| it <= now.steady_ms)
+        !self.inputs.is_empty() || self.due_ms.is_some_and(|it| it <= now.steady_ms)
     }
 
     fn request(&mut self, request: Request, now: Now) {
@@ -146,6 +148,7 @@ impl Mesh {
                 .request(Request::Settle(ids, Disposition::Ack, None), now);
             node.queues.receive(now);
         }
+        node.queues.due_ms = node.queues.queues.as_ref().and_then(Queues::poll_timeout);
         for report in reports {
             self.report(index, report);
         }

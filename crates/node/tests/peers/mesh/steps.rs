@@ -4,9 +4,10 @@ use overlane_core::Class;
 use overlane_core::replay::BatchId;
 use overlane_core::store::{RecordStore, StoreError};
 use overlane_delivery::{Action, Input};
-use overlane_host::{Job, Notice, Output, Report, StoreInput};
+use overlane_host::{Job, JobResult, Notice, Output, Report, StoreInput};
 use overlane_node::link::LinkId;
 
+use super::accounts::SIGNATURES;
 use super::broken::Broken;
 use super::{Mesh, START_MS, Taken};
 
@@ -222,8 +223,16 @@ impl Mesh {
             }
             _ => {}
         }
+        let result = match job {
+            Job::Verify(ticket, job) => SIGNATURES.with(|cache| {
+                let verified =
+                    job.run_with(|payload, context| payload.verify_cached(context, cache));
+                JobResult::Verified(ticket, verified)
+            }),
+            job => job.run(),
+        };
         let now = self.now(index);
-        self.peer(index).handle_job(job.run(), now);
+        self.peer(index).handle_job(result, now);
         self.drain(index);
     }
 
