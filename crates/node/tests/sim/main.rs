@@ -10,6 +10,8 @@
 )]
 #![cfg(feature = "sim")]
 
+mod services;
+
 use std::collections::BTreeSet;
 
 use overlane_node::sim::{Act, Broken, Fault, Faults, Phase, Report, Sim, SimConfig, Topology};

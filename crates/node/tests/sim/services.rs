@@ -1,19 +1,9 @@
 //! Mail, groups and references in the simulator: mail for offline nodes while holders crash, leave
 //! and lie; group posts while members come and go; and calls to shared objects.
 
-#![allow(
-    clippy::expect_used,
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test fails by panicking"
-)]
-#![cfg(feature = "sim")]
-
 use overlane_node::sim::{Act, Faults, Report, Sim, SimConfig};
 
-fn run(config: SimConfig) -> Report {
-    Sim::new(config).unwrap().run(|_| ())
-}
+use crate::{assert_kept, run};
 
 /// A ring whose nodes send mail and little else.
 fn ring(nodes: usize, minutes: u64, seed: u64) -> SimConfig {
@@ -27,11 +17,6 @@ fn ring(nodes: usize, minutes: u64, seed: u64) -> SimConfig {
         references_per_minute: 0,
         ..SimConfig::default()
     }
-}
-
-fn assert_kept(report: &Report) {
-    let command = report.config.command();
-    assert_eq!(report.violations, 0, "{command}\n{:#?}", report.first);
 }
 
 /// Runs successive seeds until every counter that `counts` returns has been non-zero.
