@@ -67,7 +67,7 @@ impl Services {
     /// Whether admitting this transaction left its body here. With a queue, a crash can come
     /// between admission and storage.
     fn has_body_of(&self, digest: &TransactionDigest) -> bool {
-        !self.delivery.attached || self.services.mail.is_confirmed(digest)
+        !self.delivery.attached || self.mail.is_confirmed(digest)
     }
 }
 
