@@ -103,6 +103,8 @@ impl GroupWorker {
                         forged.inspect(body, self.groups.logs().rules());
                     }
                     self.groups.handle_message(from, body, now);
+                    let account = payload.origin_delegation().account();
+                    self.groups.learn_key(account, from, now);
                 }
                 Input::Tampered(from, body) => self.groups.handle_message(from, &body, now),
                 Input::Heard(heard) => feed_groups(&mut self.groups, heard, now),
@@ -252,6 +254,9 @@ impl World<'_> {
         };
         let mut groups = Groups::open(store, own, now).map_err(|error| error.to_string())?;
         groups.set_retention(retention);
+        if let Some(restored_ms) = node.group_disk.restored_ms {
+            groups.set_restored_ms(restored_ms);
+        }
         if forgets {
             groups.logs().rules().forget_evictions();
         }

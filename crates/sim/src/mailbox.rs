@@ -37,6 +37,8 @@ pub(super) struct LogsDisk {
     flushes: u64,
     /// The last process ended without a write in flight.
     pub(super) ended_at_rest: bool,
+    /// When it was last restored from a backup, by its node's clock.
+    pub(super) restored_ms: Option<u64>,
 }
 
 /// A node's mail worker.
@@ -152,7 +154,8 @@ impl LogsDisk {
     }
 
     /// Replaces the store of a stopped node with a backup.
-    pub(super) fn restore(&mut self, backup: &Image) {
+    pub(super) fn restore(&mut self, backup: &Image, now_ms: u64) {
+        self.restored_ms = Some(now_ms);
         self.disk = Disk::from_image(backup);
     }
 

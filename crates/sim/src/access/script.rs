@@ -217,8 +217,8 @@ impl World<'_> {
             return;
         };
         node.restored = true;
-        node.mail.restore(mail);
-        node.group_disk.restore(groups);
+        node.mail.restore(mail, now_ms);
+        node.group_disk.restore(groups, now_ms);
         if let Err(error) = node.store.restore(replay, now_ms) {
             self.record_violation("a backup restores", format!("node {number}: {error}"));
         }
