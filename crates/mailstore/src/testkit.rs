@@ -7,12 +7,14 @@ use overlane_core::identity::{
     Account, DELEGATION_TTL_DEFAULT_MS, Delegatee, Delegation, Life, Signer, Verified,
     VerifyContext,
 };
+use overlane_core::overlay::{OverlayId, Roster, Standing};
 use overlane_core::replay::Now;
 use overlane_core::seal::{SEALED_NAMESPACE, SealContext, SealingKey, seal};
 use overlane_core::transaction::{
     Draft, Message, Namespace, PROOF_TTL_DEFAULT_MS, Payload, RelayFields, Transaction,
 };
 use overlane_core::{Did, NetworkId, TxId};
+use overlane_policy::membership::Membership;
 use zeroize::Zeroizing;
 
 pub const NOW: Now = Now {
@@ -80,4 +82,21 @@ pub fn mail(from: u8, to: u8) -> Verified<Payload> {
     let body = sealed(from, to, b"hello");
     let payload = signed(from, account(to).did(), SEALED_NAMESPACE, &body);
     payload.verify(&AT).unwrap()
+}
+
+/// The view of account `own` in an overlay of accounts 1 to 4, of which `removed` are removed.
+pub fn membership(own: u8, removed: &[u8]) -> Membership {
+    let (owner, mut roster) = (signer(9), Roster::default());
+    for seed in 1..=4 {
+        let (since_ms, removed) = (1, removed.contains(&seed));
+        roster.set(account(seed).did(), Standing { since_ms, removed });
+    }
+    let overlay = OverlayId {
+        network: NETWORK,
+        owner: owner.did(),
+    };
+    let mut membership = Membership::new(overlay, account(own).did());
+    let roster = roster.sign(&owner).unwrap().into_inner();
+    membership.handle_roster(roster, &signer(own)).unwrap();
+    membership
 }

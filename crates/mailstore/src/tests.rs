@@ -3,11 +3,12 @@
 use overlane_core::mail::{MAIL_DATA_MAX_BYTES, MAIL_LIFE_DEFAULT_MS, Mail};
 use overlane_core::seal::SEALED_NAMESPACE;
 use overlane_core::transaction::PROOF_TTL_DEFAULT_MS;
+use overlane_policy::membership::Gate;
 use overlane_policy::{Decision, Policy};
 use overlane_relay::log::testkit::MemoryLogs;
 
 use super::*;
-use crate::testkit::{AT, NETWORK, NOW, account, mail, sealed, signed, signer};
+use crate::testkit::{AT, NETWORK, NOW, account, mail, membership, sealed, signed, signer};
 
 /// Whether the mail held here is announced to its owner once `chain` is known.
 fn announced(chain: &[Did]) -> bool {
@@ -266,4 +267,49 @@ fn invalid_mail_is_refused_with_a_code() {
         "inbox/not_a_holder",
     ];
     assert_eq!(codes, expected);
+}
+
+#[test]
+fn law_a_holder_deletes_and_refuses_a_removed_members_mail() {
+    let (own, owner, other) = (account(2).did(), account(3).did(), account(4).did());
+    let mut keeper = Keeper::open(MemoryLogs::default(), NETWORK, own, 10, NOW.wall_ms).unwrap();
+    let gate = Gate::default();
+    gate.publish(membership(2, &[]));
+    keeper.ask_policy(Policies::default().in_overlay(gate.clone()));
+    let by = LogPeer {
+        account: other,
+        slot: 1,
+    };
+    let deposit = |from| Job::Deposit {
+        payload: mail(from, 3).to_frame(|_| false),
+        by,
+        owner,
+        chain: vec![own, other],
+        signer: signer(2),
+    };
+    let work = |job| Work {
+        job,
+        now_ms: NOW.wall_ms,
+        holds_place: false,
+    };
+    keeper.handle(work(deposit(1)));
+    keeper.handle(work(deposit(4)));
+    assert_eq!(keeper.inboxes().held(&owner).unwrap(), 2);
+
+    gate.publish(membership(2, &[1]));
+    let held = Mail::hold(mail(1, 3), &signer(4), NOW.wall_ms, MAIL_LIFE_DEFAULT_MS).unwrap();
+    let envelope = &held.to_held().to_bytes();
+    let log = LogId::inbox(&owner);
+    let frame = LogFrame::Send { log, envelope }.to_bytes();
+    keeper.handle(work(Job::Log { by, frame }));
+    keeper.handle(work(deposit(1)));
+    let told = keeper.flush(NOW.wall_ms);
+    let handoff = |it: &Told| matches!(it, Told::NotLetIn("overlay/removed"));
+    let deposit = |it: &Told| matches!(it, Told::Refused(_, _, "overlay/removed"));
+    assert!(
+        told.iter().any(handoff) && told.iter().any(deposit),
+        "{told:?}"
+    );
+    let left = keeper.into_store().entries(&log, 0, 10).unwrap();
+    assert_eq!(Vec::from_iter(left.iter().map(|it| it.author)), [other]);
 }

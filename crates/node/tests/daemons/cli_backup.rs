@@ -1,5 +1,6 @@
 //! `backup` takes a consistent snapshot, and `restore` causes no duplicates.
 
+mod access;
 mod paths;
 mod postgres;
 mod rollback;

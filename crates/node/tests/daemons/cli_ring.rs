@@ -1,7 +1,7 @@
 //! `invite`, `join`, `peer ping`, `route` and relayed `send`, with real processes on loopback.
 
 mod leaf_daemons;
-mod private_overlay;
+pub(crate) mod private_overlay;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

@@ -463,6 +463,9 @@ impl MailContext<'_> {
 #[cfg(test)]
 mod tests {
     use overlane_core::mail::MAIL_LIFE_DEFAULT_MS;
+    use overlane_mailstore::testkit::membership;
+    use overlane_policy::Policies;
+    use overlane_policy::membership::Gate;
 
     use super::super::fixture::{NOW, mail, peer, signer};
     use super::*;
@@ -483,6 +486,23 @@ mod tests {
         let held = Mail::hold(mail(3, 1), &signer(4), NOW.wall_ms, MAIL_LIFE_DEFAULT_MS);
         peer.mail_service(NOW)
             .handle_fetched(Box::new(held.unwrap()));
+    }
+
+    #[test]
+    fn law_fetched_mail_is_refused_if_its_origin_is_removed_meanwhile() {
+        for (removed, admitted) in [(&[][..], 1), (&[3][..], 0)] {
+            let (holder, gate, mut peer) = (Did([4; 20]), Gate::default(), peer());
+            gate.publish(membership(1, &[]));
+            peer.ask_policy(Policies::default().in_overlay(gate.clone()));
+            fetched(&mut peer);
+            gate.publish(membership(1, removed));
+            peer.mail_service(NOW).handle_drained(holder, true);
+            let recipient = &peer.services.mail.recipient;
+            assert_eq!(
+                (recipient.fetched(), recipient.admitting.len()),
+                (0, admitted)
+            );
+        }
     }
 
     #[test]

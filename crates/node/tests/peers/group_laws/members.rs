@@ -1,12 +1,11 @@
 //! Membership changes: removal, leaving, roster renewal, and an owner restored from a backup.
 
-use overlane_core::Coded;
-use overlane_core::group::GroupId;
+use overlane_core::group::{GroupId, ROSTER_TTL_MAX_MS};
 use overlane_node::peer::groups::{Ask, EVERY_MS, GroupsError, LEAVING_MAX, LEAVING_MS, Reply};
 use overlane_relay::log::{LogId, LogStore, Mutant};
 
-use crate::group_laws::fixture::{Net, sealing_key};
-use crate::group_laws::scenes::{ask_everything, expect, listed, view};
+use crate::group_laws::fixture::Net;
+use crate::group_laws::scenes::{expect, listed, view};
 use crate::mesh::NETWORK;
 
 /// Removes a lagging member while it is being served. Returns how many posts it receives beyond
@@ -217,9 +216,9 @@ fn group_leave_notices_expire_and_are_bounded() {
     assert_eq!(leaving(&mut net), 0);
 }
 
-/// The owner renews a roster before it expires. An expired roster authorises nobody.
+/// The owner renews a roster before it expires. Without the owner, the last one stays in force.
 #[test]
-fn group_rosters_are_renewed_and_expire() {
+fn group_rosters_are_renewed_and_outlive_their_owner() {
     let mut net = Net::linked(3, 31);
     let group = net.create(0, &[1]);
     let ticket = net.invite(0, group, 1);
@@ -228,25 +227,26 @@ fn group_rosters_are_renewed_and_expire() {
     net.join(2, ticket);
     // The other host fetches the last roster.
     net.run_for(EVERY_MS);
-    let Ok(Reply::Groups(views)) = net.asked(0, Ask::List) else {
-        panic!("it has a group")
-    };
-    let (revision, ends_ms) = (views[0].revision, views[0].roster_ends_ms);
-    // The owner is gone for good, so the roster is not renewed after half a year and expires after
-    // a year.
+    let first = view(&mut net, 0);
+    net.now_ms += ROSTER_TTL_MAX_MS / 2;
+    net.run_for(3 * EVERY_MS);
+    let renewed = view(&mut net, 2);
+    assert_eq!(renewed.revision, first.revision + 1);
+    assert!(renewed.roster_ends_ms > first.roster_ends_ms);
     net.crash(0);
-    let year_ms = ends_ms - net.now_ms;
-    net.now_ms += year_ms + 1;
-    net.run_for(2 * EVERY_MS);
-    let Ok(Reply::Groups(views)) = net.asked(1, Ask::List) else {
-        panic!("it has a group")
-    };
-    assert_eq!(views[0].revision, revision);
-    let log = LogId::group(group);
-    let (two, now) = (net.nodes[2].did, net.now());
-    let away = net.groups(1).counters().turned_away;
-    net.groups(1).handle_message(two, &ask_everything(log), now);
-    assert_eq!(net.groups(1).counters().turned_away, away + 1);
+    net.now_ms = renewed.roster_ends_ms + 1;
+    for node in [1, 2] {
+        net.set_clock(node, 0);
+        net.crash(node);
+        net.start(node);
+    }
+    net.post(2, group, &["a year later"]);
+    net.run_for(3 * EVERY_MS);
+    assert_eq!(net.bodies(1, group), ["a year later"]);
+    net.start(0);
+    net.set_clock(0, 0);
+    net.run_for(3 * EVERY_MS);
+    assert_eq!(view(&mut net, 2).revision, renewed.revision + 1);
 }
 
 /// Node 0 owns and hosts a group of four, and node 1 hosts it too.
@@ -332,18 +332,6 @@ fn law_group_restored_owner_readmits_nobody() {
     net.run_for(2 * EVERY_MS);
     net.put_back(0, copy);
     net.run_for(2 * EVERY_MS);
-    let invite = |net: &Net, who: usize| Ask::Invite {
-        group,
-        account: net.nodes[who].did,
-        member: sealing_key(who),
-        hosts: false,
-    };
-    let ask = invite(&net, 4);
-    let refused = net.asked(0, ask).unwrap_err();
-    assert_eq!(refused.code(), "group/member_key_unknown");
-    // Inviting it again supplies its key and changes nothing else.
-    let ask = invite(&net, 3);
-    assert_eq!(net.asked(0, ask).unwrap_err().code(), "group/in_already");
     net.invite(0, group, 4);
     let Ok(Reply::Groups(views)) = net.asked(0, Ask::List) else {
         panic!("it has a group")

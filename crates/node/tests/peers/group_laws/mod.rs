@@ -12,5 +12,6 @@ mod keys;
 mod members;
 mod plans;
 mod posts;
+mod restores;
 mod retention;
 mod scenes;

@@ -32,6 +32,8 @@ pub(crate) struct GroupWorker {
     pub(crate) is_deaf: bool,
     /// It drops the messages that carry the roster of a past epoch.
     pub(crate) drops_earlier: bool,
+    /// It drops the messages that carry a history, as release 0.2.0 does.
+    pub(crate) drops_histories: bool,
     /// How far its wall clock is ahead of the peer's, which therefore keeps carrying its messages.
     pub(crate) ahead_ms: i64,
     /// It has inputs since its last flush.
@@ -128,13 +130,17 @@ impl Mesh {
         let Some(body) = worker.inbound.get_mut(&from).and_then(VecDeque::pop_front) else {
             return;
         };
-        let is_dropped = worker.drops_earlier && body.starts_with(&[0x82, 8]);
+        let is_dropped = worker.drops_earlier && body.starts_with(&[0x82, 8])
+            || worker.drops_histories && body.starts_with(&[0x83, 0x18, 45]);
         if is_dropped || self.random.below(1_000) < self.group_loss_permille {
             return self.report(to, Report::Groups(Effect::Taken));
         }
         worker.given += 1;
         let (did, now) = (self.nodes[from].did, self.groups_now(to));
         self.groups(to).handle_message(did, &body, now);
+        let signer = Arc::clone(&self.nodes[from].signer);
+        self.groups(to)
+            .learn_key(signer.delegation().account(), did, now);
     }
 
     /// Removes the messages that wait for a node's groups, and returns their bodies.

@@ -1,0 +1,184 @@
+//! Access that a restore or an overlay removal affects, with real daemons.
+
+use std::fs;
+use std::sync::{Arc, Mutex};
+
+use overlane_node::membership::{InviteOptions, Membership, MembershipError, MembershipStore};
+use overlane_node::{Node, NodeBuilder};
+use serde_json::{Value, json};
+
+use crate::cli_ring::private_overlay::{Host, until};
+
+/// The findings of `doctor` about restored access, one a line.
+fn warnings(host: &Host) -> String {
+    let doctor = host.place.overlane(["doctor", "--json"]).out;
+    let steps = doctor.lines().map(|it| it.parse::<Value>().expect("JSON"));
+    let steps = steps.filter(|it| it["step"] == "access" && it["finding"] == "warning");
+    let found: Vec<_> = steps.map(|it| it["found"].to_string()).collect();
+    found.join("\n")
+}
+
+fn restore(host: &mut Host) -> Value {
+    host.stop();
+    fs::remove_dir_all(host.place.home()).expect("removed");
+    host.ok(&["restore", "copy"])
+}
+
+fn invite(owner: &Host, guest: &Host) -> String {
+    let key = guest.ok(&["id"])["did_key"].take();
+    let mut invited = owner.ok(&["group", "invite", "team", key.as_str().expect("a key")]);
+    invited["ticket"].take().as_str().expect("text").to_owned()
+}
+
+fn lists(host: &Host, account: &Host) -> bool {
+    let members = host.ok(&["group", "list"])["groups"][0]["members"].take();
+    let members = members.as_array().expect("members");
+    members.contains(&json!(account.did))
+}
+
+/// An overlay of an owner and two members, all in the group `team`.
+fn team() -> [Host; 3] {
+    let owner = Host::running(&["--private"]);
+    owner.ok(&["group", "create", "team"]);
+    let [ann, ben] = [(); 2].map(|()| {
+        let guest = Host::member_of(&owner);
+        guest.ok(&["group", "join", &invite(&owner, &guest)]);
+        guest
+    });
+    until("ann sees ben", || {
+        ann.place.overlane(["group", "sync", "team"]).code == 0 && lists(&ann, &ben)
+    });
+    [owner, ann, ben]
+}
+
+#[test]
+fn cli_restored_access_is_reported_until_revoked_or_confirmed() {
+    let mut host = Host::running(&["--private"]);
+    fs::write(host.place.dir.path().join("file"), "confidential").expect("written");
+    let share = |host: &Host| host.ok(&["share", "file"])["number"].take();
+    let (revoked_before, revoked_after) = (share(&host).to_string(), share(&host));
+    host.ok(&["ref", "revoke", &revoked_before, "--reason", "old"]);
+    host.ok(&["app", "add", "billing"]);
+    host.ok(&["group", "create", "team"]);
+    host.ok(&["backup", "copy"]);
+    assert_eq!(warnings(&host), "");
+
+    assert_eq!(restore(&mut host)["shares"], json!([revoked_after]));
+    let kinds = ["1 share ", "blocks", "billing", "overlay", "group"];
+    let stopped = warnings(&host);
+    assert!(kinds.iter().all(|it| stopped.contains(it)), "{stopped}");
+    host.start(&[]);
+    share(&host);
+    assert_eq!(warnings(&host), stopped);
+
+    host.ok(&[
+        "ref",
+        "revoke",
+        &revoked_after.to_string(),
+        "--reason",
+        "leaked",
+    ]);
+    let running = warnings(&host);
+    assert!(!running.contains("share") && running.contains("blocks"));
+    host.stop();
+    assert_eq!(warnings(&host), running);
+    for confirmed in [true, false] {
+        assert_eq!(host.ok(&["restore", "--confirm"])["confirmed"], confirmed);
+        assert_eq!(warnings(&host), "");
+    }
+    host.ok(&["replay", "recover", "--whole-home"]);
+    assert_eq!(warnings(&host), running);
+}
+
+#[test]
+fn cli_a_restored_owner_undoes_no_group_removal() {
+    let [mut owner, mut ann, ben] = team();
+    owner.ok(&["backup", "copy"]);
+    owner.ok(&["group", "remove", "team", &ben.did]);
+    until("ann sees the removal", || !lists(&ann, &ben));
+    ann.stop();
+    restore(&mut owner);
+    owner.start(&[]);
+    let guests = [(); 2].map(|()| Host::init(&[]));
+    guests.iter().for_each(|it| drop(invite(&owner, it)));
+    assert!(lists(&owner, &ben));
+    ann.start(&[]);
+    until("the rosters merge", || lists(&ann, &guests[1]));
+    assert!(!lists(&ann, &ben) && !lists(&owner, &ben));
+}
+
+#[test]
+fn cli_an_overlay_removal_removes_from_owned_groups() {
+    let [owner, ann, ben] = team();
+    // The owner of this group is offline during the removal.
+    let mut cy = Host::member_of(&owner);
+    cy.ok(&["group", "create", "team"]);
+    invite(&cy, &ben);
+    cy.stop();
+
+    owner.ok(&["member", "remove", &ben.did]);
+    assert!(!lists(&owner, &ben));
+    until("ann sees the removal", || !lists(&ann, &ben));
+    let key = ben.ok(&["id"])["did_key"].take();
+    let again = ["group", "invite", "team", key.as_str().expect("a key")];
+    owner.fails(&again, 2, "group/excluded");
+    cy.start(&[]);
+    until("cy sees the removal", || !lists(&cy, &ben));
+}
+
+/// A store whose saves wait while the test holds its lock.
+struct Stalling(Arc<Mutex<Option<Membership>>>);
+
+impl MembershipStore for Stalling {
+    fn load(&mut self) -> Result<Option<Membership>, MembershipError> {
+        Ok(None)
+    }
+
+    fn save(&mut self, membership: &Membership) -> Result<(), MembershipError> {
+        *self.0.lock().expect("a lock") = Some(membership.clone());
+        Ok(())
+    }
+}
+
+#[test]
+fn law_a_stalled_disk_delays_no_removal() {
+    let homes = tempfile::tempdir().expect("a directory");
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let saved = Arc::<Mutex<Option<Membership>>>::default();
+    let open = async |name| {
+        NodeBuilder::open(homes.path().join(name))
+            .await
+            .expect("a home")
+    };
+    let (owner, ann, others) = runtime.block_on(async {
+        let owner = open("owner").await.private().spawn().await.expect("a node");
+        let join = async |builder: NodeBuilder| -> Node {
+            let node = builder.spawn().await.expect("a node");
+            let invitation = owner.invite(InviteOptions::default()).await;
+            node.join(&invitation.expect("a ticket"))
+                .await
+                .expect("admitted");
+            node
+        };
+        let others = [join(open("ben").await).await, join(open("cy").await).await];
+        let store = Stalling(Arc::clone(&saved));
+        let ann = join(open("ann").await.membership_store(store)).await;
+        (owner, ann, others)
+    });
+    let allows = |it: &Membership, node: &Node| it.check(node.did()).is_ok();
+    let current = || ann.membership().expect("private");
+    until("ann has the roster", || {
+        others.iter().all(|it| allows(&current(), it))
+    });
+    let stall = saved.lock().expect("a lock");
+    for other in &others {
+        runtime
+            .block_on(owner.remove_member(other.did()))
+            .expect("removed");
+        until("the removal applies", || !allows(&current(), other));
+    }
+    drop(stall);
+    until("the removals are saved", || {
+        saved.lock().expect("a lock").as_ref() == Some(&*current())
+    });
+}
