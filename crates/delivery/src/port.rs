@@ -50,6 +50,13 @@ pub enum Input {
     Confirmed(Did, Carrier),
     /// The public key of a node that may need mail, for [`Queues::account_keys`](crate::Queues::account_keys).
     Key(Box<AccountKey>),
+    /// A node has replaced its sealing key, and may be unable to open what was sealed before.
+    NewKey {
+        /// The node.
+        node: Did,
+        /// Whether the key proves that it has a receive queue, as a daily key does.
+        has_queue: bool,
+    },
     /// A holder no longer has a mail.
     MailEnded {
         /// The mail's destination.

@@ -21,6 +21,10 @@ pub enum Output {
     Job(Job),
     /// Answer with [`Host::handle_report`].
     Store(StoreInput),
+    /// Secrets that replace the saved daily keys, only after
+    /// [`Peer::rotate_daily_keys`](overlane_peer::Peer::rotate_daily_keys). Answer with
+    /// `handle_daily_keys_saved`.
+    DailyKeys(Zeroizing<Vec<u8>>),
     /// For the application.
     Notice(Notice),
 }
@@ -83,6 +87,8 @@ impl Host {
         if let Some(effect) = peer.poll_effect() {
             self.verifying += usize::from(matches!(effect, Effect::Verify { .. }));
             Some(route(effect))
+        } else if let Some(keys) = peer.poll_daily_keys() {
+            Some(Output::DailyKeys(keys))
         } else if let Some(event) = peer.poll_block() {
             Some(Output::Notice(Notice::Block(event)))
         } else if let Some((from, roster)) = peer.poll_roster() {

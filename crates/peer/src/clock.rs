@@ -55,6 +55,7 @@ impl Peer {
     pub fn handle_clock(&mut self, now: Now) -> bool {
         let (has_stepped, expected_ms) = (self.has_clock_stepped(now), self.clock.expected_ms(now));
         self.clock.last = now;
+        self.advance_keys(now);
         if !has_stepped {
             return false;
         }

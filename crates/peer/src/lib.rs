@@ -91,8 +91,8 @@ pub use ring::{
     OFFERS_MAX, OWN_SENDS_MAX, OfferId, RECENT_CHUNKS_MAX, RECENT_MAX, REPORTS, RING_RESERVE,
 };
 #[doc(hidden)]
-pub use seal::claims_sealed;
-pub use seal::{ASKED_KEYS_MAX, KEYS_MAX, SealJob, SealResult, SealSeed, SealTicket};
+pub use seal::{DailyKeys, claims_sealed};
+pub use seal::{ASKED_KEYS_MAX, DAILY_KEY_KEPT_MS, DAILY_KEY_MS, DailyKeyStatus, KEYS_MAX, SealJob, SealResult, SealSeed, SealTicket};
 #[doc(hidden)]
 pub use services::blocks::BlockEvent;
 pub use services::groups::{Heard, Keeper};
@@ -327,6 +327,7 @@ impl Peer {
         self.links.up(link, peer, slot, now.steady_ms);
         self.emit(Event::LinkUp { link, peer });
         self.ring_links_changed(peer, now);
+        self.check_linked(peer, now);
         for subsystem in SUBSYSTEMS {
             subsystem.link_up(self, peer, now);
         }
@@ -380,6 +381,7 @@ impl Peer {
             self.reserve(stream, now);
         }
         self.sessions_timeout(now);
+        self.checks_timeout(now);
         self.ring_timeout(now);
         for subsystem in SUBSYSTEMS {
             subsystem.timeout(self, now);
@@ -424,6 +426,7 @@ impl Peer {
             self.outbound.due_ms(),
             self.ring_due_ms(),
             self.sessions_due_ms(),
+            self.checks_due_ms(),
             self.inbound.chunks.due_ms(),
             SUBSYSTEMS.iter().filter_map(|it| it.due_ms(self)).min(),
         ];

@@ -341,6 +341,7 @@ impl Outbox {
             Input::Unreachable(to)
             | Input::Result(to, ..)
             | Input::Confirmed(to, _)
+            | Input::NewKey { node: to, .. }
             | Input::MailEnded { to, .. } => to,
             Input::Arrival(_) | Input::Refused(_) | Input::Key(_) | Input::LinkAck(..) => {
                 return Ok(());

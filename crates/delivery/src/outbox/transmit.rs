@@ -511,7 +511,28 @@ impl Conversation {
         Ok(())
     }
 
+    /// Sends the pending messages again, so that they are sealed to the destination's new key.
+    fn seal_again(&mut self, cx: &mut Context, has_queue: bool) {
+        if !self.progress().capable {
+            // A single transaction is signed only once.
+            if !has_queue {
+                return;
+            }
+            self.become_capable();
+            self.probe(cx);
+            self.tx.await_answer(cx);
+        }
+        // Live bundles that did not open go unacknowledged, which the next probe reveals.
+        self.forget_deposits();
+        self.tx.mailing = None;
+        self.tx.wake();
+    }
+
     pub(super) fn handle(&mut self, cx: &mut Context, input: &Input) -> Stored {
+        if let Input::NewKey { has_queue, .. } = *input {
+            self.seal_again(cx, has_queue);
+            return Ok(());
+        }
         if let Input::MailEnded {
             digest,
             taken: false,

@@ -198,7 +198,7 @@ impl Peer {
             self.links.remember(link, &hop);
             self.links.remember(link, &origin);
             for delegation in [&hop, &origin] {
-                self.note_account(delegation.did(), delegation.account(), now);
+                self.note_delegation(delegation, now);
             }
         }
         self.pump_lane(lane, now);

@@ -53,6 +53,13 @@ impl LinkTable {
         sealing.as_ref().map(|it| Arc::clone(&it.0))
     }
 
+    /// Drops the keys of all contexts. An idle link would keep them longer than their daily key.
+    pub(crate) fn forget_contexts(&mut self) {
+        for link in self.links.values_mut() {
+            (link.fast.sealing, link.fast.opening) = (None, None);
+        }
+    }
+
     pub(crate) fn opening_key(&self, origin: Did) -> Option<Arc<ContextKey>> {
         self.link(self.to(origin)?)?.fast.opening.clone()
     }

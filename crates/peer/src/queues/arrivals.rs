@@ -4,13 +4,16 @@ use bytes::Bytes;
 use overlane_core::identity::Verified;
 use overlane_core::mail::HoldProof;
 use overlane_core::replay::{Custodial, DELIVERY_NAMESPACE, LINK_LOCAL_TAG, Verdict};
+use overlane_core::seal::SealError;
 use overlane_core::transaction::{Message, Payload};
-use overlane_core::{Class, Did, TransactionDigest};
-use overlane_delivery::{Arrival, Carrier, Input, MailInfo, Source};
+use overlane_core::{Class, Coded, Did, TransactionDigest};
+use overlane_delivery::{Arrival, Carrier, Input, MailInfo, Route, Source};
 
 use super::{DeliveryContext, QueuePort};
+use crate::counters::count;
 use crate::inbound::reorder::InboundLane;
 use crate::mail::MailEvent;
+use crate::seal::mailed_card;
 use crate::services::namespace_of;
 use crate::trace::Step;
 use crate::{Admission, Delivery, Event, is_reserved};
@@ -73,11 +76,33 @@ impl DeliveryContext<'_> {
         );
     }
 
-    /// A mail that does not open is queued as it came.
+    /// Drops a mail whose daily key is gone, and mails the current card so that its sender seals it
+    /// again.
+    fn return_card(&mut self, mail: Custodial<Verified<Payload>>) {
+        let (origin, digest) = (mail.item().origin(), mail.item().digest());
+        let code = SealError::DoesNotOpen.code();
+        count(&mut self.counters().refused, code);
+        self.note_later(digest, Step::Refused { code });
+        if let Some(frame) = self.card_frame_for(origin) {
+            self.send_frame(origin, 0, &frame, Route::Mail);
+        }
+        self.end_custody(mail);
+    }
+
+    /// Without daily keys, a mail that does not open is queued as it came.
     pub(crate) fn enqueue_mail(&mut self, mail: Custodial<Verified<Payload>>, hold: &HoldProof) {
         let (payload, verdict, holder) = (mail.item(), mail.verdict(), hold.signer());
+        let origin = payload.origin();
+        self.note_delegation(payload.origin_delegation());
         let opened = self.open_now(payload);
         let opened = opened.as_ref().map(|data| data.message());
+        if opened.is_none() && self.has_daily_keys() {
+            return self.return_card(mail);
+        }
+        if let Some(card) = opened.as_ref().and_then(mailed_card) {
+            self.take_mailed_card(origin, card);
+            return self.end_custody(mail);
+        }
         if opened
             .is_some_and(|it| is_reserved(&it) && namespace_of(&it) != Some(DELIVERY_NAMESPACE))
         {
@@ -97,8 +122,6 @@ impl DeliveryContext<'_> {
             holder,
             held_ms: hold.held_ms(),
         });
-        let origin = payload.origin();
-        self.note_account(origin, payload.origin_delegation().account());
         let (of, holds) = (Admission::of(payload), Holds::Custody(Box::new(mail)));
         self.enqueue(
             input,

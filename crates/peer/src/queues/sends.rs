@@ -134,6 +134,11 @@ impl QueuePort {
 }
 
 impl DeliveryContext<'_> {
+    fn seal_seed(&mut self) -> SealSeed {
+        let fresh = self.fresh_seed();
+        fresh.unwrap_or_else(|| self.state().seal_seed())
+    }
+
     fn track(&mut self, to: Did, token: u64, step: Step) -> (SendId, TxId) {
         let (id, tx_id) = self.claim_send(to);
         self.state().sends.insert(id, Tracked { to, token, step });
@@ -157,7 +162,7 @@ impl DeliveryContext<'_> {
             *tag = LINK_LOCAL_TAG;
         }
         let mut outgoing = Outgoing::new(to, data, tx_id);
-        outgoing.seal = (route != Route::Control).then(|| self.state().seal_seed());
+        outgoing.seal = (route != Route::Control).then(|| self.seal_seed());
         match route {
             Route::Mail | Route::LiveOrMail => self.sign_only(id, outgoing),
             Route::Control | Route::Live | Route::Receiptable => self.send_as(id, outgoing),
@@ -181,7 +186,7 @@ impl DeliveryContext<'_> {
             return;
         };
         let mut outgoing =
-            Outgoing::new(to, data, position.to_tx_id()).sealed(self.state().seal_seed());
+            Outgoing::new(to, data, position.to_tx_id()).sealed(self.seal_seed());
         // It is never signed again, so it lives as long as a proof can.
         outgoing.ttl_ms = PROOF_TTL_MAX_MS;
         self.sign_only(id, outgoing);

@@ -12,6 +12,7 @@ use overlane_core::{Coded, Did, TxId};
 use super::RequestId;
 use crate::counters::count;
 use crate::fair_share::Shares;
+use crate::seal::UNASKED;
 use crate::{Delivery, Effect, Now, Outgoing, Peer, Receipt, Refusal, SendError, SendId};
 
 /// The maximum number of ring messages that wait for a lane. Each neighbour gets a fair share, so a
@@ -223,10 +224,16 @@ impl Peer {
             return Ok(());
         }
         if let RingMessage::KeyOf { id, account } = message {
-            let told = self.key_answer(account, now);
-            if let Some(ring) = &mut self.ring.ring {
-                ring.answer_key(from, via, id, told);
-            }
+            self.answer_lookup((from, via, id), account, now);
+            return Ok(());
+        }
+        if let RingMessage::Key {
+            id: UNASKED,
+            card: Some(card),
+            ..
+        } = &message
+        {
+            self.take_daily_card(from, card, false, now);
             return Ok(());
         }
         let hops = HOP_BUDGET_MAX

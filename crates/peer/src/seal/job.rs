@@ -27,6 +27,30 @@ impl fmt::Debug for SealSeed {
     }
 }
 
+/// The secrets that a message may be sealed to. It does not name its key.
+#[derive(Debug)]
+pub(super) struct Secrets {
+    pub(super) long_term: Arc<SealingSecret>,
+    /// The newest comes first.
+    pub(super) daily: Arc<[SealingSecret]>,
+    /// Whether the newest daily key is more likely than the long-term one.
+    pub(super) daily_first: bool,
+}
+
+impl Secrets {
+    /// Calls `open` with one secret after another, until one decrypts.
+    pub(super) fn try_each<T>(
+        &self,
+        open: impl FnMut(&SealingSecret) -> Result<T, SealError>,
+    ) -> Result<T, SealError> {
+        let (daily, ahead) = (self.daily.iter(), usize::from(self.daily_first));
+        let likely = daily.clone().take(ahead).chain([&*self.long_term]);
+        let mut results = likely.chain(daily.skip(ahead)).map(open);
+        let opened = results.find(|it| !matches!(it, Err(SealError::DoesNotOpen)));
+        opened.unwrap_or(Err(SealError::DoesNotOpen))
+    }
+}
+
 /// Identifies a message that is being sealed or opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SealTicket(pub(super) u64);
@@ -41,7 +65,7 @@ pub(super) enum Work {
     /// Under a link's context.
     SealReusing(Arc<ContextKey>, Box<Outgoing>),
     /// With the message's key, if that is known.
-    Open(Arc<SealingSecret>, Option<Arc<ContextKey>>, Box<Delivery>),
+    Open(Secrets, Option<Arc<ContextKey>>, Box<Delivery>),
 }
 
 /// The result of a [`SealJob`].
@@ -62,8 +86,8 @@ impl SealJob {
         SealResult(match self.0 {
             Work::Seal(key, context, outgoing) => Done::Sealed(sealed(&key, &context, outgoing)),
             Work::SealReusing(key, outgoing) => Done::Sealed(sealed_reusing(&key, outgoing)),
-            Work::Open(secret, key, mut delivery) => {
-                let opened = delivery.open_reusing(&secret, key.as_deref());
+            Work::Open(secrets, key, mut delivery) => {
+                let opened = secrets.try_each(|it| delivery.open_reusing(it, key.as_deref()));
                 Done::Opened(opened.map(|key| (delivery, key)))
             }
         })

@@ -3,7 +3,7 @@
 //!
 //! Invariant: the number of concurrent lookups is bounded, and each asks the account, then the ring
 //! for the chain, then the chain's nodes one at a time. A key from any source counts if it hashes
-//! to the account's DID.
+//! to the account's DID. Daily cards are looked up in the same way.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,15 +14,32 @@ use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_core::{Coded, Did, Fault};
 use overlane_relay::inbox::bounds::CHAIN;
 
+use super::daily_cards::complement;
 use super::outgoing::{ASKED_KEYS_MAX, no_key};
 use crate::{Now, Peer, SendError};
 
 /// The key lookups in progress.
 #[derive(Debug, Default)]
 pub(super) struct KeyLookups {
-    /// The destinations whose keys are being looked up.
-    asked: BTreeSet<Did>,
-    requests: BTreeMap<RequestId, (Did, Step)>,
+    asked: BTreeSet<Lookup>,
+    requests: BTreeMap<RequestId, (Lookup, Step)>,
+}
+
+/// Which of an account's keys a lookup is for. Each kind has its own limit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Wanted {
+    LongTerm,
+    Daily,
+}
+
+type Lookup = (Did, Wanted);
+
+/// The account that the lookup's requests name.
+fn subject((of, wanted): Lookup) -> Did {
+    match wanted {
+        Wanted::LongTerm => of,
+        Wanted::Daily => complement(of),
+    }
 }
 
 /// The current step of a lookup.
@@ -56,24 +73,29 @@ impl Peer {
         if self.route_own(destination, (None, None)).is_none() {
             return Err(SendError::Unreachable { destination });
         }
-        if self.sealing.lookups.asked.contains(&destination) {
-            return Ok(());
+        if self.look_up((destination, Wanted::LongTerm), now)? {
+            self.counters.keys_asked = self.counters.keys_asked.saturating_add(1);
         }
-        if self.sealing.lookups.asked.len() >= ASKED_KEYS_MAX {
+        Ok(())
+    }
+
+    /// Asks the account itself. Returns `false` if the lookup is in progress already.
+    pub(super) fn look_up(&mut self, lookup: Lookup, now: Now) -> Result<bool, SendError> {
+        let ((destination, wanted), lookups) = (lookup, &mut self.sealing.lookups);
+        if lookups.asked.contains(&lookup) {
+            return Ok(false);
+        }
+        if lookups.asked.iter().filter(|it| it.1 == wanted).count() >= ASKED_KEYS_MAX {
             return Err(SendError::KeysAsked);
         }
         let Some(ring) = &mut self.ring.ring else {
             return Err(no_key(destination, &RingError::NotJoined));
         };
-        let asked = ring.ask_key(destination, destination, now.steady_ms);
+        let asked = ring.ask_key(destination, subject(lookup), now.steady_ms);
         let request = asked.map_err(|error| no_key(destination, &error))?;
-        self.counters.keys_asked = self.counters.keys_asked.saturating_add(1);
-        let lookups = &mut self.sealing.lookups;
-        lookups.asked.insert(destination);
-        lookups
-            .requests
-            .insert(request, (destination, Step::Itself));
-        Ok(())
+        lookups.asked.insert(lookup);
+        lookups.requests.insert(request, (lookup, Step::Itself));
+        Ok(true)
     }
 
     /// Takes the result of a ring request. Returns whether it belonged to a key lookup.
@@ -83,33 +105,35 @@ impl Peer {
         result: &Result<RingAnswer, RingError>,
         now: Now,
     ) -> bool {
-        let Some((destination, step)) = self.sealing.lookups.requests.remove(&request) else {
+        let Some((lookup, step)) = self.sealing.lookups.requests.remove(&request) else {
             return false;
         };
-        if let Ok(RingAnswer::Key { account, card }) = result {
-            self.learn_from_answer(destination, account.as_deref(), card.as_deref(), now);
-        }
-        let known = self.sealing.keys.sealing_key(destination, now.wall_ms);
-        let next = match (known, step, result) {
-            (Some(_), ..) => None,
-            (None, Step::Itself, _) => self.look_up_successors(destination, now),
-            (None, Step::Chain, Ok(RingAnswer::Chain(chain))) => {
+        let (destination, wanted) = lookup;
+        let found = self.take_key_answer(lookup, matches!(step, Step::Itself), result, now);
+        let next = match (found, step, result) {
+            (true, ..) => None,
+            (false, Step::Itself, _) => self.look_up_successors(lookup, now),
+            (false, Step::Chain, Ok(RingAnswer::Chain(chain))) => {
                 let chain = chain.iter().take(CHAIN).copied();
-                self.ask_next_successor(destination, chain.collect(), now)
+                self.ask_next_successor(lookup, chain.collect(), now)
             }
-            (None, Step::Chain, _) => None,
-            (None, Step::Successor(rest), _) => self.ask_next_successor(destination, rest, now),
+            (false, Step::Chain, _) => None,
+            (false, Step::Successor(rest), _) => self.ask_next_successor(lookup, rest, now),
         };
         if next.is_some() {
             return true;
         }
-        self.sealing.lookups.asked.remove(&destination);
+        self.sealing.lookups.asked.remove(&lookup);
+        if wanted == Wanted::Daily {
+            self.end_check(destination, now);
+            return true;
+        }
         let why = match result {
             Err(error) => no_key(destination, error),
             Ok(_) => no_key(destination, &KeyNotSupplied),
         };
         for stream in self.sealing.queues.of(destination) {
-            if known.is_none() {
+            if !found {
                 self.give_up_keys(stream, &why);
             }
             self.pump_seal_queue(stream, now);
@@ -117,24 +141,51 @@ impl Peer {
         true
     }
 
+    /// Learns from one step's result. Returns whether the lookup has found what there is.
+    fn take_key_answer(
+        &mut self,
+        (of, wanted): Lookup,
+        is_direct: bool,
+        result: &Result<RingAnswer, RingError>,
+        now: Now,
+    ) -> bool {
+        let answer = match result {
+            Ok(RingAnswer::Key { account, card }) => Some((account.as_deref(), card.as_deref())),
+            _ => None,
+        };
+        match (wanted, answer) {
+            (Wanted::LongTerm, _) => {
+                let (account, card) = answer.unwrap_or_default();
+                self.learn_from_answer(of, account, card, now);
+                self.sealing.keys.sealing_key(of, now.wall_ms).is_some()
+            }
+            (Wanted::Daily, Some((_, Some(card)))) => self.learn_daily(of, card, is_direct, now),
+            (Wanted::Daily, Some((_, None))) if is_direct => {
+                self.forget_daily(of);
+                true
+            }
+            (Wanted::Daily, _) => false,
+        }
+    }
+
     /// Looks up the account's successors, after the account itself supplied no key.
-    fn look_up_successors(&mut self, destination: Did, now: Now) -> Option<()> {
+    fn look_up_successors(&mut self, lookup: Lookup, now: Now) -> Option<()> {
         let ring = self.ring.ring.as_mut()?;
-        let request = ring.chain(destination, now.steady_ms).ok()?;
-        let lookups = (destination, Step::Chain);
+        let request = ring.chain(lookup.0, now.steady_ms).ok()?;
+        let lookups = (lookup, Step::Chain);
         self.sealing.lookups.requests.insert(request, lookups);
         Some(())
     }
 
     /// Asks the next successor, if one is left.
-    fn ask_next_successor(&mut self, destination: Did, mut rest: Vec<Did>, now: Now) -> Option<()> {
+    fn ask_next_successor(&mut self, lookup: Lookup, mut rest: Vec<Did>, now: Now) -> Option<()> {
         // This node has already checked its own cache.
         rest.retain(|it| *it != self.did);
         while !rest.is_empty() {
             let to = rest.remove(0);
             let ring = self.ring.ring.as_mut()?;
-            if let Ok(request) = ring.ask_key(to, destination, now.steady_ms) {
-                let lookups = (destination, Step::Successor(rest));
+            if let Ok(request) = ring.ask_key(to, subject(lookup), now.steady_ms) {
+                let lookups = (lookup, Step::Successor(rest));
                 self.sealing.lookups.requests.insert(request, lookups);
                 return Some(());
             }
@@ -156,14 +207,39 @@ impl Peer {
         }
         let card = card.and_then(|bytes| from_slice::<ContactCard>(bytes).ok());
         let card = card.and_then(|card| card.verify(&self.verify_context(now)).ok());
-        if let Some(card) = card.filter(|card| card.signer() == of) {
-            self.sealing.keys.learn_card(&card);
+        if let Some(card) = card.filter(|card| card.signer() == of)
+            && self.sealing.keys.learn_card(&card, now.wall_ms)
+        {
+            self.report_new_key(of, false);
+        }
+    }
+
+    /// Answers a lookup by `from`.
+    pub(crate) fn answer_lookup(
+        &mut self,
+        (from, via, id): (Did, Option<Did>, RequestId),
+        of: Did,
+        now: Now,
+    ) {
+        let answer = if of == complement(self.did) {
+            self.sealing.keys.note_check_by(from);
+            let rotation = self.sealing.rotation.as_ref();
+            // An empty answer would make it forget the card that it has.
+            if rotation.is_some_and(|it| it.keys.is_starting()) {
+                return;
+            }
+            (None, self.own_daily_card(now))
+        } else {
+            self.key_answer(of, now)
+        };
+        if let Some(ring) = &mut self.ring.ring {
+            ring.answer_key(from, via, id, answer);
         }
     }
 
     /// The encoded key and card with which this node answers a lookup of its own or a cached
     /// account.
-    pub(crate) fn key_answer(&self, of: Did, now: Now) -> (Option<Vec<u8>>, Option<Vec<u8>>) {
+    fn key_answer(&self, of: Did, now: Now) -> (Option<Vec<u8>>, Option<Vec<u8>>) {
         if of != self.did {
             return self.sealing.keys.answer(of);
         }

@@ -3,22 +3,26 @@
 //! The invariants are **sealed or refused** (`outgoing`), **opened in its turn** (`incoming`), and
 //! in this module **its own key**: a message is sealed only to the key that hashes to its
 //! destination's DID, or to that account's signed card, whoever supplied it. An unknown key is
-//! requested via the ring (`key_lookup`).
+//! requested via the ring (`key_lookup`). For forward secrecy, a node's daily key (`daily_keys`)
+//! takes the place of its long-term key wherever the sender has its card (`daily_cards`).
 
+mod daily_cards;
+mod daily_keys;
 mod incoming;
 mod job;
 mod key_cache;
 mod key_lookup;
 mod outgoing;
 mod reserved;
+mod rotation;
 pub(crate) mod session;
 
 use std::sync::Arc;
 
-use overlane_core::identity::{AccountKey, Verified};
+use overlane_core::identity::{AccountKey, Delegation, Verified};
 use overlane_core::seal::{ContextKey, SealContext, SealError, SealingKey, SealingSecret, open};
 use overlane_core::transaction::{Data, Message, Payload};
-use overlane_core::{Class, Coded, Did};
+use overlane_core::{Class, Coded, Did, Entropy};
 
 use crate::inbound::reorder::InboundLane;
 use crate::outbound::OutKey;
@@ -27,15 +31,20 @@ use crate::{
     Delivery, Effect, LinkId, Now, Outgoing, Peer, Refusal, SendError, SendId, is_reserved,
 };
 
+pub(crate) use daily_cards::{UNASKED, mailed_card};
+pub use daily_keys::{DAILY_KEY_KEPT_MS, DAILY_KEY_MS, DailyKeys};
 pub use job::{SealJob, SealResult, SealSeed, SealTicket};
 pub use key_cache::KEYS_MAX;
 pub use outgoing::ASKED_KEYS_MAX;
+pub use rotation::DailyKeyStatus;
 
+use daily_cards::Waits;
 use incoming::{Arrived, OpenQueues};
-use job::{Done, Work};
+use job::{Done, Secrets, Work};
 use key_cache::Keys;
 use key_lookup::KeyLookups;
 use outgoing::{SealQueues, Withdrawn};
+use rotation::Rotation;
 use session::SessionState;
 
 /// The peer's state for sealing.
@@ -43,6 +52,13 @@ use session::SessionState;
 pub(crate) struct Sealing {
     /// Opens messages that are sealed to this node's account.
     secret: Option<Arc<SealingSecret>>,
+    /// The secrets of the daily keys, for sharing with jobs.
+    daily: Arc<[SealingSecret]>,
+    rotation: Option<Rotation>,
+    entropy: Option<Entropy>,
+    waits: Waits,
+    /// When the links' reused contexts were last dropped, on the monotonic clock.
+    contexts_ms: u64,
     /// Whether unsealed application messages are refused.
     requires: bool,
     keys: Keys,
@@ -60,7 +76,16 @@ impl Sealing {
         ticket
     }
 
-    /// The sealing key of this account, if it is known.
+    /// The secrets for a message of `origin`.
+    fn secrets(&self, origin: Did) -> Option<Secrets> {
+        Some(Secrets {
+            long_term: Arc::clone(self.secret.as_ref()?),
+            daily: Arc::clone(&self.daily),
+            daily_first: self.keys.checks_us(origin),
+        })
+    }
+
+    /// The long-term sealing key of this account, if it is known.
     pub(crate) fn sealing_key(&mut self, of: Did, now_ms: u64) -> Option<SealingKey> {
         self.keys.sealing_key(of, now_ms)
     }
@@ -142,7 +167,10 @@ impl Peer {
     fn pump_seal_queue(&mut self, stream: OutKey, now: Now) {
         let destination = stream.0;
         if self.sealing.queues.waits(stream) {
+            let is_sealed = stream.1 == Class::Application;
+            let awaits_card = is_sealed && self.awaits_card(destination, now);
             match self.sealing.keys.sealing_key(destination, now.wall_ms) {
+                Some(_) if awaits_card => {}
                 Some(key) => {
                     for (id, outgoing) in self.sealing.queues.take_for_session(stream) {
                         self.send_in_session(id, outgoing, &key, now);
@@ -166,7 +194,8 @@ impl Peer {
         }
     }
 
-    fn start_seal_jobs(&mut self, stream: OutKey, key: SealingKey, now: Now) {
+    fn start_seal_jobs(&mut self, stream: OutKey, long_term: SealingKey, now: Now) {
+        let current = self.current_key(stream.0, long_term, now);
         let context = SealContext {
             network: self.network,
             origin: self.did,
@@ -176,6 +205,11 @@ impl Peer {
         self.sealing.queues.work(stream, |id, outgoing| {
             let ticket = SealTicket(*tickets);
             *tickets += 1;
+            // Both ends may have lost their daily keys.
+            let key = match mailed_card(&outgoing.data.message()) {
+                Some(_) => long_term,
+                None => current,
+            };
             // Mail may be opened days later, by whichever release runs then.
             let may_reuse = !self.outbound.is_sign_only(id)
                 && !self.services.mail.is_to_be_held(id)
@@ -253,6 +287,19 @@ impl Peer {
         !streams.is_empty()
     }
 
+    /// Caches the account of a verified delegation. A newer one than before displaces its cards.
+    pub(crate) fn note_delegation(&mut self, delegation: &Delegation, now: Now) {
+        let (did, issued_ms) = (delegation.did(), delegation.life().issued_ms);
+        self.note_account(did, delegation.account(), now);
+        if self.sealing.keys.note_delegation(did, issued_ms) {
+            self.refresh_neighbour(did, now);
+            // It may be offline by the time that a message needs its new card.
+            if self.sealing.keys.has_card(did) {
+                self.refresh_long_term(did, now);
+            }
+        }
+    }
+
     // Inbound.
 
     /// Opens a mail on this thread, which its small size allows.
@@ -262,12 +309,8 @@ impl Peer {
             origin: payload.origin(),
             destination: self.did,
         };
-        open(
-            self.sealing.secret.as_ref()?,
-            &context,
-            payload.message().body(),
-        )
-        .ok()
+        let (secrets, message) = (self.sealing.secrets(context.origin)?, payload.message());
+        secrets.try_each(|it| open(it, &context, message.body())).ok()
     }
 
     /// Opens an admitted message if it is sealed, and delivers it in order.
@@ -282,11 +325,12 @@ impl Peer {
         let payload = message.item();
         self.note_correspondent(payload, now);
         let origin = (payload.origin(), payload.class());
-        let secret = self.sealing.secret.as_ref();
-        if let Some(secret) = secret.filter(|_| payload.is_sealed()) {
+        if payload.is_sealed()
+            && let Some(secrets) = self.sealing.secrets(origin.0)
+        {
             let key = self.links.opening_key(payload.origin());
             let key = key.filter(|it| it.opens(&payload.seal_context(), payload.message().body()));
-            let job = SealJob(Work::Open(Arc::clone(secret), key, Box::new(message)));
+            let job = SealJob(Work::Open(secrets, key, Box::new(message)));
             let ticket = self.sealing.ticket();
             let place = (link, lane, bytes);
             self.sealing.opening.push_working(origin, place, ticket);
@@ -305,9 +349,13 @@ impl Peer {
     }
 
     fn opened(&mut self, ticket: SealTicket, opened: Result<Box<Delivery>, Refusal>, now: Now) {
+        let is_unknown_key = matches!(opened, Err(Refusal::Seal(SealError::DoesNotOpen)));
         let Some(origin) = self.sealing.opening.finish(ticket, opened) else {
             return;
         };
+        if is_unknown_key {
+            self.correct_sender(origin.0, now);
+        }
         while let Some(arrived) = self.sealing.opening.pop(origin) {
             self.hand_over_opened(arrived, now);
         }

@@ -29,6 +29,7 @@ impl Peer {
         seed: Zeroizing<[u8; 32]>,
         now: Now,
     ) -> Option<Data> {
+        self.check_card(destination, now);
         let Some(key) = self.sealing.sealing_key(destination, now.wall_ms) else {
             if let Err(error) = self.ask_key(destination, now) {
                 tracing::debug!(%destination, %error, "cannot request a sealing key");
@@ -40,6 +41,8 @@ impl Peer {
             origin: self.did,
             destination,
         };
+        let key = self.current_key(destination, key, now);
+        let seed = self.fresh_seed().unwrap_or(seed);
         let sealed = seal_data(&key, &context, data, seed).ok()?;
         let (namespace, message) = (Namespace::new(namespace).ok()?, sealed.message());
         Data::parse(to_vec(&Message::Application {
@@ -51,16 +54,13 @@ impl Peer {
 
     /// Opens the body of a message that `origin` made with [`seal_reserved`](Self::seal_reserved).
     pub(crate) fn open_reserved(&self, origin: Did, body: &[u8]) -> Option<Data> {
-        let secret = self
-            .sealing
-            .secret
-            .as_ref()
-            .filter(|_| body.len() <= DATA_MAX_BYTES)?;
+        let secrets = self.sealing.secrets(origin);
+        let secrets = secrets.filter(|_| body.len() <= DATA_MAX_BYTES)?;
         let context = SealContext {
             network: self.network,
             origin,
             destination: self.did,
         };
-        open(secret, &context, body).ok()
+        secrets.try_each(|it| open(it, &context, body)).ok()
     }
 }

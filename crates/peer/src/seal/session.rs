@@ -13,7 +13,7 @@ use overlane_core::e2e::{SessionAction, SessionError, Sessions};
 use overlane_core::seal::SealingKey;
 use overlane_core::transaction::{Data, Message};
 use overlane_core::wire::cbor::to_vec;
-use overlane_core::{Class, Did, TxId};
+use overlane_core::{Class, Did, Entropy, TxId};
 use zeroize::Zeroizing;
 
 use crate::inbound::reorder::InboundLane;
@@ -44,6 +44,15 @@ impl Peer {
     pub fn hold_sessions(&mut self, sessions: Sessions, seed: [u8; 32]) {
         self.sealing.sessions.machine = Some(sessions);
         self.sealing.sessions.seed = seed;
+        if let Some(entropy) = self.sealing.entropy {
+            self.sessions_use_entropy(entropy);
+        }
+    }
+
+    pub(super) fn sessions_use_entropy(&mut self, entropy: Entropy) {
+        if let Some(sessions) = &mut self.sealing.sessions.machine {
+            sessions.use_entropy(entropy);
+        }
     }
 
     /// The sessions, if they are enabled.

@@ -1,7 +1,7 @@
 //! What only delivery may do: sign without sending, use link frames, and call on mail and receipts.
 
 use bytes::Bytes;
-use overlane_core::identity::{AccountKey, DelegationError, Verified};
+use overlane_core::identity::{AccountKey, Delegation, DelegationError, Verified};
 use overlane_core::replay::{Custodial, Verdict};
 use overlane_core::transaction::{Message, Payload};
 use overlane_core::wire::link_frame::LinkFrame;
@@ -12,7 +12,7 @@ use super::attach;
 use crate::inbound::reorder::InboundLane;
 use crate::policy::PolicyRefusal;
 use crate::queues::{DeliveryContext, QueuePort};
-use crate::{Admission, Ask, AskId, Outgoing, SendId};
+use crate::{Admission, Ask, AskId, Outgoing, SealSeed, SendId};
 
 impl DeliveryContext<'_> {
     // Sending.
@@ -78,8 +78,27 @@ impl DeliveryContext<'_> {
         self.peer.account_key(node)
     }
 
-    pub(crate) fn note_account(&mut self, node: Did, key: &AccountKey) {
-        self.peer.note_account(node, key, self.now);
+    // Keys.
+
+    pub(crate) fn fresh_seed(&self) -> Option<SealSeed> {
+        self.peer.fresh_seed().map(SealSeed::new)
+    }
+
+    pub(crate) fn note_delegation(&mut self, delegation: &Delegation) {
+        self.peer.note_delegation(delegation, self.now);
+    }
+
+    pub(crate) fn has_daily_keys(&self) -> bool {
+        self.peer.has_daily_keys()
+    }
+
+    pub(crate) fn take_mailed_card(&mut self, from: Did, card: &[u8]) {
+        self.peer.take_daily_card(from, card, true, self.now);
+    }
+
+    /// See [`Peer::card_frame_for`](crate::Peer::card_frame_for).
+    pub(crate) fn card_frame_for(&mut self, sender: Did) -> Option<Vec<u8>> {
+        self.peer.card_frame_for(sender, self.now)
     }
 
     // Mail and receipts.

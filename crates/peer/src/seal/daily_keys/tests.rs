@@ -1,0 +1,183 @@
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use proptest::prelude::*;
+
+use super::*;
+
+const DAY: u64 = DAILY_KEY_MS;
+const START: Now = Now {
+    wall_ms: 1_900_000_000_000,
+    steady_ms: 0,
+};
+
+fn entropy() -> Option<Zeroizing<[u8; 32]>> {
+    static DRAWN: AtomicU64 = AtomicU64::new(0);
+    let drawn = DRAWN.fetch_add(1, Ordering::Relaxed).to_be_bytes();
+    Some(Zeroizing::new(*blake3::hash(&drawn).as_bytes()))
+}
+
+/// A node's keys with a disk and both clocks.
+struct Node {
+    keys: DailyKeys,
+    now: Now,
+    disk: Vec<u8>,
+    is_disk_full: bool,
+}
+
+impl Node {
+    fn start() -> Self {
+        let mut node = Self {
+            keys: DailyKeys::new(START),
+            now: START,
+            disk: Vec::new(),
+            is_disk_full: false,
+        };
+        node.run(0);
+        node
+    }
+
+    fn run(&mut self, ms: u64) {
+        self.now.wall_ms += ms;
+        self.now.steady_ms += ms;
+        self.keys.advance(entropy, self.now);
+        if !self.is_disk_full {
+            self.disk = self.keys.encode(&[]).to_vec();
+        }
+        let newest = self.keys.newest().filter(|_| !self.is_disk_full);
+        self.keys.handle_saved(newest);
+    }
+
+    fn restart_at(&mut self, wall_ms: u64) {
+        self.now = Now { wall_ms, ..START };
+        self.keys = DailyKeys::decode(&self.disk, self.now).unwrap().0;
+        self.run(0);
+    }
+
+    fn link(&mut self) {
+        self.keys.confirm_clock(self.now);
+        self.run(0);
+    }
+
+    fn has_on_disk(&self, key: SealingKey) -> bool {
+        let (saved, _) = DailyKeys::decode(&self.disk, self.now).unwrap();
+        saved.secrets().iter().any(|it| it.key() == key)
+    }
+
+    /// Runs for a day, and returns the key that is then retired.
+    fn retire(&mut self) -> SealingKey {
+        let old = self.keys.announced().unwrap();
+        self.run(DAY - 1);
+        assert_eq!(self.keys.announced(), Some(old));
+        self.run(1);
+        assert_ne!(self.keys.announced(), Some(old));
+        old
+    }
+}
+
+#[test]
+fn law_a_key_is_erased_exactly_when_its_time_is_up() {
+    let mut node = Node::start();
+    let first = node.retire();
+    node.run(DAILY_KEY_KEPT_MS - 1);
+    assert!(node.has_on_disk(first));
+    node.run(1);
+    assert!(!node.has_on_disk(first));
+    for _ in 0..100 {
+        node.run(DAY);
+    }
+    assert_eq!(node.keys.keys.len() as u64, DAILY_KEY_KEPT_MS / DAY + 1);
+}
+
+#[test]
+fn law_a_key_is_durable_before_it_is_announced() {
+    let mut keys = DailyKeys::new(START);
+    assert!(keys.advance(entropy, START));
+    assert_eq!(keys.announced(), None);
+    keys.handle_saved(None);
+    assert_eq!(keys.announced(), None);
+
+    let mut node = Node::start();
+    let first = node.keys.announced();
+    node.is_disk_full = true;
+    for _ in 0..100 {
+        node.run(DAY);
+        assert_eq!(node.keys.announced(), first);
+    }
+    assert_eq!(node.keys.keys.len(), 2);
+    node.is_disk_full = false;
+    node.run(0);
+    assert_ne!(node.keys.announced(), first);
+    node.run(DAILY_KEY_KEPT_MS - 1);
+    assert!(node.has_on_disk(first.unwrap()));
+}
+
+#[test]
+fn law_downtime_counts_once_a_peer_confirms_the_clock() {
+    for (days, is_kept) in [(30, true), (40, false), (20 * 365, true)] {
+        let mut node = Node::start();
+        let first = node.keys.announced().unwrap();
+        node.restart_at(START.wall_ms + days * DAY);
+        assert_ne!(node.keys.announced(), Some(first));
+        assert!(node.has_on_disk(first));
+        node.link();
+        assert_eq!(node.has_on_disk(first), is_kept, "{days} days");
+    }
+}
+
+#[test]
+fn restarts_with_a_flapping_clock_fill_the_table_and_erase_nothing() {
+    let mut node = Node::start();
+    let first = node.keys.announced().unwrap();
+    for round in 1..100 {
+        node.restart_at(START.wall_ms + round % 2 * 100 * DAY);
+        assert!(node.keys.announced().is_some());
+    }
+    assert_eq!(node.keys.keys.len(), DAILY_KEYS_MAX);
+    assert!(node.has_on_disk(first));
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        cases: 32,
+        rng_seed: proptest::test_runner::RngSeed::Fixed(1),
+        ..ProptestConfig::default()
+    })]
+
+    /// Even a peer whose clock makes the same step proves nothing while the node runs. Across a
+    /// restart, no peer links until the clock is right again.
+    #[test]
+    fn prop_no_step_of_the_clock_erases_a_key(
+        steps in prop::collection::vec((0..4_000_000_000_000_u64, any::<bool>()), 1..8),
+    ) {
+        let mut node = Node::start();
+        let first = node.retire();
+        for (wall_ms, restarts) in steps {
+            let right_ms = node.now.wall_ms;
+            node.now.wall_ms = wall_ms;
+            node.link();
+            if restarts {
+                node.restart_at(wall_ms);
+            }
+            node.run(DAY);
+            prop_assert!(node.keys.announced().is_some());
+            node.restart_at(right_ms + DAY);
+            node.link();
+            prop_assert!(node.has_on_disk(first));
+        }
+    }
+
+    #[test]
+    fn prop_damaged_keys_never_panic(at in 0..200_usize, byte: u8, is_cut: bool) {
+        let mut node = Node::start();
+        node.retire();
+        let mut saved = node.keys.encode(&[b"a card"]).to_vec();
+        prop_assert_eq!(DailyKeys::decode(&saved, START).unwrap().1, [b"a card"]);
+        let at = at % saved.len();
+        saved[at] = byte;
+        if is_cut {
+            prop_assert!(DailyKeys::decode(&saved[..at], START).is_err());
+        } else if let Ok((mut keys, _)) = DailyKeys::decode(&saved, START) {
+            keys.advance(entropy, START);
+        }
+    }
+}
