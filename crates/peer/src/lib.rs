@@ -90,9 +90,12 @@ pub use ring::{
     Ask, AskId, FORWARDED_MAX, LEAF_LEASE_MS, LEAF_ROUTES_MAX, LINKS_DEFAULT_MAX, LeafStatus,
     OFFERS_MAX, OWN_SENDS_MAX, OfferId, RECENT_CHUNKS_MAX, RECENT_MAX, REPORTS, RING_RESERVE,
 };
+pub use seal::{
+    ASKED_KEYS_MAX, DAILY_KEY_KEPT_MS, DAILY_KEY_MS, DailyKeyStatus, KEYS_MAX, SealJob, SealResult,
+    SealSeed, SealTicket,
+};
 #[doc(hidden)]
 pub use seal::{DailyKeys, claims_sealed};
-pub use seal::{ASKED_KEYS_MAX, DAILY_KEY_KEPT_MS, DAILY_KEY_MS, DailyKeyStatus, KEYS_MAX, SealJob, SealResult, SealSeed, SealTicket};
 #[doc(hidden)]
 pub use services::blocks::BlockEvent;
 pub use services::groups::{Heard, Keeper};

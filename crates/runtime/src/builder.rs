@@ -47,6 +47,7 @@ pub struct NodeBuilder {
     pub(crate) restore_shares: bool,
     pub(crate) share_indexes: Option<std::path::PathBuf>,
     pub(crate) home_stores: runtime::HomeStores,
+    pub(crate) daily_keys: Option<crate::home::DailyKeyFile>,
     #[cfg(feature = "postgres")]
     pub(crate) lease: Option<overlane_storage_postgres::Lease>,
     #[cfg(feature = "postgres")]
@@ -91,6 +92,7 @@ impl NodeBuilder {
             restore_shares: false,
             share_indexes: None,
             home_stores: Default::default(),
+            daily_keys: None,
             #[cfg(feature = "postgres")]
             lease: None,
             #[cfg(feature = "postgres")]

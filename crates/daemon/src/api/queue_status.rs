@@ -62,6 +62,9 @@ pub struct DeliveryReport {
     /// Whether a lack of disk space holds senders back or would refuse a send.
     #[serde(default)]
     pub disk_full: bool,
+    /// Why the daily sealing keys cannot be saved. They do not rotate meanwhile.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub daily_keys_failed: Option<String>,
     /// Bytes of expired and unconfirmed messages that can be retried.
     #[serde(default)]
     pub expired_bytes: u64,
@@ -204,6 +207,7 @@ impl From<QueueStats> for DeliveryReport {
             failed: stats
                 .failure
                 .map(|error| Cause::of(&DeliveryError::from(error))),
+            daily_keys_failed: None,
             outbox: stats.outbox.into(),
             destinations: destinations.collect(),
             queue: stats.queue.into(),

@@ -148,6 +148,15 @@ fn full_apps(full: &FullStatusReport) -> String {
     text
 }
 
+/// Says that the daily keys do not rotate. The node stays healthy, because it still delivers.
+fn stuck_keys(full: &FullStatusReport) -> String {
+    let delivery = full.delivery.as_ref();
+    let cause = delivery.and_then(|it| it.daily_keys_failed.as_ref());
+    cause.map_or_else(String::new, |it| {
+        format!("; the daily keys do not rotate: {it}")
+    })
+}
+
 /// Whether the node is healthy, which requires working stores.
 pub(super) fn health(full: &FullStatusReport) -> HealthReport {
     let status = &full.node;
@@ -196,7 +205,7 @@ pub(super) fn health(full: &FullStatusReport) -> HealthReport {
         }
         (None, None) => HealthReport {
             healthy: true,
-            why: counted(up, "link") + &full_apps(full),
+            why: counted(up, "link") + &full_apps(full) + &stuck_keys(full),
             links: up,
         },
     }

@@ -48,7 +48,11 @@ impl Daemon {
 
     pub(super) async fn full_status(&self) -> Result<FullStatusReport, ApiError> {
         let node = self.status().await?;
-        let delivery = self.queue_stats().await?.map(DeliveryReport::from);
+        let mut delivery = self.queue_stats().await?.map(DeliveryReport::from);
+        if let Some(delivery) = &mut delivery {
+            let keys = self.node.seen(|peer| peer.daily_keys()).await?;
+            delivery.daily_keys_failed = keys.and_then(|it| it.failure);
+        }
         let has_parked = delivery.as_ref().is_some_and(|it| it.parked > 0);
         let sql = self.node.queue().sql_status();
         Ok(FullStatusReport {

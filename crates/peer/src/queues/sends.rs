@@ -185,8 +185,7 @@ impl DeliveryContext<'_> {
         let Some(data) = self.data_for(id, &String::from_utf8_lossy(namespace), body) else {
             return;
         };
-        let mut outgoing =
-            Outgoing::new(to, data, position.to_tx_id()).sealed(self.seal_seed());
+        let mut outgoing = Outgoing::new(to, data, position.to_tx_id()).sealed(self.seal_seed());
         // It is never signed again, so it lives as long as a proof can.
         outgoing.ttl_ms = PROOF_TTL_MAX_MS;
         self.sign_only(id, outgoing);

@@ -183,8 +183,11 @@ impl Keys {
         let known = self.known.get_mut(&card.signer())?;
         let (keys, life) = (*card.subject(), card.life());
         let before = known.daily.as_ref().map(|it| it.keys.key);
-        let is_older = |it: &Daily| it.life.issued_ms < life.issued_ms || !is_valid(it.life, now_ms);
-        let is_same_node = known.long_term(now_ms).is_none_or(|it| it == keys.long_term);
+        let is_older =
+            |it: &Daily| it.life.issued_ms < life.issued_ms || !is_valid(it.life, now_ms);
+        let is_same_node = known
+            .long_term(now_ms)
+            .is_none_or(|it| it == keys.long_term);
         if is_same_node && (is_direct || known.daily.as_ref().is_none_or(is_older)) {
             let bytes = to_vec(card);
             known.daily = Some(Daily { keys, bytes, life });

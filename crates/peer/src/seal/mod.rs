@@ -310,7 +310,9 @@ impl Peer {
             destination: self.did,
         };
         let (secrets, message) = (self.sealing.secrets(context.origin)?, payload.message());
-        secrets.try_each(|it| open(it, &context, message.body())).ok()
+        secrets
+            .try_each(|it| open(it, &context, message.body()))
+            .ok()
     }
 
     /// Opens an admitted message if it is sealed, and delivers it in order.

@@ -127,10 +127,15 @@ impl Peer {
             return;
         };
         if let (Err(cause), None) = (&result, &rotation.failure) {
-            tracing::warn!(cause, "cannot save the daily keys; they do not rotate until then");
+            tracing::warn!(
+                cause,
+                "cannot save the daily keys; they do not rotate until then"
+            );
         }
         let (before, newest) = (rotation.keys.announced(), rotation.saving.take().flatten());
-        rotation.keys.handle_saved(newest.filter(|_| result.is_ok()));
+        rotation
+            .keys
+            .handle_saved(newest.filter(|_| result.is_ok()));
         rotation.has_changes |= result.is_err();
         (rotation.saved_ms, rotation.failure) = (now.steady_ms, result.err());
         if rotation.keys.announced() != before {

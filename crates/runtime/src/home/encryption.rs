@@ -52,6 +52,11 @@ impl QueueKeys {
         }
     }
 
+    /// The secret that encrypts the file of daily keys.
+    pub(super) fn for_daily_keys(&self) -> Zeroizing<[u8; 32]> {
+        blake3::derive_key("overlane daily keys 1", &*self.cipher).into()
+    }
+
     pub(super) fn of_account(home: &Home, account: &Account) -> Result<Self, HomeError> {
         let secret = account.to_protobuf().map_err(|error| sealed::form(&error));
         Ok(Self::derive(
@@ -159,7 +164,7 @@ impl Home {
             .is_ok_and(|(_, under)| under != KeyLock::Open.name())
     }
 
-    fn read_queue_keys(&self, key_lock: &KeyLock) -> Result<QueueKeys, HomeError> {
+    pub(super) fn read_queue_keys(&self, key_lock: &KeyLock) -> Result<QueueKeys, HomeError> {
         match self.is_delegated()? {
             true => Ok(self.delegated(key_lock)?.queue_keys()),
             false => QueueKeys::of_account(self, &self.account(key_lock)?),

@@ -4,6 +4,7 @@
 //! <home>/              0700
 //!   account.key        0600  the account's key pair (protobuf, as libp2p writes it)
 //!   delegated.key      0600  instead, a delegatee key and its delegation
+//!   daily.keys         0600  the rotating sealing keys, encrypted under that key
 //!   api.token          0600  the token of the local API over TCP
 //!   dashboard.html     0600  redirects a browser to the dashboard; contains the token
 //!   config.toml        0600  the configuration; may contain credentials
@@ -30,6 +31,7 @@
 mod apps;
 mod backup;
 mod config;
+mod daily_keys;
 mod database;
 mod delegated;
 mod encryption;
@@ -70,6 +72,7 @@ pub use config::{
     KeySpec, Kind, LinksConfig, LogFilter, LogsConfig, Origin, Profile, Setting, Settings, Sources,
     config_page, key, peer_url,
 };
+pub(crate) use daily_keys::DailyKeyFile;
 pub use database::{EditableHome, PostgresUrl};
 pub use delegated::DelegatedKey;
 pub use error::HomeError;

@@ -12,7 +12,8 @@ use zeroize::Zeroizing;
 use super::encryption::QueueKeys;
 use super::membership::MembershipFile;
 use super::{
-    Config, Home, HomeError, HomeLock, KeyLock, Settings, Sources, Stillness, check_ripe, files,
+    Config, DailyKeyFile, Home, HomeError, HomeLock, KeyLock, Settings, Sources, Stillness,
+    check_ripe, files,
 };
 use crate::runtime::Clock;
 use crate::{Node, NodeBuilder, NodeError};
@@ -77,16 +78,18 @@ impl Home {
         key_lock: &KeyLock,
     ) -> Result<(NodeBuilder, QueueKeys), NodeError> {
         let config = &settings.config;
-        let builder = settings.extended.apply(configured(config)?);
+        let mut builder = settings.extended.apply(configured(config)?);
         Ok(if self.is_delegated()? {
             let key = self.delegated(key_lock)?;
             // A clock that is behind may be corrected while the node runs.
             let issued_ms = key.delegation().map_or(0, |it| it.life().issued_ms);
             let signer = key.signer(config.network, Clock::wall_ms().max(issued_ms))?;
+            builder.daily_keys = Some(DailyKeyFile::new(self, key.account(), &key.queue_keys()));
             (builder.delegated(signer, key.sealing()), key.queue_keys())
         } else {
             let account = self.account(key_lock)?;
             let queue_keys = QueueKeys::of_account(self, &account)?;
+            builder.daily_keys = Some(DailyKeyFile::new(self, account.key(), &queue_keys));
             (builder.account(account), queue_keys)
         })
     }

@@ -25,6 +25,7 @@ use tokio::time::{Duration, Instant, MissedTickBehavior, interval, sleep_until};
 
 use super::clock::Clock;
 use super::courier::Signalling;
+use super::daily_keys::KeySaver;
 use super::groups::GroupInput;
 use super::identity::Identity;
 use super::mailroom::{MailWaiters, TakeReply};
@@ -169,6 +170,7 @@ pub(crate) struct Driver {
     pub(crate) neighbours: Neighbours,
     /// The task that saves the neighbours. It ends after the last save.
     pub(crate) keeping: Option<JoinHandle<()>>,
+    pub(crate) key_saver: Option<KeySaver>,
     pub(crate) replies: BTreeMap<SendId, SendWaiter>,
     /// The progress watchers of large sends.
     pub(crate) progress: BTreeMap<SendId, watch::Sender<Progress>>,
@@ -589,6 +591,11 @@ impl Driver {
                 host::Output::Link(command) => self.command_link(command),
                 host::Output::Job(job) => self.run_job(job),
                 host::Output::Store(input) => self.store(input),
+                host::Output::DailyKeys(keys) => {
+                    if let Some(saver) = &mut self.key_saver {
+                        saver.save(keys);
+                    }
+                }
                 host::Output::Notice(notice) => self.notify(notice),
                 other => tracing::error!(?other, "internal error: an output was not handled"),
             }
@@ -726,6 +733,11 @@ impl Driver {
     async fn finish(self, closing: Option<Closing>, mut commands: mpsc::Receiver<Command>) {
         drop((self.workers, self.refs, self.mail));
         self.registrar.close().await;
+        // The stores hold the home's lock.
+        if let Some(saver) = self.key_saver {
+            let unsaved = self.host.unsaved_daily_keys();
+            saver.close(unsaved).await;
+        }
         self.stores.close().await;
         self.neighbours.close();
         if let Some(keeping) = self.keeping {

@@ -93,6 +93,7 @@ pub(crate) fn opens<S: LogStore + Send + 'static>(store: S) -> OpenGroups {
         if let Some(restored_ms) = settings.restored_ms {
             groups.set_restored_ms(restored_ms);
         }
+        groups.use_entropy(super::entropy);
         Ok(Box::new(GroupMachine {
             groups,
             removals: Removals::new(gate),

@@ -1,8 +1,7 @@
 //! A node's account, and the rotating delegatee that signs for it.
 
 use std::fmt;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use overlane_core::identity::{
     Account, AccountKey, Delegatee, Delegation, Life, Signer, VerifyContext,
@@ -26,7 +25,8 @@ pub(crate) struct Identity {
     network: NetworkId,
     signer: RwLock<Arc<Signer>>,
     sealing: Arc<SealingSecret>,
-    nonces: Nonces,
+    /// Stands in for the system's generator if that fails after the start. Each use replaces it.
+    reserve: Mutex<Zeroizing<[u8; 32]>>,
 }
 
 enum Own {
@@ -34,13 +34,6 @@ enum Own {
     Account { account: Box<Account>, ttl_ms: u64 },
     /// The account is offline. The node has only its public key and a delegation.
     Delegated(Box<AccountKey>),
-}
-
-/// Unique, unpredictable nonces: a keyed hash of a counter. The key is drawn at startup, so nothing fails
-/// later for lack of randomness.
-struct Nonces {
-    key: Zeroizing<[u8; 32]>,
-    drawn: AtomicU64,
 }
 
 impl Identity {
@@ -79,12 +72,11 @@ impl Identity {
         signer: Arc<Signer>,
         sealing: SealingSecret,
     ) -> Result<Self, NodeError> {
-        let mut key = Zeroizing::new([0; 32]);
-        super::random(&mut *key)?;
-        let drawn = AtomicU64::new(0);
+        let mut reserve = Zeroizing::new([0; 32]);
+        super::random(&mut *reserve)?;
         Ok(Self {
             sealing: Arc::new(sealing),
-            nonces: Nonces { key, drawn },
+            reserve: Mutex::new(reserve),
             own,
             network,
             signer: RwLock::new(signer),
@@ -115,9 +107,15 @@ impl Identity {
         self.network
     }
 
+    /// Secret random bytes.
     pub(crate) fn nonce(&self) -> [u8; 32] {
-        let drawn = self.nonces.drawn.fetch_add(1, Ordering::Relaxed);
-        *blake3::keyed_hash(&self.nonces.key, &drawn.to_le_bytes()).as_bytes()
+        if let Some(fresh) = super::entropy() {
+            return *fresh;
+        }
+        let mut reserve = self.reserve.lock().unwrap_or_else(PoisonError::into_inner);
+        let drawn = blake3::derive_key("overlane reserve output", reserve.as_slice());
+        **reserve = blake3::derive_key("overlane reserve state", reserve.as_slice());
+        drawn
     }
 
     /// The key that opens messages sealed to this node.

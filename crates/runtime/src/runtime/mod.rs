@@ -6,6 +6,7 @@
 
 mod clock;
 mod courier;
+mod daily_keys;
 mod driver;
 #[cfg(test)]
 mod fixture;
@@ -70,6 +71,7 @@ pub(crate) use supervisor::{LinksUp, Supervisor};
 pub(crate) use worker::Worker;
 
 use courier::Signalling;
+use daily_keys::KeySaver;
 use driver::{Driver, Inbox};
 use mailroom::MailWaiters;
 use references::ReferenceWaiters;
@@ -128,6 +130,12 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     peer.set_quotas(builder.quotas.clone());
     peer.set_relaying(builder.relaying, clock.now());
     peer.open_with(identity.sealing());
+    peer.use_entropy(entropy);
+    let (commands, commands_in) = mpsc::channel(COMMANDS_MAX);
+    let mut key_saver = None;
+    if let Some(file) = builder.daily_keys.take() {
+        key_saver = Some(KeySaver::open(file, &mut peer, commands.downgrade(), clock.now()).await);
+    }
     let sessions = Sessions::new(
         identity.network(),
         identity.did(),
@@ -189,7 +197,6 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         }
         None => (None, None),
     };
-    let (commands, commands_in) = mpsc::channel(COMMANDS_MAX);
     let (posts, posted) = mpsc::unbounded_channel();
     let (taken_out, taken) = mpsc::unbounded_channel();
     let queues = QueueClient::new(stores.queues.clone());
@@ -233,6 +240,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         mail: MailWaiters::default(),
         neighbours,
         keeping,
+        key_saver,
         replies: BTreeMap::new(),
         progress: BTreeMap::new(),
         handles: BTreeMap::new(),
@@ -337,6 +345,12 @@ fn random(bytes: &mut [u8]) -> Result<(), NodeError> {
     getrandom::fill(bytes).map_err(|error| NodeError::Random {
         cause: error.to_string(),
     })
+}
+
+/// The [`Entropy`](overlane_core::Entropy) of the node's state machines.
+fn entropy() -> Option<Zeroizing<[u8; 32]>> {
+    let mut bytes = Zeroizing::new([0; 32]);
+    getrandom::fill(&mut *bytes).ok().map(|()| bytes)
 }
 
 /// Jitter for backoffs. It is not secret, so it falls back to zero.

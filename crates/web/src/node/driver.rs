@@ -19,6 +19,7 @@ use overlane_peer::{
 use overlane_storage_web::now;
 
 use super::delivery::Requester;
+use super::open::DAILY_KEYS;
 use super::references::Calls;
 use super::{Event, Node, Reply};
 use crate::error::Error;
@@ -37,6 +38,9 @@ const ANSWERS_MAX: usize = 256;
 
 /// Frames whose signatures are checked in one step. Links are not read while this many wait.
 const VERIFY_STEP: usize = 8;
+
+/// The number of every save of the daily keys. The application's saves count up from zero.
+const DAILY_KEYS_SAVE: u64 = u64::MAX;
 
 /// Returns whether it is finished.
 type Watcher = Box<dyn FnMut(&Driver) -> bool>;
@@ -230,6 +234,7 @@ impl Driver {
                 self.respond(id, response);
             }
             Output::Groups(effect) => self.do_group_effect(effect, now),
+            Output::Saved(DAILY_KEYS_SAVE) => self.host.handle_daily_keys_saved(Ok(()), now),
             Output::Saved(id) => {
                 let _ = self.saves.remove(&id).map(|reply| reply.send(()));
             }
@@ -249,6 +254,11 @@ impl Driver {
                     drop(self.batches.unbounded_send(batch));
                 }
                 host::Output::Store(input) => self.stores.push(Input::Host(input)),
+                host::Output::DailyKeys(keys) => {
+                    let (name, keys) = (DAILY_KEYS.to_owned(), Some(keys.to_vec()));
+                    self.stores
+                        .push(Input::Setting(DAILY_KEYS_SAVE, name, keys));
+                }
                 host::Output::Notice(notice) => self.notify(node, notice, now),
                 _ => {}
             }

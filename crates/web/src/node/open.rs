@@ -31,6 +31,9 @@ const IDENTITY: &str = "identity";
 /// The setting that holds the membership of a private overlay.
 pub(super) const MEMBERSHIP: &str = "membership";
 
+/// The setting that holds the daily keys.
+pub(super) const DAILY_KEYS: &str = "daily-keys";
+
 const DEFAULT_NETWORK: NetworkId = NetworkId(1);
 
 /// The memory for reassembling large transactions that did not come from an outbox.
@@ -149,6 +152,10 @@ async fn load_identity(
     Ok(identity)
 }
 
+fn entropy() -> Option<Zeroizing<[u8; 32]>> {
+    random().ok().map(Zeroizing::new)
+}
+
 /// The state machines, wired as in the daemon.
 fn restore(
     (scan, mut image): (Scan, Image),
@@ -159,6 +166,7 @@ fn restore(
     let now = now();
     let policies = Policies::default().holding_mail(false);
     let policies = policies.in_overlay(gate.clone());
+    let daily_keys = image.settings.remove(DAILY_KEYS).map(Zeroizing::new);
     let rows = std::mem::take(&mut image.references);
     let references = References::open(signer.did(), refs::limits(), &rows, now)?;
     let setup = Setup {
@@ -172,6 +180,7 @@ fn restore(
         queue_seed: random()?,
     };
     let (mut stores, receiptable) = Stores::open(image, setup, now)?;
+    stores.use_entropy(entropy);
 
     let mut peer = Peer::new(Arc::clone(signer), Some(scan), now);
     peer.carry(references, random()?);
@@ -186,6 +195,8 @@ fn restore(
         ..Limits::default()
     });
     peer.open_with(Arc::new(identity.sealing()?));
+    peer.use_entropy(entropy);
+    peer.rotate_daily_keys(daily_keys.as_ref().map(|it| it.as_slice()), now);
     peer.ask_policy(policies);
     peer.name_own_messages(random()?);
     peer.join_as_leaf(random()?, now);

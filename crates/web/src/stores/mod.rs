@@ -17,7 +17,7 @@ use bytes::Bytes;
 use overlane_core::identity::{AccountKey, Signer};
 use overlane_core::store::StoreError;
 use overlane_core::wire::cbor::{from_slice, to_vec};
-use overlane_core::{Did, Fault, TransactionDigest};
+use overlane_core::{Did, Entropy, Fault, TransactionDigest};
 use overlane_delivery::{
     self as delivery, Changes, DeliveryError, MessageId, QueueLimits, Queues, Request, RequestId,
     Response,
@@ -147,6 +147,10 @@ impl Stores {
     /// The keys that the queues may need for mail.
     pub(crate) fn account_keys(&mut self) -> Result<Vec<AccountKey>> {
         Ok(self.queues.account_keys()?)
+    }
+
+    pub(crate) fn use_entropy(&mut self, entropy: Entropy) {
+        self.groups.use_entropy(entropy);
     }
 
     pub(crate) fn push(&mut self, input: Input) {

@@ -76,6 +76,7 @@ fn steps(report: &DeliveryReport, overlane: &str) -> Vec<Step> {
     steps.extend(expired(report, overlane));
     steps.push(queue(report, overlane));
     steps.extend(disk_full(report, overlane));
+    steps.extend(daily_keys(report));
     steps.extend(blocked(report, overlane));
     steps.extend(report.apps.iter().map(|it| app(it, overlane)));
     steps.extend(parked(report, overlane));
@@ -92,6 +93,14 @@ fn failed(report: &DeliveryReport, overlane: &str) -> Option<Step> {
     );
     let meaning = "no message is accepted, received or handed to a consumer";
     Some(step.but(Finding::Bad, meaning, to_do(&cause.error, overlane)))
+}
+
+fn daily_keys(report: &DeliveryReport) -> Option<Step> {
+    let cause = report.daily_keys_failed.clone()?;
+    let step = Step::good("daily_keys", "save the daily keys", cause);
+    let meaning = "messages still arrive, but sealing keys are neither replaced nor erased";
+    let next = "free some space, or make the home writable; the node retries by itself".to_owned();
+    Some(step.but(Finding::Warning, meaning, next))
 }
 
 fn reaches(depth: &DepthReport, percent: u64) -> bool {

@@ -167,7 +167,7 @@ proptest! {
     }
 
     #[test]
-    fn prop_damaged_keys_never_panic(at in 0..200_usize, byte: u8, is_cut: bool) {
+    fn prop_damaged_keys_never_panic(at in 0..200_usize, (byte, is_cut) in any::<(u8, bool)>()) {
         let mut node = Node::start();
         node.retire();
         let mut saved = node.keys.encode(&[b"a card"]).to_vec();

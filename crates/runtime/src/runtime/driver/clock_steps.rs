@@ -14,6 +14,9 @@ impl Driver {
             let signer = GroupInput::Signer(self.identity.signer());
             self.stores.send_groups(signer);
             self.roles.clock_stepped();
+            if let Some(saver) = &mut self.key_saver {
+                saver.count_suspends(&mut self.host, now);
+            }
         }
         self.host.handle_clock(now);
         now

@@ -67,6 +67,7 @@ impl TestDriver {
             mail: MailWaiters::default(),
             neighbours: Neighbours::default(),
             keeping: None,
+            key_saver: None,
             links,
             workers,
             stores: Stores::new(store_workers),

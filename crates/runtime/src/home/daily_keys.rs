@@ -1,0 +1,76 @@
+//! The file of a node's daily keys.
+//!
+//! It is encrypted under the home's key, so it is sealed whenever that key is. Each save replaces the
+//! whole file, which leaves no erased key in it. Backups omit it. With PostgreSQL it is a document
+//! without a local copy, because a standby's copy would outlive the erasure.
+
+use std::io::ErrorKind;
+use std::path::PathBuf;
+
+use overlane_core::identity::AccountKey;
+use zeroize::Zeroizing;
+
+use super::database::save_locally;
+use super::encryption::QueueKeys;
+use super::{Home, HomeError, KeyLock, files, sealed};
+
+const NAME: &str = "daily.keys";
+
+/// Loads and saves the daily keys of a home. Both block.
+pub(crate) struct DailyKeyFile {
+    home: Home,
+    account: AccountKey,
+    lock: KeyLock,
+}
+
+impl DailyKeyFile {
+    pub(super) fn new(home: &Home, account: &AccountKey, keys: &QueueKeys) -> Self {
+        Self {
+            home: home.clone(),
+            account: account.clone(),
+            lock: KeyLock::KeyFile(Zeroizing::new(keys.for_daily_keys().to_vec())),
+        }
+    }
+
+    fn path(&self) -> PathBuf {
+        self.home.dir().join(NAME)
+    }
+
+    pub(crate) fn load(&self) -> Result<Option<Zeroizing<Vec<u8>>>, HomeError> {
+        let (path, documents) = (self.path(), self.home.upstream.0.as_ref());
+        let shared = documents.map(|it| it.get(NAME)).transpose()?.flatten();
+        // A home that has just moved to a database still has its file.
+        let file = match shared.map_or_else(|| std::fs::read(&path), Ok) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            file => Zeroizing::new(file.map_err(HomeError::io("read", &path))?),
+        };
+        let opened = sealed::open_bytes(&file, &self.lock).and_then(|opened| match opened {
+            (keys, Some(_)) => Ok(keys),
+            (_, None) => Err(sealed::form(&"it is not encrypted")),
+        });
+        opened.map(Some).map_err(HomeError::key(&path))
+    }
+
+    pub(crate) fn save(&self, keys: Zeroizing<Vec<u8>>) -> Result<(), HomeError> {
+        let path = self.path();
+        let file = sealed::seal_bytes(keys, &self.account, &self.lock);
+        let file = file.map_err(HomeError::key(&path))?;
+        match &self.home.upstream.0 {
+            Some(documents) => {
+                documents.put(NAME, Some(file.as_slice()))?;
+                save_locally(&path, None)
+            }
+            None => files::replace(&path, &file, files::PRIVATE),
+        }
+    }
+}
+
+impl Home {
+    /// The saved form of the daily keys in this directory, for
+    /// [`DailyKeys::decode`](overlane_peer::DailyKeys::decode).
+    #[doc(hidden)]
+    pub fn daily_keys(&self, key_lock: &KeyLock) -> Result<Option<Zeroizing<Vec<u8>>>, HomeError> {
+        let (account, keys) = (self.account_key()?.0, self.read_queue_keys(key_lock)?);
+        DailyKeyFile::new(self, &account, &keys).load()
+    }
+}

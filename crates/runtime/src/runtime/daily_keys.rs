@@ -1,0 +1,79 @@
+//! Saves the host's daily keys off its task.
+
+use std::sync::Arc;
+
+use overlane_peer::{Now, Peer};
+use tokio::sync::mpsc;
+use tokio::task::{JoinHandle, spawn_blocking};
+use zeroize::Zeroizing;
+
+use super::Command;
+use super::suspends::Suspends;
+use crate::home::DailyKeyFile;
+
+/// The daily keys of a node with a home.
+pub(crate) struct KeySaver {
+    file: Arc<DailyKeyFile>,
+    commands: mpsc::WeakSender<Command>,
+    suspends: Suspends,
+    /// The latest save. The host starts no other before it has the result.
+    saving: Option<JoinHandle<()>>,
+}
+
+impl KeySaver {
+    /// Gives `peer` its saved keys. Keys that cannot be read are replaced, as after a restore.
+    pub(super) async fn open(
+        file: DailyKeyFile,
+        peer: &mut Peer,
+        commands: mpsc::WeakSender<Command>,
+        now: Now,
+    ) -> Self {
+        let file = Arc::new(file);
+        let reading = Arc::clone(&file);
+        let loaded = spawn_blocking(move || {
+            reading.load().unwrap_or_else(|error| {
+                tracing::warn!(%error, "cannot read the daily keys; senders must seal again");
+                None
+            })
+        });
+        let saved = loaded.await.unwrap_or_default();
+        peer.rotate_daily_keys(saved.as_ref().map(|it| it.as_slice()), now);
+        Self {
+            file,
+            commands,
+            suspends: Suspends::new(now),
+            saving: None,
+        }
+    }
+
+    pub(super) fn count_suspends(&mut self, peer: &mut Peer, now: Now) {
+        peer.count_suspend(self.suspends.take_ms(now));
+    }
+
+    pub(super) fn save(&mut self, keys: Zeroizing<Vec<u8>>) {
+        let (file, commands) = (Arc::clone(&self.file), self.commands.clone());
+        self.saving = Some(spawn_blocking(move || {
+            let result = file.save(keys).map_err(|error| error.to_string());
+            let report = Command::host(|host, now| host.handle_daily_keys_saved(result, now));
+            // A shutdown waits for this thread, and no longer reads commands then.
+            if let Some(commands) = commands.upgrade() {
+                tokio::spawn(async move { drop(commands.send(report).await) });
+            }
+        }));
+    }
+
+    /// Waits for the save in progress, and then saves the last changes.
+    pub(super) async fn close(mut self, unsaved: Option<Zeroizing<Vec<u8>>>) {
+        self.wait().await;
+        if let Some(keys) = unsaved {
+            self.save(keys);
+            self.wait().await;
+        }
+    }
+
+    async fn wait(&mut self) {
+        if let Some(saving) = self.saving.take() {
+            let _ = saving.await;
+        }
+    }
+}
