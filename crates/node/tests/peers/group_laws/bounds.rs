@@ -222,6 +222,9 @@ fn group_page_lists_every_limit() {
         FOLLOW_MS,
         LEAVING_MAX,
         LEAVING_MS,
+        HISTORY_ACCOUNTS_MAX,
+        HISTORY_ROSTERS_MAX,
+        BRANCHES_MAX,
     ];
     assert!(part.contains(&format!("`{}`", bounds::GROUPS_NAMESPACE)));
     let row = format!(
