@@ -25,6 +25,11 @@ pub const ENTRIES: &[Entry] = &[
         THEIRS,
     ),
     entry(
+        "signal/foreign_origin",
+        "A web page tried to reach an open node through loopback, and its origin is neither local nor listed.",
+        "if the page is yours, add its origin to `http.allowed_origins`; behind a reverse proxy, make the proxy set X-Forwarded-For",
+    ),
+    entry(
         "signal/late_request",
         "The offer did not arrive in time.",
         "check the network and retry",

@@ -26,6 +26,7 @@ pub mod ice;
 mod links;
 mod mtu;
 pub mod network;
+mod origin;
 pub mod ports;
 mod probe;
 mod queued;
@@ -51,6 +52,7 @@ pub use config::LinkConfig;
 pub use error::{DownReason, LinkError};
 pub use forwarded::TrustedProxies;
 pub use links::{ClockWitness, LinkEvent, LinkHandle, LinkIdentity, LinkStatus, LinkUp, Links};
+pub use origin::AllowedOrigins;
 pub use overlane_peer::LinkId;
 #[doc(inline)]
 pub use overlane_peer::driver::link::sdp;

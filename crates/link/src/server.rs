@@ -75,6 +75,7 @@ pub(super) struct Remote {
     pub(super) address: IpAddr,
     /// The source that the connection is charged to.
     pub(super) source: Source,
+    pub(super) listener_port: u16,
 }
 
 /// Serves `router` on `listener` until `stop` resolves; connections that are open then are cut.
@@ -97,6 +98,7 @@ pub(super) async fn serve_sources(
 ) {
     // Giving it a state builds each route once, instead of for every request.
     let router: Router = router.layer(map_response(close_after)).with_state(());
+    let listener_port = listener.local_addr().map_or(0, |it| it.port());
     let mut open: HashMap<Id, Source> = HashMap::new();
     // Dropping the set, by return or by cancellation, ends every connection.
     let mut connections = JoinSet::new();
@@ -116,7 +118,7 @@ pub(super) async fn serve_sources(
                     tracing::debug!(%address, held, "hung up on a source with its share of connections");
                     continue;
                 }
-                let remote = Remote { address, source };
+                let remote = Remote { address, source, listener_port };
                 let task = connections.spawn(connection(stream, router.clone(), remote, limits));
                 open.insert(task.id(), source);
             }

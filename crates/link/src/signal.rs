@@ -1,8 +1,8 @@
 //! The server side of signalling: `POST /v1/offer`, and `GET /v1/link` for WebSocket links.
 //!
 //! The body is a signed offer, the response a signed answer or a [`Refusal`], all deterministic CBOR
-//! (`application/cbor`). Pages of any origin may post offers: the signature is the only credential.
-//! The request's host is ignored.
+//! (`application/cbor`). The signature is the only credential, so a page of any origin may call
+//! these routes, unless it reaches an open node through loopback.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -26,6 +26,7 @@ use super::error::LinkError;
 use super::forwarded::Requests;
 use super::http::{CONTENT_TYPE, LINK_PATH, NAME_PATH, OFFER_PATH, Refusal};
 use super::links::Links;
+use super::origin::Connection;
 use super::server::{Remote, ServerLimits, serve_sources};
 use super::web::WebSocketMode;
 use super::websocket;
@@ -51,6 +52,7 @@ pub fn router(links: Links) -> Router {
         ))
         .route_layer(middleware::map_response(allow_any_origin))
         .route(LINK_PATH, get(link))
+        .route_layer(middleware::from_fn_with_state(links.clone(), check_origin))
         .route(&named(LINK_PATH), get(link))
         .with_state((links, Requests::default()))
 }
@@ -69,6 +71,26 @@ pub async fn serve(
         false => Source::of(address),
     };
     serve_sources(listener, routes, ServerLimits::default(), source, stop).await;
+}
+
+/// Refuses a foreign page without CORS headers, so that it cannot read the node's DID either. A
+/// private overlay needs no such check: the page must be a member.
+async fn check_origin(State(links): State<Links>, request: Request, next: Next) -> Response {
+    let connection = request.extensions().get::<Remote>().map(|it| Connection {
+        client: it.address,
+        listener_port: it.listener_port,
+    });
+    let (allowed, headers) = (&links.web().allowed_origins, request.headers());
+    if allowed.permits(headers, request.version(), connection) || links.credential().is_some() {
+        return next.run(request).await;
+    }
+    let error = RequestError::ForeignOrigin;
+    // Any page can cause this, so only the first is logged.
+    if !links.offers_refused().contains_key(error.code()) {
+        let origin = headers.get(header::ORIGIN);
+        tracing::warn!(?origin, code = error.code(), "{error}");
+    }
+    refuse(&links, &error)
 }
 
 async fn preflight() -> impl IntoResponse {
@@ -185,6 +207,8 @@ enum RequestError {
     NoUpgrade,
     #[error("WebSocket links are turned off at this node (links.websocket)")]
     WebSocketOff,
+    #[error("this page's origin may not reach the node through loopback (http.allowed_origins)")]
+    ForeignOrigin,
 }
 
 impl Coded for RequestError {
@@ -196,6 +220,7 @@ impl Coded for RequestError {
             Self::Late => "signal/late_request",
             Self::NoUpgrade => "signal/no_upgrade",
             Self::WebSocketOff => "signal/websocket_off",
+            Self::ForeignOrigin => "signal/foreign_origin",
         }
     }
 
@@ -210,7 +235,7 @@ impl Status for RequestError {
             Self::ContentType => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             Self::Oversized => StatusCode::PAYLOAD_TOO_LARGE,
             Self::Broken | Self::NoUpgrade => StatusCode::BAD_REQUEST,
-            Self::WebSocketOff => StatusCode::FORBIDDEN,
+            Self::WebSocketOff | Self::ForeignOrigin => StatusCode::FORBIDDEN,
             Self::Late => StatusCode::REQUEST_TIMEOUT,
         }
     }

@@ -2,6 +2,7 @@
 
 use super::forwarded::TrustedProxies;
 use super::http::Client;
+use super::origin::AllowedOrigins;
 
 pub use overlane_peer::driver::link::fallback::WebSocketMode;
 
@@ -13,6 +14,8 @@ pub struct WebConfig {
     pub client: Client,
     /// The reverse proxies whose `X-Forwarded-For` header is believed.
     pub trusted_proxies: TrustedProxies,
+    /// The web pages that may reach an open node through loopback.
+    pub allowed_origins: AllowedOrigins,
     /// When links use a WebSocket.
     pub websocket: WebSocketMode,
 }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use overlane_link::http::{Client, Roots};
-use overlane_link::{TrustedProxies, WebConfig, WebSocketMode};
+use overlane_link::{AllowedOrigins, TrustedProxies, WebConfig, WebSocketMode};
 use toml_edit::Value;
 
 use super::values::{InvalidValue, items, parsed, wrong};
@@ -11,11 +11,15 @@ use super::values::{InvalidValue, items, parsed, wrong};
 /// The most entries of `http.trusted_proxies`.
 pub(super) const TRUSTED_PROXIES_MAX: usize = 64;
 
+/// The most entries of `http.allowed_origins`.
+pub(super) const ALLOWED_ORIGINS_MAX: usize = 64;
+
 /// Settings for signalling over HTTP.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct HttpConfig {
     pub(super) ca_file: Option<PathBuf>,
     pub(super) trusted_proxies: TrustedProxies,
+    pub(super) allowed_origins: AllowedOrigins,
     pub(super) websocket: WebSocketMode,
     roots: Roots,
 }
@@ -26,6 +30,7 @@ impl HttpConfig {
         let mut web = WebConfig::default();
         web.client = Client::new(self.roots.clone());
         web.trusted_proxies = self.trusted_proxies.clone();
+        web.allowed_origins = self.allowed_origins.clone();
         web.websocket = self.websocket;
         web
     }
@@ -59,4 +64,19 @@ pub(super) fn read_proxies(value: &Value) -> Result<TrustedProxies, InvalidValue
             .map_err(|cause| wrong(item, cause))?;
     }
     Ok(proxies)
+}
+
+pub(super) fn read_origins(value: &Value) -> Result<AllowedOrigins, InvalidValue> {
+    let list = items(value)?;
+    if let Some(excess) = list.get(ALLOWED_ORIGINS_MAX) {
+        let cause = format!("at most {ALLOWED_ORIGINS_MAX} entries are allowed");
+        return Err(wrong(excess, cause));
+    }
+    let mut origins = AllowedOrigins::default();
+    for item in list {
+        origins
+            .add(&parsed::<String>(item)?)
+            .map_err(|cause| wrong(item, cause))?;
+    }
+    Ok(origins)
 }

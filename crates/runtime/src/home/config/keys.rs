@@ -1,7 +1,7 @@
 //! The table of configuration keys. `explain`, the generated file and `docs/config.md` derive from
 //! it.
 
-use super::http::TRUSTED_PROXIES_MAX;
+use super::http::{ALLOWED_ORIGINS_MAX, TRUSTED_PROXIES_MAX};
 use super::quota;
 use crate::PEERS_MAX;
 use crate::quota::MAIL_LIFE_MIN_MS;
@@ -65,6 +65,7 @@ pub(super) enum Key {
     LinksWebSocket,
     HttpCaFile,
     HttpTrustedProxies,
+    HttpAllowedOrigins,
     LimitsSends,
     LimitsDispatch,
     LimitsChunks,
@@ -191,7 +192,8 @@ pub const KEYS: &[KeySpec] = &[
         kind: Kind::Text("a local address and port", "127.0.0.1:7420"),
         unit: "",
         what: "The TCP address on which the node accepts links from other nodes. A loopback address \
-             accepts only nodes on this machine. Port 0 picks a free port.",
+             accepts only programs on this machine, and the web pages in http.allowed_origins. Port \
+             0 picks a free port.",
     },
     KeySpec {
         key: Key::Metrics,
@@ -364,6 +366,17 @@ pub const KEYS: &[KeySpec] = &[
                to each client and not to the proxy. Loopback is always trusted.",
     },
     KeySpec {
+        key: Key::HttpAllowedOrigins,
+        name: "http.allowed_origins",
+        kind: Kind::List(
+            "an origin such as https://app.example, or *",
+            ALLOWED_ORIGINS_MAX,
+        ),
+        unit: "",
+        what: "Web pages that may link to an open node through loopback, besides pages on this \
+               machine. A private overlay, or a node behind a reverse proxy, needs no entry.",
+    },
+    KeySpec {
         key: Key::LimitsSends,
         name: "limits.sends_max_bytes",
         kind: Kind::Number(BYTES_MIN, BYTES_MAX),
@@ -487,7 +500,7 @@ pub const KEYS: &[KeySpec] = &[
             "0f1e2d3c4b5a69788796a5b4c3d2e1f00f1e2d3c",
         ),
         unit: "",
-        what: "The owner of this node's private overlay; the node then links only to its members. \
+        what: "The founder of this node's private overlay; the node then links only to its members. \
                `overlane init --private` and `overlane join` set this key, and `overlane member \
                leave` removes it.",
     },

@@ -15,7 +15,7 @@ use overlane_link::ice::{ICE_SERVERS_MAX, IceServer, IceServerError};
 use overlane_storage_native::StoreKind;
 use toml_edit::{Array, InlineTable, Value};
 
-use super::http::read_proxies;
+use super::http::{read_origins, read_proxies};
 use super::keys::{Key, KeySpec, Kind, nearest_of};
 use super::url::peer_url;
 use super::{Config, ExtendedConfig, quota};
@@ -97,6 +97,7 @@ pub(super) fn set(
         Key::LinksWebSocket => extended.http.websocket = parsed(value)?,
         Key::HttpCaFile => extended.http.ca_file = optional(value)?,
         Key::HttpTrustedProxies => extended.http.trusted_proxies = read_proxies(value)?,
+        Key::HttpAllowedOrigins => extended.http.allowed_origins = read_origins(value)?,
         Key::LimitsSends => config.limits.sends_max_bytes = number(spec, value)?,
         Key::LimitsDispatch => config.limits.dispatch_max_bytes = number(spec, value)?,
         Key::LimitsChunks => config.limits.chunks_max_bytes = number(spec, value)?,
@@ -198,6 +199,7 @@ pub(super) fn written(config: &Config, extended: &ExtendedConfig, key: Key) -> O
         Key::LinksWebSocket => extended.http.websocket.name().into(),
         Key::HttpCaFile => extended.http.ca_file.as_ref()?.display().to_string().into(),
         Key::HttpTrustedProxies => Array::from_iter(extended.http.trusted_proxies.ranges()).into(),
+        Key::HttpAllowedOrigins => Array::from_iter(extended.http.allowed_origins.iter()).into(),
         Key::LimitsSends => number(limits.sends_max_bytes),
         Key::LimitsDispatch => number(limits.dispatch_max_bytes),
         Key::LimitsChunks => number(limits.chunks_max_bytes),
