@@ -1,6 +1,6 @@
 //! The host's outputs, sorted by who carries them out.
 
-use overlane_core::overlay::SignedRoster;
+use overlane_core::overlay::{Charter, SignedRoster};
 use overlane_core::ring::{RingAnswer, RingError};
 use overlane_core::{Class, Did};
 use overlane_peer::{
@@ -74,6 +74,8 @@ pub enum Notice {
     Mail(inbox::Effect),
     /// A block of a shared file was sent or received.
     Block(BlockEvent),
+    /// A neighbour's unverified charter.
+    Charter(Did, Box<Charter>),
     /// A neighbour's unverified roster.
     Roster(Did, Box<SignedRoster>),
     /// An event that needs no action.
@@ -91,6 +93,8 @@ impl Host {
             Some(Output::DailyKeys(keys))
         } else if let Some(event) = peer.poll_block() {
             Some(Output::Notice(Notice::Block(event)))
+        } else if let Some((from, charter)) = peer.poll_charter() {
+            Some(Output::Notice(Notice::Charter(from, Box::new(charter))))
         } else if let Some((from, roster)) = peer.poll_roster() {
             Some(Output::Notice(Notice::Roster(from, Box::new(roster))))
         } else {

@@ -2,7 +2,7 @@
 
 use overlane_core::catalogue::{Entry, NOTHING, entry};
 
-const NEW_INVITATION: &str = "ask the overlay's owner for a new ticket from `overlane invite`, then run `{overlane} join TICKET`";
+const NEW_INVITATION: &str = "ask the overlay's owner or an administrator for a new ticket from `overlane invite`, then run `{overlane} join TICKET`";
 
 pub const ENTRIES: &[Entry] = &[
     entry(
@@ -16,13 +16,23 @@ pub const ENTRIES: &[Entry] = &[
         "use another home with --home, or stop the node and run `{overlane} member leave`",
     ),
     entry(
+        "overlay/already_owner",
+        "A recovery moves the overlay to another account, and this node is the owner.",
+        "run `overlane member recover` on another member's node; a stolen account key cannot be made safe again",
+    ),
+    entry(
+        "overlay/backlog",
+        "An administrator's roster is full of changes that the owner has not signed yet. The change was not made.",
+        "start the owner's node, or use another administrator",
+    ),
+    entry(
         "overlay/bad_terms",
         "The invitation's lifetime or number of uses is out of range.",
         "give --expires between 1s and 365d, and --uses between 1 and 1024",
     ),
     entry(
         "overlay/forged_roster",
-        "A member sent a roster that the overlay's owner did not sign. It was ignored.",
+        "A member sent a roster that neither the overlay's owner nor a known administrator signed. It was ignored.",
         "tell the owner, who can remove that member",
     ),
     entry(
@@ -37,7 +47,7 @@ pub const ENTRIES: &[Entry] = &[
     ),
     entry(
         "overlay/invitation_revoked",
-        "The owner revoked the invitation, removed an account that it admitted, or was restored from a backup.",
+        "The invitation was revoked, an account that it admitted was removed, or its issuer was dismissed or restored from a backup.",
         NEW_INVITATION,
     ),
     entry(
@@ -51,13 +61,18 @@ pub const ENTRIES: &[Entry] = &[
         "to run an open node as well, create another home with `overlane --home DIR init`",
     ),
     entry(
+        "overlay/no_recovery_key",
+        "The owner created no recovery key, or this node has been offline since it did.",
+        "link this node to another member, or recover on one; without a recovery key, restore the owner from a backup or create a new overlay",
+    ),
+    entry(
         "overlay/not_member",
         "One node is in a private overlay and the named account is not a member of it. Its links, messages and mail are refused.",
         "the overlay's owner runs `overlane invite`, and the named account runs `overlane join TICKET`",
     ),
     entry(
         "overlay/not_owner",
-        "Only the owner of a private overlay can invite, revoke and remove.",
+        "Only the owner and the administrators of a private overlay can invite, revoke and remove. Only the owner can change administrators.",
         "run the command on the owner's node; `{overlane} member list` shows the owner",
     ),
     entry(
@@ -76,23 +91,43 @@ pub const ENTRIES: &[Entry] = &[
         "stop dialling that node with `{overlane} peer drop URL`, or join its overlay from another home",
     ),
     entry(
+        "overlay/other_recovery_key",
+        "Two members trust different recovery keys, each the first that it saw. The owner made a second one after a restore, or its key is stolen.",
+        "compare `overlane member list` on both; on the node with the wrong key, move the `membership` file away and restart it linked to a member with the right one",
+    ),
+    entry(
+        "overlay/recovery_key_exists",
+        "An overlay's recovery key is final, so that a thief with the owner's key cannot replace it.",
+        "keep the existing key; if it is lost or exposed, create a new overlay",
+    ),
+    entry(
         "overlay/removed",
-        "The overlay's owner removed the named account. Its links, messages and mail are refused.",
-        "the account needs a ticket that the owner issues after the removal; or its operator can make it an open node with `overlane stop`, then `overlane member leave`",
+        "The overlay's owner or an administrator removed the named account. Its links, messages and mail are refused.",
+        "the account needs a ticket issued after the removal, or `overlane member readmit`; or its operator can make it an open node with `overlane stop`, then `overlane member leave`",
+    ),
+    entry(
+        "overlay/too_many_admins",
+        "The overlay has reached its limit of administrators.",
+        "dismiss one with `{overlane} member dismiss DID`",
     ),
     entry(
         "overlay/too_many_invitations",
-        "The owner has reached the limit of unused invitations.",
+        "This node has reached the limit of unused invitations.",
         "list them with `{overlane} member list`, and revoke one with `{overlane} member revoke ID`",
     ),
     entry(
         "overlay/unavailable",
-        "The owner's node could not sign or save an admission. The invitation was not used up.",
-        "ask the owner to run `overlane doctor`; this node keeps dialling",
+        "The inviting node could not sign or save an admission. The invitation was not used up.",
+        "ask its operator to run `overlane doctor`; this node keeps dialling",
+    ),
+    entry(
+        "overlay/unknown_admin",
+        "The account was never an administrator of this overlay.",
+        "see the administrators with `{overlane} member list`",
     ),
     entry(
         "overlay/unknown_invitation",
-        "The owner has no invitation with that id. It may have been revoked already.",
+        "This node has no invitation with that id. It may have been revoked already, or issued by another node.",
         "see the ids with `{overlane} member list`",
     ),
     entry(
@@ -104,6 +139,16 @@ pub const ENTRIES: &[Entry] = &[
         "overlay/unreadable",
         "The home's `membership` file is damaged, is from a newer release, or is for another account or network. The node does not start, so that it never runs as an open node.",
         "correct `network` or upgrade if the message says so; if the file is damaged, check that config.toml sets overlay.owner and move the file away: the node refetches the roster from a member, and until then does not know of removals",
+    ),
+    entry(
+        "overlay/upgrade_required",
+        "The named account runs a release that obeys only the overlay's founder. It cannot use an administrator's ticket, learns of an administrator's changes only through the founder, and is refused after a recovery.",
+        "upgrade that node to Overlane 0.3.0 or later; it keeps its membership",
+    ),
+    entry(
+        "overlay/wrong_recovery_key",
+        "The text is not a recovery key, or is another overlay's.",
+        "use the file that `overlane member recovery-key` wrote for this overlay",
     ),
     entry(
         "policy/broken",

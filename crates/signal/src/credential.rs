@@ -3,23 +3,37 @@
 //! A credential is one more attribute of the session description, so the description's signature
 //! covers it on every signalling path. Nodes of an open network ignore the attribute.
 
-use overlane_core::overlay::Credential;
+use overlane_core::overlay::{Charter, Credential};
 
 /// Precedes [`Credential::to_text`].
 const ATTRIBUTE: &str = "a=x-overlane-member:";
 
+/// Precedes [`Charter::to_text`]. Releases without charters ignore it.
+const CHARTER_ATTRIBUTE: &str = "a=x-overlane-charter:";
+
 /// Appends `credential` to a description.
 pub fn attach(sdp: String, credential: Option<Credential>) -> String {
-    match credential.map(|it| it.to_text()) {
-        Some(value) => format!("{}\r\n{ATTRIBUTE}{value}\r\n", sdp.trim_end()),
+    let Some(credential) = credential else {
+        return sdp;
+    };
+    let sdp = format!(
+        "{}\r\n{ATTRIBUTE}{}\r\n",
+        sdp.trim_end(),
+        credential.to_text()
+    );
+    match credential.charter {
+        Some(charter) => format!("{sdp}{CHARTER_ATTRIBUTE}{}\r\n", charter.to_text()),
         None => sdp,
     }
 }
 
-/// The description's credential. A malformed one counts as none.
+/// The description's credential. A malformed one counts as none, and a malformed charter as empty.
 pub fn extract(sdp: &str) -> Option<Credential> {
-    let value = sdp.lines().find_map(|line| line.strip_prefix(ATTRIBUTE))?;
-    Credential::from_text(value)
+    let value = |name: &str| sdp.lines().find_map(|line| line.strip_prefix(name));
+    let mut credential = Credential::from_text(value(ATTRIBUTE)?)?;
+    let charter = value(CHARTER_ATTRIBUTE);
+    credential.charter = charter.map(|it| Charter::from_text(it).unwrap_or_default());
+    Some(credential)
 }
 
 #[cfg(test)]
@@ -32,11 +46,15 @@ mod tests {
     fn a_credential_is_one_attribute_and_an_open_node_adds_none() {
         let plain = "v=0\r\na=sendrecv\r\n";
         assert_eq!(attach(plain.to_owned(), None), plain);
-        let credential = Credential::new(Did([7; 20]));
+        let mut credential = Credential::new(Did([7; 20]));
         let sdp = attach(plain.to_owned(), Some(credential.clone()));
         let value = credential.to_text();
         assert_eq!(sdp, format!("{plain}a=x-overlane-member:{value}\r\n"));
-        assert_eq!(extract(&sdp), Some(credential));
+        assert_eq!(extract(&sdp).as_ref(), Some(&credential));
+        credential.charter = Some(Charter::default());
+        let extended = attach(plain.to_owned(), Some(credential.clone()));
+        assert!(extended.starts_with(&sdp), "older releases read this part");
+        assert_eq!(extract(&extended), Some(credential));
         for bad in ["", "zz", "85", &value[1..], &value.repeat(200)] {
             assert_eq!(extract(&format!("{plain}{ATTRIBUTE}{bad}\r\n")), None);
         }

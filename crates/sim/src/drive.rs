@@ -149,6 +149,7 @@ impl World<'_> {
             Notice::Sent(id, result) => self.sent(node, id, result),
             Notice::References(effect) => self.handle_reference_effect(node, effect),
             Notice::Mail(effect) => self.handle_mail_effect(node, effect),
+            Notice::Charter(_, charter) => _ = self.receive_charter(node, &charter),
             Notice::Roster(_, roster) => _ = self.receive_roster(node, *roster),
             Notice::Event(event) => self.handle_peer_event(node, event),
             Notice::Block(_) => {}

@@ -392,7 +392,7 @@ fn limit_status(code: &str) -> StatusCode {
         (
             "overlay",
             "not_member" | "removed" | "other_overlay" | "invitation_expired" | "invitation_used"
-            | "invitation_revoked",
+            | "invitation_revoked" | "upgrade_required",
         ) => StatusCode::FORBIDDEN,
         (
             _,

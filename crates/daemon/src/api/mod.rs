@@ -62,6 +62,7 @@
 //! Any other request gets a [`Refusal`]. The socket has mode 0600, and peer credentials exclude
 //! other users' processes. If TCP is enabled, [`Gate`] controls access there.
 
+mod administration;
 mod advertised;
 mod apps;
 mod backup;
@@ -137,7 +138,9 @@ pub use metrics::STANDBY_METRICS;
 pub use metrics::{METRICS_CONTENT_TYPE, metrics_page, metrics_text};
 pub use mode::{FullHealthReport, ModeName, ModeReport};
 pub use names::{ClassName, FaultName};
-pub use overlay::{InvitationReport, InviteReport, InviteRequest, MemberReport, OverlayReport};
+pub use overlay::{
+    InvitationReport, InviteReport, InviteRequest, MemberReport, MismatchReport, OverlayReport,
+};
 pub use queue_status::{
     AppDepthReport, AppReport, BacklogReport, DeliveryReport, DepthReport, FullStatusReport,
 };

@@ -6,7 +6,7 @@ use axum::extract::State;
 use overlane_link::http::URL_SEPARATOR;
 use overlane_runtime::NodeError;
 use overlane_runtime::membership::{
-    Denied, Invitation, InviteOptions, IssuedInvitation, Membership, MembershipError,
+    Denied, Invitation, InviteOptions, IssuedInvitation, Membership, MembershipError, Mismatch,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -23,7 +23,7 @@ use crate::home::peer_url;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct OverlayReport {
-    /// `open`, `owner`, `member`, or `invited` until the owner has admitted this node.
+    /// `open`, `owner`, `admin`, `member`, or `invited` until this node is admitted.
     pub role: String,
     /// The owner's DID; absent in an open network.
     pub owner: Option<String>,
@@ -33,6 +33,26 @@ pub struct OverlayReport {
     pub invitations: Vec<InvitationReport>,
     /// Why a member refused this node's latest dial, until a dial succeeds.
     pub refusal: Option<Cause>,
+    /// The DIDs of the administrators.
+    #[serde(default)]
+    pub admins: Vec<String>,
+    /// The public half of the recovery key, in hexadecimal; absent if there is none.
+    #[serde(default)]
+    pub recovery_key: Option<String>,
+    /// The members that cannot follow an administrator or a recovery, among those that linked since
+    /// this node started.
+    #[serde(default)]
+    pub mismatches: Vec<MismatchReport>,
+}
+
+/// A member that cannot follow an administrator or a recovery.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct MismatchReport {
+    /// Its DID.
+    pub did: String,
+    /// `overlay/upgrade_required` or `overlay/other_recovery_key`.
+    pub error: String,
 }
 
 /// One account in the roster.
@@ -61,6 +81,9 @@ pub struct InvitationReport {
     pub uses: u32,
     /// The DIDs that it has admitted.
     pub admitted: Vec<String>,
+    /// Whether it stays valid when one of them is removed.
+    #[serde(default)]
+    pub shared: bool,
 }
 
 /// The terms of a new invitation.
@@ -78,6 +101,9 @@ pub struct InviteRequest {
     /// The contact name for the first account that it admits, unless that name is taken by then.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
+    /// Whether it stays valid when an account that it admitted is removed; false by default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shared: Option<bool>,
 }
 
 /// A new invitation.
@@ -108,6 +134,9 @@ pub(super) struct JoinOverlayRequest {
 pub(super) struct RemoveMemberRequest {
     /// Its DID or contact name.
     member: String,
+    /// Whether to keep the invitation that admitted it, if this node issued that.
+    #[serde(default)]
+    keep_invitation: bool,
 }
 
 /// An invitation to revoke.
@@ -124,10 +153,13 @@ impl OverlayReport {
         let role = match membership {
             None => "open",
             Some(it) if it.is_owner() => "owner",
+            Some(it) if it.is_admin() => "admin",
             Some(it) if it.is_admitted() => "member",
             Some(_) => "invited",
         };
         let entries = membership.into_iter().flat_map(|it| it.roster().entries());
+        let owner = membership.map(Membership::owner);
+        let entries = entries.filter(|it| Some(it.0) != owner);
         let mut members = Vec::from_iter(entries.map(|(did, standing)| {
             MemberReport {
                 did: did.to_string(),
@@ -141,27 +173,43 @@ impl OverlayReport {
             }
         }));
         members.sort_by_key(|it| it.since_ms);
+        let admins = membership.into_iter().flat_map(Membership::admins);
+        let recovery_key = membership.and_then(Membership::recovery_key);
         let invitations = membership.into_iter().flat_map(Membership::invitations);
         Self {
             role: role.to_owned(),
-            owner: membership.map(|it| it.overlay().owner.to_string()),
+            owner: owner.map(|it| it.to_string()),
             members,
             invitations: invitations.map(InvitationReport::of).collect(),
             refusal: None,
+            admins: admins.map(|it| it.to_string()).collect(),
+            recovery_key: recovery_key.map(|it| it.to_string()),
+            mismatches: Vec::new(),
         }
     }
 
     /// The refusal that keeps this node out of its overlay, given its number of open links. Any
     /// dialled node can claim one, so it counts only without a link, and never for the owner.
     pub fn exclusion(&self, links: usize) -> Option<&Cause> {
-        let is_isolated = links == 0 && matches!(self.role.as_str(), "member" | "invited");
+        let is_isolated =
+            links == 0 && matches!(self.role.as_str(), "admin" | "member" | "invited");
         let refusal = self.refusal.as_ref().filter(|_| is_isolated);
         refusal.filter(|it| it.error != "overlay/other_overlay")
     }
 
     pub(super) fn of_running(daemon: &Daemon) -> Json<Self> {
         let refusal = daemon.node.overlay_refusal();
+        let mismatches = daemon.node.administration().mismatches().into_iter();
+        let mismatches = mismatches.map(|(did, mismatch)| {
+            let error = match mismatch {
+                Mismatch::OtherRecoveryKey => "overlay/other_recovery_key",
+                _ => "overlay/upgrade_required",
+            };
+            let (did, error) = (did.to_string(), error.to_owned());
+            MismatchReport { did, error }
+        });
         Json(Self {
+            mismatches: mismatches.collect(),
             refusal: refusal.map(|(error, message)| Cause { error, message }),
             ..Self::of(daemon.node.membership().as_deref())
         })
@@ -182,6 +230,7 @@ impl InvitationReport {
             state: state.to_owned(),
             expires_ms: invitation.expires_ms,
             uses: invitation.uses,
+            shared: invitation.is_shared,
             admitted: invitation
                 .admitted
                 .iter()
@@ -198,7 +247,7 @@ pub(super) async fn show_overlay(State(daemon): Shared) -> Json<OverlayReport> {
     OverlayReport::of_running(&daemon)
 }
 
-/// Issue an invitation to the private overlay that this node owns.
+/// Issue an invitation to the private overlay, as its owner or an administrator.
 #[utoipa::path(post, path = "/v1/overlay/invite", request_body = InviteRequest,
     responses((status = 200, description = "The invitation is saved", body = InviteReport), Refused))]
 pub(super) async fn invite_member(
@@ -211,6 +260,7 @@ pub(super) async fn invite_member(
     let uses = request.uses.unwrap_or(options.uses);
     options.lifetime = lifetime.unwrap_or(options.lifetime);
     (options.uses, options.urls, options.name) = (uses, request.urls, request.name);
+    options.shared = request.shared.unwrap_or_default();
     let invitation = daemon.node.invite(options).await?;
     Ok(Json(InviteReport {
         ticket: invitation.to_string(),
@@ -220,7 +270,7 @@ pub(super) async fn invite_member(
     }))
 }
 
-/// Accept an invitation and add its owner as a peer. `GET /v1/peers` shows the result of the dial.
+/// Accept an invitation and add its issuer as a peer. `GET /v1/peers` shows the result of the dial.
 #[utoipa::path(post, path = "/v1/overlay/join", request_body = JoinOverlayRequest,
     responses((status = 200, description = "The node is dialling the owner", body = PeerChanged), Refused))]
 pub(super) async fn join_overlay(
@@ -239,16 +289,23 @@ pub(super) async fn join_overlay(
     Ok(Json(PeerChanged { url, changed }))
 }
 
-/// Remove a member, and revoke the invitation that admitted it.
+/// Remove a member, and revoke the invitation that admitted it unless that is shared.
 #[utoipa::path(post, path = "/v1/overlay/remove", request_body = RemoveMemberRequest,
     responses((status = 200, description = "The overlay after the removal", body = OverlayReport), Refused))]
 pub(super) async fn remove_member(
     State(daemon): Shared,
     asked: JsonRequest<RemoveMemberRequest>,
 ) -> Answer<OverlayReport> {
-    let Json(Object(RemoveMemberRequest { member })) = asked?;
-    let member = daemon.node.resolve(&member)?.did;
-    daemon.node.remove_member(member).await?;
+    let Json(Object(request)) = asked?;
+    let (member, node) = (daemon.node.resolve(&request.member)?.did, &daemon.node);
+    match request.keep_invitation {
+        true => {
+            node.administration()
+                .remove_keeping_invitation(member)
+                .await?
+        }
+        false => node.remove_member(member).await?,
+    }
     Ok(OverlayReport::of_running(&daemon))
 }
 

@@ -135,7 +135,7 @@ pub(super) enum Command {
         #[arg(long, value_name = "DURATION", default_value = "25s", value_parser = seconds::<u64, 86_400>)]
         wait: u64,
     },
-    /// List and remove the members of a private overlay
+    /// Manage the members and administrators of a private overlay
     #[command(subcommand, after_help = "Example: overlane member list")]
     Member(Member),
     /// Send a message to any node, online or not

@@ -1,4 +1,4 @@
-//! `member list | remove | revoke | leave`: the members of a private overlay.
+//! `member`: the members and administrators of a private overlay.
 
 use axum::http::Method;
 use overlane_node::api::{Client, ClientError, OverlayReport, instant};
@@ -8,8 +8,11 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::args::Member;
-use super::output::{Done, Failure, Output, Text};
-use super::{ask, only_if_running};
+use super::output::{Done, Failure, Output, Text, notice};
+use super::{ask, only_if_running, recovery};
+
+/// The code for a member whose release obeys only the founder.
+pub(super) const UPGRADE: &str = "overlay/upgrade_required";
 
 /// Runs a `member` command.
 pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<Done, Failure> {
@@ -21,10 +24,38 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
             }
             output.answer(&report, describe)?;
         }
-        Member::Remove { did } => {
-            let report: OverlayReport = post(home, "/v1/overlay/remove", &json!({"member": did}))?;
+        Member::Remove { did, keep_ticket } => {
+            // An older daemon rejects the second field.
+            let body = match keep_ticket {
+                true => json!({"member": did, "keep_invitation": true}),
+                false => json!({"member": did}),
+            };
+            let report: OverlayReport = post(home, "/v1/overlay/remove", &body)?;
             output.answer(&report, |_| format!("removed {}", did.trim()))?;
+            if *keep_ticket && !report.admins.is_empty() {
+                notice(
+                    "note: a ticket that another node issued stays valid only if it is --shared",
+                );
+            }
+            warn_of_older_members(&report);
         }
+        Member::Readmit { did } => {
+            let report: OverlayReport = post(home, "/v1/overlay/readmit", &json!({"member": did}))?;
+            output.answer(&report, |_| format!("readmitted {}", did.trim()))?;
+        }
+        Member::Appoint { did } => {
+            let report: OverlayReport = post(home, "/v1/overlay/appoint", &json!({"member": did}))?;
+            output.answer(&report, |_| format!("{} is an administrator", did.trim()))?;
+            warn_of_older_members(&report);
+        }
+        Member::Dismiss { did } => {
+            let report: OverlayReport = post(home, "/v1/overlay/dismiss", &json!({"member": did}))?;
+            output.answer(&report, |_| {
+                format!("{} is no longer an administrator", did.trim())
+            })?;
+        }
+        Member::RecoveryKey { file } => return recovery::create(home, file, output),
+        Member::Recover { file } => return recovery::recover(home, file, output),
         Member::Revoke { id } => {
             let report: OverlayReport = post(home, "/v1/overlay/revoke", &json!({"id": id}))?;
             output.answer(&report, |_| format!("revoked invitation {}", id.trim()))?;
@@ -64,12 +95,27 @@ pub(super) fn report(home: &Home) -> Result<OverlayReport, Failure> {
     Ok(OverlayReport::of(membership.as_ref()))
 }
 
+/// An older release learns of an administrator's changes only through the owner.
+fn warn_of_older_members(report: &OverlayReport) {
+    let mismatches = report.mismatches.iter();
+    for it in mismatches.filter(|it| it.error == UPGRADE && !report.admins.is_empty()) {
+        notice(format_args!(
+            "warning: {} learns of an administrator's changes only while the owner is online; upgrade it to Overlane 0.3.0 or later ({UPGRADE})",
+            it.did
+        ));
+    }
+}
+
 /// Whether the daemon is of a release without private overlays.
 fn lacks_route(error: &ClientError) -> bool {
     error.code() == "api/no_such_request"
 }
 
-fn post<T: DeserializeOwned>(home: &Home, path: &str, body: &Value) -> Result<T, Failure> {
+pub(super) fn post<T: DeserializeOwned>(
+    home: &Home,
+    path: &str,
+    body: &Value,
+) -> Result<T, Failure> {
     let client = Client::of(home);
     ask(async {
         let answer = client.call(Method::POST, path, body).await;
@@ -80,22 +126,26 @@ fn post<T: DeserializeOwned>(home: &Home, path: &str, body: &Value) -> Result<T,
 fn describe(report: &OverlayReport) -> Text {
     let mut lines = Vec::from_iter(report.owner.iter().map(|did| format!("{did}  owner")));
     lines.extend(report.members.iter().map(|it| {
-        format!(
-            "{}  {:<7}  since {}",
-            it.did,
-            it.state,
-            instant(it.since_ms)
-        )
+        let is_admin = it.state == "member" && report.admins.contains(&it.did);
+        let state = if is_admin { "admin" } else { it.state.as_str() };
+        format!("{}  {state:<7}  since {}", it.did, instant(it.since_ms))
     }));
     lines.extend(report.invitations.iter().map(|it| {
         let (used, expiry) = (it.admitted.len(), instant(it.expires_ms));
+        let shared = if it.shared { ", shared" } else { "" };
         format!(
-            "invitation {}  {:<7}  {used} of {} uses, valid until {expiry}",
+            "invitation {}  {:<7}  {used} of {} uses, valid until {expiry}{shared}",
             it.id, it.state, it.uses
         )
     }));
+    lines.extend(
+        report
+            .recovery_key
+            .iter()
+            .map(|it| format!("recovery key {it}")),
+    );
     if report.role == "invited" {
-        lines.push("the owner has not admitted this node yet".to_owned());
+        lines.push("this node has not been admitted yet".to_owned());
     }
     lines.extend(report.refusal.iter().map(|cause| {
         format!(

@@ -35,6 +35,7 @@ mod pages;
 mod peers;
 mod progress;
 mod receipts;
+mod recovery;
 mod refs;
 mod replay;
 mod role;

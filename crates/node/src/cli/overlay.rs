@@ -134,6 +134,7 @@ fn issue(client: &Client, asked: &Invite, urls: &[String]) -> Result<(String, Te
         .map(|it| it.as_millis().try_into().unwrap_or(u64::MAX));
     (request.uses, request.urls) = (asked.uses, urls.to_vec());
     request.name.clone_from(&asked.name);
+    request.shared = asked.shared.then_some(true);
     let InviteReport {
         ticket,
         id,

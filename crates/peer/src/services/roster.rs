@@ -1,15 +1,16 @@
 //! Spreads the roster between linked members, and closes links to accounts that it excludes.
 //!
-//! A node sends its roster when a link opens and when the roster changes. Periodic digests repair
-//! a lost message. All of it travels in the control class, which no slow application can block.
+//! A node sends its charter and rosters when a link opens and when they change. Periodic digests
+//! repair a lost message. All of it travels in the control class, which no slow application can
+//! block.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use overlane_core::Did;
-use overlane_core::overlay::{ROSTER_MARKER, RosterMessage, SignedRoster};
+use overlane_core::overlay::{Charter, ROSTER_MARKER, RosterMessage, SignedRoster};
 use overlane_core::transaction::{Data, Message};
 use overlane_core::wire::cbor::{from_slice, to_vec};
-use overlane_policy::membership::Gate;
+use overlane_policy::membership::{Gate, SIGNERS_MAX};
 
 use super::context::{Context, Service};
 use super::{Inbound, Services, Stage};
@@ -27,15 +28,28 @@ pub(super) struct RosterService {
     outdated: BTreeSet<Did>,
     /// Neighbours whose digest was answered in this period. It limits amplification.
     answered: BTreeSet<Did>,
-    /// The latest unverified roster of each neighbour.
-    received: BTreeMap<Did, SignedRoster>,
+    /// The latest unverified charter of each neighbour.
+    charters: BTreeMap<Did, Charter>,
+    /// Each neighbour's latest unverified roster of up to [`SIGNERS_MAX`] signers, oldest first.
+    received: BTreeMap<Did, VecDeque<SignedRoster>>,
     next_digest_ms: Option<u64>,
 }
 
 impl Peer {
+    /// A neighbour and its charter, for [`Membership::handle_charter`](crate::membership::Membership::handle_charter).
+    /// Drain these before the rosters: a charter decides whose rosters count.
+    pub fn poll_charter(&mut self) -> Option<(Did, Charter)> {
+        self.services.roster.charters.pop_first()
+    }
+
     /// A neighbour and its roster, for [`Membership::handle_roster`](crate::membership::Membership::handle_roster).
     pub fn poll_roster(&mut self) -> Option<(Did, SignedRoster)> {
-        self.services.roster.received.pop_first()
+        let mut entry = self.services.roster.received.first_entry()?;
+        let (from, roster) = (*entry.key(), entry.get_mut().pop_front());
+        if entry.get().is_empty() {
+            entry.remove();
+        }
+        Some((from, roster?))
     }
 
     /// The [`Gate`] has a new membership: closes the links of non-members, and sends a
@@ -44,10 +58,10 @@ impl Peer {
         let Some(membership) = self.policies.gate().current() else {
             return;
         };
-        let digest = Some(membership.roster().digest());
+        let digest = Some(membership.digest());
         let is_news = std::mem::replace(&mut self.services.roster.announced, digest) != digest;
         for (link, remote) in Vec::from_iter(self.links.iter()) {
-            if let Err(denied) = membership.check(remote) {
+            if let Err(denied) = self.policies.gate().check_link(remote) {
                 tracing::info!(%denied, "closing a link");
                 self.effects.push_back(Effect::Close { link });
                 self.links.gone(link);
@@ -75,13 +89,22 @@ fn handle_message(cx: &mut Context<'_, RosterService>, from: Did, message: Roste
     let Some(membership) = cx.gate().current() else {
         return;
     };
-    let (state, own) = (cx.state(), membership.roster());
+    let state = cx.state();
     match message {
-        RosterMessage::Digest(digest) if digest != own.digest() && state.answered.insert(from) => {
+        RosterMessage::Digest(it) if it != membership.digest() && state.answered.insert(from) => {
             state.outdated.insert(from);
         }
-        RosterMessage::Roster(roster) if roster.subject() != own => {
-            state.received.insert(from, *roster);
+        RosterMessage::Charter(charter) if *charter != *membership.charter() => {
+            state.charters.insert(from, *charter);
+        }
+        RosterMessage::Roster(roster) | RosterMessage::Amendment(roster)
+            if !membership.holds(&roster) =>
+        {
+            let queue = state.received.entry(from).or_default();
+            queue.retain(|it| it.signer() != roster.signer());
+            if queue.len() < SIGNERS_MAX {
+                queue.push_back(*roster);
+            }
         }
         _ => {}
     }
@@ -138,7 +161,7 @@ impl Service for RosterService {
         state.next_digest_ms = Some(now.steady_ms.saturating_add(DIGEST_PERIOD_MS));
         state.answered.clear();
         if let Some(membership) = cx.gate().current() {
-            let message = RosterMessage::Digest(membership.roster().digest());
+            let message = RosterMessage::Digest(membership.digest());
             for remote in cx.linked_peers() {
                 send(cx, remote, &message);
             }
@@ -149,9 +172,19 @@ impl Service for RosterService {
         let Some(to) = cx.state().outdated.pop_first() else {
             return false;
         };
-        let membership = cx.gate().current();
-        if let Some(roster) = membership.and_then(|it| it.signed_roster().cloned()) {
-            send(cx, to, &RosterMessage::Roster(Box::new(roster)));
+        let Some(membership) = cx.gate().current() else {
+            return true;
+        };
+        let charter = Some(membership.charter()).filter(|it| !it.is_empty());
+        let charter = charter.map(|it| RosterMessage::Charter(Box::new(it.clone())));
+        let boxed = |it: &SignedRoster| Box::new(it.clone());
+        let roster = membership.signed_roster().map(boxed);
+        let amendments = membership.amendments().map(boxed);
+        let messages = (charter.into_iter())
+            .chain(roster.map(RosterMessage::Roster))
+            .chain(amendments.map(RosterMessage::Amendment));
+        for message in messages {
+            send(cx, to, &message);
         }
         true
     }

@@ -1,7 +1,7 @@
 //! Why a node is refused by a private overlay, and why an operation on one fails.
 
 use overlane_core::identity::StatementError;
-use overlane_core::overlay::{InvitationId, MEMBERS_MAX};
+use overlane_core::overlay::{ADMINS_MAX, InvitationId, MEMBERS_MAX, NotARecoveryKey};
 use overlane_core::ring::NotATicket;
 use overlane_core::{Coded, Did, Fault, NetworkId};
 
@@ -14,8 +14,8 @@ pub enum Denied {
     /// The account was never admitted, or its node runs as an open one.
     #[error("the overlay is private and {0} is not a member")]
     NotMember(Did),
-    /// The owner removed the account.
-    #[error("{0} was removed from the private overlay by its owner")]
+    /// The owner or an administrator removed the account.
+    #[error("{0} was removed from the private overlay")]
     Removed(Did),
     /// The account's node belongs to another private overlay.
     #[error("{0} belongs to a different private overlay")]
@@ -26,15 +26,20 @@ pub enum Denied {
     /// The invitation has admitted as many accounts as it may.
     #[error("the invitation has already been used")]
     InvitationUsed,
-    /// The owner does not know the invitation.
-    #[error("the invitation was revoked, or the owner no longer has a record of it")]
+    /// Its issuer does not know the invitation.
+    #[error("the invitation was revoked, or its issuer no longer has a record of it")]
     InvitationRevoked,
     /// The overlay has no room for another member.
     #[error("the private overlay is full (limit {MEMBERS_MAX} members)")]
     Full,
-    /// The owner cannot sign or save the admission.
-    #[error("the owner's node cannot record the admission now")]
+    /// The inviting node cannot sign or save the admission.
+    #[error("the inviting node cannot record the admission now")]
     Unavailable,
+    /// The account's release obeys only the overlay's founder.
+    #[error(
+        "{0} runs a release that cannot follow an administrator or a new owner: upgrade it to Overlane 0.3.0 or later"
+    )]
+    Outdated(Did),
 }
 
 impl Coded for Denied {
@@ -48,6 +53,7 @@ impl Coded for Denied {
             Self::InvitationRevoked => "overlay/invitation_revoked",
             Self::Full => "overlay/full",
             Self::Unavailable => "overlay/unavailable",
+            Self::Outdated(_) => "overlay/upgrade_required",
         }
     }
 
@@ -63,8 +69,8 @@ pub enum MembershipError {
     /// The node is in an open network.
     #[error("this node is not in a private overlay")]
     NotPrivate,
-    /// Another account owns the overlay.
-    #[error("only the overlay's owner, {0}, can invite and remove members")]
+    /// This node is neither the owner nor an administrator.
+    #[error("only the overlay's owner, {0}, and its administrators can invite and remove members")]
     NotOwner(Did),
     /// The owner was to be removed, or to leave.
     #[error("the owner cannot leave its own overlay or be removed from it")]
@@ -107,10 +113,10 @@ pub enum MembershipError {
     /// The invitation cannot be used.
     #[error(transparent)]
     Denied(#[from] Denied),
-    /// A roster does not have the owner's signature.
-    #[error("a roster is not signed by the overlay's owner")]
+    /// A roster is not signed by the owner or an administrator.
+    #[error("a roster is not signed by the overlay's owner or an administrator")]
     ForgedRoster,
-    /// The owner's delegation cannot sign.
+    /// This node's delegation cannot sign.
     #[error(transparent)]
     Signing(#[from] StatementError),
     /// The saved membership cannot be used.
@@ -119,13 +125,40 @@ pub enum MembershipError {
     /// The change is not durable, so it was not made.
     #[error("cannot save the overlay membership: {0}")]
     NotSaved(String),
+    /// The change concerns administrators or the recovery key, and this node is not the owner.
+    #[error("only the overlay's owner, {0}, can change its administrators and recovery key")]
+    OwnerOnly(Did),
+    /// The account to dismiss was never an administrator.
+    #[error("{0} is not an administrator of this overlay")]
+    UnknownAdmin(Did),
+    /// No room for another administrator.
+    #[error("too many administrators (limit {ADMINS_MAX})")]
+    TooManyAdmins,
+    /// An administrator's roster is full of changes that the owner has not signed.
+    #[error("this administrator has made too many changes while the owner was offline")]
+    Backlog,
+    /// The overlay has a recovery key already.
+    #[error("the overlay has a recovery key already, and it cannot be replaced")]
+    RecoveryKeyExists,
+    /// This node knows of no recovery key.
+    #[error("this node knows of no recovery key for its overlay")]
+    NoRecoveryKey,
+    /// The key is for another overlay.
+    #[error("this is not the overlay's recovery key")]
+    WrongRecoveryKey,
+    /// The text is not a recovery key.
+    #[error(transparent)]
+    MalformedRecoveryKey(#[from] NotARecoveryKey),
+    /// The owner was to replace itself.
+    #[error("this node owns the overlay already; to replace it, recover on another member")]
+    AlreadyOwner,
 }
 
 impl Coded for MembershipError {
     fn code(&self) -> &'static str {
         match self {
             Self::NotPrivate => "overlay/not_private",
-            Self::NotOwner(_) => "overlay/not_owner",
+            Self::NotOwner(_) | Self::OwnerOnly(_) => "overlay/not_owner",
             Self::IsOwner => "overlay/is_owner",
             Self::UnknownMember(_) => "overlay/unknown_member",
             Self::UnknownInvitation(_) => "overlay/unknown_invitation",
@@ -141,12 +174,21 @@ impl Coded for MembershipError {
             Self::Signing(error) => error.code(),
             Self::Unreadable(_) => "overlay/unreadable",
             Self::NotSaved(_) => "overlay/not_saved",
+            Self::UnknownAdmin(_) => "overlay/unknown_admin",
+            Self::TooManyAdmins => "overlay/too_many_admins",
+            Self::Backlog => "overlay/backlog",
+            Self::RecoveryKeyExists => "overlay/recovery_key_exists",
+            Self::NoRecoveryKey => "overlay/no_recovery_key",
+            Self::WrongRecoveryKey | Self::MalformedRecoveryKey(_) => "overlay/wrong_recovery_key",
+            Self::AlreadyOwner => "overlay/already_owner",
         }
     }
 
     fn fault(&self) -> Fault {
         match self {
-            Self::Denied(_) | Self::TooManyInvitations => Fault::RefusedByBound,
+            Self::Denied(_) | Self::TooManyInvitations | Self::TooManyAdmins | Self::Backlog => {
+                Fault::RefusedByBound
+            }
             Self::ForgedRoster => Fault::PeerMisbehaved,
             Self::Signing(error) => error.fault(),
             Self::Unreadable(_) | Self::NotSaved(_) => Fault::StoreFailedClosed,

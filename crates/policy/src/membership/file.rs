@@ -1,30 +1,41 @@
 //! The saved form of a [`Membership`]: a CBOR array, followed by its BLAKE3 hash.
+//!
+//! Version 1 is written while it can hold the value, so that an older release can still open it.
 
-use overlane_core::identity::{Statement, Subject, Verified};
-use overlane_core::overlay::{MEMBERS_MAX, OverlayId, PassSubject};
-use overlane_core::wire::cbor::{CborError, Decode, Reader, Writer};
+use overlane_core::overlay::{Charter, MEMBERS_MAX, OverlayId, Pass, PassSubject, SignedRoster};
+use overlane_core::wire::cbor::{CborError, Reader, Writer};
 
 use super::{INVITATIONS_MAX, Invitations, Membership, MembershipError};
 
-const VERSION: u64 = 1;
+/// The number of fields and the version.
+const HEAD_1: (usize, u64) = (9, 1);
 
-const FIELDS: usize = 9;
+/// Adds the charter and the rosters of other signers.
+const HEAD_2: (usize, u64) = (11, 2);
 
 impl Membership {
     /// The bytes to save. They hold no secret.
     pub fn to_bytes(&self) -> Vec<u8> {
         let vouched = self.vouched.iter();
         let vouched = vouched.map(|(&account, &since_ms)| PassSubject { account, since_ms });
-        let mut writer = Writer::new();
-        writer.array(FIELDS).uint(VERSION);
-        writer
-            .value(&self.overlay.network)
-            .value(&self.overlay.owner);
+        let has_shared = self.invitations().iter().any(|it| it.is_shared);
+        let head = match self.charter().is_empty() && !has_shared {
+            true => HEAD_1,
+            false => HEAD_2,
+        };
+        let (mut writer, overlay) = (Writer::new(), self.overlay());
+        writer.array(head.0).uint(head.1);
+        writer.value(&overlay.network).value(&overlay.owner);
         writer.value(&self.account).value(&self.pass);
-        writer.value(&self.claim).value(&self.roster);
+        writer.value(&self.claim);
+        writer.value(&self.signed_roster().cloned());
         writer
             .list(&Vec::from_iter(vouched))
             .list(self.invitations());
+        if head == HEAD_2 {
+            writer.value(self.charter());
+            writer.list(&Vec::from_iter(self.amendments().cloned()));
+        }
         let mut bytes = writer.into_bytes();
         bytes.extend(*blake3::hash(&bytes).as_bytes());
         bytes
@@ -46,34 +57,39 @@ impl Membership {
 
 fn decode(body: &[u8]) -> Result<Membership, CborError> {
     let mut reader = Reader::new(body);
-    if (reader.array()?, reader.uint()?) != (FIELDS, VERSION) {
+    let head = (reader.array()?, reader.uint()?);
+    if ![HEAD_1, HEAD_2].contains(&head) {
         return Err(Reader::invalid(0, "version: upgrade this program"));
     }
     let overlay = OverlayId {
         network: reader.value()?,
         owner: reader.value()?,
     };
-    let membership = Membership {
-        overlay,
-        account: reader.value()?,
-        pass: owners_statement(&mut reader, overlay)?,
-        claim: reader.value()?,
-        roster: owners_statement(&mut reader, overlay)?,
-        vouched: (reader.list::<PassSubject>(MEMBERS_MAX)?.iter())
-            .map(|it| (it.account, it.since_ms))
-            .collect(),
-        invitations: Invitations(reader.list(INVITATIONS_MAX)?),
+    let mut it = Membership::new(overlay, reader.value()?);
+    let pass: Option<Pass> = reader.value()?;
+    it.claim = reader.value()?;
+    let roster: Option<SignedRoster> = reader.value()?;
+    let vouched = reader.list::<PassSubject>(MEMBERS_MAX)?;
+    it.vouched = vouched.iter().map(|it| (it.account, it.since_ms)).collect();
+    it.invitations = Invitations(reader.list(INVITATIONS_MAX)?);
+    let (charter, amendments): (Charter, Vec<SignedRoster>) = match head {
+        HEAD_1 => Default::default(),
+        _ => (reader.value()?, reader.list(MEMBERS_MAX)?),
     };
     reader.finish()?;
-    Ok(membership)
-}
 
-fn owners_statement<'a, T: Subject + Decode<'a>>(
-    reader: &mut Reader<'a>,
-    overlay: OverlayId,
-) -> Result<Option<Verified<Statement<T>>>, CborError> {
-    let forged = Reader::invalid(reader.at(), "signature of the owner");
-    let statement: Option<Statement<T>> = reader.value()?;
-    let verified = statement.map(|it| overlay.verify(it).ok_or(forged));
-    verified.transpose()
+    let forged = || Reader::invalid(0, "signature");
+    it.authority.absorb(&charter);
+    if *it.charter() != charter {
+        return Err(forged());
+    }
+    if let Some(pass) = pass {
+        it.pass = Some(it.authority.authenticate(pass).ok_or_else(forged)?);
+    }
+    for roster in roster.into_iter().chain(amendments) {
+        let verified = it.authority.authenticate(roster).ok_or_else(forged)?;
+        it.rosters.insert(verified);
+    }
+    it.refresh();
+    Ok(it)
 }

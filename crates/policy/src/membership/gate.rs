@@ -1,26 +1,42 @@
 //! Shares the current [`Membership`] between the parts of a node.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use overlane_core::Did;
+use overlane_core::overlay::Credential;
 
 use super::{Denied, Membership};
 
 /// The membership that links, messages and mail are checked against. Clones share it, so a change
 /// takes effect everywhere at once. The default is an open network, which allows every account.
 #[derive(Debug, Clone, Default)]
-pub struct Gate(Arc<RwLock<Option<Arc<Membership>>>>);
+pub struct Gate {
+    current: Arc<RwLock<Option<Arc<Membership>>>>,
+    /// At most one entry for each member.
+    mismatches: Arc<Mutex<BTreeMap<Did, Mismatch>>>,
+}
+
+/// Why a member cannot follow the overlay's charter, as of its last handshake with this node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Mismatch {
+    /// Its release has no administrators or recovery keys.
+    Outdated,
+    /// It trusts another recovery key.
+    OtherRecoveryKey,
+}
 
 impl Gate {
     /// The current membership; `None` in an open network.
     pub fn current(&self) -> Option<Arc<Membership>> {
-        let current = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let current = self.current.read().unwrap_or_else(PoisonError::into_inner);
         current.clone()
     }
 
     /// Replaces the membership.
     pub fn publish(&self, membership: Membership) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(membership));
+        *self.current.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(membership));
     }
 
     /// Checks that `account` may use this node.
@@ -29,5 +45,47 @@ impl Gate {
     /// The overlay is private and the account is not a member.
     pub fn check(&self, account: Did) -> Result<(), Denied> {
         self.current().map_or(Ok(()), |it| it.check(account))
+    }
+
+    /// Checks that an open link to `account` may stay open.
+    ///
+    /// # Errors
+    /// The account is not a member, or its release cannot follow a change of owner.
+    pub fn check_link(&self, account: Did) -> Result<(), Denied> {
+        self.check(account)?;
+        let is_outdated = self.lock().get(&account) == Some(&Mismatch::Outdated);
+        let current = self.current().filter(|_| is_outdated);
+        current.map_or(Ok(()), |it| it.check_outdated(account))
+    }
+
+    /// Notes what the accepted credential of `peer` shows about its node.
+    pub fn note(&self, peer: Did, credential: Option<&Credential>) {
+        let Some((current, credential)) = self.current().zip(credential) else {
+            return;
+        };
+        let mismatch = match &credential.charter {
+            None => Some(Mismatch::Outdated),
+            Some(charter) => {
+                let keys = charter.anchor.as_ref().zip(current.recovery_key());
+                let differs = keys.is_some_and(|(theirs, own)| *theirs.subject() != own);
+                differs.then_some(Mismatch::OtherRecoveryKey)
+            }
+        };
+        let mut noted = self.lock();
+        noted.retain(|&it, _| it != peer && current.check(it).is_ok());
+        noted.extend(mismatch.map(|it| (peer, it)));
+    }
+
+    /// The members that showed a mismatch since this node started.
+    pub fn mismatches(&self) -> Vec<(Did, Mismatch)> {
+        let mut noted = self.lock().clone();
+        noted.retain(|&it, _| self.check(it).is_ok());
+        noted.into_iter().collect()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Did, Mismatch>> {
+        self.mismatches
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 }

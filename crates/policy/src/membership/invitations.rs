@@ -1,4 +1,4 @@
-//! The owner's record of the invitations that it issued.
+//! The invitations that this node issued.
 
 use overlane_core::Did;
 use overlane_core::overlay::{InvitationId, MEMBERS_MAX};
@@ -24,6 +24,8 @@ pub struct IssuedInvitation {
     pub uses: u32,
     /// The accounts that it has admitted.
     pub admitted: Vec<Did>,
+    /// Whether it stays valid when one of those accounts is removed.
+    pub is_shared: bool,
 }
 
 impl IssuedInvitation {
@@ -57,6 +59,20 @@ impl Invitations {
         self.0.last().map_or(0, |it| it.issued_ms)
     }
 
+    pub(super) fn find(
+        &mut self,
+        id: InvitationId,
+    ) -> Result<&mut IssuedInvitation, MembershipError> {
+        let found = self.0.iter_mut().find(|it| it.id() == id);
+        found.ok_or(MembershipError::UnknownInvitation(id))
+    }
+
+    /// Revokes those that admitted a removed account, unless they are shared.
+    pub(super) fn revoke_admitting(&mut self, is_removed: impl Fn(Did) -> bool) {
+        self.0
+            .retain(|it| it.is_shared || !it.admitted.iter().any(|&it| is_removed(it)));
+    }
+
     /// Records an invitation. `issued_ms` orders it among removals and may be ahead of `now_ms`.
     pub(super) fn issue(
         &mut self,
@@ -82,18 +98,20 @@ impl Invitations {
             expires_ms,
             uses,
             admitted: Vec::new(),
+            is_shared: false,
         });
         Ok(())
     }
 
     /// Uses the invitation `key` for `account`, which was last removed at `removed_ms`, if ever.
+    /// Returns when it was issued.
     pub(super) fn redeem(
         &mut self,
         key: &[u8; 32],
         account: Did,
         removed_ms: Option<u64>,
         now_ms: u64,
-    ) -> Result<(), Denied> {
+    ) -> Result<u64, Denied> {
         let invitation = self.0.iter_mut().find(|it| it.key == *key);
         let issued_ms = invitation.as_ref().map(|it| it.issued_ms);
         if removed_ms.is_some() && issued_ms <= removed_ms {
@@ -102,27 +120,37 @@ impl Invitations {
         let invitation = invitation.ok_or(Denied::InvitationRevoked)?;
         invitation.check(now_ms)?;
         invitation.admitted.push(account);
-        Ok(())
+        Ok(invitation.issued_ms)
     }
 }
 
+/// A shared invitation has a sixth item, `true`.
 impl Encode for IssuedInvitation {
     fn encode(&self, writer: &mut Writer) {
-        writer.array(5).value(&self.key);
+        writer.array(5 + usize::from(self.is_shared));
+        writer.value(&self.key);
         writer.uint(self.issued_ms).uint(self.expires_ms);
         writer.uint(self.uses.into()).list(&self.admitted);
+        if self.is_shared {
+            writer.boolean(true);
+        }
     }
 }
 
 impl<'a> Decode<'a> for IssuedInvitation {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(5)?;
-        Ok(Self {
+        let (at, items) = (reader.at(), reader.array()?);
+        let invitation = Self {
             key: reader.value()?,
             issued_ms: reader.uint()?,
             expires_ms: reader.uint()?,
             uses: reader.u32()?,
             admitted: reader.list(MEMBERS_MAX)?,
-        })
+            is_shared: items > 5 && reader.boolean()?,
+        };
+        match items == 5 + usize::from(invitation.is_shared) {
+            true => Ok(invitation),
+            false => Err(Reader::invalid(at, "invitation")),
+        }
     }
 }

@@ -1,75 +1,114 @@
 //! Membership of a private overlay, without I/O.
 //!
 //! [`Membership`] is one node's view of who belongs. A driver passes it the credential of each
-//! verified offer and answer, and each roster from `Peer::poll_roster`. After a change it saves
-//! [`Membership::to_bytes`], publishes the value through the [`Gate`] and calls
-//! `Peer::handle_membership_changed`.
+//! verified offer and answer, each charter from `Peer::poll_charter` and each roster from
+//! `Peer::poll_roster`. After a change it saves [`Membership::to_bytes`], publishes the value
+//! through the [`Gate`] and calls `Peer::handle_membership_changed`.
 //!
 //! Invariants:
 //!
 //! - The driver saves an admission before it answers the offer, so no restart makes a used
 //!   invitation valid again.
-//! - Only an invitation issued after a removal admits that account again.
+//! - Only a readmission, or an invitation issued after a removal, admits that account again.
 
+mod authority;
 mod error;
 mod file;
 mod gate;
+mod governance;
 mod invitations;
 mod removals;
+mod rosters;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
-use std::sync::LazyLock;
 
 use overlane_core::identity::{Signer, Verified};
 use overlane_core::overlay::{
     Claim, Credential, Invitation, InvitationId, MEMBERS_MAX, OverlayId, Pass, PassSubject, Roster,
     SignedRoster, Standing,
 };
+use overlane_core::wire::cbor::Writer;
 use overlane_core::{Did, NetworkId};
 
+use authority::Authority;
 pub use error::{Denied, MembershipError};
-pub use gate::Gate;
+pub use gate::{Gate, Mismatch};
 use invitations::Invitations;
 pub use invitations::{INVITATION_LIFETIME_MAX_MS, INVITATIONS_MAX, IssuedInvitation};
 pub use removals::Removals;
+use rosters::Rosters;
+pub use rosters::SIGNERS_MAX;
 
 /// One node's view of its private overlay.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Membership {
-    overlay: OverlayId,
+    authority: Authority,
     account: Did,
     pass: Option<Verified<Pass>>,
     claim: Option<Claim>,
-    roster: Option<Verified<SignedRoster>>,
+    rosters: Rosters,
+    /// The merge of `rosters`.
+    roster: Roster,
     /// Admissions known from a peer's pass and not yet from the roster.
     vouched: BTreeMap<Did, u64>,
     invitations: Invitations,
 }
 
 impl Membership {
-    /// The latest roster, with its owner's signature.
+    /// The owner's latest roster.
     #[doc(hidden)]
     pub fn signed_roster(&self) -> Option<&SignedRoster> {
-        self.roster.as_deref()
+        self.rosters.signed_by(self.owner())
+    }
+
+    /// The latest rosters of the other signers.
+    #[doc(hidden)]
+    pub fn amendments(&self) -> impl Iterator<Item = &SignedRoster> {
+        let owner = self.owner();
+        self.rosters.iter().filter(move |it| it.signer() != owner)
+    }
+
+    /// Whether this node has `roster` already.
+    #[doc(hidden)]
+    pub fn holds(&self, roster: &SignedRoster) -> bool {
+        self.rosters.of(roster.signer()) == roster.subject()
+    }
+
+    /// A hash of what members tell each other. Without a charter, it is the roster's digest.
+    #[doc(hidden)]
+    pub fn digest(&self) -> [u8; 32] {
+        if self.charter().is_empty() {
+            return self.roster.digest();
+        }
+        let mut writer = Writer::new();
+        writer.value(&self.recovery_key());
+        writer.value(&self.charter().succession);
+        writer.value(self.authority.appointments());
+        for roster in self.rosters.iter() {
+            writer.value(&roster.signer()).value(roster.subject());
+        }
+        *blake3::hash(writer.as_bytes()).as_bytes()
     }
 
     /// The view of `account` before it knows any member but the owner, which may be itself.
     pub fn new(overlay: OverlayId, account: Did) -> Self {
         Self {
-            overlay,
+            authority: Authority::new(overlay),
             account,
             pass: None,
             claim: None,
-            roster: None,
+            rosters: Rosters::default(),
+            roster: Roster::default(),
             vouched: BTreeMap::new(),
             invitations: Invitations::default(),
         }
     }
 
     /// The view of `account` once it has taken `invitation`. `current` is `None` in an open network.
-    /// The owner admits the account when the node next dials it.
+    /// The issuer admits the account when the node next dials it. Until that node's answer names the
+    /// founder, a newcomer takes the issuer for the owner and so trusts nobody else.
     ///
     /// # Errors
     /// The invitation is expired, the node's own or for another network, or the node belongs to
@@ -89,9 +128,9 @@ impl Membership {
             return Err(MembershipError::OwnInvitation);
         }
         let mut next = match current {
-            Some(current) if current.overlay == overlay => current.clone(),
+            Some(current) if current.may_be_invited_by(overlay.owner) => current.clone(),
             Some(current) if current.is_admitted() => {
-                return Err(MembershipError::AlreadyJoined(current.overlay.owner));
+                return Err(MembershipError::AlreadyJoined(current.owner()));
             }
             _ => Self::new(overlay, account),
         };
@@ -105,7 +144,7 @@ impl Membership {
 
     /// The overlay.
     pub fn overlay(&self) -> OverlayId {
-        self.overlay
+        self.authority.overlay
     }
 
     /// This node's account.
@@ -115,21 +154,23 @@ impl Membership {
 
     /// Whether this node owns the overlay.
     pub fn is_owner(&self) -> bool {
-        self.account == self.overlay.owner
+        self.account == self.owner()
     }
 
-    /// Whether the owner has admitted this node. A removed node finds out only through refusals.
+    /// Whether this node was admitted. A removed node finds out only through refusals.
     pub fn is_admitted(&self) -> bool {
-        self.is_owner() || self.pass.is_some() || !self.roster().standing(self.account).removed
+        [self.owner(), self.overlay().owner].contains(&self.account)
+            || self.pass.is_some()
+            || !self.roster.standing(self.account).removed
     }
 
-    /// The latest roster that this node has seen. The owner is not in it.
+    /// The members and removed members, with the changes of the owner and all administrators. The
+    /// owner is a member whether or not it is listed.
     pub fn roster(&self) -> &Roster {
-        static EMPTY: LazyLock<Roster> = LazyLock::new(Roster::default);
-        self.roster.as_ref().map_or(&*EMPTY, |it| it.subject())
+        &self.roster
     }
 
-    /// The owner's invitations, oldest first, including used and expired ones.
+    /// This node's invitations, oldest first, including used and expired ones.
     pub fn invitations(&self) -> &[IssuedInvitation] {
         &self.invitations.0
     }
@@ -139,26 +180,28 @@ impl Membership {
     /// # Errors
     /// [`Denied::NotMember`] or [`Denied::Removed`].
     pub fn check(&self, account: Did) -> Result<(), Denied> {
-        let is_exempt = account == self.overlay.owner || account == self.account;
+        let is_exempt = account == self.owner() || account == self.account;
         if is_exempt || !self.standing(account).removed {
             return Ok(());
         }
-        Err(match self.roster().entry(account) {
-            Some(_) => Denied::Removed(account),
-            None => Denied::NotMember(account),
-        })
+        match self.roster.entry(account) {
+            Some(_) => Err(Denied::Removed(account)),
+            None if self.authority.is_admin(account) => Ok(()),
+            None => Err(Denied::NotMember(account)),
+        }
     }
 
     /// The credential for this node's offers.
     pub fn credential(&self) -> Credential {
-        let mut credential = Credential::new(self.overlay.owner);
+        let mut credential = Credential::new(self.overlay().owner);
         credential.pass = self.pass.as_deref().cloned();
         credential.claim = self.claim;
+        credential.charter = Some(self.charter().clone());
         credential
     }
 
-    /// Judges an offer that `peer` signed, and returns the credential for the answer. At the owner,
-    /// a valid claim admits the peer.
+    /// Judges an offer that `peer` signed, and returns the credential for the answer. A valid claim
+    /// on an invitation of this node admits the peer.
     ///
     /// # Errors
     /// The peer may not link. Discard this value then, as it may be partly changed.
@@ -169,21 +212,41 @@ impl Membership {
         signer: &Signer,
         now_ms: u64,
     ) -> Result<Credential, Denied> {
-        let credential = self.take_pass(peer, credential)?;
+        // Even a listed account is refused while it runs an open node, which would relay for anyone.
+        let credential = credential.ok_or(Denied::NotMember(peer))?;
+        let (network, owner) = (self.overlay().network, self.account);
+        let claim = credential.claim.as_ref();
+        let key = claim.and_then(|it| it.verify(OverlayId { network, owner }, peer));
+        let is_newcomer = credential.owner != self.overlay().owner;
+        if is_newcomer && (credential.owner != self.account || key.is_none()) {
+            return Err(Denied::OtherOverlay(peer));
+        }
+        match &credential.charter {
+            Some(charter) => {
+                let handled = self.handle_charter(charter, signer);
+                handled.map_err(|_| Denied::Unavailable)?;
+            }
+            None if is_newcomer => return Err(Denied::Outdated(peer)),
+            None => self.check_outdated(peer)?,
+        }
+        self.take_pass(peer, credential);
+        if let Err(denied) = self.check(peer) {
+            self.admit(peer, key.ok_or(denied)?, signer, now_ms)?;
+        }
         let mut answer = self.credential();
         answer.claim = None;
-        if !self.is_owner() {
-            return self.check(peer).map(|()| answer);
-        }
-        if let Err(denied) = self.check(peer) {
-            self.admit(peer, &credential.claim.ok_or(denied)?, signer, now_ms)?;
-        }
-        let pass = PassSubject {
-            account: peer,
-            since_ms: self.standing(peer).since_ms,
-        };
-        let shown = credential.pass.as_ref().map(Pass::subject);
-        if credential.claim.is_some() || shown != Some(&pass) {
+        let Standing { since_ms, removed } = self.standing(peer);
+        let account = peer;
+        let pass = PassSubject { account, since_ms };
+        // The owner replaces an administrator's pass, which a dismissal would void.
+        let is_current = credential
+            .pass
+            .as_ref()
+            .is_some_and(|it| match self.is_owner() {
+                true => (it.signer(), it.subject()) == (self.account, &pass),
+                false => self.authority.governs(it.signer()),
+            });
+        if self.authority.governs(self.account) && !removed && (key.is_some() || !is_current) {
             let grant = pass.sign(signer).map_err(|_| Denied::Unavailable)?;
             answer.grant = Some(grant.into_inner());
         }
@@ -193,57 +256,69 @@ impl Membership {
     /// Judges an answer that `peer` signed, and keeps the pass that it grants.
     ///
     /// # Errors
-    /// The peer is not a member.
+    /// The peer may not link. Discard this value then, as it may be partly changed.
     pub fn handle_answer(
         &mut self,
         peer: Did,
         credential: Option<&Credential>,
     ) -> Result<(), Denied> {
-        let credential = self.take_pass(peer, credential)?;
+        let credential = credential.ok_or(Denied::NotMember(peer))?;
+        let OverlayId { network, owner } = self.overlay();
+        let is_inviter = peer == owner && self.claim.is_some() && !self.is_admitted();
+        if is_inviter && credential.owner != owner && self.charter().is_empty() {
+            let owner = credential.owner;
+            *self = Self {
+                claim: self.claim,
+                ..Self::new(OverlayId { network, owner }, self.account)
+            };
+        }
+        if credential.owner != self.overlay().owner {
+            return Err(Denied::OtherOverlay(peer));
+        }
+        match &credential.charter {
+            Some(charter) => self.absorb_charter(charter),
+            None => self.check_outdated(peer)?,
+        }
+        self.take_pass(peer, credential);
         self.check(peer)?;
         let grant = credential.grant.as_ref();
-        let grant =
-            grant.filter(|it| peer == self.overlay.owner && it.subject().account == self.account);
-        if let Some(pass) = grant.and_then(|it| self.overlay.verify(it.clone())) {
+        let grant = grant.filter(|it| it.signer() == peer && it.subject().account == self.account);
+        if let Some(pass) = grant.and_then(|it| self.authority.verify(it)) {
             (self.pass, self.claim) = (Some(pass), None);
         }
         Ok(())
     }
 
-    /// Adopts a roster that knows more than this node's. If each has changes that the other lacks,
-    /// the owner signs their merge and a member waits for that.
+    /// Adopts a roster that knows more than its signer's last one. If each has changes that the
+    /// other lacks, that signer signs their merge and other nodes wait for it.
     ///
     /// # Errors
-    /// The roster is forged, or the owner cannot sign.
+    /// The roster is forged, or this node cannot sign.
     pub fn handle_roster(
         &mut self,
         roster: SignedRoster,
         signer: &Signer,
     ) -> Result<(), MembershipError> {
-        if self.roster().covers(roster.subject()) {
-            return Ok(());
-        }
-        let roster = self.overlay.verify(roster);
-        let roster = roster.ok_or(MembershipError::ForgedRoster)?;
-        if roster.subject().covers(self.roster()) {
-            self.adopt(roster);
-        } else if self.is_owner() {
-            self.adopt(self.roster().merged(roster.subject()).sign(signer)?);
-        }
-        Ok(())
+        let before = self.roster.clone();
+        self.rosters.receive(&self.authority, roster, signer)?;
+        self.refresh();
+        let is_removed = |roster: &Roster, it| roster.entry(it).is_some_and(|it| it.removed);
+        self.invitations
+            .revoke_admitting(|it| is_removed(&self.roster, it) && !is_removed(&before, it));
+        self.countersign(signer)
     }
 
     /// Records `invitation`, which may then admit `uses` accounts.
     ///
     /// # Errors
-    /// This node is not the owner, the terms are out of range, or too many invitations are open.
+    /// This node may not invite, the terms are out of range, or too many invitations are open.
     pub fn invite(
         &mut self,
         invitation: &Invitation,
         uses: u32,
         now_ms: u64,
     ) -> Result<(), MembershipError> {
-        self.require_owner()?;
+        self.require_governor()?;
         let (terms, issued_ms) = ((invitation.expires_ms(), uses), self.next_change_ms(now_ms));
         self.invitations
             .issue(invitation.key(), terms, issued_ms, now_ms)
@@ -252,12 +327,20 @@ impl Membership {
     /// Revokes an invitation. The accounts that it admitted stay members.
     ///
     /// # Errors
-    /// This node is not the owner, or has no such invitation.
+    /// This node may not invite, or has no such invitation.
     pub fn revoke(&mut self, id: InvitationId) -> Result<(), MembershipError> {
-        self.require_owner()?;
-        let at = self.invitations().iter().position(|it| it.id() == id);
-        let at = at.ok_or(MembershipError::UnknownInvitation(id))?;
-        self.invitations.0.remove(at);
+        self.require_governor()?;
+        self.invitations.find(id)?;
+        self.invitations.0.retain(|it| it.id() != id);
+        Ok(())
+    }
+
+    /// Keeps an invitation valid when an account that it admitted is removed, by any node.
+    ///
+    /// # Errors
+    /// This node has no such invitation.
+    pub fn share_invitation(&mut self, id: InvitationId) -> Result<(), MembershipError> {
+        self.invitations.find(id)?.is_shared = true;
         Ok(())
     }
 
@@ -266,32 +349,91 @@ impl Membership {
         self.invitations.0.clear();
     }
 
-    /// Removes a member, and revokes the invitation that admitted it: its holder could otherwise
-    /// return with a new account. Repeating a removal changes nothing.
+    /// Removes a member, and revokes the invitation that admitted it unless that is shared: its
+    /// holder could otherwise return with a new account. Repeating a removal changes nothing.
     ///
     /// # Errors
-    /// This node is not the owner, or `account` is the owner or was never a member.
+    /// Those of [`remove_keeping_invitation`](Self::remove_keeping_invitation).
     pub fn remove(
         &mut self,
         account: Did,
         signer: &Signer,
         now_ms: u64,
     ) -> Result<(), MembershipError> {
-        self.require_owner()?;
-        match self.check(account) {
-            Ok(()) if account == self.account => return Err(MembershipError::IsOwner),
-            Ok(()) => self.record(account, true, signer, now_ms)?,
-            Err(Denied::Removed(_)) => {}
-            Err(_) => return Err(MembershipError::UnknownMember(account)),
-        }
-        let invitations = &mut self.invitations.0;
-        invitations.retain(|it| !it.admitted.contains(&account));
+        self.remove_keeping_invitation(account, signer, now_ms)?;
+        self.invitations.revoke_admitting(|it| it == account);
         Ok(())
     }
 
-    fn require_owner(&self) -> Result<(), MembershipError> {
-        let not_owner = MembershipError::NotOwner(self.overlay.owner);
-        self.is_owner().then_some(()).ok_or(not_owner)
+    /// Removes a member, and dismisses it if it is an administrator. This node's invitations stay
+    /// valid for other accounts.
+    ///
+    /// # Errors
+    /// This node may not remove `account`, or that is the owner or was never a member.
+    pub fn remove_keeping_invitation(
+        &mut self,
+        account: Did,
+        signer: &Signer,
+        now_ms: u64,
+    ) -> Result<(), MembershipError> {
+        self.require_governor()?;
+        match self.check(account) {
+            Ok(()) if account == self.owner() => return Err(MembershipError::IsOwner),
+            Ok(()) => {}
+            Err(Denied::Removed(_)) => return Ok(()),
+            Err(_) => return Err(MembershipError::UnknownMember(account)),
+        }
+        if self.authority.is_admin(account) {
+            self.dismiss(account, signer, now_ms)?;
+        }
+        self.record(account, removed(self.next_change_ms(now_ms)), signer)
+    }
+
+    /// Admits an account without an invitation, such as one that a thief removed. It supersedes
+    /// every earlier removal, also one that this node has not heard of.
+    ///
+    /// # Errors
+    /// This node may not invite, or the overlay is full.
+    pub fn readmit(
+        &mut self,
+        account: Did,
+        signer: &Signer,
+        now_ms: u64,
+    ) -> Result<(), MembershipError> {
+        self.require_governor()?;
+        if self.check(account).is_err() {
+            self.check_room()?;
+        }
+        self.record(account, admitted(self.next_change_ms(now_ms)), signer)
+    }
+
+    fn require_governor(&self) -> Result<(), MembershipError> {
+        let refused = MembershipError::NotOwner(self.owner());
+        let governs = self.authority.governs(self.account);
+        governs.then_some(()).ok_or(refused)
+    }
+
+    /// Any member qualifies, as it may have been appointed while this node was cut off.
+    fn may_be_invited_by(&self, issuer: Did) -> bool {
+        issuer == self.overlay().owner
+            || self.authority.has_governed(issuer)
+            || self.check(issuer).is_ok()
+    }
+
+    /// Checks a peer whose release has no charter. After a recovery, it would still obey the
+    /// previous owner.
+    fn check_outdated(&self, peer: Did) -> Result<(), Denied> {
+        match self.authority.recovered_ms() {
+            Some(_) => Err(Denied::Outdated(peer)),
+            None => Ok(()),
+        }
+    }
+
+    fn check_room(&self) -> Result<(), Denied> {
+        let (entries, owner) = (self.roster.entries(), self.owner());
+        let members = entries.filter(|&(account, it)| !it.removed && account != owner);
+        let has_room = members.count() < MEMBERS_MAX;
+        has_room.then_some(()).ok_or(Denied::Full)
     }
 
     fn standing(&self, account: Did) -> Standing {
@@ -301,72 +443,75 @@ impl Membership {
         }
     }
 
-    /// Checks that the credential is for this overlay, and records an admission that is new to this
-    /// node.
-    fn take_pass<'c>(
-        &mut self,
-        peer: Did,
-        credential: Option<&'c Credential>,
-    ) -> Result<&'c Credential, Denied> {
-        // Even a listed account is refused while it runs an open node, which would relay for anyone.
-        let credential = credential.ok_or(Denied::NotMember(peer))?;
-        if credential.owner != self.overlay.owner {
-            return Err(Denied::OtherOverlay(peer));
-        }
+    /// Records an admission that is new to this node.
+    fn take_pass(&mut self, peer: Did, credential: &Credential) {
         if let Some(pass) = &credential.pass
             && let PassSubject { account, since_ms } = *pass.subject()
             && account == peer
+            && pass.signer() != peer
             && admitted(since_ms) > self.standing(peer)
             && self.vouched.len() < MEMBERS_MAX
-            && self.overlay.verify(pass.clone()).is_some()
+            && self.authority.verify(pass).is_some()
         {
             self.vouched.insert(peer, since_ms);
         }
-        Ok(credential)
     }
 
     fn admit(
         &mut self,
         account: Did,
-        claim: &Claim,
+        key: &[u8; 32],
         signer: &Signer,
         now_ms: u64,
     ) -> Result<(), Denied> {
-        let key = claim.verify(self.overlay, account);
-        let key = key.ok_or(Denied::NotMember(account))?;
-        let removed_ms = self.roster().entry(account).map(|it| it.since_ms);
-        self.invitations.redeem(key, account, removed_ms, now_ms)?;
-        let members = self.roster().entries().filter(|(_, it)| !it.removed);
-        if members.count() >= MEMBERS_MAX {
-            return Err(Denied::Full);
-        }
-        let recorded = self.record(account, false, signer, now_ms);
+        let removed_ms = self.roster.entry(account).map(|it| it.since_ms);
+        let issued_ms = self.invitations.redeem(key, account, removed_ms, now_ms)?;
+        self.check_room()?;
+        // Another signer may have removed the account since the invitation was issued. Dating the
+        // admission from the invitation lets that removal win when the rosters meet.
+        let since_ms = match self.charter().appointments {
+            Some(_) => {
+                let known = [&self.roster, self.rosters.of(self.account)];
+                let known = known.map(|it| it.standing(account).since_ms.saturating_add(1));
+                known.into_iter().fold(issued_ms, u64::max)
+            }
+            None => self.next_change_ms(now_ms),
+        };
+        let recorded = self.record(account, admitted(since_ms), signer);
         recorded.map_err(|_| Denied::Unavailable)
     }
 
     fn record(
         &mut self,
         account: Did,
-        removed: bool,
+        standing: Standing,
         signer: &Signer,
-        now_ms: u64,
     ) -> Result<(), MembershipError> {
-        let (mut roster, since_ms) = (self.roster().clone(), self.next_change_ms(now_ms));
-        roster.set(account, Standing { since_ms, removed });
-        self.adopt(roster.sign(signer)?);
+        let change = (account, standing);
+        self.rosters.record(&self.authority, change, signer)?;
+        self.refresh();
         Ok(())
     }
 
     fn adopt(&mut self, roster: Verified<SignedRoster>) {
-        let listed = roster.subject();
+        self.rosters.insert(roster);
+        self.refresh();
+    }
+
+    /// Recomputes the roster after a change to the signed rosters or the charter.
+    fn refresh(&mut self) {
+        self.rosters.prune(&self.authority);
+        self.roster = self.rosters.merged(&self.authority);
+        let listed = &self.roster;
         self.vouched
             .retain(|&account, &mut since_ms| admitted(since_ms) > listed.standing(account));
-        self.roster = Some(roster);
     }
 
     /// A time after every known change, even if the clock was set back.
     fn next_change_ms(&self, now_ms: u64) -> u64 {
-        let latest_ms = self.roster().latest_ms().max(self.invitations.latest_ms());
+        let appointed_ms = self.authority.appointments().roster().latest_ms();
+        let latest_ms = self.roster.latest_ms().max(self.invitations.latest_ms());
+        let latest_ms = latest_ms.max(appointed_ms);
         let latest_ms = self.vouched.values().copied().fold(latest_ms, u64::max);
         now_ms.max(latest_ms.saturating_add(1))
     }
@@ -376,5 +521,12 @@ const fn admitted(since_ms: u64) -> Standing {
     Standing {
         since_ms,
         removed: false,
+    }
+}
+
+const fn removed(since_ms: u64) -> Standing {
+    Standing {
+        since_ms,
+        removed: true,
     }
 }

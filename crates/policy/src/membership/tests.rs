@@ -1,3 +1,5 @@
+mod governance;
+
 use overlane_core::Coded;
 use overlane_core::identity::{Account, Delegatee, Delegation, Life, VerifyContext};
 use overlane_core::ring::Ticket;
@@ -77,8 +79,8 @@ impl Party {
     }
 
     fn offered(&mut self, by: Did, shown: &Credential, now_ms: u64) -> Result<Credential, Denied> {
-        let (mut next, shown) = (self.state.clone(), Credential::from_text(&shown.to_text()));
-        let answer = next.handle_offer(by, shown.as_ref(), &self.signer, now_ms)?;
+        let mut next = self.state.clone();
+        let answer = next.handle_offer(by, Some(shown), &self.signer, now_ms)?;
         self.state = Membership::from_bytes(&next.to_bytes()).unwrap();
         assert_eq!(self.state, next);
         Ok(answer)
@@ -92,8 +94,17 @@ impl Party {
     }
 
     fn hear(&mut self, other: &Self) {
-        let roster = other.state.roster.clone().unwrap().into_inner();
-        self.state.handle_roster(roster, &self.signer).unwrap();
+        let (state, sent) = (&mut self.state, &other.state);
+        state.handle_charter(sent.charter(), &self.signer).unwrap();
+        for roster in sent.signed_roster().into_iter().chain(sent.amendments()) {
+            let handled = state.handle_roster(roster.clone(), &self.signer);
+            let is_known = state.authority.has_governed(roster.signer());
+            assert!(handled.is_ok() || !is_known, "{handled:?}");
+        }
+        assert_eq!(
+            Membership::from_bytes(&state.to_bytes()).as_ref(),
+            Ok(&*state)
+        );
     }
 }
 

@@ -6,13 +6,17 @@
 
 use std::fs;
 use std::io::ErrorKind;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use overlane_core::Did;
+use zeroize::Zeroizing;
 
-use super::{Home, HomeError, Settings, Sources, config};
+use super::{Home, HomeError, Settings, Sources, config, files};
 use crate::NodeError;
-use crate::membership::{Invitation, Membership, MembershipError, MembershipStore, at_start};
+use crate::membership::{
+    Invitation, Membership, MembershipError, MembershipStore, RecoveryKey, at_start,
+    new_recovery_key,
+};
 use crate::runtime::Clock;
 
 impl Home {
@@ -71,7 +75,7 @@ impl Home {
         let own = self.account_key()?.0.did();
         let home = self.lock_for_editing()?;
         let owner = match (self.read_membership(), self.configured_owner()?) {
-            (Ok(Some(saved)), _) => saved.overlay().owner,
+            (Ok(Some(saved)), _) => saved.owner(),
             (_, Some(configured)) => configured,
             (Ok(None), None) => return Err(MembershipError::NotPrivate.into()),
             (Err(error), None) => return Err(error.into()),
@@ -82,6 +86,16 @@ impl Home {
         home.save_file(&self.membership_path(), None)?;
         config::write_value(&self.config_path(), Some("overlay"), "owner", None)?;
         Ok(owner)
+    }
+
+    /// Generates a recovery key, and durably writes it to a new file that only its owner can read.
+    ///
+    /// # Errors
+    /// The file exists or cannot be written.
+    pub fn create_recovery_key(path: &Path) -> Result<RecoveryKey, NodeError> {
+        let key = new_recovery_key()?;
+        files::create(path, Zeroizing::new(format!("{key}\n")).as_bytes())?;
+        Ok(key)
     }
 
     /// Revokes the invitations of a restored home, which may have been used since the backup.

@@ -15,6 +15,7 @@
 //! # Ok(()) }
 //! ```
 
+mod administration;
 mod registrar;
 
 use std::sync::Arc;
@@ -25,12 +26,14 @@ use overlane_core::{Did, NetworkId};
 use overlane_link::http::URL_SEPARATOR;
 use zeroize::Zeroizing;
 
+pub use administration::{Administration, new_recovery_key};
 pub use overlane_core::overlay::{
-    Invitation, InvitationId, MEMBERS_MAX, OverlayId, Roster, Standing,
+    ADMINS_MAX, Anchor, Charter, Invitation, InvitationId, MEMBERS_MAX, NotARecoveryKey, OverlayId,
+    RecoveryKey, Roster, Standing,
 };
 pub use overlane_peer::membership::{
     Denied, INVITATION_LIFETIME_MAX_MS, INVITATIONS_MAX, IssuedInvitation, Membership,
-    MembershipError,
+    MembershipError, Mismatch,
 };
 pub(crate) use registrar::Registrar;
 
@@ -66,6 +69,8 @@ pub struct InviteOptions {
     pub urls: Vec<String>,
     /// The contact name for the first account that it admits, unless that name is taken by then.
     pub name: Option<String>,
+    /// Whether it stays valid when an account that it admitted is removed, as for a fleet.
+    pub shared: bool,
 }
 
 impl Default for InviteOptions {
@@ -75,6 +80,7 @@ impl Default for InviteOptions {
             uses: 1,
             urls: Vec::new(),
             name: None,
+            shared: false,
         }
     }
 }
@@ -121,10 +127,10 @@ impl Node {
         self.parts().registrar.refusal()
     }
 
-    /// Issues an invitation to the overlay that this node owns. It is durable on return.
+    /// As the owner or an administrator, issues an invitation. It is durable on return.
     ///
     /// # Errors
-    /// [`NodeError::Membership`]: this node owns no overlay, or the options are invalid.
+    /// [`NodeError::Membership`]: this node may not invite, or the options are invalid.
     /// [`NodeError::Contacts`]: the name is invalid, or cannot be saved.
     pub async fn invite(&self, options: InviteOptions) -> Result<Invitation, NodeError> {
         let name = options.name.as_deref().map(valid_name).transpose()?;
@@ -146,7 +152,13 @@ impl Node {
         let issued = invitation.clone();
         let registrar = &self.parts().registrar;
         registrar
-            .edit(move |membership, _| membership.invite(&issued, options.uses, now_ms))
+            .edit(move |membership, _| {
+                membership.invite(&issued, options.uses, now_ms)?;
+                match options.shared {
+                    true => membership.share_invitation(issued.id()),
+                    false => Ok(()),
+                }
+            })
             .await?;
         if let Some(name) = name {
             self.contacts().name_guests(registrar.gate()).await;
@@ -155,7 +167,7 @@ impl Node {
         Ok(invitation)
     }
 
-    /// Joins a private overlay and keeps a link to its owner, who must be online. A member may
+    /// Joins a private overlay and keeps a link to the inviting node, which must be online. A member may
     /// repeat the call with the same invitation.
     ///
     /// From here on the node links only to members, also if the owner refuses the invitation.
@@ -186,8 +198,8 @@ impl Node {
         Ok(())
     }
 
-    /// Removes a member from the overlay that this node owns, and revokes the invitation that
-    /// admitted it. Each member closes its links to it on learning of this.
+    /// As the owner or an administrator, removes a member and revokes the invitation that admitted
+    /// it, unless that is shared. Each member closes its links to it on learning of this.
     ///
     /// # Errors
     /// [`NodeError::Membership`]
@@ -226,9 +238,9 @@ pub(crate) fn at_start(
             overlay.network
         )));
     }
-    match owner.is_none_or(|owner| owner == overlay.owner) {
+    match owner.is_none_or(|owner| owner == overlay.owner || owner == saved.owner()) {
         true => Ok(Some(saved)),
-        false if saved.is_admitted() => Err(MembershipError::AlreadyJoined(overlay.owner)),
+        false if saved.is_admitted() => Err(MembershipError::AlreadyJoined(saved.owner())),
         false => Ok(fresh),
     }
 }

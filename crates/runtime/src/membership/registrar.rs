@@ -1,7 +1,7 @@
 //! Serialises changes to the membership, saves them and publishes them.
 //!
 //! A change that this node decides (an invitation, admission, removal or join) takes effect only
-//! once it is durable. A change that the owner signed elsewhere takes effect before it is
+//! once it is durable. A change that was signed elsewhere takes effect before it is
 //! saved, so that no slow or full disk holds up a removal, and saving it is retried.
 
 use std::fmt;
@@ -12,7 +12,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use overlane_core::Did;
 use overlane_core::identity::Signer;
-use overlane_core::overlay::{Credential, Invitation, SignedRoster};
+use overlane_core::overlay::{Charter, Credential, Invitation, SignedRoster};
 use overlane_link::Admission;
 use overlane_peer::membership::Gate;
 use tokio::sync::{Notify, mpsc};
@@ -123,6 +123,16 @@ impl Registrar {
 
     pub(super) fn refusal(&self) -> Option<(String, String)> {
         lock(&self.0.refusal).clone()
+    }
+
+    /// Applies a neighbour's charter at once, ahead of the rosters that follow it.
+    pub(crate) fn receive_charter(&self, from: Did, charter: &Charter) {
+        let adopted = self
+            .0
+            .apply(|it, signer| it.handle_charter(charter, signer));
+        if let Err(error) = adopted {
+            tracing::warn!(%from, %error, "ignoring a charter");
+        }
     }
 
     /// Applies a neighbour's roster at once, ahead of any mail that follows it.
@@ -300,24 +310,28 @@ impl Admission for Registrar {
         let Some(current) = self.gate().current() else {
             return Ok(None);
         };
-        let if_unsaved = match current.is_owner() {
+        let if_unsaved = match current.is_owner() || current.is_admin() {
             true => IfUnsaved::Reject,
             false => IfUnsaved::Apply,
         };
+        let shown = credential.clone();
         let judged = self.update(if_unsaved, move |it, signer| {
             Ok(it.handle_offer(peer, credential.as_ref(), signer, Clock::wall_ms())?)
         });
         let answer = judged.await.map_err(denial)?;
+        self.gate().note(peer, shown.as_ref());
         self.0.contacts.name_guests(self.gate()).await;
         Ok(Some(answer))
     }
 
     async fn answer(&self, peer: Did, credential: Option<Credential>) -> Result<(), Denied> {
         if self.gate().current().is_some() {
+            let shown = credential.clone();
             let judged = self.update(IfUnsaved::Apply, move |it, _| {
                 Ok(it.handle_answer(peer, credential.as_ref())?)
             });
             judged.await.map_err(denial)?;
+            self.gate().note(peer, shown.as_ref());
         }
         *lock(&self.0.refusal) = None;
         Ok(())

@@ -695,6 +695,7 @@ impl Driver {
             Notice::References(effect) => self.refs.do_effect(effect),
             Notice::Mail(effect) => self.mail.do_effect(effect),
             Notice::Block(event) => self.refs.handle_block(event),
+            Notice::Charter(from, charter) => self.registrar.receive_charter(from, &charter),
             Notice::Roster(from, roster) => self.registrar.receive(from, *roster),
             Notice::Event(event) => self.tell(event),
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use overlane_core::identity::VerifyContext;
-use overlane_core::overlay::{Invitation, OverlayId, SignedRoster};
+use overlane_core::overlay::{Charter, Invitation, OverlayId, SignedRoster};
 use overlane_core::ring::Ticket;
 use overlane_core::signal::Offer;
 use overlane_core::transaction::Payload;
@@ -128,6 +128,13 @@ impl World<'_> {
         self.publish(to, answerer);
         self.publish(from, offerer);
         Ok(())
+    }
+
+    pub(crate) fn receive_charter(&mut self, node: usize, charter: &Charter) -> Option<()> {
+        let mut membership = self.membership(node)?;
+        let signer = &self.running(node)?.signer;
+        membership.handle_charter(charter, signer).ok()?;
+        self.publish(node, membership)
     }
 
     pub(crate) fn receive_roster(&mut self, node: usize, roster: SignedRoster) -> Option<()> {

@@ -152,7 +152,7 @@ pub(super) fn status(node: &Node) -> JsValue {
     });
     let overlay = node.gate().current();
     let overlay =
-        overlay.map(|it| object! {"owner": text(it.overlay().owner), "admitted": it.is_admitted()});
+        overlay.map(|it| object! {"owner": text(it.owner()), "admitted": it.is_admitted()});
     let (refused, unread, reachable) = node
         .look(|peer, unread| {
             let refused = peer.counters().refused.iter();

@@ -46,6 +46,7 @@ impl Coded for JoinError {
                     Denied::InvitationRevoked,
                     Denied::Full,
                     Denied::Unavailable,
+                    Denied::Outdated(Did([0; 20])),
                 ];
                 let mut codes = denials.iter().map(Denied::code);
                 codes.find(|it| it == code).unwrap_or(error.code())

@@ -8,7 +8,7 @@ use std::cell::Cell;
 
 use futures_util::lock::Mutex;
 use overlane_core::Did;
-use overlane_core::overlay::{Credential, Invitation, SignedRoster};
+use overlane_core::overlay::{Charter, Credential, Invitation, SignedRoster};
 use overlane_peer::driver::link::credential::extract;
 use overlane_peer::membership::{Gate, Membership, MembershipError};
 use overlane_peer::policy::PolicyRefusal;
@@ -75,6 +75,12 @@ impl Links {
     pub(super) fn admit_answer(&self, peer: Did, sdp: &str) -> Result<(), PolicyRefusal> {
         self.update(|it| it.handle_answer(peer, extract(sdp).as_ref()))?;
         Ok(())
+    }
+
+    pub(crate) fn adopt_charter(&self, from: Did, charter: &Charter) {
+        if let Err(error) = self.update(|it| it.handle_charter(charter, &self.0.host.signer())) {
+            tracing::warn!(%from, %error, "ignoring a charter");
+        }
     }
 
     pub(crate) fn adopt_roster(&self, from: Did, roster: SignedRoster) {

@@ -281,6 +281,7 @@ impl Driver {
                 }
             }
             Notice::References(effect) => self.do_reference_effect(node, effect, now),
+            Notice::Charter(from, charter) => node.links.adopt_charter(from, &charter),
             Notice::Roster(from, roster) => node.links.adopt_roster(from, *roster),
             Notice::Event(event) => self.observe(event),
             // These answer calls that a tab does not make.

@@ -1,5 +1,6 @@
 //! Arguments of `invite` and `member`.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
@@ -22,23 +23,64 @@ pub(in crate::cli) struct Invite {
     /// In a private overlay: how many accounts the ticket admits [default: 1]
     #[arg(long, value_name = "NUMBER")]
     pub(in crate::cli) uses: Option<u32>,
+    /// With --uses: keep the ticket valid when an account that it admitted is removed
+    #[arg(long, requires = "uses")]
+    pub(in crate::cli) shared: bool,
 }
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum Member {
-    /// List the owner, the members and the invitations
+    /// List the owner, the members and this node's invitations
     #[command(after_help = "Example: overlane member list --json")]
     List,
     /// Remove a member, and revoke the invitation that admitted it
     ///
-    /// Run this on the owner's node. Online members close their links to the account at once. An
-    /// offline member does so when it next links to a member that knows of the removal.
+    /// Run this on the owner's or an administrator's node. Online members close their links to the
+    /// account at once. An offline member does so when it next links to an informed member.
     #[command(
         after_help = "Example: overlane member remove 0f1e2d3c4b5a69788796a5b4c3d2e1f00f1e2d3c"
     )]
     Remove {
         /// The member's DID
         did: String,
+        /// Keep that invitation valid for other accounts, if this node issued it
+        #[arg(long)]
+        keep_ticket: bool,
+    },
+    /// Admit a former member again, without a ticket
+    #[command(after_help = "Example: overlane member readmit ann")]
+    Readmit {
+        /// The account's DID or contact name
+        did: String,
+    },
+    /// Make a member an administrator, who can invite and remove while the owner is offline
+    #[command(after_help = "Example: overlane member appoint ann")]
+    Appoint {
+        /// The member's DID or contact name
+        did: String,
+    },
+    /// Make an administrator an ordinary member again
+    #[command(after_help = "Example: overlane member dismiss ann")]
+    Dismiss {
+        /// The administrator's DID or contact name
+        did: String,
+    },
+    /// Create the key that can replace a lost or stolen owner
+    ///
+    /// Run this once, on the owner's node, and keep the file offline. The key cannot be replaced.
+    #[command(after_help = "Example: overlane member recovery-key /media/usb/recovery.key")]
+    RecoveryKey {
+        /// The file to create, outside the home
+        file: PathBuf,
+    },
+    /// Take over as the owner, with the recovery key
+    ///
+    /// Run this on a member's node that has been online recently. It removes the previous owner
+    /// and dismisses every administrator.
+    #[command(after_help = "Example: overlane member recover /media/usb/recovery.key")]
+    Recover {
+        /// The file that `member recovery-key` wrote, or - for standard input
+        file: PathBuf,
     },
     /// Revoke an invitation; the accounts that it admitted stay members
     #[command(after_help = "Example: overlane member revoke 3fa85f6457174562")]

@@ -4,7 +4,7 @@ use overlane_node::api::counted;
 use overlane_node::home::Home;
 
 use super::super::explain::to_do;
-use super::super::members::report;
+use super::super::members::{UPGRADE, report};
 use super::super::output::Output;
 use super::{Finding, Step};
 
@@ -31,20 +31,39 @@ pub(super) fn own(home: &Home, has_links: bool, output: &Output) -> Option<Step>
     }
     let members = report.members.iter().filter(|it| it.state == "member");
     let members = counted(1 + members.count(), "member");
+    // An older release matters only once there is something that it cannot follow.
+    let has_charter = !report.admins.is_empty() || report.recovery_key.is_some();
+    if let Some(it) = report.mismatches.first().filter(|_| has_charter) {
+        let (cause, meaning) = match it.error.as_str() {
+            UPGRADE => (
+                "runs an older release",
+                "it follows administrators only through the owner, and a recovery would cut it off",
+            ),
+            _ => (
+                "trusts another recovery key",
+                "a recovery would split the overlay",
+            ),
+        };
+        let found = format!("member {} {cause} ({})", it.did, it.error);
+        let next = to_do(&it.error, &output.overlane);
+        return Some(Step::good(STEP, tried, found).but(Finding::Warning, meaning, next));
+    }
     Some(match report.role.as_str() {
-        "owner" => Step::good(
-            STEP,
-            tried,
-            format!("owner of a private overlay with {members}"),
-        ),
-        "member" => {
-            let found = format!("member of the private overlay of {owner}, with {members}");
+        "owner" => {
+            let mut found = format!("owner of a private overlay with {members}");
+            if report.recovery_key.is_none() {
+                found += "; it has no recovery key yet (`overlane member recovery-key FILE`)";
+            }
+            Step::good(STEP, tried, found)
+        }
+        role @ ("admin" | "member") => {
+            let found = format!("{role} of the private overlay of {owner}, with {members}");
             Step::good(STEP, tried, found)
         }
         _ => Step::good(STEP, tried, format!("not yet admitted by {owner}")).but(
             Finding::Warning,
-            "only the owner's node can redeem an invitation",
-            "run this node while the owner's node is online".to_owned(),
+            "only the node that issued an invitation can redeem it",
+            "run this node while that node is online".to_owned(),
         ),
     })
 }
@@ -57,7 +76,7 @@ pub(super) fn of_peer(home: &Home, did: &str, output: &Output) -> Option<Step> {
     }
     let (found, code) = match report.members.iter().find(|it| it.did == did) {
         Some(listed) if listed.state == "member" => return None,
-        Some(_) => ("the owner removed it", "overlay/removed"),
+        Some(_) => ("it was removed", "overlay/removed"),
         None => ("it is not a member", "overlay/not_member"),
     };
     let step = Step::good(

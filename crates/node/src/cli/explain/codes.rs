@@ -115,6 +115,11 @@ pub(super) const ENTRIES: &[Entry] = &[
         "check the target of the redirection and its free space",
     ),
     entry(
+        "cli/recovery_file",
+        "The recovery key was to be written into the home or to standard output. It must outlive the disk that holds the home.",
+        "name a new file elsewhere, such as on a removable drive",
+    ),
+    entry(
         "cli/start_failed",
         "The background node could not be run, exited early or took too long to get ready.",
         "read its log, or run it in the foreground with `{overlane} run`; for a slow disk, raise --wait",

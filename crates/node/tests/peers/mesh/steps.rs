@@ -330,7 +330,7 @@ impl Mesh {
                 }
                 node.events.push(event);
             }
-            Notice::Block(_) => {}
+            Notice::Block(_) | Notice::Charter(..) => {}
         }
     }
 }

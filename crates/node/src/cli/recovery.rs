@@ -1,0 +1,81 @@
+//! `member recovery-key | recover`: the offline key that replaces a private overlay's owner.
+
+use std::fs;
+use std::path::Path;
+
+use overlane_core::Fault;
+use overlane_node::api::{OverlayReport, counted};
+use overlane_node::home::Home;
+use overlane_node::membership::{MembershipError, RecoveryKey};
+use serde_json::{Value, json};
+use zeroize::Zeroizing;
+
+use super::files;
+use super::members::{post, report};
+use super::output::{Done, Failure, Output, Text};
+
+/// Longer than any recovery key.
+const KEY_MAX_BYTES: usize = 1_024;
+
+/// Writes a recovery key to `file` and then registers it, so that no failure registers a lost key.
+/// A repeat registers the key that the file holds.
+pub(super) fn create(home: &Home, file: &Path, output: &Output) -> Result<Done, Failure> {
+    let overlay = report(home)?;
+    let owner = overlay.owner.and_then(|it| it.parse().ok());
+    let owner = owner.ok_or(MembershipError::NotPrivate)?;
+    if overlay.role != "owner" {
+        return Err(MembershipError::OwnerOnly(owner).into());
+    }
+    if file == Path::new(files::STANDARD) || is_inside(file, home.dir()) {
+        let message =
+            "the recovery key needs a file outside the home, such as on a removable drive";
+        return Err(Failure::new("cli/recovery_file", Fault::Usage, message));
+    }
+    let key = match (file.exists(), overlay.recovery_key) {
+        (true, _) => read(file).map_err(|it| it.and("name a file that does not exist yet"))?,
+        (false, Some(_)) => return Err(MembershipError::RecoveryKeyExists.into()),
+        (false, None) => Home::create_recovery_key(file)?,
+    };
+    let (public_key, file) = (key.anchor().to_string(), file.display().to_string());
+    let body = json!({"public_key": public_key});
+    post::<Value>(home, "/v1/overlay/recovery_key", &body)
+        .map_err(|it| it.and(format_args!("the key in {file} may not be registered")))?;
+    output.answer(&json!({"file": file, "public_key": public_key}), |_| {
+        Text::from_iter([
+            format!("registered the recovery key in {file}; it cannot be replaced"),
+            "keep the file offline: whoever has it can take over the overlay".to_owned(),
+        ])
+    })?;
+    Ok(Done::Yes)
+}
+
+/// Makes this node the owner.
+pub(super) fn recover(home: &Home, file: &Path, output: &Output) -> Result<Done, Failure> {
+    let body = json!({"key": read(file)?.to_string()});
+    let report: OverlayReport = post(home, "/v1/overlay/recover", &body)?;
+    output.answer(&report, |report| {
+        let overlane = &output.overlane;
+        let members = report.members.iter().filter(|it| it.state == "member");
+        let members = counted(members.count(), "other member");
+        Text::from_iter([
+            format!("this node now owns the overlay, with {members}"),
+            "the previous owner is removed, and every administrator is dismissed".to_owned(),
+            format!("check who is a member: {overlane} member list"),
+        ])
+    })?;
+    Ok(Done::Yes)
+}
+
+fn read(file: &Path) -> Result<RecoveryKey, Failure> {
+    let bytes = Zeroizing::new(files::read_limited(file, KEY_MAX_BYTES)?);
+    let text = str::from_utf8(&bytes).unwrap_or_default();
+    let key = text.trim_start_matches('\u{feff}').parse::<RecoveryKey>();
+    Ok(key.map_err(MembershipError::from)?)
+}
+
+fn is_inside(file: &Path, dir: &Path) -> bool {
+    let file = std::path::absolute(file).ok();
+    let parent = file.and_then(|it| fs::canonicalize(it.parent()?).ok());
+    let both = parent.zip(fs::canonicalize(dir).ok());
+    both.is_some_and(|(parent, dir)| parent.starts_with(dir))
+}
