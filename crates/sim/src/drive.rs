@@ -5,7 +5,7 @@ use std::sync::Arc;
 use overlane_core::replay::Batch;
 use overlane_core::ring::WhyUnreachable;
 use overlane_core::transaction::{Payload, RelayFields};
-use overlane_core::{Class, Coded};
+use overlane_core::{Class, Coded, TxId};
 use overlane_host::{Job, JobResult, LinkCommand, Notice, Output, Report, StoreInput};
 use overlane_peer::LinkId;
 use overlane_peer::driver::registry::EndReason;
@@ -197,7 +197,9 @@ impl World<'_> {
             return;
         };
         self.note_access_frame(node, &frame);
-        let seen = self.decode_outgoing(node, &frame);
+        let payload = self.decode_outgoing(node, &frame);
+        let chunk = payload.as_ref().and_then(chunk_of);
+        let seen = payload.and_then(claims_of);
         let at = self
             .running(node)
             .and_then(|it| it.links.get(&link).copied());
@@ -209,6 +211,11 @@ impl World<'_> {
                 Err(_) => LaneAnswer::Gone,
             },
         };
+        if let (LaneAnswer::Placed, Some((link, side)), Some(chunk)) = (answer, at, chunk)
+            && let Some(to) = self.links.get(&link).map(|it| it.node(1 - side))
+        {
+            self.check(&Observation::Chunk { to, chunk });
+        }
         if let (LaneAnswer::Placed, Some(at), Some((signed, relay))) = (answer, at, seen) {
             if self.is_broken(Broken::OpenWindow) {
                 self.named
@@ -232,13 +239,13 @@ impl World<'_> {
     }
 
     /// Decodes an outgoing frame for the checkers. Known delegations are not decoded again.
-    fn decode_outgoing(&mut self, node: usize, frame: &[u8]) -> Option<(Signed, RelayFields)> {
+    fn decode_outgoing(&mut self, node: usize, frame: &[u8]) -> Option<Payload> {
         if let Some(running) = self.running(node) {
             let own = Arc::clone(running.signer.delegation());
             self.shown.entry(own.digest()).or_insert(own);
         }
         let known = |digest| self.shown.get(&digest).map(Arc::clone);
-        claims_of(Payload::from_frame_knowing(frame, known).ok()?)
+        Payload::from_frame_knowing(frame, known).ok()
     }
 
     fn dispatch(&mut self, node: usize, place: PlaceId, class: Class, delivery: &Delivery) {
@@ -600,6 +607,12 @@ impl World<'_> {
 pub(super) fn signed(frame: &[u8]) -> Option<Signed> {
     let payload = Payload::from_frame(frame).or_else(|_| Payload::from_whole(frame));
     claims_of(payload.ok()?).map(|(signed, _)| signed)
+}
+
+/// The transaction ID and the index of a chunk.
+fn chunk_of(payload: &Payload) -> Option<(TxId, u32)> {
+    let transaction = payload.transaction();
+    Some((transaction.tx_id(), transaction.data().chunk()?.index))
 }
 
 /// The unverified identity and the relay fields of a payload.

@@ -9,11 +9,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use overlane_core::lane::chunks::ChunkRefusal;
 use overlane_core::replay::WINDOW_SLOTS;
 use overlane_core::ring::RingRefusal;
 use overlane_core::ring::bounds::LATE_MAX;
 use overlane_core::transaction::VerifyError;
-use overlane_core::{Class, Coded, StreamKey, TransactionDigest, replay};
+use overlane_core::{Class, Coded, StreamKey, TransactionDigest, TxId, replay};
 use overlane_peer::Refusal;
 
 use super::order::Path;
@@ -30,6 +31,10 @@ pub(super) struct Honest {
     early: Set<TransactionDigest>,
     paths: Map<StreamKey, BTreeMap<u64, Path>>,
     arrived: Map<StreamKey, BTreeSet<u64>>,
+    /// The chunks that were sent to each node.
+    chunks: BTreeSet<(usize, (TxId, u32))>,
+    /// How many repeated chunks each node may still refuse as duplicates.
+    repeated_chunks: BTreeMap<usize, u64>,
     /// Whether nodes forward messages.
     routes: bool,
     /// Whether nodes exchange mail or group protocol messages.
@@ -113,6 +118,12 @@ impl Honest {
         above.any(|&of| path_of(of) != own)
     }
 
+    /// Whether a chunk was sent to `node` twice. Each repetition explains one refusal.
+    fn take_repeated_chunk(&mut self, node: usize) -> bool {
+        let left = self.repeated_chunks.entry(node).or_default();
+        left.checked_sub(1).map(|less| *left = less).is_some()
+    }
+
     /// Whether this refusal is impossible in a correct network under these circumstances.
     fn is_wrong(&self, refusal: &Refusal, at: Circumstances) -> bool {
         let Circumstances {
@@ -184,6 +195,10 @@ impl Checker for Honest {
                     self.early.insert(*digest);
                 }
             },
+            Observation::Chunk { to, chunk } => {
+                let is_new = self.chunks.insert((*to, *chunk));
+                *self.repeated_chunks.entry(*to).or_default() += u64::from(!is_new);
+            }
             Observation::Refused {
                 node,
                 peer,
@@ -202,7 +217,9 @@ impl Checker for Honest {
                     restored: *restored,
                     gave_up: *gave_up,
                 };
-                if !self.is_wrong(refusal, at) {
+                let is_duplicate = matches!(refusal, Refusal::Chunk(ChunkRefusal::Finished))
+                    && self.take_repeated_chunk(*node);
+                if is_duplicate || !self.is_wrong(refusal, at) {
                     return Ok(());
                 }
                 return Err(format!(
@@ -249,6 +266,30 @@ mod tests {
             gave_up: 0,
         };
         honest.check(2, &refused)
+    }
+
+    #[test]
+    fn only_a_repeated_chunk_may_be_refused_as_finished() {
+        let mut honest = Honest::new(true, true);
+        let refusal = Refusal::Chunk(ChunkRefusal::Finished);
+        let refused = Observation::Refused {
+            node: 1,
+            peer: Did([1; 20]),
+            class: Class::Application,
+            refusal: &refusal,
+            wrong_clock: false,
+            store_failed: false,
+            restarted: false,
+            restored: false,
+            gave_up: 0,
+        };
+        let chunk = (TxId([7; 16]), 0);
+        let sent = Observation::Chunk { to: 1, chunk };
+        honest.check(1, &sent).unwrap();
+        assert!(honest.check(2, &refused).is_err());
+        honest.check(3, &sent).unwrap();
+        assert_eq!(honest.check(4, &refused), Ok(()));
+        assert!(honest.check(5, &refused).is_err());
     }
 
     /// Mail that its sender holds is on no link until it is fetched. When the link returns, the

@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use foldhash::fast::FixedState;
 use overlane_core::transaction::RelayFields;
-use overlane_core::{Class, Did, StreamKey, TransactionDigest};
+use overlane_core::{Class, Did, StreamKey, TransactionDigest, TxId};
 use overlane_peer::Refusal;
 
 pub(super) use bounds::{
@@ -69,6 +69,8 @@ pub(super) enum Observation<'a> {
         node: usize,
         relay: RelayFields,
     },
+    /// A chunk, given by its transaction ID and index, was sent to node `to`.
+    Chunk { to: usize, chunk: (TxId, u32) },
     /// A message is about to be offered again.
     OfferedAgain(TransactionDigest),
     /// A node reported a message as signed, and either queued in its lane or about to be held as mail.
