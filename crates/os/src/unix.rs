@@ -6,6 +6,7 @@ use std::io;
 use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, fchown};
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -146,6 +147,11 @@ pub fn shell(line: &str) -> Command {
     let mut shell = Command::new("/bin/sh");
     shell.args(["-c", line]);
     shell
+}
+
+/// Keeps the terminal's Ctrl-C and hangup from reaching a child process.
+pub fn detach(command: &mut Command) {
+    command.process_group(0);
 }
 
 fn stdout_type() -> Option<FileType> {

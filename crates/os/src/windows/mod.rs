@@ -23,8 +23,11 @@ pub use files::{
 };
 pub use security::{access, user};
 pub use service::request_stop;
-use windows_sys::Win32::Foundation::{HANDLE, INVALID_HANDLE_VALUE};
+use windows_sys::Win32::Foundation::{
+    HANDLE, HANDLE_FLAG_INHERIT, INVALID_HANDLE_VALUE, SetHandleInformation,
+};
 use windows_sys::Win32::Storage::FileSystem::{FILE_TYPE_PIPE, GetFileType};
+use windows_sys::Win32::System::Threading::{CREATE_NEW_PROCESS_GROUP, DETACHED_PROCESS};
 use windows_sys::core::BOOL;
 
 pub fn shell(line: &str) -> Command {
@@ -32,6 +35,19 @@ pub fn shell(line: &str) -> Command {
     // `/v:on` enables `!NAME!`, which, unlike `%NAME%`, is never parsed as part of the command.
     shell.raw_arg(format!("/d /v:on /s /c \"{line}\""));
     shell
+}
+
+pub fn detach(command: &mut Command) {
+    // The child would also inherit these, and whoever reads our output would wait for it to exit.
+    for handle in [
+        io::stdin().as_raw_handle(),
+        io::stdout().as_raw_handle(),
+        io::stderr().as_raw_handle(),
+    ] {
+        // SAFETY: the call accepts any handle.
+        unsafe { SetHandleInformation(handle, HANDLE_FLAG_INHERIT, 0) };
+    }
+    command.creation_flags(DETACHED_PROCESS | CREATE_NEW_PROCESS_GROUP);
 }
 
 pub fn stdout_has_reader() -> bool {

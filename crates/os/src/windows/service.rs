@@ -1,10 +1,12 @@
 //! What replaces SIGTERM: a named event, and the controls of the service manager.
 
-use std::os::windows::io::AsRawHandle;
+use std::fs::File;
+use std::os::windows::io::{AsRawHandle, IntoRawHandle};
 use std::sync::{Mutex, OnceLock, PoisonError};
 use std::{io, thread};
 
 use windows_sys::Win32::Foundation::{ERROR_ALREADY_EXISTS, WAIT_OBJECT_0};
+use windows_sys::Win32::System::Console::{STD_ERROR_HANDLE, SetStdHandle};
 use windows_sys::Win32::System::Services::{
     RegisterServiceCtrlHandlerW, SERVICE_ACCEPT_SHUTDOWN, SERVICE_ACCEPT_STOP,
     SERVICE_CONTROL_SHUTDOWN, SERVICE_CONTROL_STOP, SERVICE_RUNNING, SERVICE_START_PENDING,
@@ -84,6 +86,14 @@ pub fn request_stop(pid: i32) -> io::Result<()> {
     unsafe {
         let event = owned(OpenEventW(EVENT_MODIFY_STATE, 0, name.as_ptr()))?;
         check(SetEvent(event.as_raw_handle()))
+    }
+}
+
+/// Makes `file` the standard error of a process that has none.
+pub fn default_stderr(file: File) {
+    if io::stderr().as_raw_handle().is_null() {
+        // SAFETY: the handle stays open for the rest of the process.
+        unsafe { SetStdHandle(STD_ERROR_HANDLE, file.into_raw_handle()) };
     }
 }
 

@@ -28,22 +28,6 @@ const LOG_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// A start that lasts this long is announced on standard error.
 const ANNOUNCE_AFTER: Duration = Duration::from_secs(3);
 
-/// Keeps the terminal's Ctrl-C and hangup from reaching the process.
-fn detach(command: &mut Command) {
-    #[cfg(unix)]
-    {
-        use std::os::unix::process::CommandExt as _;
-        command.process_group(0);
-    }
-    #[cfg(windows)]
-    {
-        use std::os::windows::process::CommandExt as _;
-        const DETACHED_PROCESS: u32 = 0x0000_0008;
-        const CREATE_NEW_PROCESS_GROUP: u32 = 0x0000_0200;
-        command.creation_flags(DETACHED_PROCESS | CREATE_NEW_PROCESS_GROUP);
-    }
-}
-
 /// Starts the node with these `run` flags, and returns once it is ready. After an error it is not running.
 pub(super) fn spawn(
     home: &Home,
@@ -102,7 +86,7 @@ fn launch(home: &Home, flags: &[String], key_lock: &KeyLock) -> io::Result<Child
     command.env_remove("NOTIFY_SOCKET");
     command.stdin(Stdio::piped()).stdout(Stdio::piped());
     command.stderr(OpenOptions::new().append(true).open(home.log_path())?);
-    detach(&mut command);
+    overlane_os::detach(&mut command);
     let mut child = command.spawn()?;
     if let (Some(mut stdin), KeyLock::Passphrase(passphrase)) = (child.stdin.take(), key_lock) {
         // A node that has already exited says why on its standard output.
@@ -118,6 +102,14 @@ fn failed(message: String) -> Failure {
 /// Runs the node in the process that [`spawn`] started.
 pub(in crate::cli) fn serve(home: &Home, args: Run, output: &Output) -> Result<Done, Failure> {
     let log = home.log_path();
+    // The service manager starts this without a standard error. Running reports a bad home.
+    #[cfg(windows)]
+    if let (Ok(()), Ok(file)) = (
+        home.create_log(),
+        OpenOptions::new().append(true).open(&log),
+    ) {
+        overlane_os::service::default_stderr(file);
+    }
     thread::spawn(move || {
         loop {
             if fs::metadata(&log).is_ok_and(|it| it.len() >= LOG_MAX_BYTES) {
