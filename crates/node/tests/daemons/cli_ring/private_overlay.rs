@@ -1,5 +1,7 @@
 //! Private overlays, and nodes that hold no mail, with real daemons.
 
+mod runbook;
+
 use std::fs;
 use std::net::TcpListener;
 use std::thread::sleep;
