@@ -277,6 +277,7 @@ fn every_link_of_the_documents_leads_somewhere() {
         "README.md",
         "ARCHITECTURE.md",
         "CONTRIBUTING.md",
+        "SECURITY.md",
         "CHANGELOG.md",
         "crates/recon/README.md",
         "papers/invariants.md",
