@@ -214,12 +214,17 @@ impl Appointments {
         Self(merged)
     }
 
-    /// Signs the list as the overlay's current owner.
+    /// Signs the list as the current owner of `overlay`.
     ///
     /// # Errors
     /// The signer's delegation does not verify.
-    pub fn sign(self, owner: &Signer) -> Result<Statement<Self>, StatementError> {
-        Ok(sign(self, owner)?.into_inner())
+    pub fn sign(
+        self,
+        overlay: OverlayId,
+        owner: &Signer,
+    ) -> Result<Statement<Self>, StatementError> {
+        let scoped = Self(self.0.scoped(overlay.scope(owner.did())));
+        Ok(sign(scoped, owner)?.into_inner())
     }
 }
 

@@ -12,7 +12,7 @@ const TEXT_MAX_BYTES: usize = 4_096;
 /// `[1, account, since_ms]`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PassSubject {
-    /// The member.
+    /// The member, or its [alias](super::OverlayId::alias).
     pub account: Did,
     /// When the owner admitted it, as the roster records.
     pub since_ms: u64,

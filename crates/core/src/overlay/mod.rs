@@ -24,12 +24,16 @@ pub use roster::{
     MEMBERS_MAX, ROSTER_ENTRIES_MAX, ROSTER_MARKER, Roster, RosterMessage, SignedRoster, Standing,
 };
 
-use crate::identity::{Life, Signer, Statement, StatementError, Subject, Verified, VerifyContext};
+use crate::identity::{
+    Life, Signer, Statement, StatementError, Subject, Verified, VerifyContext, transcript,
+};
 use crate::ids::{Did, NetworkId};
-use crate::wire::cbor::{CborError, Reader};
+use crate::wire::cbor::{CborError, Encode, Reader, Writer};
 
 /// The first item of every format in this module.
 const VERSION: u64 = 1;
+
+const ALIAS_CONTEXT: &str = "overlane overlay alias";
 
 /// Identifies a private overlay.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,6 +51,31 @@ impl OverlayId {
             return None;
         }
         verify_when_issued(statement, self.network).ok()
+    }
+
+    /// What binds a roster of `signer` to this overlay. An account founds at most one overlay, but
+    /// may govern others before or after, so its rosters for those name their founder.
+    pub fn scope(self, signer: Did) -> Option<Did> {
+        (signer != self.owner).then_some(self.owner)
+    }
+
+    /// What stands for `account` in a pass of `signer`. It binds the pass as a
+    /// [scope](Self::scope) binds a roster.
+    pub fn alias(self, signer: Did, account: Did) -> Did {
+        let Some(founder) = self.scope(signer) else {
+            return account;
+        };
+        let hash = transcript(ALIAS_CONTEXT, &AliasBody(founder, account));
+        Did(hash.first_chunk().copied().unwrap_or_default())
+    }
+}
+
+/// `[founder, account]`.
+struct AliasBody(Did, Did);
+
+impl Encode for AliasBody {
+    fn encode(&self, writer: &mut Writer) {
+        writer.array(2).value(&self.0).value(&self.1);
     }
 }
 

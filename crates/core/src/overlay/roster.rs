@@ -21,6 +21,8 @@ pub const ROSTER_ENTRIES_MAX: usize = 1_536;
 /// Starts the body of a control message that holds a [`RosterMessage`].
 pub const ROSTER_MARKER: [u8; 4] = *b"OvMb";
 
+const SCOPED_VERSION: u64 = 2;
+
 const ENTRY_MAX_BYTES: usize = 32;
 
 const DIGEST_CONTEXT: &str = "overlane overlay roster digest";
@@ -40,12 +42,14 @@ pub struct Standing {
     pub removed: bool,
 }
 
-/// `[1, floor_ms, [[account, since_ms, removed], …]]`, ascending by account.
+/// `[1, floor_ms, [[account, since_ms, removed], …]]`, ascending by account. Unless the founder signs
+/// it, it is `[2, floor_ms, entries, founder]`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Roster {
     /// An account without an entry counts as removed at this time.
     floor_ms: u64,
     entries: BTreeMap<Did, Standing>,
+    scope: Option<Did>,
 }
 
 /// A roster with its owner's signature.
@@ -99,6 +103,7 @@ impl Roster {
         let mut merged = Self {
             floor_ms: self.floor_ms.max(other.floor_ms),
             entries: entries.filter(latest).collect(),
+            scope: self.scope,
         };
         merged.prune(ROSTER_ENTRIES_MAX);
         merged
@@ -112,6 +117,17 @@ impl Roster {
             standing.since_ms = standing.since_ms.min(latest_ms);
         }
         self
+    }
+
+    /// The [scope](super::OverlayId::scope) that it is signed for.
+    pub fn scope(&self) -> Option<Did> {
+        self.scope
+    }
+
+    /// The roster with this [scope](super::OverlayId::scope).
+    #[must_use]
+    pub fn scoped(self, scope: Option<Did>) -> Self {
+        Self { scope, ..self }
     }
 
     /// A hash of its content.
@@ -151,18 +167,29 @@ impl Subject for Roster {
 
 impl Encode for Roster {
     fn encode(&self, writer: &mut Writer) {
-        writer.array(3).uint(VERSION).uint(self.floor_ms);
-        writer.array(self.entries.len());
+        match self.scope {
+            None => writer.array(3).uint(VERSION),
+            Some(_) => writer.array(4).uint(SCOPED_VERSION),
+        };
+        writer.uint(self.floor_ms).array(self.entries.len());
         for (account, standing) in &self.entries {
             writer.array(3).value(account);
             writer.uint(standing.since_ms).boolean(standing.removed);
+        }
+        if let Some(founder) = &self.scope {
+            writer.value(founder);
         }
     }
 }
 
 impl<'a> Decode<'a> for Roster {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        expect_versioned(reader, 2)?;
+        let at = reader.at();
+        let is_scoped = match (reader.array()?, reader.uint()?) {
+            (3, VERSION) => false,
+            (4, SCOPED_VERSION) => true,
+            _ => return Err(Reader::invalid(at, "version")),
+        };
         let (floor_ms, at) = (reader.uint()?, reader.at());
         let count = reader.array()?;
         if count > ROSTER_ENTRIES_MAX {
@@ -179,7 +206,12 @@ impl<'a> Decode<'a> for Roster {
             let (since_ms, removed) = (reader.uint()?, reader.boolean()?);
             entries.insert(account, Standing { since_ms, removed });
         }
-        Ok(Self { floor_ms, entries })
+        let scope = is_scoped.then(|| reader.value::<Did>()).transpose()?;
+        Ok(Self {
+            floor_ms,
+            entries,
+            scope,
+        })
     }
 }
 
@@ -244,6 +276,7 @@ mod tests {
         entries.prop_map(|entries| Roster {
             floor_ms: 0,
             entries,
+            scope: None,
         })
     }
 

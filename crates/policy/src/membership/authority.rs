@@ -6,8 +6,10 @@
 use std::sync::LazyLock;
 
 use overlane_core::Did;
-use overlane_core::identity::{Statement, Subject, Verified};
-use overlane_core::overlay::{Anchor, Appointments, Charter, OverlayId, Succession};
+use overlane_core::identity::{Signer, Statement, StatementError, Subject, Verified};
+use overlane_core::overlay::{
+    Anchor, Appointments, Charter, OverlayId, Roster, SignedRoster, Succession,
+};
 
 /// An overlay and its charter, every part of which is verified.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -75,6 +77,15 @@ impl Authority {
         }
     }
 
+    /// Signs `roster` for this overlay.
+    pub(super) fn sign(
+        &self,
+        roster: Roster,
+        signer: &Signer,
+    ) -> Result<Verified<SignedRoster>, StatementError> {
+        roster.scoped(self.overlay.scope(signer.did())).sign(signer)
+    }
+
     /// Verifies the signature of `statement`, whichever account made it.
     pub(super) fn authenticate<T: Subject>(
         &self,
@@ -110,7 +121,11 @@ impl Authority {
             self.charter.appointments = None;
         }
         let (own, signed) = (self.appointments(), other.appointments.as_ref()?);
-        if signed.signer() != self.owner() || own.roster().covers(signed.subject().roster()) {
+        let listed = signed.subject().roster();
+        if signed.signer() != self.owner()
+            || listed.scope() != self.overlay.scope(self.owner())
+            || own.roster().covers(listed)
+        {
             return None;
         }
         let signed = self.verify(signed)?.into_inner();

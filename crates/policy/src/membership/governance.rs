@@ -50,7 +50,7 @@ impl Membership {
         if let Some(merged) = next.absorb(charter)
             && next.owner() == self.account
         {
-            let signed = merged.sign(signer)?;
+            let signed = merged.sign(self.overlay(), signer)?;
             next = next.with(|it| it.appointments = Some(signed));
         }
         if next == self.authority {
@@ -180,7 +180,8 @@ impl Membership {
         }
         list.set(self.owner(), removed(since_ms));
 
-        let (roster, list) = (roster.sign(signer)?, list.sign(signer)?);
+        let roster = self.authority.sign(roster, signer)?;
+        let list = list.sign(self.overlay(), signer)?;
         let succession = key.appoint(self.overlay(), self.account, since_ms);
         let next = self.authority.with(|it| {
             (it.succession, it.appointments) = (Some(succession), Some(list));
@@ -198,7 +199,7 @@ impl Membership {
         }
         let roster = self.rosters.to_countersign(&self.authority);
         if roster != *self.rosters.of(self.account) {
-            self.adopt(roster.sign(signer)?);
+            self.adopt(self.authority.sign(roster, signer)?);
         }
         // An appointment may have crossed a removal.
         let is_removed = |it: &Did| matches!(self.check(*it), Err(Denied::Removed(_)));
@@ -231,7 +232,7 @@ impl Membership {
         list: Appointments,
         signer: &Signer,
     ) -> Result<(), MembershipError> {
-        let signed = list.sign(signer)?;
+        let signed = list.sign(self.overlay(), signer)?;
         self.set_authority(self.authority.with(|it| it.appointments = Some(signed)));
         Ok(())
     }

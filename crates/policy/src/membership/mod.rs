@@ -236,7 +236,7 @@ impl Membership {
         let mut answer = self.credential();
         answer.claim = None;
         let Standing { since_ms, removed } = self.standing(peer);
-        let account = peer;
+        let account = self.overlay().alias(self.account, peer);
         let pass = PassSubject { account, since_ms };
         // The owner replaces an administrator's pass, which a dismissal would void.
         let is_current = credential
@@ -282,7 +282,8 @@ impl Membership {
         self.take_pass(peer, credential);
         self.check(peer)?;
         let grant = credential.grant.as_ref();
-        let grant = grant.filter(|it| it.signer() == peer && it.subject().account == self.account);
+        let alias = self.overlay().alias(peer, self.account);
+        let grant = grant.filter(|it| it.signer() == peer && it.subject().account == alias);
         if let Some(pass) = grant.and_then(|it| self.authority.verify(it)) {
             (self.pass, self.claim) = (Some(pass), None);
         }
@@ -447,7 +448,7 @@ impl Membership {
     fn take_pass(&mut self, peer: Did, credential: &Credential) {
         if let Some(pass) = &credential.pass
             && let PassSubject { account, since_ms } = *pass.subject()
-            && account == peer
+            && account == self.overlay().alias(pass.signer(), peer)
             && pass.signer() != peer
             && admitted(since_ms) > self.standing(peer)
             && self.vouched.len() < MEMBERS_MAX

@@ -54,15 +54,19 @@ impl Rosters {
         self.merged_with(authority, |_| false)
     }
 
-    fn merged_with(&self, authority: &Authority, counts_fully: impl Fn(Did) -> bool) -> Roster {
+    /// A frozen signer's admissions still count, up to the end of its power.
+    fn merged_with(&self, authority: &Authority, is_frozen: impl Fn(Did) -> bool) -> Roster {
         let owner = authority.owner();
         let mut merged = self.of(owner).clone();
         for roster in self.iter().filter(|it| it.signer() != owner) {
             let signer = roster.signer();
-            let is_whole = authority.is_admin(signer) || counts_fully(signer);
+            let (is_admin, is_frozen) = (authority.is_admin(signer), is_frozen(signer));
             for (account, standing) in roster.subject().entries() {
-                if ![owner, signer].contains(&account)
-                    && (is_whole || outlives(authority, signer, account, standing))
+                let counts = is_admin
+                    || (is_frozen && standing.since_ms < authority.ended_ms(signer))
+                    || outlives(authority, signer, account, standing);
+                if counts
+                    && ![owner, signer].contains(&account)
                     && standing > merged.standing(account)
                 {
                     merged.set(account, standing);
@@ -110,7 +114,8 @@ impl Rosters {
         if held.covers(roster.subject()) {
             return Ok(());
         }
-        if !authority.has_governed(signer) {
+        let is_in_scope = roster.subject().scope() == authority.overlay.scope(signer);
+        if !authority.has_governed(signer) || !is_in_scope {
             return Err(MembershipError::ForgedRoster);
         }
         if !authority.governs(signer)
@@ -125,7 +130,7 @@ impl Rosters {
         if roster.subject().covers(held) {
             self.insert(roster);
         } else if signer == own.did() {
-            let merged = held.merged(roster.subject()).sign(own)?;
+            let merged = authority.sign(held.merged(roster.subject()), own)?;
             self.insert(merged);
         }
         Ok(())
@@ -158,7 +163,7 @@ impl Rosters {
         if loses_change && signer.did() != authority.owner() {
             return Err(MembershipError::Backlog);
         }
-        self.insert(next.sign(signer)?);
+        self.insert(authority.sign(next, signer)?);
         Ok(())
     }
 

@@ -135,6 +135,18 @@ impl Registrar {
         }
     }
 
+    /// Applies the charter in a handshake even if the peer is then refused. A thief may have told
+    /// this node that the peer was removed, to keep the news of a recovery from it.
+    fn take_charter(&self, peer: Did, credential: Option<&Credential>) {
+        if let Some((current, credential)) = self.gate().current().zip(credential)
+            && credential.owner == current.overlay().owner
+            && let Some(charter) = &credential.charter
+            && charter != current.charter()
+        {
+            self.receive_charter(peer, charter);
+        }
+    }
+
     /// Applies a neighbour's roster at once, ahead of any mail that follows it.
     pub(crate) fn receive(&self, from: Did, roster: SignedRoster) {
         let adopted = self.0.apply(|it, signer| it.handle_roster(roster, signer));
@@ -314,6 +326,7 @@ impl Admission for Registrar {
             true => IfUnsaved::Reject,
             false => IfUnsaved::Apply,
         };
+        self.take_charter(peer, credential.as_ref());
         let shown = credential.clone();
         let judged = self.update(if_unsaved, move |it, signer| {
             Ok(it.handle_offer(peer, credential.as_ref(), signer, Clock::wall_ms())?)
@@ -326,6 +339,7 @@ impl Admission for Registrar {
 
     async fn answer(&self, peer: Did, credential: Option<Credential>) -> Result<(), Denied> {
         if self.gate().current().is_some() {
+            self.take_charter(peer, credential.as_ref());
             let shown = credential.clone();
             let judged = self.update(IfUnsaved::Apply, move |it, _| {
                 Ok(it.handle_answer(peer, credential.as_ref())?)

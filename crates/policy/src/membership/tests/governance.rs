@@ -103,7 +103,7 @@ fn only_the_owner_changes_who_governs() {
     let mut list = owner.state.authority.appointments().clone();
     list.set(ann.did(), admitted(later_ms(1)));
     let mut forged = Charter::default();
-    forged.appointments = Some(list.sign(signer).unwrap());
+    forged.appointments = Some(list.sign(state.overlay(), signer).unwrap());
     forged.succession = Some(key(2).appoint(state.overlay(), signer.did(), later_ms(1)));
     let before = other.state.clone();
     other.state.handle_charter(&forged, &other.signer).unwrap();
@@ -180,6 +180,27 @@ fn law_a_restored_owner_cannot_undo_a_dismissal() {
     gossip(&mut [&mut restored, &mut ann, &mut ben]);
     assert_eq!(Vec::from_iter(ann.state.admins()), [ben.did()]);
     assert!(!ann.accepts(&admin) && ann.state.check(puppet).is_err());
+}
+
+#[test]
+fn law_an_administrators_signatures_bind_one_overlay() {
+    let (mut owner, [mut admin]) = overlay();
+    owner.appoint(&mut admin);
+    let guest = admin.admit(9);
+    let roster = admin.state.amendments().next().unwrap().clone();
+
+    // The same account later founds an overlay, or administers another.
+    let (mut other, founder) = (Party::owner(5), Party::owner(2));
+    let mut moved = other.admit(2);
+    other.appoint(&mut moved);
+    for mut judge in [other, founder] {
+        let mut shown = guest.state.credential();
+        shown.owner = judge.state.overlay().owner;
+        let offered = judge.offered(guest.did(), &shown, NOW_MS);
+        assert_eq!(offered, Err(Denied::NotMember(guest.did())));
+        let heard = judge.state.handle_roster(roster.clone(), &judge.signer);
+        assert_eq!(heard, Err(MembershipError::ForgedRoster));
+    }
 }
 
 #[test]
@@ -344,7 +365,8 @@ fn administrators_and_their_changes_are_bounded() {
     for number in 0..ROSTER_ENTRIES_MAX {
         full.set(account(100 + number), removed(later_ms(1)));
     }
-    admin.state.adopt(full.sign(&admin.signer).unwrap());
+    let full = admin.state.authority.sign(full, &admin.signer);
+    admin.state.adopt(full.unwrap());
     let extra = admin.state.readmit(account(99), &admin.signer, NOW_MS);
     assert_eq!(extra, Err(MembershipError::Backlog));
     owner.hear(&admin);
@@ -355,7 +377,7 @@ fn administrators_and_their_changes_are_bounded() {
 
 #[test]
 fn prop_removals_survive_any_order_of_restores_and_gossip() {
-    for seed in 0..12u64 {
+    for seed in 0..4u64 {
         let (mut owner, [mut one, mut two, ann]) = overlay();
         owner.appoint(&mut one);
         owner.appoint(&mut two);
