@@ -27,6 +27,7 @@ const CONTEXT: VerifyContext = VerifyContext {
 pub(crate) fn cbor(bytes: &[u8]) {
     let _: Option<Value> = one_form(bytes);
     one_form::<Fence>(bytes);
+    one_form::<overlane_core::seal::DailyCard>(bytes);
     one_form::<overlane_core::ring::LeafMessage>(bytes);
     let text = String::from_utf8_lossy(bytes.get(..256).unwrap_or(bytes));
     if let Some(key) = AccountKey::from_peer_id(&text) {

@@ -10,6 +10,7 @@
 mod cli_api;
 mod cli_backup;
 mod cli_config;
+mod cli_daily_keys;
 mod cli_delivery;
 mod cli_doctor;
 mod cli_encrypted_queues;

@@ -12,6 +12,7 @@
 
 mod ring_access;
 mod ring_bounds;
+mod ring_daily_keys;
 mod ring_hostile;
 mod ring_leaf;
 mod ring_seal;

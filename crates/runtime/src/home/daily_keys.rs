@@ -70,7 +70,21 @@ impl Home {
     /// [`DailyKeys::decode`](overlane_peer::DailyKeys::decode).
     #[doc(hidden)]
     pub fn daily_keys(&self, key_lock: &KeyLock) -> Result<Option<Zeroizing<Vec<u8>>>, HomeError> {
+        self.daily_key_file(key_lock)?.load()
+    }
+
+    /// Replaces what [`daily_keys`](Self::daily_keys) returns. The node must be stopped.
+    #[doc(hidden)]
+    pub fn keep_daily_keys(
+        &self,
+        key_lock: &KeyLock,
+        keys: Zeroizing<Vec<u8>>,
+    ) -> Result<(), HomeError> {
+        self.daily_key_file(key_lock)?.save(keys)
+    }
+
+    fn daily_key_file(&self, key_lock: &KeyLock) -> Result<DailyKeyFile, HomeError> {
         let (account, keys) = (self.account_key()?.0, self.read_queue_keys(key_lock)?);
-        DailyKeyFile::new(self, &account, &keys).load()
+        Ok(DailyKeyFile::new(self, &account, &keys))
     }
 }

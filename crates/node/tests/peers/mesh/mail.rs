@@ -34,7 +34,7 @@ pub(crate) struct Mail {
     /// The result of each send.
     pub(crate) arrived: BTreeMap<SendId, Result<Arrived, InboxError>>,
     /// The digest and plaintext of every mail that has left the receive queue.
-    pub(super) queued: Vec<(TransactionDigest, Vec<u8>)>,
+    pub(crate) queued: Vec<(TransactionDigest, Vec<u8>)>,
     /// The digest and ciphertext of every mail that was taken from custody, without queues.
     pub(crate) taken: Vec<(TransactionDigest, Vec<u8>)>,
     pub(crate) not_taken: Vec<&'static str>,

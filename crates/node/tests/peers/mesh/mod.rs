@@ -3,6 +3,7 @@
 
 mod accounts;
 pub(crate) mod broken;
+pub(crate) mod daily_keys;
 mod groups;
 mod lanes;
 pub(crate) mod mail;
@@ -59,6 +60,9 @@ pub(crate) struct SimNode {
     /// Its account, and whether it accepts only sealed application messages.
     account: Account,
     pub(crate) requires_sealed: bool,
+    /// The secret of a delegated node, in place of its account's.
+    pub(crate) sealing: Option<SealingSecret>,
+    pub(crate) daily_keys: Option<daily_keys::KeyFile>,
     /// The sender and body of each message received in a session.
     pub(crate) in_sessions: Vec<(Did, Vec<u8>)>,
     starts: u8,
@@ -173,6 +177,8 @@ impl Mesh {
                 jobs: Vec::new(),
                 account: account(u8::try_from(index).unwrap()),
                 requires_sealed: false,
+                sealing: None,
+                daily_keys: None,
                 in_sessions: Vec::new(),
                 starts: 0,
                 writing: None,
@@ -236,12 +242,13 @@ impl Mesh {
         node.store.reopen();
         let scan = with_store.then(|| node.store.scan().unwrap());
         let mut peer = Peer::new(Arc::clone(&node.signer), scan, now);
-        peer.open_with(Arc::new(SealingSecret::for_account(&node.account).unwrap()));
+        let of_account = || SealingSecret::for_account(&node.account).unwrap();
+        let secret = Arc::new(node.sealing.clone().unwrap_or_else(of_account));
+        peer.open_with(Arc::clone(&secret));
         peer.require_sealed(node.requires_sealed);
         node.starts += 1;
         let mut seed = [node.starts; 32];
         seed[..8].copy_from_slice(&index.to_be_bytes());
-        let secret = Arc::new(SealingSecret::for_account(&node.account).unwrap());
         let sessions = Sessions::new(NETWORK, node.did, secret, Zeroizing::new(seed));
         peer.hold_sessions(sessions, seed);
         for namespace in &node.delegating {
@@ -252,6 +259,9 @@ impl Mesh {
         node.groups.start(&mut peer, number, now);
         node.mail.start(&mut peer, node.did, seed, now);
         node.queues.start(&mut peer, node.did, seed, now);
+        if let Some(file) = &node.daily_keys {
+            file.start(&mut peer, now);
+        }
         node.host = Some(Host::new(peer));
         self.run_queues(index);
     }

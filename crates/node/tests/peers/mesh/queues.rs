@@ -8,8 +8,8 @@ use overlane_core::Did;
 use overlane_core::replay::Now;
 use overlane_core::store::StoreError;
 use overlane_delivery::{
-    Changes, ConsumerId, Disposition, Filter, Input, Output, QueueLimits, QueueStore, Queues,
-    Request, RequestId, Response, Row,
+    Changes, ConsumerId, Disposition, Filter, Input, NewMessage, Output, QueueLimits, QueueStore,
+    Queues, Request, RequestId, Response, Row,
 };
 use overlane_host::Report;
 use overlane_node::peer::Peer;
@@ -105,6 +105,14 @@ impl QueueWorker {
 }
 
 impl Mesh {
+    /// Puts a message in a node's outbox.
+    pub(crate) fn enqueue(&mut self, from: usize, to: usize, body: &[u8]) {
+        let (now, to) = (self.now(from), self.nodes[to].did);
+        let send = Request::Send(to, vec![NewMessage::new(body.to_vec())]);
+        self.nodes[from].queues.request(send, now);
+        self.run_queues(from);
+    }
+
     /// Commits the pending inputs. The application acknowledges its messages within the same step,
     /// so no crash redelivers one.
     pub(super) fn run_queues(&mut self, index: usize) {

@@ -261,6 +261,7 @@ impl Mesh {
                 Output::Link(command) => self.command_link(index, command),
                 Output::Job(job) => self.nodes[index].jobs.push(job),
                 Output::Store(input) => self.store(index, input),
+                Output::DailyKeys(keys) => self.save_daily_keys(index, &keys),
                 Output::Notice(notice) => self.notify(index, notice),
                 other => panic!("unexpected {other:?}"),
             }
