@@ -171,10 +171,10 @@ fn law_group_send_queues_are_bounded() {
         net.groups(0).handle_message(did, greet.as_bytes(), now);
     }
     let counters = net.groups(0).counters();
-    // Each is answered with the roster and the state of the log.
+    // Each is answered with the history, the roster and the state of the log.
     assert_eq!(
         counters.not_said - not_said,
-        (4 * WORDS_MAX - WORDS_MAX) as u64
+        (6 * WORDS_MAX - WORDS_MAX) as u64
     );
     assert!(net.groups(0).numbers().lines <= LINES_MAX);
     net.groups(0).flush(now);

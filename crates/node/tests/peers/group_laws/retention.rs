@@ -18,7 +18,11 @@ const KEPT: Retention = Retention {
 
 /// Node 0 owns and hosts a group. Node 1 is a member, and a second host if `hosts`.
 fn pair(hosts: bool, limits: [Retention; 2]) -> (Net, GroupId) {
-    let mut net = Net::linked(2, 24);
+    seeded_pair(24, hosts, limits)
+}
+
+fn seeded_pair(seed: u64, hosts: bool, limits: [Retention; 2]) -> (Net, GroupId) {
+    let mut net = Net::linked(2, seed);
     let group = net.create(0, if hosts { &[1] } else { &[] });
     let ticket = net.invite(0, group, 1);
     net.join(1, ticket);
@@ -94,8 +98,8 @@ fn refusals(net: &Net, node: usize) -> Vec<&str> {
 }
 
 /// Node 1 writes 256 posts and is offline for 100 more by the owner, who keeps 256.
-fn overflowed(hosts: bool, other: Retention, broken: bool) -> (Net, GroupId) {
-    let (mut net, group) = pair(hosts, [KEPT, other]);
+fn overflowed(seed: u64, hosts: bool, other: Retention, broken: bool) -> (Net, GroupId) {
+    let (mut net, group) = seeded_pair(seed, hosts, [KEPT, other]);
     if broken {
         net.groups(0).logs().rules().forget_evictions();
     }
@@ -109,7 +113,10 @@ fn overflowed(hosts: bool, other: Retention, broken: bool) -> (Net, GroupId) {
 }
 
 fn evicted_posts_stay_evicted(hosts: bool, other: Retention) {
-    let (mut net, group) = overflowed(hosts, other, false);
+    // Whether an evicted post is offered again depends on which host reconciles first.
+    let shows = |seed: &u64| each_once(&overflowed(*seed, hosts, other, true).0, 0).is_err();
+    let seed = (24..32).find(shows).expect("the broken variant passes");
+    let (mut net, group) = overflowed(seed, hosts, other, false);
     assert_at_rest(&mut net, group);
     for (node, retention) in [(0, KEPT), (1, other)] {
         restart(&mut net, node, retention);
@@ -121,8 +128,6 @@ fn evicted_posts_stay_evicted(hosts: bool, other: Retention) {
         assert_eq!(refusals(&net, node), [""; 0]);
     }
     assert_eq!(net.held(1, group), other.entries.min(356));
-    let (net, _) = overflowed(hosts, other, true);
-    assert!(each_once(&net, 0).is_err(), "the broken variant passes");
 }
 
 #[test]
