@@ -79,6 +79,7 @@ impl World<'_> {
                     let late_ms = state.lateness_ms(side, &message);
                     let line_ms = self.net.occupy(from, to, message.len(), self.now_ms);
                     if line_ms > 0 {
+                        self.delivery.note_slow_message(class, message.len());
                         self.trace.note(self.now_ms, &[b"slow line"], || {
                             let bytes = message.len();
                             format!("the slow line from node {from} to node {to} takes {bytes} bytes of class {class}")

@@ -1,5 +1,6 @@
 //! The stages after healing. Each must reach its goal in time.
 
+use overlane_core::Class;
 use overlane_delivery::{Request, Until};
 
 use super::worker::Purpose;
@@ -19,6 +20,12 @@ const EXCHANGES: (u64, u64) = (3, 6);
 
 /// How long the transfer over a slow line would take at the line's rate.
 const CRAWL_MS: u64 = 40_000;
+
+/// A larger storage message carries mail, and is not part of the holders' upkeep.
+const MAIL_MIN_BYTES: usize = 16 * 1024;
+
+/// How often a late transfer is repeated because holders moved mail over its line.
+const CRAWL_REPEATS_MAX: u64 = 2;
 
 const SLOW_IS_NOT_DEAD: &str = "a slow line is not a dead one";
 const OFFLINE_FOR_DAYS: &str = "turns suffice";
@@ -57,6 +64,7 @@ pub(super) struct Ending {
     /// The first message that was sent in this stage.
     first: Option<Serial>,
     crawl: Option<Crawl>,
+    crawl_repeats: u64,
 }
 
 /// A transfer over a slow line.
@@ -65,6 +73,16 @@ struct Crawl {
     from: usize,
     to: usize,
     link: usize,
+    shared_with_mail: bool,
+}
+
+impl super::Workload {
+    /// A message was put on a slow line.
+    pub(crate) fn note_slow_message(&mut self, class: Class, bytes: usize) {
+        if let Some(crawl) = &mut self.ending.crawl {
+            crawl.shared_with_mail |= class == Class::Storage && bytes >= MAIL_MIN_BYTES;
+        }
+    }
 }
 
 impl Ending {
@@ -166,6 +184,7 @@ impl World<'_> {
             since_ms: Some(self.now_ms),
             first,
             crawl: None,
+            crawl_repeats: 0,
         };
         self.note_delivery(RECEIVER, &format!("stage {stage:?}"));
         let nodes = 0..self.nodes.len();
@@ -212,11 +231,19 @@ impl World<'_> {
         let bytes = self.slow_down(from, to) * CRAWL_MS / 1_000;
         let bytes = bytes.min(self.delivery.budgets.queue_bytes * 2 / 5);
         self.send_batch(vec![Sent::new(from, to, true, bytes)]);
-        Some(Crawl { from, to, link })
+        Some(Crawl {
+            from,
+            to,
+            link,
+            shared_with_mail: false,
+        })
     }
 
     fn follow_crawl(&mut self, elapsed_ms: u64) -> Option<String> {
-        let Crawl { from, to, link } = self.delivery.ending.crawl?;
+        let crawl = self.delivery.ending.crawl?;
+        let Crawl { from, to, link, .. } = crawl;
+        let is_late = elapsed_ms >= CRAWL_MS * 3 / 2;
+        let repeats = self.delivery.ending.crawl_repeats;
         let did = self.nodes.get(to)?.did;
         let mut destinations = self.worker(from)?.stats.destinations.iter();
         let offline = destinations.any(|it| it.to == did && it.problem == Some("delivery/offline"));
@@ -225,9 +252,17 @@ impl World<'_> {
             Some("their link has ended")
         } else if offline {
             Some("the destination is called offline")
+        } else if is_late && crawl.shared_with_mail && repeats < CRAWL_REPEATS_MAX {
+            // It had only a share of the line, so its time says nothing.
+            return pending.or_else(|| {
+                self.speed_up(from, to);
+                self.enter(Stage::Crawl);
+                self.delivery.ending.crawl_repeats = repeats + 1;
+                Some("the slow transfer is repeated".to_owned())
+            });
         } else if pending.is_none() {
             None
-        } else if elapsed_ms < CRAWL_MS * 3 / 2 {
+        } else if !is_late {
             return pending;
         } else {
             Some("the transfer takes half as long again as the line needs")
