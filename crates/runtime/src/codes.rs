@@ -76,7 +76,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "contact/bad_name",
         "A contact name has 1 to 32 letters, digits or the characters - _ . @, and starts with a letter or digit.",
-        "put the name first: `{overlane} contact add NAME DID-OR-TICKET`",
+        "choose another name; to add a contact, put the name first: `{overlane} contact add NAME DID-OR-TICKET`",
     ),
     entry(
         "contact/blocked",

@@ -145,7 +145,7 @@ impl Output {
 }
 
 /// Standard output was closed by its reader, as in `overlane watch | head -1`.
-const READER_GONE: &str = "cli/reader_gone";
+pub(super) const READER_GONE: &str = "cli/reader_gone";
 
 /// The error of a command that failed.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -85,6 +85,8 @@ fn cli_start_gives_a_first_message_in_four_commands() {
     assert_eq!(again["joined"]["linked"], true, "{again}");
     assert_eq!(ann.run("recv --count 1")["text"], "hi");
     assert_eq!(ann.run("stop")["was_running"], true);
+    let log = fs::read_to_string(ann.0.home().join("overlane.log")).expect("a log");
+    assert!(!log.contains("exiting after an error"), "{log}");
 }
 
 #[test]

@@ -17,7 +17,7 @@ use serde_json::Value;
 use zeroize::Zeroizing;
 
 use crate::cli::args::Run;
-use crate::cli::output::{Done, Failure, Output, notice};
+use crate::cli::output::{Done, Failure, Output, READER_GONE, notice};
 use crate::cli::{keys, run};
 
 /// A log of this size replaces the previous one.
@@ -121,7 +121,9 @@ pub(in crate::cli) fn serve(home: &Home, args: Run, output: &Output) -> Result<D
     // Nobody reads standard output after its first line.
     run::run(home, args, output).inspect_err(|failure| {
         let (code, cause) = (failure.code(), failure.message());
-        tracing::error!(code, cause, "exiting after an error");
+        if code != READER_GONE {
+            tracing::error!(code, cause, "exiting after an error");
+        }
     })
 }
 

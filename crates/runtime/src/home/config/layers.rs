@@ -248,11 +248,7 @@ impl Reader<'_> {
 
     fn record_syntax_error(&mut self, error: &TomlError) {
         let at = error.span().map(|span| span.start);
-        let mut cause = error.message().to_owned();
-        if cause.contains("duplicate key") {
-            cause += "; the key or its table is already in the file, so remove this line and use `overlane config set KEY VALUE`";
-        }
-        self.in_file(at, cause);
+        self.in_file(at, syntax_cause(self.text, error));
     }
 
     /// Reads the keys of one table of the file.
@@ -385,6 +381,25 @@ impl Reader<'_> {
             self.record_invalid(spec.1, &origin, InvalidValue { at: None, cause });
         }
     }
+}
+
+/// The parser's message, and the likely mistake of someone who pasted that line.
+pub(super) fn syntax_cause(text: &str, error: &TomlError) -> String {
+    let (message, at) = (error.message(), error.span().map_or(0, |span| span.start));
+    let before = text.bytes().take(at).filter(|&byte| byte == b'\n').count();
+    let line = text.lines().nth(before).unwrap_or_default();
+    let hint = if message.contains("duplicate key") {
+        "the key or its table is already in the file; remove this line, and use `overlane config set KEY VALUE`"
+    } else if line.contains(|it: char| it.is_whitespace() && !it.is_ascii()) {
+        "replace the no-break space in this line with a plain one"
+    } else if line.contains(['“', '”', '‘', '’']) {
+        "replace the curly quotes in this line with straight ones"
+    } else if line.starts_with("```") {
+        "remove the Markdown fences"
+    } else {
+        return message.to_owned();
+    };
+    format!("{message}; {hint}")
 }
 
 fn is_table_name(name: &str) -> bool {

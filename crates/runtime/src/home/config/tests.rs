@@ -72,6 +72,20 @@ fn the_written_file_reads_back() {
 }
 
 #[test]
+fn mistakes_of_pasting_are_named() {
+    for (text, words) in [
+        ("name\u{a0}=\u{a0}\"ben\"", "no-break space"),
+        ("# mine\nname = “ben”", "curly quotes"),
+        ("```toml\nname = \"ben\"\n```", "Markdown fences"),
+        ("links.max = 9\n[links]", "config set"),
+        ("[postgres]\nlinks.max = 9", "above the first table"),
+    ] {
+        let error = parse(text).expect_err(text).to_string();
+        assert!(error.contains(words), "{error}");
+    }
+}
+
+#[test]
 fn every_mistake_is_named_with_its_line() {
     for (line, text, words) in [
         (2, "\nnetwrk = 1", "netwrk"),

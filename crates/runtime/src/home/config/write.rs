@@ -139,7 +139,7 @@ pub(super) fn edited(
             .map_err(|error: toml_edit::TomlError| HomeError::Config {
                 path: path.to_owned(),
                 line: line(before, error.span().map_or(0, |span| span.start)),
-                cause: error.message().to_owned(),
+                cause: super::layers::syntax_cause(before, &error),
             })?;
     // A header would capture the keys that a user adds below it.
     let mut dotted = Table::new();
