@@ -82,7 +82,9 @@ impl Peer {
             && let Some(id) = self.ring.challenges.id(origin)
             && self.ring.challenges.sent.may_send(origin, now.steady_ms)
         {
-            self.send_control(origin, (via, None), &RingMessage::Ping { id }, now);
+            // The ring does not route to a node that is still joining it.
+            let reply_via = self.ring.ring.as_ref().and_then(|ring| ring.reply_via());
+            self.send_control(origin, (via, reply_via), &RingMessage::Ping { id }, now);
         }
     }
 
