@@ -10,16 +10,22 @@ use crate::check::access::{DISPLACED, ONE_KEY};
 use crate::load::data;
 use crate::world::World;
 
-/// How long a stage may take. Members poll their hosts once a minute, and back off after failures.
-const STAGE_MAX_MS: u64 = 8 * 60_000;
+/// How long a stage of the group may take. Members poll their hosts once a minute.
+const GROUP_MAX_MS: u64 = 4 * 60_000;
+
+/// How long a roster may take to spread, or a node to join the ring. A replay fence lasts longer.
+const RING_MAX_MS: u64 = 2 * 60_000;
 
 /// The time for messages in flight to arrive, and for a new replay fence to lie in the past.
 const QUIET_MS: u64 = 40_000;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Stage {
+    /// The overlay's rosters merge.
     #[default]
-    Merge,
+    Overlay,
+    /// The group's rosters merge.
+    Group,
     /// Every member has posted.
     Read,
     /// Every node has sealed a message to the delegated node, and so has cached its key.
@@ -74,11 +80,14 @@ impl World<'_> {
         let for_ms = self.now_ms - *ending.since_ms.get_or_insert(self.now_ms);
         let (stage, awaited) = (ending.stage, ending.awaited.first().copied());
         let (verdict, next) = match stage {
-            Stage::Merge => {
+            Stage::Overlay => {
                 let checker = &self.access.as_ref()?.checker;
-                let verdict = checker.converged(OWNER, self.outcasts().start);
-                (verdict, Stage::Read)
+                (checker.overlay_agrees(self.outcasts().start), Stage::Group)
             }
+            Stage::Group => (
+                self.access.as_ref()?.checker.group_agrees(OWNER),
+                Stage::Read,
+            ),
             Stage::Read => (self.have_read()?, Stage::Cache),
             Stage::Cache if for_ms < QUIET_MS => return Some(stage),
             Stage::Cache => (Ok(()), Stage::Rejoin),
@@ -100,7 +109,8 @@ impl World<'_> {
         };
         let within_ms = match stage {
             Stage::Announce | Stage::Follow => QUIET_MS,
-            _ => STAGE_MAX_MS,
+            Stage::Overlay | Stage::Rejoin => RING_MAX_MS,
+            _ => GROUP_MAX_MS,
         };
         if verdict.is_err() && for_ms < within_ms {
             return Some(stage);
@@ -132,7 +142,7 @@ impl World<'_> {
                 self.replace_delegated()?;
             }
             Stage::Announce => awaited = self.announce_delegated()?,
-            Stage::Merge | Stage::Done => {}
+            Stage::Overlay | Stage::Group | Stage::Done => {}
         }
         self.access.as_mut()?.ending = Ending {
             stage,

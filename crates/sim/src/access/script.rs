@@ -176,7 +176,10 @@ impl World<'_> {
     }
 
     fn back_up_home(&mut self, number: usize) -> Option<()> {
-        let node = self.nodes.get(number).filter(|it| !it.store_failed)?;
+        let node = self
+            .nodes
+            .get(number)
+            .filter(|it| !it.store_failed && it.clock.wrong_by_ms <= 0)?;
         let backup = Backup {
             replay: node.store.image(),
             mail: node.mail.image(),

@@ -7,7 +7,7 @@ use crate::{Faults, Phase, Sim, SimConfig};
 fn run(broken: Option<BrokenAccess>, laws: &[&str]) -> World<'static> {
     let config = SimConfig {
         nodes: ACCESS_NODES_MIN,
-        minutes: 3,
+        minutes: 2,
         seed: 1,
         faults: Faults::none(),
         messages_per_minute: 0,

@@ -169,8 +169,8 @@ impl AccessChecker {
         }
     }
 
-    /// Whether the first `remaining` nodes agree on the overlay, and the group's members on its key.
-    pub(crate) fn converged(&self, owner: usize, remaining: usize) -> Verdict {
+    /// Whether the first `remaining` nodes agree on who was removed from the overlay.
+    pub(crate) fn overlay_agrees(&self, remaining: usize) -> Verdict {
         let all: Vec<_> = (0..remaining).map(|it| (it, self.knowledge(it))).collect();
         for outcast in all.iter().flat_map(|it| it.1.outcasts.keys()) {
             if let Some((node, _)) = all.iter().find(|it| !it.1.outcasts.contains_key(outcast)) {
@@ -178,12 +178,18 @@ impl AccessChecker {
                 return Err((MERGED, words));
             }
         }
+        Ok(())
+    }
+
+    /// Whether the members that the owner lists have its key, and know of no removed node that has it.
+    pub(crate) fn group_agrees(&self, owner: usize) -> Verdict {
         let Some(roster) = self.roster(owner) else {
             return Ok(());
         };
         let holders = self.key_holders.get(&roster.key).cloned();
         let holders = holders.unwrap_or_default();
-        for (node, known) in all.iter().filter(|it| roster.members.contains(&it.0)) {
+        for &node in &roster.members {
+            let known = self.knowledge(node);
             if let Some(removed) = known.removed.intersection(&holders).next() {
                 let words = format!(
                     "node {node} knows that node {removed} was removed, which has the owner's key"
