@@ -3,8 +3,8 @@
 use axum::http::Method;
 use overlane_node::api::{AdvertisedReport, Client, PeerRequest};
 
-use super::ask;
-use super::output::{Failure, notice};
+use super::output::notice;
+use super::request;
 
 /// Has the daemon advertise the URL's host. A failure is only a warning, because the ticket is valid
 /// either way.
@@ -12,10 +12,8 @@ pub(super) fn advertise(client: &Client, url: &str) {
     let request = PeerRequest {
         url: url.to_owned(),
     };
-    let report: Result<AdvertisedReport, _> = ask(async {
-        let report = client.call(Method::POST, "/v1/advertised", &request).await;
-        report.map_err(|error| Failure::of_daemon(&error))
-    });
+    let report: Result<AdvertisedReport, _> =
+        request::wait_for(client.call(Method::POST, "/v1/advertised", &request));
     let warnings = match report {
         Ok(report) => report.warnings,
         Err(failure) => vec![format!("cannot advertise {url}: {}", failure.message())],

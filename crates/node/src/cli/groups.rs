@@ -15,15 +15,14 @@ use overlane_node::groups::{GroupId, GroupTicket, POSTS_PER_ASK};
 use overlane_node::home::Home;
 use overlane_node::peer::groups::GROUP_TICKET_URL_MAX_BYTES;
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use super::args::{Groups, Post};
-use super::ask;
 use super::delivery::{interrupted, stopped, stopped_early};
 use super::files;
 use super::output::{Done, Failure, Output, Text, notice, size};
 use super::shell_word;
+use super::{ask, request};
 
 /// A request ends with the post that reaches this size. In hexadecimal, it then still fits the API's limit.
 const REQUEST_BYTES: usize = 56 * 1024;
@@ -33,7 +32,7 @@ pub(super) fn groups(home: &Home, asked: Groups, output: &Output) -> Result<Done
     match asked {
         Groups::Create { name, hosts } => {
             let asked = CreateGroupRequest { name, hosts };
-            let made: GroupReport = call(home, Method::POST, "/v1/groups", &asked)?;
+            let made: GroupReport = request::post(home, "/v1/groups", &asked)?;
             output.answer(&made, |made| {
                 let (overlane, name) = (&output.overlane, shell_word(&made.name));
                 let mut text = Text::new(format_args!("created the group {}", made.name));
@@ -86,7 +85,7 @@ pub(super) fn groups(home: &Home, asked: Groups, output: &Output) -> Result<Done
                 member: !host_only,
                 host: host || host_only,
             };
-            let invited = call::<InvitedReport>(home, Method::POST, "/v1/groups/invite", &asked);
+            let invited = request::post::<InvitedReport>(home, "/v1/groups/invite", &asked);
             let invited = invited.map_err(|failure| match failure.code() {
                 "group/in_already" => failure.with_remedy(format!(
                     "to print the ticket again: {} group ticket {}",
@@ -100,7 +99,7 @@ pub(super) fn groups(home: &Home, asked: Groups, output: &Output) -> Result<Done
         Groups::Ticket { group } => return ticket(home, &group, output),
         Groups::Remove { group, account } => {
             let asked = RemoveGroupRequest { group, account };
-            let now: GroupReport = call(home, Method::POST, "/v1/groups/remove", &asked)?;
+            let now: GroupReport = request::post(home, "/v1/groups/remove", &asked)?;
             output.answer(&now, |now| {
                 let mut text = Text::new(format_args!(
                     "removed {} from {}; it can still read earlier posts, but no new ones",
@@ -112,7 +111,7 @@ pub(super) fn groups(home: &Home, asked: Groups, output: &Output) -> Result<Done
         }
         Groups::Join { ticket, name } => {
             let asked = JoinGroupRequest { ticket, name };
-            let joined: GroupReport = call(home, Method::POST, "/v1/groups/join", &asked)?;
+            let joined: GroupReport = request::post(home, "/v1/groups/join", &asked)?;
             output.answer(&joined, |joined| {
                 let mut text = Text::new(match joined.revision {
                     0 => format!(
@@ -134,13 +133,13 @@ pub(super) fn groups(home: &Home, asked: Groups, output: &Output) -> Result<Done
         } => return log(home, group, from, count, follow, output),
         Groups::Sync { group, host } => {
             let asked = GroupRequest { group, host };
-            let synced: SyncedReport = call(home, Method::POST, "/v1/groups/sync", &asked)?;
+            let synced: SyncedReport = request::post(home, "/v1/groups/sync", &asked)?;
             output.answer(&synced, synced_in_words)?;
             return Ok(if synced.settled { Done::Yes } else { Done::No });
         }
         Groups::Plan { group, host } => {
             let asked = GroupRequest { group, host };
-            let plan: PlanReport = call(home, Method::POST, "/v1/groups/plan", &asked)?;
+            let plan: PlanReport = request::post(home, "/v1/groups/plan", &asked)?;
             output.answer(&plan, plan_in_words)?;
         }
         Groups::Refused { group } => {
@@ -176,7 +175,7 @@ fn refused(home: &Home, group: &str) -> Result<RefusedPostsReport, Failure> {
         group: group.to_owned(),
         host: None,
     };
-    call(home, Method::POST, "/v1/groups/refused", &asked)
+    request::post(home, "/v1/groups/refused", &asked)
 }
 
 /// Prints a group's current ticket. It names no invitee, so it serves every member.
@@ -186,10 +185,7 @@ fn ticket(home: &Home, group: &str, output: &Output) -> Result<Done, Failure> {
         let message = format!("this node has no group {group:?}");
         return Err(Failure::new("api/no_such_group", Fault::Usage, message));
     };
-    let status: StatusReport = ask(async {
-        let status = Client::of(home).get("/v1/status").await;
-        status.map_err(|error| Failure::of_daemon(&error))
-    })?;
+    let status: StatusReport = request::get(home, "/v1/status")?;
     let build = || {
         let hosts = known.hosts.iter().map(|host| host.parse().ok());
         let ticket = GroupTicket {
@@ -251,7 +247,7 @@ fn leave(home: &Home, group: String, yes: bool, output: &Output) -> Result<Done,
         }
     }
     let asked = GroupRequest { group, host: None };
-    let left: LeftReport = call(home, Method::POST, "/v1/groups/leave", &asked)?;
+    let left: LeftReport = request::post(home, "/v1/groups/leave", &asked)?;
     output.answer(&left, |left| {
         let notified = if left.owned {
             ""
@@ -295,10 +291,7 @@ fn agrees(name: &str, loses: &str) -> Result<bool, Failure> {
 }
 
 fn listed(home: &Home) -> Result<GroupsReport, Failure> {
-    ask(async {
-        let report = Client::of(home).get("/v1/groups").await;
-        report.map_err(|error| Failure::of_daemon(&error))
-    })
+    request::get(home, "/v1/groups")
 }
 
 /// Writes one post, or one per input line, batched into requests.
@@ -321,7 +314,7 @@ fn post(home: &Home, asked: &Post, output: &Output) -> Result<Done, Failure> {
         let group = asked.group.clone();
         let bodies = batch;
         let request = PostRequest { group, bodies };
-        let report: PostedReport = call(home, Method::POST, "/v1/groups/post", &request)?;
+        let report: PostedReport = request::post(home, "/v1/groups/post", &request)?;
         posted.posts += report.posts.len();
         posted.numbered += report.posts.iter().filter(|it| it.seq.is_some()).count();
         if let Some(last) = report.posts.last() {
@@ -456,19 +449,6 @@ fn log(
                 _ => return Ok(Done::Yes),
             }
         }
-    })
-}
-
-fn call<T: DeserializeOwned>(
-    home: &Home,
-    method: Method,
-    path: &str,
-    asked: &impl Serialize,
-) -> Result<T, Failure> {
-    let client = Client::of(home);
-    ask(async {
-        let answer = client.call(method, path, asked).await;
-        answer.map_err(|error| Failure::of_daemon(&error))
     })
 }
 

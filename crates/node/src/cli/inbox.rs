@@ -9,13 +9,11 @@ use overlane_node::api::{
     counted, instant,
 };
 use overlane_node::home::Home;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 
 use super::args::Inbox;
 use super::delivery::{Consumer, SaveDir};
 use super::output::{Done, Failure, Output, Text, notice, size};
-use super::{ask, taken};
+use super::{ask, request, taken};
 
 const NO_MAIL: &str = "no unread mail";
 
@@ -241,7 +239,7 @@ fn no_holders(overlane: &str) -> String {
 }
 
 fn probe(home: &Home, output: &Output) -> Result<Done, Failure> {
-    let report: ProbeReport = call(home, "/v1/inbox/probe", &())?;
+    let report: ProbeReport = request::post(home, "/v1/inbox/probe", &())?;
     let all = report.holders.iter().all(|it| it.taken_ms.is_some());
     let well = all && !report.holders.is_empty();
     output.answer(&report, |report| {
@@ -259,18 +257,6 @@ fn probed(holder: &ProbedReport) -> String {
         Some(ms) => format!("{did}  returned the test item in {ms} ms"),
         None => format!("{did}  did not return the test item"),
     }
-}
-
-fn call<T: DeserializeOwned>(
-    home: &Home,
-    path: &str,
-    asked: &impl Serialize,
-) -> Result<T, Failure> {
-    let client = Client::of(home);
-    ask(async {
-        let answer = client.call(Method::POST, path, asked).await;
-        answer.map_err(|error| Failure::of_daemon(&error))
-    })
 }
 
 #[cfg(test)]

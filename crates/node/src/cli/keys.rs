@@ -6,9 +6,8 @@ use std::io::IsTerminal;
 use std::path::Path;
 use std::sync::Arc;
 
-use axum::http::Method;
 use overlane_core::Fault;
-use overlane_node::api::{ApiError, Client, DelegateeReport, Identity, Renewal, instant};
+use overlane_node::api::{ApiError, DelegateeReport, Identity, Renewal, instant};
 use overlane_node::home::{Config, Home, HomeError, KeyConfig, KeyLock, LockError};
 use serde_json::json;
 use zeroize::Zeroizing;
@@ -16,7 +15,7 @@ use zeroize::Zeroizing;
 use super::args::{Key, Lock};
 use super::config::config;
 use super::output::{Done, Failure, Output, Text, notice};
-use super::{ask, replay};
+use super::{replay, request};
 
 /// Runs a `key` command.
 pub(super) fn key(home: &Home, asked: &Key, output: &Output) -> Result<Done, Failure> {
@@ -179,13 +178,7 @@ fn import(home: &Home, file: &Path, lock: &Lock, output: &Output) -> Result<Done
 }
 
 fn rotate(home: &Home, output: &Output) -> Result<Done, Failure> {
-    let client = Client::of(home);
-    let report: DelegateeReport = ask(async {
-        let answer = client
-            .call(Method::POST, "/v1/key/rotate", &json!({}))
-            .await;
-        answer.map_err(|error| Failure::of_daemon(&error))
-    })?;
+    let report: DelegateeReport = request::post(home, "/v1/key/rotate", &json!({}))?;
     output.answer(&report, |report| {
         format!(
             "the node now signs with key {}, valid until {}",

@@ -1,15 +1,13 @@
 //! `member`: the members and administrators of a private overlay.
 
-use axum::http::Method;
 use overlane_node::api::{Client, ClientError, OverlayReport, instant};
 use overlane_node::home::{Home, Sources};
 use overlane_node::membership::MembershipError;
-use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::args::Member;
 use super::output::{Done, Failure, Output, Text, notice};
-use super::{ask, only_if_running, recovery};
+use super::{ask, only_if_running, recovery, request};
 
 /// The code for a member whose release obeys only the founder.
 pub(super) const UPGRADE: &str = "overlay/upgrade_required";
@@ -30,7 +28,7 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
                 true => json!({"member": did, "keep_invitation": true}),
                 false => json!({"member": did}),
             };
-            let report: OverlayReport = post(home, "/v1/overlay/remove", &body)?;
+            let report: OverlayReport = request::post(home, "/v1/overlay/remove", &body)?;
             output.answer(&report, |_| format!("removed {}", did.trim()))?;
             if *keep_ticket && !report.admins.is_empty() {
                 notice(
@@ -40,16 +38,19 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
             warn_of_older_members(&report);
         }
         Member::Readmit { did } => {
-            let report: OverlayReport = post(home, "/v1/overlay/readmit", &json!({"member": did}))?;
+            let report: OverlayReport =
+                request::post(home, "/v1/overlay/readmit", &json!({"member": did}))?;
             output.answer(&report, |_| format!("readmitted {}", did.trim()))?;
         }
         Member::Appoint { did } => {
-            let report: OverlayReport = post(home, "/v1/overlay/appoint", &json!({"member": did}))?;
+            let report: OverlayReport =
+                request::post(home, "/v1/overlay/appoint", &json!({"member": did}))?;
             output.answer(&report, |_| format!("{} is an administrator", did.trim()))?;
             warn_of_older_members(&report);
         }
         Member::Dismiss { did } => {
-            let report: OverlayReport = post(home, "/v1/overlay/dismiss", &json!({"member": did}))?;
+            let report: OverlayReport =
+                request::post(home, "/v1/overlay/dismiss", &json!({"member": did}))?;
             output.answer(&report, |_| {
                 format!("{} is no longer an administrator", did.trim())
             })?;
@@ -57,7 +58,8 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
         Member::RecoveryKey { file } => return recovery::create(home, file, output),
         Member::Recover { file } => return recovery::recover(home, file, output),
         Member::Revoke { id } => {
-            let report: OverlayReport = post(home, "/v1/overlay/revoke", &json!({"id": id}))?;
+            let report: OverlayReport =
+                request::post(home, "/v1/overlay/revoke", &json!({"id": id}))?;
             output.answer(&report, |_| format!("revoked invitation {}", id.trim()))?;
         }
         Member::Leave => {
@@ -109,18 +111,6 @@ fn warn_of_older_members(report: &OverlayReport) {
 /// Whether the daemon is of a release without private overlays.
 fn lacks_route(error: &ClientError) -> bool {
     error.code() == "api/no_such_request"
-}
-
-pub(super) fn post<T: DeserializeOwned>(
-    home: &Home,
-    path: &str,
-    body: &Value,
-) -> Result<T, Failure> {
-    let client = Client::of(home);
-    ask(async {
-        let answer = client.call(Method::POST, path, body).await;
-        answer.map_err(|error| Failure::of_daemon(&error))
-    })
 }
 
 fn describe(report: &OverlayReport) -> Text {

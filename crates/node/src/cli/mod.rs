@@ -38,6 +38,7 @@ mod receipts;
 mod recovery;
 mod refs;
 mod replay;
+mod request;
 mod role;
 mod run;
 mod send;

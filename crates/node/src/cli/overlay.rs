@@ -16,7 +16,7 @@ use serde::Serialize;
 use super::advertise::advertise;
 use super::args::Invite;
 use super::output::{Done, Failure, Output, Text, names, notice};
-use super::{ask, members, peers};
+use super::{ask, members, peers, request};
 
 #[derive(Serialize)]
 struct Invited {
@@ -39,10 +39,7 @@ struct Terms {
 /// Prints a ticket to this node.
 pub(super) fn invite(home: &Home, asked: &Invite, output: &Output) -> Result<Done, Failure> {
     let (client, given) = (Client::of(home), &asked.url);
-    let report = ask(async {
-        let report = client.get::<FullStatusReport>("/v1/status").await;
-        report.map_err(|error| Failure::of_daemon(&error))
-    })?;
+    let report = request::wait_for(client.get::<FullStatusReport>("/v1/status"))?;
     if report.role.leaf.is_some() {
         notice(format_args!(
             "warning: this node is a leaf, so its ticket links only to it and not to the ring"
@@ -141,12 +138,7 @@ fn issue(client: &Client, asked: &Invite, urls: &[String]) -> Result<(String, Te
         expires_ms,
         uses,
         ..
-    } = ask(async {
-        let answer = client
-            .call(Method::POST, "/v1/overlay/invite", &request)
-            .await;
-        answer.map_err(|error| Failure::of_daemon(&error))
-    })?;
+    } = request::wait_for(client.call(Method::POST, "/v1/overlay/invite", &request))?;
     Ok((
         ticket,
         Terms {
@@ -196,10 +188,6 @@ fn ask_ring<T: serde::de::DeserializeOwned>(
     path: &str,
     destination: String,
 ) -> Result<T, Failure> {
-    let client = Client::of(home);
     let asked = DestinationRequest { destination };
-    ask(async {
-        let answer = client.call(Method::POST, path, &asked).await;
-        answer.map_err(|error| Failure::of_daemon(&error))
-    })
+    request::post(home, path, &asked)
 }

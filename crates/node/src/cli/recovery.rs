@@ -10,9 +10,9 @@ use overlane_node::membership::{MembershipError, RecoveryKey};
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
-use super::files;
-use super::members::{post, report};
+use super::members::report;
 use super::output::{Done, Failure, Output, Text};
+use super::{files, request};
 
 /// Longer than any recovery key.
 const KEY_MAX_BYTES: usize = 1_024;
@@ -38,7 +38,7 @@ pub(super) fn create(home: &Home, file: &Path, output: &Output) -> Result<Done, 
     };
     let (public_key, file) = (key.anchor().to_string(), file.display().to_string());
     let body = json!({"public_key": public_key});
-    post::<Value>(home, "/v1/overlay/recovery_key", &body)
+    request::post::<Value>(home, "/v1/overlay/recovery_key", &body)
         .map_err(|it| it.and(format_args!("the key in {file} may not be registered")))?;
     output.answer(&json!({"file": file, "public_key": public_key}), |_| {
         Text::from_iter([
@@ -52,7 +52,7 @@ pub(super) fn create(home: &Home, file: &Path, output: &Output) -> Result<Done, 
 /// Makes this node the owner.
 pub(super) fn recover(home: &Home, file: &Path, output: &Output) -> Result<Done, Failure> {
     let body = json!({"key": read(file)?.to_string()});
-    let report: OverlayReport = post(home, "/v1/overlay/recover", &body)?;
+    let report: OverlayReport = request::post(home, "/v1/overlay/recover", &body)?;
     output.answer(&report, |report| {
         let overlane = &output.overlane;
         let members = report.members.iter().filter(|it| it.state == "member");

@@ -9,20 +9,16 @@ use overlane_node::api::{
 use overlane_node::home::Home;
 
 use super::args::Refs;
-use super::ask;
 use super::output::{Done, Failure, Output, Text, notice, size};
+use super::request;
 
 pub(super) fn refs(home: &Home, asked: &Refs, output: &Output) -> Result<Done, Failure> {
     match *asked {
         Refs::List => output.answer(&stored(home)?, |report| list(report, output))?,
         Refs::Show { number } => output.answer(&find(home, number)?, |it| details(it, output))?,
         Refs::Ticket { number } => {
-            let report: TicketReport = call(
-                home,
-                Method::POST,
-                "/v1/refs/ticket",
-                &TicketRequest::new(number),
-            )?;
+            let report: TicketReport =
+                request::post(home, "/v1/refs/ticket", &TicketRequest::new(number))?;
             output.answer(&report, |report| Text::new(&report.ticket))?;
             if let Some(reason) = &report.unavailable {
                 notice(format_args!(
@@ -31,8 +27,11 @@ pub(super) fn refs(home: &Home, asked: &Refs, output: &Output) -> Result<Done, F
             }
         }
         Refs::Drop { number } => {
-            let dropped: ReferenceReport =
-                call(home, Method::DELETE, "/v1/refs", &DropRequest { number })?;
+            let dropped: ReferenceReport = request::wait_for(Client::of(home).call(
+                Method::DELETE,
+                "/v1/refs",
+                &DropRequest { number },
+            ))?;
             output.answer(&dropped, |_| format!("Dropped reference {number}."))?;
         }
         Refs::Revoke {
@@ -46,7 +45,7 @@ pub(super) fn refs(home: &Home, asked: &Refs, output: &Output) -> Result<Done, F
                 hard,
                 reason,
             };
-            let revoked: ReferenceReport = call(home, Method::POST, "/v1/refs/revoke", &asked)?;
+            let revoked: ReferenceReport = request::post(home, "/v1/refs/revoke", &asked)?;
             output.answer(&revoked, |revoked| match revoked.holders.len() {
                 0 => format!("Revoked reference {number}."),
                 holders => format!(
@@ -71,24 +70,7 @@ fn find(home: &Home, number: u64) -> Result<ReferenceReport, Failure> {
 }
 
 fn stored(home: &Home) -> Result<ReferencesReport, Failure> {
-    let client = Client::of(home);
-    ask(async {
-        let report = client.get("/v1/refs").await;
-        report.map_err(|error| Failure::of_daemon(&error))
-    })
-}
-
-fn call<T: serde::de::DeserializeOwned>(
-    home: &Home,
-    method: Method,
-    path: &str,
-    asked: &impl serde::Serialize,
-) -> Result<T, Failure> {
-    let client = Client::of(home);
-    ask(async {
-        let answer = client.call(method, path, asked).await;
-        answer.map_err(|error| Failure::of_daemon(&error))
-    })
+    request::get(home, "/v1/refs")
 }
 
 fn list(report: &ReferencesReport, output: &Output) -> Text {

@@ -2,20 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use overlane_node::api::{Client, FullStatusReport, LinkReport, OpenedStore, StatusReport};
+use overlane_node::api::{FullStatusReport, LinkReport, OpenedStore, StatusReport};
 use overlane_node::home::Home;
 
 use super::dials::is_linked;
 use super::output::{Done, Failure, Output, Text, span};
-use super::{ask, depths, identity, peers, role, standby};
+use super::{depths, identity, peers, request, role, standby};
 
 /// Prints the status.
 pub(super) fn status(home: &Home, output: &Output) -> Result<Done, Failure> {
-    let client = Client::of(home);
-    let report = ask(async {
-        let report = client.get::<FullStatusReport>("/v1/status").await;
-        report.map_err(|error| Failure::of_daemon(&error))
-    });
+    let report = request::get::<FullStatusReport>(home, "/v1/status");
     if report
         .as_ref()
         .is_err_and(|it| it.code() == standby::REFUSAL)

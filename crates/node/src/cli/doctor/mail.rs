@@ -6,7 +6,7 @@ use overlane_node::home::Home;
 
 use super::super::inbox::{is_full, mailbox_full};
 use super::super::output::{Failure, Output};
-use super::super::{ask, only_if_running};
+use super::super::{ask, only_if_running, request};
 use super::{Finding, Step};
 use overlane_node::api::counted;
 
@@ -113,10 +113,7 @@ fn custody(report: &InboxReport, output: &Output) -> Step {
 
 fn probe(client: &Client, output: &Output) -> Step {
     let tried = "store a test item with each holder and retrieve it";
-    let answer = ask(async {
-        let answer = client.call(Method::POST, "/v1/inbox/probe", &()).await;
-        answer.map_err(|error| Failure::of_daemon(&error))
-    });
+    let answer = request::wait_for(client.call(Method::POST, "/v1/inbox/probe", &()));
     let report: ProbeReport = match answer {
         Ok(report) => report,
         Err(failure) => {

@@ -1,15 +1,14 @@
 //! Checks of the path to one other node.
 
-use axum::http::Method;
 use overlane_node::api::{
-    Client, DestinationRequest, LinkReport, PingReport, RouteReport, StatusReport, counted,
+    DestinationRequest, LinkReport, PingReport, RouteReport, StatusReport, counted,
 };
 use overlane_node::home::Home;
 use serde::de::DeserializeOwned;
 
-use super::super::ask;
 use super::super::explain::to_do;
 use super::super::output::{Failure, Output};
+use super::super::request;
 use super::{Finding, Step, overlay, running_status};
 
 /// Link, its slot, route, and an answer from the node itself.
@@ -151,11 +150,7 @@ fn of_route(route: &RouteReport, output: &Output) -> Step {
 }
 
 fn ask_of<T: DeserializeOwned>(home: &Home, path: &str, did: &str) -> Result<T, Failure> {
-    let client = Client::of(home);
     let destination = did.to_owned();
     let asked = DestinationRequest { destination };
-    ask(async {
-        let answer = client.call(Method::POST, path, &asked).await;
-        answer.map_err(|error| Failure::of_daemon(&error))
-    })
+    request::post(home, path, &asked)
 }

@@ -1,13 +1,12 @@
 //! `explain TRANSACTION`: the running node's trace of one transaction.
 
-use axum::http::Method;
 use overlane_core::TransactionDigest;
-use overlane_node::api::{Client, ExplainRequest, FactReport, StoryReport, TransactionReport};
+use overlane_node::api::{ExplainRequest, FactReport, StoryReport, TransactionReport};
 use overlane_node::home::Home;
 
 use super::super::args::Explain;
-use super::super::ask;
 use super::super::output::{Done, Failure, Output, Text, span};
+use super::super::request;
 use super::to_do;
 use overlane_node::api::{counted, instant};
 
@@ -39,11 +38,7 @@ pub(super) fn explain(
     asked: &ExplainRequest,
     output: &Output,
 ) -> Result<Done, Failure> {
-    let client = Client::of(home);
-    let report: TransactionReport = ask(async {
-        let answer = client.call(Method::POST, "/v1/explain", asked).await;
-        answer.map_err(|error| Failure::of_daemon(&error))
-    })?;
+    let report: TransactionReport = request::post(home, "/v1/explain", asked)?;
     output.answer(&report, |report| in_words(report, output))?;
     let known = !report.stories.is_empty() || !report.stores.is_empty();
     Ok(if known { Done::Yes } else { Done::No })
