@@ -1,13 +1,5 @@
 //! The fuzz harnesses on the committed corpus, on mutations of it, and on any bytes.
 
-#![allow(
-    clippy::expect_used,
-    clippy::indexing_slicing,
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test fails by panicking"
-)]
-
 #[path = "../../fuzz/harness.rs"]
 mod harness;
 

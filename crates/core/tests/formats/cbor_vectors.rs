@@ -1,13 +1,5 @@
 //! Encodes and decodes the examples of RFC 8949, and refuses non-canonical forms.
 
-#![allow(
-    clippy::expect_used,
-    clippy::indexing_slicing,
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test fails by panicking"
-)]
-
 use overlane_core::wire::cbor::{CborReason, Value, from_slice, to_vec};
 use std::iter::Peekable;
 use std::str::Chars;

@@ -1,13 +1,5 @@
 //! Chunked messages: their framing overhead, and the limits of reassembly.
 
-#![allow(
-    clippy::expect_used,
-    clippy::indexing_slicing,
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test fails by panicking"
-)]
-
 use overlane_core::identity::{Account, Delegatee, Delegation, Life, Signer, VerifyContext};
 use overlane_core::lane::chunks::*;
 use overlane_core::replay::Now;

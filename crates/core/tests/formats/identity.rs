@@ -1,13 +1,5 @@
 //! Accounts, delegatees and delegations: golden vectors, and what is refused.
 
-#![allow(
-    clippy::expect_used,
-    clippy::indexing_slicing,
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test fails by panicking"
-)]
-
 use overlane_core::NetworkId;
 use overlane_core::identity::{
     Account, AccountKey, CLOCK_SKEW_MS, DELEGATION_TTL_DEFAULT_MS, DELEGATION_TTL_MAX_MS,

@@ -1,12 +1,6 @@
 //! Checks that every test cited by the papers and protocol pages exists, and that the pages'
 //! limits, hash contexts, codes and bytes match the code.
 
-#![allow(
-    clippy::expect_used,
-    clippy::unwrap_used,
-    reason = "a test fails by panicking"
-)]
-
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};

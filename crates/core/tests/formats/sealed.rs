@@ -1,13 +1,5 @@
 //! Sealed messages, held mail and groups: what opens for whom, what counts when, and what is refused.
 
-#![allow(
-    clippy::expect_used,
-    clippy::indexing_slicing,
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test fails by panicking"
-)]
-
 use overlane_core::group::{
     GROUP_MEMBERS_MAX, GroupError, GroupId, GroupKey, Membership, POST_BODY_MAX_BYTES,
     POST_MAX_BYTES, Post, Roster, RosterSubject, WRAPPED_KEY_MAX_BYTES,

@@ -5,13 +5,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use crate::support::{Answer, Place};
+use crate::support::{Place, lines};
 use serde_json::Value;
-
-fn lines(answer: &Answer) -> Vec<Value> {
-    let line = |line| serde_json::from_str(line).expect("an object");
-    answer.out.lines().map(line).collect()
-}
 
 fn write(place: &Place, config: &str) {
     fs::write(place.home().join("config.toml"), config).expect("written");

@@ -10,9 +10,8 @@ mod workers;
 use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::process::Stdio;
-use std::time::{Duration, Instant};
 
-use crate::support::{Answer, Daemon, Pair, Place, Running};
+use crate::support::{Answer, Daemon, Pair, Place, Running, eventually, text};
 use serde_json::{Value, json};
 
 /// A well-formed id that no message has.
@@ -42,23 +41,6 @@ fn objects(place: &Place, command: &str) -> Vec<Value> {
 #[track_caller]
 fn object(place: &Place, command: &str) -> Value {
     objects(place, command).remove(0)
-}
-
-#[track_caller]
-fn text(value: &Value) -> &str {
-    value.as_str().expect("a string")
-}
-
-#[track_caller]
-fn eventually(mut condition: impl FnMut() -> bool) {
-    let started = Instant::now();
-    while !condition() {
-        assert!(
-            started.elapsed() < Duration::from_secs(90),
-            "it never happened"
-        );
-        std::thread::sleep(Duration::from_millis(20));
-    }
 }
 
 fn daemon_with(place: &Place, setting: &str) -> Daemon {

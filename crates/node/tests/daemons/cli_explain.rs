@@ -5,14 +5,10 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use crate::support::{Pair, Place, event};
+use crate::support::{Pair, Place, event, workspace};
 use serde_json::Value;
-
-fn workspace() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
-}
 
 fn explained() -> BTreeSet<String> {
     let all = Place::new().overlane(["explain", "--json"]);

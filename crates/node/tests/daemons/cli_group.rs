@@ -1,63 +1,26 @@
 //! Groups between real daemons on loopback, as people use them.
 
-#![allow(
-    clippy::expect_used,
-    clippy::indexing_slicing,
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test fails by panicking"
-)]
-
-use std::net::TcpListener;
-
-use crate::support::{Daemon, Place};
+use crate::support::{Daemon, Place, run_json, run_text, text};
 use serde_json::Value;
 
-/// A home whose node keeps its address across restarts.
-fn place() -> Place {
-    let free = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let address = free.local_addr().expect("its address").to_string();
-    drop(free);
-    let place = Place::new();
-    let made = place.overlane(["init", "--listen", &address]);
-    assert_eq!(made.code, 0, "{made:?}");
-    place
-}
-
-fn json(place: &Place, args: &[&str]) -> Value {
-    let answer = place.overlane(args.iter().chain(&["--json"]));
-    assert_eq!(answer.code, 0, "{args:?}: {answer:?}");
-    answer.json()
-}
-
-fn words(place: &Place, args: &[&str]) -> String {
-    let answer = place.overlane(args);
-    assert_eq!(answer.code, 0, "{args:?}: {answer:?}");
-    answer.out
-}
-
 fn did_key(place: &Place) -> String {
-    json(place, &["id"])["did_key"]
+    run_json(place, &["id"])["did_key"]
         .as_str()
         .expect("a key")
         .to_owned()
 }
 
-fn text(value: &Value) -> &str {
-    value.as_str().expect("text")
-}
-
 /// The group as a node knows it.
 fn team(place: &Place) -> Value {
-    json(place, &["group", "list"])["groups"][0].clone()
+    run_json(place, &["group", "list"])["groups"][0].clone()
 }
 
 /// Has the owner invite the node, and joins. Returns once the roster has arrived.
 fn joins(place: &Place, owner: &Place, args: &[&str]) -> Value {
     let key = did_key(place);
     let invite = ["group", "invite", "team", &key];
-    let invited = json(owner, &[&invite[..], args].concat());
-    json(place, &["group", "join", text(&invited["ticket"])]);
+    let invited = run_json(owner, &[&invite[..], args].concat());
+    run_json(place, &["group", "join", text(&invited["ticket"])]);
     // If the link comes up later, the roster follows automatically.
     loop {
         let joined = team(place);
@@ -70,13 +33,13 @@ fn joins(place: &Place, owner: &Place, args: &[&str]) -> Value {
 
 /// A host with a group, and members that have joined and stay linked to it.
 fn group_of(members: usize) -> (Place, Daemon, Vec<(Place, Daemon)>) {
-    let host = place();
+    let host = Place::with_fixed_port();
     let up = host.daemon();
-    json(&host, &["group", "create", "team"]);
+    run_json(&host, &["group", "create", "team"]);
     let members = (0..members).map(|_| {
         let place = Place::with_node();
         let daemon = place.daemon();
-        json(&place, &["peer", "add", up.url()]);
+        run_json(&place, &["peer", "add", up.url()]);
         let joined = joins(&place, &host, &[]);
         assert_eq!(
             (&joined["member"], &joined["host"]),
@@ -112,34 +75,34 @@ fn cli_group_created_invited_joined_posted_read_synced_and_left() {
     let (host, up, mut members) = group_of(2);
     let (ben, _ben_up) = members.remove(0);
     let (eve, eve_up) = members.remove(0);
-    let posted = json(&host, &["group", "post", "team", "hello"]);
+    let posted = run_json(&host, &["group", "post", "team", "hello"]);
     assert_eq!(
         (&posted["posts"], &posted["last_seq"]),
         (&1.into(), &1.into())
     );
-    assert!(words(&ben, &["group", "post", "team", "hi ann"]).starts_with("posted"));
+    assert!(run_text(&ben, &["group", "post", "team", "hi ann"]).starts_with("posted"));
     let expected = vec![(1, "hello".to_owned()), (2, "hi ann".to_owned())];
     for place in [&host, &ben, &eve] {
         assert_eq!(follow(place, 2), expected);
     }
-    let log = words(&eve, &["group", "log", "team", "--from", "2"]);
+    let log = run_text(&eve, &["group", "log", "team", "--from", "2"]);
     assert!(
         log.trim().starts_with("2  ") && log.trim().ends_with("hi ann"),
         "{log}"
     );
     // The plan matches the actual cost.
-    let plan = json(&eve, &["group", "plan", "team"]);
+    let plan = run_json(&eve, &["group", "plan", "team"]);
     assert_eq!(
         (&plan["here"], &plan["there"], &plan["receive"]),
         (&2.into(), &2.into(), &0.into())
     );
-    assert!(words(&eve, &["group", "plan", "team"]).contains("receive    0 posts"));
-    let synced = json(&eve, &["group", "sync", "team", "--host", up.did()]);
+    assert!(run_text(&eve, &["group", "plan", "team"]).contains("receive    0 posts"));
+    let synced = run_json(&eve, &["group", "sync", "team", "--host", up.did()]);
     assert_eq!(
         (&synced["settled"], &synced["end"]),
         (&true.into(), &"recon/settled".into())
     );
-    assert!(words(&eve, &["group", "sync", "team"]).starts_with("synchronised with"));
+    assert!(run_text(&eve, &["group", "sync", "team"]).starts_with("synchronised with"));
     // Only the owner changes the membership, and an unknown name is reported as such.
     let key = did_key(&eve);
     let args = ["group", "invite", "team", &key, "--json"];
@@ -160,7 +123,7 @@ fn cli_group_created_invited_joined_posted_read_synced_and_left() {
     host.overlane(["group", "leave", "team", "--json"])
         .is_refused(2, "group/owner_stays");
     // Eve is removed and notified. Later posts are sealed without her.
-    let removed = json(&host, &["group", "remove", "team", eve_up.did()]);
+    let removed = run_json(&host, &["group", "remove", "team", eve_up.did()]);
     assert_eq!(
         (
             &removed["epoch"],
@@ -168,16 +131,16 @@ fn cli_group_created_invited_joined_posted_read_synced_and_left() {
         ),
         (&2.into(), &2)
     );
-    json(&host, &["group", "post", "team", "without eve"]);
+    run_json(&host, &["group", "post", "team", "without eve"]);
     assert_eq!(follow(&ben, 3)[2].1, "without eve");
     let told = eve.overlane(["group", "sync", "team", "--json"]);
     told.is_refused(5, "group/not_here");
-    let shown = words(&eve, &["group", "list"]);
+    let shown = run_text(&eve, &["group", "list"]);
     assert!(shown.contains("group/not_here"), "{shown}");
-    assert!(words(&eve, &["group", "leave", "team"]).starts_with("left team"));
-    assert!(words(&eve, &["group", "list"]).starts_with("no groups"));
+    assert!(run_text(&eve, &["group", "leave", "team"]).starts_with("left team"));
+    assert!(run_text(&eve, &["group", "list"]).starts_with("no groups"));
     // Ben leaves, and the owner is notified.
-    json(&ben, &["group", "leave", "team"]);
+    run_json(&ben, &["group", "leave", "team"]);
     while team(&host)["members"].as_array().unwrap().len() > 1 {
         std::thread::yield_now();
     }
@@ -190,16 +153,16 @@ fn cli_group_created_invited_joined_posted_read_synced_and_left() {
     let asked = host.overlane(["group", "leave", "team", "--json"]);
     assert_eq!((asked.code, &asked.json()["left"]), (1, &false.into()));
     assert_eq!(team(&host)["posts"], 3, "nothing was changed");
-    let status = json(&host, &["status"]);
+    let status = run_json(&host, &["status"]);
     assert_eq!(status["groups_failed"], Value::Null);
     assert_eq!(status["groups"]["posts_kept"], 3);
     assert!(status["groups"]["rosters_taken"].is_u64());
-    let left = words(&host, &["group", "leave", "team", "--yes"]);
+    let left = run_text(&host, &["group", "leave", "team", "--yes"]);
     assert!(
         left.starts_with("left team and deleted its local data"),
         "{left}"
     );
-    assert!(words(&host, &["group", "list"]).starts_with("no groups"));
+    assert!(run_text(&host, &["group", "list"]).starts_with("no groups"));
 }
 
 /// Posts written without a link to the host stay pending, also across a restart. A killed host
@@ -208,7 +171,7 @@ fn cli_group_created_invited_joined_posted_read_synced_and_left() {
 fn group_posts_survive_restarts_and_kills() {
     let (host, mut up, mut members) = group_of(1);
     let (ben, mut ben_up) = members.remove(0);
-    let posted = json(&ben, &["group", "post", "team", "first"]);
+    let posted = run_json(&ben, &["group", "post", "team", "first"]);
     assert_eq!(posted["posts"], 1);
     assert_eq!(follow(&host, 1)[0].1, "first");
     // The host has assigned its number, so the post is no longer pending.
@@ -238,7 +201,7 @@ fn group_posts_survive_restarts_and_kills() {
 fn group_member_catches_up_on_10_000_posts() {
     let (host, _up, mut members) = group_of(3);
     let (away, mut away_up) = members.pop().expect("three");
-    json(&host, &["group", "post", "team", "post 0"]);
+    run_json(&host, &["group", "post", "team", "post 0"]);
     assert_eq!(follow(&away, 1), [(1, "post 0".to_owned())]);
     assert_eq!(away_up.running.terminate(), Some(0));
     let lines: String = (1..=10_000)
@@ -260,12 +223,12 @@ fn group_member_catches_up_on_10_000_posts() {
             "all of them, in order, each once"
         );
     }
-    let plan = json(&away, &["group", "plan", "team"]);
+    let plan = run_json(&away, &["group", "plan", "team"]);
     assert_eq!(
         (&plan["here"], &plan["receive"]),
         (&10_001.into(), &0.into())
     );
-    let status = json(&away, &["status"]);
+    let status = run_json(&away, &["status"]);
     assert_eq!(status["groups"]["posts_kept"], 10_000, "each came once");
     println!("away: {}", status["groups"]);
 }
@@ -277,12 +240,15 @@ fn group_member_switches_from_a_killed_host() {
     let (ann, up, mut members) = group_of(1);
     let (ben, _ben_up) = members.remove(0);
     // Cy also hosts the group, and Ben switches to him.
-    let cy = place();
+    let cy = Place::with_fixed_port();
     let mut cy_up = cy.daemon();
-    json(&cy, &["peer", "add", up.url()]);
+    run_json(&cy, &["peer", "add", up.url()]);
     let args = ["group", "invite", "team", &did_key(&cy), "--host"];
-    json(&cy, &["group", "join", text(&json(&ann, &args)["ticket"])]);
-    json(&ann, &["group", "post", "team", "hello"]);
+    run_json(
+        &cy,
+        &["group", "join", text(&run_json(&ann, &args)["ticket"])],
+    );
+    run_json(&ann, &["group", "post", "team", "hello"]);
     assert_eq!(follow(&cy, 1).len(), 1);
     // The switch is refused until Ben has the roster that lists Cy, and a route to him.
     let over = ["group", "sync", "team", "--host", cy_up.did(), "--json"];
@@ -290,11 +256,11 @@ fn group_member_switches_from_a_killed_host() {
         std::thread::yield_now();
     }
     assert_eq!(team(&ben)["follows"], Value::Null);
-    json(&ben, &["group", "post", "team", "by way of cy"]);
+    run_json(&ben, &["group", "post", "team", "by way of cy"]);
     assert_eq!(follow(&ann, 2).len(), 2);
     cy_up.running.kill();
-    json(&ben, &["group", "post", "team", "while cy is dead"]);
-    let synced = json(&ben, &["group", "sync", "team", "--host", up.did()]);
+    run_json(&ben, &["group", "post", "team", "while cy is dead"]);
+    let synced = run_json(&ben, &["group", "sync", "team", "--host", up.did()]);
     assert_eq!(
         (&synced["settled"], &synced["with"]),
         (&true.into(), &up.did().into())
@@ -320,25 +286,25 @@ fn group_member_switches_from_a_killed_host() {
 #[test]
 fn group_member_fails_over_automatically() {
     let (ann, mut ann_up, _) = group_of(0);
-    let cy = place();
+    let cy = Place::with_fixed_port();
     let cy_up = cy.daemon();
     let ben = Place::with_node();
     let mut ben_up = ben.start(["run", "--json", "--set", "groups.host_gone_ms=1000"]);
     assert_eq!(ben_up.line()["up"], true);
-    json(&cy, &["peer", "add", ann_up.url()]);
-    json(&ben, &["peer", "add", ann_up.url()]);
-    json(&ben, &["peer", "add", cy_up.url()]);
+    run_json(&cy, &["peer", "add", ann_up.url()]);
+    run_json(&ben, &["peer", "add", ann_up.url()]);
+    run_json(&ben, &["peer", "add", cy_up.url()]);
     joins(&ben, &ann, &[]);
     joins(&cy, &ann, &["--host"]);
-    json(&ann, &["group", "post", "team", "hello"]);
+    run_json(&ann, &["group", "post", "team", "hello"]);
     assert_eq!(follow(&cy, 1), follow(&ben, 1));
     // It greets its host before it reconciles, and so has the roster that lists the other.
     assert_eq!(team(&ben)["hosts"].as_array().map(Vec::len), Some(2));
     ann_up.running.kill();
-    json(&ben, &["group", "post", "team", "while ann is dead"]);
+    run_json(&ben, &["group", "post", "team", "while ann is dead"]);
     assert_eq!(follow(&cy, 2)[1].1, "while ann is dead");
     assert_eq!(team(&ben)["asks"], cy_up.did());
-    let status = json(&ben, &["status"]);
+    let status = run_json(&ben, &["status"]);
     assert!(
         status["groups"]["went_over"].as_u64() >= Some(1),
         "{status}"
@@ -355,12 +321,12 @@ fn group_member_fails_over_automatically() {
 /// The owner keeps 256 posts; a second host keeps all and is offline for the last 100.
 #[test]
 fn cli_group_evicted_posts_do_not_return_from_a_second_host() {
-    let (ann, ben) = (place(), Place::with_node());
+    let (ann, ben) = (Place::with_fixed_port(), Place::with_node());
     let mut ann_up = ann.start(["run", "--json", "--set", "groups.keep_posts=256"]);
     let url = text(&ann_up.line()["url"]).to_owned();
-    json(&ann, &["group", "create", "team"]);
+    run_json(&ann, &["group", "create", "team"]);
     let mut ben_up = ben.daemon();
-    json(&ben, &["peer", "add", &url]);
+    run_json(&ben, &["peer", "add", &url]);
     joins(&ben, &ann, &["--host"]);
     let post = |numbers: std::ops::RangeInclusive<u64>| {
         let lines: String = numbers.map(|number| format!("post {number}\n")).collect();
@@ -374,9 +340,9 @@ fn cli_group_evicted_posts_do_not_return_from_a_second_host() {
     let _ben_up = ben.daemon();
     follow(&ben, 356);
     // This one may join the reconciliation that brought the last 100.
-    json(&ben, &["group", "sync", "team"]);
+    run_json(&ben, &["group", "sync", "team"]);
     for place in [&ben, &ann, &ben, &ann] {
-        let synced = json(place, &["group", "sync", "team"]);
+        let synced = run_json(place, &["group", "sync", "team"]);
         assert_eq!(
             (&synced["sent"], &synced["received"]),
             (&0.into(), &0.into())
@@ -393,7 +359,7 @@ fn cli_group_a_node_keeps_as_many_posts_as_its_user_says() {
     let ann = Place::with_node();
     let mut up = ann.start(["run", "--json", "--set", "groups.keep_posts=256"]);
     assert_eq!(up.line()["up"], true);
-    json(&ann, &["group", "create", "team"]);
+    run_json(&ann, &["group", "create", "team"]);
     let lines: String = (1..=300).map(|number| format!("post {number}\n")).collect();
     let args = ["group", "post", "team", "--lines", "--json"];
     let posted = ann.overlane_reading(args, lines.as_bytes()).json();
@@ -409,26 +375,26 @@ fn cli_group_a_post_that_no_host_accepted_is_listed_by_its_id() {
     let (ann, ann_up, mut members) = group_of(2);
     let (cy, cy_up) = members.remove(0);
     let (ben, ben_up) = members.remove(0);
-    json(&ann, &["group", "invite", "team", &did_key(&cy), "--host"]);
+    run_json(&ann, &["group", "invite", "team", &did_key(&cy), "--host"]);
     for place in [&cy, &ben] {
         while team(place)["hosts"].as_array().expect("hosts").len() < 2 {
-            json(place, &["group", "sync", "team"]);
+            run_json(place, &["group", "sync", "team"]);
         }
     }
-    json(&ben, &["peer", "add", cy_up.url()]);
+    run_json(&ben, &["peer", "add", cy_up.url()]);
     while ben
         .overlane(["group", "sync", "team", "--host", cy_up.did()])
         .code
         != 0
     {}
     assert_eq!(
-        words(&ben, &["group", "refused", "team"]).trim(),
+        run_text(&ben, &["group", "refused", "team"]).trim(),
         "no refused posts"
     );
     drop((ann_up, cy_up, ben_up));
     let mut up = ben.start(["run", "--json", "--set", "groups.keep_posts=256"]);
     assert_eq!(up.line()["up"], true);
-    let first = json(&ben, &["group", "post", "team", "first"]);
+    let first = run_json(&ben, &["group", "post", "team", "first"]);
     let args = ["group", "post", "team", "--lines"];
     assert_eq!(ben.overlane_reading(args, &b"more\n".repeat(256)).code, 0);
     let refused = ben.overlane(["group", "refused", "team", "--json"]);
@@ -436,5 +402,5 @@ fn cli_group_a_post_that_no_host_accepted_is_listed_by_its_id() {
     assert_eq!((refused.code, posts.as_array().map(Vec::len)), (1, Some(1)));
     assert_eq!(posts[0]["id"], first["last_id"]);
     assert_eq!(posts[0]["code"], "group/evicted_unconfirmed");
-    assert!(words(&ben, &["group", "list"]).contains("group refused team"));
+    assert!(run_text(&ben, &["group", "list"]).contains("group refused team"));
 }

@@ -4,13 +4,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::path::{Path, PathBuf};
 
-use crate::support::{Pair, Place};
-
-fn workspace() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
-}
+use crate::support::{Pair, Place, workspace};
 
 /// Returns the response to `GET path` with this `Host` header.
 fn get(address: &str, host: &str, path: &str) -> String {

@@ -1,35 +1,15 @@
 //! Files shared by reference between real daemons on loopback: sharing, fetching and revoking,
 //! across restarts and kills of either side.
 
-#![allow(
-    clippy::expect_used,
-    clippy::indexing_slicing,
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test fails by panicking"
-)]
-
 mod folders;
 
 use std::fs;
-use std::net::TcpListener;
 use std::path::PathBuf;
 
 use crate::support::{Answer, Place};
 use overlane_node::api::{Client, FetchLine, FetchRequest};
 use overlane_node::home::Home;
 use serde_json::Value;
-
-/// A home whose node keeps its address across restarts.
-fn place() -> Place {
-    let free = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let address = free.local_addr().expect("its address").to_string();
-    drop(free);
-    let place = Place::new();
-    let made = place.overlane(["init", "--listen", &address]);
-    assert_eq!(made.code, 0, "{made:?}");
-    place
-}
 
 /// Pseudo-random bytes, so that no two parts are equal.
 fn bytes(size: usize) -> Vec<u8> {
@@ -69,7 +49,7 @@ fn leftovers(place: &Place) -> Vec<PathBuf> {
 
 #[test]
 fn cli_share_fetch_and_revoke_survive_restarts() {
-    let (ann, ben) = (place(), place());
+    let (ann, ben) = (Place::with_fixed_port(), Place::with_fixed_port());
     let (mut at_ann, mut at_ben) = (ann.daemon(), ben.daemon());
     let file = bytes(300_000);
     let shared = shared(&ann, "notes.bin", &file);
@@ -128,7 +108,7 @@ fn cli_share_fetch_and_revoke_survive_restarts() {
     let words = ben.overlane(["ref", "list"]);
     assert!(words.out.contains("plan expired"), "{words:?}");
     // So does a node that comes later.
-    let eve = place();
+    let eve = Place::with_fixed_port();
     let at_eve = eve.daemon();
     let refused = fetch(&eve, &shared, "late.bin");
     let refusal = refused.is_refused(1, "refs/revoked");
@@ -149,7 +129,7 @@ fn cli_share_fetch_and_revoke_survive_restarts() {
 
 #[test]
 fn cli_a_fetch_resumes_after_its_owner_is_killed() {
-    let (ann, ben) = (place(), place());
+    let (ann, ben) = (Place::with_fixed_port(), Place::with_fixed_port());
     let (mut at_ann, mut at_ben) = (ann.daemon(), ben.daemon());
     let file = bytes(3_000_000);
     let shared = shared(&ann, "large.bin", &file);
@@ -207,7 +187,7 @@ fn cli_a_fetch_resumes_after_its_owner_is_killed() {
 
 #[test]
 fn cli_parts_are_fetched_in_ranges_and_can_be_read_as_raw_bytes() {
-    let (ann, ben) = (place(), place());
+    let (ann, ben) = (Place::with_fixed_port(), Place::with_fixed_port());
     let _both = (ann.daemon(), ben.daemon());
     let (parts, from) = (40, 1_000);
     let file = bytes(parts * 61_440);
@@ -245,7 +225,7 @@ fn cli_parts_are_fetched_in_ranges_and_can_be_read_as_raw_bytes() {
 
 #[test]
 fn cli_a_fetch_rejects_bad_data_and_overwrites_nothing() {
-    let (ann, ben) = (place(), place());
+    let (ann, ben) = (Place::with_fixed_port(), Place::with_fixed_port());
     let _both = (ann.daemon(), ben.daemon());
     let file = bytes(100_000);
     let shared = shared(&ann, "notes.bin", &file);
@@ -276,7 +256,7 @@ fn cli_a_fetch_rejects_bad_data_and_overwrites_nothing() {
 
 #[test]
 fn cli_references_say_what_is_wrong() {
-    let place = place();
+    let place = Place::with_fixed_port();
     place
         .overlane(["ref", "list", "--json"])
         .is_refused(5, "api/not_running");

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use crate::support::{Answer, Pair, Place, event};
+use crate::support::{Pair, Place, event, lines};
 use overlane_core::identity::{Delegatee, Delegation, Life, Signer, VerifyContext};
 use overlane_core::replay::record::{FloorRecord, Record};
 use overlane_core::store::{Change, Effect, Found, RecordName, RecordStore as _};
@@ -30,13 +30,6 @@ fn stopped_receiver(kind: &str, classes: &[&str]) -> Pair {
     }
     assert_eq!(pair.receiver.running.terminate(), Some(0));
     pair
-}
-
-fn lines(answer: &Answer) -> Vec<Value> {
-    let lines = answer.out.lines();
-    lines
-        .map(|line| serde_json::from_str(line).expect("an object"))
-        .collect()
 }
 
 /// The names of the store's records, by the class of their stream.

@@ -3,8 +3,10 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
+
+use crate::support::workspace;
 
 const TOUR: &str = include_str!("../../../../docs/tour.md");
 const RECIPES: &str = include_str!("../../../../docs/recipes.md");
@@ -184,10 +186,6 @@ fn a_page_that_shows_something_else_is_noticed() {
     assert!(!matches("did …\nnetwork 1", "did ab12\nnetwork 2"));
     assert!(!matches("first … last", "first"));
     assert!(!matches("exact", "exactly"));
-}
-
-fn workspace() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
 /// The pages of docs/, by name.

@@ -4,7 +4,8 @@
     clippy::expect_used,
     clippy::indexing_slicing,
     clippy::panic,
-    reason = "a test that cannot go on has failed"
+    clippy::unwrap_used,
+    reason = "a test fails by panicking"
 )]
 
 mod cli_api;

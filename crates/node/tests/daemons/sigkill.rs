@@ -3,14 +3,6 @@
 //! kills happen at message counts drawn from a fixed seed, and everything else waits for the
 //! receiver's events.
 
-#![allow(
-    clippy::expect_used,
-    clippy::indexing_slicing,
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test fails by panicking"
-)]
-
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 

@@ -4,8 +4,9 @@
 use std::ffi::OsStr;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use tempfile::TempDir;
@@ -42,6 +43,16 @@ impl Place {
         let place = Self::new();
         let made = place.overlane(["init", "--listen", "127.0.0.1:0", "--store", kind]);
         assert_eq!(made.code, 0, "{made:?}");
+        place
+    }
+
+    /// Initialises a node that listens on the same port after a restart.
+    pub(crate) fn with_fixed_port() -> Self {
+        let free = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let address = free.local_addr().expect("its address").to_string();
+        drop(free);
+        let place = Self::new();
+        run_text(&place, &["init", "--listen", &address]);
         place
     }
 
@@ -267,6 +278,48 @@ impl Pair {
         assert_eq!(watch.line()["event"], "watching");
         watch
     }
+}
+
+/// Runs a command with `--json`, which must succeed.
+pub(crate) fn run_json(place: &Place, args: &[&str]) -> Value {
+    let answer = place.overlane(args.iter().chain(&["--json"]));
+    assert_eq!(answer.code, 0, "{args:?}: {answer:?}");
+    answer.json()
+}
+
+/// Runs a command that must succeed, and returns its output.
+pub(crate) fn run_text(place: &Place, args: &[&str]) -> String {
+    let answer = place.overlane(args);
+    assert_eq!(answer.code, 0, "{args:?}: {answer:?}");
+    answer.out
+}
+
+pub(crate) fn text(value: &Value) -> &str {
+    value.as_str().expect("text")
+}
+
+/// Polls until `condition` holds, and fails after 90 seconds.
+#[track_caller]
+pub(crate) fn eventually(mut condition: impl FnMut() -> bool) {
+    let started = Instant::now();
+    while !condition() {
+        assert!(
+            started.elapsed() < Duration::from_secs(90),
+            "it never happened"
+        );
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
+/// The root of the repository.
+pub(crate) fn workspace() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+}
+
+/// The lines of an output, each a JSON object.
+pub(crate) fn lines(answer: &Answer) -> Vec<Value> {
+    let line = |line| serde_json::from_str(line).expect("an object");
+    answer.out.lines().map(line).collect()
 }
 
 /// Returns the next event with this name.

@@ -1,7 +1,5 @@
 //! The fast path between two nodes of this release.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use overlane_node::Node;
 use overlane_node::delivery::{SendState, Until};
 

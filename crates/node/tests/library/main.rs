@@ -1,9 +1,18 @@
 //! Nodes embedded in one process, over real WebRTC.
 
+#![allow(
+    clippy::expect_used,
+    clippy::indexing_slicing,
+    clippy::panic,
+    clippy::unwrap_used,
+    reason = "a test fails by panicking"
+)]
+
 mod fast_path;
 mod over_webrtc;
 mod policy;
 mod refs_embed;
 mod ring_webrtc;
 mod rough_net;
+mod support;
 mod watched;

@@ -1,13 +1,5 @@
 //! Whole nodes over real WebRTC on loopback, without sleeps.
 
-#![allow(
-    clippy::expect_used,
-    clippy::indexing_slicing,
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test fails by panicking"
-)]
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::task::Poll;
@@ -20,17 +12,11 @@ use overlane_core::store::{Change, Effect, RecordStore, Scan, StoreError};
 use overlane_core::transaction::{Message, Namespace};
 use overlane_core::wire::cbor::to_vec;
 use overlane_core::{Class, Coded, Did};
-use overlane_node::{Event, Node, NodeBuilder, NodeError, PEERS_MAX, Sealing, StoreStatus};
+use overlane_node::{Event, Node, NodeError, PEERS_MAX, Sealing, StoreStatus};
 use overlane_storage_native::testkit::MemoryStore;
 use zeroize::Zeroizing;
 
-/// Returns a builder for account `number`, on a store that the test can keep and break.
-fn builder(number: u8, store: &MemoryStore) -> NodeBuilder {
-    let account = Account::ed25519(Zeroizing::new([number; 32])).expect("an account");
-    Node::builder()
-        .account(account)
-        .store(Box::new(store.clone()))
-}
+use crate::support::{builder, message, refusal, send_all, take_all};
 
 async fn pair() -> (Node, Node) {
     let spawn = async |number| {
@@ -42,50 +28,6 @@ async fn pair() -> (Node, Node) {
     assert_eq!(peer.expect("a link"), there.did());
     assert!(there.linked(here.did()).await);
     (here, there)
-}
-
-fn message(class: Class, body: &[u8]) -> Message<'_> {
-    match class {
-        Class::Control => Message::Control(body),
-        Class::Storage => Message::Storage(body),
-        Class::E2e => Message::E2e(body),
-        Class::Application => Message::Application {
-            namespace: Namespace::new("test").expect("a namespace"),
-            body,
-        },
-    }
-}
-
-/// Sends `count` messages of every class at once, each class from a task of its own.
-async fn send_all(node: &Node, to: &Node, count: u32) {
-    let tasks = Class::ALL.map(|class| {
-        let (node, to) = (node.clone(), to.did());
-        tokio::spawn(async move {
-            for number in 0..count {
-                let sent = node.send(to, message(class, &number.to_be_bytes())).await;
-                sent.unwrap_or_else(|error| panic!("{class} {number}: {error}"));
-            }
-        })
-    });
-    for task in tasks {
-        task.await.expect("sent");
-    }
-}
-
-/// Takes `count` messages of every class, and gives the numbers of each in their order.
-async fn take_all(node: &Node, count: u32) -> BTreeMap<Class, Vec<u32>> {
-    let messages = node.messages();
-    let mut taken = BTreeMap::<Class, Vec<u32>>::new();
-    for _ in 0..count * 4 {
-        let delivery = messages.next().await.expect("a message");
-        let body = delivery.item().message().body().try_into();
-        let number = u32::from_be_bytes(body.expect("four bytes"));
-        taken
-            .entry(delivery.item().class())
-            .or_default()
-            .push(number);
-    }
-    taken
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -113,15 +55,6 @@ async fn law_order_per_class_holds_over_webrtc_both_ways_at_once() {
     }
     here.shutdown().await;
     there.shutdown().await;
-}
-
-/// The next refusal's code.
-async fn refusal(events: &mut tokio::sync::broadcast::Receiver<Event>) -> &'static str {
-    loop {
-        if let Event::Refused { refusal, .. } = events.recv().await.expect("an event") {
-            return refusal.code();
-        }
-    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,24 +1,18 @@
 //! Policy hooks on real nodes: what they refuse is refused with its code and counted, and nothing else changes.
 
-#![allow(
-    clippy::expect_used,
-    clippy::panic,
-    reason = "a test that cannot go on has failed"
-)]
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use overlane_core::identity::Account;
 use overlane_core::replay::Verdict;
 use overlane_core::transaction::{Message, Namespace};
 use overlane_core::{Coded, Did};
 use overlane_node::inbox::Arrived;
 use overlane_node::policy::{Arriving, Connecting, Decision, Holding, Policy};
-use overlane_node::{Event, Node, NodeBuilder, Sealing};
+use overlane_node::{Node, NodeBuilder, Sealing};
 use overlane_storage_native::LogsStore;
 use overlane_storage_native::testkit::MemoryStore;
-use zeroize::Zeroizing;
+
+use crate::support::{self, account, refusal};
 
 /// Refuses links with one account, all mail, and optionally unsealed messages.
 struct Strict {
@@ -50,13 +44,8 @@ impl Policy for Strict {
     }
 }
 
-fn account(seed: u8) -> Account {
-    Account::ed25519(Zeroizing::new([seed; 32])).expect("an account")
-}
-
 fn builder(seed: u8) -> NodeBuilder {
-    let store = Box::new(MemoryStore::new());
-    Node::builder().account(account(seed)).store(store)
+    support::builder(seed, &MemoryStore::new())
 }
 
 fn strict(seed: u8, shuns: u8) -> (NodeBuilder, Arc<AtomicBool>) {
@@ -75,14 +64,6 @@ fn said<'a>(namespace: &'a str, body: &'a str) -> Message<'a> {
     }
 }
 
-async fn refused(events: &mut tokio::sync::broadcast::Receiver<Event>) -> &'static str {
-    loop {
-        if let Event::Refused { refusal, .. } = events.recv().await.expect("an event") {
-            return refusal.code();
-        }
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_policy_refusal_uses_no_slot_and_can_be_retried() {
     let (ben, closed) = strict(2, 9);
@@ -94,10 +75,10 @@ async fn a_policy_refusal_uses_no_slot_and_can_be_retried() {
     let mut events = ben.events();
     let plain = |name, body| ann.send_as(ben.did(), said(name, body), Sealing::Plain);
     let first = plain("notes", "one").await.expect("it leaves");
-    assert_eq!(refused(&mut events).await, "policy/refused_message");
+    assert_eq!(refusal(&mut events).await, "policy/refused_message");
     // The hook fails, but the node keeps running.
     plain("breaks", "two").await.expect("it leaves");
-    assert_eq!(refused(&mut events).await, "policy/broken");
+    assert_eq!(refusal(&mut events).await, "policy/broken");
     // A message that the policy allows is admitted, as the first of its stream.
     let sealed = ann.send(ben.did(), said("notes", "three")).await;
     let sealed = sealed.expect("it leaves");
@@ -115,7 +96,7 @@ async fn a_policy_refusal_uses_no_slot_and_can_be_retried() {
     assert_eq!(came.item().sequence(), first.sequence);
     // No policy can admit what the replay window refuses.
     ann.offer_again(first.signed).await.expect("it leaves");
-    assert_eq!(refused(&mut events).await, "replay/replay");
+    assert_eq!(refusal(&mut events).await, "replay/replay");
     let counted = ben.status().await.expect("a status").counters.refused;
     for (code, times) in [
         ("policy/refused_message", 1),

@@ -1,32 +1,17 @@
 //! References in a program that embeds nodes, over real WebRTC on loopback, without sleeps.
 
-#![allow(
-    clippy::expect_used,
-    clippy::indexing_slicing,
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test fails by panicking"
-)]
-
 use std::path::Path;
 
 use overlane_core::Coded;
-use overlane_core::identity::Account;
 use overlane_core::transaction::{Message, Namespace};
+use overlane_node::Node;
 use overlane_node::refs::{Answer, Call, CallError, Reason, Ref, RefState, ReferenceError, Token};
-use overlane_node::{Node, NodeBuilder};
 use overlane_storage_native::RefsStore;
 use overlane_storage_native::testkit::MemoryStore;
 use tempfile::TempDir;
 use tokio::sync::mpsc;
-use zeroize::Zeroizing;
 
-fn builder(number: u8, store: &MemoryStore) -> NodeBuilder {
-    let account = Account::ed25519(Zeroizing::new([number; 32])).expect("an account");
-    Node::builder()
-        .account(account)
-        .store(Box::new(store.clone()))
-}
+use crate::support::builder;
 
 /// A node on stores that outlive it.
 struct Place {

@@ -1,29 +1,18 @@
 //! Rings of whole nodes over real WebRTC on loopback, without sleeps.
 
-#![allow(
-    clippy::expect_used,
-    clippy::indexing_slicing,
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test fails by panicking"
-)]
-
 use std::net::SocketAddr;
 
-use overlane_core::identity::Account;
 use overlane_core::ring::{PathEnd, WhyUnreachable};
 use overlane_core::transaction::{Message, Namespace};
 use overlane_core::{Coded, Did};
 use overlane_node::{Event, Neighbour, Node, NodeBuilder, Outcome, PeerState, Sealing};
 use overlane_storage_native::testkit::MemoryStore;
 use tokio::sync::mpsc;
-use zeroize::Zeroizing;
+
+use crate::support;
 
 fn builder(number: u8) -> NodeBuilder {
-    let account = Account::ed25519(Zeroizing::new([number; 32])).expect("an account");
-    Node::builder()
-        .account(account)
-        .store(Box::new(MemoryStore::new()))
+    support::builder(number, &MemoryStore::new())
 }
 
 fn message(body: &[u8]) -> Message<'_> {

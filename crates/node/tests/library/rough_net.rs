@@ -1,14 +1,6 @@
 //! Two whole nodes over real WebRTC, through a seeded UDP proxy that loses, delays and reorders
 //! datagrams. Only the proxy sleeps.
 
-#![allow(
-    clippy::expect_used,
-    clippy::indexing_slicing,
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test fails by panicking"
-)]
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,8 +9,6 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use overlane_core::Class;
-use overlane_core::identity::Account;
-use overlane_core::transaction::{Message, Namespace};
 use overlane_node::link::connection::{ConnectionConfig, WebRtc};
 use overlane_node::link::count::Held;
 use overlane_node::link::sdp::SdpError;
@@ -26,7 +16,8 @@ use overlane_node::link::transport::{Connector, Opened, Transport, TransportErro
 use overlane_node::{Node, StoreStatus};
 use overlane_storage_native::testkit::MemoryStore;
 use tokio::net::UdpSocket;
-use zeroize::Zeroizing;
+
+use crate::support::{builder, send_all, take_all};
 
 /// The faults that the proxy injects.
 #[derive(Debug, Clone, Copy)]
@@ -192,54 +183,9 @@ impl Transport for Behind {
 async fn node(number: u8, proxy: &Arc<Proxy>) -> Node {
     let held = Held::default();
     let webrtc = WebRtc::new(ConnectionConfig::default(), held.clone());
-    let account = Account::ed25519(Zeroizing::new([number; 32])).expect("an account");
-    let node = Node::builder()
-        .account(account)
-        .store(Box::new(MemoryStore::new()))
+    let node = builder(number, &MemoryStore::new())
         .connector(Arc::new(Through(webrtc, Arc::clone(proxy))), held);
     node.spawn().await.expect("a node")
-}
-
-fn message(class: Class, body: &[u8]) -> Message<'_> {
-    match class {
-        Class::Control => Message::Control(body),
-        Class::Storage => Message::Storage(body),
-        Class::E2e => Message::E2e(body),
-        Class::Application => Message::Application {
-            namespace: Namespace::new("test").expect("a namespace"),
-            body,
-        },
-    }
-}
-
-/// Sends `count` messages of every class at once, each class from a task of its own.
-async fn send_all(node: &Node, to: &Node, count: u32) {
-    let tasks = Class::ALL.map(|class| {
-        let (node, to) = (node.clone(), to.did());
-        tokio::spawn(async move {
-            for number in 0..count {
-                let sent = node.send(to, message(class, &number.to_be_bytes())).await;
-                sent.unwrap_or_else(|error| panic!("{class} {number}: {error}"));
-            }
-        })
-    });
-    for task in tasks {
-        task.await.expect("sent");
-    }
-}
-
-/// Takes `count` messages of every class, and gives the numbers of each as they came.
-async fn take_all(node: &Node, count: u32) -> BTreeMap<Class, Vec<u32>> {
-    let messages = node.messages();
-    let mut taken = BTreeMap::<Class, Vec<u32>>::new();
-    for _ in 0..count * 4 {
-        let delivery = messages.next().await.expect("a message");
-        let body = delivery.item().message().body().try_into();
-        let number = u32::from_be_bytes(body.expect("four bytes"));
-        let numbers = taken.entry(delivery.item().class()).or_default();
-        numbers.push(number);
-    }
-    taken
 }
 
 #[tokio::test(flavor = "multi_thread")]

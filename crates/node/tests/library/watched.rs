@@ -1,20 +1,12 @@
 //! The watch channels of a node: links, health, and waiting messages.
 
-#![allow(clippy::expect_used, reason = "a test that cannot go on has failed")]
-
-use overlane_core::identity::Account;
 use overlane_core::transaction::{Message, Namespace};
 use overlane_node::inbox::Arrived;
 use overlane_node::{Node, NodeBuilder, StoreStatus};
 use overlane_storage_native::LogsStore;
 use overlane_storage_native::testkit::MemoryStore;
-use zeroize::Zeroizing;
 
-fn builder(seed: u8, store: &MemoryStore) -> NodeBuilder {
-    let account = Account::ed25519(Zeroizing::new([seed; 32])).expect("an account");
-    let store = Box::new(store.clone());
-    Node::builder().account(account).store(store)
-}
+use crate::support::builder;
 
 fn said(body: &str) -> Message<'_> {
     Message::Application {

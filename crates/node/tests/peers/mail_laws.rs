@@ -1,14 +1,6 @@
 //! Mail between whole peers, on virtual time. An offline recipient gets each mail once, while
 //! holders join, leave, lie and fail.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::indexing_slicing,
-    clippy::panic,
-    reason = "a test fails by panicking"
-)]
-
 mod mail_alone;
 mod mail_clocks;
 mod mail_ends;

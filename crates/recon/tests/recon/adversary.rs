@@ -1,8 +1,6 @@
 //! Peers that lie, repeat, withhold, flood or stop responding: memory and work stay bounded, and
 //! every exchange ends.
 
-#![allow(clippy::unwrap_used, reason = "a broken case fails the test")]
-
 use crate::common::{self, Seeded, item};
 use overlane_recon::bounds::{
     IDLE_MS, MESSAGE_BYTES, MISSING_TRACKED_MAX, REASON_BYTES_MAX, REPEATS_MAX, TOP,

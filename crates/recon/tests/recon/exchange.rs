@@ -1,12 +1,6 @@
 //! Complete exchanges: any two sets converge within the round and size limits, with no redundant
 //! pushes.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a broken case fails the test"
-)]
-
 use crate::common::{self, Seeded, item, run, run_between};
 use overlane_recon::bounds::{MESSAGE_BYTES, RANGES_MAX};
 use overlane_recon::pair::Relay;

@@ -1,7 +1,5 @@
 //! Compares predicted rounds and bytes with real exchanges.
 
-#![allow(clippy::unwrap_used, reason = "a broken case fails the test")]
-
 use crate::common::{Seeded, item, run};
 use overlane_recon::pair::Relay;
 use overlane_recon::{Differences, End, ItemSet, Limits, plan};

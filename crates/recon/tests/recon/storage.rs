@@ -1,11 +1,5 @@
 //! Checks the in-memory set against a simple model, and an on-disk log against the in-memory set.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a broken case fails the test"
-)]
-
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom, Write};

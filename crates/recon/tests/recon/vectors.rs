@@ -2,13 +2,6 @@
 //!
 //! `OVERLANE_RECON_VECTORS` may name more files in the same format, separated by colons.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    clippy::panic,
-    reason = "a case that cannot be read fails the test"
-)]
-
 use std::collections::BTreeMap;
 
 use crate::common;

@@ -4,7 +4,6 @@
     clippy::disallowed_methods,
     reason = "what the store must cope with is put in place past its door"
 )]
-#![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
 use std::path::Path;
 

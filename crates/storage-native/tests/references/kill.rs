@@ -4,8 +4,6 @@
 //! Invariant (durable first): wherever the kill occurs, each side processes each message once, each
 //! question gets one answer, and both sides end with the same references.
 
-#![expect(clippy::panic, clippy::unwrap_used, reason = "helpers of tests")]
-
 use std::io::{BufRead as _, BufReader, Lines, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};

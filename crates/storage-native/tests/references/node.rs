@@ -1,8 +1,6 @@
 //! A minimal node with durable references that answers calls. It also runs as a child process,
 //! which announces when it reaches its kill point.
 
-#![expect(clippy::panic, clippy::unwrap_used, reason = "helpers of tests")]
-
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, Read as _, Write as _};
 use std::path::Path;

@@ -1,7 +1,5 @@
 //! The log in front of the queues' database: power cuts, failing calls, damage, and what it writes.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
 use std::collections::{BTreeMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

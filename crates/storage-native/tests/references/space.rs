@@ -1,7 +1,5 @@
 //! The queue store on a small or full volume.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
 use std::path::Path;
 
 use overlane_core::store::StoreError;

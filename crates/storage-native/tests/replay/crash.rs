@@ -1,8 +1,6 @@
 //! Every crash point of both stores. With `--no-capture` each test prints how many distinct
 //! images it opened again; together they are more than 100,000.
 
-#![expect(clippy::panic, reason = "helpers of tests")]
-
 use overlane_storage_native::testkit::crash::{CrashPlan, Enumeration};
 use overlane_storage_native::testkit::{
     CrashChoices, FilesSubject, JournalSubject, Subject, drawn_scenario, long_scenario, scenarios,

@@ -2,12 +2,6 @@
 //! reported as damaged, or the store must refuse to open; a record is never silently wrong or gone.
 //! The one exception, an unsealed last frame, has its own test.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "helpers of tests"
-)]
-
 mod marker;
 
 use std::path::{Path, PathBuf};

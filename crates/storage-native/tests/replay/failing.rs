@@ -1,7 +1,5 @@
 //! Fails every call of the twelve scenarios in turn, both once and permanently.
 
-#![expect(clippy::panic, reason = "helpers of tests")]
-
 use overlane_storage_native::testkit::{
     CrashChoices, FilesSubject, JournalSubject, Subject, alone_scenario, failing, scenarios,
 };

@@ -1,8 +1,6 @@
 //! Pins the on-disk format of `docs/store-format.md`. Changing one byte changes these hashes, and
 //! is an incompatible format change.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests")]
-
 use overlane_storage_native::testkit::scenario::{self, Owner};
 use overlane_storage_native::testkit::{Disk, FilesSubject, JournalSubject, Step, Subject, name};
 

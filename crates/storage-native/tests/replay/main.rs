@@ -1,5 +1,12 @@
 //! Tests of the replay stores and of the simulated disk below them.
 
+#![allow(
+    clippy::indexing_slicing,
+    clippy::panic,
+    clippy::unwrap_used,
+    reason = "a test fails by panicking"
+)]
+
 mod crash;
 mod damage;
 mod disk;

@@ -4,7 +4,6 @@
     clippy::disallowed_methods,
     reason = "what the stores must cope with is put in place past their door"
 )]
-#![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
 use std::sync::Arc;
 

@@ -16,7 +16,7 @@ use overlane_node::api::{Call, Client, ClientError};
 use overlane_node::home::{self, Home, Piece};
 use serde_json::{Value, json};
 
-use crate::support::{Place, Running};
+use crate::support::{Place, Running, run_json};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_overlane");
 
@@ -24,12 +24,6 @@ const NOBODY: u32 = 65_534;
 
 /// With a user namespace, as in the packaged unit, the daemon cannot inspect its callers.
 const LIKE_THE_UNIT: &str = "-Urm";
-
-fn ok(place: &Place, args: &[&str]) -> Value {
-    let answer = place.overlane(args.iter().chain(&["--json"]));
-    assert_eq!(answer.code, 0, "{args:?}: {answer:?}");
-    answer.json()
-}
 
 fn write(place: &Place, name: &str, content: impl AsRef<[u8]>) -> PathBuf {
     let path = place.dir.path().join(name);
@@ -112,23 +106,23 @@ fn cli_backup_is_where_the_caller_named_it() {
             return;
         };
         let stranger = "ab".repeat(20);
-        ok(&place, &["send", &stranger, "queued", "--wait", "0"]);
+        run_json(&place, &["send", &stranger, "queued", "--wait", "0"]);
         if older {
             rewrite_requests(&place, &[("/backup/stream", "/backup/absent")]);
         }
         let targets = ["tmp/monday", "mnt/monday", "users/ann/new/monday"];
         for to in targets {
-            ok(&place, &["backup", to]);
+            run_json(&place, &["backup", to]);
         }
         assert_eq!(daemon.terminate(), Some(0));
         assert_eq!(entries(&place.dir.path().join("systemd-private-1/tmp")), 0);
         assert!(!place.home().join("backup.tmp").exists());
         for (number, from) in targets.into_iter().enumerate() {
-            ok(&place, &["--home", &format!("h{number}"), "restore", from]);
+            run_json(&place, &["--home", &format!("h{number}"), "restore", from]);
         }
         let mut restored = place.start(["--home", "h0", "run", "--json"]);
         restored.line();
-        let outbox = ok(&place, &["--home", "h0", "outbox", "list"]);
+        let outbox = run_json(&place, &["--home", "h0", "outbox", "list"]);
         assert_eq!(outbox["messages"][0]["to"], stranger, "{outbox}");
     }
 }
@@ -177,7 +171,7 @@ fn cli_share_serves_the_callers_file_until_it_is_revoked() {
     write(&ann, "users/empty", "");
     write(&ann, "common", "both see this");
     let shared = ["tmp/report", "users/photos", "users/empty", "common"].map(|path| {
-        let shared = ok(&ann, &["share", path]);
+        let shared = run_json(&ann, &["share", path]);
         assert_eq!(shared["copied"], path != "common", "{shared}");
         shared["number"].to_string()
     });
@@ -185,17 +179,17 @@ fn cli_share_serves_the_callers_file_until_it_is_revoked() {
     let interrupted = write(&ann, "home/shares/interrupted/part", "x");
     let _daemon = sandboxed(&ann, LIKE_THE_UNIT);
     for number in &shared {
-        let ticket = ok(&ann, &["ref", "ticket", number]);
-        ok(&ben, &["fetch", ticket["ticket"].as_str().expect("text")]);
+        let ticket = run_json(&ann, &["ref", "ticket", number]);
+        run_json(&ben, &["fetch", ticket["ticket"].as_str().expect("text")]);
     }
     let fetched = |name| fs::read(ben.dir.path().join(name)).expect("fetched");
     assert_eq!(fetched("report"), b"the caller's");
     assert_eq!(fetched("photos/2026/large"), large);
     assert_eq!(fetched("empty"), b"");
 
-    ok(&ann, &["ref", "revoke", &shared[0], "--reason", "old"]);
-    let unfetched = ok(&ann, &["share", "tmp/report"])["number"].to_string();
-    ok(&ann, &["ref", "drop", &unfetched]);
+    run_json(&ann, &["ref", "revoke", &shared[0], "--reason", "old"]);
+    let unfetched = run_json(&ann, &["share", "tmp/report"])["number"].to_string();
+    run_json(&ann, &["ref", "drop", &unfetched]);
     assert_eq!(entries(&ann.home().join("shares")), 2);
     assert!(!interrupted.exists());
 }
@@ -209,7 +203,7 @@ fn cli_share_withdraws_what_an_older_daemon_found_instead() {
     }
     let rules = &[("identity=", "ignored="), ("mine.txt", "else.txt")];
     rewrite_requests(&place, rules);
-    ok(&place, &["share", "same.txt"]);
+    run_json(&place, &["share", "same.txt"]);
     let refused = place.overlane(["share", "mine.txt", "--json"]);
     refused.is_refused(2, "api/private_path");
     let listed = place.overlane(["ref", "list"]).out;
@@ -266,10 +260,10 @@ fn cli_root_backs_up_and_shares_for_another_user() {
     let secret = write(&place, "roots/secret", "only root reads this");
     fs::set_permissions(&secret, Permissions::from_mode(0o600)).expect("set");
     fs::set_permissions(root.join("roots"), Permissions::from_mode(0o755)).expect("set");
-    assert_eq!(ok(&place, &["share", "roots/secret"])["copied"], true);
-    ok(&place, &["backup", "roots/new/running"]);
+    assert_eq!(run_json(&place, &["share", "roots/secret"])["copied"], true);
+    run_json(&place, &["backup", "roots/new/running"]);
     assert_eq!(daemon.terminate(), Some(0));
-    ok(&place, &["backup", "roots/stopped"]);
+    run_json(&place, &["backup", "roots/stopped"]);
     for (home, from) in [("a", "roots/new/running"), ("b", "roots/stopped")] {
         let restored = run(&["--home", home, "restore", from]);
         assert!(restored.status.success(), "{restored:?}");
@@ -326,13 +320,13 @@ fn cli_backup_is_complete_or_absent() {
         fs::rename(place.home().join(name), root.join(name)).expect("moved");
         symlink(root.join(name), place.home().join(name)).expect("linked");
     }
-    ok(&place, &["backup", "linked"]);
+    run_json(&place, &["backup", "linked"]);
     assert!(entries(&root.join("linked/queues")) > 0);
     // Some file systems report every file as readable by all.
     let key = root.join("linked/account.key");
     fs::set_permissions(key, Permissions::from_mode(0o755)).expect("set");
-    ok(&place, &["--home", "again", "restore", "linked"]);
-    ok(&place, &["--home", "again", "id"]);
+    run_json(&place, &["--home", "again", "restore", "linked"]);
+    run_json(&place, &["--home", "again", "id"]);
     assert!(root.join("again/config.toml").is_file());
 
     let backup = || place.overlane(["backup", "new/partial", "--json"]);
@@ -363,7 +357,7 @@ fn cli_abandoned_backup_does_not_pause_the_node() {
         socket.read_exact(&mut [0]).expect("a response");
         socket
     };
-    let send = || ok(&place, &["send", &"ab".repeat(20), "text", "--wait", "0"]);
+    let send = || run_json(&place, &["send", &"ab".repeat(20), "text", "--wait", "0"]);
     drop(begin());
     send();
     let mut stalled = begin();
@@ -381,12 +375,12 @@ fn cli_key_export_touches_no_other_file() {
     let neighbour = write(&place, "key.new", "precious");
     let secret = write(&place, "secret", [7; 32]);
     fs::set_permissions(secret, Permissions::from_mode(0o600)).expect("set");
-    ok(
+    run_json(
         &place,
         &["key", "export", "key.old", "--key-file", "secret"],
     );
     assert_eq!(fs::read(neighbour).expect("kept"), b"precious");
-    ok(
+    run_json(
         &place,
         &[
             "--home",

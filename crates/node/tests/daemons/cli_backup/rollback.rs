@@ -7,13 +7,7 @@ use std::process::Command;
 use overlane_core::Coded;
 use overlane_node::Node;
 
-use crate::support::{Pair, Place, SINGLE, event};
-
-fn run(place: &Place, args: &[&str]) -> String {
-    let answer = place.overlane(args);
-    assert_eq!(answer.code, 0, "{args:?}: {answer:?}");
-    answer.out
-}
+use crate::support::{Pair, Place, SINGLE, event, run_text};
 
 fn store(place: &Place) -> PathBuf {
     place.home().join("replay")
@@ -31,7 +25,7 @@ fn admitted_after_a_backup(kind: &str) -> Pair {
     let mut pair = Pair::of(Place::with_node(), Place::with_store(kind));
     pair.send(&["before the backup", SINGLE]);
     pair.take();
-    run(&pair.there, &["backup", "copy"]);
+    run_text(&pair.there, &["backup", "copy"]);
     pair.send(&["once", "--keep", "kept"]);
     assert_eq!(pair.take()["text"], "once");
     pair.receiver.running.kill();
@@ -46,13 +40,13 @@ fn assert_safe(pair: &mut Pair) {
     pair.send(&["from the outbox", "--wait", "0"]);
     assert_eq!(pair.take()["text"], "from the outbox");
     let mut watch = pair.watch();
-    run(&pair.here, &["send", "--signed", "kept"]);
+    run_text(&pair.here, &["send", "--signed", "kept"]);
     assert_eq!(event(&mut watch, "refused")["error"], "replay/fenced");
     watch.kill();
     pair.send(&["single", SINGLE]);
     assert_eq!(pair.take()["text"], "single");
     assert_eq!(pair.receiver.running.terminate(), Some(0));
-    run(&pair.there, &["replay", "verify"]);
+    run_text(&pair.there, &["replay", "verify"]);
 }
 
 fn assert_noticed(kind: &str, harm: impl FnOnce(&Place)) -> Pair {
@@ -76,7 +70,7 @@ fn assert_noticed(kind: &str, harm: impl FnOnce(&Place)) -> Pair {
     let opened = runtime.block_on(Node::open(pair.there.home()));
     assert_eq!(opened.err().map(|it| it.code()), Some("store/rolled_back"));
 
-    run(&pair.there, &["replay", "recover"]);
+    run_text(&pair.there, &["replay", "recover"]);
     assert_safe(&mut pair);
     pair
 }
@@ -116,7 +110,7 @@ fn cli_a_zeroed_journal_segment_is_noticed() {
 }
 
 fn application_record(place: &Place) -> String {
-    let list = run(place, &["replay", "list"]);
+    let list = run_text(place, &["replay", "list"]);
     let line = list
         .lines()
         .find(|it| it.contains("receiver") && it.ends_with("application"));
@@ -138,7 +132,7 @@ fn cli_a_restored_node_starts_at_once_and_refuses_only_replays() {
     let mut pair = admitted_after_a_backup("journal");
     pair.send(&["while it was down", "--wait", "0"]);
     fs::remove_dir_all(pair.there.home()).expect("removed");
-    run(&pair.there, &["restore", "copy"]);
+    run_text(&pair.there, &["restore", "copy"]);
     pair.receiver = pair.there.daemon();
     pair.link();
     assert_eq!(pair.take()["text"], "while it was down");
@@ -150,7 +144,7 @@ fn cli_a_restored_node_starts_at_once_and_refuses_only_replays() {
 fn cli_clearing_or_replacing_a_store_reopens_no_replay() {
     let mut pair = admitted_after_a_backup("files");
     let name = application_record(&pair.there);
-    run(&pair.there, &["replay", "clear", &name, "--yes"]);
+    run_text(&pair.there, &["replay", "clear", &name, "--yes"]);
     assert_safe(&mut pair);
 
     fs::remove_file(store(&pair.there).join("kind")).expect("removed");

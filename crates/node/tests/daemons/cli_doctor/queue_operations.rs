@@ -6,14 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::cli_doctor::{broken, doctor, found};
-use crate::support::{Pair, Place};
-
-#[track_caller]
-fn run(place: &Place, args: &[&str]) -> String {
-    let answer = place.overlane(args);
-    assert_eq!(answer.code, 0, "{args:?}: {answer:?}");
-    answer.out
-}
+use crate::support::{Pair, Place, run_text};
 
 fn json_lines(text: &str) -> impl Iterator<Item = Value> {
     text.lines()
@@ -43,7 +36,7 @@ fn assert_step(place: &Place, args: &[&str], name: &str, finding: &str, text: &s
 
 /// Receives and acknowledges messages, and returns their ids.
 fn receive(place: &Place, count: usize) -> Vec<Value> {
-    let text = run(
+    let text = run_text(
         place,
         &[
             "recv",
@@ -76,7 +69,7 @@ fn restore(place: &Place) {
         assert!(answer.out.contains("backup/is_copy"), "{answer:?}");
     }
     fs::remove_dir_all(place.home()).expect("removed");
-    run(place, &["restore", "copy"]);
+    run_text(place, &["restore", "copy"]);
 }
 
 #[test]
@@ -100,20 +93,20 @@ fn both_ends_report_a_full_receive_queue_until_it_is_consumed() {
         format!("the receive queue is full for {from}")
     );
     assert_step(there, &["peer", from], "senders", "bad", from);
-    run(there, &["health"]);
+    run_text(there, &["health"]);
     for command in ["status", "bounds"] {
-        assert!(run(here, &[command]).contains("outbox: 2 messages, oldest "));
-        assert!(run(there, &[command]).contains("receive queue: 1 message, oldest "));
+        assert!(run_text(here, &[command]).contains("outbox: 2 messages, oldest "));
+        assert!(run_text(there, &[command]).contains("receive queue: 1 message, oldest "));
     }
-    let bound =
-        json_lines(&run(there, &["bounds", "--json"])).find(|it| it["name"] == "queue.max_bytes");
+    let bound = json_lines(&run_text(there, &["bounds", "--json"]))
+        .find(|it| it["name"] == "queue.max_bytes");
     let bound = bound.expect("a bound");
     assert_eq!(
         (&bound["limit"], &bound["current"]),
         (&json!(30_000), &receiver["queue"]["bytes"])
     );
-    assert!(run(here, &["metrics"]).contains("\noverlane_outbox_messages 2.0\n"));
-    assert!(run(there, &["metrics"]).contains("\noverlane_queue_messages 1.0\n"));
+    assert!(run_text(here, &["metrics"]).contains("\noverlane_outbox_messages 2.0\n"));
+    assert!(run_text(there, &["metrics"]).contains("\noverlane_queue_messages 1.0\n"));
 
     assert_eq!(receive(there, 3), ids);
     wait_for(here, "/outbox/messages", 0);
@@ -124,14 +117,14 @@ fn both_ends_report_a_full_receive_queue_until_it_is_consumed() {
         "good",
         "no pending messages",
     );
-    run(there, &["doctor"]);
+    run_text(there, &["doctor"]);
 }
 
 #[test]
 fn doctor_finds_parked_messages_and_a_damaged_queue_store() {
     let mut pair = Pair::of(Place::with_node(), configured("queue.max_failures = 1"));
     send(&pair, "poison");
-    run(
+    run_text(
         &pair.there,
         &["recv", "--count", "1", "--no-ack", "--lease", "1ms"],
     );
@@ -139,7 +132,7 @@ fn doctor_finds_parked_messages_and_a_damaged_queue_store() {
     assert_step(&pair.there, &[], "parked", "warning", "1 parked message");
     assert_eq!(pair.receiver.running.terminate(), Some(0));
     assert_step(&pair.there, &[], "parked", "warning", "1 parked message");
-    assert!(run(&pair.there, &["bounds"]).contains("receive queue: 1 message, oldest "));
+    assert!(run_text(&pair.there, &["bounds"]).contains("receive queue: 1 message, oldest "));
 
     let store = overlane_node::home::Home::at(pair.there.home()).queues_path();
     for file in fs::read_dir(store).expect("a folder") {
@@ -153,7 +146,7 @@ fn a_restored_receive_queue_redelivers_its_ids() {
     let mut pair = Pair::linked();
     let before = send(&pair, "before the backup");
     wait_for(&pair.here, "/outbox/messages", 0);
-    run(&pair.there, &["backup", "copy"]);
+    run_text(&pair.there, &["backup", "copy"]);
     let after = send(&pair, "after the backup");
     assert_eq!(receive(&pair.there, 2), [before.clone(), after]);
     wait_for(&pair.here, "/outbox/messages", 0);
@@ -178,7 +171,7 @@ fn a_restored_outbox_sends_no_duplicates() {
         assert_eq!(pair.receiver.running.terminate(), Some(0));
         // Too large for one mail.
         ids.push(send(&pair, &"pending ".repeat(10_000)));
-        run(&pair.here, &["backup", "copy"]);
+        run_text(&pair.here, &["backup", "copy"]);
         if delivered_since {
             pair.receiver = pair.there.daemon();
             pair.link();

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::process::Command;
 
-use crate::cli_refs::{bytes, leftovers, place, show};
+use crate::cli_refs::{bytes, leftovers, show};
 use crate::support::Place;
 
 #[track_caller]
@@ -16,7 +16,7 @@ fn out(place: &Place, args: &[&str]) -> String {
 
 #[test]
 fn cli_a_folder_fetch_resumes_after_a_restart() {
-    let (ann, ben) = (place(), place());
+    let (ann, ben) = (Place::with_fixed_port(), Place::with_fixed_port());
     let (mut at_ann, _at_ben) = (ann.daemon(), ben.daemon());
     let (from, to) = (
         ann.dir.path().join("my photos"),
@@ -69,7 +69,7 @@ fn cli_a_folder_fetch_resumes_after_a_restart() {
 
 #[test]
 fn cli_a_ticket_survives_additions_and_names_changed_files() {
-    let (ann, ben) = (place(), place());
+    let (ann, ben) = (Place::with_fixed_port(), Place::with_fixed_port());
     let (mut at_ann, _at_ben) = (ann.daemon(), ben.daemon());
     let (from, indexes) = (
         ann.dir.path().join("photos"),
@@ -138,7 +138,7 @@ fn cli_a_ticket_survives_additions_and_names_changed_files() {
 
 #[test]
 fn cli_a_ticket_is_reprinted_and_a_deleted_file_is_not_live() {
-    let (ann, ben) = (place(), place());
+    let (ann, ben) = (Place::with_fixed_port(), Place::with_fixed_port());
     let (mut at_ann, _at_ben) = (ann.daemon(), ben.daemon());
     let (file, content) = (ann.dir.path().join("notes"), bytes(100_000));
     fs::write(&file, &content).unwrap();

@@ -5,7 +5,6 @@
     unreachable_pub,
     reason = "each test uses its part"
 )]
-#![allow(clippy::unwrap_used, reason = "a failing helper fails the test")]
 
 pub mod progress;
 
