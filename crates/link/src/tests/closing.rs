@@ -77,7 +77,7 @@ async fn an_unused_link_is_closed_on_both_sides() {
 }
 
 /// A link over faulty connections with short timeouts for a vanished peer.
-async fn impatient(trick: InjectedFault) -> (Pair, std::sync::Arc<FaultyWebRtc>) {
+async fn impatient() -> (Pair, std::sync::Arc<FaultyWebRtc>) {
     let config = LinkConfig {
         connection: ConnectionConfig {
             disconnected_ms: 400,
@@ -87,6 +87,10 @@ async fn impatient(trick: InjectedFault) -> (Pair, std::sync::Arc<FaultyWebRtc>)
         },
         ..LinkConfig::default()
     };
+    faulty(config, InjectedFault::Keep).await
+}
+
+async fn faulty(config: LinkConfig, trick: InjectedFault) -> (Pair, std::sync::Arc<FaultyWebRtc>) {
     let held = Held::default();
     let connector = FaultyWebRtc::new(config.connection.clone(), held.clone(), trick);
     let a = Node::over(Identity::new(1), config.clone(), connector.clone(), held).await;
@@ -104,7 +108,7 @@ async fn a_vanished_peer_ends_the_link_with_its_reason() {
             at_b,
         },
         cables,
-    ) = impatient(InjectedFault::Keep).await;
+    ) = impatient().await;
     cables.cut_all();
     // Each side finds out by itself: neither can say goodbye.
     assert_eq!(b.down(at_b).await, DownReason::Transport(Ended::Lost));
@@ -116,8 +120,13 @@ async fn a_vanished_peer_ends_the_link_with_its_reason() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_channel_that_takes_nothing_ends_the_link_with_its_reason() {
+    // With short connection timeouts, a busy machine could end the link for another reason first.
+    let config = LinkConfig {
+        send_deadline_ms: 3_000,
+        ..LinkConfig::default()
+    };
     // A HELLO and its answer pass, and some frames within the lane's window.
-    let (pair, _) = impatient(InjectedFault::StuckAfter(8)).await;
+    let (pair, _) = faulty(config, InjectedFault::StuckAfter(8)).await;
     let Pair { mut a, b, at_a, .. } = pair;
     for number in 0..16 {
         let sent = a.links.send(at_a, Class::Application, wide(number));
@@ -172,7 +181,7 @@ async fn dropping_the_event_receiver_closes_the_links() {
 /// Neither queued frames nor a peer that never acknowledges FIN delay a cut.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cut_link_reports_its_reason_and_goes_silent() {
-    let (pair, cables) = impatient(InjectedFault::Keep).await;
+    let (pair, cables) = impatient().await;
     let Pair { mut a, b, at_a, .. } = pair;
     cables.cut_all();
     a.links.send(at_a, Class::E2e, frame(1)).unwrap();

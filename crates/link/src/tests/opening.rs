@@ -109,21 +109,21 @@ async fn peers_are_bounded() {
 async fn half_open_handshakes_free_their_slots() {
     let config = LinkConfig {
         handshakes_max: 2,
-        handshake_deadline_ms: 1_000,
+        handshake_deadline_ms: 3_000,
         ..LinkConfig::default()
     };
     let mut b = Node::with(Identity::new(2), config).await;
-    // Offers of two nodes that never conclude.
-    for seed in [3, 4] {
-        let offer = super::signalling::offer_of(&Identity::new(seed)).await;
+    // Offers of nodes that never conclude. All are made before the first one's deadline starts.
+    let offer = async |seed| super::signalling::offer_of(&Identity::new(seed)).await;
+    let [first, second, third] = [offer(3).await, offer(4).await, offer(5).await];
+    for offer in [first, second] {
         b.links
             .answer(&offer.to_bytes(), Source::Local)
             .await
             .unwrap();
     }
     assert_eq!(b.links.held().sockets.now(), 2);
-    let offer = super::signalling::offer_of(&Identity::new(5)).await;
-    let refused = b.links.answer(&offer.to_bytes(), Source::Local).await;
+    let refused = b.links.answer(&third.to_bytes(), Source::Local).await;
     assert_eq!(refused, Err(LinkError::HandshakesFull { max: 2 }));
     must("their end", b.links.held().all_released()).await;
     let a = Node::new(1).await;
@@ -139,13 +139,14 @@ async fn stalled_handshakes_are_bounded_and_expire() {
     const MAX: usize = 3;
     let config = LinkConfig {
         handshakes_max: MAX,
-        handshake_deadline_ms: 2_000,
+        handshake_deadline_ms: 4_000,
         ..LinkConfig::default()
     };
     let b = Node::with(Identity::new(2), config).await;
     let webrtc = WebRtc::new(ConnectionConfig::default(), Held::default());
     let (stranger, _) = webrtc.connect().await.unwrap();
     let stranger = stranger.offer().await.unwrap();
+    let surplus = super::signalling::offer_of(&Identity::new(9)).await;
     let mut silent = Vec::new();
     for stops in 0..MAX {
         let (connection, mut events) = webrtc.connect().await.unwrap();
@@ -178,8 +179,7 @@ async fn stalled_handshakes_are_bounded_and_expire() {
         silent.push((connection, events));
     }
     assert_eq!(b.links.held().sockets.now(), MAX);
-    let offer = super::signalling::offer_of(&Identity::new(9)).await;
-    let refused = b.links.answer(&offer.to_bytes(), Source::Local).await;
+    let refused = b.links.answer(&surplus.to_bytes(), Source::Local).await;
     assert_eq!(refused, Err(LinkError::HandshakesFull { max: MAX }));
     must("their end", b.links.held().all_released()).await;
     let counted = b.links.not_opened();

@@ -88,7 +88,7 @@ async fn a_relayed_session_survives_a_restart() {
         node(3).await.expect("a node"),
     );
     for node in [&one, &two] {
-        assert!(node.linked(middle.did()).await);
+        are_linked(node, &middle).await;
     }
     reaches(&one, two.did()).await;
     reaches(&two, one.did()).await;
