@@ -121,10 +121,7 @@ async fn a_vanished_peer_ends_the_link_with_its_reason() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_channel_that_takes_nothing_ends_the_link_with_its_reason() {
     // With short connection timeouts, a busy machine could end the link for another reason first.
-    let config = LinkConfig {
-        send_deadline_ms: 3_000,
-        ..LinkConfig::default()
-    };
+    let config = LinkConfig::default();
     // A HELLO and its answer pass, and some frames within the lane's window.
     let (pair, _) = faulty(config, InjectedFault::StuckAfter(8)).await;
     let Pair { mut a, b, at_a, .. } = pair;
