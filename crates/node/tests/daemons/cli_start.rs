@@ -190,7 +190,7 @@ fn cli_start_rotates_the_log_of_a_running_node() {
         .open(node.0.home().join(log));
     file.and_then(|it| it.set_len(8 << 20)).expect("a full log");
     wait_for(&|| size(old) >= 8 << 20 && size(log) < 1 << 20);
-    node.run("log debug");
+    node.run("log debug,rtc=trace,webrtc=trace");
     node.run("peer add http://127.0.0.1:1 --wait 60");
     wait_for(&|| size(log) > 0);
     assert!(size(log) < 1 << 20, "it writes from the start again");

@@ -278,7 +278,12 @@ class AsyncNode:
         return parse(Contact, (await self._api.call(method, f"/v1/contacts{path}", None, body))["contact"])
 
     async def invite(
-        self, name: str | None = None, *, urls: Iterable[str] = (), uses: int | None = None, expires: float | None = None
+        self,
+        name: str | None = None,
+        *,
+        urls: Iterable[str] = (),
+        uses: int | None = None,
+        expires: float | None = None,
     ) -> str:
         """Returns a ticket for `join`.
 
