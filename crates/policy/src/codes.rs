@@ -68,7 +68,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "overlay/not_member",
         "One node is in a private overlay and the named account is not a member of it. Its links, messages and mail are refused.",
-        "the overlay's owner runs `overlane invite`, and the named account runs `overlane join TICKET`",
+        "the overlay's owner runs `overlane invite`, and the named account runs `overlane join TICKET`; if an administrator has admitted it, upgrade the refusing node to 0.3.0 or later",
     ),
     entry(
         "overlay/not_owner",

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
 use super::members::report;
-use super::output::{Done, Failure, Output, Text};
+use super::output::{Done, Failure, Output, Text, notice};
 use super::{files, request};
 
 /// Longer than any recovery key.
@@ -63,6 +63,12 @@ pub(super) fn recover(home: &Home, file: &Path, output: &Output) -> Result<Done,
             format!("check who is a member: {overlane} member list"),
         ])
     })?;
+    for it in &report.mismatches {
+        let (did, error) = (&it.did, &it.error);
+        notice(format_args!(
+            "warning: {did} cannot follow the recovery ({error})"
+        ));
+    }
     Ok(Done::Yes)
 }
 

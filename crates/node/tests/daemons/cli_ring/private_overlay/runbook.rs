@@ -183,6 +183,34 @@ fn cli_runbook_stolen_owner_key() {
 }
 
 #[test]
+fn cli_a_removal_can_keep_its_ticket() {
+    let owner = Host::running(&["--private"]);
+    let (ticket, [ann, ben]) = (
+        owner.invite(&["--uses", "9"]),
+        [(); 2].map(|()| Host::running(&[])),
+    );
+    ann.ok(&["join", &ticket]);
+    owner.ok(&["member", "remove", &ann.did, "--keep-ticket"]);
+    ben.ok(&["join", &ticket]);
+    ann.is_refused_by(&owner, "overlay/removed");
+    let removed = owner.ok(&["member", "remove", &ben.did]);
+    assert_eq!(removed["invitations"], json!([]));
+}
+
+#[test]
+fn the_http_api_generates_and_uses_a_recovery_key() {
+    let owner = Host::running(&["--private"]);
+    let ann = Host::member_of(&owner);
+    let created = owner.post("/v1/overlay/recovery_key", &json!({}));
+    until("the recovery key spreads", || {
+        ann.ok(&["member", "list"])["recovery_key"] == created["public_key"]
+    });
+    ann.learns(&ann, "member");
+    let recovered = ann.post("/v1/overlay/recover", &json!({"key": created["key"]}));
+    assert_eq!(recovered["owner"], *ann.did);
+}
+
+#[test]
 fn cli_a_foreign_page_cannot_reach_an_open_node_through_loopback() {
     let (mut open, page) = (Host::running(&[]), "https://page.example");
     assert_eq!(open.answers_page(page, ""), "403");
