@@ -32,14 +32,10 @@ impl DailyKeyFile {
         }
     }
 
-    fn path(&self) -> PathBuf {
-        self.home.dir().join(NAME)
-    }
-
     pub(crate) fn load(&self) -> Result<Option<Zeroizing<Vec<u8>>>, HomeError> {
-        let (path, documents) = (self.path(), self.home.upstream.0.as_ref());
+        let (path, documents) = (self.home.daily_keys_path(), self.home.upstream.0.as_ref());
         let shared = documents.map(|it| it.get(NAME)).transpose()?.flatten();
-        // A home that has just moved to a database still has its file.
+        // A cancelled migration leaves the keys in the file.
         let file = match shared.map_or_else(|| std::fs::read(&path), Ok) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             file => Zeroizing::new(file.map_err(HomeError::io("read", &path))?),
@@ -52,7 +48,7 @@ impl DailyKeyFile {
     }
 
     pub(crate) fn save(&self, keys: Zeroizing<Vec<u8>>) -> Result<(), HomeError> {
-        let path = self.path();
+        let path = self.home.daily_keys_path();
         let file = sealed::seal_bytes(keys, &self.account, &self.lock);
         let file = file.map_err(HomeError::key(&path))?;
         match &self.home.upstream.0 {
@@ -66,6 +62,22 @@ impl DailyKeyFile {
 }
 
 impl Home {
+    pub(super) fn daily_keys_path(&self) -> PathBuf {
+        self.dir().join(NAME)
+    }
+
+    /// Moves the daily keys from the database, where nothing would erase them, to their file.
+    #[cfg(feature = "postgres")]
+    pub(super) fn export_daily_keys(&self) -> Result<(), HomeError> {
+        if let Some(documents) = &self.upstream.0
+            && let Some(file) = documents.get(NAME)?
+        {
+            save_locally(&self.daily_keys_path(), Some(file.as_slice()))?;
+            documents.put(NAME, None)?;
+        }
+        Ok(())
+    }
+
     /// The saved form of the daily keys in this directory, for
     /// [`DailyKeys::decode`](overlane_peer::DailyKeys::decode).
     #[doc(hidden)]

@@ -67,6 +67,9 @@ fn cli_an_interrupted_migration_keeps_every_store() {
         envelope,
     });
 
+    let daily_keys = || fs::read(place.home().join("daily.keys")).ok();
+    let keys_before = daily_keys();
+
     // The import fails at its last store.
     configure(&place, &database.url());
     let standby = standby_of(&place);
@@ -91,6 +94,7 @@ fn cli_an_interrupted_migration_keeps_every_store() {
     assert!(!column(&there, "rows").contains(&0), "{there:?}");
     assert_eq!(column(&there, "written")[..4], [0; 4], "it resumed");
     assert!(!place.home().join("queues").exists());
+    assert!(keys_before.is_some() && daily_keys().is_none());
 
     // So does the export.
     fs::write(place.home().join("references"), "in the way").expect("written");
@@ -99,6 +103,7 @@ fn cli_an_interrupted_migration_keeps_every_store() {
     fs::remove_file(place.home().join("references")).expect("removed");
     let back = migrate(&place, "embedded");
     assert_eq!(column(&back, "bytes"), column(&there, "bytes"));
+    assert_eq!(daily_keys(), keys_before);
     assert_eq!(error(&standby, "run"), "postgres/moved");
     let held = home.open_inbox().expect("a store").envelope(&MAIL_LOG, 1);
     assert_eq!(held, Ok(Some(b"held".to_vec())));

@@ -220,6 +220,7 @@ impl<'a> Migration<'a> {
             home.contacts_path(),
             home.membership_path(),
             home.neighbours_path(),
+            home.daily_keys_path(),
         ] {
             let read = || fs::read(&path).map_err(HomeError::io("read", &path));
             let (name, bytes) = (
@@ -233,6 +234,7 @@ impl<'a> Migration<'a> {
         }
         self.lease.vouch()?;
         self.postgres.save_marker(true)?;
+        save_locally(&home.daily_keys_path(), None)?;
         Ok(stores)
     }
 
@@ -269,6 +271,7 @@ impl<'a> Migration<'a> {
         }
         self.acknowledge(self.lease.application_moved()?)?;
         tenure.home.sync_delegation(key_lock)?;
+        tenure.home.export_daily_keys()?;
         let stores = copy(|it| self.remote(it), |it| self.embedded(it), progress)?;
         let scan = self.open_replay()?.scan()?;
         // The tenure's thread would write the database's marker again.
