@@ -8,7 +8,7 @@ use overlane_core::transaction::{Message, Namespace};
 use overlane_core::{Coded, Did};
 use overlane_node::inbox::Arrived;
 use overlane_node::policy::{Arriving, Connecting, Decision, Holding, Policy};
-use overlane_node::{Node, NodeBuilder, Sealing};
+use overlane_node::{NodeBuilder, Sealing};
 use overlane_storage_native::LogsStore;
 use overlane_storage_native::testkit::MemoryStore;
 

@@ -2,7 +2,7 @@
 
 use overlane_core::transaction::{Message, Namespace};
 use overlane_node::inbox::Arrived;
-use overlane_node::{Node, NodeBuilder, StoreStatus};
+use overlane_node::{NodeBuilder, StoreStatus};
 use overlane_storage_native::LogsStore;
 use overlane_storage_native::testkit::MemoryStore;
 
