@@ -123,6 +123,10 @@ impl<S: LogStore> Groups<S> {
             return Err(GroupsError::OwnerStays { members });
         }
         if !history.lists(&account) {
+            // Scripts remove an account from the overlay, and then from each group.
+            if self.excluded.contains(&account) {
+                return Ok(());
+            }
             // A roster that the restore lost may have given it the current key.
             let epoch = self.unused_epoch(log);
             history.epoch = epoch

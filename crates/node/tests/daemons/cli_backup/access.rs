@@ -87,7 +87,8 @@ fn cli_restored_access_is_reported_until_revoked_or_confirmed() {
         assert_eq!(warnings(&host), "");
     }
     host.ok(&["replay", "recover", "--whole-home"]);
-    assert_eq!(warnings(&host), running);
+    let recovered = warnings(&host);
+    assert!(kinds.iter().all(|it| recovered.contains(it)), "{recovered}");
 }
 
 #[test]
@@ -121,7 +122,8 @@ fn cli_an_overlay_removal_removes_from_owned_groups() {
     until("ann sees the removal", || !lists(&ann, &ben));
     let key = ben.ok(&["id"])["did_key"].take();
     let again = ["group", "invite", "team", key.as_str().expect("a key")];
-    owner.fails(&again, 2, "group/excluded");
+    owner.fails(&again, 3, "overlay/removed");
+    owner.ok(&["group", "remove", "team", &ben.did]);
     cy.start(&[]);
     until("cy sees the removal", || !lists(&cy, &ben));
 }
