@@ -7,7 +7,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use overlane_core::identity::Account;
 use overlane_core::replay::DELEGATING_NAMESPACES;
-use overlane_core::replay::record::{FloorRecord, Record};
+use overlane_core::replay::record::{FloorRecord, Record, RecordId};
 use overlane_core::store::{Change, Effect, RecordStore, Scan, StoreError};
 use overlane_core::transaction::{Message, Namespace};
 use overlane_core::wire::cbor::to_vec;
@@ -221,14 +221,16 @@ async fn law_link_local_a_registered_namespace_writes_no_record() {
         message(Class::Application, b"guarded by itself"),
         Sealing::Plain,
     );
-    sent.await.expect("sent");
+    let local = sent.await.expect("sent").stream;
     assert!(there.messages().next().await.is_some());
+    // The ring's messages add to the node's totals at any time, so this looks at each stream's record.
+    let is_stored = |stream| store.found(RecordId::Receiver(stream).name()).is_some();
     let status = there.status().await.expect("its status");
-    assert_eq!((status.replay.link_local, store.writes()), (1, 0));
+    assert!(status.replay.link_local >= 1 && !is_stored(local));
     let sent = here.send(there.did(), message(Class::E2e, b"guarded by the node"));
-    sent.await.expect("sent");
+    let durable = sent.await.expect("sent").stream;
     assert!(there.messages().next().await.is_some());
-    assert_eq!(store.writes(), 1);
+    assert!(is_stored(durable) && !is_stored(local));
     here.shutdown().await;
     there.shutdown().await;
 }
