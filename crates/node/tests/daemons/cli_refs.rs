@@ -278,7 +278,7 @@ fn cli_references_say_what_is_wrong() {
     let own = shared(&place, "own.txt", b"own");
     fetch(&place, &own, "out.txt").is_refused(2, "refs/to_itself");
     let number = own["number"].as_u64().expect("a number").to_string();
-    let other = self::place();
+    let other = Place::with_fixed_port();
     let mut at_other = other.daemon();
     let gone = shared(&other, "gone.txt", b"gone");
     assert_eq!(at_other.running.terminate(), Some(0));
