@@ -48,10 +48,10 @@ fn start(place: &Place, key_file: &str) -> Daemon {
 }
 
 /// Sends the node a message whose body, header and idempotency key are secret.
-fn send(place: &Place, daemon: &Daemon, number: u32) -> Value {
+fn send(place: &Place, number: u32) -> Value {
     let text = format!("{SECRET}-{number}");
     let header = format!("note={text}");
-    let args = ["send", daemon.did(), &text, "--id", &text];
+    let args = ["send", "self", &text, "--id", &text];
     ok(place, &[&args[..], &["--header", &header]].concat()).json()
 }
 
@@ -70,9 +70,9 @@ fn warns_of_plaintext(place: &Place) -> bool {
 fn cli_sealing_a_key_encrypts_the_queues_for_good() {
     let place = with_key_files();
     let mut daemon = place.daemon();
-    let first = send(&place, &daemon, 1);
+    let first = send(&place, 1);
     receive(&place, 1);
-    send(&place, &daemon, 2);
+    send(&place, 2);
     let sealed = ok(&place, &["key", "seal", "--key-file", "first"]).json();
     assert_eq!(sealed["queues_encrypted"], false);
     assert!(warns_of_plaintext(&place));
@@ -80,9 +80,9 @@ fn cli_sealing_a_key_encrypts_the_queues_for_good() {
     assert!(holds_plaintext(&place.home()));
 
     let mut daemon = start(&place, "first");
-    let repeated = send(&place, &daemon, 1);
+    let repeated = send(&place, 1);
     assert_eq!(repeated["id"], first["id"], "{repeated}");
-    send(&place, &daemon, 3);
+    send(&place, 3);
     ok(&place, &["key", "rotate"]);
     assert!(!warns_of_plaintext(&place));
     daemon.running.kill();
@@ -110,13 +110,13 @@ fn cli_sealing_a_key_encrypts_the_queues_for_good() {
 fn cli_encrypted_queues_are_backed_up_checked_and_repaired() {
     let place = with_key_files();
     let mut daemon = place.daemon();
-    send(&place, &daemon, 1);
+    send(&place, 1);
     assert_eq!(daemon.running.terminate(), Some(0));
     let sealed = ok(&place, &["key", "seal", "--key-file", "first"]).json();
     assert_eq!(sealed["queues_encrypted"], true);
     assert!(!holds_plaintext(&place.home()));
     let mut daemon = start(&place, "first");
-    send(&place, &daemon, 2);
+    send(&place, 2);
     ok(&place, &["backup", "copy"]);
     assert_eq!(daemon.running.terminate(), Some(0));
 
@@ -134,7 +134,7 @@ fn cli_encrypted_queues_are_backed_up_checked_and_repaired() {
 
     // A repair that finds rows missing reads and rewrites the others.
     let mut daemon = start(&place, "first");
-    send(&place, &daemon, 3);
+    send(&place, 3);
     daemon.running.kill();
     fs::remove_file(place.home().join("queues/segment-3")).expect("removed");
     let locked = place.overlane(["store", "repair", "queues"]);
