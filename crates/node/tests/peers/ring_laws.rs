@@ -1,15 +1,6 @@
 //! A ring of whole peers on virtual time: routing to any node, links made through relayed signed
 //! offers, and refusal of peers that lie.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::indexing_slicing,
-    clippy::panic,
-    reason = "a test fails by panicking"
-)]
-#![allow(dead_code, reason = "the mesh serves other tests too")]
-
 mod ring_access;
 mod ring_bounds;
 mod ring_daily_keys;

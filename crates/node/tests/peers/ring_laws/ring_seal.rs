@@ -18,7 +18,7 @@ use crate::mesh::{Mesh, NETWORK, account, data, data_in};
 const CANARY: &[u8] = b"a canary that sings to one alone";
 
 /// Creates two nodes that are linked only through a relay.
-fn through_a_middle(seed: u64) -> Mesh {
+pub(super) fn through_a_middle(seed: u64) -> Mesh {
     let mut mesh = Mesh::new(3, seed);
     mesh.apart = [1, 2].into();
     mesh.link(0, 1);

@@ -5,19 +5,10 @@ use overlane_core::Did;
 use overlane_core::e2e::bounds::{REKEY_MS, SESSION_ANSWER_MS, SESSION_TRIES, SESSION_WAITING_MAX};
 use overlane_node::peer::{Event, SendError};
 
+use super::ring_seal::through_a_middle;
 use crate::mesh::Mesh;
 
 const CANARY: &[u8] = b"a canary that sings in a session";
-
-fn through_a_middle(seed: u64) -> Mesh {
-    let mut mesh = Mesh::new(3, seed);
-    mesh.apart = [1, 2].into();
-    mesh.link(0, 1);
-    mesh.link(0, 2);
-    mesh.join_ring();
-    mesh.run_for(30_000);
-    mesh
-}
 
 fn heard(mesh: &Mesh, index: usize) -> Vec<Vec<u8>> {
     let heard = mesh.nodes[index].in_sessions.iter();
