@@ -118,3 +118,17 @@ fn a_value_decrypts_only_under_its_own_row_and_key() {
     let refused = other.decrypt((vec![11, 1], value)).unwrap_err();
     assert_eq!(refused.code(), "home/queues_undecryptable");
 }
+
+/// The vectors come from libsodium and Python's `blake3`.
+#[test]
+fn golden_an_account_derives_the_documented_keys() {
+    const VALUE: &str = "ff01000102030405060708090a0b0c0d0e0f1011121314151617\
+                         948f1e41c16e7ca5aa4e220f2a1434cd87e8798f1206c79b6e5b4713";
+    let account = Account::ed25519(Zeroizing::new([7; 32])).unwrap();
+    let keys = QueueKeys::of_account(&Home::at("home"), &account).unwrap();
+    let stored = (vec![11, 1], hex::decode(VALUE).unwrap());
+    assert_eq!(Cipher::new(&keys, true).decrypt(stored).unwrap().1, SECRET);
+    let key = [&[16][..], &[7; 20], SECRET].concat();
+    let (hashed, _) = privacy::hash_keys(&keys.salt, (key, Vec::new())).unwrap();
+    assert_eq!(hex::encode(hashed), "101350d7bb7d1d6a19bc75962940c79597");
+}
