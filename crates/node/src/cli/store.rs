@@ -3,7 +3,7 @@
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
-use overlane_core::replay::restored;
+use overlane_core::replay::{Fence, restored};
 use overlane_node::api::counted;
 use overlane_node::home::{Databases, Home, Repair, StoreName};
 use serde::Serialize;
@@ -162,10 +162,11 @@ fn replay(home: &Home, output: &Output) -> Result<Report, Failure> {
         }
         Ok(scan) => {
             let records = scan.records.into_iter();
-            match records
-                .filter_map(|(name, found)| restored(name, found).err())
-                .count()
-            {
+            let damaged = records.filter_map(|(name, found)| match name == Fence::name() {
+                true => Fence::restored(found).err(),
+                false => restored(name, found).err(),
+            });
+            match damaged.count() {
                 0 => report.state = State::Intact,
                 bad => {
                     report.cause = Some(counted(bad, "damaged record"));
