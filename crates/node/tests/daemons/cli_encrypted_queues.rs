@@ -145,6 +145,7 @@ fn cli_encrypted_queues_are_backed_up_checked_and_repaired() {
     let repaired = unlocked(&place, &["store", "repair", "queues"]);
     assert_eq!(repaired["stores"][0]["state"], "repaired", "{repaired}");
     let _daemon = start(&place, "first");
+    ok(&place, &["queue", "retry", "--all"]);
     (1..=3).for_each(|number| receive(&place, number));
     assert!(!holds_plaintext(place.dir.path()));
 }
