@@ -49,10 +49,10 @@ fn files(path: &Path) -> Vec<PathBuf> {
     }
 }
 
-/// The body of every sealed message in the files of a home.
+/// The body of every sealed message in the mail store of a home.
 fn record(place: &Place) -> Vec<Vec<u8>> {
     let mut bodies = Vec::new();
-    for bytes in files(&place.home()).iter().flat_map(fs::read) {
+    for bytes in files(&place.home().join("inbox")).iter().flat_map(fs::read) {
         let rests = (0..bytes.len()).filter_map(|at| bytes[at..].strip_prefix(b"\x66sealed"));
         let found = rests.filter_map(|rest| Reader::new(rest).bytes().ok());
         bodies.extend(found.map(<[u8]>::to_vec));
@@ -68,7 +68,9 @@ fn steal(dir: &Path) -> Vec<SealingSecret> {
     let thief = Home::at(copy.home());
     Home::create_directory(thief.dir()).expect("a folder");
     fs::copy(dir.join("account.key"), thief.key_path()).expect("a copy");
-    for file in files(dir) {
+    // The larger files are the stores' preallocated logs and databases.
+    let is_small = |file: &PathBuf| fs::metadata(file).is_ok_and(|it| it.len() < 1 << 18);
+    for file in files(dir).into_iter().filter(is_small) {
         if fs::copy(file, thief.dir().join("daily.keys")).is_ok()
             && let Ok(Some(saved)) = thief.daily_keys(&KeyLock::Open)
         {
