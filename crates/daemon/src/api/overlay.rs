@@ -6,7 +6,7 @@ use axum::extract::State;
 use overlane_link::http::URL_SEPARATOR;
 use overlane_runtime::NodeError;
 use overlane_runtime::membership::{
-    Denied, Invitation, InviteOptions, IssuedInvitation, Membership, MembershipError, Mismatch,
+    Denied, Invitation, InviteOptions, IssuedInvitation, Membership, MembershipError,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -201,11 +201,7 @@ impl OverlayReport {
         let refusal = daemon.node.overlay_refusal();
         let mismatches = daemon.node.administration().mismatches().into_iter();
         let mismatches = mismatches.map(|(did, mismatch)| {
-            let error = match mismatch {
-                Mismatch::OtherRecoveryKey => "overlay/other_recovery_key",
-                _ => "overlay/upgrade_required",
-            };
-            let (did, error) = (did.to_string(), error.to_owned());
+            let (did, error) = (did.to_string(), mismatch.code().to_owned());
             MismatchReport { did, error }
         });
         Json(Self {

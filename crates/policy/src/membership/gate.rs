@@ -27,6 +27,16 @@ pub enum Mismatch {
     OtherRecoveryKey,
 }
 
+impl Mismatch {
+    /// Its code in the catalogue of errors.
+    pub fn code(&self) -> &'static str {
+        match self {
+            Self::Outdated => "overlay/upgrade_required",
+            Self::OtherRecoveryKey => "overlay/other_recovery_key",
+        }
+    }
+}
+
 impl Gate {
     /// The current membership; `None` in an open network.
     pub fn current(&self) -> Option<Arc<Membership>> {
