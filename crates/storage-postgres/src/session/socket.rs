@@ -62,6 +62,7 @@ pub(super) struct Socket {
 /// Where a host listens.
 pub(super) enum Address {
     Tcp(SocketAddr),
+    #[cfg_attr(windows, expect(dead_code, reason = "connecting to it fails"))]
     Unix(String),
 }
 

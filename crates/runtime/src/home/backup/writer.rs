@@ -71,6 +71,8 @@ impl BackupWriter {
 
     /// Verifies the stores of the snapshot, and completes the backup.
     pub(super) fn finish(mut self) -> Result<Backup, BackupError> {
+        // Closes the last file. Windows may list a removed file for as long as it is open.
+        self.tree = tree::Writer::new(&self.dir);
         let copy = Home::at(&self.dir);
         let did = match self.did.take() {
             Some(did) => did,
