@@ -102,9 +102,9 @@ mod tests {
 
     #[test]
     fn quota_keys_reach_the_builder() {
-        let text = "inbox.lifetime_ms = 604800000\n[quota]\n\
-            direct_messages_per_s = 1\ndirect_bytes_per_s = 2\n\
-            relayed_messages_per_s = 3\nrelayed_bytes_per_s = 0\n";
+        let text = "inbox.lifetime_ms = 604800000\n\
+            quota.direct_messages_per_s = 1\nquota.direct_bytes_per_s = 2\n\
+            quota.relayed_messages_per_s = 3\nquota.relayed_bytes_per_s = 0\n";
         let config = parse(&format!("{text}{}", PEER_EXAMPLE.replace("# ", ""))).unwrap();
         let builder = config.apply(crate::Node::builder());
         assert_eq!(builder.inbox_lifetime_ms, 604_800_000);
