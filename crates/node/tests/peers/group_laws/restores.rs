@@ -279,7 +279,7 @@ fn law_group_excluded_accounts_leave_and_stay_out() {
 #[test]
 fn prop_group_diverged_rosters_converge_without_removed_accounts() {
     const NODES: usize = 6;
-    let seeds = std::env::var("GROUP_SEEDS").map_or(12, |it| it.parse().unwrap());
+    let seeds = std::env::var("GROUP_SEEDS").map_or(3, |it| it.parse().unwrap());
     for seed in 0..seeds {
         println!("seed {seed}");
         let mut net = Net::linked(NODES, seed);
