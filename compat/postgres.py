@@ -125,10 +125,7 @@ def create(program: Program, database: Database, archive: Path) -> None:
     for name, port in PORTS.items():
         Home(program, name)("init", "--listen", f"127.0.0.1:{port}")
     config = Path("bank/config.toml")
-    text = config.read_text()
-    if "[postgres]" not in text:
-        text += "\n[postgres]\n"
-    config.write_text(text.replace("[postgres]", '[postgres]\nnamespaces = ["orders"]'))
+    config.write_text(config.read_text().replace("[postgres]", '[postgres]\nnamespaces = ["orders"]'))
     start(bank)
     psql(database.url, GRANT)
     client.start()

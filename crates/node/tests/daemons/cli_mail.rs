@@ -411,7 +411,7 @@ async fn holders_keep_mail_for_the_configured_lifetime() {
         let place = Place::with_node();
         let path = place.home().join("config.toml");
         let config = std::fs::read_to_string(&path).expect("the config");
-        let config = format!("inbox.lifetime_ms = {WEEK_MS}\n{config}");
+        let config = config.replace("[inbox]", &format!("[inbox]\nlifetime_ms = {WEEK_MS}"));
         std::fs::write(path, config).expect("the config");
         Node::at(place, MAILS_KEPT)
     });

@@ -233,15 +233,14 @@ fn cli_the_manuals_configuration_examples_work_in_a_new_home() {
     assert!(examples.len() > 15, "{examples:?}");
     for example in examples {
         let example = example.replace("/etc/overlane/office-ca.pem", &ca.to_string_lossy());
-        let mut texts = vec![format!("{file}{example}")];
-        if !example.contains("[[") {
-            texts.push(format!("{example}{file}"));
-        }
-        for text in texts {
-            fs::write(&path, text).expect("written");
-            let checked = node.try_run("config check");
-            assert_eq!(checked.code, 0, "{example}{checked:?}");
-        }
+        // A header captures the keys below it.
+        let text = match example.starts_with('[') {
+            true => format!("{file}{example}"),
+            false => format!("{example}{file}"),
+        };
+        fs::write(&path, text).expect("written");
+        let checked = node.try_run("config check");
+        assert_eq!(checked.code, 0, "{example}{checked:?}");
     }
 }
 

@@ -423,7 +423,7 @@ fn cli_private_a_home_never_falls_back_to_open() {
     let mut owner = Host::running(&["--private"]);
     let (ann, stranger) = (Host::member_of(&owner), Host::running(&[]));
     let home = Home::at(owner.place.home());
-    let key = format!("overlay.owner = \"{}\"\n", owner.did);
+    let key = format!("owner = \"{}\"\n", owner.did);
     let config = || fs::read_to_string(home.config_path()).expect("a configuration");
     assert!(config().contains(&key), "older releases reject this key");
 

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use toml_edit::{Document, Item, TableLike, TomlError, Value};
 
 use super::keys::{ENVIRONMENT_PREFIX, KEYS, Key, KeySpec, named, nearest, nearest_of};
+use super::sections::{in_place, sections};
 use super::values::{self, InvalidValue, start};
 use super::{Config, ExtendedConfig, Profile};
 use crate::home::HomeError;
@@ -182,9 +183,11 @@ pub(super) fn resolve(
         assignments: Vec::new(),
         errors: Vec::new(),
     };
-    match Document::parse(text) {
-        Ok(document) => reader.table(document.as_table(), ""),
-        Err(error) => reader.record_syntax_error(&error),
+    for section in sections(text) {
+        match Document::parse(in_place(text, section)) {
+            Ok(document) => reader.table(document.as_table(), ""),
+            Err(error) => reader.record_syntax_error(&error),
+        }
     }
     let strays = reader.environment(sources);
     for (flag, name, value) in &sources.flags {
@@ -288,6 +291,22 @@ impl Reader<'_> {
         let Ok(value) = item.clone().into_value() else {
             return self.in_file(at, format!("\"{}\" has no value", spec.name));
         };
+        // A new file states some defaults, which yield to a line that is added at either end.
+        let usual = values::written(&Config::default(), &ExtendedConfig::default(), spec.key);
+        let usual = usual.as_ref().and_then(Value::as_str);
+        let is_usual = |value: &Value| usual.is_some() && value.as_str() == usual;
+        self.assignments
+            .retain(|it| it.spec.key != spec.key || !is_usual(&it.value));
+        let mut earlier = self.assignments.iter_mut();
+        if let Some(earlier) = earlier.find(|it| it.spec.key == spec.key) {
+            // Each `[[table]]` is a section of its own.
+            match (earlier.value.as_array_mut(), value) {
+                (Some(all), Value::Array(more)) if item.is_array_of_tables() => all.extend(more),
+                (_, value) if is_usual(&value) => {}
+                _ => self.in_file(at, format!("duplicate key; {ALREADY_SET}")),
+            }
+            return;
+        }
         let line = self.line(start(&value).or(at));
         let path = self.path.to_owned();
         let origin = Origin::File { path, line };
@@ -383,13 +402,16 @@ impl Reader<'_> {
     }
 }
 
+const ALREADY_SET: &str =
+    "the file already sets it; remove this line, and use `overlane config set KEY VALUE`";
+
 /// The parser's message, and the likely mistake of someone who pasted that line.
 pub(super) fn syntax_cause(text: &str, error: &TomlError) -> String {
     let (message, at) = (error.message(), error.span().map_or(0, |span| span.start));
     let before = text.bytes().take(at).filter(|&byte| byte == b'\n').count();
     let line = text.lines().nth(before).unwrap_or_default();
     let hint = if message.contains("duplicate key") {
-        "the key or its table is already in the file; remove this line, and use `overlane config set KEY VALUE`"
+        ALREADY_SET
     } else if line.contains(|it: char| it.is_whitespace() && !it.is_ascii()) {
         "replace the no-break space in this line with a plain one"
     } else if line.contains(['“', '”', '‘', '’']) {

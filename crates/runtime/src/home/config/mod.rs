@@ -11,6 +11,7 @@ mod layers;
 mod log;
 mod page;
 mod quota;
+mod sections;
 mod set;
 #[cfg(test)]
 mod tests;

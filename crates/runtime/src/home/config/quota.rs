@@ -16,8 +16,9 @@ pub(super) const PEERS_MAX: usize = 1_024;
 pub(super) const PEER_KEYS: &[&str] = &["did", "messages_per_s", "bytes_per_s"];
 
 /// The commented entry in a new `config.toml`.
-pub(super) const PEER_EXAMPLE: &str = "# quota.peers = [{ did = \
-    \"0f1e2d3c4b5a69788796a5b4c3d2e1f00f1e2d3c\", messages_per_s = 1000 }]\n";
+pub(super) const PEER_EXAMPLE: &str = "# [[quota.peers]]\n\
+    # did = \"0f1e2d3c4b5a69788796a5b4c3d2e1f00f1e2d3c\"\n\
+    # messages_per_s = 1000\n# bytes_per_s = 0\n";
 
 pub(super) fn read_rate(value: &Value, unit: &str) -> Result<Option<NonZeroU32>, InvalidValue> {
     let rate = u32::try_from(quantity(value, unit)?).ok();
@@ -102,9 +103,9 @@ mod tests {
 
     #[test]
     fn quota_keys_reach_the_builder() {
-        let text = "inbox.lifetime_ms = 604800000\n\
-            quota.direct_messages_per_s = 1\nquota.direct_bytes_per_s = 2\n\
-            quota.relayed_messages_per_s = 3\nquota.relayed_bytes_per_s = 0\n";
+        let text = "inbox.lifetime_ms = 604800000\n[quota]\n\
+            direct_messages_per_s = 1\ndirect_bytes_per_s = 2\n\
+            relayed_messages_per_s = 3\nrelayed_bytes_per_s = 0\n";
         let config = parse(&format!("{text}{}", PEER_EXAMPLE.replace("# ", ""))).unwrap();
         let builder = config.apply(crate::Node::builder());
         assert_eq!(builder.inbox_lifetime_ms, 604_800_000);

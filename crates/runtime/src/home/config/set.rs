@@ -99,6 +99,7 @@ mod tests {
             new.as_str(),
             "",
             "\u{feff}# mine\r\n[links]\r\n# here\r\nmax = 9\r\n[postgres]\r\n[[ice.servers]]\r\nurl = \"stun:a\"\r\n",
+            "queue.max_bytes = 9000\n[links]\n# one\n[queue]\n[links]\nmax = 9 # two\n",
             "links = { max = 9 }\n[[quota.peers]]\ndid = \"0f1e2d3c4b5a69788796a5b4c3d2e1f00f1e2d3c\"\n",
         ] {
             let dir = tempfile::tempdir().unwrap();

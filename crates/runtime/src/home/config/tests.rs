@@ -72,12 +72,31 @@ fn the_written_file_reads_back() {
 }
 
 #[test]
+fn a_table_may_be_opened_again() {
+    let new = Config::default().to_toml();
+    // Scripts insert keys below the headers.
+    assert!(new.contains("\n[links]\n") && new.contains("\n[postgres]\n"));
+    let stun = "[[ice.servers]]\nurl = \"stun:a.example\"\n";
+    let other = stun.replace("a.example", "b.example");
+    let text = format!("inbox.lifetime_ms = 604800000\n{new}{stun}[links]\nmax = 9\n{other}");
+    let config = parse(&text).unwrap();
+    assert_eq!((config.limits.links_max, config.ice_servers.len()), (9, 2));
+    let direct = "[links]\nrequire = \"direct\"\n";
+    assert_eq!(parse(&format!("{new}{direct}")), parse(direct));
+    let dotted = format!("links.require = \"direct\"\n{new}");
+    assert_eq!(parse(&dotted), parse(direct));
+    let wrong = parse(&format!("{new}[links]\nmax = 0\n")).unwrap_err();
+    let expected = new.lines().count() + 2;
+    assert!(matches!(wrong, HomeError::Config { line, .. } if line == expected));
+}
+
+#[test]
 fn mistakes_of_pasting_are_named() {
     for (text, words) in [
         ("name\u{a0}=\u{a0}\"ben\"", "no-break space"),
         ("# mine\nname = “ben”", "curly quotes"),
         ("```toml\nname = \"ben\"\n```", "Markdown fences"),
-        ("links.max = 9\n[links]", "config set"),
+        ("links.max = 9\n[links]\nmax = 8", "config set"),
         ("[postgres]\nlinks.max = 9", "above the first table"),
     ] {
         let error = parse(text).expect_err(text).to_string();

@@ -6,6 +6,7 @@ use std::path::Path;
 use toml_edit::{Array, DocumentMut, Item, Table, Value};
 
 use super::keys::{KEYS, Key, KeySpec, Kind};
+use super::sections::sections;
 use super::{Config, ExtendedConfig, RawFile, values, written};
 use crate::home::{HomeError, files};
 
@@ -13,12 +14,17 @@ use crate::home::{HomeError, files};
 const WIDTH: usize = 98;
 
 /// Keys that are written even when they have their default value.
-const WRITTEN: &[Key] = &[Key::Network, Key::Listen, Key::Store, Key::Peers, Key::Log];
+const WRITTEN: &[Key] = &[
+    Key::Network,
+    Key::Listen,
+    Key::Store,
+    Key::Peers,
+    Key::Log,
+    Key::LinksRequire,
+];
 
 impl Config {
     /// Renders this configuration as TOML, with a comment on every key.
-    ///
-    /// Keys are dotted and no table is opened, so that a key or table can be added at either end.
     pub fn to_toml(&self) -> String {
         let mut file = String::from(
             "# Overlane node configuration, read at startup. Every key is optional.\n# Flags and \
@@ -27,15 +33,21 @@ impl Config {
              # `overlane config set KEY VALUE` edits this file.\n",
         );
         let default = Self::of(self.profile);
+        let mut table = "";
         for spec in KEYS {
-            let name = spec.name;
+            let (of, name) = spec.name.rsplit_once('.').unwrap_or(("", spec.name));
+            let tables = matches!(spec.kind, Kind::Tables(..));
+            if of != table && !tables {
+                table = of;
+                file += &format!("\n[{of}]");
+            }
             file += "\n";
             file += &key_comment(spec);
             if spec.key == Key::QuotaPeers {
                 file += super::quota::PEER_EXAMPLE;
                 continue;
             }
-            if matches!(spec.kind, Kind::Tables(..)) {
+            if tables {
                 file += &self.servers(spec);
                 continue;
             }
@@ -131,16 +143,40 @@ pub(super) fn edited(
     path: &Path,
     table: Option<&str>,
     key: &str,
-    value: Option<Value>,
+    mut value: Option<Value>,
 ) -> Result<String, HomeError> {
-    let mut document: DocumentMut =
-        before
-            .parse()
-            .map_err(|error: toml_edit::TomlError| HomeError::Config {
-                path: path.to_owned(),
-                line: line(before, error.span().map_or(0, |span| span.start)),
-                cause: super::layers::syntax_cause(before, &error),
-            })?;
+    let mut parts = Vec::new();
+    for section in sections(before) {
+        let (start, text) = (section.start, before.get(section).unwrap_or_default());
+        let document = text.parse::<DocumentMut>();
+        parts.push(document.map_err(|error| HomeError::Config {
+            path: path.to_owned(),
+            line: line(before, start + error.span().map_or(0, |span| span.start)),
+            cause: super::layers::syntax_cause(text, &error),
+        })?);
+    }
+    // 0 for a section that has the key, 1 for one that has its table.
+    let distance = |part: &DocumentMut| {
+        let parent = table.map_or(Some(part.as_item()), |name| part.get(name));
+        parent.map_or(2, |it| u8::from(it.get(key).is_none()))
+    };
+    let nearest = parts.iter().map(distance).min();
+    for part in &mut parts {
+        // The first takes the value, and the others lose the key.
+        if Some(distance(part)) == nearest {
+            edit(part, path, table, key, value.take())?;
+        }
+    }
+    Ok(parts.iter().map(DocumentMut::to_string).collect())
+}
+
+fn edit(
+    document: &mut DocumentMut,
+    path: &Path,
+    table: Option<&str>,
+    key: &str,
+    value: Option<Value>,
+) -> Result<(), HomeError> {
     // A header would capture the keys that a user adds below it.
     let mut dotted = Table::new();
     dotted.set_dotted(true);
@@ -157,7 +193,7 @@ pub(super) fn edited(
         })?;
     let Some(mut value) = value else {
         parent.remove(key);
-        return Ok(document.to_string());
+        return Ok(());
     };
     let decor = parent
         .get(key)
@@ -172,7 +208,7 @@ pub(super) fn edited(
         Some(there) => *there = value,
         None => drop(parent.insert(key, value)),
     }
-    Ok(document.to_string())
+    Ok(())
 }
 
 fn line(text: &str, start: usize) -> usize {

@@ -72,7 +72,7 @@ impl Manual {
     fn configure(&self, lines: &str) {
         let path = self.place.home().join("config.toml");
         let text = fs::read_to_string(&path).expect("the configuration");
-        fs::write(path, format!("{lines}{text}")).expect("written");
+        fs::write(path, format!("{text}{lines}")).expect("written");
     }
 }
 
@@ -96,7 +96,7 @@ fn cli_the_manual_works_as_printed() {
 
     manual.shell(&set_up, &[]);
     manual.configure(&url_line);
-    manual.configure(&namespaces.replace(']', ", \"ledger\"]"));
+    manual.configure(&namespaces.replace("\"]", "\", \"ledger\"]"));
     let peer = Place::with_node();
     let other = peer.daemon();
     ok(&manual.place, &format!("peer add {}", other.url()));
