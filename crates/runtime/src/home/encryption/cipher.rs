@@ -15,11 +15,30 @@ use super::{Home, QueueKeys};
 const PREFIX: [u8; 2] = [0xff, 1];
 const NONCE_BYTES: usize = 24;
 
-const LOCKED: &str = "home/key_locked";
+/// Why a row cannot be decrypted.
+#[derive(Clone, Copy)]
+enum Unreadable {
+    Locked,
+    OtherKey,
+}
+
+impl Unreadable {
+    fn code(&self) -> &'static str {
+        match self {
+            Self::Locked => "home/key_locked",
+            Self::OtherKey => "home/queues_undecryptable",
+        }
+    }
+
+    fn error(self, message: String) -> StoreError {
+        let code = self.code();
+        StoreError::Database { code, message }
+    }
+}
 
 /// Whether a row is unreadable only because the home's key is.
 pub(in crate::home) fn is_locked(error: &StoreError) -> bool {
-    matches!(error, StoreError::Database { code: LOCKED, .. })
+    matches!(error, StoreError::Database { code, .. } if *code == Unreadable::Locked.code())
 }
 
 enum Key {
@@ -55,10 +74,10 @@ impl Cipher {
         if let Key::Unread(home) = &self.key {
             self.key = match home.queue_keys() {
                 Ok(keys) => Key::Read(aead(&keys)),
-                Err(cause) => Key::Unavailable(StoreError::Database {
-                    code: LOCKED,
-                    message: format!("the queues are encrypted: {cause}"),
-                }),
+                Err(cause) => {
+                    let message = format!("the queues are encrypted: {cause}");
+                    Key::Unavailable(Unreadable::Locked.error(message))
+                }
             };
         }
         match &self.key {
@@ -91,11 +110,8 @@ impl Cipher {
 }
 
 fn undecryptable() -> StoreError {
-    StoreError::Database {
-        code: "home/queues_undecryptable",
-        message: "the queue store was encrypted with another key than the one in this home"
-            .to_owned(),
-    }
+    let message = "the queue store was encrypted with another key than the one in this home";
+    Unreadable::OtherKey.error(message.to_owned())
 }
 
 impl RowCipher for Cipher {
