@@ -103,8 +103,8 @@ class Home:
             # A forked process may hold the daemon's input open. Windows has no fork, and would kill the daemon.
             if sys.platform != "win32":
                 daemon.terminate()
-            with daemon:
-                daemon.wait()
+            # This first closes the daemon's input.
+            daemon.communicate()
 
     def close(self) -> None:
         self._stop_daemon()
