@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use crate::support::{Pair, Place, event, lines};
+use crate::support::{Pair, Place, event, eventually, lines};
 use overlane_core::identity::{Delegatee, Delegation, Life, Signer, VerifyContext};
 use overlane_core::replay::record::{FloorRecord, Record};
 use overlane_core::store::{Change, Effect, Found, RecordName, RecordStore as _};
@@ -447,16 +447,23 @@ fn cli_replay_floor_lowers_a_future_floor() {
         let words = pair.there.overlane(["replay", "floor"]);
         assert!(words.out.contains("replay floor --reset"), "{words:?}");
 
-        // With this floor the node admits no new stream, since no fresh witness confirms its clock.
+        // With this floor the node admits a new stream only once a peer has confirmed its clock,
+        // which the exchange of daily keys does.
         pair.receiver = pair.there.daemon();
         pair.there
             .overlane(["replay", "floor", "--reset", "--json"])
             .is_refused(3, "home/in_use");
         pair.link();
         let mut watch = pair.watch();
-        pair.send(&["too early", "--class", "e2e"]);
-        let refused = event(&mut watch, "refused");
-        assert_eq!(refused["error"], "replay/clock_suspect");
+        eventually(|| {
+            pair.send(&["early", "--class", "application", "--no-hold"]);
+            let mut lines = std::iter::repeat_with(|| watch.line());
+            let outcome = lines.find(|it| it["event"].is_null() || it["event"] == "refused");
+            let outcome = outcome.expect("a line");
+            let is_admitted = outcome["event"].is_null();
+            assert!(is_admitted || outcome["error"] == "replay/clock_suspect");
+            is_admitted
+        });
         watch.kill();
         assert_eq!(pair.receiver.running.terminate(), Some(0));
 
