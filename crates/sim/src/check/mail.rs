@@ -128,6 +128,8 @@ pub(crate) struct MailChecker {
     inspections: BTreeMap<Did, u64>,
     /// Mail that its recipient's application may already have.
     gone: BTreeSet<TransactionDigest>,
+    /// Mail that was refused as a duplicate before its admitted live copy was dispatched.
+    duplicates: BTreeSet<TransactionDigest>,
     /// Mail that an application deliberately leaves untaken.
     alone: BTreeSet<TransactionDigest>,
     /// Mail whose hold time was in the future when it was first stored.
@@ -163,6 +165,7 @@ impl MailChecker {
             }
             Observation::Dispatched { signed, .. } if signed.stream.class == Class::Application => {
                 self.gone.insert(signed.digest);
+                self.duplicates.remove(&signed.digest);
                 if let Some(near) = self.near.get_mut(&signed.stream.destination) {
                     near.remove(&signed.digest);
                 }
@@ -222,7 +225,8 @@ impl MailChecker {
     }
 
     /// Records that a mail can no longer be admitted, and returns whether its application never had it.
-    /// The only legitimate cause is that a wrong clock made it count as spent.
+    /// The legitimate causes are a wrong clock that made it count as spent, and a live copy, which
+    /// must then be dispatched before the run ends.
     ///
     /// # Errors
     /// The cause is different. In particular, live messages must not make mail stale.
@@ -233,6 +237,10 @@ impl MailChecker {
         wrong_clock: bool,
     ) -> Result<bool, Failure> {
         let first = self.gone.insert(digest);
+        if first && code == "replay/replay" {
+            self.duplicates.insert(digest);
+            return Ok(false);
+        }
         if !first || wrong_clock && code == "replay/spent_mail" {
             return Ok(first);
         }
@@ -342,6 +350,10 @@ impl MailChecker {
     /// # Errors
     /// A mail was never taken, or one that was left untaken has disappeared.
     pub(crate) fn end(&self) -> Result<(), Failure> {
+        if let Some(digest) = self.duplicates.first() {
+            let words = format!("mail {digest} was refused as a duplicate, but no copy arrived");
+            return Err((KEPT, words));
+        }
         let owed = self.owed();
         if let Some(first) = owed.first() {
             let count = owed.len();
