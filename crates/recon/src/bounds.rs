@@ -33,8 +33,8 @@ pub const MESSAGE_BYTES_MIN: usize = 2048;
 /// The smallest configurable limit on open (not skipped) ranges.
 pub const OPEN_RANGES_MIN: usize = 16;
 
-/// With at most this many open ranges per message, a peer without a planner never exhausts its
-/// range budget.
+/// The most open ranges per message for a peer without a planner, that is, one that cannot merge
+/// ranges to fit its answer into a message. Its answer then stays within `RANGES_MAX`.
 pub const OPEN_RANGES_PLAIN_PEER: usize = 112;
 
 /// The default limit on items pushed per message, and on items sent per answer.
@@ -75,11 +75,12 @@ pub(crate) const fn list_range_bytes(ids: usize) -> usize {
 /// Maximum encoded size of a message's header: `82 01` and an array head.
 pub(crate) const MESSAGE_HEAD_BYTES: usize = 2 + 3;
 
-/// A planned message reserves `1 / TAIL_SHARE` of each limit for its folded tail.
+/// When a full answer would exceed a limit, the planner answers the first ranges and merges the
+/// rest into a few wide ones, the tail. It reserves `1 / TAIL_SHARE` of each limit for that tail.
 pub(crate) const TAIL_SHARE: usize = 8;
 
-// A planned message always has room for the answer to its first open range, the preceding skip and
-// a folded tail.
+// Even at the smallest limits, a message has room for the answer to the first open range, the
+// skipped range before it, and the tail of merged ranges.
 const _: () = assert!(
     MESSAGE_HEAD_BYTES + 12 + list_range_bytes(IDLIST_LIMIT) + MESSAGE_BYTES_MIN / TAIL_SHARE
         <= MESSAGE_BYTES_MIN

@@ -1,9 +1,10 @@
 //! Reachability of nodes without a direct link.
 //!
-//! The tables end an epoch when a *connected* node does not acknowledge in time, and a relayed
-//! route gives no signal when its far end goes offline. A route therefore counts as connected only
-//! for [`ROUTE_IDLE_MS`] after the last sign of life. While it is closed, frames stay in the outbox
-//! and the node is pinged with backoff. Routes with nothing to send cause no traffic.
+//! When a *connected* node does not acknowledge in time, the reference tables end the epoch (the
+//! session with that node), which breaks the references shared with it. A relayed route gives no
+//! signal when its far end goes offline. A route therefore counts as connected only for
+//! [`ROUTE_IDLE_MS`] after the last sign of life. While it is closed, frames stay in the outbox and
+//! the node is pinged with backoff. Routes with nothing to send cause no traffic.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -23,8 +23,9 @@ fn row(cx: &Context, (from, epoch): Key) -> Vec<u8> {
     Table::Intact.key(&conversation_id(from, cx.own, epoch))
 }
 
-/// The offsets that were stored with their headers, until their sender has an acknowledgement. It may
-/// have sent stripped copies too, and learns from these which ones counted.
+/// The offset ranges that were stored with their headers, kept until the sender has received an
+/// acknowledgement for them. The sender may also have sent copies without headers, in case this
+/// node is an older release. These ranges tell it which version was stored.
 #[derive(Default)]
 pub(super) struct Intact(BTreeMap<Key, Ranges>);
 
@@ -57,7 +58,8 @@ impl Intact {
         self.0.extend((!ranges.is_empty()).then_some((key, ranges)));
     }
 
-    /// Sends an acknowledgement, as a report if its sender has shown that it reads one.
+    /// Sends an acknowledgement. If `to` has shown that it supports extensions, by a probe or by
+    /// records with headers, it gets a `Report`, which adds this node's features and the ranges.
     pub(super) fn send(&self, cx: &mut Context, to: Did, token: u64, ack: Ack, route: Route) {
         let intact = self.0.get(&(to, ack.epoch)).cloned().unwrap_or_default();
         if intact.is_empty() && !is_asked(&ack) {
@@ -90,7 +92,8 @@ impl ReceiveQueue {
         let is_new = |it: &&Record| it.offset >= first && it.is_extended();
         let mut new: Vec<_> = bundle.records.iter().filter(is_new).cloned().collect();
         if bundle.from <= first && self.requests.doubts(cx, key, &new) {
-            // A gap makes the sender transmit again what is still pending.
+            // The requests may have expired in transit. Treat the bundle as if it followed a gap,
+            // so that it is discarded and the sender retransmits only the records still pending.
             bundle.from = u64::MAX;
         }
         self.store_bundle(cx, arrival, bundle)?;

@@ -1,7 +1,8 @@
-//! Bounds the single transactions in the receive queue.
+//! Limits the receive queue's space for single transactions: messages that arrive as one signed
+//! transaction each instead of in a bundle.
 //!
-//! Nobody retransmits them, so the transport checks an [`Allowance`] before admission, and the queue
-//! stores whatever passed it.
+//! They are not retransmitted once admitted, so the transport checks an [`Allowance`] before
+//! admission, and the queue stores every transaction that passed the check.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,15 +13,17 @@ use crate::Arrival;
 use crate::machine::Context;
 use crate::rows::Stored;
 
-/// A sender of single transactions may hold this multiple of the remaining space. That exceeds
-/// its share, so it is reported as blocked well before its messages are refused.
+/// A sender's single transactions are refused once its queued bytes would exceed this multiple of
+/// the free space. Its fair share equals the free space, so it is reported as blocked well
+/// before its messages are refused.
 const SHARE_FACTOR: u64 = 3;
 
 /// A practical upper bound on the overhead of a single transaction: its page and its proofs.
 const OVERHEAD_BYTES: u64 = 1_024;
 
-/// How far admitted transactions may exceed the disk's room, which another program can take at any
-/// time. Further ones wait in memory, so that the store's reserve is left to consumers.
+/// The most bytes of admitted transactions that are stored beyond the available disk space, which
+/// another program can use up at any time. Further transactions wait in memory, so that consumers
+/// can still use the store's reserved space to drain the queue.
 const OVERDRAFT_MAX_BYTES: u64 = 512 << 10;
 
 /// How much the receive queue can take in single transactions. The default takes none.
@@ -28,7 +31,7 @@ const OVERDRAFT_MAX_BYTES: u64 = 512 << 10;
 pub struct Allowance {
     free_bytes: u64,
     budget_bytes: u64,
-    /// The senders that hold enough to matter.
+    /// The queued bytes of each large sender. The others are far from their limit and count as 0.
     held_bytes: BTreeMap<Did, u64>,
 }
 
@@ -39,7 +42,8 @@ impl Allowance {
         self.free_bytes > OVERHEAD_BYTES && held < self.free_bytes / 100 * percent
     }
 
-    /// Whether an empty queue could never take this much data. A failed store may yet be reopened.
+    /// Whether this much data would not fit even in an empty queue. Always `false` while the store
+    /// has failed (the budget is then 0), because the data may fit once the store is reopened.
     pub fn is_too_large(&self, bytes: u64) -> bool {
         self.budget_bytes > 0 && bytes.saturating_add(OVERHEAD_BYTES) > self.budget_bytes
     }
@@ -59,7 +63,8 @@ impl Allowance {
 
 #[derive(Default)]
 pub(crate) struct Singles {
-    /// `None` unless the transport checks it. A full sender's arrivals are then not released.
+    /// `None` if the transport does not check an allowance. In that case, the queue applies
+    /// backpressure to a sender over its share by keeping the dispatch slots of its arrivals.
     pub(crate) allowance: Option<Allowance>,
     /// Admitted transactions that the disk has no room for. Each holds its dispatch slot.
     waiting: VecDeque<Arrival>,

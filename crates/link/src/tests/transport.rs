@@ -94,7 +94,7 @@ async fn connected(config: &ConnectionConfig) -> (End, End) {
 
 async fn opened((mut a, mut b): (End, End)) -> (End, End) {
     for end in [&mut a, &mut b] {
-        // Told before any channel is open, so that a policy on it holds for all of them.
+        // The path is reported before any channel opens, so a path policy covers every channel.
         assert_eq!(end.next().await, TransportEvent::Path(LinkPath::Host));
         let mut open = BTreeSet::new();
         while open.len() < Class::ALL.len() {
@@ -288,7 +288,7 @@ async fn a_vanished_peer_is_detected_by_the_timeouts_that_were_set() {
     let (mut a, b) = connected(&impatient()).await;
     far_from_patient.connection.cable().cut();
     b.connection.cable().cut();
-    // Cut first, told last: each by its own timeouts.
+    // The connection that was cut first has longer timeouts, so it must detect the loss last.
     tokio::select! {
         biased;
         ended = patient.ended() => panic!("the patient end was told first: {ended:?}"),
@@ -443,14 +443,15 @@ async fn law_every_connection_has_a_fingerprint_of_its_own() {
     assert_ne!(a, b);
 }
 
-/// The stack checks this too; the link does not take its word alone.
+/// The peer's DTLS certificate must match the signed fingerprint. The WebRTC library checks this
+/// too, but the link does not rely on that check alone.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn law_the_proved_certificate_is_held_against_the_signed_one() {
     let (mut a, b) = introduced(&ConnectionConfig::default()).await;
     a.connection.expect_fingerprint(Fingerprint([0; 32]));
     let first = a.next().await;
     assert_eq!(first, TransportEvent::Ended(Ended::WrongCertificate));
-    // The other side proved its peer, opens its channels and may send: none of it is heard here.
+    // `b` has authenticated `a`, so it opens its channels and may send. `a` must report none of it.
     let told = must("the end of events", a.rest()).await;
     assert_eq!(told, []);
     drop(b);

@@ -81,7 +81,9 @@ impl Activity {
         self.partial.map_or(self.record_at, |(_, latest)| latest)
     }
 
-    /// The peer's last sign of life while data, a ping or its pong waited.
+    /// When a backlog last made progress, so that timeouts can count from then. If the pong is
+    /// overdue and the peer has sent bytes since its last pong, this is when the latest of them
+    /// arrived. Otherwise it is when bytes last arrived that showed a slow path.
     pub(super) fn progress_at(&self, now: Instant) -> Option<Instant> {
         let last_activity = self.last_activity();
         let waiting = self.is_pong_late(now) && last_activity > self.pong_at;

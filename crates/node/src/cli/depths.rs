@@ -62,7 +62,8 @@ pub(super) fn of_app(app: &AppReport) -> (String, String) {
     (outbox, queue)
 }
 
-/// The senders that wait in namespaces of no application. An older daemon does not list them apart.
+/// The senders that are blocked in namespaces that no application has declared. An older daemon
+/// does not report them separately, so all blocked senders are used if no application is listed.
 pub(super) fn undeclared_senders(report: &DeliveryReport) -> &[String] {
     match report.apps.is_empty() {
         true => &report.blocked_senders,

@@ -1,8 +1,10 @@
 //! Lets new traffic through the replay fence of a recovered store.
 //!
-//! The fence refuses everything issued up to σ after the recovery, because an origin's clock may be
-//! that far ahead. A ping with an unpredictable id asks for the origin's own clock: its answer was
-//! signed after this node started, and so is everything that it issues from then on.
+//! After a recovery, the store cannot tell new transactions from replays. The fence therefore
+//! refuses every transaction issued up to `CLOCK_SKEW_MS` after the recovery, because an origin's
+//! clock may be that far ahead. A challenge, a ping with an unpredictable id, reads the origin's
+//! own clock. The pong was signed after this node started, so transactions that the origin issues
+//! from the pong's timestamp on cannot be replays from before the recovery.
 
 use std::collections::BTreeMap;
 

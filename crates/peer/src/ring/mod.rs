@@ -5,7 +5,8 @@
 //!
 //! - **A relay keeps nothing** (`forward`). A frame for another node is verified, signed for its
 //!   next hop and queued, without reading or changing replay state.
-//! - **A report is believed once** (`reports`), and only if it names the digest of a recent send.
+//! - **A delivery failure report is accepted once** (`reports`), and only if it names the digest of
+//!   a recent send.
 //! - **The topology comes first** (`slots`). A link that the ring needs is never evicted for
 //!   another.
 

@@ -51,7 +51,8 @@ pub const EXCHANGE_ITEMS_MAX: u64 = 2 * 1_048_576;
 /// numbers that this node may later have to assign.
 pub const NUMBER_MAX: u64 = 1 << 62;
 
-/// The most authors in one log without a share of their own. They share a single one.
+/// The most authors in one log without their own share of its capacity, such as former members.
+/// Together they count as one author when the capacity is divided.
 pub const SHARELESS_MAX: usize = 1_024;
 
 /// The most logs whose metadata stays cached between flushes.
@@ -60,13 +61,15 @@ pub const BOOKS_CACHED: usize = 1_024;
 /// The most envelopes that one call evicts, by age or by size.
 pub const EVICTED_PER_CALL: usize = 256;
 
-/// Tombstones that a log keeps at least. Older evictions are remembered as a floor for each author.
+/// The number of tombstones (records of evicted envelopes) that a log keeps after a compaction.
+/// Older ones are replaced by a floor per author: a date before which its envelopes are refused.
 pub const TOMBSTONES_KEPT: usize = 4_096;
 
 /// Tombstones of a log at which it drops the oldest, down to [`TOMBSTONES_KEPT`].
 pub const TOMBSTONES_MAX: usize = TOMBSTONES_KEPT + 1_024;
 
-/// Authors of a log with a floor of their own. Beyond it, the lowest floor applies to every author.
+/// The most authors in one log with their own floor (the earliest accepted envelope date). Beyond
+/// this, the lowest floor is removed from its author and applies to all authors instead.
 pub const FLOORS_MAX: usize = 2_048;
 
 /// The most envelopes, over all logs and peers, that are remembered as present on one side only.
@@ -83,7 +86,9 @@ pub const OVERFLOW_ITEMS_MAX: usize = 2_048;
 /// Milliseconds before mail that a full inbox refused is offered again, if the inbox is unchanged.
 pub const OVERFLOW_RETRY_MS: u64 = 3_600_000;
 
-/// Up to this many envelopes are too few to fill a log, and cheap to list.
+/// The threshold for a small set of envelopes in a reconciliation. Up to this many cannot fill a
+/// log, so they need not be sent oldest first. They are also cheap to list again, so they are not
+/// remembered as present on this side only.
 pub const FEW_ITEMS: usize = 255;
 
 /// Entries read per page when searching for an author's oldest entry.
@@ -115,7 +120,7 @@ const _: () = assert!(ENVELOPE_MAX_BYTES >= overlane_core::group::POST_MAX_BYTES
 const _: () = assert!(ENVELOPE_MAX_BYTES >= overlane_core::mail::HELD_MAIL_MAX_BYTES);
 const _: () = assert!(RECON_MAX_BYTES >= overlane_recon::bounds::MESSAGE_BYTES_MIN);
 const _: () = assert!(PUSH_IDS < OWED_MAX);
-// A compaction sees only durable tombstones, so most must be durable.
+// A compaction can drop only committed tombstones, so staged ones must be a small minority.
 const _: () = assert!(TOMBSTONES_KEPT >= 4 * STAGED_MAX);
 const _: () = assert!(FLOORS_MAX > overlane_core::group::GROUP_MEMBERS_MAX + SHARELESS_MAX);
 const _: () =

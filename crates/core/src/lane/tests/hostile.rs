@@ -150,7 +150,8 @@ fn a_grant_reopens_exactly_what_was_taken() {
     for _ in 0..LANE_WINDOW_FRAMES {
         lone.payload(Class::E2e, 100);
     }
-    // This CREDIT only signals early grants. Nothing was consumed, so it frees no lane window.
+    // This CREDIT only announces that the receiver will grant credit before it is due. No frame was
+    // consumed, so it frees no lane window.
     assert_eq!(lone.flush(), 1);
     assert_eq!(lone.ended(), (None, 16));
     for taken in 1..=4 {
@@ -372,7 +373,7 @@ fn law_probes_pass_a_full_control_window() {
         lone.0.taken(Class::E2e, 1, 0);
         lone.flush();
     }
-    // The first CREDIT is the signal for early grants.
+    // The first CREDIT only announces that the receiver will grant credit before it is due.
     assert_eq!(frames, 1 + 4 * 53);
     for _ in 0..4 {
         lone.payload(Class::E2e, 100);

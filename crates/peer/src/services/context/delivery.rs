@@ -1,4 +1,5 @@
-//! What only delivery may do: sign without sending, use link frames, and call on mail and receipts.
+//! Operations that only the delivery service may use: signing without sending, link frames, and
+//! calls to the mail and receipt services.
 
 use bytes::Bytes;
 use overlane_core::identity::{AccountKey, Delegation, DelegationError, Verified};
@@ -113,7 +114,8 @@ impl DeliveryContext<'_> {
         self.peer.mail_service(self.now).note_delivered(digest);
     }
 
-    /// Ends the custody of a mail that the receive queue has dealt with.
+    /// Stages the removal of a mail from custody (the replay state of mail that is admitted but not
+    /// yet consumed), after the receive queue has handled it.
     pub(crate) fn end_custody(&mut self, mail: Custodial<Verified<Payload>>) {
         self.peer.mail_service(self.now).stage_take(None, mail);
     }

@@ -151,7 +151,8 @@ fn law_a_dismissal_keeps_removals_and_ends_admissions() {
     admin.remove_at(&cat, later_ms(3));
     let mut late = admin.admit(9);
 
-    // The charter arrives ahead of the roster, and cuts nobody off.
+    // Ann learns of the dismissal from the charter (the signed record of who governs) before she
+    // has the owner's new roster. Meanwhile, she still accepts the member admitted earlier.
     ann.dial(&mut owner).unwrap();
     assert!(ann.accepts(&known) && !ann.accepts(&ben));
     ann.hear(&owner);
