@@ -98,7 +98,10 @@ pub(super) fn run(home: &Home, run: Run, output: &Output) -> Result<Done, Failur
             Storage::Postgres(postgres, key_lock)
         }
     };
-    let runtime = async_runtime().map_err(no_runtime)?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .build();
+    let runtime = runtime.map_err(no_runtime)?;
     runtime.block_on(async {
         let mut daemon = Daemon {
             // Install the handlers before starting anything that needs a graceful shutdown.
@@ -129,17 +132,6 @@ pub(super) fn run(home: &Home, run: Run, output: &Output) -> Result<Done, Failur
     #[cfg(windows)]
     overlane_os::service::report(overlane_os::service::State::Stopped);
     Ok(Done::Yes)
-}
-
-/// Half of the cores are left to cryptography and the stores. An idle async worker is woken for
-/// nearly every message, and on a small machine it then takes the core of a thread that has work.
-fn async_runtime() -> std::io::Result<tokio::runtime::Runtime> {
-    let mut builder = tokio::runtime::Builder::new_multi_thread();
-    if std::env::var_os("TOKIO_WORKER_THREADS").is_none() {
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        builder.worker_threads(cores.div_ceil(2));
-    }
-    builder.enable_all().build()
 }
 
 enum Storage {
