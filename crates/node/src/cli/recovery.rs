@@ -43,7 +43,7 @@ pub(super) fn create(home: &Home, file: &Path, output: &Output) -> Result<Done, 
     output.answer(&json!({"file": file, "public_key": public_key}), |_| {
         Text::from_iter([
             format!("registered the recovery key in {file}; it cannot be replaced"),
-            "keep the file offline: whoever has it can take over the overlay".to_owned(),
+            "keep the file offline: anyone with it can take over the overlay".to_owned(),
         ])
     })?;
     Ok(Done::Yes)

@@ -38,7 +38,7 @@ pub fn shell(line: &str) -> Command {
 }
 
 pub fn detach(command: &mut Command) {
-    // The child would also inherit these, and whoever reads our output would wait for it to exit.
+    // The child would also inherit these, and a reader of our output would wait for it to exit.
     for handle in [
         io::stdin().as_raw_handle(),
         io::stdout().as_raw_handle(),
