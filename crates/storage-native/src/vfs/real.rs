@@ -33,7 +33,8 @@ impl Vfs for RealVfs {
                 let entry = entry?;
                 let is_file = entry.file_type()?.is_file();
                 let kind = if is_file {
-                    let bytes = entry.metadata()?.len();
+                    // The size in a directory entry of NTFS can be out of date.
+                    let bytes = fs::symlink_metadata(entry.path())?.len();
                     EntryKind::File { bytes }
                 } else {
                     EntryKind::Other
