@@ -139,6 +139,20 @@ pub struct AppDepth {
     pub budget_bytes: u64,
 }
 
+/// An application's messages since the node started, or since it was declared.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AppCounters {
+    /// Messages that the outbox accepted.
+    pub accepted: u64,
+    /// Messages that their destination confirmed.
+    pub delivered: u64,
+    /// Messages that entered the receive queue.
+    pub received: u64,
+    /// Messages that consumers acknowledged.
+    pub acked: u64,
+}
+
 /// The state of one application.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
@@ -155,6 +169,8 @@ pub struct AppStats {
     pub blocked_senders: Vec<Did>,
     /// Messages from senders that it does not allow, since the node started.
     pub refused: u64,
+    /// Its part of the node's counts.
+    pub counters: AppCounters,
 }
 
 record! {
@@ -191,6 +207,7 @@ pub(crate) struct Declared {
     /// Whether `totals` must be written.
     pub(crate) changed: bool,
     pub(crate) refused: u64,
+    pub(crate) counters: AppCounters,
 }
 
 impl Declared {
@@ -202,6 +219,7 @@ impl Declared {
             totals,
             changed: false,
             refused: 0,
+            counters: AppCounters::default(),
         }
     }
 
@@ -334,6 +352,14 @@ impl Apps {
     pub(crate) fn count_refusal(&mut self, namespace: &[u8]) {
         if let Some(declared) = self.get_mut(self.number_of(namespace)) {
             declared.refused += 1;
+        }
+    }
+
+    /// Updates the counters of the application that owns `namespace`, if any does.
+    pub(crate) fn count(&mut self, namespace: Option<&[u8]>, add: impl FnOnce(&mut AppCounters)) {
+        let mut all = self.declared.iter_mut();
+        if let Some(owner) = namespace.and_then(|name| all.find(|it| owns(it.name(), name))) {
+            add(&mut owner.counters);
         }
     }
 

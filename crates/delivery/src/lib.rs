@@ -36,7 +36,8 @@ mod stats;
 pub mod wire;
 
 pub use apps::{
-    APP_SENDERS_MAX, APPS_MAX, App, AppDepth, AppRequest, AppStats, Grant, TokenHash, matches,
+    APP_SENDERS_MAX, APPS_MAX, App, AppCounters, AppDepth, AppRequest, AppStats, Grant, TokenHash,
+    matches,
 };
 pub use error::{DeliveryError, RequestError};
 pub use id::MessageId;

@@ -225,6 +225,7 @@ impl Queues {
                 queue,
                 blocked_senders: self.queue.blocked_in(number),
                 refused: declared.refused,
+                counters: declared.counters,
             });
         }
         stats.apps.sort_by(|a, b| a.app.name.cmp(&b.app.name));

@@ -217,6 +217,8 @@ impl Conversation {
             page.records.push(record);
         }
         cx.counters.accepted += 1;
+        let app = self.scope.app.as_deref();
+        cx.apps.count(app, |it| it.accepted += 1);
         offset
     }
 
@@ -336,6 +338,8 @@ impl Conversation {
             if progress.capable {
                 progress.acked = progress.acked.max(last + 1);
             }
+            let app = self.scope.app.as_deref();
+            cx.apps.count(app, |it| it.delivered += messages);
             if alone && let Some(carrier) = cx.rows.get(&Table::Carrier.at(&self.id, first))? {
                 cx.act(Action::Delivered(carrier));
             }

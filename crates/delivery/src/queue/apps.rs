@@ -63,6 +63,7 @@ impl Page {
     /// Counts message `number`, which was just acknowledged, out of its application.
     pub(super) fn count_ack(&self, apps: &mut Apps, number: u64) {
         let entry = self.entry(number);
+        apps.count(entry.map(|it| namespace(&it.0)), |it| it.acked += 1);
         let app = entry.and_then(|(record, _)| counted_for(apps, self, record));
         if let Some(declared) = app.and_then(|app| apps.get_mut(app)) {
             declared.totals.messages = declared.totals.messages.saturating_sub(1);

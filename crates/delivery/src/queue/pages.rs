@@ -250,6 +250,9 @@ impl Pages {
         self.totals.messages += count;
         self.totals.mails += source.mail.map_or(0, |_| count);
         cx.counters.received += count;
+        for namespace in records.iter().map(super::apps::namespace) {
+            cx.apps.count(Some(namespace), |it| it.received += 1);
+        }
         let (last, row) = (
             self.totals.next - 1,
             PageRow {

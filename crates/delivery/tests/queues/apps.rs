@@ -439,3 +439,23 @@ fn law_declarations_that_change_lose_and_reorder_nothing() {
         }
     }
 }
+
+#[test]
+fn each_application_counts_only_its_own_messages() {
+    let mut pair = Pair::acquainted();
+    add(&mut pair.a, &["logs", "billing"]);
+    add(&mut pair.b, &["logs", "billing"]);
+    for namespace in ["logs", "logs.web", "logs.db", "billing", "logsx"] {
+        send(&mut pair, namespace, "body");
+    }
+    let counts = |node: &mut Node, name| {
+        let it = stats(node, name).counters;
+        [it.accepted, it.delivered, it.received, it.acked]
+    };
+    assert_eq!(counts(&mut pair.a, "logs"), [3, 0, 0, 0]);
+    pair.run(3);
+    assert_eq!(drain(&mut pair.b, "logs.web").len(), 1);
+    assert_eq!(counts(&mut pair.a, "logs"), [3, 3, 0, 0]);
+    assert_eq!(counts(&mut pair.b, "logs"), [0, 0, 3, 1]);
+    assert_eq!(counts(&mut pair.b, "billing"), [0, 0, 1, 0]);
+}

@@ -21,12 +21,12 @@ pub(crate) use client::QueueClient;
 pub(crate) use handover::{AckGuard, HandOver};
 pub use outbox::{Outbox, SendHandle};
 pub use overlane_delivery::{
-    APP_SENDERS_MAX, APPS_MAX, App, AppDepth, AppStats, BATCH_MAX, BATCH_MAX_BYTES, BODY_MAX_BYTES,
-    CONVERSATIONS_MAX, Carrier, Changes, DELAY_MAX_MS, DeliveryError, Depth, DestinationStats,
-    Disposition, Filter, Grant, Hold, KEY_MAX_BYTES, LEASES_MAX, LeaseToken, MailInfo, MessageId,
-    MessageInfo, Nack, NewMessage, Outlook, QueueCounters, QueueLimits, QueueStats, QueueStore,
-    QueuedMessage, REASON_MAX_BYTES, REFUSED, REMEMBERED_MS, RETRIES_MAX, Row, SendState,
-    SendStatus, Source, TTL_DEFAULT_MS, TTL_MAX_MS, Tally, Until, mark_restored,
+    APP_SENDERS_MAX, APPS_MAX, App, AppCounters, AppDepth, AppStats, BATCH_MAX, BATCH_MAX_BYTES,
+    BODY_MAX_BYTES, CONVERSATIONS_MAX, Carrier, Changes, DELAY_MAX_MS, DeliveryError, Depth,
+    DestinationStats, Disposition, Filter, Grant, Hold, KEY_MAX_BYTES, LEASES_MAX, LeaseToken,
+    MailInfo, MessageId, MessageInfo, Nack, NewMessage, Outlook, QueueCounters, QueueLimits,
+    QueueStats, QueueStore, QueuedMessage, REASON_MAX_BYTES, REFUSED, REMEMBERED_MS, RETRIES_MAX,
+    Row, SendState, SendStatus, Source, TTL_DEFAULT_MS, TTL_MAX_MS, Tally, Until, mark_restored,
 };
 pub use overlane_delivery::{
     CALLS_MAX, HEADERS_MAX_BYTES, Headers, REQUEST_TIMEOUT_MAX_MS, REQUESTS_MAX, Reply,
