@@ -10,6 +10,7 @@
 //! | `POST /v1/offer_again` with [`OfferAgainRequest`] | [`SendReceipt`] of the bytes offered |
 //! | `GET /v1/urls` | [`UrlsReport`] |
 //! | `GET /v1/apps` | [`AppsReport`] |
+//! | `GET /v1/apps/history` | each application's depths and counts over the last hour |
 //! | `POST /v1/apps` with [`AddAppRequest`], `DELETE /v1/apps`, `POST /v1/apps/token` | [`AppChanged`] |
 //! | `GET /v1/contacts` | [`ContactsReport`] |
 //! | `POST /v1/contacts`, `DELETE /v1/contacts`, `POST /v1/contacts/block`, `POST /v1/contacts/unblock`, `POST /v1/contacts/ticket` | [`ContactChanged`] |

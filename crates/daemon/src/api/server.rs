@@ -93,6 +93,7 @@ impl LocalApi {
         let daemon = Arc::new(daemon);
         let (sampled, until) = (Arc::clone(&daemon), stopping.clone());
         tokio::spawn(async move { sampled.admissions.follow(&sampled.node, until).await });
+        tokio::spawn(dashboard::routes::record_history(Arc::clone(&daemon)));
         tokio::spawn(Arc::clone(&daemon).sweep_copies());
         let service = router(Arc::clone(&daemon)).into_make_service_with_connect_info::<Caller>();
         let server = axum::serve(listener, service);
@@ -215,6 +216,7 @@ fn routes() -> OpenApiRouter<Arc<Daemon>> {
         .routes(routes!(super::administration::recover_overlay))
         .routes(routes!(dashboard::routes::open))
         .routes(routes!(dashboard::routes::problems))
+        .routes(routes!(dashboard::routes::history))
         .routes(routes!(dashboard::routes::invite))
         .routes(routes!(references::list, references::drop))
         .routes(routes!(references::revoke))

@@ -1,4 +1,4 @@
-//! Routes for the dashboard: its listener on demand, the problem list and invitations.
+//! Routes for the dashboard: its listener on demand, the problem list, queue history and invitations.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -6,10 +6,12 @@ use std::sync::Arc;
 use axum::extract::State;
 use overlane_core::ring::Ticket;
 use overlane_runtime::contacts::named_ticket;
+use overlane_runtime::delivery::DeliveryError;
 use overlane_runtime::membership::InviteOptions;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
 use tokio::task::spawn_blocking;
+use tokio::time::sleep;
 use utoipa::ToSchema;
 use zeroize::Zeroizing;
 
@@ -21,7 +23,8 @@ use crate::api::json::Json;
 use crate::api::object::Object;
 use crate::api::report;
 use crate::api::state::dashboard::Problem;
-use crate::api::state::{Daemon, Shared};
+use crate::api::state::history::{HistoryReport, SPAN};
+use crate::api::state::{Daemon, Shared, stopped};
 use crate::api::types::Nothing;
 
 /// Where a browser on this machine shows the node.
@@ -106,6 +109,38 @@ pub(in crate::api) async fn problems(State(daemon): Shared) -> Answer<ProblemsRe
         remedy: Some("run `overlane doctor`".to_owned()),
     }));
     Ok(Json(ProblemsReport { problems }))
+}
+
+/// Returns each application's queue depths and message counts over the last hour.
+///
+/// The history is kept in memory, so it begins when the node starts.
+#[utoipa::path(get, path = "/v1/apps/history", operation_id = "app_history",
+    responses((status = 200, description = "the history", body = HistoryReport), Refused))]
+pub(in crate::api) async fn history(State(daemon): Shared) -> Answer<HistoryReport> {
+    let history = daemon.dashboard.history.snapshot();
+    let mut stats = daemon.node.queue_stats().await?;
+    match stats.failure.take() {
+        Some(failure) => Err(DeliveryError::from(failure).into()),
+        None => Ok(Json(history.into_report(&stats))),
+    }
+}
+
+/// Samples the queues until the API stops. While the store has failed, the interval stays open.
+pub(in crate::api) async fn record_history(daemon: Arc<Daemon>) {
+    let record = async {
+        loop {
+            sleep(SPAN).await;
+            if let Ok(stats) = daemon.node.queue_stats().await
+                && stats.failure.is_none()
+            {
+                daemon.dashboard.history.record(&stats);
+            }
+        }
+    };
+    tokio::select! {
+        _ = record => {}
+        () = stopped(daemon.stopping.clone()) => {}
+    }
 }
 
 /// Creates a ticket with which another node joins this one's network.

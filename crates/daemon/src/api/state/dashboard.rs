@@ -7,6 +7,8 @@ use tokio::sync::OnceCell;
 use utoipa::ToSchema;
 use zeroize::Zeroizing;
 
+use super::history::QueueHistory;
+
 /// Finds the problems of the running node. It may block, and may call the node's socket.
 pub type ProblemCheck = Arc<dyn Fn() -> Option<Vec<Problem>> + Send + Sync>;
 
@@ -15,6 +17,7 @@ pub(in crate::api) struct Dashboard {
     /// The page's address with its token, once a listener is open.
     pub(in crate::api) url: OnceCell<Zeroizing<String>>,
     pub(in crate::api) check: OnceLock<ProblemCheck>,
+    pub(in crate::api) history: QueueHistory,
 }
 
 /// Something that needs the operator's attention.

@@ -3,6 +3,7 @@
 pub(super) mod admissions;
 pub(super) mod consumers;
 pub(super) mod dashboard;
+pub(super) mod history;
 mod keys;
 pub(super) mod uploads;
 pub(super) mod watching;
