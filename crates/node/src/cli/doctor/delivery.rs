@@ -125,10 +125,10 @@ fn problems(destinations: &[BacklogReport], overlane: &str) -> Vec<Step> {
     let mut by_code = BTreeMap::<_, Vec<_>>::new();
     for destination in destinations {
         if let Some(code) = destination.problem.as_deref() {
-            by_code.entry(code).or_default().push(backlog(destination));
+            by_code.entry(code).or_default().push(destination);
         }
     }
-    let step = |(code, backlogs): (&str, Vec<String>)| {
+    let step = |(code, waiting): (&str, Vec<&BacklogReport>)| {
         // Every other problem can end without this node's operator.
         let finding = if code == "delivery/diverged" {
             Finding::Bad
@@ -140,6 +140,10 @@ fn problems(destinations: &[BacklogReport], overlane: &str) -> Vec<Step> {
             true => to_do(code, overlane),
             false => Some("do not resend; the outbox retries until the cause is fixed".to_owned()),
         };
+        // The remedy names the destination that has waited longest.
+        let peer = format!("doctor peer {}", waiting.first().map_or("DID", |it| &it.to));
+        let next = next.map(|it| it.replace("doctor peer DID", &peer));
+        let backlogs = waiting.into_iter().map(backlog);
         let found = format!("{} ({code})", list(backlogs, "; "));
         Step::good("delivery", "check pending messages", found).but(
             finding,

@@ -1,7 +1,7 @@
 //! Checks of mail: its store, its holders, custody, and an end-to-end probe.
 
 use axum::http::Method;
-use overlane_node::api::{Client, InboxReport, ProbeReport};
+use overlane_node::api::{Client, FullPeersReport, InboxReport, ProbeReport};
 use overlane_node::home::Home;
 
 use super::super::inbox::{is_full, mailbox_full};
@@ -20,7 +20,7 @@ pub(super) fn steps(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> 
     };
     let mut steps = vec![
         store(&report, output),
-        holders(&report),
+        holders(&report, &client),
         custody(&report, output),
     ];
     let tried = !report.holders.is_empty() && report.has_store && report.failed.is_none();
@@ -37,7 +37,7 @@ pub(super) fn in_short(home: &Home, output: &Output) -> Result<Vec<Step>, Failur
     let report = ask(async { only_if_running(client.get::<InboxReport>("/v1/inbox").await) })?;
     let report = report.filter(|it| it.has_store && it.failed.is_none());
     Ok(report.map_or_else(Vec::new, |report| {
-        vec![holders(&report), custody(&report, output)]
+        vec![holders(&report, &client), custody(&report, output)]
     }))
 }
 
@@ -60,11 +60,22 @@ fn store(report: &InboxReport, output: &Output) -> Step {
     }
 }
 
-fn holders(report: &InboxReport) -> Step {
+/// Whether the node has leaves and no ring neighbour. Leaves hold no mail, and need no holder to
+/// reach their gateway.
+fn serves_only_leaves(client: &Client) -> bool {
+    let report = ask(async { only_if_running(client.get::<FullPeersReport>("/v1/peers").await) });
+    matches!(report, Ok(Some(it)) if !it.role.leaves.is_empty() && it.peers.neighbours.is_empty())
+}
+
+fn holders(report: &InboxReport, client: &Client) -> Step {
     let all = report.holders.len();
     let drained = report.holders.iter().filter(|it| it.drained).count();
     let holders = counted(all, "mail holder");
+    let is_collector = all == 0 && serves_only_leaves(client);
     let found = match (all, all.saturating_sub(drained)) {
+        (0, _) if is_collector => {
+            "none needed: its leaves keep their messages while it is offline".to_owned()
+        }
         (0, _) => "no mail holders".to_owned(),
         (_, 0) => format!("{holders}; all mail is collected"),
         (_, left) => format!("{holders}; {left} may still have mail"),
@@ -74,7 +85,7 @@ fn holders(report: &InboxReport) -> Step {
         "list the nodes that hold mail for this one",
         found,
     );
-    if all == 0 {
+    if all == 0 && !is_collector {
         let meaning = "no other node stores mail for this one while it is offline";
         return step.but(Finding::Warning, meaning, None);
     }
