@@ -5,7 +5,9 @@ use super::custody::CUSTODY_CAPACITY;
 use super::forks::{FORK_LOG_CAPACITY, HEADER_RING_CAPACITY};
 use super::quota::QUOTA_RECORDS;
 use super::refusal::PENDING_MAX;
-use super::slots::{INBOX_SHARE, OWN_SHARE, SLOT_FLOOR, SLOT_POOL, STREAM_CAPACITY};
+use super::slots::{
+    INBOX_SHARE, LEAF_SHARE, OWN_SHARE, SLOT_FLOOR, SLOT_POOL, STREAM_CAPACITY, Slots,
+};
 use super::volatile::{DELEGATING_NAMESPACES, VOLATILE_STREAMS};
 
 /// One limit and its usage.
@@ -36,6 +38,7 @@ pub(super) enum Level {
     SlotPool,
     InboxShare,
     OwnShare,
+    LeafShare,
     Custody,
     QuotaControl,
     QuotaStorage,
@@ -126,6 +129,7 @@ const SHEET: [Line; LEVELS] = {
             SHARE,
         ),
         line(OwnShare, "replay_own_share", OWN_SHARE, "streams", SHARE),
+        line(LeafShare, "replay_leaf_share", LEAF_SHARE, "streams", SHARE),
         line(
             Custody,
             "replay_custody",
@@ -201,10 +205,11 @@ const SHEET: [Line; LEVELS] = {
 
 /// Builds the report from the current and peak usage.
 pub(super) fn sheet(
-    slots: usize,
+    slots: &Slots,
     current: Levels,
     high_water: Levels,
-) -> impl Iterator<Item = Bound> {
+) -> impl Iterator<Item = Bound> + use<> {
+    let (slots, leaf_streams) = (slots.count(), slots.leaf_streams());
     let levels = current.into_iter().zip(high_water);
     SHEET
         .iter()
@@ -212,6 +217,7 @@ pub(super) fn sheet(
         .map(move |(line, (current, high))| {
             let limit = match line.level {
                 Level::Slots => slots,
+                Level::ReceiverStreams | Level::SenderStreams => line.limit + leaf_streams,
                 _ => line.limit,
             };
             Bound {

@@ -193,6 +193,11 @@ impl<T: Candidate> Engine<T> {
         self.state.tables.slots.claim(peer)
     }
 
+    /// Like [`claim_slot`](Self::claim_slot), among the slots for leaves.
+    pub fn claim_leaf_slot(&mut self, peer: Did) -> Option<Slot> {
+        self.state.tables.slots.claim_leaf(peer)
+    }
+
     /// Frees the slot of a closed connection and drops its link-local windows. The streams that it
     /// introduced stay charged to the slot.
     pub fn release_slot(&mut self, slot: Slot) {

@@ -57,8 +57,8 @@ pub use outcome::{Admitted, Candidate, Custodial, Outcome, Reservation, Ticket};
 pub use quota::{Bucket, QUOTA_RECORDS, QuotaLimits, QuotaRefusal, RelayedLimits};
 pub use refusal::{Forked, PENDING_MAX, Refusal};
 pub use slots::{
-    INBOX_SHARE, Introducer, OWN_SHARE, SLOT_FLOOR, SLOT_POOL, SLOTS, STREAM_CAPACITY, SUCCESSORS,
-    Share, ShareFull, Slot, slot_count,
+    INBOX_SHARE, Introducer, LEAF_SHARE, LEAF_SLOT_STREAMS, LEAF_SLOTS, OWN_SHARE, SLOT_FLOOR,
+    SLOT_POOL, SLOTS, STREAM_CAPACITY, SUCCESSORS, Share, ShareFull, Slot, slot_count,
 };
 pub use spent::{MAIL_LIFE_MAX_MS, RIPE_MS, retire_after_ms, spent_ms};
 pub use unrestorable::{Bad, Unrestorable};

@@ -7,6 +7,9 @@
 //! connection that introduced it, and each slot has a reserved floor that no other slot can use. A
 //! stream stays charged to its slot after the connection closes, so reconnecting cannot grow the
 //! table.
+//!
+//! Invariant (leaves): leaves have slots of their own, outside the table and the pool. They take
+//! nothing from ring links, and ring links take nothing from them.
 
 use std::fmt;
 
@@ -30,8 +33,22 @@ pub const INBOX_SHARE: usize = 768;
 /// The maximum number of streams introduced by this node's out-of-band signalling.
 pub const OWN_SHARE: usize = 1_024;
 
-/// The maximum number of streams in a table, including damaged records.
+/// The maximum number of streams in a table, including damaged records. Each stream that is charged
+/// to a leaf slot adds one to it.
 pub const STREAM_CAPACITY: usize = 4 * 4_096;
+
+/// The number of slots for leaves.
+pub const LEAF_SLOTS: usize = 2_048;
+
+/// The number of streams in each leaf slot. A leaf forwards nothing, so it needs one per class. The
+/// rest is for the unexpired streams of earlier leaves.
+pub const LEAF_SLOT_STREAMS: usize = 8;
+
+/// The maximum number of streams introduced by leaves.
+pub const LEAF_SHARE: usize = LEAF_SLOTS * LEAF_SLOT_STREAMS;
+
+/// The number of the first leaf slot. Records store it, so it must not change.
+const LEAF_SLOT_FIRST: u16 = 0x8000;
 
 const _: () = assert!(SLOTS == 328);
 const _: () = assert!(
@@ -53,6 +70,16 @@ impl Slot {
     /// The slot's number.
     pub const fn number(self) -> u16 {
         self.0
+    }
+
+    /// Whether it is one of the [`LEAF_SLOTS`].
+    pub fn is_leaf(self) -> bool {
+        self.leaf_index().is_some()
+    }
+
+    fn leaf_index(self) -> Option<usize> {
+        let index = usize::from(self.0.checked_sub(LEAF_SLOT_FIRST)?);
+        (index < LEAF_SLOTS).then_some(index)
     }
 
     pub(super) const fn restored(number: u16) -> Self {
@@ -128,6 +155,9 @@ impl Share {
 pub(super) struct Slots {
     /// By slot number: streams charged, and the peer connected there.
     slots: Vec<Account>,
+    /// The same for leaf slots, up to the highest one that has been used.
+    leaves: Vec<Account>,
+    leaf_streams: usize,
     inbox: usize,
     own: usize,
     /// Streams charged to slots that this node no longer has. They count only towards the table.
@@ -150,6 +180,8 @@ impl Slots {
     pub(super) fn new(count: u16) -> Self {
         Self {
             slots: vec![Account::default(); usize::from(count)],
+            leaves: Vec::new(),
+            leaf_streams: 0,
             inbox: 0,
             own: 0,
             beyond: 0,
@@ -165,9 +197,9 @@ impl Slots {
     pub(super) fn without_charges(&self) -> Self {
         let count = u16::try_from(self.slots.len()).unwrap_or(u16::MAX);
         let mut fresh = Self::new(count);
-        for (to, from) in fresh.slots.iter_mut().zip(&self.slots) {
-            to.peer = from.peer;
-        }
+        let emptied = |it: &Account| Account { streams: 0, ..*it };
+        fresh.slots = self.slots.iter().map(emptied).collect();
+        fresh.leaves = self.leaves.iter().map(emptied).collect();
         fresh.connected = self.connected;
         fresh.capacity = self.capacity;
         fresh.fullest_ever = self.fullest_ever;
@@ -176,24 +208,31 @@ impl Slots {
 
     /// Gives a connection the free slot with the fewest streams.
     pub(super) fn claim(&mut self, peer: Did) -> Option<Slot> {
-        let (number, account) = (0u16..)
-            .zip(self.slots.iter_mut())
-            .filter(|(_, account)| account.peer.is_none())
-            .min_by_key(|(_, account)| account.streams)?;
-        account.peer = Some(peer);
+        let slot = claim_emptiest(&mut self.slots, 0, peer)?;
         self.connected += 1;
-        Some(Slot(number))
+        Some(slot)
+    }
+
+    /// Gives a leaf's connection the free leaf slot with the fewest streams.
+    pub(super) fn claim_leaf(&mut self, peer: Did) -> Option<Slot> {
+        if self.leaves.len() < LEAF_SLOTS && !self.leaves.contains(&Account::default()) {
+            self.leaves.push(Account::default());
+        }
+        claim_emptiest(&mut self.leaves, LEAF_SLOT_FIRST, peer)
     }
 
     /// Frees a connection's slot. Its streams stay charged to it.
     pub(super) fn release(&mut self, slot: Slot) {
         let held = self.account_mut(slot).and_then(|it| it.peer.take());
-        self.connected -= usize::from(held.is_some());
+        self.connected -= usize::from(held.is_some() && !slot.is_leaf());
     }
 
     /// The peer connected in this slot.
     pub(super) fn peer(&self, slot: Slot) -> Option<Did> {
-        self.slots.get(usize::from(slot.0))?.peer
+        match slot.leaf_index() {
+            Some(index) => self.leaves.get(index)?.peer,
+            None => self.slots.get(usize::from(slot.0))?.peer,
+        }
     }
 
     /// Checks that one more stream may be charged, given `used` entries in the table.
@@ -213,6 +252,13 @@ impl Slots {
             Introducer::Own if self.own >= OWN_SHARE => {
                 return refuse(Share::Own, self.own, OWN_SHARE);
             }
+            Introducer::Slot(slot) if slot.is_leaf() => {
+                let held = self.charged(introducer);
+                if held >= LEAF_SLOT_STREAMS {
+                    return refuse(Share::FairClaim, held, LEAF_SLOT_STREAMS);
+                }
+                return Ok(());
+            }
             Introducer::Slot(slot) => {
                 let held = self.charged(introducer);
                 let claim = SLOT_FLOOR + self.fair_claim(slot);
@@ -225,8 +271,9 @@ impl Slots {
             }
             Introducer::Inbox | Introducer::Own => {}
         }
-        if used >= self.capacity {
-            return refuse(Share::Table, used, self.capacity);
+        let capacity = self.capacity + self.leaf_streams;
+        if used >= capacity {
+            return refuse(Share::Table, used, capacity);
         }
         Ok(())
     }
@@ -241,6 +288,12 @@ impl Slots {
         match introducer {
             Introducer::Inbox => self.inbox += 1,
             Introducer::Own => self.own += 1,
+            Introducer::Slot(slot) if slot.is_leaf() => {
+                self.leaf_streams += 1;
+                if let Some(account) = self.account_mut(slot) {
+                    account.streams += 1;
+                }
+            }
             Introducer::Slot(slot) => match self.account_mut(slot) {
                 None => self.beyond += 1,
                 Some(account) => {
@@ -258,6 +311,12 @@ impl Slots {
         match introducer {
             Introducer::Inbox => self.inbox -= 1,
             Introducer::Own => self.own -= 1,
+            Introducer::Slot(slot) if slot.is_leaf() => {
+                self.leaf_streams -= 1;
+                if let Some(account) = self.account_mut(slot) {
+                    account.streams -= 1;
+                }
+            }
             Introducer::Slot(slot) => match self.account_mut(slot) {
                 None => self.beyond -= 1,
                 Some(account) => {
@@ -275,14 +334,22 @@ impl Slots {
         match introducer {
             Introducer::Inbox => self.inbox,
             Introducer::Own => self.own,
-            Introducer::Slot(slot) => self
-                .slots
-                .get(usize::from(slot.0))
-                .map_or(self.beyond, |account| account.streams),
+            Introducer::Slot(slot) => match slot.leaf_index() {
+                Some(index) => self.leaves.get(index).map_or(0, |it| it.streams),
+                None => {
+                    let account = self.slots.get(usize::from(slot.0));
+                    account.map_or(self.beyond, |it| it.streams)
+                }
+            },
         }
     }
 
-    /// How many slots there are.
+    /// How many streams the leaf slots are charged.
+    pub(super) const fn leaf_streams(&self) -> usize {
+        self.leaf_streams
+    }
+
+    /// How many slots there are for ring links.
     pub(super) fn count(&self) -> usize {
         self.slots.len()
     }
@@ -309,6 +376,23 @@ impl Slots {
     }
 
     fn account_mut(&mut self, slot: Slot) -> Option<&mut Account> {
-        self.slots.get_mut(usize::from(slot.0))
+        let Some(index) = slot.leaf_index() else {
+            return self.slots.get_mut(usize::from(slot.0));
+        };
+        if self.leaves.len() <= index {
+            self.leaves.resize(index + 1, Account::default());
+        }
+        self.leaves.get_mut(index)
     }
+}
+
+/// Connects `peer` in the free account with the fewest streams. The accounts are numbered from
+/// `first`.
+fn claim_emptiest(accounts: &mut [Account], first: u16, peer: Did) -> Option<Slot> {
+    let (number, account) = (first..=u16::MAX)
+        .zip(accounts)
+        .filter(|(_, account)| account.peer.is_none())
+        .min_by_key(|(_, account)| account.streams)?;
+    account.peer = Some(peer);
+    Some(Slot(number))
 }

@@ -18,7 +18,8 @@ pub enum Source {
     V4([u8; 4]),
     /// An IPv6 site: the first 48 bits of the address, which is the usual allocation.
     V6([u8; 6]),
-    /// A linked peer that forwarded the offer over the ring. Links are scarce, like addresses.
+    /// A linked peer that forwarded the offer over the ring, or the member of a private overlay that
+    /// signed it. Links and memberships are scarce, like addresses.
     Carrier(Did),
 }
 

@@ -196,6 +196,8 @@ fn the_protocol_page_lists_every_limit() {
                 SLOT_POOL,
                 INBOX_SHARE,
                 OWN_SHARE,
+                LEAF_SLOTS,
+                LEAF_SLOT_STREAMS,
                 QUOTA_RECORDS,
                 CUSTODY_CAPACITY,
                 GAPS_MAX,

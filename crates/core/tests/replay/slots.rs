@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 
 use overlane_core::replay::{
-    Engine, EngineConfig, INBOX_SHARE, Introducer, OWN_SHARE, Outcome, Refusal, SLOT_FLOOR,
-    SLOT_POOL, SLOTS, Share, ShareFull, Slot,
+    Engine, EngineConfig, INBOX_SHARE, Introducer, LEAF_SHARE, LEAF_SLOT_STREAMS, LEAF_SLOTS,
+    OWN_SHARE, Outcome, Refusal, SLOT_FLOOR, SLOT_POOL, SLOTS, Share, ShareFull, Slot,
 };
 use proptest::prelude::*;
 
@@ -201,6 +201,36 @@ pub(crate) fn law_slots_every_share_is_filled_and_none_spills() {
             "{name}"
         );
     }
+}
+
+#[test]
+fn law_slots_leaves_and_ring_links_take_nothing_from_each_other() {
+    let mut crowd = Crowd::new();
+    crowd.node.engine.limit_streams(2 * SLOT_FLOOR);
+    let ring = [crowd.connect(), crowd.connect()].map(Introducer::Slot);
+    let claim = |number| crowd.node.engine.claim_leaf_slot(did(number));
+    let leaves: Vec<_> = (0..=LEAF_SLOTS as u64).filter_map(claim).collect();
+    assert_eq!(leaves.len(), LEAF_SLOTS);
+    let (last, others) = leaves.split_last().unwrap();
+    for slot in others {
+        let (admitted, _) = crowd.flood(Introducer::Slot(*slot));
+        assert_eq!(admitted, LEAF_SLOT_STREAMS);
+    }
+    for _ in 0..SLOT_FLOOR {
+        assert_eq!(ring.map(|it| crowd.fresh(it)), [Ok(()), Ok(())]);
+    }
+    assert_eq!(crowd.fresh(ring[0]).unwrap_err().share, Share::Table);
+    assert_eq!(crowd.flood(Introducer::Slot(*last)).0, LEAF_SLOT_STREAMS);
+
+    // A restart recovers the charges, and gives every leaf a slot again.
+    let mut again = Node::over(crowd.node.disk.clone(), crowd.node.now);
+    let used = |name| again.engine.bounds().find(|it| it.name == name).unwrap();
+    assert_eq!(used("replay_leaf_share").current, LEAF_SHARE as u64);
+    assert_eq!(used("replay_slot_pool").current, 0);
+    let claim = |number| again.engine.claim_leaf_slot(did(number));
+    assert_eq!((0..LEAF_SLOTS as u64).filter_map(claim).count(), LEAF_SLOTS);
+    again.engine.release_slot(*last);
+    assert_eq!(again.engine.claim_leaf_slot(did(1)), Some(*last));
 }
 
 #[test]

@@ -30,11 +30,11 @@ use crate::mutant::broken;
 use crate::vfs::{Entry, EntryKind, OpenMode, Vfs, failed, read_whole};
 
 /// The size budget of a node's store. It is a safety limit that a full replay table (28,692,288
-/// bytes of records, plus their envelopes) never reaches.
-pub const FILES_BUDGET_BYTES: u64 = 40 * 1024 * 1024;
+/// bytes of records, plus their envelopes) and the leaves' share, which is as large, never reach.
+pub const FILES_BUDGET_BYTES: u64 = 80 * 1024 * 1024;
 
-const RECORDS_MAX: u64 = 32_768;
-const REPLAY_STORE_BYTES_MAX: u64 = 28_692_288;
+const RECORDS_MAX: u64 = 2 * 32_768;
+const REPLAY_STORE_BYTES_MAX: u64 = 2 * 28_692_288;
 const _: () = assert!(
     REPLAY_STORE_BYTES_MAX + RECORDS_MAX * envelope::ENVELOPE_BYTES as u64 <= FILES_BUDGET_BYTES
 );

@@ -57,11 +57,12 @@ pub(crate) use snapshot::RECORD_OVERHEAD_BYTES;
 /// Applies a series of deltas to a whole record.
 pub type ApplyDeltas = fn(whole: &[u8], deltas: &[Vec<u8>]) -> Result<Vec<u8>, String>;
 
-/// The size budget for a node's records. A full replay table fits.
-pub const JOURNAL_BUDGET_BYTES: u64 = 40 * 1024 * 1024;
+/// The size budget for a node's records. A full replay table fits, with the leaves' share, which
+/// is as large.
+pub const JOURNAL_BUDGET_BYTES: u64 = 80 * 1024 * 1024;
 
-const RECORDS_MAX: u64 = 32_768;
-const REPLAY_STORE_BYTES_MAX: u64 = 28_692_288;
+const RECORDS_MAX: u64 = 2 * 32_768;
+const REPLAY_STORE_BYTES_MAX: u64 = 2 * 28_692_288;
 const _: () = assert!(
     REPLAY_STORE_BYTES_MAX + RECORDS_MAX * snapshot::RECORD_OVERHEAD_BYTES as u64
         <= JOURNAL_BUDGET_BYTES

@@ -11,7 +11,7 @@ use crate::database::{column, single};
 use crate::{Lease, Params, Writer};
 
 /// The default limit on the total length of the records, as in the embedded store.
-pub const RECORDS_BUDGET_BYTES: u64 = 40 * 1024 * 1024;
+pub const RECORDS_BUDGET_BYTES: u64 = 80 * 1024 * 1024;
 
 const SCAN: &str = "
     SELECT key, value, checksum

@@ -155,7 +155,9 @@ impl State {
             Some(sender) => sender.lease,
             None => {
                 self.check_available(Table::Sender, &stream)?;
-                if self.tables.senders_used() >= STREAM_CAPACITY {
+                // Replies to leaves must not use up the streams of the ring.
+                let capacity = STREAM_CAPACITY + self.tables.slots.leaf_streams();
+                if self.tables.senders_used() >= capacity {
                     return Err(Refusal::SenderStreamsFull { stream });
                 }
                 Lease::start(now.wall_ms, self.tables.floor.sender_end).map_err(exhausted)?

@@ -33,7 +33,7 @@ impl<T: Candidate> Engine<T> {
 
     /// Every limit with its current and peak usage, in a fixed order.
     pub fn bounds(&self) -> impl Iterator<Item = Bound> {
-        let slots = self.state.tables.slots.count();
+        let slots = &self.state.tables.slots;
         let slot = self.state.tables.slots.fullest();
         let connection = self.state.volatile.fullest();
         bounds::sheet(slots, self.levels(slot, connection), self.high_water)
@@ -153,6 +153,7 @@ impl<T: Candidate> Engine<T> {
         set(Level::SlotPool, tables.slots.pool());
         set(Level::InboxShare, tables.slots.charged(Introducer::Inbox));
         set(Level::OwnShare, tables.slots.charged(Introducer::Own));
+        set(Level::LeafShare, tables.slots.leaf_streams());
         set(Level::Custody, tables.custody.len());
         set(Level::QuotaControl, quota(Class::Control));
         set(Level::QuotaStorage, quota(Class::Storage));

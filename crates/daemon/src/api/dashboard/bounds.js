@@ -14,6 +14,7 @@ const LABELS = {
   replay_slot_pool: "Streams shared by all connections",
   replay_inbox_share: "Streams opened by mail",
   replay_own_share: "Streams opened by this node's signalling",
+  replay_leaf_share: "Streams opened by leaves",
   replay_custody: "Mail being received",
   replay_link_local_streams: "Link-local streams per connection",
   replay_delegating_namespaces: "Link-local namespaces",
