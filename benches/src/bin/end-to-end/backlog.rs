@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use serde_json::{Value, json};
 
 use crate::daemon::{Daemon, Pair};
@@ -17,15 +17,6 @@ const BATCH: usize = 5_000;
 
 /// Long enough for an idle store to be compacted.
 const IDLE: Duration = Duration::from_secs(5);
-
-fn peak_memory_mb(daemon: &Daemon) -> Result<f64> {
-    let pid = daemon.pid()?;
-    let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let peak = status
-        .lines()
-        .find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB"));
-    Ok(peak.context("no peak memory")?.trim().parse::<f64>()? * 1024.0 / 1e6)
-}
 
 fn disk_mb(daemon: &Daemon) -> Result<f64> {
     Ok(rounded(folder_bytes(&daemon.path("queues"))? as f64 / 1e6))
@@ -50,7 +41,7 @@ struct Full {
 
 impl Full {
     fn restart(daemon: &mut Daemon) -> Result<Self> {
-        let (memory_mb, disk_mb) = (peak_memory_mb(daemon)?, disk_mb(daemon)?);
+        let (memory_mb, disk_mb) = (daemon.memory_mb("VmHWM")?, disk_mb(daemon)?);
         daemon.stop()?;
         Ok(Self {
             memory_mb,
@@ -61,7 +52,7 @@ impl Full {
 
     fn drained(self, daemon: &Daemon) -> Result<Value> {
         Ok(json!({
-            "peak_memory_mb": self.memory_mb.max(peak_memory_mb(daemon)?).round(),
+            "peak_memory_mb": self.memory_mb.max(daemon.memory_mb("VmHWM")?).round(),
             "start_ms": self.start.as_millis(),
             "disk_full_mb": self.disk_mb,
             "disk_drained_mb": disk_mb(daemon)?,

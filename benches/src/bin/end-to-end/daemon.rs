@@ -1,5 +1,6 @@
 //! Daemons with default settings in temporary homes, and the servers that they are compared with.
 
+use std::fs;
 use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -82,7 +83,12 @@ pub(crate) struct Daemon {
 }
 
 impl Daemon {
-    fn new(program: &Path, environment: &[(&'static str, String)]) -> Result<Self> {
+    /// Creates a home, with these further options of `init`, and starts its daemon.
+    pub(crate) fn new(
+        program: &Path,
+        init: &[&str],
+        environment: &[(&'static str, String)],
+    ) -> Result<Self> {
         let (home, address) = (TempDir::new()?, format!("127.0.0.1:{}", free_port()?));
         let mut daemon = Self {
             process: None,
@@ -92,12 +98,9 @@ impl Daemon {
             address,
             environment: environment.to_vec(),
         };
-        let made: Value = serde_json::from_slice(&daemon.run(&[
-            "init",
-            "--json",
-            "--listen",
-            &daemon.address,
-        ])?)?;
+        let command = ["init", "--json", "--listen", &daemon.address];
+        let made: Value =
+            serde_json::from_slice(&daemon.run(&[command.as_slice(), init].concat())?)?;
         daemon.did = made
             .get("did")
             .and_then(Value::as_str)
@@ -158,8 +161,35 @@ impl Daemon {
         Ok(())
     }
 
+    /// Sends SIGKILL.
+    pub(crate) fn kill(&mut self) {
+        self.process = None;
+    }
+
     pub(crate) fn pid(&self) -> Result<u32> {
         Ok(self.process.as_ref().context("not running")?.0.id())
+    }
+
+    /// `field` is `VmRSS` for the resident memory, or `VmHWM` for its peak.
+    pub(crate) fn memory_mb(&self, field: &str) -> Result<f64> {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.pid()?))?;
+        let mut lines = status.lines();
+        let size = lines.find_map(|line| line.strip_prefix(field)?.strip_suffix("kB"));
+        let size = size.context("no such field")?.trim_start_matches(':');
+        Ok(size.trim().parse::<f64>()? * 1024.0 / 1e6)
+    }
+
+    /// User and system time since the process started.
+    pub(crate) fn cpu_seconds(&self) -> Result<f64> {
+        let stat = fs::read_to_string(format!("/proc/{}/stat", self.pid()?))?;
+        let (_, fields) = stat.rsplit_once(')').context("no process name")?;
+        let times = fields.split_whitespace().skip(11).take(2);
+        let ticks: u64 = times.flat_map(str::parse::<u64>).sum();
+        Ok(ticks as f64 / rustix::param::clock_ticks_per_second() as f64)
+    }
+
+    pub(crate) fn descriptors(&self) -> Result<usize> {
+        Ok(fs::read_dir(format!("/proc/{}/fd", self.pid()?))?.count())
     }
 
     pub(crate) fn http(&self) -> Result<Http> {
@@ -184,8 +214,8 @@ impl Pair {
         environment: &[(&'static str, String)],
     ) -> Result<Self> {
         let (sender, receiver) = (
-            Daemon::new(program, &[])?,
-            Daemon::new(program, environment)?,
+            Daemon::new(program, &[], &[])?,
+            Daemon::new(program, &[], environment)?,
         );
         receiver.run(&["peer", "add", &format!("http://{}", sender.address)])?;
         until(|| sender.run(&["peer", "ping", &receiver.did]))?;

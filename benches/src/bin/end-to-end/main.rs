@@ -1,8 +1,9 @@
 //! Messages from one program to another through two real daemons, compared with Valkey or Redis and
-//! with NATS JetStream.
+//! with NATS JetStream, and from a fleet of leaves to one daemon.
 
 mod backlog;
 mod daemon;
+mod fleet;
 mod http;
 mod load;
 mod lone;
@@ -54,6 +55,8 @@ enum Part {
     Backlog,
     /// A node in PostgreSQL against bare SQL. Runs only if named, under `scripts/postgres run`
     Postgres,
+    /// One collector and its leaves, with restarts. Runs only if named, and takes minutes
+    Fleet,
 }
 
 /// Measures delivery between two daemons with default settings. Needs `valkey-server` or
@@ -81,6 +84,12 @@ struct Options {
     /// Leave out the other systems, as for a profile
     #[arg(long)]
     alone: bool,
+    /// The size of the fleet, which is compared with one of a tenth of that
+    #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u16).range(10..))]
+    leaves: u16,
+    /// How long the fleet idles. Its slowest timer has a period of a minute
+    #[arg(long, default_value_t = 60)]
+    idle_seconds: u64,
     /// Run only one part
     #[arg(long)]
     only: Option<Part>,
@@ -221,6 +230,9 @@ fn main() -> Result<()> {
     let pair = || Pair::start(&options.program);
     if options.only == Some(Part::Postgres) {
         return in_postgres(&options);
+    }
+    if options.only == Some(Part::Fleet) {
+        return fleet::measure(&options);
     }
     if runs(Part::Window) {
         windows(&options)?;

@@ -57,12 +57,21 @@ impl Consumer {
 
     pub(crate) fn ack(&mut self, response: &[u8]) -> Result<usize> {
         let ids = ids(response)?;
-        if std::mem::replace(&mut self.ack_in_flight, true) {
+        self.ack_ids(&ids.join("\n"))?;
+        Ok(ids.len())
+    }
+
+    pub(crate) fn ack_ids(&mut self, ids: &str) -> Result<()> {
+        self.finish_ack()?;
+        self.ack_in_flight = true;
+        self.acking.begin("POST /v1/ack", ids.as_bytes())
+    }
+
+    pub(crate) fn finish_ack(&mut self) -> Result<()> {
+        if std::mem::take(&mut self.ack_in_flight) {
             self.acking.finish()?;
         }
-        self.acking
-            .begin("POST /v1/ack", ids.join("\n").as_bytes())?;
-        Ok(ids.len())
+        Ok(())
     }
 }
 
