@@ -1,12 +1,9 @@
 //! Raises the [`Fence`] of a replay store that has lost history, and moves the node's sequences
 //! past any that it can have used.
 
-use std::sync::Arc;
-
 use overlane_core::replay::record::{FloorRecord, Record, RecordId};
-use overlane_core::replay::{Fence, Lease, START_SHIFT, restored};
-use overlane_core::store::{Change, Effect, RecordName, Scan, StoreError};
-use overlane_core::wire::cbor::to_vec;
+use overlane_core::replay::{Fence, Unused, restored};
+use overlane_core::store::{RecordName, Scan, StoreError};
 
 use crate::{Cleared, StoreAdmin};
 
@@ -47,12 +44,12 @@ pub fn fence_store(
     for name in &damaged {
         store.clear(*name)?;
     }
-    let unused = first_unused_sequence(&fence);
+    let unused = Unused::after(fence.latest_ms());
     let mut changes: Vec<_> = records
         .into_iter()
-        .filter_map(|it| advanced(it, unused))
+        .filter_map(|it| unused.advance(it))
         .collect();
-    changes.push(raised(floor, unused));
+    changes.push(unused.raise(floor));
     for batch in changes.chunks(BATCH_RECORDS) {
         store.write(batch)?;
     }
@@ -86,14 +83,14 @@ pub fn fence_record(
         Err(StoreError::UnknownRecord { .. }) => Some(FloorRecord::default()),
         _ => None,
     };
-    let unused = first_unused_sequence(&fence);
+    let unused = Unused::after(fence.latest_ms());
     if let Some(floor) = floor.filter(|_| name != floor_name) {
-        store.write(&[raised(floor, unused)])?;
+        store.write(&[unused.raise(floor)])?;
     }
     let cleared = store.clear(name)?;
     if name == floor_name {
-        let unused = unused.max(floor.map_or(0, |floor| floor.sender_end));
-        store.write(&[raised(FloorRecord::default(), unused)])?;
+        let unused = unused.at_least(floor.map_or(0, |floor| floor.sender_end));
+        store.write(&[unused.raise(FloorRecord::default())])?;
     }
     Ok(cleared)
 }
@@ -109,65 +106,5 @@ pub fn read_fence(store: &mut dyn StoreAdmin) -> Result<Fence, StoreError> {
             path: store.summary().folder.display().to_string(),
             cause: format!("its fence record is {bad}"),
         }),
-    }
-}
-
-/// A stream starts at a sequence derived from the clock, and cannot outrun the clock.
-fn first_unused_sequence(fence: &Fence) -> u64 {
-    Lease::start(fence.latest_ms(), 0).map_or(u64::MAX, |lease| lease.end())
-}
-
-/// A sequence beyond all that a stream can have used since it stored `end`. One that started while the clock was ahead
-/// has outrun `unused`. It skips 1,024 sequences for each millisecond of the date, so a later recovery of the same
-/// backup skips further.
-fn past(end: u64, unused: u64) -> u64 {
-    match end > unused {
-        true => end.saturating_add(unused >> (START_SHIFT - 10)),
-        false => unused,
-    }
-}
-
-fn advanced(mut record: Record, unused: u64) -> Option<Change> {
-    match &mut record {
-        Record::Sender(sender) => {
-            sender.version = sender.version.saturating_add(1);
-            sender.end = past(sender.end, unused);
-        }
-        // Mail in custody bypasses the fence, and may have been taken since.
-        Record::Receiver(receiver) if !receiver.custody.is_empty() => {
-            receiver.version = receiver.version.saturating_add(1);
-            receiver.custody.clear();
-        }
-        _ => return None,
-    }
-    Some(write(&record))
-}
-
-fn raised(floor: FloorRecord, unused: u64) -> Change {
-    write(&Record::Floor(FloorRecord {
-        version: floor.version.saturating_add(1),
-        sender_end: past(floor.sender_end, unused),
-        ..floor
-    }))
-}
-
-fn write(record: &Record) -> Change {
-    Change {
-        name: record.id().name(),
-        effect: Effect::Write(Arc::new(to_vec(record))),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_stream_ahead_of_the_clock_skips_at_each_recovery() {
-        let sequence = |date_ms| Lease::start(date_ms, 0).unwrap().end();
-        let (now_ms, ahead) = (1_900_000_000_000, sequence(2_500_000_000_000));
-        assert_eq!(past(5, sequence(now_ms)), sequence(now_ms));
-        let [first, second] = [now_ms, now_ms + 1_000].map(|it| past(ahead, sequence(it)));
-        assert!(first > ahead + (1 << 40) && second > first + 1_000_000);
     }
 }

@@ -33,6 +33,7 @@ mod outcome;
 mod quota;
 pub mod record;
 mod refusal;
+mod skip;
 mod slots;
 mod spent;
 mod unrestorable;
@@ -56,6 +57,7 @@ pub use lease::{LEASE_SEQUENCES, Lease, RESERVATION_MAX, START_SHIFT, SequencesE
 pub use outcome::{Admitted, Candidate, Custodial, Outcome, Reservation, Ticket};
 pub use quota::{Bucket, QUOTA_RECORDS, QuotaLimits, QuotaRefusal, RelayedLimits};
 pub use refusal::{Forked, PENDING_MAX, Refusal};
+pub use skip::Unused;
 pub use slots::{
     INBOX_SHARE, Introducer, LEAF_SHARE, LEAF_SLOT_STREAMS, LEAF_SLOTS, OWN_SHARE, SLOT_FLOOR,
     SLOT_POOL, SLOTS, STREAM_CAPACITY, SUCCESSORS, Share, ShareFull, Slot, slot_count,
