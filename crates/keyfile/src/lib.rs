@@ -194,13 +194,19 @@ impl<'a> Decode<'a> for Parts<'a> {
 }
 
 /// Encodes the account's key pair as a file protected by `lock`.
-pub(super) fn seal(account: &Account, lock: &KeyLock) -> Result<Zeroizing<Vec<u8>>, LockError> {
+///
+/// # Errors
+/// The system provides no randomness or no memory.
+pub fn seal(account: &Account, lock: &KeyLock) -> Result<Zeroizing<Vec<u8>>, LockError> {
     let open = account.to_protobuf().map_err(|error| form(&error))?;
     seal_bytes(open, account.key(), lock)
 }
 
 /// Encodes an account's secret bytes as a file protected by `lock`.
-pub(super) fn seal_bytes(
+///
+/// # Errors
+/// The system provides no randomness or no memory.
+pub fn seal_bytes(
     open: Zeroizing<Vec<u8>>,
     public: &AccountKey,
     lock: &KeyLock,
@@ -246,7 +252,10 @@ pub(super) fn seal_bytes(
 }
 
 /// Decodes the account in `file`, decrypting it with `lock` if it is sealed.
-pub(super) fn open(file: &Zeroizing<Vec<u8>>, lock: &KeyLock) -> Result<Account, LockError> {
+///
+/// # Errors
+/// The file is invalid, or `lock` does not decrypt it.
+pub fn open(file: &Zeroizing<Vec<u8>>, lock: &KeyLock) -> Result<Account, LockError> {
     let (opened, public) = open_bytes(file, lock)?;
     let account = Account::from_protobuf(&opened).map_err(|error| form(&error))?;
     match public {
@@ -256,10 +265,13 @@ pub(super) fn open(file: &Zeroizing<Vec<u8>>, lock: &KeyLock) -> Result<Account,
 }
 
 /// A file's plaintext, and the public key in its header if it was sealed.
-type Opened = (Zeroizing<Vec<u8>>, Option<Vec<u8>>);
+pub type Opened = (Zeroizing<Vec<u8>>, Option<Vec<u8>>);
 
 /// Decrypts `file` with `lock` if it is sealed.
-pub(super) fn open_bytes(file: &Zeroizing<Vec<u8>>, lock: &KeyLock) -> Result<Opened, LockError> {
+///
+/// # Errors
+/// The file is invalid, or `lock` does not decrypt it.
+pub fn open_bytes(file: &Zeroizing<Vec<u8>>, lock: &KeyLock) -> Result<Opened, LockError> {
     let Some((head, parts)) = sealed(file)? else {
         return Ok((file.clone(), None));
     };
@@ -285,17 +297,21 @@ pub(super) fn open_bytes(file: &Zeroizing<Vec<u8>>, lock: &KeyLock) -> Result<Op
 }
 
 /// The error for a header whose public key does not match the encrypted key.
-pub(super) fn other_key() -> LockError {
+pub fn other_key() -> LockError {
     LockError::Form("the public key does not match the private key".to_owned())
 }
 
-pub(super) fn form(error: &dyn std::fmt::Display) -> LockError {
+/// The error for a file with invalid contents.
+pub fn form(error: &dyn std::fmt::Display) -> LockError {
     LockError::Form(error.to_string())
 }
 
 /// The file's public key and the kind of secret that protects it. A sealed file's header is not
 /// authenticated until the file is decrypted.
-pub(super) fn public(file: &Zeroizing<Vec<u8>>) -> Result<(AccountKey, &'static str), LockError> {
+///
+/// # Errors
+/// The file is invalid.
+pub fn public(file: &Zeroizing<Vec<u8>>) -> Result<(AccountKey, &'static str), LockError> {
     public_of(file, |open| {
         let account = Account::from_protobuf(open).map_err(|error| form(&error))?;
         Ok(account.key().clone())
@@ -303,7 +319,10 @@ pub(super) fn public(file: &Zeroizing<Vec<u8>>) -> Result<(AccountKey, &'static 
 }
 
 /// Like [`public`], with `read` to parse an unencrypted file.
-pub(super) fn public_of(
+///
+/// # Errors
+/// The file is invalid.
+pub fn public_of(
     file: &Zeroizing<Vec<u8>>,
     read: impl FnOnce(&Zeroizing<Vec<u8>>) -> Result<AccountKey, LockError>,
 ) -> Result<(AccountKey, &'static str), LockError> {

@@ -1,7 +1,6 @@
 //! Equivalent spellings of a passphrase. Keyboards and editors differ in Unicode normalisation,
 //! byte order marks and trailing spaces, and none of that should lock a user out.
 
-use icu_normalizer::{ComposingNormalizerBorrowed, DecomposingNormalizerBorrowed};
 use zeroize::Zeroizing;
 
 use super::PASSPHRASE_MIN_BYTES;
@@ -42,14 +41,33 @@ fn trimmed(text: &str) -> &str {
     trimmed
 }
 
+#[cfg(not(target_family = "wasm"))]
 fn composed(text: &str) -> Secret {
-    let text = ComposingNormalizerBorrowed::new_nfc().normalize(text);
+    let text = icu_normalizer::ComposingNormalizerBorrowed::new_nfc().normalize(text);
     Zeroizing::new(text.into_owned().into_bytes())
 }
 
+#[cfg(not(target_family = "wasm"))]
 fn decomposed(text: &str) -> Secret {
-    let text = DecomposingNormalizerBorrowed::new_nfd().normalize(text);
+    let text = icu_normalizer::DecomposingNormalizerBorrowed::new_nfd().normalize(text);
     Zeroizing::new(text.into_owned().into_bytes())
+}
+
+/// A page uses the browser's Unicode tables instead of downloading its own.
+#[cfg(target_family = "wasm")]
+fn normalised(text: &str, form: &str) -> Secret {
+    let text = js_sys::JsString::from(text).normalize(form);
+    Zeroizing::new(String::from(text).into_bytes())
+}
+
+#[cfg(target_family = "wasm")]
+fn composed(text: &str) -> Secret {
+    normalised(text, "NFC")
+}
+
+#[cfg(target_family = "wasm")]
+fn decomposed(text: &str) -> Secret {
+    normalised(text, "NFD")
 }
 
 #[cfg(test)]
