@@ -241,6 +241,16 @@ pub const ENTRIES: &[Entry] = &[
         "check the permissions of the home's `inbox` directory, then run `{overlane} store verify`",
     ),
     entry(
+        "key/bad_export",
+        "The data given to a tab's `importIdentity` is not an exported identity that this version can read.",
+        "use the unmodified bytes from `exportIdentity`; a daemon's key does not import into a tab",
+    ),
+    entry(
+        "key/exists",
+        "A tab's node of this name has another identity. Nothing was imported.",
+        "import under another name, or call `deleteNode` first, which discards that identity and its messages",
+    ),
+    entry(
         "key/secret_mode",
         "The passphrase file or key file is readable by other users.",
         "run `chmod 600` on the file; if someone may have read it, change the secret with \
@@ -298,6 +308,11 @@ pub const ENTRIES: &[Entry] = &[
         "node/random",
         "The system's random number generator failed.",
         RANDOM,
+    ),
+    entry(
+        "node/suspended",
+        "The page entered the back/forward cache while a request waited for its reply.",
+        "repeat the request if that is safe: a consumer may have handled it",
     ),
     entry(
         "node/thread",

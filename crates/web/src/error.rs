@@ -31,6 +31,10 @@ impl Error {
     pub(crate) fn closed() -> Self {
         Self::usage("node/closed", "the node is closed: open it again")
     }
+
+    pub(crate) fn suspended() -> Self {
+        Error::usage("node/suspended", "the page entered the back/forward cache")
+    }
 }
 
 impl<E: Coded + Display> From<E> for Error {

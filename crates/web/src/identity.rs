@@ -1,5 +1,7 @@
 //! The account of a tab, and the delegatees that sign for it.
 
+mod export;
+
 use std::fmt::Display;
 use std::sync::Arc;
 
@@ -12,8 +14,11 @@ use overlane_core::{Fault, NetworkId};
 use zeroize::Zeroizing;
 
 use crate::error::{Error, Result};
+#[cfg(target_family = "wasm")]
+pub(crate) use export::{Export, SavedPeer};
 
 pub(crate) struct Identity {
+    secret: Zeroizing<[u8; 32]>,
     account: Account,
     pub(crate) network: NetworkId,
 }
@@ -21,8 +26,21 @@ pub(crate) struct Identity {
 impl Identity {
     /// The Ed25519 account of this secret.
     pub(crate) fn new(secret: Zeroizing<[u8; 32]>, network: NetworkId) -> Result<Self> {
-        let account = Account::ed25519(secret).map_err(failed)?;
-        Ok(Self { account, network })
+        let account = Account::ed25519(secret.clone()).map_err(failed)?;
+        Ok(Self {
+            secret,
+            account,
+            network,
+        })
+    }
+
+    pub(crate) fn secret(&self) -> &[u8; 32] {
+        &self.secret
+    }
+
+    /// The stored form: the secret, then the network as four big-endian bytes.
+    pub(crate) fn to_row(&self) -> Vec<u8> {
+        [&self.secret[..], &self.network.0.to_be_bytes()].concat()
     }
 
     pub(crate) fn key(&self) -> &AccountKey {

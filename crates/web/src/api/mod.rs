@@ -23,7 +23,7 @@ use args::Arg;
 use values::{object, text};
 
 pub use fetch::WebFetch;
-pub use open::{delete_node, describe_ticket, open_node};
+pub use open::{delete_node, describe_ticket, import_identity, open_node};
 
 /// A running node.
 #[wasm_bindgen]
@@ -109,6 +109,21 @@ impl WebNode {
     /// Dials the unlinked peers now.
     pub fn wake(&self) {
         self.node.links.redial_now();
+    }
+
+    /// The identity, its membership and its saved peers, sealed with `passphrase`.
+    #[wasm_bindgen(js_name = exportIdentity)]
+    pub fn export_identity(&self, passphrase: JsValue) -> Promise {
+        let passphrase = Arg("passphrase", passphrase).text();
+        self.promise(
+            (passphrase, JsValue::UNDEFINED),
+            async |node, passphrase| Ok(values::bytes(&node.export(passphrase)?)),
+        )
+    }
+
+    /// Stops at once, because the page is entering the back/forward cache.
+    pub fn suspend(&self) {
+        self.node.suspend();
     }
 
     /// Shuts down gracefully, and releases the lock.

@@ -1,4 +1,4 @@
-//! Opens and deletes nodes, and reads tickets.
+//! Opens, imports and deletes nodes, and reads tickets.
 
 use js_sys::{Function, Promise};
 use overlane_core::overlay::Invitation;
@@ -15,7 +15,7 @@ use super::args::Arg;
 use super::values::{self, list, object, text};
 use crate::error::{Error, Result};
 use crate::link::{IceServer, LinkOptions, WebSocketMode};
-use crate::node::{Node, Options};
+use crate::node::{Node, Options, import};
 use crate::stores::QUEUE_DEFAULT_BYTES;
 
 #[wasm_bindgen]
@@ -35,6 +35,17 @@ pub fn open_node(options: JsValue) -> Promise {
     future_to_promise(async {
         let (node, is_new) = Node::open(options?).await?;
         Ok(WebNode { node, is_new }.into())
+    })
+}
+
+/// Stores an exported identity as a node that is not open.
+#[wasm_bindgen(js_name = importIdentity)]
+pub fn import_identity(name: JsValue, file: JsValue, passphrase: JsValue) -> Promise {
+    let (name, file) = (read_name(&Arg("name", name)), Arg("file", file).bytes());
+    let passphrase = Arg("passphrase", passphrase).text();
+    future_to_promise(async {
+        let identity = import(&name?, file?, passphrase?).await?;
+        Ok(object! {"did": text(identity.key().did()), "network": identity.network.0})
     })
 }
 
@@ -131,6 +142,7 @@ fn read_options(options: &Arg) -> Result<Options> {
     Ok(Options {
         name: read_name(&options.get("name"))?,
         network: options.get("network").optional(Arg::number)?.map(NetworkId),
+        resumes: options.get("resumes").optional(Arg::did)?,
         lock_wait_ms: lock_wait_ms.unwrap_or(LOCK_WAIT_MS),
         limits,
         links: read_link_options(options)?,

@@ -142,12 +142,17 @@ pub(super) fn status(node: &Node) -> JsValue {
             "transport": link.transport,
         }
     });
+    let leaf = node.look(|peer, _| peer.leaf_status()).flatten();
     let peers = list(node.links.peers(), |peer| {
+        let mut refusals = leaf.iter().flat_map(|it| &it.refused);
+        let refusal = refusals.find(|it| Some(it.0) == peer.did && !peer.linked);
+        let message = "the node did not accept this tab as a leaf";
+        let refusal = refusal.map(|it| Error::new(it.1, Fault::Unreachable, message));
         object! {
             "url": peer.url,
             "did": peer.did.map(text),
             "linked": peer.linked,
-            "error": peer.last_error.map(|it| JsValue::from(Error::from(it))),
+            "error": peer.last_error.map(Error::from).or(refusal).map(JsValue::from),
         }
     });
     let overlay = node.gate().current();

@@ -10,6 +10,7 @@ use overlane_peer::driver::link::error::LinkError;
 use overlane_peer::driver::link::fallback::{
     WebSocketMode, fallback_delay, is_webrtc_failure, with_fallback_cause,
 };
+use overlane_peer::driver::link::http::HttpError;
 use overlane_peer::driver::link::url::NodeUrl;
 use overlane_peer::driver::rule::CROSSING_MS;
 
@@ -47,7 +48,7 @@ impl Links {
         did: Option<Did>,
     ) -> Result<(Did, NodeUrl), LinkError> {
         let target = Target { did, has_url: true };
-        let (mut untried, mut first_error) = (urls.to_vec(), None);
+        let (mut untried, mut first_error, mut offline) = (urls.to_vec(), None, None);
         while let Some((first, others)) = untried.split_first() {
             let url = match others.is_empty() {
                 true => first.clone(),
@@ -57,14 +58,18 @@ impl Links {
                 },
             };
             untried.retain(|it| *it != url);
+            let has_failed = offline.is_some();
             match self.dial_at(target, &url).await {
                 Ok(peer) => return Ok((peer, url)),
                 // A private address may lead to another server here.
-                Err(LinkError::Http(_) | LinkError::OtherSigner { .. }) if !untried.is_empty() => {}
+                Err(
+                    LinkError::Http(HttpError::NotANode { .. }) | LinkError::OtherSigner { .. },
+                ) if !untried.is_empty() || has_failed => {}
+                Err(error @ LinkError::Http(_)) if !untried.is_empty() => offline = Some(error),
                 Err(error) => first_error = first_error.or(Some(error)),
             }
         }
-        Err(first_error.unwrap_or(LinkError::ShuttingDown))
+        Err(first_error.or(offline).unwrap_or(LinkError::ShuttingDown))
     }
 
     async fn dial_at(&self, target: Target, url: &NodeUrl) -> Result<Did, LinkError> {

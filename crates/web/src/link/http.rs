@@ -22,6 +22,8 @@ const STAGGER_MS: u64 = 250;
 
 const OK: u16 = 200;
 
+const SERVER_ERROR_MIN: u16 = 500;
+
 #[wasm_bindgen]
 extern "C" {
     fn fetch(url: &str, init: &RequestInit) -> Promise;
@@ -69,6 +71,10 @@ pub(super) async fn post_offer(url: &NodeUrl, offer: &[u8]) -> Result<Vec<u8>, L
         (OK, Some(answer)) => Ok(answer),
         (status, body) => Err(match body.and_then(|it| from_slice::<Refusal>(&it).ok()) {
             Some(refusal) => refusal.into_error(&url.to_string()),
+            None if status >= SERVER_ERROR_MIN => {
+                let meaning = "a proxy in between may be unable to reach the node";
+                unreachable(url, &format!("HTTP status {status}; {meaning}"))
+            }
             None => not_a_node(url, status),
         }),
     }

@@ -32,6 +32,28 @@ pub(crate) enum JoinError {
     OtherNetwork { ticket: NetworkId, own: NetworkId },
 }
 
+impl JoinError {
+    /// Whether the node is down, or went down during the handshake.
+    pub(crate) fn is_offline(&self) -> bool {
+        match self {
+            Self::Link(LinkError::NotOpened { reason, .. }) => reason.may_pass(),
+            Self::Link(LinkError::RefusedByPeer { code, .. }) => code == "link/shutting_down",
+            error => error.code() == "link/unreachable",
+        }
+    }
+
+    /// Whether the node has no room for this link at the moment.
+    pub(crate) fn is_full(&self) -> bool {
+        let codes = [
+            "leaf/full",
+            "link/links_full",
+            "link/handshakes_full",
+            "link/share_full",
+        ];
+        matches!(self, Self::Link(LinkError::RefusedByPeer { code, .. }) if codes.contains(&code.as_str()))
+    }
+}
+
 impl Coded for JoinError {
     fn code(&self) -> &'static str {
         match self {
@@ -96,8 +118,11 @@ impl Address {
     }
 }
 
+/// A worker has an origin too, but no window.
 fn is_https_page() -> bool {
-    web_sys::window().is_some_and(|it| it.origin().starts_with("https:"))
+    let origin = js_sys::Reflect::get(&js_sys::global(), &"origin".into());
+    let origin = origin.ok().and_then(|it| it.as_string());
+    origin.is_some_and(|it| it.starts_with("https:"))
 }
 
 /// The ticket in `text`, with its invitation if it is one.
@@ -109,16 +134,14 @@ fn parse_ticket(text: &str) -> Result<(Ticket, Option<Invitation>), NotATicket> 
     Ok((invitation.ticket().clone(), Some(invitation)))
 }
 
-impl Joined {
-    /// The node that a ticket or an invitation names.
-    pub(crate) fn named_by(text: &str) -> Option<Self> {
-        let (ticket, _) = parse_ticket(text.trim()).ok()?;
-        let address = Address::of(&ticket).ok()?;
-        Some(Self {
-            peer: ticket.did,
-            url: address.text,
-        })
+/// The canonical URLs that `text` names, and the DID if it is a ticket or an invitation.
+pub(crate) fn target_of(text: &str) -> Option<(String, Option<Did>)> {
+    let text = text.trim();
+    if text.contains("://") {
+        return Some((Address::parse(text).ok()?.text, None));
     }
+    let (ticket, _) = parse_ticket(text).ok()?;
+    Some((Address::of(&ticket).ok()?.text, Some(ticket.did)))
 }
 
 impl Links {

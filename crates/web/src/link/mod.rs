@@ -34,7 +34,7 @@ use overlane_peer::driver::registry::{Registry, Stage};
 use overlane_peer::driver::{HANDSHAKES_DEFAULT_MAX, PEERS_DEFAULT_MAX};
 use overlane_peer::membership::Gate;
 
-pub(crate) use join::{JoinError, Joined};
+pub(crate) use join::{JoinError, Joined, target_of};
 pub(crate) use overlane_peer::driver::link::error::LinkError;
 pub(crate) use overlane_peer::driver::link::fallback::WebSocketMode;
 pub(crate) use webrtc::IceServer;

@@ -73,7 +73,9 @@ impl Node {
         let shared = &self.shared;
         shared.scheduler.begin();
         let mut slot = shared.driver.borrow_mut();
-        let Some(driver) = slot.as_mut() else { return };
+        let Some(driver) = slot.as_mut().filter(|_| !self.is_suspended()) else {
+            return;
+        };
         driver.sign_with(shared.current_signer());
         let has_stepped = driver.host.handle_clock(now());
         let has_more = driver.run(self);
@@ -123,6 +125,19 @@ impl Driver {
     /// Whether no database write is pending.
     pub(super) fn is_durable(&self) -> bool {
         self.stores.is_idle() && self.host.is_durable() && self.sealing.is_empty()
+    }
+
+    /// Lets the writer of rows end after the write in flight.
+    pub(super) fn end_writes(&self) {
+        self.changes.close_channel();
+    }
+
+    /// Answers the requests of the last round, whose changes are durable.
+    pub(super) fn finish_round(&mut self) {
+        self.stores.handle_written();
+        while let Some(output) = self.stores.poll_output() {
+            self.handle_output(output, now());
+        }
     }
 
     pub(super) fn watch<T: 'static>(

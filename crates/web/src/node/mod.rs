@@ -13,6 +13,7 @@ mod groups;
 mod open;
 mod peers;
 mod references;
+mod transfer;
 mod writers;
 
 use std::cell::{Cell, RefCell};
@@ -40,6 +41,7 @@ use crate::stores::Input;
 use driver::Driver;
 pub(crate) use fetch::Fetch;
 pub(crate) use open::Options;
+pub(crate) use transfer::import;
 
 /// How long closing waits for neighbours to be notified, and then for writes in flight.
 const CLOSE_STEP_MS: u64 = 2_000;
@@ -79,6 +81,8 @@ struct Shared {
     scheduler: Scheduler,
     next_id: Cell<u64>,
     is_closing: Cell<bool>,
+    /// Whether the page has entered the back/forward cache, and so may have lost the lock.
+    is_suspended: Cell<bool>,
     /// Why the node stopped, if it did.
     stopped: RefCell<Option<Error>>,
     /// Callers that wait for the stores to be released; `None` once they are.
@@ -226,12 +230,29 @@ impl Node {
         let _ = released.await;
     }
 
+    /// Stops the node without starting another write. The requests of the write in flight are answered if it
+    /// completes, so a request that fails with `node/suspended` has had no effect.
+    pub(crate) fn suspend(&self) {
+        self.shared.is_suspended.set(true);
+        if let Some(driver) = self.shared.driver.borrow().as_ref() {
+            driver.end_writes();
+        }
+    }
+
+    fn is_suspended(&self) -> bool {
+        self.shared.is_suspended.get()
+    }
+
     /// Drops the driver, which fails every pending call with `reason` and ends the writers.
     fn stop(&self, reason: Error) {
         let shared = &self.shared;
         if shared.stopped.borrow().is_some() {
             return;
         }
+        let reason = match self.is_suspended() {
+            true => Error::suspended(),
+            false => reason,
+        };
         shared.stopped.replace(Some(reason));
         shared.is_closing.set(true);
         shared.scheduler.stop();

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures_channel::mpsc::unbounded;
 use overlane_core::identity::Signer;
 use overlane_core::store::{Scan, StoreError};
-use overlane_core::{Fault, NetworkId};
+use overlane_core::{Did, Fault, NetworkId};
 use overlane_delivery::QueueLimits;
 use overlane_peer::groups::Own;
 use overlane_peer::membership::{Gate, Membership};
@@ -25,8 +25,8 @@ use crate::link::{LinkOptions, Links};
 use crate::scheduler::Scheduler;
 use crate::stores::{Image, Setup, Stores, setting_key};
 
-/// The setting that holds the account's Ed25519 secret, then its network as four big-endian bytes.
-const IDENTITY: &str = "identity";
+/// The setting that holds the account's secret and network.
+pub(super) const IDENTITY: &str = "identity";
 
 /// The setting that holds the membership of a private overlay.
 pub(super) const MEMBERSHIP: &str = "membership";
@@ -43,6 +43,8 @@ pub(crate) struct Options {
     pub(crate) name: String,
     /// `None` accepts the network of an existing identity.
     pub(crate) network: Option<NetworkId>,
+    /// The identity that a suspended node had. No other is opened or created.
+    pub(crate) resumes: Option<Did>,
     pub(crate) lock_wait_ms: u32,
     pub(crate) limits: QueueLimits,
     pub(crate) links: LinkOptions,
@@ -63,13 +65,17 @@ impl Node {
         let saved = image.settings.remove(IDENTITY).map(Zeroizing::new);
         let identity = match &saved {
             Some(saved) => load_identity(saved, options.network, &store).await?,
+            None if options.resumes.is_some() => return Err(deleted()),
             None => create_identity(options.network, &mut store, &mut table).await?,
         };
+        if options.resumes.is_some_and(|it| it != identity.key().did()) {
+            return Err(deleted());
+        }
         let gate = Gate::default();
         if let Some(membership) = image.settings.get(MEMBERSHIP) {
             gate.publish(Membership::from_bytes(membership)?);
         }
-        let urls = peers::saved_urls(&image);
+        let saved_peers = peers::saved(&image);
         let signer = identity.delegate(random()?.into(), now().wall_ms)?;
         let rows = (store.scan().await?, image);
         let machines = restore(rows, (&identity, &signer), &gate, options.limits)?;
@@ -92,6 +98,7 @@ impl Node {
             scheduler,
             next_id: Cell::default(),
             is_closing: Cell::default(),
+            is_suspended: Cell::default(),
             stopped: RefCell::default(),
             releases: RefCell::new(Some(Vec::new())),
             kept: RefCell::default(),
@@ -106,9 +113,14 @@ impl Node {
             (store, table),
             (batches_in, changes_in),
         ));
-        node.redial_saved(urls);
+        node.redial_saved(saved_peers);
         Ok((node, saved.is_none()))
     }
+}
+
+fn deleted() -> Error {
+    let cause = "the node was deleted while this page was in the back/forward cache".to_owned();
+    StoreError::Poisoned { cause }.into()
 }
 
 async fn create_identity(
@@ -116,15 +128,10 @@ async fn create_identity(
     store: &mut WebStore,
     table: &mut WebTable,
 ) -> Result<Identity> {
-    let (secret, network) = (
-        Zeroizing::new(random()?),
-        network.unwrap_or(DEFAULT_NETWORK),
-    );
-    let row = [&secret[..], &network.0.to_be_bytes()].concat();
-    let identity = Identity::new(secret, network)?;
+    let identity = Identity::new(random()?.into(), network.unwrap_or(DEFAULT_NETWORK))?;
     // In this order, a saved identity always finds its mark, unless its replay records were deleted.
     store.set_owner(identity.key().did()).await?;
-    let changes = [(setting_key(IDENTITY), Some(row))];
+    let changes = [(setting_key(IDENTITY), Some(identity.to_row()))];
     table.write(changes.into()).await?;
     Ok(identity)
 }

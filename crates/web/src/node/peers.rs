@@ -7,12 +7,15 @@ use overlane_storage_web::now;
 
 use super::{Driver, Node};
 use crate::error::{Error, Result};
-use crate::link::Joined;
+use crate::identity::SavedPeer;
 use crate::link::platform::timeout;
+use crate::link::{JoinError, Joined, target_of};
 use crate::stores::Image;
 
-/// A setting with this prefix and a URL saves that peer. Its value is empty.
+/// A setting with this prefix and a URL saves that peer. Its value is empty, or [`PEER_VERSION`] and a DID.
 const PEER_PREFIX: &str = "peer/";
+
+const PEER_VERSION: u8 = 1;
 
 /// How long a linked node may take to accept this one as a leaf.
 const ACCEPT_MS: u64 = 15_000;
@@ -21,6 +24,8 @@ const ACCEPT_MS: u64 = 15_000;
 #[derive(Debug, Default)]
 pub(super) struct LinkReasons {
     is_saved: bool,
+    /// The DID of a saved peer.
+    did: Option<Did>,
     dials: usize,
 }
 
@@ -36,10 +41,15 @@ impl Drop for Dialled {
     }
 }
 
-pub(super) fn saved_urls(image: &Image) -> Vec<String> {
-    let names = image.settings.keys();
-    let urls = names.filter_map(|name| name.strip_prefix(PEER_PREFIX));
-    urls.map(str::to_owned).collect()
+pub(super) fn saved(image: &Image) -> Vec<SavedPeer> {
+    let peers = image.settings.iter().filter_map(|(name, value)| {
+        let did = value.strip_prefix(&[PEER_VERSION]);
+        Some(SavedPeer {
+            url: name.strip_prefix(PEER_PREFIX)?.to_owned(),
+            did: did.and_then(|it| it.try_into().ok()).map(Did),
+        })
+    });
+    peers.collect()
 }
 
 impl Driver {
@@ -62,29 +72,59 @@ impl Driver {
 
 impl Node {
     /// Links to the node of a ticket, an invitation or a URL, and saves it as a peer.
+    ///
+    /// A page joins at every load, so a saved peer may be offline or full. A new one that is full is saved and
+    /// redialled, although the call fails.
     pub(crate) async fn join(&self, text: &str) -> Result<(Did, String)> {
-        let dialled = match self.dial(text).await {
-            // A page joins at every load, and must also start while its daemon is offline.
-            Err(error) if error.code == "link/unreachable" => {
-                let saved = Joined::named_by(text).filter(|it| self.is_saved(&it.url));
-                return saved.map(|it| (it.peer, it.url)).ok_or(error);
-            }
-            dialled => dialled?,
+        let dialled = match self.links.join(text).await {
+            Ok(joined) => self.hold(joined),
+            Err(error) => return self.join_later(text, error).await,
         };
         let (peer, url) = (dialled.joined.peer, dialled.joined.url.clone());
         let accepted = timeout(ACCEPT_MS, self.until(move |it| it.acceptance(peer))).await;
-        if let Err(code) = accepted.unwrap_or(Ok(Err("ring/no_answer")))? {
-            let remedy = match code {
-                "leaf/unsupported" => "upgrade it, or join through another node",
-                _ => "retry later, or join through another node",
-            };
-            let message = format_args!("{url} did not accept this tab as a leaf: {remedy}");
-            return Err(Error::new(code, Fault::Unreachable, message));
+        let refusal = accepted.unwrap_or(Ok(Err("ring/no_answer")))?.err();
+        let refusal = refusal.filter(|it| *it == "leaf/unsupported" || !self.is_saved(&url));
+        if matches!(refusal, None | Some("leaf/full")) {
+            self.save_peer(&url, Some(peer)).await?;
         }
-        let saved = self.shared.save(setting(&url), Some(Vec::new()));
-        self.change_kept(&url, |it| it.is_saved = true);
-        self.answer(saved).await?;
-        Ok((peer, url))
+        let Some(code) = refusal else {
+            return Ok((peer, url));
+        };
+        let remedy = match code {
+            "leaf/unsupported" => "upgrade it, or join through another node",
+            "leaf/full" => "it is at its limit of leaves, so this tab keeps retrying",
+            _ => "retry later, or join through another node",
+        };
+        let message = format_args!("{url} did not accept this tab as a leaf: {remedy}");
+        Err(Error::new(code, Fault::Unreachable, message))
+    }
+
+    /// The result of a join whose dial failed.
+    async fn join_later(&self, text: &str, error: JoinError) -> Result<(Did, String)> {
+        if let Some(failure) = self.failure() {
+            return Err(failure);
+        }
+        let target = target_of(text).filter(|_| error.is_offline() || error.is_full());
+        let Some((url, named)) = target else {
+            return Err(error.into());
+        };
+        let saved = self.saved_peers().into_iter().find(|it| it.url == url);
+        match saved.map(|it| named.or(it.did)) {
+            Some(Some(did)) => return Ok((did, url)),
+            None if error.is_full() => {
+                self.links.keep(&url)?;
+                self.save_peer(&url, named).await?;
+            }
+            _ => {}
+        }
+        Err(error.into())
+    }
+
+    async fn save_peer(&self, url: &str, did: Option<Did>) -> Result {
+        self.change_kept(url, |it| (it.is_saved, it.did) = (true, did));
+        let url = url.to_owned();
+        let (name, value) = setting(&SavedPeer { url, did });
+        self.answer(self.shared.save(name, Some(value))).await
     }
 
     /// Deletes a saved peer and closes its link. Returns whether it was saved.
@@ -93,7 +133,8 @@ impl Node {
             return Ok(false);
         }
         self.change_kept(url, |it| it.is_saved = false);
-        self.answer(self.shared.save(setting(url), None)).await?;
+        self.answer(self.shared.save(setting_name(url), None))
+            .await?;
         Ok(true)
     }
 
@@ -107,10 +148,19 @@ impl Node {
         self.shared.post(move |it| it.host.learn(&key, now()));
     }
 
-    pub(super) fn redial_saved(&self, urls: Vec<String>) {
-        for url in urls {
-            self.change_kept(&url, |it| it.is_saved = true);
-            // It was dialled from this origin before.
+    pub(super) fn saved_peers(&self) -> Vec<SavedPeer> {
+        let kept = self.shared.kept.borrow();
+        let saved = kept.iter().filter(|(_, it)| it.is_saved);
+        Vec::from_iter(saved.map(|(url, it)| SavedPeer {
+            url: url.clone(),
+            did: it.did,
+        }))
+    }
+
+    pub(super) fn redial_saved(&self, peers: Vec<SavedPeer>) {
+        for SavedPeer { url, did } in peers {
+            self.change_kept(&url, |it| (it.is_saved, it.did) = (true, did));
+            // An imported URL may be one that this page cannot request.
             let _ = self.links.keep(&url);
         }
     }
@@ -157,6 +207,12 @@ impl Node {
     }
 }
 
-fn setting(url: &str) -> String {
+/// The name and value of the setting that saves `peer`.
+pub(super) fn setting(peer: &SavedPeer) -> (String, Vec<u8>) {
+    let value = peer.did.map(|did| [&[PEER_VERSION], &did.0[..]].concat());
+    (setting_name(&peer.url), value.unwrap_or_default())
+}
+
+fn setting_name(url: &str) -> String {
     format!("{PEER_PREFIX}{url}")
 }

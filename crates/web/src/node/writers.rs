@@ -9,6 +9,7 @@ use overlane_host::Report;
 use overlane_storage_web::{WebStore, WebTable, now};
 
 use super::Node;
+use crate::error::Error;
 use crate::link::platform::timeout;
 
 /// How long the replay store is idle before it is sealed. A seal is a strict commit, which delays the next batch.
@@ -26,18 +27,22 @@ pub(super) async fn run(
     join(records, write_rows(&node, &mut table, changes)).await;
     drop(table);
     // Without its seal the store still opens, as after a killed tab.
-    let _ = store.close().await;
+    match node.is_suspended() {
+        true => drop(store),
+        false => drop(store.close().await),
+    }
     node.handle_released();
 }
 
 async fn write_records(node: &Node, store: &mut WebStore, mut batches: UnboundedReceiver<Batch>) {
     let mut next = batches.next().await;
-    while let Some(Batch { id, changes, .. }) = next {
+    while let Some(Batch { id, changes, .. }) = next.filter(|_| !node.is_suspended()) {
         let result = store.write(&changes).await;
         node.shared
             .post(move |driver| driver.host.handle_report(Report::Replay(id, result), now()));
         next = match timeout(SEAL_AFTER_MS, batches.next()).await {
             Some(next) => next,
+            None if node.is_suspended() => None,
             None => {
                 if let Err(error) = store.seal().await {
                     node.stop(error.into());
@@ -50,9 +55,17 @@ async fn write_records(node: &Node, store: &mut WebStore, mut batches: Unbounded
 
 async fn write_rows(node: &Node, table: &mut WebTable, mut rounds: UnboundedReceiver<Changes>) {
     while let Some(changes) = rounds.next().await {
+        if node.is_suspended() {
+            return node.stop(Error::suspended());
+        }
         match table.write(changes).await {
             Ok(()) => node.shared.post(|driver| driver.stores.handle_written()),
             Err(error) => node.stop(error.into()),
         }
     }
+    // The driver outlives this channel only in a suspended node.
+    if let Some(driver) = node.shared.driver.borrow_mut().as_mut() {
+        driver.finish_round();
+    }
+    node.stop(Error::suspended());
 }
