@@ -6,7 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use overlane_core::Did;
 use overlane_core::overlay::Credential;
-use overlane_peer::driver::link::credential::extract;
+use overlane_peer::driver::link::credential::{extract, version};
 use overlane_peer::membership::Denied;
 use overlane_peer::policy::PolicyRefusal;
 
@@ -29,6 +29,9 @@ pub trait Admission: fmt::Debug + Send + Sync + 'static {
 
     /// Judges an answer.
     async fn answer(&self, peer: Did, credential: Option<Credential>) -> Result<(), Denied>;
+
+    /// The offer or answer of `peer` was accepted, and shows this version.
+    fn accepted(&self, _peer: Did, _version: Option<String>) {}
 
     /// A node refused this one's offer, with an unauthenticated code and message.
     fn refused(&self, code: &str, message: &str);
@@ -65,7 +68,9 @@ impl Links {
             return Ok(None);
         };
         let judged = admission.offer(peer, extract(sdp)).await;
-        Ok(judged.map_err(PolicyRefusal::from)?)
+        let answer = judged.map_err(PolicyRefusal::from)?;
+        admission.accepted(peer, version(sdp));
+        Ok(answer)
     }
 
     /// Judges the verified answer `sdp`.
@@ -74,6 +79,8 @@ impl Links {
             return Ok(());
         };
         let judged = admission.answer(peer, extract(sdp)).await;
-        Ok(judged.map_err(PolicyRefusal::from)?)
+        judged.map_err(PolicyRefusal::from)?;
+        admission.accepted(peer, version(sdp));
+        Ok(())
     }
 }

@@ -79,6 +79,11 @@ pub const ENTRIES: &[Entry] = &[
         "choose another name; to add a contact, put the name first: `{overlane} contact add NAME DID-OR-TICKET`",
     ),
     entry(
+        "contact/bad_tag",
+        "A tag has 1 to 32 letters, digits or the characters - _ . @, and starts with a letter or digit.",
+        "choose another tag; give several tags as separate arguments",
+    ),
+    entry(
         "contact/blocked",
         "A blocked account cannot be invited to a group.",
         "unblock it first: `{overlane} contact unblock PEER`",
@@ -97,6 +102,11 @@ pub const ENTRIES: &[Entry] = &[
         "contact/own",
         "The identifier or ticket belongs to this node.",
         "use the output of `overlane id` or `overlane invite` from the other node",
+    ),
+    entry(
+        "contact/too_many_tags",
+        "A contact or an invitation has at most 16 tags.",
+        "use fewer tags, or remove some with `{overlane} contact untag PEER TAG`",
     ),
     entry(
         "contact/unreadable",

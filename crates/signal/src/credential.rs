@@ -11,6 +11,16 @@ const ATTRIBUTE: &str = "a=x-overlane-member:";
 /// Precedes [`Charter::to_text`]. Releases without charters ignore it.
 const CHARTER_ATTRIBUTE: &str = "a=x-overlane-charter:";
 
+/// Precedes the sender's version, which accompanies a charter.
+const VERSION_ATTRIBUTE: &str = "a=x-overlane-version:";
+
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+const VERSION_MAX_BYTES: usize = 32;
+
+/// The version of a member that sends no charter.
+const VERSION_WITHOUT_CHARTER: &str = "<0.3.0";
+
 /// Appends `credential` to a description.
 pub fn attach(sdp: String, credential: Option<Credential>) -> String {
     let Some(credential) = credential else {
@@ -22,7 +32,10 @@ pub fn attach(sdp: String, credential: Option<Credential>) -> String {
         credential.to_text()
     );
     match credential.charter {
-        Some(charter) => format!("{sdp}{CHARTER_ATTRIBUTE}{}\r\n", charter.to_text()),
+        Some(charter) => format!(
+            "{sdp}{CHARTER_ATTRIBUTE}{}\r\n{VERSION_ATTRIBUTE}{VERSION}\r\n",
+            charter.to_text()
+        ),
         None => sdp,
     }
 }
@@ -34,6 +47,23 @@ pub fn extract(sdp: &str) -> Option<Credential> {
     let charter = value(CHARTER_ATTRIBUTE);
     credential.charter = charter.map(|it| Charter::from_text(it).unwrap_or_default());
     Some(credential)
+}
+
+/// What a member's description shows about its version. A malformed claim counts as none.
+pub fn version(sdp: &str) -> Option<String> {
+    let value = |name: &str| sdp.lines().find_map(|line| line.strip_prefix(name));
+    let version = match value(CHARTER_ATTRIBUTE) {
+        Some(_) => value(VERSION_ATTRIBUTE)?,
+        None => VERSION_WITHOUT_CHARTER,
+    };
+    is_version(version).then(|| version.to_owned())
+}
+
+/// Whether [`version`] can return `text`, which is then one word without control characters.
+pub fn is_version(text: &str) -> bool {
+    let is_allowed = |it: u8| it.is_ascii_alphanumeric() || b".+-".contains(&it);
+    text == VERSION_WITHOUT_CHARTER
+        || ((1..=VERSION_MAX_BYTES).contains(&text.len()) && text.bytes().all(is_allowed))
 }
 
 #[cfg(test)]
@@ -55,6 +85,11 @@ mod tests {
         let extended = attach(plain.to_owned(), Some(credential.clone()));
         assert!(extended.starts_with(&sdp), "older releases read this part");
         assert_eq!(extract(&extended), Some(credential));
+        assert_eq!(version(&sdp).as_deref(), Some("<0.3.0"));
+        assert_eq!(version(&extended).as_deref(), Some(VERSION));
+        for bad in ["", "1 online", "\u{1b}[2J", "<b>", "é", &"1".repeat(33)] {
+            assert_eq!(version(&extended.replace(VERSION, bad)), None, "{bad:?}");
+        }
         for bad in ["", "zz", "85", &value[1..], &value.repeat(200)] {
             assert_eq!(extract(&format!("{plain}{ATTRIBUTE}{bad}\r\n")), None);
         }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use overlane_core::{Coded, Did, Fault};
 
-use super::{CONTACTS_MAX, NAME_MAX_CHARS};
+use super::{CONTACTS_MAX, NAME_MAX_CHARS, TAGS_MAX};
 use crate::home::HomeError;
 
 /// Why an identifier did not resolve, or the contacts did not change.
@@ -35,6 +35,17 @@ pub enum ContactError {
         /// The start of the name.
         name: String,
     },
+    /// The tag is not allowed.
+    #[error(
+        "{tag:?} is not a valid tag: use 1 to {NAME_MAX_CHARS} letters, digits or the characters - _ . @, starting with a letter or digit"
+    )]
+    BadTag {
+        /// The start of the tag.
+        tag: String,
+    },
+    /// A contact or invitation would have too many tags.
+    #[error("a contact or an invitation may have at most {TAGS_MAX} tags")]
+    TooManyTags,
     /// Another account has the name.
     #[error("the name {name:?} already belongs to {did}")]
     NameTaken {
@@ -82,6 +93,8 @@ impl Coded for ContactError {
             Self::Unknown { .. } => "api/bad_destination",
             Self::Ambiguous { .. } => "contact/ambiguous",
             Self::BadName { .. } => "contact/bad_name",
+            Self::BadTag { .. } => "contact/bad_tag",
+            Self::TooManyTags => "contact/too_many_tags",
             Self::NameTaken { .. } => "contact/name_taken",
             Self::Own => "contact/own",
             Self::Blocked { .. } => "contact/blocked",

@@ -1,6 +1,7 @@
 //! `contacts.json`, which is replaced atomically on every change.
 //!
 //! A file that cannot be loaded is an error and never an empty list, which would lift every block.
+//! Version 1 is written while there are no tags, so that an older release can still open it.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -10,10 +11,13 @@ use overlane_core::Did;
 use overlane_core::identity::AccountKey;
 use serde::{Deserialize, Serialize};
 
-use super::{ContactError, ContactList, Identifier};
+use super::guests::Enrolment;
+use super::{ContactError, ContactList, Identifier, valid_tags};
 use crate::home::{Home, HomeError};
 
-const VERSION: u32 = 1;
+const VERSION_WITHOUT_TAGS: u32 = 1;
+
+const VERSION: u32 = 2;
 
 #[derive(Serialize, Deserialize)]
 struct Stored<T> {
@@ -22,6 +26,8 @@ struct Stored<T> {
     /// Releases without this field ignore it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     guests: BTreeMap<String, String>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    enrolments: BTreeMap<String, Enrolment>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -31,6 +37,8 @@ struct Entry {
     name: Option<String>,
     did_key: Option<String>,
     blocked: bool,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    tags: Vec<String>,
 }
 
 pub(super) fn read(path: &Path) -> Result<ContactList, ContactError> {
@@ -52,14 +60,18 @@ fn decode(bytes: &[u8]) -> Result<ContactList, Box<dyn std::error::Error>> {
         version,
         contacts,
         guests,
+        mut enrolments,
     } = serde_json::from_slice(&text)?;
-    if version != VERSION {
+    if ![VERSION_WITHOUT_TAGS, VERSION].contains(&version) {
         return Err(
             format!("it has format version {version}; use the release that wrote it").into(),
         );
     }
     let mut list = ContactList::default();
-    list.guests = guests;
+    for enrolment in enrolments.values_mut() {
+        enrolment.tags = valid_tags(&enrolment.tags)?;
+    }
+    (list.guests, list.enrolments) = (guests, enrolments);
     for entry in serde_json::from_value::<Vec<Entry>>(contacts)? {
         let did: Did = entry.did.parse()?;
         let key: Option<AccountKey> = entry.did_key.map(|key| key.parse()).transpose()?;
@@ -72,6 +84,7 @@ fn decode(bytes: &[u8]) -> Result<ContactList, Box<dyn std::error::Error>> {
         if let Some(name) = &entry.name {
             list.add(name, Identifier { did, key })?;
         }
+        list.tag(did.into(), &valid_tags(&entry.tags)?)?;
     }
     Ok(list)
 }
@@ -83,11 +96,17 @@ pub(super) fn write(home: &Home, list: &ContactList) -> Result<(), HomeError> {
         name: contact.name.clone(),
         did_key: contact.key.as_ref().map(ToString::to_string),
         blocked: contact.blocked,
+        tags: contact.tags.iter().cloned().collect(),
     });
+    let has_tags = !list.enrolments.is_empty() || list.iter().any(|it| !it.tags.is_empty());
     let stored = Stored {
-        version: VERSION,
+        version: match has_tags {
+            true => VERSION,
+            false => VERSION_WITHOUT_TAGS,
+        },
         contacts: entries.collect::<Vec<_>>(),
         guests: list.guests.clone(),
+        enrolments: list.enrolments.clone(),
     };
     let text = serde_json::to_string_pretty(&stored);
     let text = text.map_err(|error| HomeError::io("write", path)(error.into()))?;
@@ -115,6 +134,12 @@ mod tests {
         assert!(read(&path).unwrap().is_empty());
         write(&Home::at(dir.path()), &list).unwrap();
         assert_eq!(read(&path).unwrap(), list);
+        let text = || std::fs::read_to_string(&path).unwrap();
+        assert!(text().contains("\"version\": 1") && !text().contains("tags"));
+        list.tag(Did([1; 20]).into(), &["ops".to_owned()]).unwrap();
+        write(&Home::at(dir.path()), &list).unwrap();
+        assert_eq!(read(&path).unwrap(), list);
+        assert!(text().contains("\"version\": 2"));
     }
 
     #[test]
@@ -123,7 +148,7 @@ mod tests {
             assert!(decode(&VERSION_1.as_bytes()[..end]).is_err(), "{end}");
         }
         for (from, to) in [
-            ("\": 1,", "\": 2,"),
+            ("\": 1,", "\": 3,"),
             ("02", "01"),
             ("ann", "a n"),
             ("blocked", "blocke"),

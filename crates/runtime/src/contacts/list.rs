@@ -1,7 +1,7 @@
 //! The contact list as a value, and its rules.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 
 use icu_normalizer::ComposingNormalizerBorrowed;
@@ -9,6 +9,7 @@ use overlane_core::Did;
 use overlane_core::identity::AccountKey;
 
 use super::error::excerpt;
+use super::guests::Enrolment;
 use super::{ContactError, Identifier};
 
 /// The most entries, blocked accounts included.
@@ -60,6 +61,8 @@ pub struct Contact {
     pub key: Option<AccountKey>,
     /// Whether it is blocked.
     pub blocked: bool,
+    /// Its tags. Only an account with a name has any.
+    pub tags: BTreeSet<String>,
 }
 
 /// The contacts at one instant.
@@ -70,6 +73,8 @@ pub struct ContactList {
     names: BTreeMap<String, Did>,
     /// The name for each invitation's guest, by the invitation's id.
     pub(super) guests: BTreeMap<String, String>,
+    /// The tags for each invitation's guests, by the invitation's id.
+    pub(super) enrolments: BTreeMap<String, Enrolment>,
     pub(super) own: Option<Did>,
     pub(super) own_name: Option<String>,
     pub(super) accept: Accept,
@@ -138,8 +143,12 @@ impl ContactList {
             name: None,
             key: None,
             blocked: false,
+            tags: BTreeSet::new(),
         });
         change(&mut contact);
+        if contact.name.is_none() {
+            contact.tags.clear();
+        }
         let stays = contact.name.is_some() || contact.blocked;
         if stays && self.own == Some(did) {
             return Err(ContactError::Own);

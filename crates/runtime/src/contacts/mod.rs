@@ -1,4 +1,4 @@
-//! Contacts: local names for accounts, and the decision whose messages a node accepts.
+//! Contacts: local names and tags for accounts, and the decision whose messages a node accepts.
 //!
 //! A node refuses the messages, mail and reference calls of blocked accounts, and hides their group
 //! posts. With [`Accept::Contacts`] it treats every account without a name the same way. It still
@@ -14,12 +14,14 @@
 
 mod error;
 mod file;
+mod guests;
 mod identifier;
 mod list;
+mod tags;
 mod tickets;
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use overlane_core::Did;
 use overlane_core::identity::AccountKey;
@@ -31,6 +33,8 @@ use crate::{Node, NodeBuilder, NodeError};
 pub use error::ContactError;
 pub use identifier::{Identifier, PREFIX_MAX_DIGITS, PREFIX_MIN_DIGITS};
 pub use list::{Accept, CONTACTS_MAX, Contact, ContactList, NAME_MAX_CHARS, valid_name};
+pub(crate) use tags::valid_tags;
+pub use tags::{TAGS_MAX, valid_tag};
 pub use tickets::{named_ticket, ticket_name};
 
 /// A node's contacts. Clones share one list.
@@ -44,8 +48,9 @@ pub struct Contacts(Arc<Shared>);
 struct Shared {
     list: RwLock<Arc<ContactList>>,
     home: Option<Home>,
-    /// Serializes edits, so that readers never wait for the disk.
-    editing: Mutex<()>,
+    /// Serializes edits, so that readers never wait for the disk. Holds whether the file lacks
+    /// some of the list's guests.
+    editing: Mutex<bool>,
 }
 
 impl Contacts {
@@ -63,7 +68,7 @@ impl Contacts {
         self.edit(move |list| list.add(&name, peer)).await
     }
 
-    /// Removes an account's name. A blocked account stays blocked.
+    /// Removes an account's name and tags. A blocked account stays blocked.
     ///
     /// # Errors
     /// The list cannot be saved.
@@ -96,8 +101,7 @@ impl Contacts {
     ) -> Result<bool, ContactError> {
         let contacts = self.clone();
         let edited = tokio::task::spawn_blocking(move || {
-            let editing = contacts.0.editing.lock();
-            let _editing = editing.unwrap_or_else(PoisonError::into_inner);
+            let mut is_unsaved = contacts.lock_editing();
             let before = contacts.list();
             let mut list = ContactList::clone(&before);
             edit(&mut list)?;
@@ -108,9 +112,22 @@ impl Contacts {
                 file::write(home, &list)?;
             }
             contacts.replace(list);
+            *is_unsaved = false;
             Ok(true)
         });
         edited.await.map_err(|_| ContactError::Closed)?
+    }
+
+    fn lock_editing(&self) -> MutexGuard<'_, bool> {
+        self.0
+            .editing
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The home that saves the list, if any.
+    pub(crate) fn home(&self) -> Option<&Home> {
+        self.0.home.as_ref()
     }
 
     fn replace(&self, list: ContactList) {
@@ -153,6 +170,12 @@ impl Home {
             editing: Mutex::default(),
         }));
         contacts.configure(own, None, accept);
+        // The file may lack the latest guests. An unreadable membership is reported elsewhere.
+        if contacts.list().expects_guests()
+            && let Ok(Some(membership)) = self.read_membership()
+        {
+            contacts.enrol(&membership);
+        }
         Ok(contacts)
     }
 }

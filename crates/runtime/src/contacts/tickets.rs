@@ -6,17 +6,12 @@
 //!
 //! Invariant: neither name changes a contact, or what any text resolved to before.
 
-use std::collections::BTreeMap;
-
 use overlane_core::Did;
-use overlane_core::overlay::InvitationId;
 use overlane_core::ring::{TICKET_URL_MAX_BYTES, Ticket};
 use overlane_link::http::NAME_PATH;
-use overlane_peer::membership::Gate;
 
 use super::list::valid_name;
 use super::{ContactError, ContactList, Contacts};
-use crate::membership::Membership;
 
 /// The name that a ticket gives its node. It is unchecked text from another machine.
 pub fn ticket_name(ticket: &Ticket) -> Option<String> {
@@ -48,42 +43,6 @@ impl Contacts {
         self.edit(move |list| list.suggest(&name, did, known).map(drop))
             .await
     }
-
-    /// Keeps `name` for the account that redeems the invitation `id`.
-    pub(crate) async fn expect_guest(
-        &self,
-        id: InvitationId,
-        name: String,
-    ) -> Result<bool, ContactError> {
-        self.edit(move |list| {
-            list.guests.insert(id.to_string(), name);
-            Ok(())
-        })
-        .await
-    }
-
-    /// Names the guests that have been admitted, and forgets the names of revoked invitations.
-    /// After a failure or a crash, the next call catches up.
-    pub(crate) async fn name_guests(&self, gate: &Gate) {
-        if self.list().settled_guests(gate).is_empty() {
-            return;
-        }
-        let gate = gate.clone();
-        let named = self.edit(move |list| {
-            for (id, guest) in list.settled_guests(&gate) {
-                if let Some((name, guest)) = list.guests.remove(&id).zip(guest)
-                    && !matches!(list.suggest(&name, guest, Vec::new()), Ok(true))
-                    && list.get(guest).is_none()
-                {
-                    tracing::warn!(%guest, "a new member has no name, because its name is taken");
-                }
-            }
-            Ok(())
-        });
-        if let Err(error) = named.await {
-            tracing::warn!(%error, "cannot save the name of a new member");
-        }
-    }
 }
 
 impl ContactList {
@@ -93,7 +52,12 @@ impl ContactList {
     }
 
     /// Adds a contact, unless the account or the name is in use. Returns whether it did.
-    fn suggest(&mut self, name: &str, did: Did, known: Vec<Did>) -> Result<bool, ContactError> {
+    pub(super) fn suggest(
+        &mut self,
+        name: &str,
+        did: Did,
+        known: Vec<Did>,
+    ) -> Result<bool, ContactError> {
         let name = valid_name(name)?;
         // A name wins over `self` and over a DID prefix, so it could divert their messages.
         let is_taken = name.eq_ignore_ascii_case("self")
@@ -102,26 +66,6 @@ impl ContactList {
             return Ok(false);
         }
         self.add(&name, did.into()).map(|()| true)
-    }
-
-    /// The invitations with a name that are redeemed, each with its guest, or no longer on record.
-    fn settled_guests(&self, gate: &Gate) -> Vec<(String, Option<Did>)> {
-        if self.guests.is_empty() {
-            return Vec::new();
-        }
-        let membership = gate.current();
-        let issued = membership.as_deref().map(Membership::invitations);
-        let mut settled: BTreeMap<String, Option<Did>> =
-            self.guests.keys().map(|id| (id.clone(), None)).collect();
-        for invitation in issued.unwrap_or_default() {
-            let id = invitation.id().to_string();
-            if settled.remove(&id).is_some()
-                && let Some(guest) = invitation.admitted.first()
-            {
-                settled.insert(id, Some(*guest));
-            }
-        }
-        settled.into_iter().collect()
     }
 }
 

@@ -13,6 +13,7 @@ use zeroize::Zeroizing;
 
 use super::{Home, HomeError, Settings, Sources, config, files};
 use crate::NodeError;
+use crate::contacts::{Accept, ContactError};
 use crate::membership::{
     Invitation, Membership, MembershipError, MembershipStore, RecoveryKey, at_start,
     new_recovery_key,
@@ -104,11 +105,17 @@ impl Home {
         let Ok(Some(mut membership)) = self.read_membership() else {
             return Ok(());
         };
+        // Their latest guests can be named and tagged only while they are on record.
+        if let Ok(contacts) = self.contacts(Accept::Anyone)
+            && let Err(ContactError::Home(error)) = contacts.save_enrolled()
+        {
+            return Err(error);
+        }
         membership.revoke_all();
         self.write_membership(&membership)
     }
 
-    fn read_membership(&self) -> Result<Option<Membership>, MembershipError> {
+    pub(crate) fn read_membership(&self) -> Result<Option<Membership>, MembershipError> {
         let path = self.membership_path();
         let cause = match fs::read(&path).map(|bytes| Membership::from_bytes(&bytes)) {
             Ok(Err(MembershipError::Unreadable(cause))) => cause,

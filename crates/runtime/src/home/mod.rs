@@ -13,7 +13,8 @@
 //!   overlane.log       0600  the log of a node that `start` ran; `.1` is its previous part
 //!   overlane.sock      0600  the local API, while the daemon runs
 //!   membership         0600  the members and invitations of a private overlay
-//!   contacts.json      0600  contact names and blocks
+//!   contacts.json      0600  contact names, tags and blocks
+//!   last-seen.json     0600  when each member was last seen, and its version
 //!   neighbours         0600  neighbour addresses from the last run
 //!   inbox/                   mail held for offline nodes, in an embedded database
 //!   queues/                  the outbox and the receive queue: a log and an embedded database

@@ -16,7 +16,9 @@
 //! ```
 
 mod administration;
+mod members;
 mod registrar;
+mod sightings;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,6 +29,7 @@ use overlane_link::http::URL_SEPARATOR;
 use zeroize::Zeroizing;
 
 pub use administration::{Administration, new_recovery_key};
+pub use members::{MemberStatus, Members};
 pub use overlane_core::overlay::{
     ADMINS_MAX, Anchor, Charter, Invitation, InvitationId, MEMBERS_MAX, NotARecoveryKey, OverlayId,
     RecoveryKey, Roster, Standing,
@@ -37,7 +40,7 @@ pub use overlane_peer::membership::{
 };
 pub(crate) use registrar::Registrar;
 
-use crate::contacts::{named_ticket, valid_name};
+use crate::contacts::{named_ticket, valid_name, valid_tags};
 use crate::home::peer_url;
 use crate::runtime::Clock;
 use crate::{Node, NodeBuilder, NodeError};
@@ -71,6 +74,9 @@ pub struct InviteOptions {
     pub name: Option<String>,
     /// Whether it stays valid when an account that it admitted is removed, as for a fleet.
     pub shared: bool,
+    /// The tags for every account that it admits, which becomes a contact of this node as with
+    /// [`Contacts::tag`](crate::contacts::Contacts::tag). They are not part of the ticket.
+    pub tags: Vec<String>,
 }
 
 impl Default for InviteOptions {
@@ -81,6 +87,7 @@ impl Default for InviteOptions {
             urls: Vec::new(),
             name: None,
             shared: false,
+            tags: Vec::new(),
         }
     }
 }
@@ -131,9 +138,10 @@ impl Node {
     ///
     /// # Errors
     /// [`NodeError::Membership`]: this node may not invite, or the options are invalid.
-    /// [`NodeError::Contacts`]: the name is invalid, or cannot be saved.
+    /// [`NodeError::Contacts`]: the name or a tag is invalid, or cannot be saved.
     pub async fn invite(&self, options: InviteOptions) -> Result<Invitation, NodeError> {
         let name = options.name.as_deref().map(valid_name).transpose()?;
+        let tags = valid_tags(&options.tags)?;
         let urls = match options.urls.is_empty() {
             true => self.urls(),
             false => options.urls,
@@ -160,9 +168,9 @@ impl Node {
                 }
             })
             .await?;
-        if let Some(name) = name {
-            self.contacts().name_guests(registrar.gate()).await;
-            self.contacts().expect_guest(invitation.id(), name).await?;
+        if name.is_some() || !tags.is_empty() {
+            let contacts = self.contacts();
+            contacts.expect_guests(invitation.id(), name, tags).await?;
         }
         Ok(invitation)
     }

@@ -3,6 +3,7 @@
 //! A change that this node decides (an invitation, admission, removal or join) takes effect only
 //! once it is durable. A change that was signed elsewhere takes effect before it is
 //! saved, so that no slow or full disk holds up a removal, and saving it is retried.
+//! Admissions that arrive during a save share the next one.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,11 +15,13 @@ use overlane_core::Did;
 use overlane_core::identity::Signer;
 use overlane_core::overlay::{Charter, Credential, Invitation, SignedRoster};
 use overlane_link::Admission;
+use overlane_peer::Event;
 use overlane_peer::membership::Gate;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use super::sightings::{SAVE_LINKS, SAVE_NEWS, Sightings};
 use super::{Denied, Membership, MembershipError, MembershipStore, OverlaySettings, at_start};
 use crate::contacts::Contacts;
 use crate::runtime::{Clock, Command, Identity};
@@ -34,6 +37,9 @@ struct Shared {
     gate: Gate,
     identity: Arc<Identity>,
     contacts: Contacts,
+    sightings: Sightings,
+    /// Offers that wait for the next save. The limit on handshakes in progress bounds them.
+    offers: Mutex<Vec<WaitingOffer>>,
     /// Held during a save. Only blocking threads lock it.
     disk: Mutex<Disk>,
     /// Held while the gate is compared and replaced, but never during a save.
@@ -50,11 +56,10 @@ struct Disk {
     is_closed: bool,
 }
 
-/// The policy for a change that cannot be saved.
-#[derive(Clone, Copy, PartialEq)]
-enum IfUnsaved {
-    Reject,
-    Apply,
+struct WaitingOffer {
+    peer: Did,
+    credential: Option<Credential>,
+    reply: oneshot::Sender<Result<Credential, Denied>>,
 }
 
 impl Disk {
@@ -85,6 +90,8 @@ impl Registrar {
             gate: Gate::default(),
             identity,
             contacts,
+            sightings: Sightings::default(),
+            offers: Mutex::default(),
             disk: Mutex::new(disk),
             publishing: Mutex::default(),
             is_unsaved: AtomicBool::new(false),
@@ -108,17 +115,35 @@ impl Registrar {
                 if saved.as_ref() != Some(&membership) {
                     disk.save(&membership)?;
                 }
+                if let Some(home) = shared.contacts.home() {
+                    shared.sightings.load(home);
+                }
+                shared.enrol(&membership);
                 shared.gate.publish(membership);
             }
             Ok(())
         };
         this.with_disk(load).await?;
-        this.0.contacts.name_guests(this.gate()).await;
         Ok(this)
     }
 
     pub(crate) fn gate(&self) -> &Gate {
         &self.0.gate
+    }
+
+    pub(super) fn sightings(&self) -> &Sightings {
+        &self.0.sightings
+    }
+
+    /// Notes the member that `event` shows to be online.
+    pub(crate) fn observe(&self, event: &Event) {
+        let (sightings, is_private) = (self.sightings(), || self.gate().current().is_some());
+        match event {
+            Event::LinkUp { link, peer } => sightings.link(*link, *peer, true, is_private()),
+            Event::LinkDown { link, peer, .. } => sightings.link(*link, *peer, false, is_private()),
+            Event::Admitted { stream, .. } if is_private() => sightings.traffic(stream.origin),
+            _ => {}
+        }
     }
 
     pub(super) fn refusal(&self) -> Option<(String, String)> {
@@ -157,6 +182,27 @@ impl Registrar {
 
     /// Reports changes to the driver and to `on_change`, and saves them, until the driver has ended.
     pub(crate) async fn run(self, driver: mpsc::WeakSender<Command>, on_change: impl Fn() + Send) {
+        tokio::select! {
+            () = self.follow_changes(driver, on_change) => {}
+            () = self.save_records() => {}
+        }
+    }
+
+    /// Saves the sightings and the enrolled contacts whenever that is due, until the node shuts down.
+    async fn save_records(&self) {
+        let save = |shared: &Shared, disk: &mut Disk| {
+            shared.save_records(disk);
+            Ok(disk.is_closed)
+        };
+        loop {
+            self.sightings().save_due().await;
+            if !matches!(self.with_disk(save).await, Ok(false)) {
+                return;
+            }
+        }
+    }
+
+    async fn follow_changes(&self, driver: mpsc::WeakSender<Command>, on_change: impl Fn() + Send) {
         let mut is_behind = false;
         loop {
             let woken = self.0.wake.notified();
@@ -187,6 +233,7 @@ impl Registrar {
     pub(crate) async fn close(&self) {
         let close = |shared: &Shared, disk: &mut Disk| {
             shared.catch_up(disk);
+            shared.save_records(disk);
             (disk.store, disk.is_closed) = (None, true);
             Ok(())
         };
@@ -207,35 +254,52 @@ impl Registrar {
         .await
     }
 
-    /// Makes a change that this node decides.
+    /// Makes a change that this node decides. It first runs on a copy, so that a refusal never waits
+    /// for the disk. Dropping the future does not interrupt a change.
     pub(super) async fn edit(
         &self,
         change: impl Fn(&mut Membership, &Signer) -> Result<(), MembershipError> + Send + 'static,
     ) -> Result<(), MembershipError> {
-        self.update(IfUnsaved::Reject, change).await
-    }
-
-    /// Applies `change`. It first runs on a copy, so that refusals and ordinary handshakes never
-    /// wait for the disk. Dropping the future does not interrupt a change.
-    async fn update<T: Send + 'static>(
-        &self,
-        if_unsaved: IfUnsaved,
-        change: impl Fn(&mut Membership, &Signer) -> Result<T, MembershipError> + Send + 'static,
-    ) -> Result<T, MembershipError> {
-        if if_unsaved == IfUnsaved::Apply {
-            let (value, is_changed) = self.0.apply(change)?;
-            if is_changed {
-                self.with_disk(|shared, disk| Ok(shared.catch_up(disk)))
-                    .await?;
-            }
-            return Ok(value);
-        }
-        let current = self.0.gate.current();
-        if let (value, None) = self.0.attempt(current.as_deref(), &change)? {
-            return Ok(value);
+        let current = self.gate().current();
+        if self.0.attempt(current.as_deref(), &change)?.1.is_none() {
+            return Ok(());
         }
         self.with_disk(move |shared, disk| shared.commit(disk, |it| shared.attempt(it, &change)))
             .await
+    }
+
+    /// Judges an offer as a node that admits accounts. Only a change waits for the disk.
+    async fn decide_offer(
+        &self,
+        peer: Did,
+        credential: Option<Credential>,
+    ) -> Result<Credential, Denied> {
+        let (current, judge) = (self.gate().current(), judging(peer, credential.clone()));
+        if let (answer, None) = self.0.attempt(current.as_deref(), judge).map_err(denial)? {
+            return Ok(answer);
+        }
+        let (reply, answer) = oneshot::channel();
+        lock(&self.0.offers).push(WaitingOffer {
+            peer,
+            credential,
+            reply,
+        });
+        let shared = Arc::clone(&self.0);
+        spawn_blocking(move || shared.commit_offers(&mut lock(&shared.disk)));
+        answer.await.unwrap_or(Err(Denied::Unavailable))
+    }
+
+    /// Applies a change that a handshake brought, even if it cannot be saved.
+    async fn adopt<T: Send>(
+        &self,
+        change: impl FnOnce(&mut Membership, &Signer) -> Result<T, MembershipError> + Send,
+    ) -> Result<T, Denied> {
+        let (value, is_changed) = self.0.apply(change).map_err(denial)?;
+        if is_changed {
+            let saved = self.with_disk(|shared, disk| Ok(shared.catch_up(disk)));
+            saved.await.map_err(denial)?;
+        }
+        Ok(value)
     }
 
     async fn with_disk<T: Send + 'static>(
@@ -289,20 +353,80 @@ impl Shared {
             let Some(next) = next else {
                 return Ok(value);
             };
-            disk.save(&next)?;
-            let _publishing = lock(&self.publishing);
-            if self.gate.current() == base {
+            self.save(disk, &next)?;
+            let publishing = lock(&self.publishing);
+            if self.gate.current().as_ref().map(Arc::as_ptr) == base.as_ref().map(Arc::as_ptr) {
                 self.gate.publish(next);
+                let published = self.gate.current();
+                drop(publishing);
                 self.wake.notify_one();
+                if let Some(published) = published {
+                    self.enrol(&published);
+                }
                 return Ok(value);
             }
+        }
+    }
+
+    /// Judges every waiting offer, and answers them after one save.
+    fn commit_offers(&self, disk: &mut Disk) {
+        let offers = std::mem::take(&mut *lock(&self.offers));
+        let answers = self.commit(disk, |current| {
+            let (mut answers, mut next) = (Vec::new(), None);
+            for offer in &offers {
+                let judge = judging(offer.peer, offer.credential.clone());
+                let judged = self.attempt(next.as_ref().or(current), judge);
+                answers.push(judged.map_err(denial).map(|(answer, changed)| {
+                    next = changed.or(next.take());
+                    answer
+                }));
+            }
+            Ok((answers, next))
+        });
+        // After a failed save, the dropped replies refuse the offers.
+        for (offer, answer) in offers.into_iter().zip(answers.unwrap_or_default()) {
+            let _ = offer.reply.send(answer);
+        }
+    }
+
+    /// Names and tags the accounts that a durable membership has admitted. The disk must be locked,
+    /// so that no later invitation is taken for a revoked one.
+    fn enrol(&self, membership: &Membership) {
+        if self.contacts.enrol(membership) {
+            self.sightings.save_within(SAVE_NEWS);
+        }
+    }
+
+    fn save(&self, disk: &mut Disk, membership: &Membership) -> Result<(), MembershipError> {
+        if !self.contacts.list().follows_from(membership) {
+            self.save_records(disk);
+        }
+        disk.save(membership)
+    }
+
+    /// A failure is retried later, and holds up no change to the membership.
+    fn save_records(&self, disk: &Disk) {
+        let Some(membership) = self.gate.current().filter(|_| !disk.is_closed) else {
+            return;
+        };
+        let sightings = self.sightings.save(self.contacts.home(), &membership);
+        if let Err(error) = self
+            .contacts
+            .save_enrolled()
+            .and(sightings.map_err(Into::into))
+        {
+            tracing::warn!(%error, "cannot save the names or last-seen times of members; will retry");
+            self.sightings.save_within(SAVE_LINKS);
         }
     }
 
     /// Saves the published membership if the disk is behind. Returns whether it is up to date.
     fn catch_up(&self, disk: &mut Disk) -> bool {
         let is_saved = !self.is_unsaved.swap(false, Ordering::SeqCst)
-            || self.gate.current().is_none_or(|it| disk.save(&it).is_ok());
+            || self
+                .gate
+                .current()
+                .is_none_or(|it| self.save(disk, &it).is_ok());
         self.is_unsaved.fetch_or(!is_saved, Ordering::SeqCst);
         is_saved
     }
@@ -322,18 +446,13 @@ impl Admission for Registrar {
         let Some(current) = self.gate().current() else {
             return Ok(None);
         };
-        let if_unsaved = match current.is_owner() || current.is_admin() {
-            true => IfUnsaved::Reject,
-            false => IfUnsaved::Apply,
-        };
         self.take_charter(peer, credential.as_ref());
         let shown = credential.clone();
-        let judged = self.update(if_unsaved, move |it, signer| {
-            Ok(it.handle_offer(peer, credential.as_ref(), signer, Clock::wall_ms())?)
-        });
-        let answer = judged.await.map_err(denial)?;
+        let answer = match current.is_owner() || current.is_admin() {
+            true => self.decide_offer(peer, credential).await?,
+            false => self.adopt(judging(peer, credential)).await?,
+        };
         self.gate().note(peer, shown.as_ref());
-        self.0.contacts.name_guests(self.gate()).await;
         Ok(Some(answer))
     }
 
@@ -341,14 +460,18 @@ impl Admission for Registrar {
         if self.gate().current().is_some() {
             self.take_charter(peer, credential.as_ref());
             let shown = credential.clone();
-            let judged = self.update(IfUnsaved::Apply, move |it, _| {
-                Ok(it.handle_answer(peer, credential.as_ref())?)
-            });
-            judged.await.map_err(denial)?;
+            let judged = self.adopt(move |it, _| Ok(it.handle_answer(peer, credential.as_ref())?));
+            judged.await?;
             self.gate().note(peer, shown.as_ref());
         }
         *lock(&self.0.refusal) = None;
         Ok(())
+    }
+
+    fn accepted(&self, peer: Did, version: Option<String>) {
+        if self.gate().current().is_some() {
+            self.sightings().handshake(peer, version);
+        }
     }
 
     fn refused(&self, code: &str, message: &str) {
@@ -362,6 +485,14 @@ impl fmt::Debug for Registrar {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Registrar").finish_non_exhaustive()
     }
+}
+
+/// The change that judges an offer of `peer`.
+fn judging(
+    peer: Did,
+    credential: Option<Credential>,
+) -> impl FnOnce(&mut Membership, &Signer) -> Result<Credential, MembershipError> + Send {
+    move |it, signer| Ok(it.handle_offer(peer, credential.as_ref(), signer, Clock::wall_ms())?)
 }
 
 /// The refusal that another node receives for `error`. It omits local paths.

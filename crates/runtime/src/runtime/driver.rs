@@ -703,6 +703,7 @@ impl Driver {
 
     fn tell(&mut self, event: Event) {
         self.observer.peer_event(&event);
+        self.registrar.observe(&event);
         match event {
             Event::SendProgress {
                 id,

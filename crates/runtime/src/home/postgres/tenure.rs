@@ -40,6 +40,7 @@ impl Tenure {
         for path in [
             home.contacts_path(),
             home.membership_path(),
+            home.last_seen_path(),
             home.neighbours_path(),
         ] {
             refresh(documents.as_ref(), &path, are_copies)?;

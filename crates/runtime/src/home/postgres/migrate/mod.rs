@@ -219,6 +219,7 @@ impl<'a> Migration<'a> {
         for path in [
             home.contacts_path(),
             home.membership_path(),
+            home.last_seen_path(),
             home.neighbours_path(),
             home.daily_keys_path(),
         ] {

@@ -1,0 +1,132 @@
+//! Turns the accounts that this node's invitations admit into named and tagged contacts.
+//!
+//! The membership, which is durable before an admission takes effect, lists the accounts of each
+//! invitation in order. The contacts record how many of them they include, so the rest can be
+//! derived again after a crash, and an admission need not wait for `contacts.json`.
+//!
+//! Invariants: the contacts are saved before a membership that drops such an invitation. Each
+//! admission is applied once, so a later change to its contact stays.
+
+use std::sync::{Arc, PoisonError};
+
+use overlane_core::Did;
+use overlane_core::overlay::InvitationId;
+use serde::{Deserialize, Serialize};
+
+use super::{ContactError, ContactList, Contacts, file};
+use crate::membership::Membership;
+
+/// The tags of an invitation.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Enrolment {
+    pub(super) tags: Vec<String>,
+    /// How many of the invitation's accounts have been tagged.
+    applied: usize,
+}
+
+impl Contacts {
+    /// Keeps `name` for the first account that redeems the invitation `id`, and valid `tags` for all.
+    pub(crate) async fn expect_guests(
+        &self,
+        id: InvitationId,
+        name: Option<String>,
+        tags: Vec<String>,
+    ) -> Result<bool, ContactError> {
+        self.edit(move |list| {
+            list.guests.extend(name.map(|name| (id.to_string(), name)));
+            if !tags.is_empty() {
+                let enrolment = Enrolment { tags, applied: 0 };
+                list.enrolments.insert(id.to_string(), enrolment);
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    /// Applies new admissions in memory, and forgets the invitations that `membership` lacks. Blocks
+    /// during a save. Returns whether the file is now behind.
+    pub(crate) fn enrol(&self, membership: &Membership) -> bool {
+        let mut is_unsaved = self.lock_editing();
+        if self.list().expects_guests() {
+            let mut list = self.0.list.write().unwrap_or_else(PoisonError::into_inner);
+            *is_unsaved |= Arc::make_mut(&mut *list).enrol(membership);
+        }
+        *is_unsaved
+    }
+
+    /// Saves the changes of [`enrol`](Self::enrol). Blocks.
+    pub(crate) fn save_enrolled(&self) -> Result<(), ContactError> {
+        let mut is_unsaved = self.lock_editing();
+        if let Some(home) = self.home().filter(|_| *is_unsaved) {
+            file::write(home, &self.list())?;
+        }
+        *is_unsaved = false;
+        Ok(())
+    }
+}
+
+impl ContactList {
+    /// The tags that an invitation of this node assigns.
+    pub fn invitation_tags(&self, id: InvitationId) -> Vec<String> {
+        let enrolment = self.enrolments.get(&id.to_string());
+        enrolment.map(|it| it.tags.clone()).unwrap_or_default()
+    }
+
+    pub(super) fn expects_guests(&self) -> bool {
+        !self.guests.is_empty() || !self.enrolments.is_empty()
+    }
+
+    /// Whether `membership` has every invitation that names or tags its guests.
+    pub(crate) fn follows_from(&self, membership: &Membership) -> bool {
+        let mut ids = self.guests.keys().chain(self.enrolments.keys());
+        ids.all(|id| admitted(membership, id).is_some())
+    }
+
+    /// Returns whether anything changed.
+    fn enrol(&mut self, membership: &Membership) -> bool {
+        let mut is_changed = false;
+        for (id, name) in std::mem::take(&mut self.guests) {
+            match admitted(membership, &id) {
+                Some([]) => {
+                    self.guests.insert(id, name);
+                    continue;
+                }
+                Some([guest, ..]) => self.name_guest(*guest, &name),
+                None => {}
+            }
+            is_changed = true;
+        }
+        for (id, mut enrolment) in std::mem::take(&mut self.enrolments) {
+            let Some(guests) = admitted(membership, &id) else {
+                is_changed = true;
+                continue;
+            };
+            for &guest in guests.iter().skip(enrolment.applied) {
+                if let Err(error) = self.tag(guest.into(), &enrolment.tags) {
+                    tracing::warn!(%guest, %error, "cannot tag a new member");
+                    // A later call continues here, when the list may have room.
+                    if matches!(error, ContactError::Full) {
+                        break;
+                    }
+                }
+                enrolment.applied += 1;
+                is_changed = true;
+            }
+            self.enrolments.insert(id, enrolment);
+        }
+        is_changed
+    }
+
+    fn name_guest(&mut self, guest: Did, name: &str) {
+        if !matches!(self.suggest(name, guest, Vec::new()), Ok(true)) && self.get(guest).is_none() {
+            tracing::warn!(%guest, "the name for a new member is taken");
+        }
+    }
+}
+
+/// The accounts that the invitation `id` has admitted, if it is on record.
+fn admitted<'a>(membership: &'a Membership, id: &str) -> Option<&'a [Did]> {
+    let id: InvitationId = id.parse().ok()?;
+    let invitation = membership.invitations().iter().find(|it| it.id() == id)?;
+    Some(&invitation.admitted)
+}

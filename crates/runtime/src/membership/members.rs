@@ -1,0 +1,165 @@
+//! The members of a private overlay, with what this node knows about each.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use overlane_core::Did;
+
+use super::sightings::{Sighting, Sightings};
+use super::{Denied, Membership, MembershipError};
+use crate::contacts::ContactList;
+use crate::home::Home;
+use crate::runtime::Clock;
+use crate::{Node, NodeError};
+
+/// How long [`Members::list`] waits for a busy outbox.
+const BACKLOG_WITHIN: Duration = Duration::from_secs(5);
+
+/// Lists and selects the members of a private overlay.
+///
+/// ```no_run
+/// # async fn example(node: overlane_runtime::Node) -> Result<(), overlane_runtime::NodeError> {
+/// for member in node.members().list().await? {
+///     println!("{:?} {:?} {:?}", member.name, member.last_seen_ms, member.backlog);
+/// }
+/// # Ok(()) }
+/// ```
+#[derive(Debug, Clone)]
+pub struct Members(Node);
+
+/// The owner, a member or a removed member.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MemberStatus {
+    /// The account.
+    pub did: Did,
+    /// Whether it was removed.
+    pub is_removed: bool,
+    /// When it was admitted or removed, in milliseconds of Unix time; 0 for a founder.
+    pub since_ms: u64,
+    /// Its contact name.
+    pub name: Option<String>,
+    /// Its tags as a contact.
+    pub tags: Vec<String>,
+    /// Whether it has a direct link to this node, or is this node.
+    pub is_online: bool,
+    /// When this node last had a link to it or a message from it, in milliseconds of Unix time.
+    pub last_seen_ms: Option<u64>,
+    /// The version that it claimed in its last handshake; `<0.3.0` for releases that claim none.
+    pub version: Option<String>,
+    /// The pending messages to it in this node's outbox; `None` if the outbox was not read.
+    pub backlog: Option<u64>,
+}
+
+impl Node {
+    /// The members of this node's private overlay.
+    pub fn members(&self) -> Members {
+        Members(self.clone())
+    }
+}
+
+impl Members {
+    /// The owner, and then the members and removed members in the order of their last change.
+    ///
+    /// # Errors
+    /// [`MembershipError::NotPrivate`]
+    pub async fn list(&self) -> Result<Vec<MemberStatus>, NodeError> {
+        let mut members = self.list_without_backlog()?;
+        let stats = tokio::time::timeout(BACKLOG_WITHIN, self.0.queue_stats()).await;
+        if let Ok(Ok(stats)) = stats
+            && stats.failure.is_none()
+        {
+            let pending = stats.destinations.iter().map(|it| (it.to, it.messages));
+            let pending: BTreeMap<_, _> = pending.collect();
+            for member in &mut members {
+                member.backlog = Some(pending.get(&member.did).copied().unwrap_or_default());
+            }
+        }
+        Ok(members)
+    }
+
+    /// As [`list`](Self::list), without waiting for the outbox.
+    ///
+    /// # Errors
+    /// [`MembershipError::NotPrivate`]
+    pub fn list_without_backlog(&self) -> Result<Vec<MemberStatus>, NodeError> {
+        let membership = self.0.membership().ok_or(MembershipError::NotPrivate)?;
+        let mut seen = self.0.parts().registrar.sightings().all();
+        let own = Sighting {
+            seen_ms: Clock::wall_ms(),
+            version: Some(env!("CARGO_PKG_VERSION").to_owned()),
+            is_linked: true,
+        };
+        seen.insert(self.0.did(), own);
+        Ok(statuses(&membership, &self.0.contacts().list(), seen))
+    }
+
+    /// The owner and the members, without this node and blocked accounts, ordered by DID.
+    ///
+    /// # Errors
+    /// [`MembershipError::NotPrivate`]
+    pub fn accounts(&self) -> Result<Vec<Did>, NodeError> {
+        let membership = self.0.membership().ok_or(MembershipError::NotPrivate)?;
+        let contacts = self.0.contacts().list();
+        let is_blocked = |did| contacts.get(did).is_some_and(|it| it.blocked);
+        let mut accounts = Vec::from_iter(listed(&membership));
+        accounts
+            .retain(|&it| it != self.0.did() && membership.check(it).is_ok() && !is_blocked(it));
+        accounts.sort_unstable();
+        Ok(accounts)
+    }
+
+    /// The contacts with this tag, without blocked accounts and removed members, ordered by DID. It
+    /// also works in an open network.
+    ///
+    /// # Errors
+    /// The tag is invalid.
+    pub fn tagged(&self, tag: &str) -> Result<Vec<Did>, NodeError> {
+        let mut tagged = self.0.contacts().list().tagged(tag)?;
+        if let Some(membership) = self.0.membership() {
+            tagged.retain(|&it| !matches!(membership.check(it), Err(Denied::Removed(_))));
+        }
+        Ok(tagged)
+    }
+}
+
+impl Home {
+    /// As [`Members::list`], from the files of a stopped node. Nobody is online, and no backlog is known.
+    pub fn members(&self, membership: &Membership, contacts: &ContactList) -> Vec<MemberStatus> {
+        let sightings = Sightings::default();
+        sightings.load(self);
+        statuses(membership, contacts, sightings.all())
+    }
+}
+
+/// The owner, and then the other accounts of the roster.
+fn listed(membership: &Membership) -> impl Iterator<Item = Did> {
+    let (owner, entries) = (membership.owner(), membership.roster().entries());
+    std::iter::once(owner).chain(entries.map(|it| it.0).filter(move |&it| it != owner))
+}
+
+fn statuses(
+    membership: &Membership,
+    contacts: &ContactList,
+    mut seen: BTreeMap<Did, Sighting>,
+) -> Vec<MemberStatus> {
+    let owner = membership.owner();
+    let status = |did: Did| {
+        let (standing, seen) = (membership.roster().entry(did), seen.remove(&did));
+        let is_removed = did != owner && standing.is_some_and(|it| it.removed);
+        MemberStatus {
+            did,
+            is_removed,
+            since_ms: standing.map_or(0, |it| it.since_ms),
+            name: contacts.name(did).map(str::to_owned),
+            tags: contacts.tags(did),
+            is_online: !is_removed && seen.as_ref().is_some_and(|it| it.is_linked),
+            last_seen_ms: seen.as_ref().map(|it| it.seen_ms),
+            version: seen.and_then(|it| it.version),
+            backlog: None,
+        }
+    };
+    let mut members = Vec::from_iter(listed(membership).map(status));
+    members.sort_by_key(|it| (it.did != owner, it.since_ms));
+    members
+}

@@ -1,0 +1,222 @@
+//! When each member was last seen, and which version it ran.
+//!
+//! `last-seen.json` is only informational: a missing or unreadable file counts as empty. The less a
+//! change says, the later it is saved, so that an idle node rarely writes.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use overlane_core::Did;
+use overlane_link::LinkId;
+use overlane_peer::driver::link::credential::is_version;
+use serde::{Deserialize, Serialize};
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
+
+use super::Membership;
+use crate::home::{Home, HomeError};
+use crate::runtime::Clock;
+
+const VERSION: u32 = 1;
+
+/// The delay before a new member or version is saved.
+pub(super) const SAVE_NEWS: Duration = Duration::from_secs(2);
+
+/// The delay before an opened or closed link is saved, and before a failed save is retried.
+pub(super) const SAVE_LINKS: Duration = Duration::from_secs(60);
+
+/// The delay before traffic is saved. After a crash, a time may be this much too early.
+const SAVE_TRAFFIC: Duration = Duration::from_secs(15 * 60);
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Sighting {
+    /// Unix time.
+    pub(super) seen_ms: u64,
+    pub(super) version: Option<String>,
+    #[serde(skip)]
+    pub(super) is_linked: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Stored {
+    version: u32,
+    members: BTreeMap<String, Sighting>,
+}
+
+/// Callers report only members, so the roster bounds its size.
+#[derive(Debug, Default)]
+pub(super) struct Sightings {
+    state: Mutex<State>,
+    /// Signals an earlier `save_at`.
+    rescheduled: Notify,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    members: BTreeMap<Did, Sighting>,
+    links: BTreeMap<LinkId, Did>,
+    save_at: Option<Instant>,
+}
+
+impl Home {
+    /// Where the node saves when each member of its overlay was last seen.
+    pub fn last_seen_path(&self) -> PathBuf {
+        self.dir().join("last-seen.json")
+    }
+}
+
+impl Sightings {
+    /// Reads the file. Blocks.
+    pub(super) fn load(&self, home: &Home) {
+        let bytes = std::fs::read(home.last_seen_path()).unwrap_or_default();
+        let stored = serde_json::from_slice::<Stored>(&bytes).ok();
+        let stored = stored.into_iter().filter(|it| it.version == VERSION);
+        let members = stored
+            .flat_map(|it| it.members)
+            .filter_map(|(did, mut it)| {
+                it.version = it.version.filter(|it| is_version(it));
+                Some((did.parse::<Did>().ok()?, it))
+            });
+        self.lock().members = members.collect();
+    }
+
+    /// Writes the file if anything has changed, without the accounts that the roster has dropped. Blocks.
+    pub(super) fn save(&self, home: Option<&Home>, of: &Membership) -> Result<(), HomeError> {
+        let mut state = self.lock();
+        let is_listed = |did: Did| of.check(did).is_ok() || of.roster().entry(did).is_some();
+        state.members.retain(|&did, _| is_listed(did));
+        let (Some(_), Some(home)) = (state.save_at.take(), home) else {
+            return Ok(());
+        };
+        if !state.links.is_empty() {
+            self.schedule(&mut state, SAVE_TRAFFIC);
+        }
+        drop(state);
+        let members = self.all().into_iter();
+        let stored = Stored {
+            version: VERSION,
+            members: members.map(|(did, it)| (did.to_string(), it)).collect(),
+        };
+        let path = &home.last_seen_path();
+        let bytes = serde_json::to_vec(&stored);
+        let bytes = bytes.map_err(|error| HomeError::io("write", path)(error.into()))?;
+        home.save_file(path, Some(&bytes))
+    }
+
+    /// Every sighting. A linked member is seen now, and none later, even if the clock was set back.
+    pub(super) fn all(&self) -> BTreeMap<Did, Sighting> {
+        let (state, now_ms) = (self.lock(), Clock::wall_ms());
+        let mut all = state.members.clone();
+        for did in state.links.values() {
+            let sighting = all.entry(*did).or_default();
+            (sighting.seen_ms, sighting.is_linked) = (now_ms, true);
+        }
+        for sighting in all.values_mut() {
+            sighting.seen_ms = sighting.seen_ms.min(now_ms);
+        }
+        all
+    }
+
+    pub(super) fn handshake(&self, member: Did, version: Option<String>) {
+        let mut state = self.lock();
+        let sighting = self.see(&mut state, member, SAVE_LINKS);
+        if std::mem::replace(&mut sighting.version, version.clone()) != version {
+            self.schedule(&mut state, SAVE_NEWS);
+        }
+    }
+
+    /// Links of an open network are tracked too, because one may outlast a `join`.
+    pub(super) fn link(&self, link: LinkId, peer: Did, is_up: bool, is_member: bool) {
+        let mut state = self.lock();
+        match is_up {
+            true => state.links.insert(link, peer),
+            false => state.links.remove(&link),
+        };
+        if is_member {
+            self.see(&mut state, peer, SAVE_LINKS);
+        }
+    }
+
+    /// A transaction of `member` was admitted, whichever way it came.
+    pub(super) fn traffic(&self, member: Did) {
+        self.see(&mut self.lock(), member, SAVE_TRAFFIC);
+    }
+
+    /// Makes [`save_due`](Self::save_due) return within `delay`.
+    pub(super) fn save_within(&self, delay: Duration) {
+        self.schedule(&mut self.lock(), delay);
+    }
+
+    /// Waits until it is time to save.
+    pub(super) async fn save_due(&self) {
+        loop {
+            let save_at = self.lock().save_at;
+            let Some(at) = save_at else {
+                self.rescheduled.notified().await;
+                continue;
+            };
+            if timeout_at(at, self.rescheduled.notified()).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    fn see<'a>(&self, state: &'a mut State, member: Did, delay: Duration) -> &'a mut Sighting {
+        let is_known = state.members.contains_key(&member);
+        self.schedule(state, if is_known { delay } else { SAVE_NEWS });
+        let sighting = state.members.entry(member).or_default();
+        sighting.seen_ms = Clock::wall_ms();
+        sighting
+    }
+
+    fn schedule(&self, state: &mut State, delay: Duration) {
+        let at = Instant::now() + delay;
+        if state.save_at.is_none_or(|it| at < it) {
+            state.save_at = Some(at);
+            self.rescheduled.notify_one();
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use overlane_core::NetworkId;
+
+    use super::*;
+    use crate::membership::OverlayId;
+
+    #[test]
+    fn sightings_survive_a_restart_and_traffic_is_saved_late() {
+        let (dir, owner) = (tempfile::tempdir().unwrap(), Did([1; 20]));
+        let (home, network) = (Home::at(dir.path()), NetworkId(1));
+        let membership = Membership::new(OverlayId { network, owner }, Did([2; 20]));
+        let (sightings, restarted) = (Sightings::default(), Sightings::default());
+        sightings.handshake(owner, Some("0.3.0".to_owned()));
+        sightings.traffic(Did([3; 20]));
+        assert!(sightings.lock().save_at.unwrap() <= Instant::now() + SAVE_NEWS);
+        sightings.save(Some(&home), &membership).unwrap();
+        restarted.load(&home);
+        assert_eq!(restarted.all(), sightings.all());
+        assert_eq!(Vec::from_iter(restarted.all().into_keys()), [owner]);
+
+        let before = Instant::now();
+        restarted.traffic(owner);
+        assert!(restarted.lock().save_at.unwrap() >= before + SAVE_TRAFFIC);
+        restarted.handshake(owner, Some("0.3.0".to_owned()));
+        assert!(restarted.lock().save_at.unwrap() >= before + SAVE_LINKS);
+
+        let text = std::fs::read_to_string(home.last_seen_path()).unwrap();
+        std::fs::write(home.last_seen_path(), text.replace("0.3.0", "\\u001b[2J")).unwrap();
+        restarted.load(&home);
+        assert_eq!(restarted.all()[&owner].version, None);
+        std::fs::write(home.last_seen_path(), &text[..text.len() / 2]).unwrap();
+        restarted.load(&home);
+        assert!(restarted.all().is_empty());
+    }
+}
