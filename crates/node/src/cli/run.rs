@@ -23,6 +23,9 @@ use super::service::{self, ReadyGuard};
 use super::signals::{self, Interrupt, Terminate};
 use super::{identity, keys, no_runtime, standby};
 
+/// Open files for the most leaves, each on a WebSocket. The usual limit is 1,024.
+const OPEN_FILES: u64 = 8_192;
+
 /// The daemon's startup report.
 #[derive(Serialize)]
 struct Up {
@@ -65,6 +68,9 @@ pub(super) fn run(home: &Home, run: Run, output: &Output) -> Result<Done, Failur
     let settings = home.settings(&run.sources())?;
     let config = settings.config.clone();
     let logs = Logs::start(&config.log, config.logs);
+    if let Err(error) = overlane_os::raise_open_files(OPEN_FILES) {
+        tracing::warn!(%error, "cannot raise the limit on open files");
+    }
     #[cfg(windows)]
     signals::accept_stop_requests();
     for (name, meant) in &settings.strays {

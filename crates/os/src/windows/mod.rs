@@ -37,6 +37,11 @@ pub fn shell(line: &str) -> Command {
     shell
 }
 
+// Windows has no such limit on sockets.
+pub fn raise_open_files(_wanted: u64) -> io::Result<()> {
+    Ok(())
+}
+
 pub fn detach(command: &mut Command) {
     // The child would also inherit these, and a reader of our output would wait for it to exit.
     for handle in [
