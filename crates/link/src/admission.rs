@@ -1,15 +1,17 @@
-//! Admission to a private overlay during the handshake.
+//! Admission during the handshake: to a private overlay, and within the link limits.
 
 use std::fmt;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use overlane_core::Did;
 use overlane_core::overlay::Credential;
+use overlane_core::{Coded, Did};
 use overlane_peer::driver::link::credential::{extract, version};
 use overlane_peer::membership::Denied;
 use overlane_peer::policy::PolicyRefusal;
+use tokio::time::Instant;
 
+use super::driver::lock;
 use super::error::LinkError;
 use super::links::Links;
 
@@ -42,6 +44,18 @@ impl Links {
     #[doc(hidden)]
     pub fn ask_admission(&self, admission: Arc<dyn Admission>) {
         let _ = self.shared.admission.set(admission);
+    }
+
+    /// The code and time of the last refusal of an offer for lack of a link slot.
+    #[doc(hidden)]
+    pub fn last_full(&self) -> Option<(&'static str, Instant)> {
+        *lock(&self.shared.last_full)
+    }
+
+    pub(super) fn note_full(&self, error: &LinkError) {
+        if let LinkError::LinksFull { .. } | LinkError::ShareFull { .. } = error {
+            *lock(&self.shared.last_full) = Some((error.code(), Instant::now()));
+        }
     }
 
     /// The credential for this node's offers.

@@ -103,9 +103,15 @@ impl Links {
         let peer = offer.signer();
         self.may_connect(peer, false)?;
         let credential = self.admit_offer(peer, offer.sdp()).await?;
+        // Only a private overlay answers with a credential. Its members may share an address.
+        let source = credential
+            .as_ref()
+            .map_or(source, |_| Source::Carrier(peer));
+        lock(&self.shared.registry).charge_to(place.id, source);
         // Run the stateless checks before the replay guard, which must store the offer.
         let connector = &self.shared.connector;
-        place.may_admit(peer, mark(&offer))?;
+        let allowed = place.may_admit(peer, mark(&offer));
+        allowed.inspect_err(|error| self.note_full(error))?;
         if websocket.is_some() {
             tunnel_key(offer.sdp())?;
         } else {

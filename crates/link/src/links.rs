@@ -156,6 +156,7 @@ pub(super) struct Shared {
     pub(super) guard: Mutex<OfferGuard>,
     /// Counts of refused offers, by code. Codes are constants, so the table is bounded.
     pub(super) refused: Mutex<BTreeMap<&'static str, u64>>,
+    pub(super) last_full: Mutex<Option<(&'static str, Instant)>>,
     /// Counts of links that failed to open, by code.
     pub(super) not_opened: Mutex<BTreeMap<&'static str, u64>>,
     /// The bytes queued in the lanes of all links.
@@ -244,6 +245,11 @@ impl LinkHandle {
         self.0.has_fast_path()
     }
 
+    /// Whether the peer accepts offers at a known address.
+    pub fn is_listening(&self) -> bool {
+        self.0.listens_at().is_some()
+    }
+
     /// Whether the link is moving a backlog, so that a missing answer may only be waiting behind it.
     pub fn is_backlogged(&self) -> bool {
         self.0.is_backlogged()
@@ -311,6 +317,7 @@ impl Links {
             connector,
             guard: Mutex::new(OfferGuard::new()),
             refused: Mutex::default(),
+            last_full: Mutex::default(),
             not_opened: Mutex::default(),
             queued: Arc::new(queued),
             changes: watch::Sender::new(0),

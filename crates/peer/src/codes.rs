@@ -67,8 +67,8 @@ pub const ENTRIES: &[Entry] = &[
     ),
     entry(
         "leaf/full",
-        "A ring node has reached its limit of linked leaves, which is half of its `links.max`, or of registered leaves. The leaf retries after 30 seconds.",
-        "join through another node, or ask that node's operator to raise `links.max`",
+        "A ring node has reached its limit of linked leaves, `leaves.max`, or of registered leaves. The leaf keeps retrying, at least every 40 seconds.",
+        "join through another node, or ask that node's operator to raise `leaves.max`",
     ),
     entry(
         "leaf/not_responsible",

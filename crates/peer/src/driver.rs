@@ -3,7 +3,7 @@
 
 use overlane_core::identity::{CLOCK_SLACK_MS, Life};
 
-pub use overlane_signal::{QUICK_PAUSE_MS, Redial, registry, rule};
+pub use overlane_signal::{LEAVES_MAX, LinkBudget, QUICK_PAUSE_MS, Redial, registry, rule};
 
 /// The parts of a link that need no I/O.
 pub mod link {

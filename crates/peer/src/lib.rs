@@ -27,7 +27,6 @@ mod counters;
 #[doc(hidden)]
 pub mod driver;
 mod effect;
-mod fair_share;
 mod inbound;
 mod limits;
 mod links;
@@ -56,7 +55,7 @@ use overlane_core::store::{Scan, StoreError};
 use overlane_core::transaction::{Message, Payload};
 use overlane_core::{Class, Did, NetworkId, TransactionDigest};
 
-use overlane_policy::{Arriving, Policies};
+use overlane_policy::{Arriving, Policies, fair_share};
 
 pub use clock::CLOCK_CHECK_MS;
 pub use counters::Counters;

@@ -7,6 +7,8 @@
 
 #[doc(hidden)]
 pub mod codes;
+#[doc(hidden)]
+pub mod fair_share;
 pub mod membership;
 
 use std::fmt;

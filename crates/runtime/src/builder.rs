@@ -76,6 +76,7 @@ pub struct NodeBuilder {
     pub(crate) relaying: crate::Relaying,
     pub(crate) holds_mail: bool,
     pub(crate) leaf: bool,
+    pub(crate) leaves_max: Option<usize>,
     pub(crate) contacts: crate::contacts::Contacts,
     pub(crate) accept: crate::contacts::Accept,
     pub(crate) name: Option<String>,
@@ -121,6 +122,7 @@ impl NodeBuilder {
             relaying: Default::default(),
             holds_mail: true,
             leaf: false,
+            leaves_max: None,
             contacts: Default::default(),
             accept: Default::default(),
             name: None,
@@ -242,7 +244,7 @@ impl NodeBuilder {
 
     /// Sets the maximum number of simultaneous links;
     /// [`LINKS_DEFAULT_MAX`](overlane_peer::LINKS_DEFAULT_MAX) by default. Further nodes are
-    /// reached through linked ones.
+    /// reached through linked ones. [Leaves](Self::leaves_max) have their own limit.
     pub fn links_max(mut self, links_max: usize) -> Self {
         self.limits.links_max = links_max;
         self

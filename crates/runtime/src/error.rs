@@ -130,7 +130,7 @@ pub enum NodeError {
     /// A ring node refused to serve this leaf.
     #[error("{peer} {}", match *code {
         "leaf/unsupported" => "runs a release that cannot serve leaves",
-        "leaf/full" => "has reached its limit of leaves",
+        "leaf/full" => "has reached its limit of leaves, leaves.max",
         _ => "did not accept this leaf",
     })]
     LeafRefused {

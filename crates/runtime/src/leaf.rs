@@ -2,8 +2,12 @@
 
 use overlane_core::Did;
 use overlane_peer::{LeafStatus, Peer};
+use tokio::time::Duration;
 
 use crate::{Node, NodeBuilder, NodeError};
+
+/// How long a refusal is reported. Refused nodes retry within this time.
+const REFUSAL_LIFE: Duration = Duration::from_secs(90);
 
 /// A node's role in the overlay, and the leaves that it is linked to.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -15,6 +19,10 @@ pub struct RoleStatus {
     pub leaves: Vec<Did>,
     /// The limit on them.
     pub leaves_max: usize,
+    /// How often a leaf without a gateway was refused since the start.
+    pub leaves_refused: u64,
+    /// The error code, if a limit has recently made this node refuse a leaf or a link.
+    pub refusing: Option<&'static str>,
 }
 
 impl NodeBuilder {
@@ -27,6 +35,16 @@ impl NodeBuilder {
         self.group_settings.leaf = leaf;
         self
     }
+
+    /// Sets the maximum number of leaves that this node serves, up to 2,000. They come on top of
+    /// [`links_max`](Self::links_max).
+    ///
+    /// The default is 200, or 1,200 from a link limit of 128, as in the server profile. With a link
+    /// limit below 32, leaves by default take up to half of that limit.
+    pub fn leaves_max(mut self, leaves_max: usize) -> Self {
+        self.leaves_max = Some(leaves_max);
+        self
+    }
 }
 
 impl Node {
@@ -35,10 +53,21 @@ impl Node {
     /// # Errors
     /// [`NodeError::Closed`].
     pub async fn role(&self) -> Result<RoleStatus, NodeError> {
-        let status = |peer: &Peer| RoleStatus {
-            leaf: peer.leaf_status(),
-            leaves: peer.leaves(),
-            leaves_max: peer.leaves_max(),
+        let full = self.parts().links.last_full();
+        let full = full
+            .filter(|it| it.1.elapsed() < REFUSAL_LIFE)
+            .map(|it| it.0);
+        let clock = self.parts().clock;
+        let status = move |peer: &Peer| {
+            let (leaves_refused, last_ms) = peer.leaves_refused();
+            let is_recent = last_ms.is_some_and(|it| clock.at(it).elapsed() < REFUSAL_LIFE);
+            RoleStatus {
+                leaf: peer.leaf_status(),
+                leaves: peer.leaves(),
+                leaves_max: peer.leaves_max(),
+                leaves_refused,
+                refusing: is_recent.then_some("leaf/full").or(full),
+            }
         };
         self.seen(status).await
     }

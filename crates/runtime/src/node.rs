@@ -443,7 +443,12 @@ impl PeerSnapshot {
             counters: peer.counters().clone(),
             replay: *peer.engine().counters(),
             verdicts: peer.engine().verdicts().collect(),
-            bounds: peer.engine().bounds().chain(peer.bounds()).collect(),
+            bounds: peer
+                .engine()
+                .bounds()
+                .chain(peer.bounds())
+                .chain(peer.leaves_bound())
+                .collect(),
         }
     }
 }

@@ -25,7 +25,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "link/links_full",
         "The node has reached its link limit.",
-        "raise `links.max`, or remove a peer with `{overlane} peer drop URL`",
+        "raise that node's `links.max`, or its `leaves.max` for leaves, or remove a peer with `{overlane} peer drop URL`",
     ),
     entry(
         "link/mixed_content",
@@ -64,9 +64,9 @@ pub const ENTRIES: &[Entry] = &[
     ),
     entry(
         "link/share_full",
-        "One source address has used its share of the node's links or handshakes.",
-        "retry later; behind a reverse proxy, list the proxy in `http.trusted_proxies` on the \
-         refusing node",
+        "One source address has used its share of the node's links or handshakes: at most half of `links.max` plus `leaves.max`. Members of a private overlay are not counted by address.",
+        "retry later; on the refusing node, raise `leaves.max`, or list its reverse proxy in \
+         `http.trusted_proxies`",
     ),
     entry("link/shutting_down", "The node is shutting down.", START),
     entry(

@@ -76,7 +76,7 @@ pub enum LinkError {
     #[error(transparent)]
     Policy(#[from] PolicyRefusal),
     /// The link limit is reached.
-    #[error("too many links (limit {max}): raise links.max or drop a peer")]
+    #[error("too many links (limit {max}): raise links.max or leaves.max, or drop a peer")]
     LinksFull {
         /// The limit.
         max: usize,

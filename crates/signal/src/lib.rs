@@ -1,6 +1,7 @@
 //! Link signalling without I/O: offers and answers, session descriptions, the link registry and
 //! redialling. Native links, browser links and the simulator all build on it.
 
+mod budget;
 #[doc(hidden)]
 pub mod codes;
 pub mod credential;
@@ -19,5 +20,6 @@ pub mod sdp;
 pub mod transport;
 pub mod url;
 
+pub use budget::{LEAVES_MAX, LinkBudget};
 pub use link_id::LinkId;
 pub use redial::{QUICK_PAUSE_MS, Redial};

@@ -4,7 +4,7 @@
 //! linked peers, and so the open sockets. No single [`Source`] can fill the slots for incoming
 //! handshakes or links.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use overlane_core::Did;
@@ -94,6 +94,8 @@ pub struct Registry<H> {
     last: u64,
     shutting_down: bool,
     entries: BTreeMap<LinkId, Entry<H>>,
+    /// The entries of each authenticated peer.
+    by_peer: BTreeMap<Did, Vec<LinkId>>,
 }
 
 impl<H: Handle + Clone> Registry<H> {
@@ -105,6 +107,7 @@ impl<H: Handle + Clone> Registry<H> {
             last: 0,
             shutting_down: false,
             entries: BTreeMap::new(),
+            by_peer: BTreeMap::new(),
         }
     }
 
@@ -145,6 +148,13 @@ impl<H: Handle + Clone> Registry<H> {
         Ok(id)
     }
 
+    /// Charges an incoming handshake, and its link, to another source from now on.
+    pub fn charge_to(&mut self, id: LinkId, source: Source) {
+        if let Some(entry) = self.entries.get_mut(&id) {
+            entry.direction = Direction::Inbound(source);
+        }
+    }
+
     /// Checks whether a handshake with this peer may continue, without changing anything.
     pub fn may_admit(&self, id: LinkId, peer: Did, mark: Mark) -> Result<(), HandshakeError> {
         if self.shutting_down {
@@ -153,14 +163,16 @@ impl<H: Handle + Clone> Registry<H> {
         if self.stands_against(id, peer, mark).is_some() {
             return Err(HandshakeError::Crossed { peer });
         }
-        let used = self.other_peers(peer, |_| true);
+        let used = self.by_peer.len() - usize::from(self.by_peer.contains_key(&peer));
         let max = self.peers_max;
         if used >= max {
             return Err(HandshakeError::LinksFull { max });
         }
         let direction = self.entries.get(&id).map(|entry| entry.direction);
-        if let Some(Direction::Inbound(source)) = direction {
-            let held = self.other_peers(peer, |of| of == Direction::Inbound(source));
+        if let Some(Direction::Inbound(source)) = direction
+            && source != Source::Local
+        {
+            let held = self.other_peers(peer, Direction::Inbound(source));
             if !source.may_take(held, used, max) {
                 let places = "links";
                 return Err(HandshakeError::ShareFull { held, places });
@@ -176,6 +188,7 @@ impl<H: Handle + Clone> Registry<H> {
         self.replace(id, peer, Stage::Opening);
         if let Some(entry) = self.entries.get_mut(&id) {
             entry.peer = Some((peer, mark));
+            self.by_peer.entry(peer).or_default().push(id);
         }
         Ok(())
     }
@@ -248,7 +261,14 @@ impl<H: Handle + Clone> Registry<H> {
 
     /// Removes a link or handshake that has ended.
     pub fn remove(&mut self, id: LinkId) {
-        self.entries.remove(&id);
+        if let Some((peer, _)) = self.entries.remove(&id).and_then(|entry| entry.peer)
+            && let Some(ids) = self.by_peer.get_mut(&peer)
+        {
+            ids.retain(|it| *it != id);
+            if ids.is_empty() {
+                self.by_peer.remove(&peer);
+            }
+        }
     }
 
     /// The handle of a running link, even a closing one.
@@ -258,11 +278,8 @@ impl<H: Handle + Clone> Registry<H> {
 
     /// The link that is up to `peer`.
     pub fn up_to(&self, peer: Did) -> Option<LinkId> {
-        let mut entries = self.entries.iter();
-        let up = |entry: &Entry<H>| {
-            entry.stage == Stage::Up && entry.peer.is_some_and(|of| of.0 == peer)
-        };
-        entries.find(|(_, entry)| up(entry)).map(|(&id, _)| id)
+        let is_up = |id: &LinkId| self.entries.get(id).is_some_and(|it| it.stage == Stage::Up);
+        self.by_peer.get(&peer)?.iter().copied().find(is_up)
     }
 
     /// Whether some link to `peer` is up or may come up.
@@ -280,13 +297,13 @@ impl<H: Handle + Clone> Registry<H> {
             .collect()
     }
 
-    /// The number of other peers with a link, open or not, whose direction satisfies `counts`.
-    fn other_peers(&self, peer: Did, counts: impl Fn(Direction) -> bool) -> usize {
-        let entries = self.entries.values();
-        let peers = entries.filter(|entry| counts(entry.direction));
-        let peers = peers.filter_map(|entry| entry.peer).map(|(did, _)| did);
-        let others: BTreeSet<Did> = peers.filter(|&did| did != peer).collect();
-        others.len()
+    /// The number of other peers with a link, open or not, in this direction.
+    fn other_peers(&self, peer: Did, direction: Direction) -> usize {
+        let entries = self.entries.values().filter(|it| it.direction == direction);
+        let mut others: Vec<Did> = entries.filter_map(|it| Some(it.peer?.0)).collect();
+        others.sort_unstable();
+        others.dedup();
+        others.iter().filter(|&&did| did != peer).count()
     }
 
     /// Another link to `peer`, open or not, that beats one with this mark.
@@ -407,6 +424,21 @@ mod tests {
         assert_eq!(link(from(2), 3), Ok(()));
         // An outbound link counts against no source's share.
         assert_eq!(link(Direction::Outbound, 4), Ok(()));
+    }
+
+    #[test]
+    fn members_behind_one_address_may_take_every_link() {
+        let mut registry = registry();
+        for peer in 1..=PEERS as u8 {
+            let address = Source::V4([192, 0, 2, 1]);
+            let id = registry.begin(Direction::Inbound(address)).unwrap();
+            registry.charge_to(id, Source::Carrier(did(peer)));
+            registry.admit(id, did(peer), mark(peer, 0)).unwrap();
+            assert!(registry.up(id));
+        }
+        // A link that ends frees its slot.
+        registry.remove(registry.up_to(did(1)).unwrap());
+        link_up(&mut registry, 9, mark(9, 0));
     }
 
     #[test]

@@ -38,6 +38,7 @@ const MICROS: u32 = 1_000_000;
 #[derive(Debug)]
 struct Sample {
     status: StatusReport,
+    leaves_refused: u64,
     delivery: Option<DeliveryReport>,
     sql: Option<SqlReport>,
     bounds: Vec<BoundReport>,
@@ -216,6 +217,12 @@ const FAMILIES: &[Family] = &[
         &["code"],
         "Incoming link offers refused, by error code",
         |sample| table(&sample.status.offers_refused),
+    ),
+    counter(
+        "leaves_refused",
+        &["code"],
+        "Leaves refused at the limit `leaves.max`, by error code",
+        |sample| vec![(vec!["leaf/full".to_owned()], sample.leaves_refused as f64)],
     ),
     counter(
         "links_not_opened",
@@ -571,6 +578,7 @@ impl FullStatusReport {
         let mut registry = Registry::with_prefix(PREFIX);
         registry.register_collector(Box::new(Sample {
             status: self.node,
+            leaves_refused: self.role.leaves_refused,
             delivery: self.delivery,
             sql: self.sql,
             bounds,

@@ -157,6 +157,14 @@ fn stuck_keys(full: &FullStatusReport) -> String {
     })
 }
 
+/// Says that the node is full. It stays healthy, because it serves the nodes that it has.
+fn refusing(full: &FullStatusReport) -> String {
+    let code = full.role.refusing.as_ref();
+    code.map_or_else(String::new, |it| {
+        format!("; further nodes are refused ({it}): see leaves.max")
+    })
+}
+
 /// Whether the node is healthy, which requires working stores.
 pub(super) fn health(full: &FullStatusReport) -> HealthReport {
     let status = &full.node;
@@ -185,6 +193,9 @@ pub(super) fn health(full: &FullStatusReport) -> HealthReport {
                    consume or cancel messages";
         return not(why.to_owned());
     }
+    if let Some(cause) = full.role.refused_by(status) {
+        return not(format!("this node is refused, and keeps retrying: {cause}"));
+    }
     let mut backlogs = full.delivery.iter().flat_map(|it| &it.destinations);
     if let Some(backlog) = backlogs.find(|it| it.is_stuck()) {
         return not(format!(
@@ -205,7 +216,7 @@ pub(super) fn health(full: &FullStatusReport) -> HealthReport {
         }
         (None, None) => HealthReport {
             healthy: true,
-            why: counted(up, "link") + &full_apps(full) + &stuck_keys(full),
+            why: counted(up, "link") + &full_apps(full) + &stuck_keys(full) + &refusing(full),
             links: up,
         },
     }

@@ -5,7 +5,7 @@ use overlane_runtime::{NodeError, RoleStatus};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::types::{Cause, PeersReport};
+use super::types::{Cause, PeersReport, StatusReport};
 
 /// The node's role, and the leaves that it is linked to.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -20,6 +20,27 @@ pub struct RoleReport {
     pub leaves: Vec<String>,
     /// The limit on linked leaves.
     pub leaves_max: usize,
+    /// How often a leaf without a gateway was refused since the start.
+    pub leaves_refused: u64,
+    /// The error code, if a limit made this node refuse a leaf or a link in the last 90 seconds.
+    pub refusing: Option<String>,
+}
+
+impl RoleReport {
+    /// Why the other nodes' limits leave this one without a way into the overlay, if they do.
+    pub(super) fn refused_by(&self, status: &StatusReport) -> Option<String> {
+        let leaf = self.leaf.iter().filter(|it| it.gateway.is_none());
+        let mut refusals = leaf.flat_map(|it| &it.refusals);
+        if let Some(cause) = refusals.find(|it| it.error == "leaf/full") {
+            return Some(format!("{} ({})", cause.message, cause.error));
+        }
+        let is_full = |it: &&Cause| {
+            it.message.contains("(link/links_full)") || it.message.contains("(link/share_full)")
+        };
+        let mut errors = status.peers.iter().filter_map(|it| it.error.as_ref());
+        let is_alone = !status.links.iter().any(|it| it.up);
+        Some(errors.find(is_full).filter(|_| is_alone)?.message.clone())
+    }
 }
 
 /// A role in the overlay.
@@ -86,6 +107,8 @@ impl From<RoleStatus> for RoleReport {
             leaf,
             leaves: texts(&status.leaves),
             leaves_max: status.leaves_max,
+            leaves_refused: status.leaves_refused,
+            refusing: status.refusing.map(str::to_owned),
         }
     }
 }

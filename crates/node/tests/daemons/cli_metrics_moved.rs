@@ -322,8 +322,11 @@ fn cli_each_metric_moves_with_its_event() {
         &["store_durable", "references_durable", "groups_durable"],
     );
     drop((sender, receiver));
-    let (_sender, _) = daemon(&here, &["--set", "links.max=5"]);
-    a.until(&families, &["bound_limit"]);
+    let (_sender, full) = daemon(&here, &["--set", "leaves.max=0"]);
+    let refused = Place::with_node();
+    let url = full["url"].as_str().expect("a URL");
+    let _leaf = daemon(&refused, &["--leaf", "--peer", url]);
+    a.until(&families, &["bound_limit", "leaves_refused_total"]);
 
     // A node without links holds its own mail. Nothing else is written meanwhile, because the first
     // message leased the stream's sequence numbers.

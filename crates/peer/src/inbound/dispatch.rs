@@ -7,7 +7,7 @@
 //! Peers take turns for freed slots, each within its **share**, so that a lane whose messages are
 //! not consumed leaves room for the others.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use overlane_core::{Class, Did};
 
@@ -39,6 +39,8 @@ pub(crate) struct Dispatch {
 struct ClassSlots {
     shares: Shares,
     waiting: VecDeque<(Did, u64)>,
+    /// The peers in `waiting`.
+    waiters: BTreeSet<Did>,
 }
 
 impl Default for ClassSlots {
@@ -46,6 +48,7 @@ impl Default for ClassSlots {
         Self {
             shares: Shares::new(DISPATCH_QUEUE_MAX, DISPATCH_QUEUE_MAX_BYTES),
             waiting: VecDeque::new(),
+            waiters: BTreeSet::new(),
         }
     }
 }
@@ -69,11 +72,11 @@ impl Dispatch {
     /// Takes a slot for a lane's next message, or else queues the lane for its turn.
     pub(crate) fn take_slot(&mut self, class: Class, peer: Did, bytes: u64) -> bool {
         let slots = self.of(class);
-        let waits = slots.waiting.iter().any(|(waits, _)| *waits == peer);
+        let waits = slots.waiters.contains(&peer);
         if !waits && slots.shares.take(peer, bytes) {
             return true;
         }
-        if !waits {
+        if slots.waiters.insert(peer) {
             slots.waiting.push_back((peer, bytes));
         }
         false
@@ -87,12 +90,14 @@ impl Dispatch {
     /// Takes a slot for the first waiting lane that is within its share, and returns that lane.
     pub(crate) fn next_turn(&mut self, class: Class) -> Option<(Did, u64)> {
         let slots = self.of(class);
-        let shares = &mut slots.shares;
+        let shares = Some(&mut slots.shares).filter(|it| !it.is_full())?;
         let turn = slots
             .waiting
             .iter()
             .position(|&(peer, bytes)| shares.take(peer, bytes))?;
-        slots.waiting.remove(turn)
+        let (peer, bytes) = slots.waiting.remove(turn)?;
+        slots.waiters.remove(&peer);
+        Some((peer, bytes))
     }
 
     /// Frees a message's slot and its bytes.
@@ -107,8 +112,7 @@ impl Dispatch {
 
     /// Whether the lane waits for its turn.
     pub(crate) fn is_waiting(&self, class: Class, peer: Did) -> bool {
-        let mut waiting = self.get(class).waiting.iter();
-        waiting.any(|(waits, _)| *waits == peer)
+        self.get(class).waiters.contains(&peer)
     }
 
     /// Whether the lane holds a slot.

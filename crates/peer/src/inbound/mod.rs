@@ -320,6 +320,7 @@ impl Peer {
     }
 
     fn stage(&mut self, link: LinkId, lane: InboundLane, payload: Verified<Payload>, now: Now) {
+        self.note_role(link, &payload, now);
         // A link stays in the table, and holds its connection slot, while any of its frames is
         // here.
         let slot = self.links.link(link).map(|link| link.slot);

@@ -1,10 +1,13 @@
 //! The messages that an idle node keeps exchanging with its neighbours.
 //!
-//! A poll only reads, and a reply counts only while its request is open, so handling either twice is
-//! harmless. On a direct link they need no durable replay record, which would cost two writes each.
+//! A poll only reads, or renews what its origin may renew at any time, and a reply counts only while
+//! its request is open, so handling either twice is harmless. On a direct link they need no durable
+//! replay record, which would cost two writes each.
 
-use overlane_core::ring::RingMessage;
+use overlane_core::overlay::{ROSTER_MARKER, RosterMessage};
+use overlane_core::ring::{LeafMessage, RingMessage};
 use overlane_core::transaction::Message;
+use overlane_core::wire::cbor::from_slice;
 
 use crate::Peer;
 use crate::mail::Said;
@@ -16,15 +19,26 @@ impl Peer {
     pub(crate) fn is_poll(&self, message: &Message<'_>) -> bool {
         match *message {
             _ if message.body().len() > POLL_MAX_BYTES => false,
+            Message::Control(body) if body.starts_with(&ROSTER_MARKER) => {
+                let message = body.strip_prefix(&ROSTER_MARKER).map(from_slice);
+                matches!(message, Some(Ok(RosterMessage::Digest(_))))
+                    && self.policies.gate().current().is_some()
+            }
             // Outside a ring, these go to the application.
-            Message::Control(body) if self.ring().is_some() => matches!(
-                RingMessage::from_body(body),
-                Ok(RingMessage::Ask { .. }
-                    | RingMessage::State { .. }
-                    | RingMessage::Find { .. }
-                    | RingMessage::Owner { .. }
-                    | RingMessage::Nearer { .. })
-            ),
+            Message::Control(body) if self.ring().is_some() => match RingMessage::from_body(body) {
+                Ok(RingMessage::Offer { offer: bytes, .. })
+                | Ok(RingMessage::Answer { answer: bytes, .. }) => {
+                    LeafMessage::is_leaf_message(&bytes)
+                }
+                message => matches!(
+                    message,
+                    Ok(RingMessage::Ask { .. }
+                        | RingMessage::State { .. }
+                        | RingMessage::Find { .. }
+                        | RingMessage::Owner { .. }
+                        | RingMessage::Nearer { .. })
+                ),
+            },
             Message::Storage(body) => matches!(Said::from_body(body), Ok(Said::Log(_))),
             _ => false,
         }

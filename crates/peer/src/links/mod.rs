@@ -4,7 +4,7 @@ mod delegations;
 mod fast_path;
 mod idle;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use overlane_core::Did;
@@ -37,6 +37,7 @@ pub const BAD_ORIGINS: QuotaLimits = QuotaLimits {
 #[derive(Debug, Default)]
 pub(crate) struct LinkTable {
     links: BTreeMap<LinkId, Link>,
+    by_peer: BTreeSet<(Did, LinkId)>,
     ups: u64,
     forwarded: Delegations<FORWARDED_DELEGATIONS_MAX>,
 }
@@ -86,6 +87,13 @@ impl LinkTable {
             fast: FastPath::default(),
         };
         self.links.insert(link, state);
+        self.by_peer.insert((peer, link));
+    }
+
+    pub(crate) fn set_slot(&mut self, link: LinkId, slot: Slot) {
+        if let Some(link) = self.links.get_mut(&link) {
+            link.slot = slot;
+        }
     }
 
     /// Marks the link as down, and returns its peer unless it was down already.
@@ -111,7 +119,8 @@ impl LinkTable {
 
     /// Forgets a link that is down.
     pub(crate) fn retire(&mut self, link: LinkId) -> Option<Link> {
-        self.links.get(&link).filter(|link| !link.up)?;
+        let peer = self.links.get(&link).filter(|link| !link.up)?.peer;
+        self.by_peer.remove(&(peer, link));
         self.links.remove(&link)
     }
 
@@ -127,15 +136,20 @@ impl LinkTable {
     /// The link for messages to `peer`: the one that came up last. A link comes up only if it wins
     /// against every other link to its peer, so it supersedes them whatever its id.
     pub(crate) fn to(&self, peer: Did) -> Option<LinkId> {
-        let links = self.links.iter();
-        let to_peer = links.filter(|(_, link)| link.carries() && link.peer == peer);
+        let to_peer = self.of(peer).filter(|(_, link)| link.carries());
         let last = to_peer.max_by_key(|(_, link)| link.order_up);
-        last.map(|(&link, _)| link)
+        last.map(|(link, _)| link)
+    }
+
+    fn of(&self, peer: Did) -> impl Iterator<Item = (LinkId, &Link)> {
+        let range = (peer, LinkId(0))..=(peer, LinkId(u64::MAX));
+        let ids = self.by_peer.range(range);
+        ids.filter_map(|&(_, id)| Some((id, self.links.get(&id)?)))
     }
 
     /// The other links to `peer` that are up, or not known to be down.
     pub(crate) fn others(&self, peer: Did, link: LinkId) -> Vec<LinkId> {
-        let others = self.iter().filter(|&(of, did)| of != link && did == peer);
+        let others = self.of(peer).filter(|&(of, it)| of != link && it.up);
         others.map(|(of, _)| of).collect()
     }
 

@@ -245,6 +245,9 @@ impl MailContext<'_> {
 
     /// Starts the wait again for every answer that must cross the link to `remote`.
     pub(super) fn postpone_sending(&mut self, remote: Did) {
+        if self.view().sender.sending.is_empty() {
+            return;
+        }
         let now = self.now();
         let is_only_link = self.linked_peers().iter().all(|it| *it == remote);
         for sending in self.state().sender.sending.values_mut() {

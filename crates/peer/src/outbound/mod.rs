@@ -75,6 +75,8 @@ pub(crate) struct Outbound {
     /// Sends that are signed but not routed.
     sign_only: BTreeSet<SendId>,
     streams: BTreeMap<OutKey, OutStream>,
+    /// The streams that the last sweep left. The next one waits for twice as many.
+    swept: usize,
     lanes: BTreeMap<LaneKey, VecDeque<LaneEntry>>,
     link_frames: BTreeMap<LaneKey, link_frames::Waiting>,
     /// Lanes whose first frame is with the driver.
@@ -259,8 +261,10 @@ impl Outbound {
 
     /// Appends a message to its stream's queue.
     pub(crate) fn wait(&mut self, key: OutKey, id: SendId, outgoing: Outgoing, steady_ms: u64) {
-        if !self.streams.contains_key(&key) && self.streams.len() >= PACED_STREAMS_SWEEP {
+        let sweep_at = PACED_STREAMS_SWEEP.max(2 * self.swept);
+        if !self.streams.contains_key(&key) && self.streams.len() >= sweep_at {
             self.streams.retain(|_, stream| !stream.is_idle(steady_ms));
+            self.swept = self.streams.len();
             self.paced_streams
                 .retain(|key, _| self.streams.contains_key(key));
         }

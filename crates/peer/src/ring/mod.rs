@@ -25,6 +25,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use overlane_core::Did;
 use overlane_core::ring::{RequestId, Ring, RingConfig, Route, route};
 
+use crate::driver::LinkBudget;
 use crate::{NeighbourStatus, Now, Peer, Role};
 
 pub use control::OWN_SENDS_MAX;
@@ -62,7 +63,7 @@ pub(crate) struct RingState {
     asks: Requests,
     reports: Reports,
     relay_limit: RelayLimit,
-    links_max: usize,
+    budget: LinkBudget,
     pinned: BTreeSet<Did>,
     failures: BTreeMap<Did, &'static str>,
 }
@@ -81,7 +82,7 @@ impl RingState {
             asks: Requests::default(),
             reports: Reports::new(steady_ms),
             relay_limit: RelayLimit::default(),
-            links_max: LINKS_DEFAULT_MAX,
+            budget: LinkBudget::new(LINKS_DEFAULT_MAX, None),
             pinned: BTreeSet::new(),
             failures: BTreeMap::new(),
         }
@@ -199,6 +200,7 @@ impl Peer {
     /// The link that an [`Effect::Connect`](crate::Effect::Connect) requested could not be opened.
     pub fn handle_connect_failed(&mut self, peer: Did, code: &'static str, now: Now) {
         self.ring.note_failure(peer, code);
+        self.leaf_dial_failed(peer, now);
         if let Some(ring) = &mut self.ring.ring {
             ring.handle_connect_failed(peer, now.steady_ms);
         }
@@ -216,10 +218,14 @@ impl Peer {
         let carries = link.is_some() && !self.ring.serving.has_leaf(peer);
         let changed = if carries {
             let changed = self.ring.linked.insert(peer);
+            if changed {
+                self.ring.await_role(peer, now);
+            }
             let high_water = self.ring.linked_high_water.max(self.ring.link_count());
             self.ring.linked_high_water = high_water;
             changed
         } else {
+            self.ring.serving.undecided.remove(&peer);
             self.ring.linked.remove(&peer)
         };
         let Some(ring) = self.ring.ring.as_mut().filter(|_| changed) else {

@@ -34,7 +34,7 @@ impl RingState {
     pub(crate) fn links_bound(&self) -> Bound {
         Bound {
             name: "links.max",
-            limit: self.links_max as u64,
+            limit: self.budget.links_max as u64,
             current: self.link_count() as u64,
             high_water: self.linked_high_water as u64,
             unit: "links",
@@ -43,9 +43,9 @@ impl RingState {
     }
 
     /// The number of unreserved link slots. With too few slots for a reserve, all are unreserved.
-    fn unreserved_slots(&self) -> usize {
-        match self.links_max.checked_sub(RING_RESERVE) {
-            None | Some(0) => self.links_max,
+    pub(super) fn unreserved_slots(&self) -> usize {
+        match self.budget.links_max.checked_sub(RING_RESERVE) {
+            None | Some(0) => self.budget.links_max,
             Some(places) => places,
         }
     }
@@ -54,7 +54,7 @@ impl RingState {
 impl Peer {
     /// Applies these limits. The link limit is capped at the number of connection slots.
     pub fn set_limits(&mut self, limits: &Limits) {
-        self.ring.links_max = limits.links_max.min(CONNECTIONS_MAX);
+        self.ring.budget.links_max = limits.links_max.min(CONNECTIONS_MAX);
         self.outbound.set_max_bytes(limits.sends_max_bytes);
         self.inbound
             .dispatch
@@ -78,8 +78,8 @@ impl Peer {
         if self.is_leaf() {
             return self.leaf_has_slot_for(peer);
         }
-        let linked = &self.ring.linked;
-        if linked.contains(&peer) || linked.len() < self.ring.unreserved_slots() {
+        let ring = &self.ring;
+        if ring.linked.contains(&peer) || ring.ring_link_count() < ring.unreserved_slots() {
             return true;
         }
         self.is_needed(peer) || self.would_be_neighbour(peer) || self.is_shortly_before(peer)
@@ -88,14 +88,16 @@ impl Peer {
     /// A link to `newcomer` came up. If the unreserved slots are exceeded, evicts a link that
     /// neither the ring nor the user needs: the oldest first, and the newcomer last.
     pub(super) fn make_room(&mut self, newcomer: Did, now: Now) {
-        if self.ring.linked.len() <= self.ring.unreserved_slots() {
+        if self.ring.ring_link_count() <= self.ring.unreserved_slots() {
             return;
         }
         let spare = |peer: &Did| {
             let needed = self.is_needed(*peer) || self.is_shortly_before(*peer);
-            !needed && !self.ring.pinned.contains(peer) && !self.is_leaf_link(*peer)
+            !needed && !self.ring.pinned.contains(peer)
         };
         let linked = self.links.iter().map(|(_, peer)| peer);
+        let undecided = &self.ring.serving.undecided;
+        let linked = linked.filter(|it| !self.is_leaf_link(*it) && !undecided.contains_key(it));
         let mut spare = linked.filter(spare).collect::<Vec<_>>();
         spare.sort_by_key(|peer| *peer == newcomer);
         // A link that is closing has already given up its slot.

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use overlane_core::{Coded, Did};
+use overlane_core::{Class, Coded, Did};
 
 use super::job::SealTicket;
 use crate::outbound::OutKey;
@@ -116,8 +116,8 @@ impl SealQueues {
 
     /// The streams to `destination` that wait.
     pub(super) fn of(&self, destination: Did) -> Vec<OutKey> {
-        let streams = self.queues.keys().filter(|(to, _)| *to == destination);
-        streams.copied().collect()
+        let streams = Class::ALL.into_iter().map(|class| (destination, class));
+        streams.filter(|stream| self.holds(*stream)).collect()
     }
 
     /// The send that a worker has under this ticket.

@@ -9,7 +9,7 @@ use super::daily_keys::{DailyKeys, SAVE_MS};
 use crate::{CLOCK_CHECK_MS, Now, Peer};
 
 /// Other nodes' cards that survive a restart. The most recently used are saved.
-const SAVED_CARDS_MAX: usize = 512;
+const SAVED_CARDS_MAX: usize = 2_048;
 
 /// The least time between two saves for a new card, or after a failure.
 const SAVE_PAUSE_MS: u64 = 5_000;

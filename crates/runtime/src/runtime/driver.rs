@@ -54,6 +54,9 @@ const LEAVE_MAX: Duration = Duration::from_secs(2);
 /// How long a shutdown waits for sends without a route, once every link is down.
 const SETTLE_MAX: Duration = Duration::from_secs(1);
 
+/// Up to this many links, backlogs are checked before every timeout; beyond it, once a second.
+const BACKLOG_SCAN_MAX: usize = 64;
+
 pub(crate) type SendReply = oneshot::Sender<Result<Receipt, SendError>>;
 
 pub(crate) type AskReply = oneshot::Sender<Result<RingAnswer, RingError>>;
@@ -175,7 +178,7 @@ pub(crate) struct Driver {
     /// The progress watchers of large sends.
     pub(crate) progress: BTreeMap<SendId, watch::Sender<Progress>>,
     /// Credit that has not been returned to the links yet, in frames.
-    pub(crate) taken: Vec<(LinkId, Class, usize)>,
+    pub(crate) taken: BTreeMap<(LinkId, Class), usize>,
 }
 
 /// A graceful shutdown: the node notifies its neighbours, then drains and closes every link.
@@ -298,12 +301,15 @@ impl Driver {
                     self.note_neighbours();
                 }
                 _ = clock_check.tick() => {
-                    self.read_clock();
+                    let now = self.read_clock();
+                    if self.handles.len() > BACKLOG_SCAN_MAX {
+                        self.report_backlogs(now);
+                    }
                 }
                 () = sleep_until(deadline) => {
                     let now = self.read_clock();
-                    for (&link, _) in self.handles.iter().filter(|it| it.1.is_backlogged()) {
-                        self.host.handle_link_backlog(link, now);
+                    if self.handles.len() <= BACKLOG_SCAN_MAX {
+                        self.report_backlogs(now);
                     }
                     self.host.handle_timeout(now);
                 }
@@ -370,6 +376,12 @@ impl Driver {
         }
     }
 
+    fn report_backlogs(&mut self, now: Now) {
+        for (&link, _) in self.handles.iter().filter(|it| it.1.is_backlogged()) {
+            self.host.handle_link_backlog(link, now);
+        }
+    }
+
     fn handle_dropped(&mut self, dropped: Dropped) {
         if self.refs.is_current(dropped.generation) {
             self.refs.dropped(dropped.local);
@@ -421,7 +433,13 @@ impl Driver {
                 {
                     self.host.handle_fast_path(link);
                 }
-                self.note_neighbours();
+                if self
+                    .handles
+                    .get(&link)
+                    .is_some_and(LinkHandle::is_listening)
+                {
+                    self.note_neighbours();
+                }
             }
             LinkEvent::Frames {
                 link,
@@ -600,7 +618,7 @@ impl Driver {
                 other => tracing::error!(?other, "internal error: an output was not handled"),
             }
         }
-        for (link, class, frames) in self.taken.drain(..) {
+        while let Some(((link, class), frames)) = self.taken.pop_first() {
             if let Some(handle) = self.handles.get(&link) {
                 handle.taken(class, frames);
             }
@@ -611,11 +629,7 @@ impl Driver {
 
     /// Counts a frame's credit, which is returned in one call per lane after the outputs are drained.
     fn defer_credit(&mut self, link: LinkId, class: Class) {
-        let mut noted = self.taken.iter_mut();
-        match noted.find(|noted| (noted.0, noted.1) == (link, class)) {
-            Some((_, _, frames)) => *frames += 1,
-            None => self.taken.push((link, class, 1)),
-        }
+        *self.taken.entry((link, class)).or_default() += 1;
     }
 
     fn command_link(&mut self, command: LinkCommand) {

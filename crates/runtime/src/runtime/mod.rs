@@ -37,6 +37,7 @@ use overlane_core::e2e::Sessions;
 use overlane_host::Host;
 use overlane_link::sdp::Reach;
 use overlane_link::{self as link, LinkConfig, Links};
+use overlane_peer::driver::{HANDSHAKES_DEFAULT_MAX, LinkBudget};
 use tokio::net::TcpListener;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use zeroize::Zeroizing;
@@ -127,6 +128,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     };
     let limits = builder.limits;
     peer.set_limits(&limits);
+    peer.set_leaves_max(builder.leaves_max);
     peer.set_quotas(builder.quotas.clone());
     peer.set_relaying(builder.relaying, clock.now());
     peer.open_with(identity.sealing());
@@ -168,8 +170,11 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     // Nobody can rejoin the ring through a leaf, so others need not remember its address.
     let reached = reached.filter(|_| !builder.leaf);
     let links_at = builder.connection.bind;
+    let leaves_max = builder.leaf.then_some(0).or(builder.leaves_max);
+    let budget = LinkBudget::new(limits.links_max, leaves_max);
     let link_config = LinkConfig {
-        peers_max: limits.links_max,
+        peers_max: budget.peers_max(),
+        handshakes_max: budget.leaf_handshakes().max(HANDSHAKES_DEFAULT_MAX),
         quota: builder.quotas.direct.direct_hint(),
         queued_max_bytes: limits.queued_max_bytes,
         listens: reached.and_then(|it| NonZeroU16::new(it.port())),
@@ -206,7 +211,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     let (mut known, keep) = builder.neighbours.unwrap_or_default();
     known.retain(|it| it.did != identity.did());
     let (neighbours, keeping) = Neighbours::new(known, keep);
-    let roles = roles::RoleWatch::default();
+    let roles = roles::RoleWatch::new(builder.leaf);
     let supervisor = Supervisor::new(
         links.clone(),
         up.clone(),
@@ -244,7 +249,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         replies: BTreeMap::new(),
         progress: BTreeMap::new(),
         handles: BTreeMap::new(),
-        taken: Vec::new(),
+        taken: BTreeMap::new(),
         store_watch: StoreWatch::default(),
     };
     outages.into_iter().for_each(|it| driver.handle_outage(it));

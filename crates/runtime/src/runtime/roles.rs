@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use overlane_core::Did;
 use overlane_link::LinkId;
 use overlane_peer::Peer;
+use overlane_peer::driver::Redial;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -17,6 +18,7 @@ use crate::NodeError;
 /// The state that the driver publishes.
 #[derive(Debug, Default)]
 pub(crate) struct Roles {
+    is_leaf: bool,
     /// Whether some link may lead into the ring. Links to leaves do not.
     pub(crate) has_ring_link: bool,
     refusals: BTreeMap<Did, Refused>,
@@ -42,6 +44,14 @@ impl Refused {
 }
 
 impl Roles {
+    /// A new backoff for this node's role.
+    pub(crate) fn redial(&self) -> Redial {
+        match self.is_leaf {
+            true => Redial::for_leaf(),
+            false => Redial::default(),
+        }
+    }
+
     /// Whether `peer` refused this leaf too recently to be dialled.
     pub(crate) fn avoids(&self, peer: Did) -> bool {
         let refused = self.refusals.get(&peer);
@@ -78,6 +88,12 @@ pub(crate) struct RoleWatch {
 }
 
 impl RoleWatch {
+    pub(crate) fn new(is_leaf: bool) -> Self {
+        let watch = Self::default();
+        watch.roles.send_modify(|roles| roles.is_leaf = is_leaf);
+        watch
+    }
+
     pub(crate) fn subscribe(&self) -> watch::Receiver<Roles> {
         self.roles.subscribe()
     }

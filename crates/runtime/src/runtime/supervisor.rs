@@ -1,6 +1,6 @@
 //! Keeps a link to each configured peer, and redials when it is lost.
 //!
-//! These peers bootstrap the ring. An offline one is redialled with a backoff ([`Redial`]) of at most a
+//! These peers bootstrap the ring. An offline one is redialled with a backoff of at most a
 //! minute. When the node loses its last link or gains its first, the network has probably changed, so it
 //! redials all of them after the shortest backoff.
 
@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use overlane_core::{Coded, Did};
 use overlane_link::{LinkId, Links};
-use overlane_peer::driver::{QUICK_PAUSE_MS, Redial};
+use overlane_peer::driver::QUICK_PAUSE_MS;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::{Duration, Instant, sleep, timeout};
@@ -167,7 +167,7 @@ impl Supervisor {
 
     async fn keep(self, url: String, mut did: Option<Did>) {
         let mut up = self.up.clone();
-        let mut backoff = Redial::default();
+        let mut backoff = self.roles.borrow().redial();
         loop {
             // The peer may have dialled this node meanwhile; one link to it is enough.
             let linked = |links: &LinksUp| links.values().any(|peer| Some(*peer) == did);
@@ -292,7 +292,7 @@ async fn seek(supervisor: Supervisor) {
         observer,
         ..
     } = supervisor.clone();
-    let mut backoff = Redial::default();
+    let mut backoff = roles.borrow().redial();
     let mut clock_steps = 0;
     loop {
         if roles.borrow().has_ring_link {

@@ -1,6 +1,6 @@
-//! Whether a leaf is reachable.
+//! Whether a leaf is reachable, and whether a ring node refuses leaves.
 
-use overlane_node::api::{Client, FullPeersReport};
+use overlane_node::api::{Client, FullPeersReport, RoleReport};
 use overlane_node::home::Home;
 
 use super::super::explain::to_do;
@@ -8,11 +8,14 @@ use super::super::output::Output;
 use super::super::{ask, only_if_running, role};
 use super::{Finding, Step};
 
-/// On a leaf, replaces the step about ring neighbours with one about its registration.
-pub(super) fn adapt(steps: &mut [Step], home: &Home, output: &Output) {
+/// Adds the step about the node's limit on leaves. On a leaf, replaces the step about ring
+/// neighbours with one about its registration.
+pub(super) fn adapt(steps: &mut Vec<Step>, home: &Home, output: &Output) {
     let client = Client::of(home);
     let report = ask(async { only_if_running(client.get::<FullPeersReport>("/v1/peers").await) });
-    let leaf = report.ok().flatten().and_then(|it| it.role.leaf);
+    let role = report.ok().flatten().map(|it| it.role).unwrap_or_default();
+    steps.extend(limit(&role, output));
+    let leaf = role.leaf;
     let (Some(leaf), Some(ring)) = (leaf, steps.iter_mut().find(|it| it.step == "ring")) else {
         return;
     };
@@ -26,4 +29,29 @@ pub(super) fn adapt(steps: &mut [Step], home: &Home, output: &Output) {
         (_, false) => return *ring = step,
     };
     *ring = step.but(Finding::Warning, meaning, next);
+}
+
+/// How many leaves a ring node serves, and whether it has just refused any.
+fn limit(role: &RoleReport, output: &Output) -> Option<Step> {
+    if role.leaf.is_some() || role.leaves.is_empty() && role.refusing.is_none() {
+        return None;
+    }
+    let tried = "compare the linked leaves with their limit";
+    let (leaves, max) = (role.leaves.len(), role.leaves_max);
+    let found = format!("serving {leaves} of at most {max} leaves (leaves.max)");
+    let Some(code) = &role.refusing else {
+        return Some(Step::good("leaves", tried, found));
+    };
+    let meaning = match code.as_str() {
+        "link/share_full" => {
+            "nodes behind one address get half of the links, unless they are members of a private overlay; the others keep retrying"
+        }
+        _ => "the refused nodes cannot send or receive through this one; they keep retrying",
+    };
+    let next = format!(
+        "raise the limit and restart the node: {} config set leaves.max NUMBER",
+        output.overlane
+    );
+    let step = Step::good("leaves", tried, format!("{found}; refusing more ({code})"));
+    Some(step.but(Finding::Warning, meaning, next))
 }

@@ -17,6 +17,7 @@ pub(in crate::cli) fn problem_check(home: &Home, output: &Output) -> ProblemChec
         let has_links = status.links.iter().any(|link| link.up);
         let mut steps = Vec::from_iter(overlay::own(&home, has_links, &output));
         steps.extend(running::steps(&status, &diagnosis(&home), &output));
+        super::leaf::adapt(&mut steps, &home, &output);
         steps.push(stopped::disk(&home));
         // A failed mail store is in the status, and must not hide the other problems.
         steps.extend(mail::in_short(&home, &output).into_iter().flatten());

@@ -105,11 +105,22 @@ fn cli_private_leaves_link_directly_and_outlive_the_ring() {
 fn cli_leaf_reports_a_full_gateway() {
     let mut gateway = Host::init(&[]);
     gateway.start(&["--set", "links.max=3"]);
-    let _first = leaf_of(&gateway, &[]);
+    let mut first = leaf_of(&gateway, &[]);
     let mut second = Host::init(&[]);
     second.start(&["--leaf"]);
     second.cannot_join(&gateway.invite(&[]), "leaf/full");
+    for (host, health_code) in [(&gateway, 0), (&second, 1)] {
+        let [doctor, health] = ["doctor", "health"].map(|it| host.place.overlane([it]));
+        assert_eq!(health.code, health_code, "{health:?}");
+        for shown in [doctor, health] {
+            let named = shown.out.contains("leaves.max") && shown.out.contains("leaf/full");
+            assert!(named, "{shown:?}");
+        }
+    }
     // A ring node still finds a slot.
-    second.start(&[]);
-    second.tells(&gateway, "as a ring node");
+    Host::member_of(&gateway).tells(&gateway, "as a ring node");
+    first.stop();
+    until("the refused leaf's next try", || {
+        second.ok(&["status"])["leaf"]["gateway"] == *gateway.did
+    });
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use overlane_core::replay::Introducer;
 use overlane_core::ring::{PathEnd, RingAnswer, RingError, WhyUnreachable};
 use overlane_core::transaction::Payload;
 use overlane_core::{Class, Did};
@@ -328,6 +329,52 @@ fn law_leaves_are_limited_and_evicted_for_ring_links() {
     assert!((8..14).all(|joiner| mesh.linked(0, joiner)));
     assert_eq!(mesh.peer(0).leaves().len(), 4);
     assert_eq!(gateway(&mut mesh, 1), Some(node), "the oldest stays");
+}
+
+#[test]
+fn law_leaves_that_link_together_take_no_slot_of_the_ring() {
+    const LEAVES: usize = 60;
+    let mut mesh = overlay(8, LEAVES + 1, 9);
+    mesh.peer(0).set_leaves_max(Some(LEAVES));
+    // Every link is up before the first Attach arrives.
+    for leaf in 8..=8 + LEAVES {
+        confine(&mut mesh, leaf, 0);
+        join(&mut mesh, leaf, 0);
+    }
+    mesh.run_for(100);
+    assert_eq!(mesh.peer(0).leaves().len(), LEAVES);
+    assert_eq!(mesh.peer(0).leaves_refused().0, 1);
+    assert_eq!(mesh.peer(0).counters().links_evicted, 0);
+    assert!((1..8).all(|node| mesh.linked(0, node)));
+    let served = Vec::from_iter((8..=8 + LEAVES).filter(|&leaf| mesh.linked(0, leaf)));
+    assert_reach(&mut mesh, &both_ways(0..1, &served));
+
+    let node = mesh.peer(0);
+    assert_eq!(
+        node.slots().filter(|it| it.1.slot.is_leaf()).count(),
+        LEAVES
+    );
+    let leaves = node.leaves();
+    for record in node.engine().receivers() {
+        let of_leaf = matches!(record.introducer, Introducer::Slot(slot) if slot.is_leaf());
+        assert!(of_leaf || !leaves.contains(&record.stream.origin));
+    }
+}
+
+#[test]
+fn a_refused_leaf_backs_off() {
+    let mut mesh = overlay(1, 1, 10);
+    mesh.peer(0).set_leaves_max(Some(0));
+    mesh.join_leaf(1);
+    let node = mesh.nodes[0].did;
+    for least_ms in [8_000, 16_000, 30_000, 30_000] {
+        let refused_ms = mesh.now(1).steady_ms;
+        mesh.link(1, 0);
+        mesh.run_for(100);
+        let pause_ms = mesh.peer(1).leaf_retry_ms(node).unwrap() - refused_ms;
+        assert!((least_ms..least_ms * 4 / 3 + 100).contains(&pause_ms));
+        mesh.run_for(pause_ms);
+    }
 }
 
 #[test]

@@ -23,8 +23,8 @@ const IDLE_MS: u64 = 300_000;
 /// The least time between two dials of one leaf.
 const DIAL_AGAIN_MS: u64 = 60_000;
 
-/// Leaves that are dialled within that time. Others are reached through the ring meanwhile.
-const DIALS_MAX: usize = 64;
+/// The same after a failed dial. A leaf that writes to a whole fleet must decline most of it.
+const DIAL_FAILED_MS: u64 = 600_000;
 
 #[derive(Debug, Default)]
 pub(super) struct LeafLinks {
@@ -32,7 +32,7 @@ pub(super) struct LeafLinks {
     opened: u64,
     /// Messages that a node routed here before it knew that this is a leaf.
     strays: Vec<(LinkId, InboundLane, Verified<Payload>)>,
-    /// When each leaf was last dialled.
+    /// The leaves that were dialled without result so far, and when each may be dialled again.
     dialled: BTreeMap<Did, u64>,
     idle_check_ms: Option<u64>,
 }
@@ -261,14 +261,22 @@ impl Peer {
             && self.leaf_has_slot_for(origin)
             && self.accepts(origin).is_ok()
             && !self.was_refused_by(origin, now);
+        let links_max = self.ring.leaves_max();
         let Some(leaf) = self.ring.leaf.as_mut().filter(|_| wanted) else {
             return;
         };
         let dialled = &mut leaf.links.dialled;
-        dialled.retain(|_, at_ms| now.steady_ms.saturating_sub(*at_ms) < DIAL_AGAIN_MS);
-        if dialled.len() < DIALS_MAX && !dialled.contains_key(&origin) {
-            dialled.insert(origin, now.steady_ms);
+        dialled.retain(|_, at_ms| now.steady_ms < *at_ms);
+        if dialled.len() + leaf.links.links.len() < links_max && !dialled.contains_key(&origin) {
+            dialled.insert(origin, now.steady_ms.saturating_add(DIAL_AGAIN_MS));
             self.effects.push_back(Effect::Connect { peer: origin });
+        }
+    }
+
+    pub(in crate::ring) fn leaf_dial_failed(&mut self, peer: Did, now: Now) {
+        let leaf = self.ring.leaf.as_mut();
+        if let Some(at_ms) = leaf.and_then(|leaf| leaf.links.dialled.get_mut(&peer)) {
+            *at_ms = now.steady_ms.saturating_add(DIAL_FAILED_MS);
         }
     }
 

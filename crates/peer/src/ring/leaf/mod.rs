@@ -16,7 +16,7 @@ mod serving;
 use std::collections::BTreeMap;
 
 use overlane_core::ring::{LeafMessage, RequestId, Ring, RingAnswer, RingError};
-use overlane_core::{Coded, Did, Fault};
+use overlane_core::{Backoff, Coded, Did, Fault};
 
 use super::RingState;
 use crate::{Effect, LinkId, Now, Peer};
@@ -32,8 +32,8 @@ const REFUSALS_MAX: usize = 64;
 /// How long a leaf avoids a node that does not support leaves.
 const UNSUPPORTED_RETRY_MS: u64 = 300_000;
 
-/// How long it avoids a node after any other refusal.
-const REFUSED_RETRY_MS: u64 = 30_000;
+/// How long it avoids a node after other refusals in a row. Jitter adds up to a third.
+const REFUSED_RETRY: Backoff = Backoff::new(8_000, 30_000);
 
 /// A leaf's connection to the overlay.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -106,8 +106,10 @@ pub(super) struct Leaf {
     links: LeafLinks,
     registration: Registration,
     requests: BTreeMap<RequestId, Request>,
-    /// Each refusal, and when the node may be tried again.
-    refusals: BTreeMap<Did, (LeafRefusal, u64)>,
+    /// Each refusal, when the node may be tried again, and how many came in a row.
+    refusals: BTreeMap<Did, (LeafRefusal, u64, u32)>,
+    /// Differs between leaves, so that those refused together do not return together.
+    jitter: u64,
 }
 
 impl Leaf {
@@ -117,17 +119,19 @@ impl Leaf {
         {
             self.refusals.remove(&first);
         }
+        let mut count = self.refusals.get(&by).map_or(0, |it| it.2);
+        let pause_ms = REFUSED_RETRY.next_ms(&mut count);
         let retry_ms = match refusal {
             LeafRefusal::Unsupported => UNSUPPORTED_RETRY_MS,
-            _ => REFUSED_RETRY_MS,
+            _ => pause_ms + (self.jitter ^ now.steady_ms) % (pause_ms / 3),
         };
         let until_ms = now.steady_ms.saturating_add(retry_ms);
-        self.refusals.insert(by, (refusal, until_ms));
+        self.refusals.insert(by, (refusal, until_ms, count));
     }
 
     /// The refusal of `node`, while it is to be avoided.
     fn refusal(&self, node: Did, now: Now) -> Option<LeafRefusal> {
-        let &(refusal, until_ms) = self.refusals.get(&node)?;
+        let &(refusal, until_ms, _) = self.refusals.get(&node)?;
         (until_ms > now.steady_ms).then_some(refusal)
     }
 }
@@ -149,12 +153,19 @@ impl RingState {
         }
     }
 
-    /// The number of linked peers, leaves included.
+    /// The number of linked peers that count against the link limit.
     pub(super) fn link_count(&self) -> usize {
         match &self.leaf {
             Some(leaf) => leaf.links.count(),
-            None => self.linked.len() + self.serving.leaf_count(),
+            None if self.budget.is_shared() => self.linked.len() + self.serving.leaf_count(),
+            None => self.ring_link_count(),
         }
+    }
+
+    /// The number of links to ring nodes, without those that may yet turn out to be leaves.
+    pub(super) fn ring_link_count(&self) -> usize {
+        let undecided = self.serving.undecided.len();
+        self.linked.len().saturating_sub(undecided)
     }
 
     /// The first hop of a trace to `destination`, if the leaf role decides it.
@@ -179,7 +190,7 @@ impl Peer {
     /// Joins the overlay as a leaf, in place of [`join_ring`](Self::join_ring). A leaf is reachable
     /// by its DID, but forwards nothing and holds no mail for others. `seed` must be random.
     pub fn join_as_leaf(&mut self, seed: [u8; 32], now: Now) {
-        self.ring.leaf = Some(Leaf::default());
+        self.ring.leaf.insert(Leaf::default()).jitter = super::config_of(seed).seed;
         let linked = std::mem::take(&mut self.ring.linked);
         let ring = Ring::new_leaf(self.did, super::config_of(seed), now.steady_ms);
         self.start_ring(ring, seed);

@@ -18,6 +18,9 @@ const RENEW_MS: u64 = 15_000;
 /// Rounds slow down while nothing changes.
 const ROUNDS: Backoff = Backoff::new(1_000, RENEW_MS);
 
+/// Rounds are this much rarer while the gateway is the only ring node, and so redirects nothing.
+const ALONE_FACTOR: u64 = 4;
+
 /// The backoff between attempts to open a standby link.
 const STANDBY_DIALS: Backoff = Backoff::new(CONNECT_MS, CONNECT_AGAIN_MAX_MS);
 
@@ -61,7 +64,10 @@ impl Registration {
     fn end_round(&mut self, now: Now) {
         self.registrars.retain(|_, end_ms| *end_ms > now.steady_ms);
         self.holders.clone_from(&self.chain);
-        let pause_ms = ROUNDS.next_ms(&mut self.quiet_rounds);
+        let mut pause_ms = ROUNDS.next_ms(&mut self.quiet_rounds);
+        if self.chain == self.gateway.as_slice() && self.registrars() == self.chain {
+            pause_ms *= ALONE_FACTOR;
+        }
         self.next_ms = Some(now.steady_ms.saturating_add(pause_ms));
     }
 }

@@ -1,15 +1,19 @@
 //! A ring node's side of the leaf role: gateway for linked leaves, and registrar for nearby DIDs.
 //!
-//! Invariant: leaves never take the last link slots. A leaf is accepted only while several slots
-//! stay free, and is evicted when ring links need them.
+//! Invariant: leaves never take the ring's link slots. They have a limit of their own. Where they
+//! share the link limit, a leaf is accepted only while several slots stay free, and is evicted when
+//! ring links need them.
 
 use std::collections::BTreeMap;
 
 use overlane_core::Did;
+use overlane_core::identity::Verified;
+use overlane_core::replay::Bound;
 use overlane_core::ring::{LeafMessage, RequestId, RingMessage, is_owned};
-use overlane_core::transaction::{HOP_BUDGET_MAX, RelayFields};
+use overlane_core::transaction::{HOP_BUDGET_MAX, Message, Payload, RelayFields};
 
 use super::{LeafRefusal, RingState};
+use crate::driver::LinkBudget;
 use crate::{LinkId, Now, Peer};
 
 /// How long a registration lasts unless the leaf renews it.
@@ -17,7 +21,7 @@ pub const LEAF_LEASE_MS: u64 = 90_000;
 
 /// Registrations that a node keeps, and departed leaves that it remembers. A further registration
 /// is declined with `leaf/full`.
-pub const LEAF_ROUTES_MAX: usize = 1_024;
+pub const LEAF_ROUTES_MAX: usize = 4_096;
 
 /// Link slots that must stay free for a leaf to be accepted.
 const FREE_TO_ACCEPT: usize = 4;
@@ -33,6 +37,9 @@ const REDIRECT_BUDGET_MIN: u8 = HOP_BUDGET_MAX / 2;
 /// The time between two sweeps for expired entries.
 const SWEEP_MS: u64 = 5_000;
 
+/// A new link that has shown no role for this long counts as a ring link.
+const ROLE_WAIT_MS: u64 = 15_000;
+
 const _: () = assert!(FREE_TO_KEEP < FREE_TO_ACCEPT);
 
 /// The leaves that a ring node serves.
@@ -43,7 +50,12 @@ pub(in crate::ring) struct Serving {
     departed: BTreeMap<Did, u64>,
     /// The gateway of each registered leaf, and when its lease ends.
     routes: BTreeMap<Did, (Did, u64)>,
+    /// New links beyond the ring's slots whose role is unknown, and when the wait for it ends.
+    pub(in crate::ring) undecided: BTreeMap<Did, u64>,
     sweep_ms: Option<u64>,
+    high_water: usize,
+    /// How many leaves without a gateway were refused, and when the last was.
+    refusals: (u64, Option<u64>),
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -81,6 +93,11 @@ impl Serving {
         self.sweep_ms
     }
 
+    fn accepted(&self) -> usize {
+        let leaves = self.leaves.values();
+        leaves.filter(|it| it.refused_ms.is_none()).count()
+    }
+
     fn sweep_later(&mut self, now: Now) {
         let at_ms = now.steady_ms.saturating_add(SWEEP_MS);
         self.sweep_ms.get_or_insert(at_ms);
@@ -88,15 +105,29 @@ impl Serving {
 }
 
 impl RingState {
-    /// The limit on linked leaves: half of the link limit.
+    /// The limit on linked leaves. On a leaf it is half of the link limit.
     pub(in crate::ring) fn leaves_max(&self) -> usize {
-        self.links_max / 2
+        match self.leaf {
+            Some(_) => self.budget.links_max / 2,
+            None => self.budget.leaves_max(),
+        }
+    }
+
+    /// Lets a new link show its role before it costs another link its slot. Leaves that return
+    /// together would otherwise evict each other, and ring links.
+    pub(in crate::ring) fn await_role(&mut self, peer: Did, now: Now) {
+        if !self.budget.is_shared() && self.ring_link_count() > self.unreserved_slots() {
+            let until_ms = now.steady_ms.saturating_add(ROLE_WAIT_MS);
+            self.serving.undecided.insert(peer, until_ms);
+            self.serving.sweep_later(now);
+        }
     }
 
     /// Whether fewer than `slots` link slots are free. A small link limit reserves a quarter at most.
     fn has_fewer_free(&self, slots: usize) -> bool {
-        let reserved = slots.min(self.links_max.div_ceil(4));
-        self.linked.len() + self.serving.leaves.len() + reserved > self.links_max
+        let peers_max = self.budget.peers_max();
+        let reserved = slots.min(peers_max.div_ceil(4));
+        self.linked.len() + self.serving.leaves.len() + reserved > peers_max
     }
 
     /// Whether `did` lies between this node and one of its neighbours, as far as it knows them.
@@ -176,9 +207,54 @@ impl RingState {
 }
 
 impl Peer {
-    /// The most leaves that this node links to at once: half of its link limit.
+    /// The most leaves that this node links to at once.
     pub fn leaves_max(&self) -> usize {
         self.ring.leaves_max()
+    }
+
+    /// Sets the most leaves that this ring node serves. With `None` it follows the link limit.
+    pub fn set_leaves_max(&mut self, leaves_max: Option<usize>) {
+        self.ring.budget = LinkBudget::new(self.ring.budget.links_max, leaves_max);
+    }
+
+    /// The usage of that limit; `None` on a leaf.
+    pub fn leaves_bound(&self) -> Option<Bound> {
+        (!self.is_leaf()).then(|| Bound {
+            name: "leaves.max",
+            limit: self.leaves_max() as u64,
+            current: self.ring.serving.accepted() as u64,
+            high_water: self.ring.serving.high_water as u64,
+            unit: "leaves",
+            at_limit: "further leaves are refused with leaf/full, and retry",
+        })
+    }
+
+    /// How often a leaf without a gateway was refused, and when last, on the monotonic clock.
+    pub fn leaves_refused(&self) -> (u64, Option<u64>) {
+        self.ring.serving.refusals
+    }
+
+    /// Learns a link's role from a control message. This precedes admission, so that the streams of
+    /// a leaf are charged to a leaf slot from its Attach on.
+    pub(crate) fn note_role(&mut self, link: LinkId, payload: &Verified<Payload>, now: Now) {
+        let (Message::Control(body), Some(state)) = (payload.message(), self.links.link(link))
+        else {
+            return;
+        };
+        let (peer, slot) = (state.peer, state.slot);
+        if payload.origin() != peer || slot.is_leaf() || self.is_leaf() {
+            return;
+        }
+        if let Ok(RingMessage::Offer { offer, .. }) = RingMessage::from_body(body)
+            && let Ok(LeafMessage::Attach { .. }) = LeafMessage::from_bytes(&offer)
+        {
+            if let Some(leaf_slot) = self.engine.claim_leaf_slot(peer) {
+                self.engine.release_slot(slot);
+                self.links.set_slot(link, leaf_slot);
+            }
+        } else if self.ring.serving.undecided.remove(&peer).is_some() {
+            self.make_room(peer, now);
+        }
     }
 
     /// Takes the link to `leaf` out of the ring, whether the leaf is accepted or not.
@@ -197,13 +273,19 @@ impl Peer {
             };
             // Standby links leave half of the slots to leaves that have no other way in.
             let limit = self.ring.leaves_max() / if standby { 2 } else { 1 };
-            let leaves = self.ring.serving.leaves.values();
-            let accepted = leaves.filter(|it| it.refused_ms.is_none()).count();
-            if accepted >= limit || self.ring.has_fewer_free(FREE_TO_ACCEPT) {
+            let is_short = self.ring.budget.is_shared() && self.ring.has_fewer_free(FREE_TO_ACCEPT);
+            let serving = &mut self.ring.serving;
+            let accepted = serving.accepted();
+            if accepted < limit && !is_short {
+                serving.high_water = serving.high_water.max(accepted + 1);
+            } else {
                 attached.refused_ms = Some(now.steady_ms);
-                self.ring.serving.sweep_later(now);
+                serving.sweep_later(now);
+                if !standby {
+                    serving.refusals = (serving.refusals.0 + 1, attached.refused_ms);
+                }
             }
-            self.ring.serving.leaves.insert(leaf, attached);
+            serving.leaves.insert(leaf, attached);
             self.ring_links_changed(leaf, now);
         }
         match self.ring.serving.leaves.get(&leaf) {
@@ -213,11 +295,15 @@ impl Peer {
     }
 
     /// Evicts a leaf if link slots are short: a refused one, else a standby, else the newest.
+    /// Within a limit of their own, accepted leaves stay.
     pub(in crate::ring) fn evict_leaf_if_short(&mut self, now: Now) {
         if !self.ring.has_fewer_free(FREE_TO_KEEP) {
             return;
         }
-        let leaves = self.ring.serving.leaves.iter();
+        let (leaves, is_shared) = (&self.ring.serving.leaves, self.ring.budget.is_shared());
+        let leaves = leaves
+            .iter()
+            .filter(|(_, it)| is_shared || it.refused_ms.is_some());
         let victim = leaves.max_by_key(|(_, it)| (it.refused_ms.is_some(), it.standby, it.link));
         if let Some((&leaf, _)) = victim {
             self.counters.links_evicted = self.counters.links_evicted.saturating_add(1);
@@ -236,8 +322,13 @@ impl Peer {
         let refused: Vec<(Did, u64)> = refused
             .filter_map(|(&leaf, it)| Some((leaf, it.refused_ms?)))
             .collect();
-        if !(serving.departed.is_empty() && serving.routes.is_empty() && refused.is_empty()) {
+        let undecided = Vec::from_iter(serving.undecided.clone());
+        if serving.departed.len() + serving.routes.len() + refused.len() + undecided.len() > 0 {
             serving.sweep_later(now);
+        }
+        for (peer, _) in undecided.into_iter().filter(|it| it.1 <= now_ms) {
+            self.ring.serving.undecided.remove(&peer);
+            self.make_room(peer, now);
         }
         for (leaf, refused_ms) in refused {
             if now_ms.saturating_sub(refused_ms) >= SWEEP_MS {

@@ -41,6 +41,8 @@ pub struct ExtendedConfig {
     pub postgres_namespaces: Option<Vec<String>>,
     /// Whether the node is a leaf.
     pub leaf: bool,
+    /// The most leaves that the node serves. `None` follows the link limit.
+    pub leaves_max: Option<usize>,
     /// The name that the node's tickets give it.
     pub name: Option<String>,
 }
@@ -60,6 +62,7 @@ impl Default for ExtendedConfig {
             postgres_url: None,
             postgres_namespaces: None,
             leaf: false,
+            leaves_max: None,
             name: None,
         }
     }
@@ -80,6 +83,10 @@ impl ExtendedConfig {
         }
         let advertised = self.advertised.iter().cloned();
         let builder = advertised.fold(builder, NodeBuilder::advertise);
+        let builder = self
+            .leaves_max
+            .into_iter()
+            .fold(builder, NodeBuilder::leaves_max);
         let builder = self.name.iter().fold(builder, NodeBuilder::name);
         let builder = self
             .overlay_owner

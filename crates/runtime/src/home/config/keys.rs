@@ -12,6 +12,7 @@ use overlane_core::mail::MAIL_LIFE_MAX_MS;
 use overlane_core::ring::bounds::CONNECTIONS_MAX;
 use overlane_link::ice::ICE_SERVERS_MAX;
 use overlane_link::ports::PORTS_MIN;
+use overlane_peer::driver::LEAVES_MAX;
 use overlane_peer::groups::{GONE_MAX_MS, GONE_MIN_MS};
 use overlane_relay::inbox::bounds::INBOX_MAILS_MAX;
 use overlane_relay::log::Retention;
@@ -63,6 +64,7 @@ pub(super) enum Key {
     LinksMax,
     LinksPorts,
     LinksWebSocket,
+    LeavesMax,
     HttpCaFile,
     HttpTrustedProxies,
     HttpAllowedOrigins,
@@ -329,8 +331,8 @@ pub const KEYS: &[KeySpec] = &[
         name: "links.max",
         kind: Kind::Number(1, CONNECTIONS_MAX as u64),
         unit: "links",
-        what: "The maximum number of simultaneous links. Further nodes are reached through linked \
-             ones. Each link uses a socket.",
+        what: "The maximum number of simultaneous links to ring nodes. Further nodes are reached \
+             through linked ones. Leaves are limited by `leaves.max`.",
     },
     KeySpec {
         key: Key::LinksPorts,
@@ -348,6 +350,15 @@ pub const KEYS: &[KeySpec] = &[
         what: "When to use a WebSocket for a peer that is dialled by URL. \"fallback\": if WebRTC \
              fails, for example because UDP is blocked. \"always\": without trying WebRTC. \
              \"off\": never, and incoming WebSocket links are refused.",
+    },
+    KeySpec {
+        key: Key::LeavesMax,
+        name: "leaves.max",
+        kind: Kind::Number(0, LEAVES_MAX as u64),
+        unit: "leaves",
+        what: "The maximum number of leaves, such as devices and browser tabs, that this node serves \
+             on top of `links.max`. The default follows `links.max`: 200, or 1200 from 128 links. \
+             Below 32 links, leaves by default take up to half of `links.max` instead.",
     },
     KeySpec {
         key: Key::HttpCaFile,

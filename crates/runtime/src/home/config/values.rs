@@ -12,6 +12,7 @@ use overlane_core::seal::SEALED_NAMESPACE;
 use overlane_core::wire::bounds::NAMESPACE_MAX_BYTES;
 use overlane_delivery::DeliveryError;
 use overlane_link::ice::{ICE_SERVERS_MAX, IceServer, IceServerError};
+use overlane_peer::driver::LinkBudget;
 use overlane_storage_native::StoreKind;
 use toml_edit::{Array, InlineTable, Value};
 
@@ -93,6 +94,7 @@ pub(super) fn set(
         Key::LinksBind => config.links.bind = optional::<IpAddr>(value)?,
         Key::LinksRequire => config.links.require_direct = direct(value)?,
         Key::LinksMax => config.limits.links_max = size(number(spec, value)?),
+        Key::LeavesMax => extended.leaves_max = Some(size(number(spec, value)?)),
         Key::LinksPorts => config.links.ports = parsed(value)?,
         Key::LinksWebSocket => extended.http.websocket = parsed(value)?,
         Key::HttpCaFile => extended.http.ca_file = optional(value)?,
@@ -193,6 +195,9 @@ pub(super) fn written(config: &Config, extended: &ExtendedConfig, key: Key) -> O
         }
         .into(),
         Key::LinksMax => number(limits.links_max as u64),
+        Key::LeavesMax => {
+            number(LinkBudget::new(limits.links_max, extended.leaves_max).leaves_max() as u64)
+        }
         Key::LinksPorts => links.ports.to_string().into(),
         Key::Role => if extended.leaf { "leaf" } else { "ring" }.into(),
         Key::Accept => extended.accept.name().into(),

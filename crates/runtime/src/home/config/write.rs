@@ -55,6 +55,8 @@ impl Config {
             let usual = values::written(&default, &ExtendedConfig::default(), spec.key);
             let same = value.as_ref().map(Value::to_string) == usual.map(|it| it.to_string());
             let is_written = WRITTEN.contains(&spec.key) || !same || spec.is_chosen(self);
+            // Its default follows `links.max`, and must keep doing so.
+            let is_written = is_written && spec.key != Key::LeavesMax;
             let text = match (value, spec.kind) {
                 (Some(value), _) => value.to_string(),
                 (None, Kind::Text(_, example)) => Value::from(example).to_string(),

@@ -77,7 +77,7 @@ impl TestDriver {
             replies: BTreeMap::new(),
             progress: BTreeMap::new(),
             handles: BTreeMap::new(),
-            taken: Vec::new(),
+            taken: BTreeMap::new(),
             store_watch: StoreWatch::default(),
         };
         tokio::spawn(driver.run(Inbox {

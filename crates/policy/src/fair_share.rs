@@ -73,6 +73,11 @@ impl Shares {
         self.held.get(&of).is_some_and(|held| held.places > 0)
     }
 
+    /// Whether every slot is held.
+    pub fn is_full(&self) -> bool {
+        self.all.places >= self.most.places
+    }
+
     /// The number of slots held.
     pub fn places(&self) -> usize {
         self.all.places
