@@ -324,8 +324,8 @@ fn cli_each_metric_moves_with_its_event() {
     drop((sender, receiver));
     let (_sender, full) = daemon(&here, &["--set", "leaves.max=0"]);
     let refused = Place::with_node();
-    let url = full["url"].as_str().expect("a URL");
-    let _leaf = daemon(&refused, &["--leaf", "--peer", url]);
+    let peers = format!("peers={}", full["url"].as_str().expect("a URL"));
+    let _leaf = daemon(&refused, &["--leaf", "--set", &peers]);
     a.until(&families, &["bound_limit", "leaves_refused_total"]);
 
     // A node without links holds its own mail. Nothing else is written meanwhile, because the first
