@@ -1,38 +1,28 @@
 //! Spreads the roster between linked members, and closes links to accounts that it excludes.
 //!
-//! A node sends its charter and rosters when a link opens and when they change. Periodic digests
-//! repair a lost message. All of it travels in the control class, which no slow application can
-//! block.
+//! [`Gossip`] decides what to send. All of it travels in the control class, which no slow
+//! application can block.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use overlane_core::Did;
 use overlane_core::overlay::{Charter, ROSTER_MARKER, RosterMessage, SignedRoster};
 use overlane_core::transaction::{Data, Message};
 use overlane_core::wire::cbor::{from_slice, to_vec};
-use overlane_policy::membership::{Gate, SIGNERS_MAX};
+use overlane_policy::membership::{Gate, Gossip, SIGNERS_MAX};
 
 use super::context::{Context, Service};
 use super::{Inbound, Services, Stage};
 use crate::{Effect, Now, Peer};
 
-/// How often a node sends its roster's digest on each link.
-const DIGEST_PERIOD_MS: u64 = 30_000;
-
 /// The peer's state for roster gossip. Each collection has at most one entry per link.
 #[derive(Debug, Default)]
 pub(super) struct RosterService {
-    /// The digest of the roster that was last sent to all neighbours.
-    announced: Option<[u8; 32]>,
-    /// Neighbours that are due the roster.
-    outdated: BTreeSet<Did>,
-    /// Neighbours whose digest was answered in this period. It limits amplification.
-    answered: BTreeSet<Did>,
+    gossip: Gossip,
     /// The latest unverified charter of each neighbour.
     charters: BTreeMap<Did, Charter>,
     /// Each neighbour's latest unverified roster of up to [`SIGNERS_MAX`] signers, oldest first.
     received: BTreeMap<Did, VecDeque<SignedRoster>>,
-    next_digest_ms: Option<u64>,
 }
 
 impl Peer {
@@ -55,21 +45,22 @@ impl Peer {
     /// The [`Gate`] has a new membership: closes the links of non-members, and sends a
     /// changed roster on the others.
     pub fn handle_membership_changed(&mut self, now: Now) {
-        let Some(membership) = self.policies.gate().current() else {
+        if self.policies.gate().current().is_none() {
             return;
-        };
-        let digest = Some(membership.digest());
-        let is_news = std::mem::replace(&mut self.services.roster.announced, digest) != digest;
+        }
+        let mut linked = Vec::new();
         for (link, remote) in Vec::from_iter(self.links.iter()) {
             if let Err(denied) = self.policies.gate().check_link(remote) {
                 tracing::info!(%denied, "closing a link");
                 self.effects.push_back(Effect::Close { link });
                 self.links.gone(link);
                 self.ring_links_changed(remote, now);
-            } else if is_news {
-                self.services.roster.outdated.insert(remote);
+            } else {
+                linked.push((remote, self.is_leaf_link(remote)));
             }
         }
+        let gossip = &mut self.services.roster.gossip;
+        gossip.handle_change(self.policies.gate(), &linked, now.steady_ms);
         self.settle(now);
     }
 }
@@ -89,17 +80,17 @@ fn handle_message(cx: &mut Context<'_, RosterService>, from: Did, message: Roste
     let Some(membership) = cx.gate().current() else {
         return;
     };
-    let state = cx.state();
+    let (gate, now_ms, state) = (cx.gate().clone(), cx.now().steady_ms, cx.state());
     match message {
-        RosterMessage::Digest(it) if it != membership.digest() && state.answered.insert(from) => {
-            state.outdated.insert(from);
-        }
+        RosterMessage::Digest(it) => state.gossip.handle_digest(&gate, from, it, now_ms),
         RosterMessage::Charter(charter) if *charter != *membership.charter() => {
             state.charters.insert(from, *charter);
         }
-        RosterMessage::Roster(roster) | RosterMessage::Amendment(roster)
-            if !membership.holds(&roster) =>
-        {
+        RosterMessage::Roster(roster) | RosterMessage::Amendment(roster) => {
+            state.gossip.handle_roster(from, &roster);
+            if membership.holds(&roster) {
+                return;
+            }
             let queue = state.received.entry(from).or_default();
             queue.retain(|it| it.signer() != roster.signer());
             if queue.len() < SIGNERS_MAX {
@@ -138,51 +129,27 @@ impl Service for RosterService {
     }
 
     fn link_up(cx: &mut Context<'_, Self>, remote: Did) {
-        if cx.gate().current().is_some() {
-            cx.state().outdated.insert(remote);
-            let due_ms = cx.now().steady_ms.saturating_add(DIGEST_PERIOD_MS);
-            cx.state().next_digest_ms.get_or_insert(due_ms);
-        }
+        let (gate, now_ms) = (cx.gate().clone(), cx.now().steady_ms);
+        cx.state().gossip.link_up(&gate, remote, now_ms);
     }
 
     fn link_down(cx: &mut Context<'_, Self>, remote: Did) {
-        cx.state().answered.remove(&remote);
+        cx.state().gossip.link_down(remote);
     }
 
     fn due_ms(&self) -> Option<u64> {
-        self.next_digest_ms
-    }
-
-    fn timeout(cx: &mut Context<'_, Self>) {
-        let (now, state) = (cx.now(), cx.state());
-        if state.next_digest_ms.is_none_or(|it| it > now.steady_ms) {
-            return;
-        }
-        state.next_digest_ms = Some(now.steady_ms.saturating_add(DIGEST_PERIOD_MS));
-        state.answered.clear();
-        if let Some(membership) = cx.gate().current() {
-            let message = RosterMessage::Digest(membership.digest());
-            for remote in cx.linked_peers() {
-                send(cx, remote, &message);
-            }
-        }
+        self.gossip.due_ms()
     }
 
     fn settle(cx: &mut Context<'_, Self>) -> bool {
-        let Some(to) = cx.state().outdated.pop_first() else {
+        let now_ms = cx.now().steady_ms;
+        if cx.view().due_ms().is_none_or(|it| it > now_ms) {
+            return false;
+        }
+        let gate = cx.gate().clone();
+        let Some((to, messages)) = cx.state().gossip.poll(&gate, now_ms) else {
             return false;
         };
-        let Some(membership) = cx.gate().current() else {
-            return true;
-        };
-        let charter = Some(membership.charter()).filter(|it| !it.is_empty());
-        let charter = charter.map(|it| RosterMessage::Charter(Box::new(it.clone())));
-        let boxed = |it: &SignedRoster| Box::new(it.clone());
-        let roster = membership.signed_roster().map(boxed);
-        let amendments = membership.amendments().map(boxed);
-        let messages = (charter.into_iter())
-            .chain(roster.map(RosterMessage::Roster))
-            .chain(amendments.map(RosterMessage::Amendment));
         for message in messages {
             send(cx, to, &message);
         }

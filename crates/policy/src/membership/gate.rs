@@ -63,9 +63,12 @@ impl Gate {
     /// The account is not a member, or its release cannot follow a change of owner.
     pub fn check_link(&self, account: Did) -> Result<(), Denied> {
         self.check(account)?;
-        let is_outdated = self.lock().get(&account) == Some(&Mismatch::Outdated);
-        let current = self.current().filter(|_| is_outdated);
+        let current = self.current().filter(|_| self.is_outdated(account));
         current.map_or(Ok(()), |it| it.check_outdated(account))
+    }
+
+    pub(super) fn is_outdated(&self, account: Did) -> bool {
+        self.lock().get(&account) == Some(&Mismatch::Outdated)
     }
 
     /// Notes what the accepted credential of `peer` shows about its node.

@@ -15,6 +15,7 @@ mod authority;
 mod error;
 mod file;
 mod gate;
+mod gossip;
 mod governance;
 mod invitations;
 mod removals;
@@ -35,6 +36,8 @@ use overlane_core::{Did, NetworkId};
 use authority::Authority;
 pub use error::{Denied, MembershipError};
 pub use gate::{Gate, Mismatch};
+#[doc(hidden)]
+pub use gossip::Gossip;
 use invitations::Invitations;
 pub use invitations::{INVITATION_LIFETIME_MAX_MS, INVITATIONS_MAX, IssuedInvitation};
 pub use removals::Removals;

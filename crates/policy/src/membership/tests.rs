@@ -1,3 +1,4 @@
+mod gossip;
 mod governance;
 
 use overlane_core::Coded;
