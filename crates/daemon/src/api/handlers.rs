@@ -29,6 +29,11 @@ use super::types::{
 use super::{inbox, report};
 use crate::home::{StoreName, peer_url};
 
+/// How long a health check waits for a busy group store.
+const GROUPS_WITHIN: std::time::Duration = std::time::Duration::from_secs(1);
+
+const DIVERGED: &str = "group/diverged";
+
 /// Checks whether the node is healthy.
 #[utoipa::path(get, path = "/v1/health",
     responses((status = 200, description = "success", body = FullHealthReport), Refused))]
@@ -42,6 +47,12 @@ pub(super) async fn health(State(daemon): Shared) -> Answer<FullHealthReport> {
             cause.message, cause.error
         );
     }
+    if health.healthy
+        && let Some(group) = diverged_group(&daemon).await
+    {
+        health.healthy = false;
+        health.why = format!("the rosters of group {group} have diverged ({DIVERGED})");
+    }
     // An idle store does not notice that its files were deleted.
     let check = |store: &StoreName| daemon.home.check_present(*store).err();
     if let Some(error) = StoreName::ALL.iter().find_map(check) {
@@ -49,6 +60,17 @@ pub(super) async fn health(State(daemon): Shared) -> Answer<FullHealthReport> {
     }
     let mode = daemon.database().map(|_| ModeName::Active);
     Ok(Json(FullHealthReport { health, mode }))
+}
+
+/// A group whose members may be unable to post or to read each other's posts.
+async fn diverged_group(daemon: &Daemon) -> Option<String> {
+    let groups = tokio::time::timeout(GROUPS_WITHIN, daemon.node.groups()).await;
+    let mut groups = groups.ok()?.ok()?.into_iter();
+    let diverged = groups.find(|group| {
+        let mut errors = group.courses.iter().map(|it| it.error.as_deref());
+        errors.any(|it| it == Some(DIVERGED))
+    });
+    diverged.map(|it| it.group.to_string())
 }
 
 /// Returns the log filter and the latest log lines.
