@@ -1,7 +1,7 @@
 //! `member recovery-key | recover`: the offline key that replaces a private overlay's owner.
 
-use std::fs;
 use std::path::Path;
+use std::{fs, io};
 
 use overlane_core::Fault;
 use overlane_node::api::{OverlayReport, counted};
@@ -26,7 +26,7 @@ pub(super) fn create(home: &Home, file: &Path, output: &Output) -> Result<Done, 
     if overlay.role != "owner" {
         return Err(MembershipError::OwnerOnly(owner).into());
     }
-    if file == Path::new(files::STANDARD) || is_inside(file, home.dir()) {
+    if file == Path::new(files::STANDARD) || is_inside(file, home.dir())? {
         let message =
             "the recovery key needs a file outside the home, such as on a removable drive";
         return Err(Failure::new("cli/recovery_file", Fault::Usage, message));
@@ -79,9 +79,24 @@ fn read(file: &Path) -> Result<RecoveryKey, Failure> {
     Ok(key.map_err(MembershipError::from)?)
 }
 
-fn is_inside(file: &Path, dir: &Path) -> bool {
-    let file = std::path::absolute(file).ok();
-    let parent = file.and_then(|it| fs::canonicalize(it.parent()?).ok());
-    let both = parent.zip(fs::canonicalize(dir).ok());
-    both.is_some_and(|(parent, dir)| parent.starts_with(dir))
+/// A path that cannot be resolved is an error, because it may lead into `dir`.
+fn is_inside(file: &Path, dir: &Path) -> Result<bool, Failure> {
+    let resolve = || {
+        // A file that exists may be a symbolic link.
+        let resolved = fs::canonicalize(file).or_else(|error| {
+            let file = std::path::absolute(file)?;
+            match file.parent().filter(|_| !file.is_symlink()) {
+                Some(parent) => fs::canonicalize(parent),
+                None => Err(error),
+            }
+        })?;
+        io::Result::Ok(resolved.starts_with(fs::canonicalize(dir)?))
+    };
+    resolve().map_err(|cause| {
+        let message = format!(
+            "cannot check that {} is outside the home: {cause}",
+            file.display()
+        );
+        Failure::new("cli/recovery_file", Fault::Usage, message)
+    })
 }
