@@ -44,6 +44,9 @@ pub struct ContactReport {
     pub blocked: bool,
     /// Whether this node accepts its messages.
     pub accepted: bool,
+    /// Its tags, in alphabetical order.
+    #[serde(default)]
+    pub tags: Vec<String>,
 }
 
 /// The result of a change, which is durable.
@@ -86,6 +89,16 @@ pub(super) struct ContactRequest {
     peer: String,
 }
 
+/// Tags of an account.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct TagRequest {
+    /// A contact name or any other peer identifier.
+    peer: String,
+    /// Each has 1 to 32 letters, digits or the characters `-_.@`, and is stored in lower case.
+    tags: Vec<String>,
+}
+
 /// A change that the daemon and the command line of a stopped node make in the same way.
 #[derive(Debug, Clone, Copy)]
 #[doc(hidden)]
@@ -94,6 +107,8 @@ pub enum ContactEdit<'a> {
     Remove,
     Block,
     Unblock,
+    Tag(&'a [String]),
+    Untag(&'a [String]),
 }
 
 impl ContactEdit<'_> {
@@ -120,6 +135,8 @@ impl ContactEdit<'_> {
             Self::Remove => contacts.remove(did).await?,
             Self::Block => contacts.block(did).await?,
             Self::Unblock => contacts.unblock(did).await?,
+            Self::Tag(tags) => contacts.tag(peer, tags.to_vec()).await?,
+            Self::Untag(tags) => contacts.untag(did, tags.to_vec()).await?,
         };
         Ok(ContactChanged {
             contact: report(&contacts.list(), did),
@@ -160,6 +177,7 @@ fn report(list: &ContactList, did: Did) -> ContactReport {
         did_key: contact.and_then(|it| Some(it.key.as_ref()?.to_string())),
         blocked: contact.is_some_and(|it| it.blocked),
         accepted: list.accepts(did),
+        tags: list.tags(did),
     }
 }
 
@@ -245,7 +263,7 @@ pub(super) async fn add_ticket_contact(
     }))
 }
 
-/// Removes a contact's name. A blocked account stays blocked.
+/// Removes a contact's name and tags. A blocked account stays blocked.
 #[utoipa::path(delete, path = "/v1/contacts", operation_id = "remove_contact", request_body = ContactRequest,
     responses((status = 200, description = "the account", body = ContactChanged), Refused))]
 pub(super) async fn remove(
@@ -276,4 +294,23 @@ pub(super) async fn unblock(
 ) -> Answer<ContactChanged> {
     let Json(Object(ContactRequest { peer })) = asked?;
     daemon.edit_contact(ContactEdit::Unblock, &peer).await
+}
+
+/// Adds tags to an account. One without a name becomes a contact, named after the first tag.
+#[utoipa::path(post, path = "/v1/contacts/tag", operation_id = "tag_contact", request_body = TagRequest,
+    responses((status = 200, description = "the contact", body = ContactChanged), Refused))]
+pub(super) async fn tag(daemon: Shared, asked: JsonRequest<TagRequest>) -> Answer<ContactChanged> {
+    let Json(Object(TagRequest { peer, tags })) = asked?;
+    daemon.edit_contact(ContactEdit::Tag(&tags), &peer).await
+}
+
+/// Removes tags from a contact.
+#[utoipa::path(post, path = "/v1/contacts/untag", operation_id = "untag_contact", request_body = TagRequest,
+    responses((status = 200, description = "the contact", body = ContactChanged), Refused))]
+pub(super) async fn untag(
+    daemon: Shared,
+    asked: JsonRequest<TagRequest>,
+) -> Answer<ContactChanged> {
+    let Json(Object(TagRequest { peer, tags })) = asked?;
+    daemon.edit_contact(ContactEdit::Untag(&tags), &peer).await
 }

@@ -13,7 +13,7 @@
 //! | `GET /v1/apps/history` | each application's depths and counts over the last hour |
 //! | `POST /v1/apps` with [`AddAppRequest`], `DELETE /v1/apps`, `POST /v1/apps/token` | [`AppChanged`] |
 //! | `GET /v1/contacts` | [`ContactsReport`] |
-//! | `POST /v1/contacts`, `DELETE /v1/contacts`, `POST /v1/contacts/block`, `POST /v1/contacts/unblock`, `POST /v1/contacts/ticket` | [`ContactChanged`] |
+//! | `POST /v1/contacts`, `DELETE /v1/contacts`, `POST /v1/contacts/block`, `POST /v1/contacts/unblock`, `POST /v1/contacts/tag`, `POST /v1/contacts/untag`, `POST /v1/contacts/ticket` | [`ContactChanged`] |
 //! | `GET /v1/peers` | [`FullPeersReport`], which extends [`PeersReport`] |
 //! | `POST /v1/peers`, `DELETE /v1/peers` with [`PeerRequest`] | [`PeerChanged`] |
 //! | `POST /v1/ping` with [`DestinationRequest`] | [`PingReport`] |

@@ -2,17 +2,18 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use axum::extract::State;
+use axum::extract::{Query, State};
 use overlane_link::http::URL_SEPARATOR;
 use overlane_runtime::NodeError;
+use overlane_runtime::contacts::ContactList;
 use overlane_runtime::membership::{
-    Denied, Invitation, InviteOptions, IssuedInvitation, Membership, MembershipError,
+    Denied, Invitation, InviteOptions, IssuedInvitation, MemberStatus, Membership, MembershipError,
 };
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 use super::error::{ApiError, Refused};
-use super::extract::{Answer, JsonRequest};
+use super::extract::{Answer, JsonRequest, Params};
 use super::json::Json;
 use super::object::Object;
 use super::state::{Daemon, Edit, Shared};
@@ -43,6 +44,9 @@ pub struct OverlayReport {
     /// this node started.
     #[serde(default)]
     pub mismatches: Vec<MismatchReport>,
+    /// What this node knows about the owner; absent on the owner's own node.
+    #[serde(default)]
+    pub owner_status: Option<MemberReport>,
 }
 
 /// A member that cannot follow an administrator or a recovery.
@@ -56,7 +60,7 @@ pub struct MismatchReport {
 }
 
 /// One account in the roster.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct MemberReport {
     /// Its DID.
@@ -65,6 +69,44 @@ pub struct MemberReport {
     pub state: String,
     /// When it was admitted or removed, in milliseconds of Unix time.
     pub since_ms: u64,
+    /// Its contact name.
+    #[serde(default)]
+    pub name: Option<String>,
+    /// Its tags as a contact.
+    #[serde(default)]
+    pub tags: Vec<String>,
+    /// Whether it has a direct link to this node, or is this node.
+    #[serde(default)]
+    pub online: bool,
+    /// When this node last had a link to it or a message from it, in milliseconds of Unix time.
+    #[serde(default)]
+    pub last_seen_ms: Option<u64>,
+    /// The version that it claimed in its last handshake; `<0.3.0` for releases that claim none.
+    #[serde(default)]
+    pub version: Option<String>,
+    /// The pending messages to it in this node's outbox. Only `GET /v1/overlay` reads the outbox.
+    #[serde(default)]
+    pub backlog: Option<u64>,
+}
+
+impl From<MemberStatus> for MemberReport {
+    fn from(member: MemberStatus) -> Self {
+        Self {
+            did: member.did.to_string(),
+            state: state_of(member.is_removed),
+            since_ms: member.since_ms,
+            name: member.name,
+            tags: member.tags,
+            online: member.is_online,
+            last_seen_ms: member.last_seen_ms,
+            version: member.version,
+            backlog: member.backlog,
+        }
+    }
+}
+
+fn state_of(is_removed: bool) -> String {
+    if is_removed { "removed" } else { "member" }.to_owned()
 }
 
 /// One invitation, without its secret.
@@ -84,6 +126,9 @@ pub struct InvitationReport {
     /// Whether it stays valid when one of them is removed.
     #[serde(default)]
     pub shared: bool,
+    /// The tags that it gives them.
+    #[serde(default)]
+    pub tags: Vec<String>,
 }
 
 /// The terms of a new invitation.
@@ -104,6 +149,9 @@ pub struct InviteRequest {
     /// Whether it stays valid when an account that it admitted is removed; false by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shared: Option<bool>,
+    /// Up to 16 tags for every account that it admits, which becomes a contact of this node.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub tags: Vec<String>,
 }
 
 /// A new invitation.
@@ -160,17 +208,11 @@ impl OverlayReport {
         let entries = membership.into_iter().flat_map(|it| it.roster().entries());
         let owner = membership.map(Membership::owner);
         let entries = entries.filter(|it| Some(it.0) != owner);
-        let mut members = Vec::from_iter(entries.map(|(did, standing)| {
-            MemberReport {
-                did: did.to_string(),
-                state: if standing.removed {
-                    "removed"
-                } else {
-                    "member"
-                }
-                .to_owned(),
-                since_ms: standing.since_ms,
-            }
+        let mut members = Vec::from_iter(entries.map(|(did, standing)| MemberReport {
+            did: did.to_string(),
+            state: state_of(standing.removed),
+            since_ms: standing.since_ms,
+            ..MemberReport::default()
         }));
         members.sort_by_key(|it| it.since_ms);
         let admins = membership.into_iter().flat_map(Membership::admins);
@@ -185,7 +227,22 @@ impl OverlayReport {
             admins: admins.map(|it| it.to_string()).collect(),
             recovery_key: recovery_key.map(|it| it.to_string()),
             mismatches: Vec::new(),
+            owner_status: None,
         }
+    }
+
+    /// The report with what the node knows about its `members`, of which the first is the owner.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn detailed(mut self, members: Vec<MemberStatus>, contacts: &ContactList) -> Self {
+        let mut members = members.into_iter().map(MemberReport::from);
+        self.owner_status = members.next().filter(|_| self.role != "owner");
+        self.members = members.collect();
+        for invitation in &mut self.invitations {
+            let tags = invitation.id.parse().map(|id| contacts.invitation_tags(id));
+            invitation.tags = tags.unwrap_or_default();
+        }
+        self
     }
 
     /// The refusal that keeps this node out of its overlay, given its number of open links. Any
@@ -198,6 +255,12 @@ impl OverlayReport {
     }
 
     pub(super) fn of_running(daemon: &Daemon) -> Json<Self> {
+        let members = daemon.node.members().list_without_backlog();
+        Self::with_members(daemon, members.unwrap_or_default())
+    }
+
+    fn with_members(daemon: &Daemon, members: Vec<MemberStatus>) -> Json<Self> {
+        let report = Self::of(daemon.node.membership().as_deref());
         let refusal = daemon.node.overlay_refusal();
         let mismatches = daemon.node.administration().mismatches().into_iter();
         let mismatches = mismatches.map(|(did, mismatch)| {
@@ -207,7 +270,7 @@ impl OverlayReport {
         Json(Self {
             mismatches: mismatches.collect(),
             refusal: refusal.map(|(error, message)| Cause { error, message }),
-            ..Self::of(daemon.node.membership().as_deref())
+            ..report.detailed(members, &daemon.node.contacts().list())
         })
     }
 }
@@ -227,6 +290,7 @@ impl InvitationReport {
             expires_ms: invitation.expires_ms,
             uses: invitation.uses,
             shared: invitation.is_shared,
+            tags: Vec::new(),
             admitted: invitation
                 .admitted
                 .iter()
@@ -236,11 +300,28 @@ impl InvitationReport {
     }
 }
 
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct OverlayParams {
+    /// Leave out each member's `backlog`, so as not to wait for the outbox.
+    #[param(nullable = false)]
+    brief: Option<bool>,
+}
+
 /// List the members and invitations of this node's private overlay.
-#[utoipa::path(get, path = "/v1/overlay",
+#[utoipa::path(get, path = "/v1/overlay", params(OverlayParams),
     responses((status = 200, description = "The overlay", body = OverlayReport), Refused))]
-pub(super) async fn show_overlay(State(daemon): Shared) -> Json<OverlayReport> {
-    OverlayReport::of_running(&daemon)
+pub(super) async fn show_overlay(
+    State(daemon): Shared,
+    params: Params<OverlayParams>,
+) -> Answer<OverlayReport> {
+    let Query(OverlayParams { brief }) = params?;
+    if brief.unwrap_or_default() {
+        return Ok(OverlayReport::of_running(&daemon));
+    }
+    // An open network has no members.
+    let members = daemon.node.members().list().await.unwrap_or_default();
+    Ok(OverlayReport::with_members(&daemon, members))
 }
 
 /// Issue an invitation to the private overlay, as its owner or an administrator.
@@ -257,6 +338,7 @@ pub(super) async fn invite_member(
     options.lifetime = lifetime.unwrap_or(options.lifetime);
     (options.uses, options.urls, options.name) = (uses, request.urls, request.name);
     options.shared = request.shared.unwrap_or_default();
+    options.tags = request.tags;
     let invitation = daemon.node.invite(options).await?;
     Ok(Json(InviteReport {
         ticket: invitation.to_string(),

@@ -203,6 +203,8 @@ fn routes() -> OpenApiRouter<Arc<Daemon>> {
         .routes(routes!(apps::replace_app_token))
         .routes(routes!(contacts::block))
         .routes(routes!(contacts::unblock))
+        .routes(routes!(contacts::tag))
+        .routes(routes!(contacts::untag))
         .routes(routes!(contacts::add_ticket_contact))
         .routes(routes!(super::overlay::show_overlay))
         .routes(routes!(super::overlay::invite_member))

@@ -1,4 +1,4 @@
-//! `contact add | list | remove | block | unblock`.
+//! `contact add | list | remove | tag | untag | block | unblock`.
 //!
 //! These call the daemon if one runs. Otherwise they edit the home under its lock.
 
@@ -28,6 +28,8 @@ pub(super) fn contact(home: &Home, args: &Contact, output: &Output) -> Result<Do
         Contact::Remove { peer } => (ContactEdit::Remove, peer),
         Contact::Block { peer } => (ContactEdit::Block, peer),
         Contact::Unblock { peer } => (ContactEdit::Unblock, peer),
+        Contact::Tag { peer, tags } => (ContactEdit::Tag(tags), peer),
+        Contact::Untag { peer, tags } => (ContactEdit::Untag(tags), peer),
     };
     let changed = match ask(through_daemon(home, edit, peer))? {
         Some(changed) => changed,
@@ -39,7 +41,9 @@ pub(super) fn contact(home: &Home, args: &Contact, output: &Output) -> Result<Do
     };
     output.answer(&changed, |it| describe(edit, it, &output.overlane))?;
     Ok(match edit {
-        ContactEdit::Remove | ContactEdit::Unblock if !changed.changed => Done::No,
+        ContactEdit::Remove | ContactEdit::Unblock | ContactEdit::Untag(_) if !changed.changed => {
+            Done::No
+        }
         _ => Done::Yes,
     })
 }
@@ -50,6 +54,7 @@ async fn through_daemon(
     peer: &str,
 ) -> Result<Option<ContactChanged>, Failure> {
     let selected = json!({"peer": peer});
+    let tagged = |tags: &[String]| json!({"peer": peer, "tags": tags});
     let (method, path, body) = match edit {
         ContactEdit::Add { name, join } => {
             let body = json!({"name": name, "peer": peer, "join": join});
@@ -58,6 +63,8 @@ async fn through_daemon(
         ContactEdit::Remove => (Method::DELETE, "/v1/contacts", selected),
         ContactEdit::Block => (Method::POST, "/v1/contacts/block", selected),
         ContactEdit::Unblock => (Method::POST, "/v1/contacts/unblock", selected),
+        ContactEdit::Tag(tags) => (Method::POST, "/v1/contacts/tag", tagged(tags)),
+        ContactEdit::Untag(tags) => (Method::POST, "/v1/contacts/untag", tagged(tags)),
     };
     only_if_running(Client::of(home).call(method, path, &body).await)
 }
@@ -82,6 +89,7 @@ fn describe(edit: ContactEdit<'_>, result: &ContactChanged, overlane: &str) -> S
         name,
         blocked,
         accepted,
+        tags,
         ..
     } = &result.contact;
     let who = name
@@ -96,6 +104,10 @@ fn describe(edit: ContactEdit<'_>, result: &ContactChanged, overlane: &str) -> S
         (ContactEdit::Block, false) => return format!("{who} is already blocked"),
         (ContactEdit::Unblock, true) => format!("unblocked {who}"),
         (ContactEdit::Unblock, false) => format!("{who} is not blocked"),
+        (ContactEdit::Tag(_) | ContactEdit::Untag(_), _) => match tags.is_empty() {
+            true => return format!("{who} has no tags"),
+            false => format!("{who} has the tags {}", tags.join(", ")),
+        },
     };
     if *blocked {
         text += &format!("\nit stays blocked; to undo that: {overlane} contact unblock {did}");
@@ -106,6 +118,14 @@ fn describe(edit: ContactEdit<'_>, result: &ContactChanged, overlane: &str) -> S
         text += &format!("\nsaved {url} as a peer; check the link with: {overlane} peer list");
     }
     text
+}
+
+/// The last column of a row, if there are tags.
+pub(super) fn tags_column(tags: &[String]) -> String {
+    match tags.is_empty() {
+        true => String::new(),
+        false => format!("  tags {}", tags.join(",")),
+    }
 }
 
 fn list(home: &Home, output: &Output) -> Result<Done, Failure> {
@@ -121,7 +141,7 @@ fn list(home: &Home, output: &Output) -> Result<Done, Failure> {
         let row = |it: &ContactReport| {
             let name = it.name.as_deref().unwrap_or("(no name)");
             let state = if it.blocked { "  blocked" } else { "" };
-            format!("{}  {name}{state}", it.did)
+            format!("{}  {name}{state}{}", it.did, tags_column(&it.tags))
         };
         let mut lines: Vec<_> = report.contacts.iter().map(row).collect();
         if lines.is_empty() {

@@ -1,12 +1,13 @@
 //! `member`: the members and administrators of a private overlay.
 
-use overlane_node::api::{Client, ClientError, OverlayReport, instant};
+use overlane_node::api::{Client, ClientError, MemberReport, OverlayReport, instant};
 use overlane_node::home::{Home, Sources};
 use overlane_node::membership::MembershipError;
 use serde_json::json;
 
 use super::args::Member;
-use super::output::{Done, Failure, Output, Text, notice};
+use super::contacts::tags_column;
+use super::output::{Done, Failure, Output, Text, names, notice};
 use super::{ask, only_if_running, recovery, request};
 
 /// The code for a member whose release obeys only the founder.
@@ -16,7 +17,7 @@ pub(super) const UPGRADE: &str = "overlay/upgrade_required";
 pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<Done, Failure> {
     match command {
         Member::List => {
-            let report = report(home)?;
+            let report = load(home, true)?;
             if report.owner.is_none() {
                 return Err(MembershipError::NotPrivate.into());
             }
@@ -82,9 +83,18 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
 
 /// The node's view of its overlay, from the daemon or else from the home.
 pub(super) fn report(home: &Home) -> Result<OverlayReport, Failure> {
+    load(home, false)
+}
+
+/// `is_detailed` includes everything that the node knows about each member.
+fn load(home: &Home, is_detailed: bool) -> Result<OverlayReport, Failure> {
+    let path = match is_detailed {
+        true => "/v1/overlay",
+        false => "/v1/overlay?brief=true",
+    };
     let client = Client::of(home);
     let running = ask(async {
-        match client.get("/v1/overlay").await {
+        match client.get(path).await {
             Err(error) if lacks_route(&error) => Ok(Some(OverlayReport::of(None))),
             answer => only_if_running(answer),
         }
@@ -94,7 +104,13 @@ pub(super) fn report(home: &Home) -> Result<OverlayReport, Failure> {
     }
     super::standby::refresh_files(home)?;
     let membership = home.membership(&home.settings(&Sources::of_process())?)?;
-    Ok(OverlayReport::of(membership.as_ref()))
+    let report = OverlayReport::of(membership.as_ref());
+    let Some(membership) = membership.filter(|_| is_detailed) else {
+        return Ok(report);
+    };
+    // `contact list` reports damaged contacts.
+    let contacts = names::load(home).unwrap_or_default().list();
+    Ok(report.detailed(home.members(&membership, &contacts), &contacts))
 }
 
 /// An older release learns of an administrator's changes only through the owner.
@@ -113,19 +129,47 @@ fn lacks_route(error: &ClientError) -> bool {
     error.code() == "api/no_such_request"
 }
 
+/// Whether the member is online, its version, its backlog and its tags, as columns.
+fn details(member: &MemberReport) -> String {
+    let seen = match (member.online, member.last_seen_ms) {
+        (true, _) => "online".to_owned(),
+        (false, Some(at_ms)) => format!("last seen {}", instant(at_ms)),
+        (false, None) => "not seen".to_owned(),
+    };
+    let width = "last seen ".len() + instant(0).len();
+    let version = member.version.as_deref().unwrap_or("-");
+    let backlog = member.backlog.map_or("-".to_owned(), |it| it.to_string());
+    let tags = tags_column(&member.tags);
+    format!("  {seen:width$}  version {version:6}  backlog {backlog}{tags}")
+}
+
 fn describe(report: &OverlayReport) -> Text {
-    let mut lines = Vec::from_iter(report.owner.iter().map(|did| format!("{did}  owner")));
+    let of_owner = report
+        .owner_status
+        .as_ref()
+        .map(details)
+        .unwrap_or_default();
+    let mut lines = Vec::from_iter(
+        report
+            .owner
+            .iter()
+            .map(|did| format!("{did}  owner{of_owner}")),
+    );
     lines.extend(report.members.iter().map(|it| {
         let is_admin = it.state == "member" && report.admins.contains(&it.did);
         let state = if is_admin { "admin" } else { it.state.as_str() };
-        format!("{}  {state:<7}  since {}", it.did, instant(it.since_ms))
+        let since = instant(it.since_ms);
+        format!("{}  {state:<7}  since {since}{}", it.did, details(it))
     }));
     lines.extend(report.invitations.iter().map(|it| {
         let (used, expiry) = (it.admitted.len(), instant(it.expires_ms));
         let shared = if it.shared { ", shared" } else { "" };
         format!(
-            "invitation {}  {:<7}  {used} of {} uses, valid until {expiry}{shared}",
-            it.id, it.state, it.uses
+            "invitation {}  {:<7}  {used} of {} uses, valid until {expiry}{shared}{}",
+            it.id,
+            it.state,
+            it.uses,
+            tags_column(&it.tags)
         )
     }));
     lines.extend(

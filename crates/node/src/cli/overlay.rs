@@ -51,6 +51,10 @@ pub(super) fn invite(home: &Home, asked: &Invite, output: &Output) -> Result<Don
         let failure = Failure::from(MembershipError::NotPrivate);
         return Err(failure.and("its tickets cannot expire or be used up"));
     }
+    if !is_private && !asked.tags.is_empty() {
+        let failure = Failure::from(MembershipError::NotPrivate);
+        return Err(failure.and("it does not learn who uses a ticket, so it cannot tag them"));
+    }
     if let Some(name) = &asked.name {
         check_guest_name(home, &valid_name(name)?, is_private, output);
     }
@@ -131,6 +135,7 @@ fn issue(client: &Client, asked: &Invite, urls: &[String]) -> Result<(String, Te
         .map(|it| it.as_millis().try_into().unwrap_or(u64::MAX));
     (request.uses, request.urls) = (asked.uses, urls.to_vec());
     request.name.clone_from(&asked.name);
+    request.tags.clone_from(&asked.tags);
     request.shared = asked.shared.then_some(true);
     let InviteReport {
         ticket,

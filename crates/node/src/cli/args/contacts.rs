@@ -30,6 +30,28 @@ pub(in crate::cli) enum Contact {
         /// A contact name or any other peer identifier
         peer: String,
     },
+    /// Add tags to a contact, for `send --tag`
+    ///
+    /// An account without a name becomes a contact, named after the first tag and its DID.
+    #[command(after_help = "Example: overlane contact tag bob sensor berlin")]
+    Tag {
+        /// A contact name or any other peer identifier
+        peer: String,
+        /// 1 to 32 letters, digits or the characters - _ . @, in any case
+        #[arg(value_name = "TAG", required = true)]
+        tags: Vec<String>,
+    },
+    /// Remove tags from a contact
+    #[command(
+        after_help = "Example: overlane contact untag bob berlin\n\nExit code 1 if it has none of them."
+    )]
+    Untag {
+        /// A contact name or any other peer identifier
+        peer: String,
+        /// The tags to remove
+        #[arg(value_name = "TAG", required = true)]
+        tags: Vec<String>,
+    },
     /// Refuse an account's messages, mail and file fetches, and hide its group posts
     #[command(after_help = "Example: overlane contact block bob")]
     Block {

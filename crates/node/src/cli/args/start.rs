@@ -10,8 +10,9 @@ use super::values::seconds;
 
 pub(super) const START_HELP: &str = "\
 Example: overlane start --private --listen 0.0.0.0:7420 --name ben
-         overlane start TICKET     join with a ticket from `overlane invite`
-         overlane start            start again, as after a reboot";
+         overlane start TICKET            join with a ticket from `overlane invite`
+         overlane start --leaf TICKET     join as a device or laptop
+         overlane start                   start again, as after a reboot";
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Start {
@@ -21,6 +22,12 @@ pub(in crate::cli) struct Start {
     /// Own a private overlay: a network that only accounts invited by this node can use
     #[arg(long, conflicts_with = "ticket")]
     pub(in crate::cli) private: bool,
+    /// Run as a leaf from now on: outside the ring, as for a device or a laptop
+    #[arg(long)]
+    pub(in crate::cli) leaf: bool,
+    /// The defaults for limits and ports from now on; a fleet's collector needs server
+    #[arg(long, value_name = "PROFILE", value_parser = ["home", "server"])]
+    pub(in crate::cli) profile: Option<String>,
     /// The address on which other nodes connect; 0.0.0.0 for other machines [default: a free port on 127.0.0.1, from 7420]
     #[arg(long, value_name = "HOST:PORT", value_parser = listen_address)]
     pub(in crate::cli) listen: Option<SocketAddr>,

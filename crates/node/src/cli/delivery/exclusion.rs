@@ -7,7 +7,7 @@ use overlane_node::home::Home;
 /// The refusal that isolates the running node. Errors are left to the command's own request.
 pub(in crate::cli) async fn exclusion(home: &Home) -> Option<Cause> {
     let client = Client::of(home);
-    let overlay: OverlayReport = client.get("/v1/overlay").await.ok()?;
+    let overlay: OverlayReport = client.get("/v1/overlay?brief=true").await.ok()?;
     overlay.refusal.as_ref()?;
     let health: HealthReport = client.get("/v1/health").await.ok()?;
     overlay.exclusion(health.links).cloned()

@@ -3,6 +3,7 @@
 //! JSON gains fields beside each DID. Text shows the name instead of the DID, so a suggested
 //! command stays valid.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -17,6 +18,9 @@ use super::Failure;
 
 /// A long-running command reads the contacts again after this time.
 const RELOAD_AFTER: Duration = Duration::from_secs(1);
+
+/// The length of a DID.
+const DIGITS: usize = 40;
 
 static HOME: OnceLock<Home> = OnceLock::new();
 
@@ -66,8 +70,9 @@ pub(super) fn in_json(result: &impl Serialize) -> Option<Value> {
 pub(super) fn in_text(result: &impl Serialize, text: String) -> String {
     let named = |list: Arc<ContactList>| {
         let mut value = serde_json::to_value(result).ok()?;
-        let mut dids = annotate(&mut value, &list);
-        dids.retain(|did| !in_peer_text(&value, &did.to_string()));
+        let mut dids = BTreeSet::from_iter(annotate(&mut value, &list));
+        let quoted = peer_text(&value);
+        dids.retain(|did| !quoted.contains(&did.to_string()));
         let name = |did| list.name(did).filter(|_| dids.contains(&did));
         Some(replace(&text, name))
     };
@@ -85,19 +90,20 @@ pub(in crate::cli) fn in_message(message: &str) -> String {
     })
 }
 
-/// Whether a peer's own text contains the DID. That text must be shown unchanged.
-fn in_peer_text(value: &Value, did: &str) -> bool {
+/// The peers' own texts that are long enough to contain a DID, in lower case. They must be shown unchanged.
+fn peer_text(value: &Value) -> String {
     match value {
-        Value::Array(items) => items.iter().any(|it| in_peer_text(it, did)),
+        Value::Array(items) => items.iter().map(peer_text).collect(),
         Value::Object(fields) => fields
             .iter()
-            .any(|field| match (field.0.as_str(), field.1) {
-                ("text" | "namespace" | "name", Value::String(text)) => {
-                    text.to_ascii_lowercase().contains(did)
+            .map(|field| match (field.0.as_str(), field.1) {
+                ("text" | "namespace" | "name", Value::String(text)) if text.len() >= DIGITS => {
+                    text.to_ascii_lowercase() + "\n"
                 }
-                (_, value) => in_peer_text(value, did),
-            }),
-        _ => false,
+                (_, value) => peer_text(value),
+            })
+            .collect(),
+        _ => String::new(),
     }
 }
 
@@ -113,7 +119,6 @@ fn replace_padded<'a>(
     name: impl Fn(Did) -> Option<&'a str>,
     width: usize,
 ) -> (String, usize) {
-    const DIGITS: usize = 40;
     let (mut replaced, mut rest) = (String::with_capacity(text.len()), text);
     let mut longest = 0;
     while let Some(letter) = rest.chars().next() {

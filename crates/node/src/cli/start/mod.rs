@@ -65,7 +65,12 @@ pub(super) fn start(home: &Home, args: &Start, output: &Output) -> Result<Done, 
     let ticket = ticket.transpose()?;
     let name = args.name.as_deref().map(valid_name).transpose()?;
     let listen = args.listen.map(|it| it.to_string());
-    let chosen = [("listen", listen), ("name", name)];
+    let chosen = [
+        ("listen", listen),
+        ("name", name),
+        ("role", args.leaf.then(|| "leaf".to_owned())),
+        ("profile", args.profile.clone()),
+    ];
     let steps = Steps {
         home,
         args,
@@ -219,7 +224,7 @@ impl Steps<'_> {
             if self.home.set_config(key, value)? && is_running {
                 let overlane = &self.output.overlane;
                 notice(format_args!(
-                    "warning: --{key} is saved, and applies after: {overlane} stop, then {overlane} start"
+                    "warning: the new {key} is saved, and applies after: {overlane} stop, then {overlane} start"
                 ));
             }
         }
