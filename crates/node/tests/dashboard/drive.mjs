@@ -137,11 +137,11 @@ await test("it works by keyboard, with a focus that is seen, and landmarks", asy
     return { name: it.getAttribute("aria-label") ?? it.textContent, seen: outlineStyle !== "none" && outlineWidth !== "0px" };
   });
   const order = [];
-  for (let step = 0; step < 7; step++) {
+  for (let step = 0; step < 9; step++) {
     await page.keyboard.press("Tab");
     order.push(await focused());
   }
-  assert.deepEqual(order.map((it) => it.name), ["Skip to content", "Overview", "Diagnostics", "Pause", "Table of nodes", "Table of lanes", "List of events"]);
+  assert.deepEqual(order.map((it) => it.name), ["Skip to content", "Overview", "Members", "Queues", "Diagnostics", "Pause", "Table of nodes", "Table of lanes", "List of events"]);
   assert.ok(order.every((it) => it.seen), JSON.stringify(order));
   for (let step = 0; step < 3; step++) await page.keyboard.press("Shift+Tab");
   await page.keyboard.press("Space");
@@ -149,7 +149,7 @@ await test("it works by keyboard, with a focus that is seen, and landmarks", asy
   await page.waitForFunction(() => document.getElementById("state").textContent === "Paused");
   await page.keyboard.press("Space");
   await page.waitForFunction(() => document.getElementById("state").textContent === "1 link");
-  for (let step = 0; step < 3; step++) await page.keyboard.press("Shift+Tab");
+  for (let step = 0; step < 5; step++) await page.keyboard.press("Shift+Tab");
   await page.keyboard.press("Enter");
   assert.equal(await page.evaluate(() => document.activeElement.id), "main");
   await page.reload();
@@ -278,6 +278,9 @@ await test("a node that knows nobody says what to do", async () => {
   assert.match(await text(page, "events"), /Nothing has happened/);
   await accessible(page, "alone");
   await shot(page, "alone");
+  await page.getByRole("button", { name: "Members" }).click();
+  await says(page, "member-summary", "open network");
+  await accessible(page, "no members");
   assert.deepEqual(page.wrong, []);
   await page.close();
   await alone.process.stop();

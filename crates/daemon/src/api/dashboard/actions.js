@@ -1,9 +1,11 @@
-// What the overview's buttons and forms do. An action returns the text for its section's status line.
+// What the views' buttons and forms do. An action returns the text for its section's status line.
 import { call } from "./ask.js";
-import { copy, failure, prompt, showTicket, valuesOf } from "./controls.js";
+import { choose, copy, failure, prompt, showTicket, valuesOf } from "./controls.js";
+import { listMoreParked, retry, retryAll } from "./delivery.js";
 import { byId, code, el } from "./dom.js";
+import { describeMember } from "./members.js";
 import { describe } from "./overview.js";
-import { did } from "./words.js";
+import { count, did } from "./words.js";
 
 /** @typedef {import("./overview.js").Sent} Sent */
 /** @typedef {{ ticket: string }} Ticket */
@@ -43,6 +45,36 @@ const ACTIONS = {
     field("send-text").focus();
   },
 
+  async goTo(heading) {
+    byId("views").querySelector(`[data-view=${byId(heading).closest(".view")?.id}]`)?.dispatchEvent(new Event("click"));
+    byId(heading).focus({ preventScroll: true });
+    byId(heading).scrollIntoView();
+  },
+
+  retry: async (id) => (await retry([id]) > 0 ? "Returned to the queue." : "The message is no longer parked."),
+
+  retryAll: () => prompt({ title: "Retry all parked messages?", text: "They return to the receive queue, and consumers get them again.", verb: "Retry all" },
+    async () => `Returned ${count(await retryAll(), "message", "messages")} to the queue.`),
+
+  moreParked: async () => listMoreParked(),
+
+  async member(member) {
+    const { title, content, change } = describeMember(member);
+    const chosen = await choose(title, content, ["Copy DID", change]);
+    if (chosen === undefined) return undefined;
+    if (chosen === "Copy DID") return copy(member);
+    if (chosen === "Readmit") {
+      return prompt({ title: "Readmit this account?", text: ["Whoever has the key of ", did(member), " can link again, without an invitation."], verb: "Readmit" },
+        () => call("POST", "/v1/overlay/readmit", { member }).then(() => `Readmitted ${title}.`));
+    }
+    return prompt({ title: "Remove this member?", verb: "Remove",
+      text: ["No member will link to ", did(member), " or accept its messages. The invitation that admitted it is revoked, unless it is shared."] },
+    () => call("POST", "/v1/overlay/remove", { member }).then(() => `Removed ${title}.`));
+  },
+
+  revokeInvitation: (id) => prompt({ title: "Revoke this invitation?", text: "The accounts that it admitted stay members.", verb: "Revoke" },
+    () => call("POST", "/v1/overlay/revoke", { id }).then(() => "Revoked.")),
+
   acknowledge: (id) => prompt({ title: "Delete this message?", text: "It leaves the receive queue, and no program will receive it.", verb: "Delete" },
     () => call("POST", "/v1/ack", { ids: [id] }).then(() => "Deleted.")),
 
@@ -54,7 +86,8 @@ const ACTIONS = {
     fields: [{ name: "name", label: "Name" }, { name: "peer", label: "DID or ticket", value: peer }],
   }, (values) => call("POST", "/v1/contacts", values).then(() => `Added ${values.name}.`)),
 
-  removeContact: (peer) => prompt({ title: "Remove this contact?", text: did(peer), verb: "Remove" },
+  removeContact: (peer) => prompt({ title: "Remove this contact?", verb: "Remove",
+    text: [did(peer), " loses its name and tags here. A member of a private overlay stays one until you remove it under Members."] },
     () => call("DELETE", "/v1/contacts", { peer }).then(() => "Removed.")),
 
   block: (peer) => prompt({ title: "Block this account?", verb: "Block",
@@ -105,7 +138,7 @@ const ACTIONS = {
 };
 
 /**
- * Runs the overview's actions from now on.
+ * Runs the actions from now on.
  * @param {() => void} changed called after each action
  */
 export function handleActions(changed) {
@@ -123,11 +156,12 @@ export function handleActions(changed) {
     running.delete(source);
     changed();
   };
-  byId("overview").addEventListener("click", ({ target }) => {
+  byId("parts").addEventListener("click", ({ target }) => {
     const source = /** @type {HTMLElement} */ (target).closest("button[data-action]");
     if (source instanceof HTMLElement) run(source, {});
   });
-  byId("overview").addEventListener("submit", (event) => {
+  for (const id of ["contact-search", "period"]) byId(id).addEventListener("input", changed);
+  byId("parts").addEventListener("submit", (event) => {
     event.preventDefault();
     if (event.target instanceof HTMLFormElement) run(event.target, valuesOf(event.target));
   });

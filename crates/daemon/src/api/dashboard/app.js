@@ -5,9 +5,11 @@ import { ask, events, forget, keep, Refused, token as tokenOfPage, Unanswered } 
 import { byId, code, show } from "./dom.js";
 import { showAdmissions, showRefused } from "./admissions.js";
 import { showBounds } from "./bounds.js";
+import { refreshDelivery } from "./delivery.js";
 import { handleEvent, showEvents } from "./events.js";
 import { showLinks, showNode } from "./links.js";
 import { showMail } from "./mail.js";
+import { handleMemberControls, showMembers } from "./members.js";
 import { refreshOverview, showProblems } from "./overview.js";
 import { showQueues } from "./queues.js";
 import { showRing } from "./ring.js";
@@ -15,6 +17,8 @@ import { clock, count, setNames, short } from "./words.js";
 
 const EVERY_MS = 2_000;
 const AT_MOST_EVERY_MS = 250;
+// A large or busy node is slow to answer. Resting this many times as long bounds the load that the page adds.
+const REST_FACTOR = 4;
 // The checks behind the problem list cost more than a refresh.
 const CHECK_EVERY_MS = 5_000;
 // A browser has few connections for all pages of one address: one that is not looked at gives its own back.
@@ -67,7 +71,9 @@ async function refresh(token, signal) {
   const get = (...paths) => Promise.all(paths.map((path) => ask(`/v1/${path}`, token, signal)));
   const [status, contacts] = await get("status", "contacts");
   setNames(contacts.contacts);
-  if (byId("diagnostics").hidden) await refreshOverview(status, contacts, token, signal);
+  if (!byId("overview").hidden) await refreshOverview(status, contacts, token, signal);
+  else if (!byId("members").hidden) showMembers(await ask("/v1/overlay", token, signal), status.did);
+  else if (!byId("delivery").hidden) await refreshDelivery(status.delivery, token, signal);
   else showDiagnostics(status, await get("bounds", "inbox", "admissions"));
   latest = status;
   seen = Date.now();
@@ -89,10 +95,10 @@ function showDiagnostics(status, [{ bounds }, inbox, admissions]) {
 async function poll(token, signal) {
   for (;;) {
     while (paused || document.hidden) await resumed.rung;
-    const next = happened.rung;
+    const [next, acted, began] = [happened.rung, resumed.rung, performance.now()];
     await refresh(token, signal);
     live();
-    await after(AT_MOST_EVERY_MS);
+    await Promise.race([acted, after(Math.max(AT_MOST_EVERY_MS, REST_FACTOR * (performance.now() - began)))]);
     await Promise.race([next, after(EVERY_MS)]);
   }
 }
@@ -100,10 +106,11 @@ async function poll(token, signal) {
 async function check(token, signal) {
   for (;;) {
     while (paused || document.hidden) await resumed.rung;
+    const began = performance.now();
     ({ problems } = await ask("/v1/problems", token, signal));
     showProblems(problems);
     happened.ring();
-    await after(CHECK_EVERY_MS);
+    await after(Math.max(CHECK_EVERY_MS, REST_FACTOR * (performance.now() - began)));
   }
 }
 
@@ -247,6 +254,7 @@ addEventListener("hashchange", () => {
 });
 for (const button of byId("views").children) button.addEventListener("click", () => selectView(button.dataset.view));
 handleActions(resume);
+handleMemberControls();
 selectView(sessionStorage.getItem("overlane-view") ?? "overview");
 
 run();

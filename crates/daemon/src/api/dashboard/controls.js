@@ -1,6 +1,6 @@
-// Buttons, dialogs and error texts for the overview.
+// Buttons, lists, dialogs and error texts that the views share.
 import { Refused, Unanswered } from "./ask.js";
-import { byId, code, el } from "./dom.js";
+import { byId, code, el, empty, show } from "./dom.js";
 
 /** @typedef {{ name: string, label: string, value?: string, list?: string }} Field */
 
@@ -21,6 +21,52 @@ export const button = (label, subject, action, argument) => el("button",
 export const peerText = (text) => el("bdi", {}, text.replaceAll("\r\n", "\n")
   .replace(/(?![\n\t])[\p{Cc}\p{Bidi_Control}]/gu, (it) => `\\u{${it.charCodeAt(0).toString(16)}}`));
 
+/** @type {(content: unknown[], buttons?: unknown[]) => HTMLElement} */
+export const item = (content, buttons = []) =>
+  el("li", {}, el("div", {}, content), buttons.some(Boolean) && el("p", { class: "buttons" }, buttons));
+
+/** @type {(...content: unknown[]) => HTMLElement} */
+export const detail = (...content) => el("p", { class: "detail" }, content);
+
+/** @type {(items: HTMLElement[], ...none: unknown[]) => HTMLElement} */
+export const list = (items, ...none) => (items.length > 0 ? el("ul", { class: "items" }, items) : empty(none));
+
+const TEXT_SHOWN = 600;
+
+/** @param {{ id: string, text: string | null }} message */
+export const messageBody = ({ id, text }) => (text === null ? detail("Binary or large; save it with ", code(`overlane queue show ${id} >FILE`), ".")
+  : el("p", { class: "body" }, peerText(text.slice(0, TEXT_SHOWN)), text.length > TEXT_SHOWN && "…"));
+
+/** @type {(old: ChildNode, fresh: ChildNode) => void} */
+function patch(old, fresh) {
+  if (old.isEqualNode(fresh)) return;
+  if (!(old instanceof Element && fresh instanceof Element && old.cloneNode().isEqualNode(fresh.cloneNode()))
+    || old.childNodes.length !== fresh.childNodes.length) return old.replaceWith(fresh);
+  [...fresh.childNodes].forEach((child, at) => patch(old.childNodes[at], child));
+}
+
+/**
+ * Like `show`, but while the rows have the same `data-key`s it replaces only the nodes that differ. Live figures then
+ * disturb neither a selection nor a screen reader's position.
+ * @type {(id: string, rows: Element[]) => void}
+ */
+export function update(id, rows) {
+  const old = [...byId(id).children];
+  const isSame = old.length === rows.length && rows.every((row, at) => row.cloneNode().isEqualNode(old[at].cloneNode()));
+  if (isSame) rows.forEach((row, at) => patch(old[at], row));
+  else show(id, rows);
+}
+
+/**
+ * A section's content, or the node's refusal. A failed store affects only the sections that need it.
+ * @template T
+ * @param {() => Promise<T>} content
+ */
+export const orFailure = (content) => content().catch((error) => {
+  if (error instanceof Refused && error.status !== 401) return el("p", {}, failure(error));
+  throw error;
+});
+
 /** @param {unknown} error */
 export function failure(error) {
   if (error instanceof Refused) return el("span", { class: "bad" }, peerText(error.message), " (", code(error.code), ")");
@@ -39,16 +85,22 @@ export async function copy(text) {
 }
 
 /**
- * Shows the modal dialog until it closes. The browser then returns the focus to where it was.
+ * Shows the modal dialog until it closes, and then returns the focus to where it was.
  * @param {string} title
  * @param {unknown[]} content
- * @returns {Promise<unknown>}
  */
-function modal(title, ...content) {
+async function modal(title, ...content) {
   const dialog = /** @type {HTMLDialogElement} */ (byId("dialog"));
   dialog.replaceChildren(el("div", { class: "stacked" }, el("h2", { id: "dialog-title" }, title), content));
+  const opener = /** @type {HTMLElement} */ (document.activeElement);
+  const section = opener.closest("section");
   dialog.showModal();
-  return new Promise((closed) => dialog.addEventListener("close", closed, { once: true }));
+  await new Promise((closed) => dialog.addEventListener("close", closed, { once: true }));
+  if (opener.isConnected || !section) return;
+  // Its list was redrawn meanwhile.
+  const { action, argument } = opener.dataset;
+  const same = [...section.querySelectorAll("button")].find(({ dataset }) => dataset.action === action && dataset.argument === argument);
+  (same ?? section.querySelector("h2"))?.focus({ preventScroll: true });
 }
 
 const close = () => /** @type {HTMLDialogElement} */ (byId("dialog")).close();
@@ -91,6 +143,21 @@ export async function prompt({ title, text, verb, fields = [] }, submit) {
   });
   await modal(title, text !== undefined && el("p", {}, text), form);
   return result;
+}
+
+/**
+ * Shows `content` with a button for each choice, and returns the one that was pressed.
+ * @type {(title: string, content: unknown, choices: (string | false)[]) => Promise<string | undefined>}
+ */
+export async function choose(title, content, choices) {
+  let chosen;
+  const buttons = choices.filter((it) => it !== false).map((choice) => {
+    const closer = closeButton(choice);
+    closer.addEventListener("click", () => { chosen = choice; });
+    return closer;
+  });
+  await modal(title, content, el("p", { class: "buttons" }, buttons, closeButton("Close")));
+  return chosen;
 }
 
 /** @param {HTMLFormElement} form */

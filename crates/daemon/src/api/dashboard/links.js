@@ -2,6 +2,8 @@
 import { code, el, empty, show } from "./dom.js";
 import { bytes, clock, did, duration, number } from "./words.js";
 
+const LEAVES_SHOWN = 20;
+
 function tally(items, word) {
   const counts = new Map();
   for (const item of items) counts.set(word(item), (counts.get(word(item)) ?? 0) + 1);
@@ -51,14 +53,17 @@ function lane(of) {
     cells("td", [queued, number(of.in_flight), number(of.credit), number(of.sent), number(of.received)]));
 }
 
-function link(of) {
-  const about = [of.up ? of.path ?? "unknown path" : "connecting or closing", of.round_trip_ms !== null && `round trip ${of.round_trip_ms} ms`,
+function link(of, isLeaf) {
+  const about = [isLeaf && "leaf", of.up ? of.path ?? "unknown path" : "connecting or closing", of.round_trip_ms !== null && `round trip ${of.round_trip_ms} ms`,
     of.dialed_url ? "outgoing" : "incoming", of.disturbed && "silent"].filter(Boolean).join(", ");
   return el("tbody", { class: of.disturbed && "disturbed" },
     el("tr", { class: "of" }, el("th", { scope: "rowgroup", colspan: 6 }, did(of.peer), ` ${about}`)), of.lanes.map(lane));
 }
 
-export function showLinks({ links, peers }) {
+export function showLinks({ links, peers, leaves }) {
+  const isLeaf = new Set(leaves);
+  const queued = (it) => it.lanes.reduce((sum, lane) => sum + lane.queued, 0);
+  const toLeaves = links.filter((it) => isLeaf.has(it.peer)).sort((a, b) => b.disturbed - a.disturbed || queued(b) - queued(a));
   const waiting = peers.filter((peer) => peer.state !== "linked");
   const notLinked = waiting.map((peer) => el("p", { class: "missing" }, code(peer.url), peer.state === "dialing" ? " is being dialled" : " is not linked; waiting to retry",
     peer.error && [": ", peer.error.message, " (", code(peer.error.error), ")"]));
@@ -70,5 +75,6 @@ export function showLinks({ links, peers }) {
     el("caption", { class: "heard" }, "Lanes of each link"),
     el("thead", {}, el("tr", {}, el("th", { scope: "col" }, "Lane"),
       cells("th", ["Queued", "In flight", "Credit", "Sent", "Received"]))),
-    links.map(link)), notLinked);
+    links.filter((it) => !isLeaf.has(it.peer)).map((it) => link(it, false)), toLeaves.slice(0, LEAVES_SHOWN).map((it) => link(it, true))),
+  toLeaves.length > LEAVES_SHOWN && empty(`${number(toLeaves.length - LEAVES_SHOWN)} more links to leaves; silent and busy ones are listed first.`), notLinked);
 }

@@ -47,6 +47,9 @@ const FILES: &[(&str, &str, &str)] = &[
     ("overview.js", SCRIPT, include_str!("overview.js")),
     ("actions.js", SCRIPT, include_str!("actions.js")),
     ("controls.js", SCRIPT, include_str!("controls.js")),
+    ("members.js", SCRIPT, include_str!("members.js")),
+    ("delivery.js", SCRIPT, include_str!("delivery.js")),
+    ("history.js", SCRIPT, include_str!("history.js")),
 ];
 
 /// Returns the dashboard page. The page needs no token, but its API requests do.

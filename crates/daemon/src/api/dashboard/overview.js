@@ -1,11 +1,12 @@
 // The overview: problems, messages, contacts, groups and shared files.
-import { ask, Refused } from "./ask.js";
-import { button, failure, peerText } from "./controls.js";
-import { code, el, empty, show } from "./dom.js";
-import { bytes, clock, count, did, nameOf, number, short } from "./words.js";
+import { ask } from "./ask.js";
+import { button, detail, item, list, messageBody, orFailure, peerText } from "./controls.js";
+import { byId, code, el, show } from "./dom.js";
+import { othersIn, tally } from "./members.js";
+import { bytes, clock, count, did, label, nameOf, number, short } from "./words.js";
 
 /**
- * @typedef {{ did: string, name: string | null, blocked: boolean }} Contact
+ * @typedef {{ did: string, name: string | null, tags: string[], blocked: boolean }} Contact
  * @typedef {{ accept: string, contacts: Contact[] }} Contacts
  * @typedef {{ did: string, links: { peer: string, up: boolean }[], delivery: import("./queues.js").Delivery | null }} Status
  * @typedef {{ severity: string, summary: string, explanation: string | null, remedy: string | null }} Problem
@@ -15,9 +16,8 @@ import { bytes, clock, count, did, nameOf, number, short } from "./words.js";
  * @typedef {{ number: number, kind: string, state: string, reason: { text: string } | null, holders: string[], file: { name: string, size: number } | null }} Share
  */
 
-// Entries of a message list, and characters of a message.
+// Entries of a list.
 const LISTED = 10;
-const TEXT_SHOWN = 600;
 
 /** @type {Record<string, string>} */
 const STATES = {
@@ -45,19 +45,6 @@ export function describe({ state, problem }) {
   return PROBLEMS[problem] ?? `is waiting (${problem})`;
 }
 
-/** @type {(did: string) => string} */
-const label = (did) => nameOf(did) ?? short(did);
-
-/** @type {(content: unknown[], buttons?: unknown[]) => HTMLElement} */
-const item = (content, buttons = []) =>
-  el("li", {}, el("div", {}, content), buttons.some(Boolean) && el("p", { class: "buttons" }, buttons));
-
-/** @type {(...content: unknown[]) => HTMLElement} */
-const detail = (...content) => el("p", { class: "detail" }, content);
-
-/** @type {(items: HTMLElement[], ...none: unknown[]) => HTMLElement} */
-const list = (items, ...none) => (items.length > 0 ? el("ul", { class: "items" }, items) : empty(none));
-
 /**
  * Text from `doctor`, with commands as code and names for DIDs.
  * @param {string} text
@@ -78,14 +65,13 @@ export function showProblems(problems) {
 }
 
 /** @param {Received} message */
-function unread({ id, from, namespace, bytes: size, received_ms, sealed, text }) {
-  const body = text === null ? detail("Binary or large; save it with ", code("overlane recv --save DIR"), ".")
-    : el("p", { class: "body" }, peerText(text.slice(0, TEXT_SHOWN)), text.length > TEXT_SHOWN && "…");
+function unread(message) {
+  const { id, from, namespace, bytes: size, received_ms, sealed } = message;
   const subject = `message from ${label(from)}`;
   return item([
     el("p", {}, did(from), " ", el("span", { class: "detail" }, clock(received_ms), `, ${bytes(size)}`,
       namespace !== "text" && namespace !== "" && [", ", peerText(namespace)], !sealed && ", not encrypted")),
-    body,
+    messageBody(message),
   ], [
     button("Reply", `to ${label(from)}`, "compose", nameOf(from) ?? from),
     !nameOf(from) && [button("Add", `${label(from)} as a contact`, "addContact", from), button("Block", label(from), "block", from)],
@@ -99,14 +85,15 @@ const pending = (sent) => item([
   detail(`It ${describe(sent)}.`),
 ], [sent.pending && button("Cancel", `message to ${label(sent.to)}`, "cancel", sent.id)]);
 
-/** @type {(contact: Contact, linked: boolean) => HTMLElement} */
-function contact({ did: account, name, blocked }, linked) {
+/** @type {(contact: Contact, linked: boolean, removed: boolean) => HTMLElement} */
+function contact({ did: account, name, tags, blocked }, linked, removed) {
   const who = name ?? short(account);
   return item([
     el("p", {}, el("strong", {}, name === null ? "No name" : peerText(name)), " ", blocked && el("span", { class: "bad" }, "blocked")),
-    detail(el("code", { title: account }, short(account)), linked && ", linked"),
+    detail(el("code", { title: account }, short(account)), linked && ", linked", tags.length > 0 && [", tags: ", peerText(tags.join(", "))]),
+    removed && el("p", { class: "bad" }, "Removed from the overlay"),
   ], [
-    !blocked && button("Message", who, "compose", name ?? account),
+    !blocked && !removed && button("Message", who, "compose", name ?? account),
     button("Copy DID", `of ${who}`, "copy", account),
     blocked ? button("Unblock", who, "unblock", account) : button("Block", who, "block", account),
     name !== null && button("Remove", who, "removeContact", account),
@@ -146,6 +133,24 @@ function share({ number: id, state, reason, holders, file }) {
 /** @type {(total: number, shown: number, command: string) => HTMLElement | false} */
 const more = (total, shown, command) => total > shown && detail(`${number(total - shown)} more: `, code(command));
 
+/** @type {(contacts: Contact[], linked: Set<string>, removed: Set<string>) => unknown} */
+function contactList(contacts, linked, removed) {
+  const search = /** @type {HTMLInputElement} */ (byId("contact-search"));
+  search.hidden = contacts.length <= LISTED && search.value === "";
+  const text = search.value.trim().normalize("NFC").toLowerCase();
+  const found = contacts.filter((it) => it.name?.toLowerCase().includes(text) || it.did.startsWith(text) || it.tags.includes(text));
+  return [list(found.slice(0, LISTED).map((it) => contact(it, linked.has(it.did), removed.has(it.did))),
+    text ? "No contact matches." : "No contacts yet. Invite someone, or add the ticket they gave you."),
+  found.length > LISTED && detail(`${number(found.length - LISTED)} more; search to find them.`)];
+}
+
+/**
+ * A headline figure, which leads to the section with this heading.
+ * @type {(heading: string, name: string, value: string, isBad?: boolean) => HTMLElement}
+ */
+const figure = (heading, name, value, isBad) => el("button", { type: "button", "data-action": "goTo", "data-argument": heading },
+  el("strong", { class: isBad && "bad" }, value), ` ${name}`);
+
 /**
  * @param {Status} status
  * @param {Contacts} contacts
@@ -153,32 +158,34 @@ const more = (total, shown, command) => total > shown && detail(`${number(total 
  * @param {AbortSignal} signal
  */
 export async function refreshOverview(status, { accept, contacts }, token, signal) {
-  /**
-   * Fills one section. A failed store affects only the sections that need it.
-   * @param {string} id
-   * @param {() => Promise<unknown>} content
-   */
-  const section = async (id, content) => show(id, await content().catch((error) => {
-    if (error instanceof Refused && error.status !== 401) return el("p", {}, failure(error));
-    throw error;
-  }));
+  /** @type {(id: string, content: () => Promise<unknown>) => Promise<void>} */
+  const section = async (id, content) => show(id, await orFailure(content));
   /** @type {<T>(path: string) => Promise<T>} */
   const get = (path) => ask(path, token, signal);
   const [received, outbox] = [status.delivery?.queue.messages ?? 0, status.delivery?.outbox.messages ?? 0];
   const linked = new Set(status.links.filter((it) => it.up).map((it) => it.peer));
 
+  /** @type {import("./members.js").Overlay} */
+  const overlay = await get("/v1/overlay?brief=true");
+  const removed = new Set(overlay.members.filter((it) => it.state === "removed").map((it) => it.did));
+  const { online, offline } = tally(othersIn(overlay, status.did));
+  const parked = status.delivery?.parked ?? 0;
+
+  show("figures", overlay.role !== "open" && figure("members-title", `of ${count(online + offline, "member", "members")} online`, number(online)),
+    figure("contacts-title", contacts.length === 1 ? "contact" : "contacts", number(contacts.length)), figure("unread-title", "unread", number(received - parked)),
+    figure("pending-title", "pending", number(outbox)), figure("parked-title", "parked", number(parked), parked > 0));
   show("own", button("Copy my DID", "to the clipboard", "copy", status.did));
   show("contact-names", contacts.map((it) => it.name !== null && el("option", { value: it.name })));
   show("contacts", accept === "contacts" && el("p", { class: "help" }, "This node accepts messages only from contacts."),
-    list(contacts.map((it) => contact(it, linked.has(it.did))), "No contacts yet. Invite someone, or add the ticket they gave you."));
-  show("unread-title", "Unread messages", received > 0 && ` (${number(received)})`);
+    contactList(contacts, linked, removed));
+  show("unread-title", "Unread messages", received > parked && ` (${number(received - parked)})`);
   show("pending-title", "Pending messages", outbox > 0 && ` (${number(outbox)})`);
   await Promise.all([
     section("unread", async () => {
       /** @type {{ messages: Received[] }} */
       const { messages } = await get(`/v1/queue?limit=${LISTED}&text=true`);
-      return [list(messages.map(unread), received > 0 ? "All are being processed or are parked." : "No unread messages."),
-        messages.length > 0 && more(received, messages.length, "overlane recv")];
+      return [list(messages.map(unread), received > parked ? "All are being processed." : "No unread messages."),
+        messages.length > 0 && more(received - parked, messages.length, "overlane queue list")];
     }),
     section("pending", async () => {
       /** @type {{ messages: Sent[] }[]} */

@@ -3,7 +3,8 @@ import { code, el, empty, show, table } from "./dom.js";
 import { bytes, count, did, duration, number } from "./words.js";
 
 /**
- * @typedef {{ messages: number, bytes: number, max_bytes: number, oldest_age_ms: number }} Depth
+ * @typedef {{ messages: number, bytes: number, max_bytes: number }} Budget
+ * @typedef {Budget & { oldest_age_ms: number }} Depth
  * @typedef {{ to: string, messages: number, oldest_age_ms: number, problem: string | null }} Backlog
  * @typedef {object} Delivery
  * @property {{ error: string, message: string } | null} failed
@@ -11,6 +12,8 @@ import { bytes, count, did, duration, number } from "./words.js";
  * @property {Backlog[]} destinations
  * @property {Depth} queue
  * @property {number} parked
+ * @property {{ name: string, queue: Budget, outbox: Budget, problem: string | null, blocked_senders: string[] }[]} apps
+ * @property {string[]} blocked_undeclared
  * @property {string[]} blocked_senders
  * @property {Record<string, number>} counters
  */
@@ -36,7 +39,7 @@ function warnings({ blocked_senders: blocked, parked, counters }) {
   const senders = blocked.slice(0, SHOWN).map((it, at) => [at > 0 && ", ", did(it)]);
   return [
     blocked.length > 0 && warning("The receive queue is full for ", senders, more(blocked),
-      ". Consume messages with ", code("overlane recv"), "."),
+      ". The Queues view shows which application needs a consumer."),
     parked > 0 && warning(`${count(parked, "message is", "messages are")} parked after repeated failures: `,
       code("overlane queue list --parked"), "."),
     counters.restore_gaps > 0 && warning("Messages delivered after the restored backup are missing: ",

@@ -18,11 +18,11 @@ function distance(from, to) {
   return Number(way >> 108n) / 2 ** 52;
 }
 
-// This node, its neighbours, and whom else it is linked to, in the ring's order.
-function nodesOf({ did: own, neighbours, links }) {
+// This node, its neighbours, and the other ring nodes that it is linked to, in the ring's order.
+function nodesOf({ did: own, neighbours, links, leaves }) {
   const linked = new Map(links.map((link) => [link.peer, link]));
   const nodes = neighbours.map((it) => ({ ...it, direct: linked.has(it.did), disturbed: linked.get(it.did)?.disturbed }));
-  const known = new Set(neighbours.map((it) => it.did));
+  const known = new Set([...neighbours.map((it) => it.did), ...leaves]);
   for (const { peer, path, disturbed } of links) {
     if (!known.has(peer)) nodes.push({ did: peer, role: "other", link: "direct", path, direct: true, disturbed });
     known.add(peer);
@@ -95,11 +95,18 @@ function reached(node) {
 const share = (round) => (round < 0.0001 ? "< 0.01 %" : `${(round * 100).toFixed(2)} %`);
 
 export function showRing(status) {
+  if (status.leaf) {
+    show("ring");
+    show("ring-caption", "This node is a leaf, so it has no position in the ring.");
+    show("ring-nodes", el("p", {}, status.leaf.gateway ? ["Its gateway is ", did(status.leaf.gateway), "."] : "It has no gateway."));
+    return;
+  }
   const nodes = nodesOf(status);
+  const leaves = status.leaves.length > 0 && ` It serves ${count(status.leaves.length, "leaf", "leaves")}, outside the ring.`;
   if (nodes.length === 0) {
     show("ring", picture(status.did, []));
-    show("ring-caption", "This node is alone in its ring.");
-    show("ring-nodes", empty("Run ", code("overlane invite"), " on another node, then ", code("overlane join TICKET"), " here."));
+    show("ring-caption", "This node is alone in its ring.", leaves);
+    show("ring-nodes", !leaves && empty("Run ", code("overlane invite"), " on another node, then ", code("overlane join TICKET"), " here."));
     return;
   }
   show("ring", picture(status.did, nodes),
@@ -108,7 +115,7 @@ export function showRing(status) {
   const via = nodes.filter((it) => how(it) === "via").length;
   const confirmed = status.place_confirmed_ago_ms;
   show("ring-caption", `This node and ${count(nodes.length, "neighbour", "neighbours")}, clockwise: ${direct} linked, `
-    + `${via} via other nodes. ${confirmed === null ? "No lookup has confirmed its position yet." : "A lookup has confirmed its position."}`);
+    + `${via} via other nodes. ${confirmed === null ? "No lookup has confirmed its position yet." : "A lookup has confirmed its position."}`, leaves);
   show("ring-nodes", table("Nodes of the ring, clockwise", ["Node", "Role", "Path", "#Distance"],
     nodes.map((node) => [did(node.did), ROLES[node.role] ?? node.role, reached(node), share(node.round)])));
 }

@@ -7,4 +7,5 @@ export function duration(ms: number): string;
 export function clock(ms: number): HTMLElement;
 export function setNames(contacts: { did: string, name: string | null }[]): void;
 export function nameOf(did: string): string | undefined;
+export function label(did: string): string;
 export function short(did: string): string;

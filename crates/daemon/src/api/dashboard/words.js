@@ -15,6 +15,8 @@ export function setNames(contacts) {
 
 export const nameOf = (text) => names.get(text);
 
+export const label = (text) => names.get(text) ?? short(text);
+
 // A contact's name, or the first digits of a DID. The tooltip has the whole DID.
 export const did = (text) => (names.has(text) ? el("bdi", { class: "name", title: text }, names.get(text))
   : el("code", { class: "did", title: text }, short(text)));

@@ -1,0 +1,207 @@
+// The members of a private overlay as a searchable, sortable table, and this node's invitations.
+import { button, detail, item, list, peerText, update } from "./controls.js";
+import { byId, code, el, show } from "./dom.js";
+import { clock, count, duration, number, short } from "./words.js";
+
+/**
+ * @typedef {object} Member
+ * @property {string} did
+ * @property {string} state
+ * @property {number} since_ms
+ * @property {string | null} name
+ * @property {string[]} tags
+ * @property {boolean} online
+ * @property {number | null} last_seen_ms
+ * @property {string | null} version
+ * @property {number | null} backlog
+ * @typedef {{ id: string, state: string, expires_ms: number, uses: number, admitted: string[], tags: string[] }} Invitation
+ * @typedef {{ role: string, owner: string | null, owner_status?: Member | null, admins: string[], members: Member[], invitations: Invitation[] }} Overlay
+ */
+
+const PAGE_ROWS = 50;
+const INVITATIONS_SHOWN = 20;
+
+// A shorter prefix of a DID would match named members by chance.
+const DID_PREFIX_MIN = 6;
+
+const collator = new Intl.Collator("en", { numeric: true });
+
+/** @type {Overlay} */
+let overlay = { role: "open", owner: null, admins: [], members: [], invitations: [] };
+let ownDid = "";
+let order = { column: "status", direction: 1 };
+let page = 0;
+
+/** @param {string} id */
+const valueOf = (id) => /** @type {HTMLInputElement} */ (byId(id)).value;
+
+/** @param {Member} member */
+const statusOf = ({ state, online }) => (state === "removed" ? "removed" : online ? "online" : "offline");
+
+/**
+ * The overlay's accounts other than `own`.
+ * @type {(overlay: Overlay, own: string) => Member[]}
+ */
+export const othersIn = ({ owner_status, members }, own) => [...(owner_status ? [owner_status] : []), ...members].filter((it) => it.did !== own);
+
+/** @param {Member[]} members */
+export function tally(members) {
+  const counts = { online: 0, offline: 0, removed: 0 };
+  for (const member of members) counts[statusOf(member)] += 1;
+  return counts;
+}
+
+/**
+ * The sort key of each column. A row without one comes last in either direction.
+ * @type {Record<string, (member: Member) => string | number | null>}
+ */
+const KEYS = {
+  name: (it) => it.name,
+  tags: (it) => it.tags.join(" ") || null,
+  status: (it) => ({ online: -Number.MAX_VALUE, offline: -(it.last_seen_ms ?? 0), removed: null })[statusOf(it)],
+  version: (it) => it.version,
+  backlog: (it) => it.backlog,
+};
+
+/** @type {(a: string | number | null, b: string | number | null, direction: number) => number} */
+function compare(a, b, direction) {
+  if (a === null || b === null) return Number(a === null) - Number(b === null);
+  return direction * (typeof a === "number" && typeof b === "number" ? a - b : collator.compare(String(a), String(b)));
+}
+
+/** @param {string} text */
+const fold = (text) => text.normalize("NFC").toLowerCase();
+
+/** @type {(member: Member, word: string) => boolean} */
+function matches({ did, name, tags, version }, word) {
+  if (word.startsWith("tag:")) return tags.includes(word.slice(4));
+  const isDid = (name === null || word.length >= DID_PREFIX_MIN) && did.startsWith(word);
+  return isDid || [name, version, ...tags].some((text) => text && fold(text).includes(word));
+}
+
+// In whole minutes, so that a row does not change while it is being read. The node's clock may be ahead.
+/** @param {number} ms */
+const ago = (ms) => (Date.now() - ms < 60_000 ? "just now" : `${duration(Date.now() - ms)} ago`);
+
+/** @param {Member} member */
+function statusCell(member) {
+  const { since_ms, last_seen_ms } = member;
+  const status = statusOf(member);
+  const [word, note] = {
+    online: ["Online", ""],
+    offline: ["Offline", last_seen_ms === null ? "not seen" : `seen ${ago(last_seen_ms)}`],
+    removed: ["Removed", ago(since_ms)],
+  }[status];
+  return [el("span", { class: `presence ${status}` }, word), " ", el("span", { class: "detail" }, note)];
+}
+
+/** @param {string[]} tags */
+const chips = (tags) => tags.map((tag) => [el("span", { class: "tag" }, peerText(tag)), " "]);
+
+/** @param {string} did */
+const roleOf = (did) => (did === overlay.owner ? "owner" : overlay.admins.includes(did) ? "administrator" : "");
+
+/** @param {Member} member */
+function row(member) {
+  const { did, name, tags, version, backlog } = member;
+  const opener = el("button", { type: "button", class: "link", "aria-haspopup": "dialog", "data-action": "member", "data-argument": did },
+    name === null ? code(short(did)) : peerText(name));
+  return el("tr", { "data-key": did, class: statusOf(member) },
+    el("th", { scope: "row" }, opener, " ", el("span", { class: "detail" }, roleOf(did)), el("div", { class: "narrow-only" }, chips(tags))),
+    el("td", { class: "wide-only" }, chips(tags)),
+    el("td", {}, statusCell(member)),
+    el("td", {}, version === null ? "–" : peerText(version)),
+    el("td", { class: "number" }, backlog === null ? "–" : number(backlog)));
+}
+
+/** Draws the current page, and returns its position as text. */
+function drawTable() {
+  const words = fold(valueOf("member-search")).split(/\s+/).filter(Boolean);
+  const [status, key] = [valueOf("member-status"), KEYS[order.column]];
+  const found = othersIn(overlay, ownDid)
+    .filter((it) => (status === "" || statusOf(it) === status) && words.every((word) => matches(it, word)))
+    .sort((a, b) => compare(key(a), key(b), order.direction) || compare(a.name, b.name, 1) || (a.did < b.did ? -1 : 1));
+  const last = Math.max(0, Math.ceil(found.length / PAGE_ROWS) - 1);
+  page = Math.max(0, Math.min(page, last));
+  const rows = found.slice(page * PAGE_ROWS, (page + 1) * PAGE_ROWS);
+  update("member-rows", rows.map(row));
+  byId("member-pages").hidden = last === 0;
+  // A disabled button would lose the focus.
+  byId("member-previous").setAttribute("aria-disabled", String(page === 0));
+  byId("member-next").setAttribute("aria-disabled", String(page === last));
+  const first = page * PAGE_ROWS + 1;
+  const range = last > 0 ? `${number(first)}–${number(first + rows.length - 1)} of ${number(found.length)}`
+    : found.length > 0 ? count(found.length, "result", "results") : words.length > 0 || status ? "No member matches." : "No members yet.";
+  show("member-range", range);
+  return range;
+}
+
+/** @type {(invitation: Invitation) => HTMLElement} */
+const invitation = ({ id, state, expires_ms, uses, admitted, tags }) => item([
+  el("p", {}, code(id), " ", chips(tags)),
+  detail(`Admitted ${number(admitted.length)} of ${number(uses)}; `,
+    state === "used" ? "used up" : [state === "open" ? "valid until " : "expired ", clock(expires_ms)]),
+], [state === "open" && button("Revoke", `invitation ${id}`, "revokeInvitation", id)]);
+
+const mayInvite = () => ["owner", "admin"].includes(overlay.role);
+
+/** @type {(latest: Overlay, own: string) => void} */
+export function showMembers(latest, own) {
+  [overlay, ownDid] = [latest, own];
+  const isOpen = overlay.role === "open";
+  const { online, offline, removed } = tally(othersIn(overlay, own));
+  show("member-summary", isOpen
+    ? ["This node is in an open network, which has no member list. ", code("overlane start --private"), " creates a private overlay."]
+    : `${count(online + offline, "member", "members")} besides this node: ${number(online)} online, ${number(offline)} offline. ${number(removed)} removed.`);
+  byId("member-list").hidden = isOpen;
+  byId("invitations-section").hidden = !mayInvite();
+  drawTable();
+  const invitations = overlay.invitations.toReversed().sort((a, b) => Number(b.state === "open") - Number(a.state === "open"));
+  show("invitations", list(invitations.slice(0, INVITATIONS_SHOWN).map(invitation), "This node has no invitations on record."),
+    invitations.length > INVITATIONS_SHOWN && detail("Full list: ", code("overlane member list")));
+}
+
+/**
+ * The title and content of a member's dialog, and the change that this node may make.
+ * @param {string} did
+ */
+export function describeMember(did) {
+  const member = othersIn(overlay, ownDid).find((it) => it.did === did);
+  if (!member) throw new Error("This account is no longer listed.");
+  const { name, state, since_ms, online, last_seen_ms } = member;
+  const [isRemoved, isOwner] = [state === "removed", did === overlay.owner];
+  const facts = [
+    ["DID", code(did)],
+    !isOwner && [isRemoved ? "Removed" : "Admitted", clock(since_ms)],
+    ["Last seen", online ? "now" : last_seen_ms === null ? "not by this node" : clock(last_seen_ms)],
+    !isRemoved && ["Diagnose", code(`overlane doctor peer ${name ?? did}`)],
+  ];
+  return {
+    title: name ?? short(did),
+    content: el("dl", { class: "facts" }, facts.map((fact) => fact && el("div", {}, el("dt", {}, fact[0]), el("dd", {}, fact[1])))),
+    change: mayInvite() && !isOwner && (isRemoved ? "Readmit" : "Remove from overlay"),
+  };
+}
+
+/** Handles the table's controls from now on. They work on the last response, without a request. */
+export function handleMemberControls() {
+  /** @param {number} next */
+  const turnTo = (next) => {
+    page = next;
+    // Only the user's own changes are announced.
+    show("member-announcement", drawTable());
+  };
+  for (const id of ["member-search", "member-status"]) byId(id).addEventListener("input", () => turnTo(0));
+  byId("member-previous").addEventListener("click", () => turnTo(page - 1));
+  byId("member-next").addEventListener("click", () => turnTo(page + 1));
+  const heads = [...byId("member-list").querySelectorAll("th")];
+  for (const head of heads) {
+    const { column = "" } = head.dataset;
+    head.addEventListener("click", () => {
+      order = { column, direction: order.column === column ? -order.direction : column === "backlog" ? -1 : 1 };
+      for (const other of heads) other.removeAttribute("aria-sort");
+      head.setAttribute("aria-sort", order.direction > 0 ? "ascending" : "descending");
+      turnTo(0);
+    });
+  }
+}
