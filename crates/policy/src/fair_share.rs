@@ -46,16 +46,29 @@ impl Shares {
         let fits = self.all.places == 0 || own.bytes.saturating_add(bytes) <= free_bytes;
         let may = own.places < free && fits;
         if may {
-            let own = self.held.entry(of).or_default();
-            for held in [own, &mut self.all] {
-                held.places += 1;
-                held.bytes = held.bytes.saturating_add(bytes);
-            }
-            let high_water = &mut self.high_water;
-            high_water.places = high_water.places.max(self.all.places);
-            high_water.bytes = high_water.bytes.max(self.all.bytes);
+            self.add(of, bytes);
         }
         may
+    }
+
+    /// Takes one slot, even beyond the limit, if `of` holds none. The number of holders must be bounded.
+    pub fn take_first(&mut self, of: Did) -> bool {
+        let may = !self.holds(of);
+        if may {
+            self.add(of, 0);
+        }
+        may
+    }
+
+    fn add(&mut self, of: Did, bytes: u64) {
+        let own = self.held.entry(of).or_default();
+        for held in [own, &mut self.all] {
+            held.places += 1;
+            held.bytes = held.bytes.saturating_add(bytes);
+        }
+        let high_water = &mut self.high_water;
+        high_water.places = high_water.places.max(self.all.places);
+        high_water.bytes = high_water.bytes.max(self.all.bytes);
     }
 
     /// Returns one slot and `bytes` bytes.
@@ -143,6 +156,17 @@ mod tests {
         shares.give_back(did(0), 1);
         assert_eq!(shares.places(), 449);
         assert!(shares.take(did(0), 1));
+    }
+
+    #[test]
+    fn each_holder_can_take_one_slot_of_a_full_limit() {
+        let mut shares = Shares::new(1, 0);
+        assert!(shares.take(did(0), 0) && !shares.take(did(1), 0));
+        assert!(shares.take_first(did(1)) && !shares.take_first(did(1)));
+        shares.give_back(did(0), 0);
+        assert!(shares.is_full());
+        shares.give_back(did(1), 0);
+        assert_eq!(shares.places(), 0);
     }
 
     #[test]

@@ -82,9 +82,11 @@ impl Dispatch {
         false
     }
 
-    /// Takes a slot without bytes if one is free, and never waits for one.
+    /// Takes a slot without bytes and never waits for one. A peer's first is never refused, so that
+    /// a whole fleet can acknowledge a message at once.
     pub(crate) fn try_slot(&mut self, class: Class, peer: Did) -> bool {
-        self.of(class).shares.take(peer, 0)
+        let shares = &mut self.of(class).shares;
+        shares.take_first(peer) || shares.take(peer, 0)
     }
 
     /// Takes a slot for the first waiting lane that is within its share, and returns that lane.
