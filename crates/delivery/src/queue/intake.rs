@@ -146,9 +146,9 @@ impl Intake {
         self.conversations.len()
     }
 
-    /// Whether any sender waits for room.
-    pub(super) fn holds_back(&self) -> bool {
-        !self.blocked.is_empty() || !self.held.is_empty()
+    /// How many conversations and senders wait for room.
+    pub(super) fn held_back(&self) -> usize {
+        self.blocked.len() + self.held.len()
     }
 
     pub(super) fn blocked_senders(&self) -> BTreeSet<Did> {

@@ -34,12 +34,35 @@ fn row(cx: &Context, (from, epoch): Key) -> Vec<u8> {
     Table::Owed.key(&conversation_id(from, cx.own, epoch))
 }
 
+/// When each acknowledgement is due, and after how many retries.
+#[derive(Default)]
+struct Schedule {
+    by_key: BTreeMap<Key, (u64, u32)>,
+    by_time: BTreeSet<(u64, Key)>,
+}
+
+impl Schedule {
+    fn set(&mut self, key: Key, (at_ms, retries): (u64, u32)) {
+        self.remove(key);
+        self.by_key.insert(key, (at_ms, retries));
+        self.by_time.insert((at_ms, key));
+    }
+
+    /// Returns its retries.
+    fn remove(&mut self, key: Key) -> Option<u32> {
+        let (at_ms, retries) = self.by_key.remove(&key)?;
+        self.by_time.remove(&(at_ms, key));
+        Some(retries)
+    }
+}
+
 #[derive(Default)]
 pub(crate) struct MailedAcks {
-    /// When each is due, and after how many retries.
-    due: BTreeMap<Key, (u64, u32)>,
+    due: Schedule,
     /// Those without a result, by token.
     mailing: BTreeMap<u64, (Key, u32)>,
+    /// The same tokens, by conversation.
+    tokens: BTreeSet<(Key, u64)>,
     /// Those that go to the holders without an attempt to deliver them live, which takes seconds.
     urgent: BTreeSet<Key>,
     /// Requests that wait until none is left.
@@ -48,23 +71,25 @@ pub(crate) struct MailedAcks {
 
 impl MailedAcks {
     pub(super) fn open(cx: &mut Context) -> Stored<Self> {
-        let owed: Vec<Key> = cx.rows.all(Table::Owed)?;
-        let due = owed.iter().map(|key| (*key, (cx.after(LINK_WAIT_MS), 0)));
-        Ok(Self {
-            due: due.collect(),
-            urgent: owed.into_iter().collect(),
-            ..Self::default()
-        })
+        let mut acks = Self::default();
+        for key in cx.rows.all::<Key>(Table::Owed)? {
+            acks.due.set(key, (cx.after(LINK_WAIT_MS), 0));
+            acks.urgent.insert(key);
+        }
+        Ok(acks)
     }
 
     pub(super) fn owe(&mut self, cx: &mut Context, key: Key) {
-        self.due.insert(key, (cx.after(DELAY_MS), 0));
+        self.due.set(key, (cx.after(DELAY_MS), 0));
         cx.rows.put(row(cx, key), &key);
     }
 
     /// Makes every acknowledgement due now.
     pub(crate) fn hurry(&mut self) {
-        self.due.values_mut().for_each(|(at_ms, _)| *at_ms = 0);
+        while let Some(&(1.., key)) = self.due.by_time.last() {
+            let retries = self.due.remove(key).unwrap_or_default();
+            self.due.set(key, (0, retries));
+        }
     }
 
     /// Mails everything now, and answers `request` when each has a result.
@@ -72,20 +97,22 @@ impl MailedAcks {
         let mailing = std::mem::take(&mut self.mailing).into_values();
         let keys: Vec<_> = mailing
             .map(|it| it.0)
-            .chain(self.due.keys().copied())
+            .chain(self.due.by_key.keys().copied())
             .collect();
-        self.due
-            .extend(keys.iter().map(|key| (*key, (0, TRIES_MAX))));
+        self.tokens.clear();
+        for &key in &keys {
+            self.due.set(key, (0, TRIES_MAX));
+        }
         self.urgent.extend(keys);
         self.waiting.push(request);
     }
 
     pub(crate) fn is_owing(&self) -> bool {
-        !self.due.is_empty() || !self.mailing.is_empty()
+        !self.due.by_key.is_empty() || !self.mailing.is_empty()
     }
 
     pub(super) fn due_ms(&self) -> Option<u64> {
-        self.due.values().map(|(at_ms, _)| *at_ms).min()
+        self.due.by_time.first().map(|(at_ms, _)| *at_ms)
     }
 
     pub(crate) fn awaits(&self, token: u64) -> bool {
@@ -96,17 +123,26 @@ impl MailedAcks {
         let Some((key, retries)) = self.mailing.remove(&token) else {
             return;
         };
+        self.tokens.remove(&(key, token));
+        if self.due.by_key.contains_key(&key) {
+            return;
+        }
         let only_here =
             matches!(outcome, Outcome::Held(_, holds) if holds.iter().all(|it| it.by == cx.own));
         if only_here && retries < JOINING_TRIES && cx.linked.iter().any(|it| *it != key.0) {
             let again = (cx.after(JOINING_MS << retries), retries + 1);
-            self.due.entry(key).or_insert(again);
+            self.due.set(key, again);
         } else if let Outcome::Failed(_) = outcome {
             if retries < TRIES_MAX {
                 let again = (cx.after(REDEPOSIT.delay_ms(retries)), retries + 1);
-                self.due.entry(key).or_insert(again);
+                self.due.set(key, again);
             }
-        } else if !self.due.contains_key(&key) && self.mailing.values().all(|it| it.0 != key) {
+        } else if self
+            .tokens
+            .range((key, 0)..=(key, u64::MAX))
+            .next()
+            .is_none()
+        {
             cx.rows.delete(row(cx, key));
         }
     }
@@ -114,18 +150,18 @@ impl MailedAcks {
     /// The acknowledgements to send now, each with its token and route.
     pub(super) fn take_due(&mut self, cx: &mut Context) -> Vec<(Key, u64, Route)> {
         let mut taken = Vec::new();
-        self.due.retain(|&key, &mut (at_ms, retries)| {
-            if at_ms <= cx.now.steady_ms {
-                let token = cx.token();
-                self.mailing.insert(token, (key, retries));
-                let route = match self.urgent.remove(&key) && !cx.linked.contains(&key.0) {
-                    true => Route::Mail,
-                    false => Route::LiveOrMail,
-                };
-                taken.push((key, token, route));
-            }
-            at_ms > cx.now.steady_ms
-        });
+        while let Some(&(at_ms, key)) = self.due.by_time.first()
+            && at_ms <= cx.now.steady_ms
+        {
+            let (token, retries) = (cx.token(), self.due.remove(key).unwrap_or_default());
+            self.mailing.insert(token, (key, retries));
+            self.tokens.insert((key, token));
+            let route = match self.urgent.remove(&key) && !cx.linked.contains(&key.0) {
+                true => Route::Mail,
+                false => Route::LiveOrMail,
+            };
+            taken.push((key, token, route));
+        }
         if self.mailing.is_empty() {
             for request in self.waiting.drain(..) {
                 cx.respond(request, Response::Done);
@@ -136,7 +172,7 @@ impl MailedAcks {
 
     /// Forgets the debt of a conversation that is evicted.
     pub(super) fn forget(&mut self, cx: &mut Context, key: Key) {
-        self.due.remove(&key);
+        self.due.remove(key);
         self.urgent.remove(&key);
         cx.rows.delete(row(cx, key));
     }

@@ -39,6 +39,9 @@ use singles::Singles;
 /// Other programs can free disk space, so senders that wait for room are looked at this often.
 const RECHECK_MS: u64 = 1_000;
 
+/// With many of them, a consumer's ack does not look at all each time, but at this many a millisecond.
+const RECHECKS_PER_MS: usize = 8;
+
 pub(crate) struct ReceiveQueue {
     pub(crate) mailed_acks: MailedAcks,
     pages: Pages,
@@ -51,6 +54,8 @@ pub(crate) struct ReceiveQueue {
     high_water_bytes: u64,
     /// When the senders that wait for room are looked at again.
     recheck_ms: Option<u64>,
+    /// They are not looked at before this.
+    rested_ms: u64,
 }
 
 impl ReceiveQueue {
@@ -68,6 +73,7 @@ impl ReceiveQueue {
             high_water_bytes: 0,
             // A count may have been interrupted.
             recheck_ms: (!cx.apps.declared.is_empty()).then_some(0),
+            rested_ms: 0,
         })
     }
 
@@ -94,10 +100,15 @@ impl ReceiveQueue {
         self.pages.write(cx)?;
         let recheck = self.recheck_ms.take_if(|at_ms| *at_ms <= cx.now.steady_ms);
         if std::mem::take(&mut self.pages.freed) || recheck.is_some() {
-            self.unblock(cx)?;
+            if self.rested_ms <= cx.now.steady_ms {
+                self.unblock(cx)?;
+                self.rested_ms = cx.after((self.intake.held_back() / RECHECKS_PER_MS) as u64);
+            } else {
+                self.recheck_ms = Some(self.rested_ms);
+            }
         }
         self.update_allowance(cx);
-        if self.intake.holds_back() || self.singles.is_waiting() {
+        if self.intake.held_back() > 0 || self.singles.is_waiting() {
             self.recheck_ms.get_or_insert(cx.after(RECHECK_MS));
         }
         if counting {
