@@ -21,6 +21,11 @@ pub const ENTRIES: &[Entry] = &[
         "check the name with `{overlane} app list`, or declare it with `{overlane} app add NAME`",
     ),
     entry(
+        "delivery/bad_audience",
+        "A send to many selects no recipient, or more than 16,384. Nothing was sent.",
+        "check `{overlane} member list`, or the tags in `{overlane} contact list`",
+    ),
+    entry(
         "delivery/bad_file_name",
         "The message's file name is empty, too long, or a path.",
         "give the name alone, without directories",

@@ -4,7 +4,9 @@ use overlane_core::store::StoreError;
 use overlane_core::wire::bounds::NAMESPACE_MAX_BYTES;
 use overlane_core::{Coded, Fault};
 
-use crate::{BODY_MAX_BYTES, CONVERSATIONS_MAX, KEY_MAX_BYTES, MessageId, SendState};
+use crate::{
+    BODY_MAX_BYTES, CONVERSATIONS_MAX, KEY_MAX_BYTES, MessageId, RECIPIENTS_MAX, SendState,
+};
 
 /// Why a request to the outbox or the receive queue failed. A send that fails with anything but
 /// [`Uncertain`](Self::Uncertain) was not accepted and never arrives.
@@ -52,6 +54,16 @@ pub enum DeliveryError {
         "the outbox already tracks {CONVERSATIONS_MAX} destinations: retry when idle ones have been dropped"
     )]
     TooManyDestinations,
+    /// A fan-out has no recipient, or more than [`RECIPIENTS_MAX`].
+    #[error(
+        "{audience:?} selects {count} recipients, and a send needs 1 to {RECIPIENTS_MAX}: check the members and the contacts' tags"
+    )]
+    BadAudience {
+        /// The audience's name.
+        audience: String,
+        /// How many it selects.
+        count: usize,
+    },
     /// The body is too large.
     #[error(
         "the message has {bytes} bytes and the limit is {BODY_MAX_BYTES}: share it as a file instead"
@@ -179,6 +191,7 @@ impl Coded for DeliveryError {
             Self::Uncertain { .. } => "delivery/uncertain",
             Self::OutboxFull { .. } | Self::DiskFull { .. } => "delivery/outbox_full",
             Self::TooManyDestinations => "delivery/too_many_destinations",
+            Self::BadAudience { .. } => "delivery/bad_audience",
             Self::TooLarge { .. } => "delivery/too_large",
             Self::BadNamespace => "delivery/bad_namespace",
             Self::ReservedNamespace => "send/reserved_namespace",

@@ -16,6 +16,7 @@ mod codec;
 #[doc(hidden)]
 pub mod codes;
 mod error;
+mod fanout;
 mod features;
 mod id;
 mod label;
@@ -40,6 +41,7 @@ pub use apps::{
     matches,
 };
 pub use error::{DeliveryError, RequestError};
+pub use fanout::{Audience, FanoutAction, FanoutStatus};
 pub use id::MessageId;
 pub use label::{Headers, check_headers};
 pub use lease::{LeaseToken, Nack, Outlook};

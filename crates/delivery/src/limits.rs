@@ -45,6 +45,9 @@ pub const RECORD_OVERHEAD_BYTES: usize = 28;
 /// Conversations on each side. Incoming ones are shared among the links that introduce them.
 pub const CONVERSATIONS_MAX: usize = 65_536;
 
+/// Recipients of one fan-out.
+pub const RECIPIENTS_MAX: usize = 16_384;
+
 /// Incoming conversations of one sender. It has one for each application, and starts new ones when
 /// its outbox is new or restored.
 pub const EPOCHS_MAX: usize = 160;

@@ -51,6 +51,12 @@ pub enum Output {
     Response(RequestId, Result<Response, DeliveryError>),
 }
 
+/// A send that is accepted at the next flush.
+enum Submission {
+    One(Did, Vec<NewMessage>),
+    Many(crate::Audience, NewMessage),
+}
+
 /// A node's outbox and receive queue.
 ///
 /// Give it inputs and requests until it [is full](Self::is_full) or none is left, call
@@ -61,7 +67,7 @@ pub struct Queues {
     outbox: Outbox,
     queue: ReceiveQueue,
     /// Accepted together at the flush, so that they share pages.
-    sends: Vec<(RequestId, Did, Vec<NewMessage>)>,
+    sends: Vec<(RequestId, Submission)>,
     jobs: Vec<(RequestId, Job)>,
     unanswered: BTreeSet<RequestId>,
     /// The unanswered requests that are confined to an application.

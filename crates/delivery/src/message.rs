@@ -198,6 +198,8 @@ pub struct MessageInfo {
     pub accepted_ms: u64,
     /// When it expires, in Unix milliseconds.
     pub expires_ms: u64,
+    /// The fan-out that it belongs to.
+    pub fanout: Option<MessageId>,
 }
 
 record! {

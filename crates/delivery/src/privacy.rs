@@ -18,7 +18,7 @@ const _: () = assert!(HASH_BYTES < size_of::<Did>());
 
 /// The tables that hold no part of a message and no secret. The depths of the queues can be read
 /// from these alone.
-const BOOKKEEPING: [Table; 13] = [
+const BOOKKEEPING: [Table; 14] = [
     Table::Version,
     Table::Restored,
     Table::Outgoing,
@@ -32,6 +32,7 @@ const BOOKKEEPING: [Table; 13] = [
     Table::AppTotals,
     Table::AppUsage,
     Table::Scope,
+    Table::SharedBody,
 ];
 
 /// Whether a row's value must be encrypted.

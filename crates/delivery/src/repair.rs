@@ -82,15 +82,19 @@ pub fn repair(
     let last_app = Table::LastApp.key(&[]);
     let may_lack_apps = lost_in(Table::App, &[], lost)
         && (rows.get::<u64>(&last_app)?.is_some() || lost(&last_app, &last_app));
+    // A key counts only while its fan-out exists.
+    let may_lack_fanouts =
+        lost_in(Table::Fanout, &[], lost) && rows.first_key(Table::Key)?.is_some();
     rows.commit()?;
     Ok(QueueLosses {
         received,
         parked,
         outgoing,
         may_lack_apps,
-        may_duplicate: [Table::Incoming, Table::Key]
-            .iter()
-            .any(|it| lost_in(*it, &[], lost)),
+        may_duplicate: may_lack_fanouts
+            || [Table::Incoming, Table::Key]
+                .iter()
+                .any(|it| lost_in(*it, &[], lost)),
     })
 }
 

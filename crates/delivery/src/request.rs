@@ -45,6 +45,10 @@ pub enum Disposition {
 pub enum Request {
     /// Accept all of these messages to one destination, or none. Answered with `Statuses`.
     Send(Did, Vec<NewMessage>),
+    /// Accept one message for every recipient, or for none. Answered with `Fanout`.
+    SendMany(crate::Audience, NewMessage),
+    /// Query, cancel or retry the messages of a `SendMany`. Answered with `Fanout`.
+    Fanout(MessageId, crate::FanoutAction),
     /// Send a request, whose time to live is its timeout. Answered with `Reply`.
     Call(Did, NewMessage),
     /// Answer a request with this message's body, headers and key, and acknowledge the request in the
@@ -154,6 +158,8 @@ pub struct Tally {
 pub enum Response {
     /// States of sent messages.
     Statuses(Vec<SendStatus>),
+    /// The state of a message to many.
+    Fanout(crate::FanoutStatus),
     /// Received messages.
     Messages(Vec<QueuedMessage>),
     /// Message ids.

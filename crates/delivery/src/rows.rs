@@ -59,6 +59,9 @@ pub(crate) enum Table {
     Request = 43,
     Replied = 44,
     Salt = 60,
+    SharedBody = 70,
+    SharedPart = 71,
+    Fanout = 72,
 }
 
 impl Table {
@@ -107,6 +110,7 @@ pub(crate) struct Rows {
     room: Option<u64>,
     /// Room that incomplete incoming messages still need.
     promised: BTreeMap<ConversationId, u64>,
+    promised_bytes: u64,
     /// For each era with timers, a stamp before which none is due.
     timers: BTreeMap<u64, u64>,
     /// The store's salt, once it was looked up.
@@ -123,6 +127,7 @@ impl Rows {
             changed_bytes: 0,
             room: None,
             promised: BTreeMap::new(),
+            promised_bytes: 0,
             timers: BTreeMap::new(),
             salt: None,
         }
@@ -214,16 +219,18 @@ impl Rows {
 
     /// How many more bytes of new messages the disk has room for.
     pub(crate) fn room(&mut self) -> u64 {
-        let promised = self.promised.values().sum();
-        self.room_with_promised().saturating_sub(promised)
+        self.room_with_promised()
+            .saturating_sub(self.promised_bytes)
     }
 
     /// Sets room aside for the rest of a conversation's incomplete message.
     pub(crate) fn promise(&mut self, id: ConversationId, bytes: u64) {
-        match bytes {
+        let before = match bytes {
             0 => self.promised.remove(&id),
             bytes => self.promised.insert(id, bytes),
         };
+        let others = self.promised_bytes.saturating_sub(before.unwrap_or(0));
+        self.promised_bytes = others.saturating_add(bytes);
     }
 
     /// Like [`room`](Self::room), with what is set aside.

@@ -145,7 +145,14 @@ impl Queues {
                     grant.check_namespace(&message.namespace)?;
                 }
             }
-            Request::Call(_, message) => grant.check_namespace(&message.namespace)?,
+            Request::Call(_, message) | Request::SendMany(_, message) => {
+                grant.check_namespace(&message.namespace)?;
+            }
+            Request::Fanout(fanout, _) => {
+                if self.outbox.app_of_fanout(&mut self.cx, *fanout)? != app {
+                    return Err(DeliveryError::Unknown(*fanout));
+                }
+            }
             Request::Reply(to, message) => {
                 let earlier = self.replied(*to, message)?;
                 if earlier.is_none_or(|it| self.outbox.app_of(it) != app)

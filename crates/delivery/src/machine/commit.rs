@@ -6,7 +6,7 @@ use std::mem::take;
 use overlane_core::replay::Now;
 use overlane_core::store::StoreError;
 
-use super::{Output, Queues};
+use super::{Output, Queues, Submission};
 use crate::rows::Stored;
 use crate::{Action, DeliveryError, Response};
 
@@ -117,11 +117,17 @@ impl Queues {
             self.commit_at_ms = Some(0);
         }
         self.outbox.check_calls(&mut self.cx)?;
-        for (id, to, messages) in take(&mut self.sends) {
-            let accepted = self
-                .outbox
-                .accept(&mut self.cx, to, messages, self.queue.knows(to));
-            self.stage(id, accepted.map(Response::Statuses))?;
+        for (id, send) in take(&mut self.sends) {
+            let (cx, outbox, queue) = (&mut self.cx, &mut self.outbox, &self.queue);
+            let accepted = match send {
+                Submission::One(to, messages) => outbox
+                    .accept(cx, to, messages, queue.knows(to))
+                    .map(Response::Statuses),
+                Submission::Many(audience, message) => outbox
+                    .accept_many(cx, audience, message, |to| queue.knows(to))
+                    .map(Response::Fanout),
+            };
+            self.stage(id, accepted)?;
         }
         self.run_jobs()?;
         self.outbox.advance(&mut self.cx)?;

@@ -5,7 +5,7 @@ use overlane_core::replay::Now;
 use overlane_core::store::StoreError;
 
 use super::calls::Job;
-use super::{INPUT_BYTES, Output, Queues};
+use super::{INPUT_BYTES, Output, Queues, Submission};
 use crate::label::Answer;
 use crate::outbox::Operation;
 use crate::rows::Stored;
@@ -55,8 +55,16 @@ impl Queues {
         Ok(match request {
             Request::Send(to, messages) => {
                 self.round_bytes += messages.iter().map(|it| it.body.len()).sum::<usize>();
-                self.sends.push((id, to, messages));
+                self.sends.push((id, Submission::One(to, messages)));
                 None
+            }
+            Request::SendMany(audience, message) => {
+                self.round_bytes += message.body.len() + audience.recipients.len() * INPUT_BYTES;
+                self.sends.push((id, Submission::Many(audience, message)));
+                None
+            }
+            Request::Fanout(fanout, action) => {
+                Some(Response::Fanout(outbox.serve_fanout(cx, fanout, action)?))
             }
             Request::Call(to, message) => {
                 self.defer(id, Job::Call(to, message));

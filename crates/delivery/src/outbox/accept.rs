@@ -33,7 +33,7 @@ enum Plan {
     Twin(usize),
 }
 
-fn validate(message: &NewMessage) -> Result<(), DeliveryError> {
+pub(super) fn validate(message: &NewMessage) -> Result<(), DeliveryError> {
     let bytes = message.body.len();
     if bytes > BODY_MAX_BYTES {
         return Err(DeliveryError::TooLarge { bytes });
@@ -57,7 +57,7 @@ fn validate(message: &NewMessage) -> Result<(), DeliveryError> {
 
 const TRACE: [&str; 2] = ["traceparent", "tracestate"];
 
-fn content_hash(message: &NewMessage) -> [u8; 32] {
+pub(super) fn content_hash(message: &NewMessage) -> [u8; 32] {
     let mut hasher = blake3::Hasher::new();
     // None of these bytes occurs in UTF-8, so they separate the fields.
     if message.role == crate::label::Role::Request {
@@ -95,7 +95,7 @@ impl Outbox {
                 message_cost(label(it).len(), it.body.len()),
             )
         });
-        self.check_room(cx, to, costs)?;
+        self.check_room(cx, Some(to), costs)?;
         let mut conversations = BTreeMap::new();
         for message in &messages {
             let app = cx.apps.number_of(message.namespace.as_bytes());

@@ -67,11 +67,12 @@ impl Outbox {
         self.answered.get(&to) > Some(&(since_ms + ONLINE_MS))
     }
 
-    /// Checks that new messages fit. Each is given as its namespace and its cost.
+    /// Checks that new messages fit. Each is given as its namespace and its cost. A fan-out has no
+    /// single destination, and counts as one that is offline and has nothing pending.
     pub(super) fn check_room<'a>(
         &mut self,
         cx: &mut Context,
-        to: Did,
+        to: Option<Did>,
         messages: impl Iterator<Item = (&'a str, u64)>,
     ) -> Result<(), DeliveryError> {
         let mut by_app = BTreeMap::<u64, (usize, u64)>::new();
@@ -93,14 +94,17 @@ impl Outbox {
     fn check_budget(
         &mut self,
         cx: &mut Context,
-        (to, app): (Did, u64),
+        (to, app): (Option<Did>, u64),
         (messages, needed_bytes): (usize, u64),
         room_bytes: u64,
     ) -> Result<(), DeliveryError> {
         let used_bytes = cx.outbox_used(app);
         let budget_bytes = cx.outbox_budget(app);
-        let answered = self.answered.get(&to) > Some(&cx.now.steady_ms);
-        let own = self.to(to).filter(|it| {
+        let online = to.is_some_and(|to| {
+            let answered = self.answered.get(&to) > Some(&cx.now.steady_ms);
+            answered || to == cx.own || cx.linked.contains(&to)
+        });
+        let own = to.into_iter().flat_map(|to| self.to(to)).filter(|it| {
             let declared = it.scope.app.as_ref().and_then(|name| cx.apps.named(name));
             declared.map_or(UNDECLARED, |it| it.number) == app
         });
@@ -108,7 +112,7 @@ impl Outbox {
             used: used_bytes,
             own: own.map(|it| it.progress().bytes).sum(),
             needed: needed_bytes,
-            online: answered || to == cx.own || cx.linked.contains(&to),
+            online,
             single: messages == 1,
         };
         let on_disk = Claim {
@@ -121,7 +125,7 @@ impl Outbox {
         if in_budget && has_disk {
             return Ok(());
         }
-        if !claim.online && claim.own == 0 {
+        if let Some(to) = to.filter(|_| !claim.online && claim.own == 0) {
             // If it answers, the sender's next attempt may use the whole reserve.
             cx.act(Action::Ping(to));
         }

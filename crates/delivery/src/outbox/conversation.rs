@@ -10,6 +10,8 @@ use overlane_core::{Did, TransactionDigest};
 
 use super::expired;
 use super::order::Scope;
+use super::page::{Page, stubs};
+use super::shared::{self, BodyId};
 use super::singles::Stranger;
 use super::transmit::{NO_ANSWER, OFFLINE, RETRANSMITTING, Transmitter};
 use crate::codec::record;
@@ -88,16 +90,6 @@ record! {
 }
 
 record! {
-    /// Consecutive records that were accepted together. Its times are stamps.
-    pub(super) struct Page {
-        pub(super) accepted: u64,
-        pub(super) expires: u64,
-        pub(super) alone: bool,
-        pub(super) records: Vec<Record>,
-    }
-}
-
-record! {
     /// Messages that ended other than by a cumulative acknowledgement.
     pub(super) struct Ended {
         pub(super) state: SendState,
@@ -163,6 +155,13 @@ impl Conversation {
         &mut self.head.progress
     }
 
+    /// Writes the head if it has changed.
+    pub(super) fn save_head(&mut self, cx: &mut Context) {
+        if std::mem::take(&mut self.changed) {
+            cx.rows.put(Table::Outgoing.key(&self.id), &self.head);
+        }
+    }
+
     /// The first page with a pending record at or above `offset`.
     pub(super) fn page(&self, cx: &mut Context, offset: u64) -> Stored<Option<(u64, Page)>> {
         if offset >= self.progress().next {
@@ -186,14 +185,7 @@ impl Conversation {
             // Its request has shown that.
             self.set_features(cx, self.features.unwrap_or(0) | features::EXTENSIONS);
         }
-        if self.progress().messages == 0 {
-            // It may have emptied in this round, and an empty conversation receives no results.
-            self.tx.reset(&self.head.progress);
-            self.head.progress.since = accepted;
-        }
-        let progress = self.progress_mut();
-        progress.messages += 1;
-        let offset = progress.next;
+        let offset = self.count_message(cx);
         for record in Record::split(offset, label(&message), message.body) {
             let joins = self.tail.as_ref().is_some_and(|(page, bytes)| {
                 let shares = record.part > 0 || !(alone || page.alone);
@@ -203,23 +195,68 @@ impl Conversation {
                 self.seal(cx);
             }
             self.head.progress.next += 1;
-            self.head.progress.bytes += record.cost() as u64;
-            cx.outbox_bytes += record.cost() as u64;
-            (cx.apps).charge_outbox(self.scope.app.as_ref(), record.cost() as u64, 0);
+            self.charge(cx, record.cost() as u64);
             let empty = Page {
                 accepted,
                 expires,
                 alone,
                 records: Vec::new(),
+                shared: None,
             };
             let (page, bytes) = self.tail.get_or_insert((empty, 0));
             *bytes += record.cost();
             page.records.push(record);
         }
+        offset
+    }
+
+    /// Appends a message whose body is shared, and returns its offset.
+    pub(super) fn append_stub(
+        &mut self,
+        cx: &mut Context,
+        (body, stub): (BodyId, &Record),
+        ttl_ms: u64,
+    ) -> Stored<u64> {
+        self.seal(cx);
+        let offset = self.count_message(cx);
+        let page = Page {
+            accepted: cx.clock.now(),
+            expires: cx.clock.after(ttl_ms),
+            alone: false,
+            records: stubs(&Record {
+                offset,
+                ..stub.clone()
+            }),
+            shared: Some(body),
+        };
+        self.head.progress.next += page.records.len() as u64;
+        self.charge(cx, page.cost());
+        self.write_page(cx, &page);
+        shared::update(cx, &page, |body| {
+            body.pending += 1;
+            body.app.clone_from(&self.scope.app);
+        })?;
+        Ok(offset)
+    }
+
+    /// Counts a new message, and returns its offset.
+    fn count_message(&mut self, cx: &mut Context) -> u64 {
+        if self.progress().messages == 0 {
+            // It may have emptied in this round, and an empty conversation receives no results.
+            self.tx.reset(&self.head.progress);
+            self.head.progress.since = cx.clock.now();
+        }
         cx.counters.accepted += 1;
         let app = self.scope.app.as_deref();
         cx.apps.count(app, |it| it.accepted += 1);
-        offset
+        self.progress_mut().messages += 1;
+        self.progress().next
+    }
+
+    fn charge(&mut self, cx: &mut Context, bytes: u64) {
+        self.head.progress.bytes += bytes;
+        cx.outbox_bytes += bytes;
+        cx.apps.charge_outbox(self.scope.app.as_ref(), bytes, 0);
     }
 
     pub(super) fn seal(&mut self, cx: &mut Context) {
@@ -284,12 +321,12 @@ impl Conversation {
                         ..page
                     },
                 );
-                self.record_end(cx, &ended, page.alone, state, oldest)?;
                 let ended = Page {
                     records: ended,
                     ..page
                 };
-                expired::keep(cx, self.id, state, ended);
+                self.record_end(cx, &ended, state, oldest)?;
+                expired::keep(cx, self.id, state, ended)?;
             }
             if let Some(offset) = stays {
                 if oldest {
@@ -316,12 +353,11 @@ impl Conversation {
     fn record_end(
         &mut self,
         cx: &mut Context,
-        records: &[Record],
-        alone: bool,
+        page: &Page,
         state: SendState,
         oldest: bool,
     ) -> Stored {
-        let bytes = records.iter().map(Record::cost).sum::<usize>() as u64;
+        let (records, alone, bytes) = (&page.records, page.alone, page.cost());
         cx.apps.charge_outbox(self.scope.app.as_ref(), 0, bytes);
         let firsts = records.iter().filter(|record| record.part == 0);
         let offsets: Vec<u64> = firsts.map(|record| record.offset).collect();
@@ -513,11 +549,12 @@ impl Conversation {
                 * PART_BYTES as u64,
             accepted_ms: cx.clock.to_wall_ms(page.accepted),
             expires_ms: cx.clock.to_wall_ms(page.expires),
+            fanout: page.shared.map(|body| MessageId::new(body, 0)),
         });
         Ok(status)
     }
 
-    fn deposit_of(&self, offset: u64) -> Option<&Deposit> {
+    pub(super) fn deposit_of(&self, offset: u64) -> Option<&Deposit> {
         let deposits = self.progress().deposits.iter();
         let mut deposits = deposits.chain(&self.stranger.bundle);
         deposits.find(|deposit| deposit.covers(offset))

@@ -6,8 +6,8 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::Outbox;
-use super::conversation::Page;
+use super::page::Page;
+use super::{Outbox, shared};
 use crate::apps::UNDECLARED;
 use crate::codec::record;
 use crate::id::ConversationId;
@@ -24,11 +24,7 @@ record! {
     }
 }
 
-fn cost(records: &[Record]) -> u64 {
-    records.iter().map(Record::cost).sum::<usize>() as u64
-}
-
-fn account(cx: &mut Context, added: u64, removed: u64) {
+pub(super) fn account(cx: &mut Context, added: u64, removed: u64) {
     cx.expired_bytes = (cx.expired_bytes + added).saturating_sub(removed);
     match cx.expired_bytes {
         0 => cx.rows.delete(Table::ExpiredBytes.key(&[])),
@@ -37,7 +33,12 @@ fn account(cx: &mut Context, added: u64, removed: u64) {
 }
 
 /// Keeps the records of a page that has ended, if its state allows a retry.
-pub(super) fn keep(cx: &mut Context, id: ConversationId, state: SendState, mut page: Page) {
+pub(super) fn keep(
+    cx: &mut Context,
+    id: ConversationId,
+    state: SendState,
+    mut page: Page,
+) -> Stored {
     // Nobody waits for a request or a reply that has expired.
     if state != SendState::Delivered {
         page.records.retain(|record| !record.is_call());
@@ -46,19 +47,32 @@ pub(super) fn keep(cx: &mut Context, id: ConversationId, state: SendState, mut p
         state,
         SendState::Expired | SendState::ExpiredUnconfirmed | SendState::Unconfirmed
     );
-    let (bytes, last) = (cost(&page.records), page.records.last().map(|it| it.offset));
-    if let Some(last) = last.filter(|_| retryable && cx.expired_bytes + bytes <= cx.rows.room()) {
+    let (bytes, last) = (page.cost(), page.records.last().map(|it| it.offset));
+    let last = last.filter(|_| retryable && cx.expired_bytes + bytes <= cx.rows.room());
+    shared::update(cx, &page, |body| {
+        body.pending = body.pending.saturating_sub(1);
+        body.expired += u64::from(last.is_some());
+    })?;
+    if let Some(last) = last {
         let (key, until) = (Table::Expired.at(&id, last), cx.clock.after(REMEMBERED_MS));
         cx.rows.put_until(key, &ExpiredPage { state, page }, until);
         account(cx, bytes, 0);
     }
+    Ok(())
+}
+
+fn delete(cx: &mut Context, key: Vec<u8>, page: &Page) -> Stored {
+    cx.rows.delete(key);
+    shared::update(cx, page, |body| {
+        body.expired = body.expired.saturating_sub(1)
+    })
 }
 
 /// Deletes a row, if it still exists.
 pub(super) fn evict(cx: &mut Context, key: &[u8]) -> Stored {
     if let Some(expired) = cx.rows.get::<ExpiredPage>(key)? {
-        account(cx, 0, cost(&expired.page.records));
-        cx.rows.delete(key.to_vec());
+        account(cx, 0, expired.page.cost());
+        delete(cx, key.to_vec(), &expired.page)?;
     }
     Ok(())
 }
@@ -83,12 +97,11 @@ fn release(cx: &mut Context, id: ConversationId, offsets: Range<u64>) -> Stored 
     while from < offsets.end
         && let Some((last, mut row)) = cx.rows.seek::<ExpiredPage>(Table::Expired, &id, from)?
     {
-        let (key, records) = (Table::Expired.at(&id, last), &mut row.page.records);
-        let before = cost(records);
-        records.retain(|record| !offsets.contains(&record.offset));
-        account(cx, 0, before - cost(records));
-        match records.is_empty() {
-            true => cx.rows.delete(key),
+        let (key, before) = (Table::Expired.at(&id, last), row.page.cost());
+        (row.page.records).retain(|record| !offsets.contains(&record.offset));
+        account(cx, 0, before - row.page.cost());
+        match row.page.records.is_empty() {
+            true => delete(cx, key, &row.page)?,
             false => cx.rows.put(key, &row),
         }
         from = last + 1;
@@ -192,9 +205,12 @@ impl Outbox {
     ) -> Result<Vec<SendStatus>, DeliveryError> {
         let (mut messages, mut firsts) = (Vec::new(), Vec::new());
         for first in unretried(cx, id, row)? {
-            if starts.contains(&first.offset)
-                && let Some(message) = assemble(cx, id, &row.page, first)?
-            {
+            if !starts.contains(&first.offset) {
+                continue;
+            }
+            if row.page.shared.is_some() {
+                firsts.push(first);
+            } else if let Some(message) = assemble(cx, id, &row.page, first)? {
                 messages.push(message);
                 firsts.push(first);
             }
@@ -203,7 +219,10 @@ impl Outbox {
         let (Some(to), Some(first), Some(last)) = (to, firsts.first(), firsts.last()) else {
             return Ok(Vec::new());
         };
-        let sent = self.accept(cx, to, messages, false)?;
+        let sent = match row.page.shared {
+            Some(body) => vec![self.resend_stub(cx, to, (body, *first), &row.page)?],
+            None => self.accept(cx, to, messages, false)?,
+        };
         let old = firsts.iter().map(|it| MessageId::new(id, it.offset));
         note_retries(cx, old.zip(sent.iter().map(|it| it.id)));
         release(cx, id, first.offset..last.end())?;

@@ -94,7 +94,7 @@ impl Conversation {
         let first = self.record(cx, from)?;
         let twinned = first.is_some_and(|it| it.offset < twinned_to);
         let admits = |it: &Record| match it.role() {
-            Role::Message => !twinned || it.offset < twinned_to,
+            Role::Message => it.is_mailable() && (!twinned || it.offset < twinned_to),
             Role::Request => false,
             Role::Reply(..) => accepts,
         };

@@ -7,12 +7,15 @@ mod bulk;
 mod calls;
 mod conversation;
 mod expired;
+mod fanout;
 mod headers;
 mod keys;
 mod order;
 mod pace;
+mod page;
 mod repair;
 mod restored;
+mod shared;
 mod singles;
 mod transmit;
 
@@ -37,8 +40,10 @@ use accept::Keyed;
 use bulk::Bulk;
 pub(crate) use bulk::Operation;
 use calls::Calls;
-use conversation::{Conversation, Ended, Head, Page};
+use conversation::{Conversation, Ended, Head};
+use fanout::Starts;
 pub use headers::HEADERS_DROPPED;
+use page::Page;
 pub(crate) use repair::repair;
 pub(crate) use transmit::REDEPOSIT;
 
@@ -58,6 +63,7 @@ pub(crate) struct Outbox {
     timers: BTreeSet<(u64, Did)>,
     /// Destinations that this round has touched.
     touched: BTreeSet<Did>,
+    starts: Starts,
     waiting: BTreeMap<RequestId, MessageId>,
     calls: Calls,
     bulk: VecDeque<Bulk>,
@@ -77,6 +83,7 @@ pub(crate) fn open_clock(rows: &mut Rows, heads: &[Head], now: Now) -> Stored<Cl
 impl Outbox {
     pub(crate) fn open(cx: &mut Context, mut heads: Vec<Head>, restored: bool) -> Stored<Self> {
         let mut outbox = Self::default();
+        shared::open(cx)?;
         heads.sort_by_key(|head| head.generation);
         for mut head in heads {
             if restored {
@@ -281,6 +288,10 @@ impl Outbox {
     }
 
     pub(crate) fn handle_ack(&mut self, cx: &mut Context, source: &Source, ack: Ack) -> Stored {
+        let id = conversation_id(cx.own, source.from, ack.epoch);
+        if let Some((conversation, mail)) = self.conversations.get_mut(&id).zip(source.mail) {
+            conversation.note_mailed_ack(cx, ack.next, mail.held_ms);
+        }
         self.take_ack(cx, source.from, ack, source.mail.is_some())
     }
 
@@ -295,6 +306,9 @@ impl Outbox {
             cx.counters.invalid_frames += 1;
             return Ok(());
         };
+        if !by_mail {
+            conversation.tx.inquiry.mailed = None;
+        }
         conversation.handle_ack(cx, ack, by_mail)?;
         if !by_mail && ack.flow == Flow::Open {
             self.note_answer(cx, from);
@@ -382,7 +396,14 @@ impl Outbox {
                 return Ok(false);
             }
             let conversation = self.conversations.get(&id.conversation);
-            return Ok(conversation.is_none_or(|it| it.progress().low > id.offset));
+            return Ok(match conversation {
+                Some(conversation) => conversation.progress().low > id.offset,
+                None => !shared::is_pending(cx, id.conversation)?,
+            });
+        }
+        if Table::Fanout.owns(key) {
+            let body = key.last_chunk().copied().unwrap_or_default();
+            return Ok(shared::find(cx, body)?.is_none());
         }
         if Table::Expired.owns(key) {
             return expired::evict(cx, key).map(|()| true);
@@ -416,8 +437,12 @@ impl Outbox {
     pub(crate) fn advance(&mut self, cx: &mut Context) -> Stored {
         if !self.bulk.is_empty() {
             // A cancel must find what this round has accepted.
-            let conversations = self.conversations.values_mut();
-            conversations.for_each(|it| it.seal(cx));
+            let touched = self.touched.iter().flat_map(|to| self.to(*to));
+            for id in touched.map(|it| it.id).collect::<Vec<_>>() {
+                if let Some(conversation) = self.conversations.get_mut(&id) {
+                    conversation.seal(cx);
+                }
+            }
             self.advance_bulk(cx)?;
         }
         expired::trim(cx)?;
@@ -427,6 +452,7 @@ impl Outbox {
             .iter()
             .take_while(|(at_ms, _)| *at_ms <= cx.now.steady_ms);
         self.touched.extend(due.map(|(_, to)| to));
+        self.starts.release(cx, &mut self.touched);
         let waiting = self.timers.len();
         for to in take(&mut self.touched) {
             self.advance_to(cx, to, waiting)?;
@@ -471,9 +497,7 @@ impl Outbox {
             for request in conversation.answered.drain(..) {
                 self.waiting.remove(&request);
             }
-            if take(&mut conversation.changed) {
-                cx.rows.put(Table::Outgoing.key(id), &conversation.head);
-            }
+            conversation.save_head(cx);
         }
         if let Some(destination) = self.destinations.get_mut(&to) {
             if let Some(old_ms) = std::mem::replace(&mut destination.due_ms, due_ms) {
@@ -489,7 +513,8 @@ impl Outbox {
             return Some(cx.now.steady_ms);
         }
         let timer = self.timers.first().map(|(at_ms, _)| *at_ms);
-        timer.into_iter().chain(self.calls.due_ms).min()
+        let due = [timer, self.calls.due_ms, self.starts.due_ms()];
+        due.into_iter().flatten().min()
     }
 
     pub(crate) fn report(&self, cx: &Context, stats: &mut QueueStats) {

@@ -5,13 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use overlane_core::Did;
 use overlane_core::replay::Now;
 
-use super::conversation::{Ended, Head, Page};
+use super::conversation::{Ended, Head};
 use super::expired::ExpiredPage;
+use super::order::Scope;
+use super::page::Page;
+use super::shared::Census;
 use crate::clock::Clock;
 use crate::id::{ConversationId, conversation_id};
 use crate::repair::{MayHaveLost, lost_in};
 use crate::rows::{Rows, Stored, Table, position};
-use crate::wire::Record;
 use crate::{REMEMBERED_MS, SendState, TTL_MAX_MS};
 
 /// Returns how many pending messages are lost, if that is known.
@@ -25,6 +27,7 @@ pub(crate) fn repair(
     let heads = rows.all::<Head>(Table::Outgoing)?;
     let mut clock = super::open_clock(rows, &heads, now)?;
     clock.save(rows);
+    let mut census = Census::begin(rows)?;
     for mut head in heads {
         let id = conversation_id(own, head.to, head.epoch);
         let before = head.progress.messages;
@@ -32,7 +35,7 @@ pub(crate) fn repair(
             // Without its row, a message that failed would count as delivered.
             head.progress.known_from = head.progress.known_from.max(head.progress.low);
         }
-        repair_conversation(rows, id, &mut head, &clock)?;
+        repair_conversation(rows, id, &mut head, &clock, &mut census)?;
         rows.delete(Table::Stranger.key(&id));
         messages += before.saturating_sub(head.progress.messages);
         rows.put(Table::Outgoing.key(&id), &head);
@@ -47,11 +50,22 @@ pub(crate) fn repair(
     let mut expired_bytes = 0;
     for key in rows.keys(Table::Expired)? {
         if let Some(ExpiredPage { page, .. }) = rows.get(&key)? {
-            expired_bytes += page.records.iter().map(Record::cost).sum::<usize>() as u64;
+            if !census.is_whole(&page) {
+                rows.delete(key);
+                continue;
+            }
+            expired_bytes += page.cost();
+            if let Some(body) = census.of(&page) {
+                body.expired += 1;
+            }
             // Its timer may be lost.
             rows.expire_at(clock.after(REMEMBERED_MS), vec![key.into()]);
         }
     }
+    expired_bytes += census.finish(rows)?;
+    let fanouts = rows.keys(Table::Fanout)?.into_iter().map(Into::into);
+    // Their timers may be lost.
+    rows.expire_at(clock.after(TTL_MAX_MS + REMEMBERED_MS), fanouts.collect());
     rows.put(Table::ExpiredBytes.key(&[]), &expired_bytes);
     Ok((!lost_in(Table::Outgoing, &[], lost)).then_some(messages))
 }
@@ -61,12 +75,16 @@ fn repair_conversation(
     id: ConversationId,
     head: &mut Head,
     clock: &Clock,
+    census: &mut Census,
 ) -> Stored {
     // The surviving records of each message, and the offset after it.
     let mut survivors = BTreeMap::<u64, (u64, u64)>::new();
     let mut from = 0;
     while let Some((last, page)) = rows.seek::<Page>(Table::OutboxPage, &id, from)? {
         from = last + 1;
+        if !census.is_whole(&page) {
+            continue;
+        }
         for record in &page.records {
             survivors
                 .entry(record.start())
@@ -94,8 +112,12 @@ fn repair_conversation(
         let (key, records) = (Table::OutboxPage.at(&id, last), page.records.len());
         page.records
             .retain(|it| survivors.contains_key(&it.start()));
+        progress.bytes += page.cost();
+        if let Some(body) = census.of(&page) {
+            let scope = rows.get::<Scope>(&Table::Scope.key(&id))?;
+            (body.pending, body.app) = (body.pending + 1, scope.and_then(|it| it.app));
+        }
         for record in &page.records {
-            progress.bytes += record.cost() as u64;
             unaccounted.remove(&record.offset);
         }
         if page.records.len() == records {

@@ -18,6 +18,7 @@ use overlane_core::transaction::PROOF_TTL_MAX_MS;
 use overlane_core::wire::bounds::{MESSAGE_MAX_BYTES, NAMESPACE_MAX_BYTES};
 
 use super::conversation::{Conversation, Deposit};
+use super::shared;
 use super::transmit::{ANSWER_MS, Mode, OFFLINE, Span, problem_of};
 use crate::codec::record;
 use crate::machine::{Context, UNTRACKED};
@@ -238,11 +239,14 @@ impl Conversation {
         let (namespace, file_name) = split_label(&record.namespace);
         // Only a bundle carries a file name, and an older node takes none.
         let fits = bytes <= MAIL_BUNDLE_BYTES
+            && record.is_mailable()
             && (bytes <= PART_BYTES || !record.is_extended())
             && (file_name.is_none() || self.is_older(cx)?);
         let misdated = cx.linked.is_empty() && cx.clock.is_behind();
         let holdable = fits && !misdated && self.may_deposit();
         self.tx.singles.needs_bundle |= !fits;
+        // A signed transaction would be one more copy of a shared body, so a linked node is asked first.
+        let asks_first = record.is_stub() && self.linked && !self.is_older(cx)?;
         let signed = cx.rows.get::<Signed>(&Table::Signed.at(&self.id, first))?;
         if record.is_extended()
             && (signed.as_ref()).is_none_or(|it| it.is_valid_at(cx.now.wall_ms))
@@ -269,9 +273,8 @@ impl Conversation {
                 (self.tx.cursor, self.tx.singles.needs_bundle) = (end, true);
                 return self.ask_again(cx, first);
             }
-            None if !online && (cautious || !holdable) => {
-                cx.act(Action::Ping(to));
-                (self.tx.mode, self.tx.due_ms) = (Mode::Probing, Some(cx.after(ANSWER_MS)));
+            None if !online && (cautious || !holdable || asks_first) => {
+                self.ping(cx);
                 return Ok(());
             }
             None if bytes > SINGLE_MAX_BYTES => {
@@ -311,8 +314,7 @@ impl Conversation {
         let (to, first, online) = (self.head.to, record.offset, self.tx.singles.online);
         let holdable = holdable && !record.is_call();
         if !(online || (holdable && self.tx.singles.absent)) {
-            cx.act(Action::Ping(to));
-            (self.tx.mode, self.tx.due_ms) = (Mode::Probing, Some(cx.after(ANSWER_MS)));
+            self.ping(cx);
             self.tx.singles.mails_if_absent = holdable;
             return Ok(false);
         }
@@ -324,11 +326,11 @@ impl Conversation {
             }
             return Ok(false);
         }
+        let admits = |it: &Record| !it.is_call() && (online || it.is_mailable());
         // A node without a queue would show a mailed twin to its user.
         if first >= self.tx.twinned_to
             && !older
-            && let Some((twin, span)) =
-                self.bundle(cx, first, MAIL_BUNDLE_BYTES, |it| !it.is_call())?
+            && let Some((twin, span)) = self.bundle(cx, first, MAIL_BUNDLE_BYTES, admits)?
         {
             if !online {
                 let token = cx.token();
@@ -342,6 +344,15 @@ impl Conversation {
         }
         self.strip(cx, &mut [record.clone()])?;
         Ok(true)
+    }
+
+    /// The transport sends only a few pings at once, so a linked destination is also probed.
+    fn ping(&mut self, cx: &mut Context) {
+        cx.act(Action::Ping(self.head.to));
+        if self.linked {
+            self.probe(cx);
+        }
+        (self.tx.mode, self.tx.due_ms) = (Mode::Probing, Some(cx.after(ANSWER_MS)));
     }
 
     fn ping_failed(&mut self, cx: &Context) {
@@ -366,7 +377,13 @@ impl Conversation {
 
     fn body(&self, cx: &mut Context, offsets: Range<u64>) -> Stored<Bytes> {
         let mut body = Vec::new();
-        for offset in offsets {
+        let page = self.page(cx, offsets.start)?;
+        let stored_once = page.and_then(|(_, page)| page.shared);
+        for (part, offset) in (0..).zip(offsets) {
+            if let Some(id) = stored_once {
+                body.extend_from_slice(&shared::part(cx, id, part)?);
+                continue;
+            }
             let record = self.record(cx, offset)?;
             body.extend_from_slice(&record.ok_or_else(|| corrupt("a part is missing"))?.body);
         }

@@ -11,7 +11,8 @@ use overlane_core::Backoff;
 
 use super::conversation::{Conversation, Deposit, Progress};
 use super::pace::Window;
-use super::restored::ReceiptRequest;
+use super::restored::Inquiry;
+use super::shared;
 use super::singles::Singles;
 use crate::label::Deadline;
 use crate::machine::{Context, UNTRACKED};
@@ -106,7 +107,7 @@ pub(super) struct Transmitter {
     pub(super) delayed_to: u64,
     /// Live bundles whose transaction matters, by token.
     receiptable: BTreeMap<u64, Span>,
-    pub(super) asked: Vec<ReceiptRequest>,
+    pub(super) inquiry: Inquiry,
     /// What the destination must skip in earlier epochs before it takes this one's messages.
     pub(super) skips: Vec<Skip>,
     /// The destination's mails in other conversations, if this node has applications.
@@ -259,7 +260,10 @@ impl Conversation {
         }
         match self.tx.mode {
             Mode::Open => self.fill_window(cx),
-            Mode::Offline => self.deposit(cx),
+            Mode::Offline => {
+                self.give_up_inquiry(cx)?;
+                self.deposit(cx)
+            }
             Mode::Probing | Mode::Blocked => Ok(()),
         }
     }
@@ -366,7 +370,13 @@ impl Conversation {
                 break;
             }
             for mut record in page.records {
-                let Some(left) = room.checked_sub(record.cost()).filter(|_| admits(&record)) else {
+                if !admits(&record) || self.waits_at_gap(end, &record) {
+                    break;
+                }
+                if let Some(body) = page.shared {
+                    record.body = shared::part(cx, body, record.part.into())?;
+                }
+                let Some(left) = room.checked_sub(record.cost()) else {
                     break;
                 };
                 record.set_deadline(Deadline {
@@ -446,13 +456,8 @@ impl Conversation {
         if let Some(offset) = rejected.filter(|_| !refused) {
             self.finish_one(cx, offset, SendState::Rejected)?;
         }
-        let covered = match self.is_restored() {
-            false => Some(SendState::Delivered),
-            // No receipt can be had from a destination that is offline.
-            true => (by_mail && self.tx.mode == Mode::Offline).then_some(SendState::Unconfirmed),
-        };
-        if let Some(state) = covered.filter(|_| ack.next > self.progress().low) {
-            self.finish(cx, 0, state, |record| record.end() <= ack.next)?;
+        if !self.is_restored() && ack.next > self.progress().low {
+            self.finish(cx, 0, SendState::Delivered, |it| it.end() <= ack.next)?;
         }
         // A mailed refusal can be old. If a live copy is in flight, the answer to that decides.
         let outdated = by_mail && self.tx.mode != Mode::Offline && !self.tx.window.is_empty();
@@ -558,7 +563,7 @@ impl Conversation {
         match *input {
             Input::Linked(_) | Input::Unlinked(_) => {
                 // What was in flight on another route may be lost.
-                self.tx.asked.clear();
+                self.tx.inquiry.asked.clear();
                 self.tx.retries = 0;
                 let linked = matches!(input, Input::Linked(_));
                 if linked || self.tx.mode != Mode::Offline {

@@ -1,0 +1,336 @@
+//! Sends one body to many recipients, and reports on it under one id.
+//!
+//! Each recipient gets an ordinary message in its own conversation. One commit accepts them all.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::mem::take;
+
+use bytes::Bytes;
+use overlane_core::Did;
+
+use super::accept::{Keyed, content_hash, validate};
+use super::page::Page;
+use super::shared::{self, BodyId};
+use super::{Outbox, expired, keys};
+use crate::codec::record;
+use crate::id::ConversationId;
+use crate::machine::Context;
+use crate::rows::{Stored, Table};
+use crate::wire::{Record, label, split_label};
+use crate::{
+    Audience, BUNDLE_BYTES, DeliveryError, FanoutAction, FanoutStatus, MessageId, NewMessage,
+    RECIPIENTS_MAX, REMEMBERED_MS, SendState, SendStatus,
+};
+
+/// Recipients start a few at a time, because the transport holds only so many sends at once. In
+/// each interval these many start, or as many as send this much in their first window.
+const START_INTERVAL_MS: u64 = 25;
+const STARTS_MAX: u64 = 64;
+const START_BYTES: u64 = 1 << 20;
+
+record! {
+    struct Fanout {
+        audience: Bytes,
+        /// The size of the body.
+        bytes: u64,
+        /// The first message to each recipient.
+        recipients: Vec<(Did, MessageId)>,
+    }
+}
+
+/// The recipients whose transmission has not started yet.
+#[derive(Default)]
+pub(super) struct Starts {
+    /// Each with its share of [`START_BYTES`].
+    queue: VecDeque<(Did, u64)>,
+    queued: BTreeSet<Did>,
+    next_ms: u64,
+}
+
+impl Starts {
+    pub(super) fn due_ms(&self) -> Option<u64> {
+        self.queue.front().map(|_| self.next_ms)
+    }
+
+    /// Moves those that may start now to `touched`.
+    pub(super) fn release(&mut self, cx: &Context, touched: &mut BTreeSet<Did>) {
+        if self.due_ms().is_none_or(|it| it > cx.now.steady_ms) {
+            return;
+        }
+        self.next_ms = cx.after(START_INTERVAL_MS);
+        let mut used = 0;
+        while used < START_BYTES
+            && let Some((to, bytes)) = self.queue.pop_front()
+        {
+            self.queued.remove(&to);
+            touched.insert(to);
+            used += bytes;
+        }
+    }
+}
+
+/// Stands for an audience where a key is scoped to its destination.
+fn scope_of(audience: &str) -> Did {
+    let hash = blake3::derive_key("overlane fan-out audience", audience.as_bytes());
+    Did(hash.first_chunk().copied().unwrap_or_default())
+}
+
+fn find(cx: &mut Context, id: MessageId) -> Stored<Option<Fanout>> {
+    match id.offset {
+        0 => cx.rows.get(&Table::Fanout.key(&id.conversation)),
+        _ => Ok(None),
+    }
+}
+
+/// The status of a message whose final state is no longer stored.
+fn forgotten(to: Did, id: MessageId) -> SendStatus {
+    SendStatus {
+        id,
+        to,
+        state: SendState::Unconfirmed,
+        duplicate: false,
+        problem: Some("delivery/unknown_message"),
+        held_by: Vec::new(),
+        carrier: None,
+        info: None,
+        retried_as: None,
+        headers_dropped: false,
+        headers_in_doubt: false,
+    }
+}
+
+impl Outbox {
+    /// Accepts a message for every recipient or for none. `capable` says whether a destination is
+    /// known to deduplicate.
+    pub(crate) fn accept_many(
+        &mut self,
+        cx: &mut Context,
+        audience: Audience,
+        message: NewMessage,
+        capable: impl Fn(Did) -> bool,
+    ) -> Result<FanoutStatus, DeliveryError> {
+        validate(&message)?;
+        let (name, mut keyed) = (audience.name, None);
+        if let Some(key) = &message.key {
+            let (hash, scope) = (content_hash(&message), (scope_of(&name), key.as_str()));
+            let (row, stored) = keys::find(cx, scope, &message.namespace, hash)?;
+            if let Some(stored) = stored
+                && let Some(fanout) = find(cx, stored.id)?
+            {
+                if stored.hash != hash {
+                    return Err(DeliveryError::KeyReused { key: key.clone() });
+                }
+                return Ok(self.report_fanout(cx, stored.id, &fanout, true)?);
+            }
+            keyed = Some((row, hash));
+        }
+        let recipients: BTreeSet<Did> = audience.recipients.into_iter().collect();
+        if !(1..=RECIPIENTS_MAX).contains(&recipients.len()) {
+            let (audience, count) = (name, recipients.len());
+            return Err(DeliveryError::BadAudience { audience, count });
+        }
+        let bytes = message.body.len() as u64;
+        let stub = Record {
+            offset: 0,
+            part: 0,
+            total_bytes: u32::try_from(bytes).unwrap_or(u32::MAX),
+            namespace: label(&message),
+            body: Bytes::new(),
+        };
+        let needed = bytes + (stub.cost() * recipients.len()) as u64;
+        let cost = std::iter::once((message.namespace.as_str(), needed));
+        self.check_room(cx, None, cost)?;
+
+        let touched = self.touched.clone();
+        let app = cx.apps.number_of(message.namespace.as_bytes());
+        let mut conversations = Vec::with_capacity(recipients.len());
+        for to in recipients {
+            conversations.push(self.current(cx, to, app, capable(to) || to == cx.own)?);
+        }
+        // At the limit, a later one may have evicted an earlier one.
+        if !(conversations.iter()).all(|id| self.conversations.contains_key(id)) {
+            return Err(DeliveryError::TooManyDestinations);
+        }
+        let random = [cx.random().to_be_bytes(), cx.random().to_be_bytes()].concat();
+        let body: BodyId = random.first_chunk().copied().unwrap_or_default();
+        shared::store(cx, body, message.body);
+        let mut statuses = Vec::with_capacity(conversations.len());
+        for id in conversations {
+            statuses.push(self.append_stub(cx, id, (body, &stub), message.ttl_ms)?);
+        }
+        self.stagger(cx, touched, bytes);
+
+        let id = MessageId::new(body, 0);
+        let fanout = Fanout {
+            audience: name.clone().into(),
+            bytes,
+            recipients: statuses.iter().map(|it| (it.to, it.id)).collect(),
+        };
+        let until = cx.clock.after(message.ttl_ms + REMEMBERED_MS);
+        cx.rows.put_until(Table::Fanout.key(&body), &fanout, until);
+        if let Some((row, hash)) = keyed {
+            let until = cx.clock.after(REMEMBERED_MS);
+            cx.rows.put_until(row, &Keyed { id, hash }, until);
+        }
+        Ok(FanoutStatus {
+            id,
+            audience: name,
+            duplicate: false,
+            recipients: statuses,
+        })
+    }
+
+    fn append_stub(
+        &mut self,
+        cx: &mut Context,
+        id: ConversationId,
+        stub: (BodyId, &Record),
+        ttl_ms: u64,
+    ) -> Result<SendStatus, DeliveryError> {
+        let conversation = self.touch(id).ok_or(DeliveryError::TooManyDestinations)?;
+        conversation.tx.hurry();
+        let offset = conversation.append_stub(cx, stub, ttl_ms)?;
+        Ok(conversation.status(offset, SendState::Queued))
+    }
+
+    /// Sends an expired page's shared body to its destination again, without copying it.
+    pub(super) fn resend_stub(
+        &mut self,
+        cx: &mut Context,
+        to: Did,
+        (body, stub): (BodyId, &Record),
+        page: &Page,
+    ) -> Result<SendStatus, DeliveryError> {
+        let namespace = split_label(&stub.namespace).0;
+        let needed = match shared::is_pending(cx, body)? {
+            true => page.cost(),
+            false => page.cost() + u64::from(stub.total_bytes),
+        };
+        let cost = (str::from_utf8(namespace).unwrap_or_default(), needed);
+        self.check_room(cx, None, std::iter::once(cost))?;
+        let app = cx.apps.number_of(namespace);
+        let id = self.current(cx, to, app, false)?;
+        let ttl_ms = page.expires.saturating_sub(page.accepted);
+        self.append_stub(cx, id, (body, stub), ttl_ms)
+    }
+
+    /// Writes the state of the destinations that were touched since `before`, and lets them wait
+    /// for their turn to transmit a body of this size.
+    fn stagger(&mut self, cx: &mut Context, before: BTreeSet<Did>, bytes: u64) {
+        let share = bytes.clamp(START_BYTES / STARTS_MAX, 2 * BUNDLE_BYTES as u64);
+        for &to in take(&mut self.touched).difference(&before) {
+            for id in self.to(to).map(|it| it.id).collect::<Vec<_>>() {
+                if let Some(conversation) = self.conversations.get_mut(&id) {
+                    conversation.save_head(cx);
+                }
+            }
+            if self.starts.queued.insert(to) {
+                self.starts.queue.push_back((to, share));
+            }
+        }
+        self.touched = before;
+    }
+
+    /// The application that sent a fan-out.
+    pub(crate) fn app_of_fanout(&self, cx: &mut Context, id: MessageId) -> Stored<Option<&[u8]>> {
+        let recipients = find(cx, id)?.map(|it| it.recipients).unwrap_or_default();
+        Ok(recipients.iter().find_map(|it| self.app_of(it.1)))
+    }
+
+    pub(crate) fn serve_fanout(
+        &mut self,
+        cx: &mut Context,
+        id: MessageId,
+        action: FanoutAction,
+    ) -> Result<FanoutStatus, DeliveryError> {
+        let fanout = find(cx, id)?.ok_or(DeliveryError::Unknown(id))?;
+        let status = self.report_fanout(cx, id, &fanout, false)?;
+        let duplicate = match action {
+            FanoutAction::Status => return Ok(status),
+            FanoutAction::Cancel => self.cancel_fanout(cx, &status).map(|()| false)?,
+            FanoutAction::Retry => self.retry_fanout(cx, &fanout, &status)?,
+        };
+        Ok(self.report_fanout(cx, id, &fanout, duplicate)?)
+    }
+
+    fn cancel_fanout(
+        &mut self,
+        cx: &mut Context,
+        status: &FanoutStatus,
+    ) -> Result<(), DeliveryError> {
+        for pending in status.recipients.iter().filter(|it| !it.state.is_final()) {
+            if let Some(conversation) = self.touch(pending.id.conversation) {
+                conversation.seal(cx);
+            }
+            self.cancel(cx, pending.id)?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether an earlier retry had left nothing to do.
+    fn retry_fanout(
+        &mut self,
+        cx: &mut Context,
+        fanout: &Fanout,
+        status: &FanoutStatus,
+    ) -> Result<bool, DeliveryError> {
+        let (touched, mut retried) = (self.touched.clone(), false);
+        let failed = |it: &&SendStatus| it.state.is_final() && it.state != SendState::Delivered;
+        for message in status.recipients.iter().filter(failed) {
+            match self.retry(cx, message.id) {
+                Ok(_) => retried = true,
+                Err(DeliveryError::NotRetryable { .. } | DeliveryError::Unknown(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        self.stagger(cx, touched, fanout.bytes);
+        let mut both = fanout.recipients.iter().zip(&status.recipients);
+        if !retried && both.all(|(first, latest)| first.1 == latest.id) {
+            let (id, state) = (status.id, status.state());
+            return Err(DeliveryError::NotRetryable { id, state });
+        }
+        Ok(!retried)
+    }
+
+    fn report_fanout(
+        &self,
+        cx: &mut Context,
+        id: MessageId,
+        fanout: &Fanout,
+        duplicate: bool,
+    ) -> Stored<FanoutStatus> {
+        let mut recipients = Vec::with_capacity(fanout.recipients.len());
+        for &(to, first) in &fanout.recipients {
+            let mut status = self.brief_status(cx, first)?;
+            let state = status.as_ref().map(|it| it.state);
+            if state.is_none_or(|it| it.is_final() && it != SendState::Delivered) {
+                let latest = expired::latest(cx, first)?;
+                status = self.brief_status(cx, latest)?;
+            }
+            recipients.push(status.unwrap_or_else(|| forgotten(to, first)));
+        }
+        Ok(FanoutStatus {
+            id,
+            audience: String::from_utf8_lossy(&fanout.audience).into_owned(),
+            duplicate,
+            recipients,
+        })
+    }
+
+    /// The status of a fan-out's message, without reading its page.
+    fn brief_status(&self, cx: &mut Context, id: MessageId) -> Stored<Option<SendStatus>> {
+        let Some(conversation) = self.conversations.get(&id.conversation) else {
+            return Ok(None);
+        };
+        let Some(state) = conversation.state(cx, id.offset)? else {
+            return Ok(None);
+        };
+        let mut status = conversation.status(id.offset, state);
+        // Only a body of one part is mailed.
+        let deposit = conversation.deposit_of(id.offset);
+        if let Some(deposit) = deposit.filter(|_| state == SendState::Queued) {
+            (status.state, status.held_by) = (SendState::Held, deposit.holds.clone());
+        }
+        conversation.with_headers(cx, status).map(Some)
+    }
+}

@@ -1,0 +1,77 @@
+//! The row that holds pending or expired records.
+
+use bytes::Bytes;
+
+use super::shared::BodyId;
+use crate::codec::{CborError, Field, Reader, Writer};
+use crate::wire::{Record, parts};
+
+/// Consecutive records that were accepted together. Its times are stamps.
+///
+/// It is stored as `[accepted, expires, alone, records]`. A page that shares its body has the stubs
+/// of exactly one message, and is stored as `[accepted, expires, alone, first stub, body]`.
+pub(super) struct Page {
+    pub(super) accepted: u64,
+    pub(super) expires: u64,
+    pub(super) alone: bool,
+    pub(super) records: Vec<Record>,
+    pub(super) shared: Option<BodyId>,
+}
+
+impl Page {
+    /// What it counts against a budget. A shared body is charged separately.
+    pub(super) fn cost(&self) -> u64 {
+        let stored = self.shared.map_or(usize::MAX, |_| 1);
+        let records = self.records.iter().take(stored);
+        records.map(Record::cost).sum::<usize>() as u64
+    }
+}
+
+/// All stubs of the message that begins with this one.
+pub(super) fn stubs(first: &Record) -> Vec<Record> {
+    let numbered = (0..).zip(0..parts(first.total_bytes as usize));
+    let stub = |(part, index)| Record {
+        offset: first.offset.saturating_add(index),
+        part,
+        ..first.clone()
+    };
+    numbered.map(stub).collect()
+}
+
+impl Field for Page {
+    fn write(&self, writer: &mut Writer) {
+        let shared = self.records.first().zip(self.shared);
+        writer.array(if shared.is_some() { 5 } else { 4 });
+        self.accepted.write(writer);
+        self.expires.write(writer);
+        self.alone.write(writer);
+        match shared {
+            Some((first, body)) => {
+                first.write(writer);
+                body.write(writer);
+            }
+            None => self.records.write(writer),
+        }
+    }
+
+    fn read(reader: &mut Reader<'_>, source: &Bytes) -> Result<Self, CborError> {
+        let (at, fields) = (reader.at(), reader.array()?);
+        let (accepted, expires) = (u64::read(reader, source)?, u64::read(reader, source)?);
+        let alone = bool::read(reader, source)?;
+        let (records, shared) = match fields {
+            4 => (Field::read(reader, source)?, None),
+            5 => (
+                stubs(&Record::read(reader, source)?),
+                Some(Field::read(reader, source)?),
+            ),
+            _ => return Err(Reader::invalid(at, "outbox page")),
+        };
+        Ok(Self {
+            accepted,
+            expires,
+            alone,
+            records,
+            shared,
+        })
+    }
+}
