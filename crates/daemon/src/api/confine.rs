@@ -25,6 +25,7 @@ use super::state::Daemon;
 const ALLOWED: &[(&str, &str)] = &[
     ("POST", "/v1/messages"),
     ("POST", "/v1/messages/batch"),
+    ("POST", "/v1/messages/many"),
     ("GET", "/v1/outbox"),
     ("DELETE", "/v1/outbox"),
     ("POST", "/v1/outbox/retry"),
@@ -45,7 +46,12 @@ const ALLOWED: &[(&str, &str)] = &[
 ];
 
 /// The routes whose `namespace` is the application's name by default.
-const SENDING: &[&str] = &["/v1/messages", "/v1/messages/batch", "/v1/request"];
+const SENDING: &[&str] = &[
+    "/v1/messages",
+    "/v1/messages/batch",
+    "/v1/messages/many",
+    "/v1/request",
+];
 
 fn is_allowed(method: &str, path: &str) -> bool {
     let is_id = |text| {

@@ -19,7 +19,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::args::Send;
-use super::delivery::{exclusion, notice, send_durably, send_lines};
+use super::delivery::{exclusion, notice, send_durably, send_lines, send_many};
 use super::files;
 use super::keep::{Keep, check_output_files};
 use super::output::{Done, Failure, Output, Text, size};
@@ -67,6 +67,9 @@ pub(super) fn send(home: &Home, send: Send, output: &Output) -> Result<Done, Fai
 }
 
 fn dispatch(home: &Home, send: Send, output: &Output) -> Result<Done, Failure> {
+    if send.all || send.tag.is_some() {
+        return send_many(home, send, output);
+    }
     if send.lines {
         return send_lines(home, &send, output);
     }

@@ -3,6 +3,7 @@
 mod apps;
 mod contacts;
 mod delivery_http;
+mod fanout;
 mod outbox_retry;
 mod requests;
 mod workers;

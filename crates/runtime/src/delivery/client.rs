@@ -46,7 +46,7 @@ macro_rules! from_response {
     )*};
 }
 
-from_response!(Apps: Vec<App>, Statuses: Vec<SendStatus>, Messages: Vec<QueuedMessage>, Ids: Vec<MessageId>, Stats: Box<QueueStats>, Tally: Tally, Reply: overlane_delivery::Reply, Outlook: overlane_delivery::Outlook);
+from_response!(Apps: Vec<App>, Statuses: Vec<SendStatus>, Messages: Vec<QueuedMessage>, Ids: Vec<MessageId>, Stats: Box<QueueStats>, Tally: Tally, Fanout: overlane_delivery::FanoutStatus, Reply: overlane_delivery::Reply, Outlook: overlane_delivery::Outlook);
 
 impl FromResponse for () {
     fn from_response(response: Response) -> Option<Self> {
@@ -158,7 +158,7 @@ impl QueueClient {
         );
         let sends = matches!(
             request,
-            Request::Send(..) | Request::Call(..) | Request::Reply(..)
+            Request::Send(..) | Request::SendMany(..) | Request::Call(..) | Request::Reply(..)
         );
         let (reply, answer) = oneshot::channel();
         let reply = move |response: Answer<Response>| {
@@ -183,6 +183,11 @@ impl QueueClient {
             .iter()
             .map(|it| MESSAGE_BYTES + it.body.len())
             .sum();
+        self.submit(Request::Send(to, messages), bytes).await
+    }
+
+    /// Submits a send of this size once the budget allows it.
+    pub(super) async fn submit<R: FromResponse>(&self, send: Request, bytes: usize) -> Answer<R> {
         let bytes = u32::try_from(bytes)
             .unwrap_or(u32::MAX)
             .min(SUBMITTED_MAX_BYTES);
@@ -190,11 +195,11 @@ impl QueueClient {
         let permit =
             tokio::task::unconstrained(Arc::clone(&self.0.submitted).acquire_many_owned(bytes))
                 .await;
-        let accepted = move |statuses| {
+        let accepted = move |statuses: R| {
             drop(permit);
             statuses
         };
-        let answer = self.ask_with(Request::Send(to, messages), accepted).await;
+        let answer = self.ask_with(send, accepted).await;
         answer.inspect_err(|error| *self.refused().entry(error.code()).or_default() += 1)
     }
 

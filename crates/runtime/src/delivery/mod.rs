@@ -7,6 +7,7 @@
 
 mod apps;
 mod client;
+mod fanout;
 mod handover;
 mod outbox;
 mod queue;
@@ -18,6 +19,7 @@ mod sql_status;
 
 pub use apps::{APP_TOKEN_PREFIX, AppHandle, Apps};
 pub(crate) use client::QueueClient;
+pub use fanout::Fanout;
 pub(crate) use handover::{AckGuard, HandOver};
 pub use outbox::{Outbox, SendHandle};
 pub use overlane_delivery::{
@@ -29,8 +31,8 @@ pub use overlane_delivery::{
     Row, SendState, SendStatus, Source, TTL_DEFAULT_MS, TTL_MAX_MS, Tally, Until, mark_restored,
 };
 pub use overlane_delivery::{
-    CALLS_MAX, HEADERS_MAX_BYTES, Headers, REQUEST_TIMEOUT_MAX_MS, REQUESTS_MAX, Reply,
-    RequestError, check_headers,
+    Audience, CALLS_MAX, FanoutStatus, HEADERS_MAX_BYTES, Headers, RECIPIENTS_MAX,
+    REQUEST_TIMEOUT_MAX_MS, REQUESTS_MAX, Reply, RequestError, check_headers,
 };
 pub use queue::ReceiveQueue;
 pub use receiver::{Received, Receiver};

@@ -16,7 +16,7 @@ impl Node {
 /// A node's outbox. Every method fails with a [`DeliveryError`] if the queue store is missing or
 /// has failed, or the node has shut down.
 #[derive(Debug, Clone)]
-pub struct Outbox(QueueClient);
+pub struct Outbox(pub(super) QueueClient);
 
 fn only(mut statuses: Vec<SendStatus>) -> Result<SendStatus, DeliveryError> {
     statuses.pop().ok_or(DeliveryError::Closed)

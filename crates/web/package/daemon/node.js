@@ -153,6 +153,18 @@ export class OverlaneNode {
   }
 
   /**
+   * Like `send`, to `all` other members of the private overlay or to the contacts with `tag`, under one id.
+   * @param {{ all: true } | { tag: string }} to
+   * @param {Body} body
+   * @param {Omit<SendOptions, "receipt">} [options]
+   */
+  async sendMany(to, body, { key, namespace, fileName, ttlMs, headers } = {}) {
+    fileName ??= body instanceof File ? body.name : undefined;
+    const query = { ...to, namespace, file_name: fileName, ttl: duration(ttlMs) };
+    return reports.sendStatus(await this.#postInOrder("/v1/messages/many", [body], ([body]) => ({ query, key, headers, body: Buffer.from(body) })));
+  }
+
+  /**
    * Queues up to 8,192 messages, all or none.
    * @param {string} to
    * @param {BatchMessage[]} messages

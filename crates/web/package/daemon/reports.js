@@ -20,7 +20,7 @@ export const body = ({ text, hex }) => (hex == null ? encoder.encode(text ?? "")
 
 /**
  * @param {any} report
- * @returns {SendStatus}
+ * @returns {SendStatus & { recipients?: Pick<SendStatus, "id" | "to" | "state" | "problem">[] }}
  */
 export const sendStatus = (report) => present({
   id: report.id,
@@ -36,6 +36,7 @@ export const sendStatus = (report) => present({
   fileName: report.pending?.file_name,
   bytes: report.pending?.bytes,
   ackedBytes: report.pending?.acked_bytes,
+  recipients: report.recipients?.map((/** @type {any} */ { id, to, state, problem }) => present({ id, to, state, problem })),
 });
 
 /**

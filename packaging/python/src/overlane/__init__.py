@@ -3,7 +3,19 @@
 from ._blocking import Consumer, Node
 from ._consumer import AsyncConsumer, Retry
 from ._node import AsyncNode
-from ._records import Batch, Body, Contact, Fault, Message, Outgoing, OverlaneError, Reply, SendState, SendStatus
+from ._records import (
+    Batch,
+    Body,
+    Contact,
+    Fault,
+    Message,
+    Outgoing,
+    OverlaneError,
+    Recipient,
+    Reply,
+    SendState,
+    SendStatus,
+)
 
 __all__ = [
     "AsyncConsumer",
@@ -17,6 +29,7 @@ __all__ = [
     "Node",
     "Outgoing",
     "OverlaneError",
+    "Recipient",
     "Reply",
     "Retry",
     "SendState",

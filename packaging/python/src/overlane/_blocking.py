@@ -125,9 +125,11 @@ class Node:
 
     status = _blocking(AsyncNode.status)
     send = _blocking(AsyncNode.send)
+    send_many = _blocking(AsyncNode.send_many)
     send_batch = _blocking(AsyncNode.send_batch)
     send_status = _blocking(AsyncNode.send_status)
     cancel = _blocking(AsyncNode.cancel)
+    resend = _blocking(AsyncNode.resend)
     request = _blocking(AsyncNode.request)
     receive = _blocking(AsyncNode.receive)
     ack = _blocking(AsyncNode.ack)

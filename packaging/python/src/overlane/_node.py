@@ -22,6 +22,7 @@ from ._records import (
     encode,
     parse,
     parse_messages,
+    parse_status,
 )
 
 HOME_IN_USE_WAIT_SECONDS = 30
@@ -156,7 +157,27 @@ class AsyncNode:
         """
         query = {"to": to, "namespace": namespace, "ttl": duration(ttl), "wait": duration(wait)}
         status = await self._api.call("POST", "/v1/messages", query, encode(body), key=key, headers=headers)
-        return parse(SendStatus, status)
+        return parse_status(status)
+
+    async def send_many(
+        self,
+        body: Body,
+        *,
+        all: bool = False,
+        tag: str | None = None,
+        namespace: str | None = None,
+        key: str | None = None,
+        headers: Mapping[str, str] | None = None,
+        ttl: float | None = None,
+        wait: float | None = None,
+    ) -> SendStatus:
+        """Like `send`, to `all` other members of the private overlay or to the contacts with `tag`.
+
+        A repeat with the same `key` adds nothing, even if the recipients have changed.
+        """
+        query = {"all": all, "tag": tag, "namespace": namespace, "ttl": duration(ttl), "wait": duration(wait)}
+        status = await self._api.call("POST", "/v1/messages/many", query, encode(body), key=key, headers=headers)
+        return parse_status(status)
 
     async def send_batch(
         self,
@@ -179,11 +200,15 @@ class AsyncNode:
 
     async def send_status(self, id: str, *, wait: float | None = None) -> SendStatus:
         """A sent message's state. `wait` waits for a final one."""
-        return parse(SendStatus, await self._api.call("GET", _outbox_path(id), {"wait": duration(wait)}))
+        return parse_status(await self._api.call("GET", _outbox_path(id), {"wait": duration(wait)}))
 
     async def cancel(self, id: str) -> SendStatus:
         """Stops retransmitting a message. If it had been transmitted, its state is `cancelled_unconfirmed`."""
-        return parse(SendStatus, await self._api.call("DELETE", _outbox_path(id)))
+        return parse_status(await self._api.call("DELETE", _outbox_path(id)))
+
+    async def resend(self, id: str) -> SendStatus:
+        """Sends an expired or unconfirmed message again, as a new one."""
+        return parse_status(await self._api.call("POST", f"{_outbox_path(id)}/retry"))
 
     async def request(
         self,

@@ -10,7 +10,15 @@ Body = bytes | bytearray | memoryview | str
 Fault = Literal["usage", "unreachable", "refused_by_bound", "store_failed_closed", "peer_misbehaved"]
 
 SendState = Literal[
-    "queued", "held", "delivered", "cancelled", "expired", "rejected", "cancelled_unconfirmed", "expired_unconfirmed"
+    "queued",
+    "held",
+    "delivered",
+    "cancelled",
+    "expired",
+    "rejected",
+    "cancelled_unconfirmed",
+    "expired_unconfirmed",
+    "unconfirmed",
 ]
 
 
@@ -36,6 +44,18 @@ class Outgoing:
 
 
 @dataclass(slots=True)
+class Recipient:
+    """The state of a message to many at one recipient."""
+
+    id: str
+    to: str
+    state: SendState
+    to_name: str | None = None
+    problem: str | None = None
+    headers_dropped: bool = False
+
+
+@dataclass(slots=True)
 class SendStatus:
     id: str
     to: str
@@ -45,6 +65,10 @@ class SendStatus:
     problem: str | None = None
     """An error code that says why the message waits or was rejected."""
     headers_dropped: bool = False
+    recipients: list[Recipient] = field(default_factory=list)
+    """Of a message to many, whose own `state` is pending while any is, and `delivered` only if all are."""
+    left_out: list[str] = field(default_factory=list)
+    """The contacts with the tag that were removed from the overlay."""
 
 
 @dataclass(slots=True)
@@ -123,12 +147,18 @@ def parse_messages(response: Any) -> list[Message]:
     ]
 
 
-Record = TypeVar("Record", SendStatus, Batch, Contact, Reply)
+Record = TypeVar("Record", SendStatus, Recipient, Batch, Contact, Reply)
 
 
 def parse(record: type[Record], response: Any) -> Record:
     """Ignores unknown fields, which a newer daemon may add."""
     return record(**{it.name: response[it.name] for it in fields(record) if it.name in response})
+
+
+def parse_status(response: Any) -> SendStatus:
+    status = parse(SendStatus, response)
+    status.recipients = [parse(Recipient, it) for it in response.get("recipients", [])]
+    return status
 
 
 def encode(body: object) -> bytes:

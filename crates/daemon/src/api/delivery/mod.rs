@@ -4,6 +4,7 @@
 
 mod batch;
 mod consumers;
+mod fanout;
 mod headers;
 mod input;
 pub(super) mod keyed;
@@ -25,13 +26,14 @@ use super::state::Daemon;
 pub use input::parse_duration;
 pub use types::{
     BatchAccepted, ConsumerOpened, MessageList, MessageStatus, OutboxList, OutboxTally,
-    PendingMessage, ReceivedMessage, ReplyMessage, Settled,
+    PendingMessage, ReceivedMessage, RecipientStatus, ReplyMessage, Settled,
 };
 
 pub(super) fn routes() -> OpenApiRouter<Arc<Daemon>> {
     OpenApiRouter::new()
         .routes(routes!(outbox::send_message))
         .routes(routes!(batch::send_batch))
+        .routes(routes!(fanout::send_many))
         .routes(routes!(outbox::list_outbox, outbox::cancel_all))
         .routes(routes!(outbox::retry_all))
         .routes(routes!(outbox::retry_message))

@@ -5,7 +5,7 @@ use axum::extract::{Path, Query, State};
 use axum::http::HeaderMap;
 use axum::response::Response;
 use overlane_core::Did;
-use overlane_runtime::delivery::{NewMessage, SendStatus, Tally, Until};
+use overlane_runtime::delivery::{DeliveryError, NewMessage, SendStatus, Tally, Until};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -137,7 +137,7 @@ pub(super) struct ShowParams {
     until: Option<Goal>,
 }
 
-/// Shows the state of a sent message.
+/// Shows the state of a sent message, or of each recipient of a message to many.
 #[utoipa::path(get, path = "/v1/outbox/{id}",
     params(("id" = String, Path, description = "The message id."), ShowParams),
     responses((status = 200, description = "its state", body = MessageStatus), Refused))]
@@ -148,16 +148,15 @@ pub(super) async fn show_message(
 ) -> Answer<MessageStatus> {
     let Query(ShowParams { wait, until }) = params?;
     let id = id?.parse()?;
-    let status = daemon.node.outbox().status(id, Until::Now).await?;
-    Ok(Json(
-        daemon
-            .follow(
-                status,
-                until.unwrap_or_default(),
-                wait.unwrap_or_default().0,
-            )
-            .await,
-    ))
+    let (goal, wait) = (until.unwrap_or_default(), wait.unwrap_or_default().0);
+    let outbox = daemon.node.outbox();
+    Ok(Json(match outbox.status(id, Until::Now).await {
+        Err(DeliveryError::Unknown(_)) => {
+            let status = outbox.fanout(id).status(Until::Now).await?;
+            daemon.follow_fanout(status, goal, wait).await
+        }
+        status => daemon.follow(status?, goal, wait).await,
+    }))
 }
 
 /// Stops retransmitting a message. The state says whether a copy may still arrive.
@@ -166,8 +165,11 @@ pub(super) async fn show_message(
     responses((status = 200, description = "its final state", body = MessageStatus), Refused))]
 pub(super) async fn cancel_message(State(daemon): Shared, id: IdInPath) -> Answer<MessageStatus> {
     let id = id?.parse()?;
-    let status = daemon.node.outbox().cancel(id).await?;
-    Ok(Json(daemon.message_status(status)))
+    let outbox = daemon.node.outbox();
+    Ok(Json(match outbox.cancel(id).await {
+        Err(DeliveryError::Unknown(_)) => daemon.fanout_status(outbox.fanout(id).cancel().await?),
+        status => daemon.message_status(status?),
+    }))
 }
 
 fn tally(tally: Tally) -> Answer<OutboxTally> {
@@ -202,8 +204,11 @@ pub(super) async fn cancel_all(
     responses((status = 200, description = "the new message", body = MessageStatus), Refused))]
 pub(super) async fn retry_message(State(daemon): Shared, id: IdInPath) -> Answer<MessageStatus> {
     let id = id?.parse()?;
-    let status = daemon.node.outbox().retry(id).await?;
-    Ok(Json(daemon.message_status(status)))
+    let outbox = daemon.node.outbox();
+    Ok(Json(match outbox.retry(id).await {
+        Err(DeliveryError::Unknown(_)) => daemon.fanout_status(outbox.fanout(id).retry().await?),
+        status => daemon.message_status(status?),
+    }))
 }
 
 #[derive(Deserialize, IntoParams)]

@@ -28,7 +28,7 @@ pub(super) fn id_text(id: impl Display) -> String {
 pub struct MessageStatus {
     /// The message id, which is the same at the receiver.
     pub id: String,
-    /// The destination.
+    /// The destination; for a message to many, `all` or `tag:TAG`.
     pub to: String,
     /// The destination's name, if it is a contact.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -68,6 +68,33 @@ pub struct MessageStatus {
     /// Whether the destination is this node.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub local: bool,
+    /// For a message to many, each recipient's own message. `state` is then pending while any is,
+    /// `delivered` if all are, and otherwise that of the first that failed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub recipients: Vec<RecipientStatus>,
+    /// In the response to a send, the contacts with the tag that were removed from the overlay.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub left_out: Vec<String>,
+}
+
+/// The state of a message to many at one recipient.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct RecipientStatus {
+    /// The id of its message or of the latest retry, which is the same at the receiver.
+    pub id: String,
+    /// The recipient.
+    pub to: String,
+    /// Its name, if it is a contact.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub to_name: Option<String>,
+    /// The state, as of any message.
+    pub state: String,
+    /// Why the message waits or was rejected, as an error code.
+    pub problem: Option<String>,
+    /// Whether it gets the body without the headers, as a node older than 0.3.0 does.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub headers_dropped: bool,
 }
 
 impl MessageStatus {
@@ -100,6 +127,9 @@ pub struct PendingMessage {
     pub accepted_ms: u64,
     /// When it expires, in Unix milliseconds.
     pub expires_ms: u64,
+    /// The id of the message to many that it belongs to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fanout: Option<String>,
 }
 
 /// A page of the outbox.

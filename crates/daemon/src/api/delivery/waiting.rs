@@ -66,7 +66,7 @@ impl Daemon {
     }
 
     /// Waits for the first attempt. If that predates a working link, waits for the next one.
-    async fn settled(&self, known: &SendStatus) -> Option<SendStatus> {
+    pub(super) async fn settled(&self, known: &SendStatus) -> Option<SendStatus> {
         let outbox = self.node.outbox();
         loop {
             let status = outbox.status(known.id, Until::Settled).await.ok()?;
@@ -170,12 +170,15 @@ impl Daemon {
                 acked_bytes: info.acked_bytes,
                 accepted_ms: info.accepted_ms,
                 expires_ms: info.expires_ms,
+                fanout: info.fanout.map(id_text),
             }),
             receipt: None,
             headers_dropped: status.headers_dropped,
             headers_in_doubt: status.headers_in_doubt,
             local: status.to == self.node.did(),
             retried_as: status.retried_as.map(|id| id.to_string()),
+            recipients: Vec::new(),
+            left_out: Vec::new(),
         }
     }
 }

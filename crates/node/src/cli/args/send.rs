@@ -17,6 +17,7 @@ not retransmitted. Omit them for durable delivery.
 
 Example: overlane send 0f1e2d3c4b5a69788796a5b4c3d2e1f00f1e2d3c \"hello\"
          overlane send DID \"pay 100\" --id order-7       safe to repeat: it arrives once
+         overlane send --tag pumps \"stop\"               to many; --all for every member
          overlane send DID --lines <events.log          one message per line
          overlane send DID --file photo.jpg             up to 60 MB
          overlane send DID \"hello\" --receipt-file r     save a signed proof of delivery
@@ -29,11 +30,20 @@ const SINGLE: [&str; 5] = ["plain", "class", "no_hold", "keep", "signed"];
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Send {
     /// The recipient: a contact name, a DID or a unique prefix of one, a did:key, a peer ID, or self
-    #[arg(required_unless_present = "signed")]
+    #[arg(required_unless_present_any = ["signed", "all", "tag"])]
     pub(in crate::cli) did: Option<String>,
     /// The message body, or - for standard input
     #[arg(conflicts_with = "file")]
     pub(in crate::cli) text: Option<String>,
+    /// Instead of one recipient, every other member of the private overlay
+    ///
+    /// Each gets its own message, and `overlane outbox show` lists their states under one id. Exit
+    /// code 1 if any has failed.
+    #[arg(long, conflicts_with_all = SINGLE, conflicts_with_all = ["tag", "lines", "receipt", "receipt_file"])]
+    pub(in crate::cli) all: bool,
+    /// Like --all, for every contact with this tag
+    #[arg(long, value_name = "TAG", conflicts_with_all = SINGLE, conflicts_with_all = ["lines", "receipt", "receipt_file"])]
+    pub(in crate::cli) tag: Option<String>,
     /// Send this file with its name, or - for standard input
     #[arg(long, value_name = "FILE")]
     pub(in crate::cli) file: Option<PathBuf>,

@@ -3,6 +3,7 @@
 mod consumer;
 mod exclusion;
 mod exec;
+mod fanout;
 mod lines;
 mod outbox;
 mod prefetch;
@@ -21,6 +22,7 @@ pub(super) use super::output::notice;
 use super::output::{Done, Failure};
 pub(super) use consumer::{Consumer, interrupted, stopped};
 pub(super) use exclusion::exclusion;
+pub(super) use fanout::send_many;
 pub(super) use lines::send_lines;
 pub(super) use outbox::outbox;
 pub(super) use queue::{ack, nack, queue};

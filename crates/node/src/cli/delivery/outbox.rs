@@ -11,6 +11,7 @@ use overlane_node::delivery::{MessageId, REFUSED};
 use overlane_node::home::Home;
 
 use super::exclusion::name_exclusion;
+use super::fanout::{counts, recipient_row};
 use super::{failed, notice};
 use crate::cli::args::Outbox;
 use crate::cli::ask;
@@ -150,6 +151,7 @@ fn reason(status: &MessageStatus) -> Option<String> {
     let others = status.held_by.iter().filter(|hold| !hold.here).count();
     let code = status.problem.as_deref().unwrap_or_default();
     Some(match status.state.as_str() {
+        _ if !status.recipients.is_empty() => counts(status),
         "held" | "queued" if code.starts_with("overlay/") => {
             format!("{}: {code}; it stays in the outbox", problem(code))
         }
@@ -184,7 +186,7 @@ fn reason(status: &MessageStatus) -> Option<String> {
     })
 }
 
-fn problem(code: &str) -> &str {
+pub(super) fn problem(code: &str) -> &str {
     match code {
         REFUSED => "the destination does not accept messages from this account",
         "delivery/offline" => "the destination is offline or unreachable",
@@ -246,6 +248,9 @@ fn details(status: &MessageStatus) -> Text {
                 pending.acked_bytes
             ),
         );
+        if let Some(id) = &pending.fanout {
+            field("part of", id);
+        }
         field("accepted", &instant(pending.accepted_ms));
         field("expires", &instant(pending.expires_ms));
     }
@@ -260,6 +265,9 @@ fn details(status: &MessageStatus) -> Text {
         if let Some(value) = value {
             field(name, value);
         }
+    }
+    for recipient in &status.recipients {
+        text.line(recipient_row(recipient));
     }
     text
 }

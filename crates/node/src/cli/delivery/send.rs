@@ -55,7 +55,7 @@ pub(super) fn request(path: &str, args: &Send) -> Call {
 }
 
 /// The name of `--file`, unless that stands for a stream, such as `/dev/stdin`.
-fn file_name(args: &Send) -> Option<String> {
+pub(super) fn file_name(args: &Send) -> Option<String> {
     let is_stream = |path: &Path| {
         path == Path::new("-") || path.starts_with("/dev/fd") || path.starts_with("/dev/stdin")
     };

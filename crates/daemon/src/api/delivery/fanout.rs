@@ -1,0 +1,161 @@
+//! Sends one message to many recipients, and reports their states under one id.
+
+use std::time::Duration;
+
+use axum::extract::State;
+use axum::http::HeaderMap;
+use axum::response::Response;
+use overlane_core::{Coded, Did};
+use overlane_runtime::delivery::{FanoutStatus, SendState, Until};
+use overlane_runtime::membership::Denied;
+use serde::Deserialize;
+use utoipa::IntoParams;
+
+use super::headers::WithHeaders;
+use super::input::{Goal, new_message};
+use super::types::{MessageStatus, RecipientStatus, id_text};
+use crate::api::error::{ApiError, Refused};
+use crate::api::extract::{Period, RawBody, bad_request, idempotency_key};
+use crate::api::format::Format;
+use crate::api::state::{Daemon, Shared};
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct ManyParams {
+    /// Send to every other member of the private overlay.
+    all: Option<bool>,
+    /// Send to every contact with this tag instead.
+    tag: Option<String>,
+    /// A label that consumers can filter by. The default is `text`.
+    namespace: Option<String>,
+    /// The name to save the body under, such as `photo.jpg`: one path component.
+    file_name: Option<String>,
+    /// How long to retransmit, such as `90s` or `12h`. The default is `7d`.
+    #[param(value_type = Option<String>)]
+    ttl: Option<Period>,
+    /// How long to wait for the outcomes. By default the response comes once all are durable.
+    #[param(value_type = Option<String>)]
+    wait: Option<Period>,
+    /// What to wait for: `settled`, or by default `final`.
+    #[param(inline)]
+    until: Option<Goal>,
+}
+
+/// Sends the request body to many recipients. The routes of `/v1/outbox/{id}` take the one id.
+#[utoipa::path(post, path = "/v1/messages/many",
+    params(ManyParams,
+        ("header" = Option<Vec<String>>, Query, nullable = false, description = "A header that is sealed with the body, as `NAME=VALUE`."),
+        ("Idempotency-Key" = Option<String>, Header, nullable = false, description = "For 7 days, a repeat returns the first send, even if the recipients have changed.")),
+    request_body(content = String, content_type = "application/octet-stream"),
+    responses((status = 200, description = "every recipient's message is accepted", content((MessageStatus = "application/json"), (MessageStatus = "application/cbor"))), Refused))]
+pub(super) async fn send_many(
+    State(daemon): Shared,
+    params: Result<WithHeaders<ManyParams>, ApiError>,
+    format: Format,
+    headers: HeaderMap,
+    body: RawBody,
+) -> Result<Response, ApiError> {
+    let WithHeaders(params, message_headers) = params?;
+    let (members, contacts) = (daemon.node.members(), daemon.node.contacts().list());
+    let (audience, mut left_out) = match (params.all, params.tag.as_deref()) {
+        (Some(true), None) => (members.everyone()?, Vec::new()),
+        (None | Some(false), Some(tag)) => (members.with_tag(tag)?, contacts.tagged(tag)?),
+        _ => return Err(bad_request("give either all=true or tag=TAG")),
+    };
+    left_out.retain(|did| audience.recipients.binary_search(did).is_err());
+    let goal = params.until.unwrap_or_default();
+    if goal == Goal::Receipt {
+        return Err(bad_request(
+            "a message to many gets no receipt: use until=final",
+        ));
+    }
+    let mut message = new_message(body?, params.namespace, params.ttl)?;
+    (message.file_name, message.headers) = (params.file_name, message_headers);
+    message.key = idempotency_key(&headers)?;
+    // Mail is sealed to its recipient's key, which may be known only from the contact.
+    for &did in &audience.recipients {
+        if daemon.node.link_disturbed(did).is_none()
+            && let Some(key) = contacts.get(did).and_then(|it| it.key.clone())
+        {
+            daemon.node.learn(key).await?;
+        }
+    }
+    let status = daemon.node.outbox().send_many(audience, message).await?;
+    let wait = params.wait.unwrap_or_default().0;
+    let mut status = daemon.follow_fanout(status, goal, wait).await;
+    if !status.duplicate {
+        status.left_out = left_out.iter().map(Did::to_string).collect();
+    }
+    Ok(format.respond(&status, 0))
+}
+
+impl Daemon {
+    /// The states of a fan-out once every message reaches the goal or the time is up.
+    pub(super) async fn follow_fanout(
+        &self,
+        mut status: FanoutStatus,
+        goal: Goal,
+        wait: Duration,
+    ) -> MessageStatus {
+        let (fanout, duplicate) = (self.node.outbox().fanout(status.id), status.duplicate);
+        if !wait.is_zero() && !status.state().is_final() {
+            let reached = self.within(wait, async {
+                if goal != Goal::Settled {
+                    return fanout.status(Until::Final).await.ok();
+                }
+                // The last recipient starts last, so the other queries seldom have to wait.
+                for recipient in status.recipients.iter().rev() {
+                    if !recipient.state.is_final() {
+                        self.settled(recipient).await?;
+                    }
+                }
+                None
+            });
+            status = match reached.await.flatten() {
+                Some(reached) => reached,
+                None => fanout.status(Until::Now).await.unwrap_or(status),
+            };
+        }
+        status.duplicate = duplicate;
+        self.fanout_status(status)
+    }
+
+    pub(super) fn fanout_status(&self, status: FanoutStatus) -> MessageStatus {
+        let (membership, contacts) = (self.node.membership(), self.node.contacts().list());
+        // To the outbox, a removed member only looks offline.
+        let removal = |to: Did, state: SendState| match membership.as_ref()?.check(to) {
+            Err(denied @ Denied::Removed(_)) if !state.is_final() => Some(denied.code()),
+            _ => None,
+        };
+        let recipients = status.recipients.iter().map(|it| RecipientStatus {
+            id: id_text(it.id),
+            to: it.to.to_string(),
+            to_name: contacts.name(it.to).map(str::to_owned),
+            state: it.state.name().to_owned(),
+            problem: removal(it.to, it.state).or(it.problem).map(str::to_owned),
+            headers_dropped: it.headers_dropped,
+        });
+        MessageStatus {
+            id: id_text(status.id),
+            to: status.audience.clone(),
+            to_name: None,
+            state: status.state().name().to_owned(),
+            duplicate: status.duplicate,
+            problem: None,
+            held_by: Vec::new(),
+            stream: String::new(),
+            sequence: None,
+            digest: None,
+            disturbed: false,
+            pending: None,
+            receipt: None,
+            retried_as: None,
+            headers_dropped: status.recipients.iter().any(|it| it.headers_dropped),
+            headers_in_doubt: status.recipients.iter().any(|it| it.headers_in_doubt),
+            local: false,
+            recipients: recipients.collect(),
+            left_out: Vec::new(),
+        }
+    }
+}

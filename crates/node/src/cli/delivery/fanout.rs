@@ -1,0 +1,105 @@
+//! `send --all` and `send --tag`, and the states of their recipients.
+
+use std::collections::BTreeMap;
+
+use overlane_core::Fault;
+use overlane_node::api::delivery::{MessageStatus, RecipientStatus};
+use overlane_node::api::{Call, Client, counted};
+use overlane_node::home::Home;
+
+use super::exclusion::name_exclusion;
+use super::notice;
+use super::outbox::{problem, summary};
+use super::send::{file_name, not_accepted, request};
+use crate::cli::args::Send;
+use crate::cli::ask;
+use crate::cli::output::{Done, Failure, Output, Text};
+use crate::cli::send::body;
+
+/// `send` lists this many of the recipients that do not have the message.
+const LISTED_MAX: usize = 20;
+
+pub(in crate::cli) fn send_many(
+    home: &Home,
+    mut args: Send,
+    output: &Output,
+) -> Result<Done, Failure> {
+    // Without a recipient, the first argument is the body.
+    let text = args.did.take();
+    if text.is_some() && (args.text.is_some() || args.file.is_some()) {
+        let message = "--all and --tag take the place of the recipient: give only TEXT or --file";
+        return Err(Failure::new("cli/usage", Fault::Usage, message));
+    }
+    args.text = text;
+    let call = request("/v1/messages/many", &args)
+        .param("all", args.all)
+        .optional("tag", args.tag.as_ref())
+        .optional("file_name", file_name(&args).as_ref())
+        .body(body(&args)?);
+    let status = ask(async {
+        let mut connection = Client::of(home).connection();
+        let mut status: MessageStatus = connection.send(call).await.map_err(not_accepted)?;
+        let call = Call::get(format!("/v1/outbox/{}?until=settled", status.id));
+        // The messages are durable, so losing the node from here on is not a failed send.
+        let later = connection.send::<MessageStatus>(call.duration("wait", args.wait));
+        match later.await {
+            Ok(mut later) => {
+                (later.duplicate, later.left_out) = (status.duplicate, status.left_out);
+                status = later;
+            }
+            Err(error) => status.problem = Some(error.code().to_owned()),
+        }
+        name_exclusion(home, std::slice::from_mut(&mut status)).await;
+        Ok(status)
+    })?;
+    if !status.left_out.is_empty() {
+        notice(format_args!(
+            "note: left out {} with this tag that the overlay has removed",
+            counted(status.left_out.len(), "contact")
+        ));
+    }
+    let answered = output.answer(&status, |status| {
+        let mut text = Text::new(summary(status));
+        let mut missing = (status.recipients.iter()).filter(|it| it.state != "delivered");
+        for recipient in missing.by_ref().take(LISTED_MAX) {
+            text.line(recipient_row(recipient));
+        }
+        if let more @ 1.. = missing.count() {
+            let (overlane, id) = (&output.overlane, &status.id);
+            text.line(format_args!(
+                "  and {more} more: run `{overlane} outbox show {id}`"
+            ));
+        }
+        text
+    });
+    answered.map_err(|it| it.and(format_args!("the result was: {}", summary(&status))))?;
+    let succeeded = |it: &RecipientStatus| matches!(&*it.state, "delivered" | "held" | "queued");
+    Ok(match status.recipients.iter().all(succeeded) {
+        true => Done::Yes,
+        false => Done::No,
+    })
+}
+
+/// How many recipients are in each state, and any problem that they share.
+pub(super) fn counts(status: &MessageStatus) -> String {
+    let mut counts = BTreeMap::<&str, usize>::new();
+    for recipient in &status.recipients {
+        *counts.entry(&recipient.state).or_default() += 1;
+    }
+    let counts = counts.iter().map(|(state, n)| format!("{n} {state}"));
+    let cause = status.problem.as_deref().map(|it| problem(it).to_owned());
+    let parts: Vec<_> = counts.chain(cause).collect();
+    let recipients = counted(status.recipients.len(), "recipient");
+    format!("{recipients}: {}", parts.join(", "))
+}
+
+pub(super) fn recipient_row(recipient: &RecipientStatus) -> String {
+    let RecipientStatus { id, to, state, .. } = recipient;
+    let mut row = format!("  {id}  {state:9}  to {to}");
+    let problems = recipient.problem.iter();
+    row.extend(problems.map(|code| format!("  {}", problem(code))));
+    if recipient.headers_dropped {
+        row += "  headers dropped";
+    }
+    row
+}
