@@ -11,7 +11,8 @@
 //!   (`probe`).
 //! - It loses a TURN channel binding when its nonce is stale (`relay`).
 //! - Dropping a connection does not stop its driver, so the last handle closes it.
-//! - Ed25519 certificates fail in DTLS, so each connection has its own ECDSA P-256 certificate.
+//! - Ed25519 certificates fail in DTLS, so each connection has its own ECDSA P-256 certificate. A
+//!   shared one would let a peer splice a third node's handshake into a connection of its own.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
@@ -47,7 +48,9 @@ use super::probe;
 use super::relay::Relayed;
 use super::sdp::{Description, Fingerprint, SdpError};
 use super::settings::{servers, settings};
-use super::socket::{FarEnd, LinkRuntime, byte_window, window_scale_max};
+use super::socket::{
+    FarEnd, IceName, LinkRuntime, Share, SharedPort, byte_window, window_scale_max,
+};
 use super::task_group::{AbortGuard, Work};
 use super::transport::{
     Connector, EVENTS_MAX, Ended, Opened, Transport, TransportError, TransportEvent, unless_stalled,
@@ -66,22 +69,40 @@ pub use super::settings::{CHECKS_PER_OFFER_MAX, ConnectionConfig};
 pub struct WebRtc {
     config: ConnectionConfig,
     held: Held,
+    port: SharedPort,
 }
+
+type Connected = (Arc<Connection>, mpsc::Receiver<TransportEvent>);
 
 impl WebRtc {
     /// Creates a connector with these settings. Its system resources are counted in `held`.
     pub fn new(config: ConnectionConfig, held: Held) -> Self {
-        Self { config, held }
+        let port = SharedPort::new(config.clone());
+        Self { config, held, port }
     }
 
-    pub(crate) async fn connect(
+    /// Creates a connection on a port of its own.
+    pub(crate) async fn connect(&self) -> Result<Connected, TransportError> {
+        self.create(Scope::of(&self.config), None).await
+    }
+
+    /// Creates a connection on the shared port, to answer `offer`.
+    pub(crate) async fn connect_shared(&self, offer: &str) -> Result<Connected, TransportError> {
+        let scope = Scope::of(&self.config);
+        let reach = scope.select(&mut Description::parse(offer)?.candidates, true)?;
+        let share = self.port.share(&scope, reach).await?;
+        self.create(scope, Some(share)).await
+    }
+
+    async fn create(
         &self,
-    ) -> Result<(Arc<Connection>, mpsc::Receiver<TransportEvent>), TransportError> {
+        scope: Scope,
+        share: Option<Share>,
+    ) -> Result<Connected, TransportError> {
         let crypto = crypto::default_provider().map_err(|error| open_error(&error))?;
         let certificate = certificate(crypto.as_ref()).map_err(|error| open_error(&error))?;
         let mtu_tag = getrandom::u64().map_err(|error| open_error(&error))?;
-        let scope = Scope::of(&self.config);
-        let (peer_connection, state, runtime) = self.bound(&scope, &certificate).await?;
+        let (peer_connection, state, runtime) = self.bound(&scope, &certificate, share).await?;
         let channels = match open_channels(peer_connection.as_ref()).await {
             Ok(channels) => channels,
             Err(error) => {
@@ -100,7 +121,7 @@ impl WebRtc {
             drains.push(runtime.beside().add_until(Box::pin(drain)));
         }
         let (expected, expects) = watch::channel(None);
-        let far_host = Arc::new(OnceLock::new());
+        let (far_host, far_name) = (Arc::new(OnceLock::new()), Arc::new(OnceLock::new()));
         tasks.spawn(watch_state(
             state.subscribe(),
             expects,
@@ -116,6 +137,7 @@ impl WebRtc {
                     attempts: self.config.ice_servers.attempts().clone(),
                 },
                 host: Arc::clone(&far_host),
+                name: Arc::clone(&far_name),
             },
             event_tx,
         ));
@@ -127,8 +149,9 @@ impl WebRtc {
             progress_at: Arc::clone(&progress_at),
             runtime: Arc::clone(&runtime),
             network: self.config.ice_servers.network().clone(),
-            keeps_sockets: self.config.asks_relays(),
         };
+        let idle = runtime.idle();
+        idle.watch(monitor.channels.clone(), Arc::clone(&sent_bytes));
         tasks.spawn(monitor.run(proves));
         let connection = Connection {
             peer_connection,
@@ -145,6 +168,7 @@ impl WebRtc {
             config: self.config.clone(),
             runtime,
             far_host,
+            far_name,
             closed: AtomicBool::new(false),
             tasks: Mutex::new((drains, tasks)),
         };
@@ -157,6 +181,15 @@ impl Connector for WebRtc {
     async fn open(&self) -> Result<Opened, TransportError> {
         let (transport, events) = self.connect().await?;
         Ok(Opened { transport, events })
+    }
+
+    async fn accept(&self, offer: &str) -> Result<Opened, TransportError> {
+        let (transport, events) = self.connect_shared(offer).await?;
+        Ok(Opened { transport, events })
+    }
+
+    fn shared_port(&self) -> Option<&SharedPort> {
+        Some(&self.port)
     }
 
     fn check(&self, sdp: &str) -> Result<(), SdpError> {
@@ -212,19 +245,27 @@ struct State {
 }
 
 /// Receives the library's callbacks. It runs on the driver's task, so it must never wait.
-struct Handler(Arc<watch::Sender<State>>, Gathering, Scope);
+struct Handler {
+    state: Arc<watch::Sender<State>>,
+    gathering: Gathering,
+    scope: Scope,
+    /// The library does not know these as its own.
+    shared_ports: Vec<u16>,
+}
 
 #[async_trait]
 impl PeerConnectionEventHandler for Handler {
     async fn on_ice_candidate(&self, event: RTCPeerConnectionIceEvent) {
         let candidate = &event.candidate;
         match candidate.typ {
-            RTCIceCandidateType::Relay => self.1.relays(&event.url),
+            RTCIceCandidateType::Relay => self.gathering.relays(&event.url),
             RTCIceCandidateType::Srflx => {
+                let own_port = candidate.port == candidate.related_port
+                    || self.shared_ports.contains(&candidate.port);
                 if let Ok(address) = candidate.address.parse::<IpAddr>()
-                    && !(self.2.is_own(address) && candidate.port == candidate.related_port)
+                    && !(self.scope.is_own(address) && own_port)
                 {
-                    self.1.mapped((address, candidate.port).into());
+                    self.gathering.mapped((address, candidate.port).into());
                 }
             }
             _ => {}
@@ -233,16 +274,17 @@ impl PeerConnectionEventHandler for Handler {
 
     async fn on_ice_gathering_state_change(&self, gathering: RTCIceGatheringState) {
         let gathered = gathering == RTCIceGatheringState::Complete;
-        self.0.send_modify(|state| state.gathered |= gathered);
+        self.state.send_modify(|state| state.gathered |= gathered);
     }
 
     async fn on_connection_state_change(&self, connection: RTCPeerConnectionState) {
         tracing::debug!(?connection, "connection state");
-        self.0.send_modify(|state| state.connection = connection);
+        self.state
+            .send_modify(|state| state.connection = connection);
     }
 
     async fn on_data_channel(&self, _channel: Arc<dyn DataChannel>) {
-        self.0.send_modify(|state| state.foreign_channel = true);
+        self.state.send_modify(|state| state.foreign_channel = true);
     }
 }
 
@@ -387,14 +429,16 @@ struct RemoteEnd {
     tries: AttemptLog,
     /// The peer's address, once the path is known and is not relayed.
     host: Arc<OnceLock<IpAddr>>,
+    name: Arc<OnceLock<IceName>>,
 }
 
 impl RemoteEnd {
-    /// Resolves once the peer's host reports that the port is closed.
+    /// Resolves once the peer's port or connection is reported as closed.
     async fn is_closed(&self) {
         match self.end.address() {
             Some(address) => {
-                probe::closed(self.bind.unwrap_or(wildcard(address.ip())), address).await
+                let bind = self.bind.unwrap_or(wildcard(address.ip()));
+                probe::closed(bind, address, self.name.get()).await;
             }
             None => std::future::pending().await,
         }
@@ -464,6 +508,8 @@ pub(crate) struct Connection {
     config: ConnectionConfig,
     runtime: Arc<LinkRuntime>,
     far_host: Arc<OnceLock<IpAddr>>,
+    /// The peer's ICE user name, if it can be that of a connection on a shared port.
+    far_name: Arc<OnceLock<IceName>>,
     closed: AtomicBool,
     /// The four channel drains and the state task. They end with the connection.
     tasks: Mutex<(Vec<AbortGuard>, JoinSet<()>)>,
@@ -473,6 +519,11 @@ impl Connection {
     #[cfg(test)]
     pub(crate) fn cable(&self) -> super::socket::Cable {
         self.runtime.cable.clone()
+    }
+
+    #[cfg(test)]
+    pub(crate) fn may_doze(&self) -> bool {
+        self.runtime.doze(Duration::from_millis(200)).is_some()
     }
 
     #[cfg(test)]
@@ -546,6 +597,7 @@ impl Transport for Connection {
             let sent = channel.send(BytesMut::from(Bytes::from(message))).await;
             sent.map_err(|_| TransportError::Closed)?;
             self.sent_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+            self.runtime.idle().activity.notify_one();
             Ok(())
         };
         unless_stalled(self, (class, deadline), send).await

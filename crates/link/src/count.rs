@@ -48,7 +48,7 @@ impl Drop for Counted {
 pub struct Held {
     /// Drivers of the WebRTC stack, one for each connection.
     pub drivers: Count,
-    /// UDP sockets and WebSockets: one file descriptor for each connection.
+    /// UDP sockets and WebSockets. The shared port counts once for each connection that uses it.
     pub sockets: Count,
     /// Tasks of this crate, one for each link.
     pub tasks: Count,

@@ -121,7 +121,7 @@ impl Links {
         place.admit(peer, mark(&offer))?;
         let Opened { transport, events } = match websocket {
             Some(opened) => opened,
-            None => connector.open().await?,
+            None => connector.accept(offer.sdp()).await?,
         };
         let answered = async {
             let answer = transport.answer(offer.sdp());

@@ -24,6 +24,7 @@ use super::driver::{Link, lock};
 use super::error::{DownReason, LinkError};
 use super::ice::{IceServers, LinkPath};
 use super::queued::Queued;
+use super::socket::SharedPort;
 use super::transport::Connector;
 use super::web::{WebConfig, WebSocketMode};
 
@@ -373,6 +374,11 @@ impl Links {
         &self.shared.config.connection.ice_servers
     }
 
+    /// The UDP port on which this node accepts links; `None` over a custom transport.
+    pub fn shared_port(&self) -> Option<&SharedPort> {
+        self.shared.connector.shared_port()
+    }
+
     /// The system resources that the links hold.
     pub fn held(&self) -> &Held {
         &self.shared.held
@@ -456,6 +462,9 @@ impl Links {
         if released.await.is_err() {
             shared.stopping.send_replace(Stopping::Cut);
             shared.held.all_released().await;
+        }
+        if let Some(port) = self.shared_port() {
+            port.close();
         }
     }
 

@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::str::FromStr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 
@@ -19,6 +20,9 @@ pub const ADVERTISED_MAX: usize = 4;
 
 /// The longest DNS name (RFC 1035).
 const NAME_MAX_BYTES: usize = 253;
+
+/// How long connections reuse a list of the machine's addresses, unless an interface changes.
+const SCAN_LIFETIME: Duration = Duration::from_millis(500);
 
 /// Documentation addresses, used only to look up the default routes.
 const DEFAULT_ROUTE_KEYS: [IpAddr; 2] = [
@@ -100,6 +104,20 @@ struct State {
     advertised: Mutex<Vec<Host>>,
     changes: watch::Sender<()>,
     resolver: resolver::Resolver,
+    scan: Mutex<Option<(Instant, Reach, Vec<IpAddr>)>>,
+}
+
+impl State {
+    /// The machine's addresses. Those of the default routes come first if the network is needed.
+    fn addresses(&self, reach: Reach) -> Vec<IpAddr> {
+        let mut scan = lock(&self.scan);
+        scan.take_if(|(at, of, _)| *of != reach || at.elapsed() >= SCAN_LIFETIME);
+        let (.., addresses) = scan.get_or_insert_with(|| match reach {
+            Reach::Loopback => (Instant::now(), reach, interface_addresses()),
+            Reach::Network => (Instant::now(), reach, local_addresses()),
+        });
+        addresses.clone()
+    }
 }
 
 impl Network {
@@ -125,7 +143,7 @@ impl Network {
         }
     }
 
-    /// Offers `host` as a candidate of every later connection, with the connection's own UDP port.
+    /// Offers `host` as a candidate of every later connection, with the connection's UDP port.
     /// Returns `false`, changing nothing, if [`ADVERTISED_MAX`] other hosts are advertised.
     pub fn advertise(&self, host: Host) -> bool {
         let mut advertised = lock(&self.0.advertised);
@@ -156,6 +174,7 @@ impl Network {
         };
         loop {
             let update = watcher.changed().await;
+            *lock(&self.0.scan) = None;
             self.0.changes.send_replace(());
             if !update.is_initial && update.addrs_added().any(|(_, it)| is_routable(it.ip)) {
                 tracing::info!("this machine has a new address");

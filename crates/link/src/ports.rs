@@ -5,20 +5,20 @@ use std::io::{self, ErrorKind};
 use std::net::{IpAddr, UdpSocket};
 use std::str::FromStr;
 
-use super::config::SOCKETS_DEFAULT_MAX;
 use super::transport::TransportError;
 
-/// The fewest ports of a range: one for each socket of a node of the default bounds.
-pub const PORTS_MIN: u16 = SOCKETS_DEFAULT_MAX as u16;
+/// The fewest ports of a range.
+pub const PORTS_MIN: u16 = 1;
 
-/// The UDP ports that links bind to: a range, or any that the system assigns.
+/// The UDP ports that links bind to: a range, or any that the system assigns. Accepted links
+/// share the first free one. A dialled link takes another, or any port if none is left.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Ports(Option<(u16, u16)>);
 
 impl Ports {
-    /// The ports from `first` to `last`; `None` where they are fewer than [`PORTS_MIN`].
+    /// The ports from `first` to `last`; `None` if that is empty or includes port 0.
     pub const fn range(first: u16, last: u16) -> Option<Self> {
-        if first == 0 || last < first || last - first < PORTS_MIN - 1 {
+        if first == 0 || last < first {
             return None;
         }
         Some(Self(Some((first, last))))
@@ -27,6 +27,23 @@ impl Ports {
     /// The number of ports, or `None` if the system assigns them.
     pub fn count(self) -> Option<u16> {
         self.0.map(|(first, last)| last - first + 1)
+    }
+
+    /// The first port, or `None` if the system assigns them.
+    pub fn first(self) -> Option<u16> {
+        self.0.map(|(first, _)| first)
+    }
+
+    /// Every port in order, or only 0 if the system assigns them.
+    pub(crate) fn all(self) -> std::ops::RangeInclusive<u16> {
+        let (first, last) = self.0.unwrap_or_default();
+        first..=last
+    }
+
+    /// The ports for dialled links. The first stays free for a node that is restarting.
+    pub(crate) fn without_first(self) -> Self {
+        let rest = self.0.filter(|(first, last)| first < last);
+        Self(rest.map(|(first, last)| (first + 1, last)))
     }
 
     /// Finds a free port on `address`, searching the range from `start` and wrapping around.
@@ -62,7 +79,7 @@ impl Ports {
 /// Names the cause of a failed bind, and its remedy.
 pub(crate) fn bind_error(address: IpAddr, ports: Ports, cause: &io::Error) -> TransportError {
     let remedy = match cause.kind() {
-        ErrorKind::AddrInUse => "no port is free: widen links.ports in config.toml",
+        ErrorKind::AddrInUse => "no port is free: set links.ports to another port or a range",
         ErrorKind::AddrNotAvailable => {
             "this machine does not have that address: correct or remove links.bind in config.toml"
         }
@@ -79,6 +96,7 @@ pub(crate) fn bind_error(address: IpAddr, ports: Ports, cause: &io::Error) -> Tr
 impl fmt::Display for Ports {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
+            Some((first, last)) if first == last => write!(f, "{first}"),
             Some((first, last)) => write!(f, "{first}-{last}"),
             None => f.write_str("any"),
         }
@@ -92,13 +110,13 @@ impl FromStr for Ports {
         if text == "any" {
             return Ok(Self::default());
         }
-        let ends = text.split_once('-');
+        let ends = text.split_once('-').or(Some((text, text)));
         let ends = ends.and_then(|(first, last)| Some((first.parse().ok()?, last.parse().ok()?)));
         let range = ends.and_then(|(first, last)| Self::range(first, last));
         range.ok_or_else(|| {
             format!(
-                "invalid port range \"{text}\": expected \"any\", or at least {PORTS_MIN} ports \
-                 as in \"24000-25023\""
+                "invalid port range \"{text}\": expected a port, a range such as \
+                 \"24000-25023\", or \"any\""
             )
         })
     }
@@ -109,15 +127,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_port_range_round_trips_and_has_a_minimum() {
-        for text in ["any", "24000-25023", "1-64", "65472-65535"] {
+    fn a_port_range_round_trips() {
+        for text in ["any", "24000-25023", "1-2", "65472-65535", "24000"] {
             assert_eq!(
                 text.parse::<Ports>().map(|it| it.to_string()),
                 Ok(text.to_owned())
             );
         }
         for wrong in [
-            "", "1", "0-100", "1-63", "100-1", "1-65536", "a-b", "1-64-128",
+            "", "0", "0-100", "1-", "100-1", "1-65536", "a-b", "1-64-128",
         ] {
             assert!(wrong.parse::<Ports>().is_err(), "{wrong}");
         }

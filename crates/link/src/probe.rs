@@ -5,37 +5,68 @@
 //! peer does. A killed peer on a live host is therefore detected as soon as its connection is
 //! disturbed, without waiting as for packet loss. The kernel matches the error to the probing
 //! socket, which keeps off-path attackers from forging it.
+//!
+//! A shared port outlives its connections, and a restarted node binds it again. So the probe names
+//! the connection, and a shared port replies if it has none of that name. The reply is as long as
+//! the probe, so it amplifies nothing.
 
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use tokio::net::UdpSocket;
+use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
+
+use crate::socket::IceName;
 
 /// The timeout of a probe, and the interval between probes.
 const ASK_EVERY: Duration = Duration::from_millis(500);
 
-/// The probe: one byte that starts no protocol of the stack, so a live peer drops it.
-const QUESTION: [u8; 1] = [0xff];
+/// The first bytes of a probe and of its reply. They start no protocol of the stack, so a
+/// connection drops them.
+const QUESTION: u8 = 0xff;
+const GONE: u8 = 0xfe;
 
-/// Resolves once the peer's host reports that the port is closed.
-pub(super) async fn closed(bind: IpAddr, far: SocketAddr) {
+/// Bounds the process's probing sockets, because an outage silences all peers at once.
+static SOCKETS: Semaphore = Semaphore::const_new(64);
+
+/// The connection that a probe names.
+pub(super) fn asks_for(datagram: &[u8]) -> Option<IceName> {
+    datagram.strip_prefix(&[QUESTION])?.try_into().ok()
+}
+
+/// The reply to a probe for a connection that does not exist.
+pub(super) fn gone(name: &IceName) -> Vec<u8> {
+    [&[GONE][..], name].concat()
+}
+
+/// Resolves once the peer's host reports that the port is closed, or the port that the connection
+/// `name` is.
+pub(super) async fn closed(bind: IpAddr, far: SocketAddr, name: Option<&IceName>) {
     loop {
-        match timeout(ASK_EVERY, ask(bind, far)).await {
+        let permit = SOCKETS.acquire().await;
+        let asked = timeout(ASK_EVERY, is_gone(bind, far, name)).await;
+        drop(permit);
+        match asked {
+            Ok(Ok(true)) => return,
             Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => return,
-            // Something replied, or this node could not open a socket for the probe.
+            // Something else replied, or this node could not open a socket for the probe.
             Ok(_) => sleep(ASK_EVERY).await,
             Err(_) => {}
         }
     }
 }
 
-async fn ask(bind: IpAddr, far: SocketAddr) -> io::Result<()> {
+async fn is_gone(bind: IpAddr, far: SocketAddr, name: Option<&IceName>) -> io::Result<bool> {
     let socket = UdpSocket::bind((bind, 0)).await?;
     socket.connect(far).await?;
-    socket.send(&QUESTION).await?;
-    socket.recv(&mut [0]).await.map(drop)
+    let mut question = vec![QUESTION];
+    question.extend(name.into_iter().flatten());
+    socket.send(&question).await?;
+    let mut reply = [0; 32];
+    let bytes = socket.recv(&mut reply).await?;
+    Ok(name.is_some_and(|name| reply.get(..bytes) == Some(gone(name).as_slice())))
 }
 
 #[cfg(test)]
@@ -49,12 +80,12 @@ mod tests {
         let here = IpAddr::from(Ipv4Addr::LOCALHOST);
         let open = UdpSocket::bind((here, 0)).await.unwrap();
         let far = open.local_addr().unwrap();
-        let mut asking = Box::pin(closed(here, far));
+        let mut asking = Box::pin(closed(here, far, None));
         // The probe arrives, and is not refused.
         let mut question = [0; 8];
         tokio::select! {
             () = &mut asking => panic!("an open socket was taken for a closed one"),
-            heard = open.recv_from(&mut question) => assert_eq!(heard.unwrap().0, QUESTION.len()),
+            heard = open.recv_from(&mut question) => assert_eq!(heard.unwrap().0, 1),
         }
         drop(open);
         asking.await;

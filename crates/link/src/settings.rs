@@ -26,7 +26,7 @@ pub struct ConnectionConfig {
     /// The address that every connection's socket is bound to. All interfaces are used if it is
     /// unspecified, or if [`IceServers::network`] says so.
     pub bind: IpAddr,
-    /// The ports they are bound to.
+    /// Accepted connections share the first free one of these ports. A dialled one takes another.
     pub ports: Ports,
     /// The STUN and TURN servers.
     pub ice_servers: IceServers,

@@ -8,6 +8,7 @@
 //! - A connection that is dropped without being closed leaves its driver running. Drivers and
 //!   sockets are counted, which exposes leaks and bounds file descriptors.
 //! - It repairs loss slowly and does not pace (`flow`).
+//! - It binds a socket for every connection (`shared`), and wakes an idle one often (`idle`).
 //! - It sends the datagrams of a message one by one (`segments.rs`).
 //! - Its TURN client has several faults (`relay.rs`), and it omits the brackets of a TURN server's
 //!   IPv6 address.
@@ -38,14 +39,21 @@ mod checks;
 mod datagrams;
 mod endpoint;
 mod flow;
+mod idle;
 mod keepalive;
+mod shared;
+mod udp;
 
 pub(crate) use checks::CheckPacer;
 use datagrams::LinkSocket;
 pub(crate) use datagrams::PeerPath;
 use endpoint::Endpoint;
 pub(crate) use flow::{Flow, REPLAY_WINDOW_RECORDS};
+use idle::Idle;
 pub(crate) use keepalive::Keepalives;
+pub use shared::SharedPort;
+pub(crate) use shared::{IceName, Share};
+use udp::{Buffers, Udp};
 
 /// The receive buffer that every link socket asks for.
 pub const RECEIVE_BUFFER_WANTED_BYTES: usize = 4 * 1024 * 1024;
@@ -194,7 +202,11 @@ pub(crate) struct LinkRuntime {
     received_bytes: Arc<AtomicU64>,
     far: FarEnd,
     gathering: Gathering,
+    asks_relays: bool,
     relayed: Relayed,
+    /// The shared port, and the connection's name on it.
+    share: Option<(Share, IceName)>,
+    idle: Arc<Idle>,
     /// Notified each time the driver has run.
     polled: Arc<Notify>,
     beside: TaskGroup,
@@ -246,7 +258,10 @@ impl LinkRuntime {
                 servers: gathering.clone(),
             },
             gathering,
+            asks_relays: relays,
             relayed,
+            share: None,
+            idle: Arc::default(),
             polled: Arc::default(),
             beside: TaskGroup::new(),
             sockets: Arc::default(),
@@ -254,6 +269,30 @@ impl LinkRuntime {
             #[cfg(test)]
             cable: Cable::default(),
         }
+    }
+
+    /// Puts the connection on the shared port.
+    pub(super) fn share(&mut self, share: Share, name: IceName) {
+        self.share = Some((share, name));
+    }
+
+    pub(super) fn asks_relays(&self) -> bool {
+        self.asks_relays
+    }
+
+    pub(super) fn idle(&self) -> &Idle {
+        &self.idle
+    }
+
+    /// When the driver must next wake, if it is idle and that is later than `sleep` from now. TURN
+    /// has timers of its own, so a relayed connection never sleeps longer.
+    pub(super) fn doze(&self, sleep: Duration) -> Option<Instant> {
+        let now = self.inner.now();
+        if !self.idle.is_for_ice(sleep, now) || self.relayed.get() {
+            return None;
+        }
+        let due = lock(&self.path).keepalives.due();
+        due.filter(|due| *due > now + sleep)
     }
 
     /// The results of candidate gathering.
@@ -345,9 +384,17 @@ impl Runtime for LinkRuntime {
     }
 
     fn wrap_udp_socket(&self, socket: UdpSocket) -> io::Result<Arc<dyn AsyncUdpSocket>> {
-        let granted_bytes = size_receive_buffer(&socket, self.wanted_bytes)?;
+        let address = socket.local_addr()?;
+        let member = (self.share.as_ref()).and_then(|(it, name)| it.join(address.ip(), *name));
+        let buffers = Buffers {
+            receive_bytes: self.wanted_bytes,
+            send_bytes: None,
+        };
+        let own = (member.is_none() || self.asks_relays).then(|| Udp::new(socket, buffers));
+        let (servers, counted) = (self.gathering.clone(), self.held.sockets.one());
+        let endpoint = Endpoint::new(address, (own.transpose()?, member), servers, counted);
+        let granted_bytes = endpoint.granted_bytes().min(self.wanted_bytes);
         self.granted_bytes.store(granted_bytes, Ordering::Release);
-        let endpoint = Endpoint::new(socket, self.held.sockets.one())?;
         let socket = Arc::new(LinkSocket::new(endpoint, self));
         lock(&self.sockets).push(Arc::downgrade(&socket));
         Ok(socket)
@@ -377,7 +424,10 @@ impl Runtime for LinkRuntime {
     }
 
     fn sleep(&self, duration: Duration) -> Pin<Box<dyn Future<Output = ()> + Send + 'static>> {
-        self.inner.sleep(duration)
+        match self.doze(duration) {
+            Some(due) => Box::pin(tokio::time::sleep_until(due.into())),
+            None => self.inner.sleep(duration),
+        }
     }
 
     fn interval(&self, period: Duration) -> Box<dyn AsyncInterval> {

@@ -16,6 +16,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::ice::LinkPath;
 use super::sdp::SdpError;
+use super::socket::SharedPort;
 
 pub use overlane_peer::driver::link::transport::{Ended, TransportError};
 
@@ -36,6 +37,19 @@ pub trait Connector: fmt::Debug + Send + Sync + 'static {
     /// # Errors
     /// [`TransportError::Open`] if no socket is available.
     async fn open(&self) -> Result<Opened, TransportError>;
+
+    /// Opens a transport that will [`answer`](Transport::answer) this offer.
+    ///
+    /// # Errors
+    /// As [`Self::open`].
+    async fn accept(&self, _offer: &str) -> Result<Opened, TransportError> {
+        self.open().await
+    }
+
+    /// The UDP port that the transports of [`Self::accept`] share, if they do.
+    fn shared_port(&self) -> Option<&SharedPort> {
+        None
+    }
 
     /// Validates the peer's session description before any resource is allocated for it.
     ///

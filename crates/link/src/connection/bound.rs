@@ -1,11 +1,10 @@
-//! Binds a connection to a port in the configured range.
+//! Binds a connection to the shared port, or to a port of its own in the configured range.
 
 use super::*;
-use crate::network::wildcard;
-use crate::ports::bind_error;
+use crate::ports::{Ports, bind_error};
 
 /// The number of bind attempts, in case another process takes a port that was free.
-pub(super) const BIND_TRIES_MAX: u16 = 4;
+const BIND_TRIES_MAX: u16 = 4;
 
 /// The library's connection, its state and its sockets.
 type Bound = (
@@ -15,13 +14,20 @@ type Bound = (
 );
 
 impl WebRtc {
-    /// Creates a connection on a free port, retrying if another process takes the port first.
+    /// Creates a connection on a free port, retrying if another process takes the port first. The
+    /// library always binds a socket, which is closed at once if `share` replaces it.
     pub(super) async fn bound(
         &self,
         scope: &Scope,
         certificate: &RTCCertificate,
+        share: Option<Share>,
     ) -> Result<Bound, TransportError> {
-        let (binds, ports) = (scope.binds(), self.config.ports);
+        let binds = (share.as_ref()).map_or_else(|| scope.binds(), Share::addresses);
+        let relays = (share.as_ref()).map_or(self.config.asks_relays(), Share::relays);
+        let ports = match share.is_none() || relays {
+            true => self.config.ports.without_first(),
+            false => Ports::default(),
+        };
         let drawn = getrandom::u32().unwrap_or_default() as u16;
         let mut tries = 0_u16;
         loop {
@@ -29,9 +35,13 @@ impl WebRtc {
             let free = |&ip: &IpAddr| {
                 // The port may later be rebound on all addresses.
                 let tested = if scope.pinned { ip } else { wildcard(ip) };
-                let port = ports.try_free(tested, start);
+                let port = match ports.try_free(tested, start) {
+                    // Replies reach any port, so a full range need not prevent a link.
+                    Err(cause) if cause.kind() == std::io::ErrorKind::AddrInUse => Ok(0),
+                    port => port,
+                };
                 port.map(|port| SocketAddr::new(ip, port))
-                    .map_err(|cause| bind_error(tested, ports, &cause))
+                    .map_err(|cause| bind_error(tested, self.config.ports, &cause))
             };
             // One usable address family is enough.
             let mut addresses: Vec<_> = binds.iter().map(free).collect();
@@ -40,11 +50,16 @@ impl WebRtc {
             }
             let addresses = addresses.into_iter().collect::<Result<Vec<_>, _>>()?;
             let sockets = addresses.len();
-            let runtime = Arc::new(LinkRuntime::new(
-                self.held.clone(),
-                self.config.receive_buffer_bytes,
-                self.config.asks_relays(),
-            ));
+            let mut runtime =
+                LinkRuntime::new(self.held.clone(), self.config.receive_buffer_bytes, relays);
+            let mut settings = settings(&self.config);
+            if let Some(share) = &share {
+                let (name, password) = (random_hex()?, [random_hex()?, random_hex()?].concat());
+                let bytes = IceName::try_from(name.as_bytes());
+                runtime.share(share.clone(), bytes.map_err(|error| open_error(&error))?);
+                settings.set_ice_credentials(name, password);
+            }
+            let runtime = Arc::new(runtime);
             let (state, _) = watch::channel(State::default());
             let state = Arc::new(state);
             let built = PeerConnectionBuilder::new()
@@ -54,12 +69,13 @@ impl WebRtc {
                         .with_ice_servers(servers(&self.config))
                         .build(),
                 )
-                .with_setting_engine(settings(&self.config))
-                .with_handler(Arc::new(Handler(
-                    Arc::clone(&state),
-                    runtime.gathering().clone(),
-                    scope.clone(),
-                )))
+                .with_setting_engine(settings)
+                .with_handler(Arc::new(Handler {
+                    state: Arc::clone(&state),
+                    gathering: runtime.gathering().clone(),
+                    scope: scope.clone(),
+                    shared_ports: share.as_ref().map(Share::ports).unwrap_or_default(),
+                }))
                 .with_runtime(Arc::clone(&runtime) as _)
                 .with_udp_addrs(addresses)
                 // Our runtime has no pool; what counts is that the driver then stops when dropped.
@@ -78,4 +94,10 @@ impl WebRtc {
             }
         }
     }
+}
+
+/// Eight random bytes.
+fn random_hex() -> Result<String, TransportError> {
+    let random = getrandom::u64().map_err(|error| open_error(&error))?;
+    Ok(format!("{random:016x}"))
 }

@@ -5,22 +5,18 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use webrtc::peer_connection::RTCSessionDescription;
 
-use super::bound::BIND_TRIES_MAX;
 use super::{Connection, negotiation};
 use crate::ice::{GATHER_DEADLINE_MS, GATHER_EXTENSION_MS, IceServer};
 use crate::mtu::PathMtu;
-use crate::network::{is_loopback, route_source};
+use crate::network::{is_loopback, route_source, wildcard};
 use crate::ports::bind_error;
 use crate::sdp::{self, Candidate, Description, Reach};
 use crate::socket::{CheckPacer, Flow, Keepalives, PeerPath};
 use crate::transport::TransportError;
 use crate::tried::Way;
-
-/// A child process holds copies of all sockets between `fork` and `exec`.
-const REBIND_PAUSE: Duration = Duration::from_millis(25);
 
 /// Offers version 1 of loss recovery. An answer with this line accepts it.
 const FLOW: &str = "a=x-overlane-flow:1";
@@ -95,7 +91,7 @@ impl Connection {
             flow: remote.mtu_tag.filter(|_| agreed).map(flow),
             flow_via: None,
             pacer: CheckPacer::new(addresses, relays, window),
-            keepalives: Keepalives::new(config.quiet()),
+            keepalives: Keepalives::of(config),
             mtu: remote.mtu_tag.map(|tag| PathMtu::new(self.mtu_tag, tag)),
         });
         let way = |it: &Candidate| Way {
@@ -105,6 +101,10 @@ impl Connection {
         };
         let ways = remote.candidates.iter().map(way).collect();
         self.runtime.gathering().offered(ways);
+        let name = sdp.lines().find_map(|it| it.strip_prefix("a=ice-ufrag:"));
+        if let Some(Ok(name)) = name.map(|it| it.as_bytes().try_into()) {
+            let _ = self.far_name.set(name);
+        }
         self.expected.send_replace(Some(remote.fingerprint()));
         Ok((remote.to_sdp(), reach))
     }
@@ -119,19 +119,16 @@ impl Connection {
             .map_err(negotiation("apply the peer's session description"))
     }
 
-    /// Opens the sockets to all interfaces if `reach` needs them.
+    /// Opens its own sockets to all interfaces if `reach` needs them.
     async fn bind_for(&self, reach: Reach) -> Result<(), TransportError> {
         if self.scope.pinned || reach == Reach::Loopback {
             return Ok(());
         }
         for endpoint in self.runtime.endpoints() {
-            let mut tries = 1;
-            while let Err(cause) = endpoint.widen(self.config.receive_buffer_bytes) {
-                if tries == BIND_TRIES_MAX {
-                    return Err(bind_error(endpoint.address.ip(), self.config.ports, &cause));
-                }
-                tries += 1;
-                sleep(REBIND_PAUSE).await;
+            if let Some(own) = &endpoint.own {
+                let ip = endpoint.address.ip();
+                let covered = own.cover(wildcard(ip)).await;
+                covered.map_err(|cause| bind_error(ip, self.config.ports, &cause))?;
             }
         }
         Ok(())
@@ -140,6 +137,7 @@ impl Connection {
     /// A connection that stays on loopback by choice contacts no server elsewhere.
     fn asks(&self, server: &IceServer, reach: Reach) -> bool {
         self.config.asks(server)
+            && (self.runtime.asks_relays() || !server.is_turn())
             && (self.scope.pinned || reach == Reach::Network || is_loopback(server.host()))
     }
 
@@ -147,7 +145,7 @@ impl Connection {
         self.runtime
             .endpoints()
             .iter()
-            .map(|it| it.address)
+            .map(|it| it.offered())
             .collect()
     }
 

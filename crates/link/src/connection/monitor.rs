@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use webrtc::data_channel::DataChannel;
@@ -17,7 +18,8 @@ use crate::driver::lock;
 use crate::network::{Network, is_assigned, route_source};
 use crate::socket::LinkRuntime;
 
-/// Time is counted in ticks, so that a suspended process does not blame the path.
+/// Time is counted in ticks, so that a suspended process does not blame the path. An idle
+/// connection has none.
 const TICK: Duration = Duration::from_secs(1);
 
 /// Ticks without an acknowledgement until the path's MTU and the peer's port are probed.
@@ -41,8 +43,6 @@ pub(super) struct Monitor {
     pub(super) progress_at: Arc<Mutex<Option<Instant>>>,
     pub(super) runtime: Arc<LinkRuntime>,
     pub(super) network: Network,
-    /// Whether a TURN allocation may have to be released through any of the sockets.
-    pub(super) keeps_sockets: bool,
 }
 
 impl Monitor {
@@ -55,17 +55,32 @@ impl Monitor {
         let mut ticks = interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut progress = Progress::default();
+        let (activity, mut states) = (&self.runtime.idle().activity, self.state.subscribe());
+        let is_disconnected =
+            |state: &State| state.connection == RTCPeerConnectionState::Disconnected;
+        let mut is_idle = false;
         let cause = loop {
             tokio::select! {
-                _ = ticks.tick() => self.sample(&mut progress).await,
+                _ = ticks.tick(), if !is_idle => {
+                    // This sample covers all earlier activity.
+                    let _ = activity.notified().now_or_never();
+                    let is_busy = self.sample(&mut progress).await;
+                    is_idle = !is_busy && !is_disconnected(&self.state.borrow());
+                }
+                () = activity.notified(), if is_idle => {
+                    is_idle = false;
+                    ticks.reset_after(TICK / 2);
+                }
+                true = async { states.wait_for(is_disconnected).await.is_ok() }, if is_idle => {
+                    is_idle = false;
+                }
                 Ok(()) = changes.changed() => if path.as_ref().is_some_and(|it| !is_assigned(it.local)) {
                     break "its local address was removed";
                 },
             }
             let overdue = progress.stalled_ticks >= OVERDUE_TICKS;
             self.runtime.set_overdue(overdue);
-            let silent =
-                overdue || self.state.borrow().connection == RTCPeerConnectionState::Disconnected;
+            let silent = overdue || is_disconnected(&self.state.borrow());
             if silent && path.as_ref().is_some_and(LocalPath::was_rerouted) {
                 break "the route to its peer changed";
             }
@@ -90,7 +105,8 @@ impl Monitor {
         for endpoint in self.runtime.endpoints() {
             if endpoint.address.is_ipv4() == next_hop.is_ipv4() {
                 local = endpoint.source_for(next_hop);
-            } else if !self.keeps_sockets {
+            } else if !self.runtime.asks_relays() {
+                // A TURN allocation may have to be released through any of the sockets.
                 endpoint.release();
             }
         }
@@ -103,7 +119,8 @@ impl Monitor {
         })
     }
 
-    async fn sample(&self, progress: &mut Progress) {
+    /// Returns whether there is a backlog in either direction.
+    async fn sample(&self, progress: &mut Progress) -> bool {
         let mut outstanding = 0;
         for channel in &self.channels {
             if let Some(channel) = channel.upgrade() {
@@ -120,9 +137,11 @@ impl Monitor {
         };
         self.runtime
             .set_backlogged(sample.is_waiting && progress.last.is_waiting);
-        if progress.tick(sample) {
+        let moved = progress.tick(sample);
+        if moved {
             *lock(&self.progress_at) = Some(Instant::now());
         }
+        moved || sample.is_waiting
     }
 }
 

@@ -6,7 +6,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::atomic::Ordering;
 
-use super::{interface_addresses, is_assigned, is_routable, local_addresses};
+use super::{is_assigned, is_routable};
 use crate::ice::LinkPath;
 use crate::sdp::{CANDIDATES_MAX, Candidate, Reach, SDP_MAX_CANDIDATES, SdpError};
 use crate::settings::ConnectionConfig;
@@ -35,11 +35,11 @@ impl Scope {
                 expects: Reach::of(bind),
             };
         };
-        if listener.is_loopback() && !network.has_remote_peers.load(Ordering::Relaxed) {
-            Self::automatic(listener, interface_addresses(), Reach::Loopback)
-        } else {
-            Self::automatic(listener, local_addresses(), Reach::Network)
-        }
+        let expects = match network.has_remote_peers.load(Ordering::Relaxed) {
+            true => Reach::Network,
+            false => Reach::of(listener),
+        };
+        Self::automatic(listener, network.addresses(expects), expects)
     }
 
     fn automatic(listener: IpAddr, mut addresses: Vec<IpAddr>, expects: Reach) -> Self {

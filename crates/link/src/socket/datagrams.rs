@@ -16,7 +16,7 @@ use webrtc::runtime::{AsyncUdpSocket, RecvMeta, Transmit};
 use super::checks::{Binding, CheckPacer};
 use super::endpoint::{Endpoint, datagrams};
 use super::flow::{self, Flow};
-use super::{FarEnd, Keepalives, LinkRuntime};
+use super::{FarEnd, Idle, Keepalives, LinkRuntime};
 use crate::driver::lock;
 use crate::ice::Gathering;
 use crate::mtu::{self, PathMtu, Received, Traffic};
@@ -54,6 +54,7 @@ pub(super) struct LinkSocket {
     /// The unprocessed remainder of one read.
     inbound: Queue,
     received_bytes: Arc<AtomicU64>,
+    idle: Arc<Idle>,
     far: FarEnd,
     gathering: Gathering,
     relayed: Relayed,
@@ -73,6 +74,7 @@ impl LinkSocket {
             outbound: Queue::default(),
             inbound: Queue::default(),
             received_bytes: Arc::clone(&runtime.received_bytes),
+            idle: Arc::clone(&runtime.idle),
             far: runtime.far.clone(),
             gathering: runtime.gathering.clone(),
             relayed: runtime.relayed.clone(),
@@ -263,11 +265,15 @@ impl LinkSocket {
         }
     }
 
-    /// The library gets a read of this size.
-    fn hand_over(&self, bytes: usize) -> Poll<io::Result<usize>> {
+    /// The library gets this read.
+    fn hand_over(&self, buffer: &[u8], bytes: usize) -> Poll<io::Result<usize>> {
+        if mtu::is_dtls(buffer) {
+            self.idle.note_record();
+        }
         if bytes > DATA_MIN_BYTES {
             self.received_bytes
                 .fetch_add(bytes as u64, Ordering::Relaxed);
+            self.idle.activity.notify_one();
         }
         Poll::Ready(Ok(1))
     }
@@ -337,7 +343,7 @@ impl AsyncUdpSocket for LinkSocket {
                 if let Some(space) = buffer.get_mut(..datagram.len()) {
                     space.copy_from_slice(&datagram);
                     (meta.addr, meta.len, meta.stride) = (from, space.len(), space.len());
-                    return self.hand_over(meta.len);
+                    return self.hand_over(buffer, meta.len);
                 }
             }
             let (one_buffer, one_meta) = (std::slice::from_mut(buffer), std::slice::from_mut(meta));
@@ -349,7 +355,7 @@ impl AsyncUdpSocket for LinkSocket {
             self.gathering.came_from(meta.addr);
             // Without loss recovery, nearly all traffic takes this exit, without a copy.
             if datagrams(buffer, meta).all(mtu::is_dtls) {
-                return self.hand_over(meta.len);
+                return self.hand_over(buffer, meta.len);
             }
             for datagram in datagrams(buffer, meta) {
                 self.receive(meta.addr, datagram);

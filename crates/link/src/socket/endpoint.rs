@@ -1,24 +1,27 @@
-//! One UDP socket for all local addresses of a family.
+//! One connection's UDP endpoint for all local addresses of a family.
 //!
 //! The WebRTC library would bind a socket, and make a TURN allocation, for every address. It is
-//! given one address for each family instead, and that socket is rebound to the wildcard address
-//! when the connection needs it. Replies leave from the address at which the peer's checks arrive.
+//! given one address for each family instead. Behind that address is the node's shared port or a
+//! socket of the connection's own, and either is rebound to the wildcard address when a connection
+//! needs it. Replies leave from the address at which the peer's checks arrive.
+//!
+//! A TURN server tells allocations apart by the client's address and port. So a connection on the
+//! shared port that asks for a relay has both, and uses its own socket for TURN alone.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSliceMut};
-use std::net::{IpAddr, SocketAddr, UdpSocket};
-use std::sync::{Arc, Mutex};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Mutex;
 use std::task::{Context, Poll, ready};
 
-use futures_util::task::AtomicWaker;
-use socket2::{Domain, Socket, Type};
-use webrtc::runtime::{AsyncUdpSocket, RecvMeta, Runtime, TokioRuntime, Transmit};
+use webrtc::runtime::{AsyncUdpSocket, RecvMeta, Transmit};
 
 use super::checks::{Binding, TransactionId};
-use super::size_receive_buffer;
+use super::shared::Member;
+use super::udp::Udp;
 use crate::count::Counted;
 use crate::driver::lock;
-use crate::network::wildcard;
+use crate::ice::Gathering;
 
 /// Received checks whose local address is remembered; the oldest is evicted.
 const ARRIVALS_MAX: usize = 128;
@@ -27,20 +30,13 @@ const ARRIVALS_MAX: usize = 128;
 pub(crate) struct Endpoint {
     /// The address by which the library knows the socket.
     pub(crate) address: SocketAddr,
-    gro_segments: usize,
-    state: Mutex<State>,
-    /// Woken when the socket is replaced.
-    sender: AtomicWaker,
-    receiver: AtomicWaker,
-}
-
-#[derive(Debug)]
-struct State {
-    socket: Option<Arc<dyn AsyncUdpSocket>>,
-    counted: Option<Counted>,
-    is_wildcard: bool,
+    pub(crate) own: Option<Udp>,
+    member: Option<Member>,
+    servers: Gathering,
     /// Newest first.
-    arrivals: VecDeque<Arrival>,
+    arrivals: Mutex<VecDeque<Arrival>>,
+    /// Declared last, so that the count falls after the sockets have closed.
+    counted: Mutex<Option<Counted>>,
 }
 
 #[derive(Debug)]
@@ -51,63 +47,56 @@ struct Arrival {
 }
 
 impl Endpoint {
-    pub(super) fn new(socket: UdpSocket, counted: Counted) -> io::Result<Self> {
-        let socket = TokioRuntime.wrap_udp_socket(socket)?;
-        Ok(Self {
-            address: socket.local_addr()?,
-            gro_segments: socket.max_gro_segments(),
-            state: Mutex::new(State {
-                socket: Some(socket),
-                counted: Some(counted),
-                is_wildcard: false,
-                arrivals: VecDeque::new(),
-            }),
-            sender: AtomicWaker::new(),
-            receiver: AtomicWaker::new(),
-        })
+    pub(super) fn new(
+        address: SocketAddr,
+        (own, member): (Option<Udp>, Option<Member>),
+        servers: Gathering,
+        counted: Counted,
+    ) -> Self {
+        Self {
+            address,
+            own,
+            member,
+            servers,
+            arrivals: Mutex::default(),
+            counted: Mutex::new(Some(counted)),
+        }
     }
 
-    /// Rebinds the port on all addresses of its family. After an error it may be called again.
-    pub(crate) fn widen(&self, receive_buffer_bytes: usize) -> io::Result<()> {
-        let mut state = lock(&self.state);
-        if state.is_wildcard {
-            return Ok(());
-        }
-        let socket = Socket::new(Domain::for_address(self.address), Type::DGRAM, None)?;
-        if self.address.is_ipv6() {
-            socket.set_only_v6(true)?;
-        }
-        state.socket = None;
-        socket.bind(&SocketAddr::new(wildcard(self.address.ip()), self.address.port()).into())?;
-        let socket = UdpSocket::from(socket);
-        size_receive_buffer(&socket, receive_buffer_bytes)?;
-        state.socket = Some(TokioRuntime.wrap_udp_socket(socket)?);
-        state.is_wildcard = true;
-        self.sender.wake();
-        self.receiver.wake();
-        Ok(())
+    /// The socket that the peer sends to.
+    fn direct(&self) -> Option<&Udp> {
+        self.member.as_ref().map(Member::udp).or(self.own.as_ref())
     }
 
-    /// Closes the socket. Later sends are discarded.
+    /// Its address, with the port that the peer sends to.
+    pub(crate) fn offered(&self) -> SocketAddr {
+        let port = self.direct().map_or(self.address, |it| it.address).port();
+        SocketAddr::new(self.address.ip(), port)
+    }
+
+    /// The receive buffer that the kernel granted.
+    pub(super) fn granted_bytes(&self) -> usize {
+        self.direct().map_or(0, |it| it.granted_bytes)
+    }
+
+    /// Closes its own socket, and leaves the shared port. Later sends are discarded.
     pub(crate) fn release(&self) {
-        let mut state = lock(&self.state);
-        (state.socket, state.counted) = (None, None);
-        self.sender.wake();
+        self.own.iter().for_each(Udp::close);
+        self.member.iter().for_each(Member::leave);
+        *lock(&self.counted) = None;
     }
 
     /// The local address that `peer` last used.
     pub(crate) fn source_for(&self, peer: SocketAddr) -> Option<IpAddr> {
-        let state = lock(&self.state);
-        match state.is_wildcard {
-            true => state.source(peer, &[]),
+        match self.direct().is_some_and(Udp::is_wildcard) {
+            true => self.source(peer, &[]),
             false => Some(self.address.ip()),
         }
     }
-}
 
-impl State {
     fn source(&self, peer: SocketAddr, datagram: &[u8]) -> Option<IpAddr> {
-        let mut arrivals = self.arrivals.iter().filter(|it| it.from == peer);
+        let arrivals = lock(&self.arrivals);
+        let mut arrivals = arrivals.iter().filter(|it| it.from == peer);
         let arrival = match Binding::of(datagram) {
             Some(Binding::Response(id)) => arrivals.find(|it| it.transaction == id),
             _ => arrivals.next(),
@@ -115,19 +104,24 @@ impl State {
         arrival.map(|it| it.at)
     }
 
-    fn record(&mut self, buffer: &[u8], meta: &RecvMeta) {
+    fn record(&self, buffer: &[u8], meta: &RecvMeta) {
         for datagram in datagrams(buffer, meta) {
             if let (Some(Binding::Request(transaction)), Some(at)) =
                 (Binding::of(datagram), meta.dst_ip)
             {
-                self.arrivals.truncate(ARRIVALS_MAX - 1);
-                self.arrivals.push_front(Arrival {
+                let mut arrivals = lock(&self.arrivals);
+                arrivals.truncate(ARRIVALS_MAX - 1);
+                arrivals.push_front(Arrival {
                     from: meta.addr,
                     at,
                     transaction,
                 });
             }
         }
+    }
+
+    fn is_turn(&self, transmit: &Transmit<'_>) -> bool {
+        self.servers.is_server(transmit.destination) && Binding::of(transmit.contents).is_none()
     }
 }
 
@@ -145,18 +139,16 @@ impl AsyncUdpSocket for Endpoint {
     }
 
     fn poll_send(&self, cx: &mut Context<'_>, transmit: &Transmit<'_>) -> Poll<io::Result<usize>> {
-        self.sender.register(cx.waker());
-        let state = lock(&self.state);
-        let src_ip = state.source(transmit.destination, transmit.contents);
-        match &state.socket {
-            Some(socket) => socket.poll_send(
-                cx,
-                &Transmit {
-                    src_ip,
-                    ..*transmit
-                },
-            ),
-            None => Poll::Ready(Ok(transmit.contents.len())),
+        let transmit = Transmit {
+            src_ip: self.source(transmit.destination, transmit.contents),
+            ..*transmit
+        };
+        match (&self.own, &self.member) {
+            (Some(own), member) if member.is_none() || self.is_turn(&transmit) => {
+                own.poll_send(cx, &transmit)
+            }
+            (_, Some(member)) => member.poll_send(cx, &transmit),
+            (_, None) => Poll::Ready(Ok(transmit.contents.len())),
         }
     }
 
@@ -166,28 +158,30 @@ impl AsyncUdpSocket for Endpoint {
         bufs: &mut [IoSliceMut<'_>],
         meta: &mut [RecvMeta],
     ) -> Poll<io::Result<usize>> {
-        self.receiver.register(cx.waker());
-        let mut state = lock(&self.state);
-        let Some(socket) = &state.socket else {
-            return Poll::Pending;
-        };
-        let count = ready!(socket.poll_recv(cx, bufs, meta))?;
-        if state.is_wildcard {
-            for (buffer, meta) in bufs.iter().zip(meta).take(count) {
-                state.record(buffer, meta);
+        let own = self.own.as_ref().map(|own| own.poll_recv(cx, bufs, meta));
+        let count = match (own, &self.member, bufs.first_mut(), meta.first_mut()) {
+            (Some(Poll::Ready(read)), ..) => read?,
+            (_, Some(member), Some(buffer), Some(meta)) => {
+                ready!(member.poll_recv(cx, buffer, meta));
+                1
             }
+            _ => return Poll::Pending,
+        };
+        for (buffer, meta) in bufs.iter().zip(meta).take(count) {
+            self.record(buffer, meta);
         }
         Poll::Ready(Ok(count))
     }
 
     fn max_gso_segments(&self) -> usize {
-        lock(&self.state)
-            .socket
-            .as_ref()
-            .map_or(1, |it| it.max_gso_segments())
+        match &self.member {
+            Some(member) => member.max_gso_segments(),
+            None => self.own.as_ref().map_or(1, Udp::max_gso_segments),
+        }
     }
 
+    /// The library sizes two buffers by this, so the shared port hands over single datagrams.
     fn max_gro_segments(&self) -> usize {
-        self.gro_segments
+        self.own.as_ref().map_or(1, |it| it.gro_segments)
     }
 }

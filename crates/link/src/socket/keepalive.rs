@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use super::checks::{Binding, TransactionId};
 use crate::mtu::is_dtls;
 use crate::relay::Route;
+use crate::settings::ConnectionConfig;
 
 /// An end that only answers still asks this often, to renew the peer's consent (RFC 7675: 30 s).
 const CONSENT_INTERVAL: Duration = Duration::from_secs(25);
@@ -23,6 +24,8 @@ pub(crate) struct Keepalives {
     pub(super) backlogged: bool,
     /// How long an exchange is recent.
     quiet: Duration,
+    /// The library's interval between checks.
+    interval: Duration,
     /// The route that carries data. Checks on other routes always pass.
     route: Option<Route>,
     asked: Option<TransactionId>,
@@ -34,18 +37,32 @@ pub(crate) struct Keepalives {
 }
 
 impl Keepalives {
-    pub(crate) fn new(quiet: Duration) -> Self {
+    pub(crate) fn of(config: &ConnectionConfig) -> Self {
+        Self::new(config.quiet(), Duration::from_millis(config.keepalive_ms))
+    }
+
+    fn new(quiet: Duration, interval: Duration) -> Self {
         Self {
             quiet,
+            interval,
             ..Self::default()
         }
+    }
+
+    /// When an idle end must wake to ask. The end that answered last wakes first, so the two take
+    /// turns, and their checks do not cross.
+    pub(super) fn due(&self) -> Option<Instant> {
+        let (exchanged, consented) = (self.exchanged?, self.consented?);
+        let tenths = if exchanged == consented { 9 } else { 5 };
+        let turn = exchanged + self.quiet + self.interval * tenths / 10;
+        Some(turn.min(consented + CONSENT_INTERVAL))
     }
 
     /// Whether to send a datagram of the library.
     pub(super) fn admit(&mut self, route: Route, datagram: &[u8], now: Instant) -> bool {
         if self.route != Some(route) {
             if is_dtls(datagram) {
-                *self = Self::new(self.quiet);
+                *self = Self::new(self.quiet, self.interval);
                 self.route = Some(route);
             }
             return true;
@@ -85,7 +102,6 @@ impl Keepalives {
 mod tests {
     use super::*;
     use crate::relay::MAGIC_COOKIE;
-    use crate::settings::ConnectionConfig;
 
     const DATA: [u8; 32] = [23; 32];
 
@@ -105,7 +121,7 @@ mod tests {
         is_lost: fn(u64) -> bool,
     ) -> Vec<(u64, usize)> {
         let (config, start) = (ConnectionConfig::default(), Instant::now());
-        let mut ends = [config.quiet(), other_quiet].map(Keepalives::new);
+        let mut ends = [config.quiet(), other_quiet].map(|it| Keepalives::new(it, Duration::ZERO));
         for end in &mut ends {
             assert!(end.admit(route(1), &DATA, start));
         }
@@ -148,6 +164,30 @@ mod tests {
     }
 
     #[test]
+    fn law_sleeping_ends_take_turns_before_either_is_disturbed() {
+        let (config, mut now) = (ConnectionConfig::default(), Instant::now());
+        let one_way = Duration::from_millis(400);
+        let mut ends = [(); 2].map(|()| Keepalives::of(&config));
+        for end in &mut ends {
+            end.admit(route(1), &DATA, now);
+        }
+        for id in 0..100 {
+            let (asker, other) = (id as usize % 2, 1 - id as usize % 2);
+            if let (Some(due), Some(other_due)) = (ends[asker].due(), ends[other].due()) {
+                assert!(due + one_way < other_due, "the checks do not cross");
+                let heard = ends[asker].exchanged.unwrap();
+                assert!(due + 2 * one_way < heard + Duration::from_millis(config.disconnected_ms));
+                now = due;
+            }
+            assert!(ends[asker].admit(route(1), &stun(false, id), now));
+            ends[other].admit(route(1), &stun(true, id), now + one_way);
+            now += 2 * one_way;
+            ends[asker].receive(&Binding::of(&stun(true, id)).unwrap(), now);
+        }
+        assert!(ends.iter().all(|it| it.due().is_some()));
+    }
+
+    #[test]
     fn a_peer_that_checks_every_second_is_answered_and_rarely_asked() {
         let sent = checks(Duration::ZERO, 500, |_| false);
         let of = |end| sent.iter().filter(|it| it.1 == end).count();
@@ -165,7 +205,7 @@ mod tests {
 
     #[test]
     fn an_end_with_a_backlog_asks_although_it_has_just_answered() {
-        let (mut end, start) = (Keepalives::new(Duration::from_secs(4)), Instant::now());
+        let (mut end, start) = (Keepalives::of(&ConnectionConfig::default()), Instant::now());
         end.admit(route(1), &DATA, start);
         end.admit(route(1), &stun(false, 1), start);
         end.receive(&Binding::of(&stun(true, 1)).unwrap(), start);
@@ -183,7 +223,7 @@ mod tests {
 
     #[test]
     fn only_an_answered_check_on_the_route_in_use_suppresses_others() {
-        let (mut end, now) = (Keepalives::new(Duration::from_secs(4)), Instant::now());
+        let (mut end, now) = (Keepalives::of(&ConnectionConfig::default()), Instant::now());
         let mut exchange = |port, data: &[u8], answered_id| {
             end.admit(route(port), data, now);
             end.admit(route(port), &stun(false, 1), now);

@@ -42,6 +42,18 @@ impl End {
         }
     }
 
+    /// An end on a shared port, for answering `offer`.
+    async fn shared(config: &ConnectionConfig, offer: &str) -> Self {
+        let held = Held::default();
+        let webrtc = WebRtc::new(config.clone(), held.clone());
+        let (connection, events) = webrtc.connect_shared(offer).await.unwrap();
+        Self {
+            connection,
+            events,
+            held,
+        }
+    }
+
     async fn next(&mut self) -> TransportEvent {
         must("a transport event", self.events.recv()).await.unwrap()
     }
@@ -78,8 +90,9 @@ impl End {
 
 /// Two ends whose descriptions were exchanged, and nothing more.
 async fn introduced(config: &ConnectionConfig) -> (End, End) {
-    let (a, b) = (End::new(config).await, End::new(config).await);
+    let a = End::new(config).await;
     let offer = must("an offer", a.connection.offer()).await.unwrap();
+    let b = End::shared(config, &offer).await;
     let answer = must("an answer", b.connection.answer(&offer))
         .await
         .unwrap();
@@ -294,6 +307,31 @@ async fn a_vanished_peer_is_detected_by_the_timeouts_that_were_set() {
         ended = patient.ended() => panic!("the patient end was told first: {ended:?}"),
         ended = a.ended() => assert_eq!(ended, Ended::Lost),
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn law_a_sleeping_connection_retransmits_and_notices_a_lost_peer() {
+    let (mut a, mut b) = connected(&ConnectionConfig::default()).await;
+    assert!(!a.connection.may_doze());
+    let asleep = async |end: &End| {
+        while !end.connection.may_doze() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    a.send(Class::Application, numbered(1)).await;
+    b.message().await;
+    must("a sleep", asleep(&a)).await;
+    b.connection.cable().limit(200);
+    a.send(Class::Application, vec![2; 300]).await;
+    assert!(!a.connection.may_doze(), "data is outstanding");
+    while !b.connection.cable().has_dropped() {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    b.connection.cable().limit(usize::MAX);
+    assert_eq!(b.message().await.1, [2; 300]);
+    must("a sleep", asleep(&a)).await;
+    b.connection.cable().cut();
+    assert_eq!(a.ended().await, Ended::Lost);
 }
 
 /// An offer chooses the addresses that checks go to, so their number is bounded. ICE servers add

@@ -56,10 +56,11 @@ impl FaultyWebRtc {
     }
 }
 
-#[async_trait]
-impl Connector for FaultyWebRtc {
-    async fn open(&self) -> Result<Opened, TransportError> {
-        let (connection, events) = self.webrtc.connect().await?;
+impl FaultyWebRtc {
+    async fn wrap(
+        &self,
+        (connection, events): (Arc<Connection>, mpsc::Receiver<TransportEvent>),
+    ) -> Result<Opened, TransportError> {
         if self.trick == InjectedFault::Walled {
             connection.cable().wall();
         }
@@ -86,6 +87,17 @@ impl Connector for FaultyWebRtc {
             left: Mutex::new(left),
         });
         Ok(Opened { transport, events })
+    }
+}
+
+#[async_trait]
+impl Connector for FaultyWebRtc {
+    async fn open(&self) -> Result<Opened, TransportError> {
+        self.wrap(self.webrtc.connect().await?).await
+    }
+
+    async fn accept(&self, offer: &str) -> Result<Opened, TransportError> {
+        self.wrap(self.webrtc.connect_shared(offer).await?).await
     }
 
     fn check(&self, sdp: &str) -> Result<(), SdpError> {
