@@ -6,7 +6,7 @@ router r
 natted a 1
 natted b 2 fully-random
 at nat-a nft 'table ip nat { chain pre { type nat hook prerouting priority -100;
-  iifname to-r tcp dport 7420 dnat to 192.168.1.2; iifname to-r udp dport 24000-25023 dnat to 192.168.1.2; }; }'
+  iifname to-r tcp dport 7420 dnat to 192.168.1.2; iifname to-r udp dport 24000 dnat to 192.168.1.2; }; }'
 echo "198.18.1.2 node.test" >"$W/hosts"
 mount --bind "$W/hosts" /etc/hosts
 new a 0.0.0.0:7420

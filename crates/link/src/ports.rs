@@ -29,11 +29,6 @@ impl Ports {
         self.0.map(|(first, last)| last - first + 1)
     }
 
-    /// The first port, or `None` if the system assigns them.
-    pub fn first(self) -> Option<u16> {
-        self.0.map(|(first, _)| first)
-    }
-
     /// Every port in order, or only 0 if the system assigns them.
     pub(crate) fn all(self) -> std::ops::RangeInclusive<u16> {
         let (first, last) = self.0.unwrap_or_default();

@@ -3,6 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 
 use overlane_link::network::{Host, Network, primary_address};
+use overlane_link::socket::SharedPort;
 
 use crate::{Node, NodeBuilder, PeerState};
 
@@ -46,6 +47,12 @@ impl Node {
     /// How links use the machine's interfaces; it lists and adds advertised hosts.
     pub fn interfaces(&self) -> &Network {
         self.parts().links.ice_servers().network()
+    }
+
+    /// The UDP port on which it accepts links; `None` over a custom transport. A node that does not
+    /// listen binds it for the first link that it accepts.
+    pub fn shared_port(&self) -> Option<&SharedPort> {
+        self.parts().links.shared_port()
     }
 
     /// As [`url`](Self::url), which is fixed at startup, but follows address changes.

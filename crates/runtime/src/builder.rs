@@ -265,7 +265,8 @@ impl NodeBuilder {
         self
     }
 
-    /// Sets the UDP port range for links. By default the operating system picks the ports.
+    /// Sets the UDP ports for links. Accepted links share the first free one. By default the
+    /// operating system picks the ports.
     pub fn links_ports(mut self, ports: Ports) -> Self {
         self.connection.ports = ports;
         self
@@ -365,6 +366,9 @@ impl NodeBuilder {
             sql.start(&node)?;
         }
         node.watch_addresses();
+        if let Some(port) = node.shared_port().filter(|_| node.url().is_some()) {
+            port.open().await;
+        }
         if let Some(dir) = share_indexes {
             node.parts().refs.share_indexes.get_or_init(|| dir);
         }

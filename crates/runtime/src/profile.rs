@@ -19,8 +19,8 @@ pub enum Profile {
 /// The link limit of the home profile.
 const HOME_LINKS_MAX: usize = 32;
 
-/// The UDP ports of the home profile, below the operating systems' ephemeral ranges.
-const HOME_PORTS: (u16, u16) = (24_000, 25_023);
+/// The UDP ports of both profiles, below the operating systems' ephemeral ranges.
+const PORTS: (u16, u16) = (24_000, 25_023);
 
 const HOME_CHUNKS_MAX_BYTES: u64 = 128 << 20;
 
@@ -61,10 +61,7 @@ impl Profile {
 
     /// The UDP ports of its links.
     pub fn ports(self) -> Ports {
-        match self {
-            Self::Home => Ports::range(HOME_PORTS.0, HOME_PORTS.1).unwrap_or_default(),
-            Self::Server => Ports::default(),
-        }
+        Ports::range(PORTS.0, PORTS.1).unwrap_or_default()
     }
 }
 

@@ -565,6 +565,8 @@ pub fn metrics_text(status: StatusReport, bounds: Vec<BoundReport>) -> Result<St
         delivery: None,
         mode: Default::default(),
         sql: None,
+        udp_port: None,
+        udp_port_failed: None,
     }
     .metrics_text(bounds)
 }

@@ -30,6 +30,12 @@ pub struct FullStatusReport {
     /// The SQL functions, if the stores are in PostgreSQL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sql: Option<SqlReport>,
+    /// The UDP port on which the node accepts links, and which a firewall must let in.
+    #[serde(default)]
+    pub udp_port: Option<u16>,
+    /// Why that port cannot be bound.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub udp_port_failed: Option<String>,
 }
 
 /// The state of the outbox and the receive queue.

@@ -165,6 +165,14 @@ fn refusing(full: &FullStatusReport) -> String {
     })
 }
 
+/// Says that the UDP port is not bound. The node stays healthy: it dials, and accepts WebSockets.
+fn unbound(full: &FullStatusReport) -> String {
+    let cause = full.udp_port_failed.as_ref();
+    cause.map_or_else(String::new, |it| {
+        format!("; no WebRTC links are accepted: {it}")
+    })
+}
+
 /// Whether the node is healthy, which requires working stores.
 pub(super) fn health(full: &FullStatusReport) -> HealthReport {
     let status = &full.node;
@@ -216,7 +224,11 @@ pub(super) fn health(full: &FullStatusReport) -> HealthReport {
         }
         (None, None) => HealthReport {
             healthy: true,
-            why: counted(up, "link") + &full_apps(full) + &stuck_keys(full) + &refusing(full),
+            why: counted(up, "link")
+                + &full_apps(full)
+                + &stuck_keys(full)
+                + &refusing(full)
+                + &unbound(full),
             links: up,
         },
     }

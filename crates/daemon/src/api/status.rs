@@ -55,12 +55,15 @@ impl Daemon {
         }
         let has_parked = delivery.as_ref().is_some_and(|it| it.parked > 0);
         let sql = self.node.queue().sql_status();
+        let port = self.node.shared_port();
         Ok(FullStatusReport {
             node,
             role: self.node.role().await?.into(),
             delivery,
             mode: ModeName::Active,
             sql: sql.map(|it| SqlReport::new(it, has_parked)),
+            udp_port: port.and_then(|it| it.number()),
+            udp_port_failed: port.and_then(|it| it.failure()).map(|it| it.to_string()),
         })
     }
 

@@ -12,7 +12,7 @@ use crate::count::Count;
 use crate::driver::lock;
 use crate::network::scope::Scope;
 use crate::network::wildcard;
-use crate::ports::{Ports, bind_error};
+use crate::ports::bind_error;
 use crate::sdp::Reach;
 use crate::settings::ConnectionConfig;
 use crate::transport::TransportError;
@@ -80,11 +80,6 @@ impl SharedPort {
         Some(addresses.min_by_key(SocketAddr::is_ipv6)?.port())
     }
 
-    /// The configured ports, of which it is the first that was free.
-    pub fn range(&self) -> Ports {
-        self.config.ports
-    }
-
     /// Why the last attempt to bind the port failed, if it did.
     pub fn failure(&self) -> Option<TransportError> {
         lock(&self.failure).clone()
@@ -106,7 +101,7 @@ impl SharedPort {
             let at = if stays { ip } else { wildcard(ip) };
             match self.socket(at, scope.pinned).await {
                 Ok(mux) => sockets.push((ip, mux)),
-                Err(cause) => failure = failure.or(Some(bind_error(at, self.range(), &cause))),
+                Err(cause) => failure = failure.or(Some(bind_error(at, self.config.ports, &cause))),
             }
         }
         let failure = failure.filter(|_| sockets.is_empty());
@@ -135,7 +130,7 @@ impl SharedPort {
             // Datagrams that wait for a slow interface or a dead neighbour count against it.
             send_bytes: Some(bytes),
         };
-        let ports = self.number().into_iter().chain(self.range().all());
+        let ports = self.number().into_iter().chain(self.config.ports.all());
         let udp = Udp::new(bind_first(ip, ports, pinned)?, buffers)?;
         let mux = Arc::new(Mux::new(udp, link_bytes));
         let mut sockets = lock(&self.sockets);

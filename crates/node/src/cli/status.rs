@@ -29,8 +29,11 @@ fn in_words(report: &FullStatusReport, output: &Output) -> Text {
     let node = &report.node;
     let mut text = Text::new(format_args!("running for {}", span(node.uptime_ms)));
     text.append(identity::fields(&node.identity))
-        .field("url", node.url.as_deref().unwrap_or("not listening"))
-        .field("role", role::summary(&report.role))
+        .field("url", node.url.as_deref().unwrap_or("not listening"));
+    if let Some(port) = report.udp_port {
+        text.field("udp port", port);
+    }
+    text.field("role", role::summary(&report.role))
         .field("home", &node.home);
     if let Some(api) = &node.api {
         text.field("api", api);
@@ -44,6 +47,7 @@ fn in_words(report: &FullStatusReport, output: &Output) -> Text {
         format_args!("{} in {}: {}", store.kind, store.path, store.state),
     );
     let mut problems = problems(node);
+    problems.extend(report.udp_port_failed.clone());
     if let Some(sql) = &report.sql {
         text.field("sql", depths::in_sql(sql));
         let causes = sql.failures().chain(sql.warnings.iter().cloned());

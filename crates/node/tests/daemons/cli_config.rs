@@ -57,7 +57,7 @@ fn cli_config_shows_values_and_their_sources() {
     );
     assert_eq!(
         of(&[], &environment, "links.ports"),
-        said("\"any\"", "profile server")
+        said("\"24000-25023\"", "profile server")
     );
     let flag = ["--set", "links.max=22"];
     assert_eq!(of(&flag, &environment, "links.max"), said("22", "--set"));

@@ -141,6 +141,12 @@ impl Connector for Through {
         Ok(Opened { transport, events })
     }
 
+    async fn accept(&self, offer: &str) -> Result<Opened, TransportError> {
+        let Opened { transport, events } = self.0.accept(offer).await?;
+        let transport = Arc::new(Behind(transport, Arc::clone(&self.1)));
+        Ok(Opened { transport, events })
+    }
+
     fn check(&self, sdp: &str) -> Result<(), SdpError> {
         self.0.check(sdp)
     }

@@ -224,6 +224,7 @@ fn whole(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
             let has_links = status.links.iter().any(|link| link.up);
             steps.extend(overlay::own(home, has_links, output));
             steps.extend(running::steps(&status, &diagnosis(home), output));
+            steps.extend(socket::port(home, output)?);
             leaf::adapt(&mut steps, home, output);
             steps.extend(mail::in_short(home, output)?);
             steps.extend(delivery::of_running(home, output)?);

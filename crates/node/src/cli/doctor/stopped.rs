@@ -341,9 +341,10 @@ fn ports(config: &Config, output: &Output) -> Step {
     let bound = UdpSocket::bind((bind, 0)).map(|_| ports.free(bind, 0));
     let next = format!("{} config explain links.bind", output.overlane);
     match bound {
-        Ok(Some(_)) => Step::good("ports", tried, "a UDP port for links is available"),
+        Ok(Some(0)) => Step::good("ports", tried, "a UDP port for links is available"),
+        Ok(Some(port)) => Step::good("ports", tried, super::socket::to_open(port)),
         Ok(None) => {
-            let meaning = "the node cannot open links";
+            let meaning = "the node cannot accept WebRTC links";
             let next = format!("{} config explain links.ports", output.overlane);
             Step::good(
                 "ports",

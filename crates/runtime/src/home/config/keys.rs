@@ -11,7 +11,6 @@ use overlane_core::lane::chunks::LINK_CHUNKS_MAX_BYTES;
 use overlane_core::mail::MAIL_LIFE_MAX_MS;
 use overlane_core::ring::bounds::CONNECTIONS_MAX;
 use overlane_link::ice::ICE_SERVERS_MAX;
-use overlane_link::ports::PORTS_MIN;
 use overlane_peer::driver::LEAVES_MAX;
 use overlane_peer::groups::{GONE_MAX_MS, GONE_MIN_MS};
 use overlane_relay::inbox::bounds::INBOX_MAILS_MAX;
@@ -337,10 +336,11 @@ pub const KEYS: &[KeySpec] = &[
     KeySpec {
         key: Key::LinksPorts,
         name: "links.ports",
-        kind: Kind::Text("\"any\", or a range FIRST-LAST", "24000-25023"),
+        kind: Kind::Text("a port, a range FIRST-LAST, or \"any\"", "24000-25023"),
         unit: "",
-        what: "The UDP port range for links, to match firewall rules. It needs one port per link \
-             and per pending handshake, and at least 64. Nodes on one machine may share a range.",
+        what: "The UDP ports for links. All accepted links share the first free one, which `overlane \
+             status` shows: open it in the firewall. A dialled link takes another, or any port if \
+             none is left. Nodes on one machine may share a range.",
     },
     KeySpec {
         key: Key::LinksWebSocket,
@@ -622,8 +622,6 @@ pub const KEYS: &[KeySpec] = &[
              credential; config.toml must then have mode 0600.",
     },
 ];
-
-const _: () = assert!(PORTS_MIN == 64, "the text of links.ports says so");
 
 pub(super) fn named(name: &str) -> Option<&'static KeySpec> {
     KEYS.iter().find(|spec| spec.name == name)

@@ -12,7 +12,6 @@ use super::sections::{in_place, sections};
 use super::values::{self, InvalidValue, start};
 use super::{Config, ExtendedConfig, Profile};
 use crate::home::HomeError;
-use overlane_link::config::HANDSHAKES_DEFAULT_MAX;
 
 /// Environment variables that have the prefix but are not configuration keys.
 const NON_KEY_VARIABLES: &[&str] = &[
@@ -222,9 +221,6 @@ pub(super) fn resolve(
         reader.record_invalid("http.ca_file", &origin, InvalidValue { at: None, cause });
     }
     if reader.errors.is_empty() {
-        reader.check_constraints(&settings);
-    }
-    if reader.errors.is_empty() {
         return Ok(settings);
     }
     reader.errors.sort_by_key(|mistake| match mistake {
@@ -375,29 +371,6 @@ impl Reader<'_> {
                 origin,
             }),
             Err(wrong) => self.record_invalid(spec.name, &origin, wrong),
-        }
-    }
-
-    /// Checks constraints between values that are individually valid.
-    fn check_constraints(&mut self, settings: &Settings) {
-        let Config { links, limits, .. } = &settings.config;
-        let needed = limits.links_max + 2 * HANDSHAKES_DEFAULT_MAX;
-        if let Some(count) = links
-            .ports
-            .count()
-            .filter(|&count| usize::from(count) < needed)
-        {
-            let cause = format!(
-                "{count} ports are too few for links.max = {} and pending handshakes: {needed} are needed",
-                limits.links_max
-            );
-            let spec = if settings.origins.contains_key(&Key::LinksPorts) {
-                (Key::LinksPorts, "links.ports")
-            } else {
-                (Key::LinksMax, "links.max")
-            };
-            let origin = settings.origin(spec.0);
-            self.record_invalid(spec.1, &origin, InvalidValue { at: None, cause });
         }
     }
 }

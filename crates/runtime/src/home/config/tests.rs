@@ -428,7 +428,7 @@ fn bad_flags_and_variables_are_named() {
         ("OVERLANE_PEERS", "http://127.0.0.1:1,x", "http://"),
         ("OVERLANE_ICE_SERVERS", "[{ url = 1 }]", "expected text"),
         ("OVERLANE_METRICS", "0.0.0.0:1", "loopback"),
-        ("OVERLANE_LINKS_PORTS", "24000-24063", "128 are needed"),
+        ("OVERLANE_LINKS_PORTS", "24063-24000", "expected a port"),
     ] {
         let file = "links.max = 96";
         let mistakes = settings(file, &of(name, value)).expect_err(name);
@@ -437,6 +437,13 @@ fn bad_flags_and_variables_are_named() {
         };
         assert_eq!(origin, name);
         assert!(cause.contains(words), "{cause}");
+    }
+    for file in ["links.ports = 24000", "links.ports = \"24000\""] {
+        let single = settings(file, &Sources::default()).expect("one port");
+        assert_eq!(
+            Some(single.config.links.ports),
+            Ports::range(24_000, 24_000)
+        );
     }
     let listed = of("OVERLANE_PEERS", "http://127.0.0.1:1, http://127.0.0.1:2");
     assert_eq!(settings("", &listed).expect("right").config.peers.len(), 2);

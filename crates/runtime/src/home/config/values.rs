@@ -95,7 +95,13 @@ pub(super) fn set(
         Key::LinksRequire => config.links.require_direct = direct(value)?,
         Key::LinksMax => config.limits.links_max = size(number(spec, value)?),
         Key::LeavesMax => extended.leaves_max = Some(size(number(spec, value)?)),
-        Key::LinksPorts => config.links.ports = parsed(value)?,
+        Key::LinksPorts => {
+            config.links.ports = match value.as_integer() {
+                Some(port) => (port.to_string().parse::<overlane_link::ports::Ports>())
+                    .map_err(|cause| wrong(value, cause))?,
+                None => parsed(value)?,
+            };
+        }
         Key::LinksWebSocket => extended.http.websocket = parsed(value)?,
         Key::HttpCaFile => extended.http.ca_file = optional(value)?,
         Key::HttpTrustedProxies => extended.http.trusted_proxies = read_proxies(value)?,
