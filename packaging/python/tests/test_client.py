@@ -177,6 +177,29 @@ def test_asyncio_requests_in_a_private_overlay(tmp_path: Path) -> None:
     asyncio.run(main())
 
 
+def test_a_message_to_many_has_one_id_and_a_state_for_each(tmp_path: Path) -> None:
+    with Node(tmp_path / "ann", private=True) as ann, Node(tmp_path / "ben") as ben:
+        ben.join(ann.invite("ben"))
+        sent = ann.send_many(BINARY, all=True, key="k", headers={"n": "1"}, wait=60)
+        [recipient], [message] = sent.recipients, ben.receive(wait=60)
+        assert (sent.state, recipient.to_name, recipient.state) == ("delivered", "ben", "delivered")
+        assert (message.id, message.body, message.headers) == (recipient.id, BINARY, {"n": "1"})
+        assert ann.send_status(sent.id).recipients == [recipient]
+        with fails("delivery/bad_audience"):
+            ann.send_many("", tag="pumps")
+        with fails("delivery/not_retryable"):
+            ann.resend(sent.id)
+        cli(tmp_path / "ann", "contact", "tag", "ben", "pumps")
+
+        async def main() -> None:
+            async with AsyncNode(tmp_path / "ann") as node:
+                repeat = await node.send_many(BINARY, all=True, key="k", headers={"n": "1"})
+                assert (repeat.id, repeat.duplicate) == (sent.id, True)
+                assert (await node.send_many("stop", tag="pumps", wait=60)).state == "delivered"
+
+        asyncio.run(main())
+
+
 def test_an_application_s_token_confines_its_client(tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as probe:
         address = f"127.0.0.1:{probe.getsockname()[1]}"
