@@ -1,13 +1,17 @@
 # shellcheck shell=bash
 # A firewall that opens one UDP port admits every link, also from behind symmetric NATs, and after a crash.
 
+firewall() {
+  at "$1" nft 'table inet firewall { chain in { type filter hook input priority 0; policy drop;
+    iifname lo accept; ct state established,related accept; tcp dport 7420 accept; udp dport 24000 accept; }; }'
+}
+
 webrtc_only
 router r
 host a 1
 natted b 2 fully-random
 natted c 3 fully-random
-at a nft 'table inet firewall { chain in { type filter hook input priority 0; policy drop;
-  iifname lo accept; ct state established,related accept; tcp dport 7420 accept; udp dport 24000 accept; }; }'
+firewall a
 new a 0.0.0.0:7420
 start a a
 status_has a '.udp_port == 24000' || fail "status does not name the port"
@@ -19,6 +23,16 @@ for node in b c; do
   delivers "$node" a 100000
 done
 echo "two nodes link through UDP port 24000"
+
+host d 4
+firewall d
+new d 0.0.0.0:7420
+start d d
+dial d http://10.0.1.2:7420
+for node in a b c; do
+  await "a link between d and $node" linked d "$node"
+done
+echo "the ring links them to a second node behind such a firewall"
 
 stop a KILL
 start a a --set links.ports=24000

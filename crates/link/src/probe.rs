@@ -28,6 +28,9 @@ const ASK_EVERY: Duration = Duration::from_millis(500);
 const QUESTION: u8 = 0xff;
 const GONE: u8 = 0xfe;
 
+/// How Unix and Windows report ICMP "port unreachable".
+const PORT_CLOSED: [ErrorKind; 2] = [ErrorKind::ConnectionRefused, ErrorKind::ConnectionReset];
+
 /// Bounds the process's probing sockets, because an outage silences all peers at once.
 static SOCKETS: Semaphore = Semaphore::const_new(64);
 
@@ -50,7 +53,7 @@ pub(super) async fn closed(bind: IpAddr, far: SocketAddr, name: Option<&IceName>
         drop(permit);
         match asked {
             Ok(Ok(true)) => return,
-            Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => return,
+            Ok(Err(error)) if PORT_CLOSED.contains(&error.kind()) => return,
             // Something else replied, or this node could not open a socket for the probe.
             Ok(_) => sleep(ASK_EVERY).await,
             Err(_) => {}

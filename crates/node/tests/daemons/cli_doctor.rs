@@ -181,6 +181,7 @@ fn cli_doctor_checks_a_running_node_and_a_route() {
         "delegation",
         "store",
         "signalling",
+        "ports",
         "links",
         "clocks",
         "ways",
