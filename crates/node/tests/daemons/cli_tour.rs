@@ -10,6 +10,7 @@ use crate::support::workspace;
 
 const TOUR: &str = include_str!("../../../../docs/tour.md");
 const RECIPES: &str = include_str!("../../../../docs/recipes.md");
+const FLEET: &str = include_str!("../../../../docs/fleet.md");
 const README: &str = include_str!("../../../../README.md");
 
 /// The marker that follows each block of commands in the output.
@@ -93,6 +94,41 @@ fn cli_recipes_are_short_and_work_as_printed() {
     let blocks = blocks(RECIPES);
     assert_eq!(blocks.iter().filter(|it| it.printed.is_some()).count(), 3);
     assert!(blocks.iter().all(|it| it.commands.lines().count() < 15));
+    run(&blocks);
+}
+
+#[test]
+fn cli_fleet_recipe_works_as_printed() {
+    let mut blocks = blocks(FLEET);
+    for block in &mut blocks {
+        let (place, commands) = block.commands.split_once('\n').expect("a comment");
+        let homes = match place {
+            "# On the collector" => "collector",
+            "# On each device" => "first second",
+            "# On one device" => "second",
+            other => panic!("{other}"),
+        };
+        let commands = commands.lines().map(|line| match line {
+            _ if line.starts_with("overlane invite") => format!("ticket=$({line})"),
+            // The collector notices a closed link and a delivery a moment later.
+            "overlane member list" => format!(
+                "until [ $({line} | grep -c 'online.*backlog 0\\|last seen') = 2 ]; do sleep 0.1; done; {line}"
+            ),
+            _ => line
+                .replace("TICKET", "$ticket")
+                .replace("NAME", "sensor-$(overlane id --home second --json | grep -oE '[0-9a-f]{40}' | head -1 | cut -c1-8)"),
+        });
+        let commands = commands.collect::<Vec<_>>().join("\n");
+        block.commands =
+            format!("for home in {homes}; do export OVERLANE_HOME=$home\n{commands}\ndone");
+    }
+    blocks.push(Block {
+        commands: "overlane start --home third --leaf $ticket >/dev/null; overlane member list"
+            .to_owned(),
+        printed: Some(
+            "…  removed  …\nsensor-…  online  …\ninvitation …  3 of 1000 uses…".to_owned(),
+        ),
+    });
     run(&blocks);
 }
 
