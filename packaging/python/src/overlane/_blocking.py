@@ -141,6 +141,9 @@ class Node:
     remove_contact = _blocking(AsyncNode.remove_contact)
     block = _blocking(AsyncNode.block)
     unblock = _blocking(AsyncNode.unblock)
+    tag = _blocking(AsyncNode.tag)
+    untag = _blocking(AsyncNode.untag)
+    members = _blocking(AsyncNode.members)
     invite = _blocking(AsyncNode.invite)
     join = _blocking(AsyncNode.join)
 

@@ -14,6 +14,7 @@ from ._records import (
     Batch,
     Body,
     Contact,
+    Member,
     Message,
     Outgoing,
     OverlaneError,
@@ -299,8 +300,20 @@ class AsyncNode:
     async def unblock(self, peer: str) -> Contact:
         return await self._change_contact("POST", "/unblock", {"peer": peer})
 
-    async def _change_contact(self, method: str, path: str, body: Mapping[str, str]) -> Contact:
+    async def tag(self, peer: str, *tags: str) -> Contact:
+        """Adds tags. An account without a name becomes a contact, named after the first tag."""
+        return await self._change_contact("POST", "/tag", {"peer": peer, "tags": list(tags)})
+
+    async def untag(self, peer: str, *tags: str) -> Contact:
+        return await self._change_contact("POST", "/untag", {"peer": peer, "tags": list(tags)})
+
+    async def _change_contact(self, method: str, path: str, body: Mapping[str, object]) -> Contact:
         return parse(Contact, (await self._api.call(method, f"/v1/contacts{path}", None, body))["contact"])
+
+    async def members(self) -> list[Member]:
+        """The private overlay's members and removed members, after its owner unless that is this node."""
+        overlay = await self._api.call("GET", "/v1/overlay")
+        return [parse(Member, it) for it in [overlay.get("owner_status"), *overlay["members"]] if it]
 
     async def invite(
         self,
@@ -309,13 +322,18 @@ class AsyncNode:
         urls: Iterable[str] = (),
         uses: int | None = None,
         expires: float | None = None,
+        tags: str | Iterable[str] = (),
+        shared: bool = False,
     ) -> str:
         """Returns a ticket for `join`.
 
         In a private overlay it is a secret, which `uses` and `expires` limit, and its user becomes the contact `name`.
+        Every user becomes a contact with `tags`. A `shared` ticket, which needs `uses`, outlasts a user's removal.
         """
         options = [("url", url) for url in urls] + [("uses", uses), ("expires", duration(expires))]
         flags = [f"--{flag}={value}" for flag, value in options if value is not None]
+        flags += [f"--tag={tag}" for tag in ([tags] if isinstance(tags, str) else tags)]
+        flags += ["--shared"] if shared else []
         report = await self._command("invite", *flags, "--", *([] if name is None else [name]))
         return str(report["ticket"])
 

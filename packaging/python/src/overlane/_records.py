@@ -87,6 +87,22 @@ class Contact:
     did: str
     blocked: bool
     name: str | None = None
+    tags: list[str] = field(default_factory=list)
+
+
+@dataclass(slots=True)
+class Member:
+    did: str
+    state: Literal["member", "removed"]
+    name: str | None = None
+    tags: list[str] = field(default_factory=list)
+    online: bool = False
+    """Whether it has a direct link to this node."""
+    last_seen_ms: int | None = None
+    """The Unix time of its last link or message."""
+    version: str | None = None
+    backlog: int | None = None
+    """The messages that wait for it in this node's outbox."""
 
 
 @dataclass(slots=True)
@@ -147,7 +163,7 @@ def parse_messages(response: Any) -> list[Message]:
     ]
 
 
-Record = TypeVar("Record", SendStatus, Recipient, Batch, Contact, Reply)
+Record = TypeVar("Record", SendStatus, Recipient, Batch, Contact, Member, Reply)
 
 
 def parse(record: type[Record], response: Any) -> Record:
