@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::conversation::Page;
 use super::expired;
+use super::page::Page;
 use crate::codec::record;
 use crate::machine::Context;
 use crate::rows::{Rows, Stored, Table, corrupt};
