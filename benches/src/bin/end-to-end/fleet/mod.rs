@@ -71,10 +71,11 @@ impl<'a> Fleet<'a> {
         Ok(())
     }
 
-    /// Every leaf redeems the same invitation at the same moment.
+    /// Every leaf redeems the same invitation at the same moment, and becomes a tagged contact.
     fn enrol(&mut self) -> Result<()> {
         let uses = self.leaves.len().to_string();
-        let invited = self.collector.run(&["invite", "--json", "--uses", &uses])?;
+        let invite = ["invite", "--json", "--uses", &uses, "--tag", "sensor"];
+        let invited = self.collector.run(&invite)?;
         let invited: Value = serde_json::from_slice(&invited)?;
         let ticket = invited.get("ticket").and_then(Value::as_str);
         let invitation: Invitation = ticket.context("invite printed no ticket")?.parse()?;
