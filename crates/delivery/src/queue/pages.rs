@@ -3,7 +3,7 @@
 //! The messages of one transaction share a page, which is written once and deleted when all of them
 //! are acknowledged. Attempts and acknowledgements go in a small row of marks beside it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -170,7 +170,9 @@ pub(super) struct Pages {
     /// Whether space was freed since senders that wait for it were looked at.
     pub(super) freed: bool,
     /// The bytes charged to each sender that holds many.
-    pub(super) large_senders: BTreeMap<Did, u64>,
+    large_senders: BTreeMap<Did, u64>,
+    /// The same, ordered by the bytes.
+    pub(super) senders_by_bytes: BTreeSet<(u64, Did)>,
 }
 
 impl Pages {
@@ -193,10 +195,13 @@ impl Pages {
     }
 
     fn track(&mut self, cx: &Context, from: Did, bytes: u64) {
-        match bytes > LARGE_SENDER_BYTES.min(cx.limits.queue_bytes / 16) {
-            true => self.large_senders.insert(from, bytes),
-            false => self.large_senders.remove(&from),
-        };
+        if let Some(before) = self.large_senders.remove(&from) {
+            self.senders_by_bytes.remove(&(before, from));
+        }
+        if bytes > LARGE_SENDER_BYTES.min(cx.limits.queue_bytes / 16) {
+            self.large_senders.insert(from, bytes);
+            self.senders_by_bytes.insert((bytes, from));
+        }
     }
 
     /// What both the budget and the disk have left.

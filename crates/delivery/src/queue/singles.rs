@@ -104,12 +104,12 @@ impl ReceiveQueue {
         let is_waiting = self.singles.is_waiting();
         if let Some(allowance) = &mut self.singles.allowance {
             let free_bytes = if is_waiting { 0 } else { self.pages.free(cx) };
-            let senders = self.pages.large_senders.iter();
-            let senders = senders.filter(|(_, held)| **held >= free_bytes / 16);
+            let least = (free_bytes / 16, Did([0; 20]));
+            let senders = self.pages.senders_by_bytes.range(least..);
             *allowance = Allowance {
                 free_bytes,
                 budget_bytes: cx.limits.queue_bytes,
-                held_bytes: senders.map(|(from, held)| (*from, *held)).collect(),
+                held_bytes: senders.map(|&(held, from)| (from, held)).collect(),
             };
         }
     }
