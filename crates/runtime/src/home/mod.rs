@@ -50,6 +50,7 @@ mod queue_stats;
 mod recovery;
 mod repair;
 mod review;
+mod sealed;
 mod secrets;
 mod store;
 mod stores;
@@ -59,7 +60,6 @@ use std::path::{Path, PathBuf};
 use crate::Neighbour;
 use overlane_core::identity::{Account, AccountKey};
 use overlane_core::store::StoreError;
-use overlane_keyfile as sealed;
 use overlane_storage_native::{LogsStore, QueuesStore, RefsStore, StoreAdmin, StoreKind};
 
 pub use backup::{Backup, BackupError, Kept, Stillness, backup, check_ripe, check_start, restore};
