@@ -4,6 +4,7 @@
 #[allow(dead_code, unused_imports)]
 #[path = "../../../signal/src"]
 mod link {
+    pub mod credential;
     pub mod listening;
     pub mod path;
     pub mod sdp;
@@ -12,6 +13,8 @@ mod link {
 use link::sdp::{Description, SdpError};
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {
+    let version = link::credential::version(&String::from_utf8_lossy(input));
+    assert!(version.is_none_or(|it| it.bytes().all(|byte| byte.is_ascii_graphic())));
     let Ok(first) = Description::parse(&String::from_utf8_lossy(input)) else {
         return;
     };
