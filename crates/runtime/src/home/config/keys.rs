@@ -632,7 +632,7 @@ pub(super) fn nearest(typed: &str) -> Option<&'static str> {
     nearest_of(typed, KEYS.iter().map(|spec| spec.name))
 }
 
-/// The entry of `names` with the smallest edit distance to `typed`, if it is close enough.
+/// The first entry of `names` with the smallest edit distance to `typed`, if it is close enough.
 pub(super) fn nearest_of<'a>(typed: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     // Allow edits to a third of the characters, and at least two.
     let near = (typed.chars().count() / 3).max(2);
@@ -645,6 +645,6 @@ pub(super) fn nearest_of<'a>(typed: &str, names: impl Iterator<Item = &'a str>) 
     names
         .map(|name| (distance(name), name))
         .filter(|(distance, _)| *distance <= near)
-        .min()
+        .min_by_key(|(distance, _)| *distance)
         .map(|(_, name)| name)
 }
