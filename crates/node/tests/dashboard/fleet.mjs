@@ -3,7 +3,7 @@
 //   node fleet.mjs FOLDER     # saves screenshots in FOLDER
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
-import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { copyFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { Browser, tests } from "../../../../scripts/browser.mjs";
 import { Daemon } from "./nodes.mjs";
@@ -14,8 +14,15 @@ const { test, end } = tests("fleet");
 const HTML = '<img src=x onerror="document.title=1"><b>bold</b>';
 const REGIONS = ["north", "south", "east", "west"];
 
-const collector = await (await new Daemon("collector").init("--private")).run();
-let url = new URL(await collector.dashboard());
+const collector = await new Daemon("collector").init();
+/** @type {URL} */
+let url;
+
+/** @param {string[]} options */
+async function startCollector(...options) {
+  await collector.run(...options);
+  url = new URL(await collector.dashboard());
+}
 
 /** @type {(path: string, body: object | string) => Promise<any>} */
 async function post(path, body) {
@@ -27,18 +34,28 @@ async function post(path, body) {
   return JSON.parse(text);
 }
 
-// A readmission needs no handshake, so it fills the roster with accounts that have no process.
 const sensors = Array.from({ length: 997 }, (_, at) => ({
   did: createHash("sha1").update(String(at)).digest("hex"), name: `sensor-${at + 1}`, did_key: null, blocked: false, tags: [REGIONS[at % 4]],
 }));
-for (const { did } of sensors) await post("/v1/overlay/readmit", { member: did });
-await collector.process.stop();
 const unnamed = sensors[996];
-writeFileSync(join(collector.home, "contacts.json"), JSON.stringify({ version: 2, contacts: sensors.slice(0, 996) }));
-await collector.run("--set", "queue.max_failures=1");
-url = new URL(await collector.dashboard());
 
-const [gate, pump, valve] = await Promise.all(["gate", "pump", "valve-with-a-long-name.building-7"].map(async (name) => {
+// The collector has a fixed key, the Ed25519 key of the all-zero seed, so that the roster it signed can be reused.
+const PUBLIC_KEY = "3b6a27bcceb6a42d62a3a8d02a6f0d73653215771de243a63ac048a18b59da29";
+writeFileSync(join(collector.home, "account.key"), Buffer.from(`08011240${"00".repeat(32)}${PUBLIC_KEY}`, "hex"));
+const [saved, membership] = [new URL("fleet.membership", import.meta.url), join(collector.home, "membership")];
+// Admitting the sensors one by one takes half a minute. Delete the saved file to do it again.
+if (!existsSync(saved)) {
+  const [{ did }] = await collector.overlane("key", "show");
+  await startCollector("--set", `overlay.owner=${did}`);
+  for (const sensor of sensors) await post("/v1/overlay/readmit", { member: sensor.did });
+  await collector.process.stop();
+  writeFileSync(saved, readFileSync(membership));
+}
+copyFileSync(saved, membership);
+writeFileSync(join(collector.home, "contacts.json"), JSON.stringify({ version: 2, contacts: sensors.slice(0, 996) }));
+await startCollector("--set", "queue.max_failures=1");
+
+const [gate, pump, valve] = await Promise.all(["gate", "pump", "valve-with-a-long-name.hall-7"].map(async (name) => {
   const leaf = await (await new Daemon(name).init()).run("--leaf");
   const { ticket } = await post("/v1/overlay/invite", { name, tags: ["plant", "northern"] });
   await leaf.overlane("join", ticket);
@@ -130,7 +147,7 @@ await test("1,000 members are paged, searched and sorted with the keyboard", asy
   await press("Members");
   await shows("#member-summary", /1,000 members besides this node: 3 online, 997 offline/);
   await shows("#member-rows tr", /^gate.*plant.*Online \d+\.\d+\.\d+/);
-  assert.deepEqual((await names()).slice(1, 6), ["pump", "valve-with-a-long-name.building-7", "sensor-1", "sensor-2", "sensor-3"]);
+  assert.deepEqual((await names()).slice(1, 6), ["pump", "valve-with-a-long-name.hall-7", "sensor-1", "sensor-2", "sensor-3"]);
   assert.equal((await names()).length, 50);
 
   await page.focus("#member-next");
@@ -144,7 +161,7 @@ await test("1,000 members are paged, searched and sorted with the keyboard", asy
   await shows("#member-rows tr", /^sensor-500.*Offline not seen–12$/);
   await press("Name");
   await press("Name");
-  assert.deepEqual((await names()).slice(0, 3), ["valve-with-a-long-name.building-7", "sensor-996", "sensor-995"]);
+  assert.deepEqual((await names()).slice(0, 3), ["valve-with-a-long-name.hall-7", "sensor-996", "sensor-995"]);
   await press("Status");
 
   assert.equal(await search("north"), "1–50 of 252");

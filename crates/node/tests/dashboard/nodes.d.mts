@@ -4,7 +4,7 @@ export class Daemon {
   home: string;
   did: string;
   process: { stop(): Promise<void>; kill(): Promise<void> };
-  init(...options: string[]): Promise<this>;
+  init(): Promise<this>;
   run(...options: string[]): Promise<this>;
   overlane(...args: string[]): Promise<any[]>;
   dashboard(): Promise<string>;

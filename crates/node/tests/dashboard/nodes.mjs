@@ -23,8 +23,8 @@ export class Daemon {
     this.port = port;
   }
 
-  async init(...options) {
-    await this.overlane("init", "--listen", "127.0.0.1:0", ...options);
+  async init() {
+    await this.overlane("init", "--listen", "127.0.0.1:0");
     return this;
   }
 
