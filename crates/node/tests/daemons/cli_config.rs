@@ -48,7 +48,7 @@ fn cli_config_shows_values_and_their_sources() {
     assert_eq!(of(&[], &[], "store"), said("\"journal\"", "default"));
     assert_eq!(
         of(&[], &[], "links.ports"),
-        said("\"24000-25023\"", "profile home")
+        said("\"24000-25023\"", "default")
     );
     let environment = [("OVERLANE_LINKS_MAX", "21"), ("OVERLANE_PROFILE", "server")];
     assert_eq!(
@@ -56,8 +56,8 @@ fn cli_config_shows_values_and_their_sources() {
         said("21", "OVERLANE_LINKS_MAX")
     );
     assert_eq!(
-        of(&[], &environment, "links.ports"),
-        said("\"24000-25023\"", "profile server")
+        of(&[], &environment, "limits.sends_max_bytes"),
+        said("536870912", "profile server")
     );
     let flag = ["--set", "links.max=22"];
     assert_eq!(of(&flag, &environment, "links.max"), said("22", "--set"));
