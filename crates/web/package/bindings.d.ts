@@ -11,8 +11,9 @@ export type Received = Listed & { lease: string };
 
 export default function init(options: { module_or_path: BufferSource | Response }): Promise<unknown>;
 export function openNode(
-  options: NodeOptions & { name: string; lockWaitMs?: number; onEvent?: (event: NodeEvent) => void },
+  options: NodeOptions & { name: string; lockWaitMs?: number; resumes?: string | undefined; onEvent?: (event: NodeEvent) => void },
 ): Promise<WebNode>;
+export function importIdentity(name: string, file: Uint8Array, passphrase: string): Promise<{ did: string; network: number }>;
 export function deleteNode(name: string): Promise<void>;
 export function describeTicket(text: string): TicketInfo;
 
@@ -26,7 +27,9 @@ export interface WebNode {
   connect(peer: string, signal?: AbortSignal): Promise<void>;
   status(): Status;
   stats(): Promise<Usage>;
+  exportIdentity(passphrase: string): Promise<Bytes>;
   wake(): void;
+  suspend(): void;
   close(): Promise<void>;
   send(to: string, messages: Outgoing[]): Promise<SendStatus[]>;
   ask(to: string, message: Outgoing, signal?: AbortSignal): Promise<Omit<Reply, "text">>;

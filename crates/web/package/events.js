@@ -11,6 +11,8 @@ export class Events {
   #listeners = new Set();
   /** @type {NodeEvent | undefined} */
   #closing;
+  /** How often the node has been suspended, which ends its leases. */
+  suspensions = 0;
 
   /** Whether the node has stopped. */
   get ended() {

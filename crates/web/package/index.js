@@ -2,6 +2,7 @@ import init, * as bindings from "./bindings.js";
 import { call, OverlaneError } from "./errors.js";
 import { Events } from "./events.js";
 import { OverlaneNode } from "./node.js";
+import { losesLocks, openResumable } from "./resume.js";
 
 export { Download } from "./download.js";
 export { Group } from "./group.js";
@@ -29,6 +30,9 @@ export { OverlaneError, OverlaneNode };
  * @typedef {import("./records.js").TicketInfo} TicketInfo
  * @typedef {import("./records.js").Usage} Usage
  */
+
+/** More than an identity with the roster of the largest overlay. */
+const EXPORT_MAX_BYTES = 16 << 20;
 
 /** @type {Promise<void> | undefined} */
 let loading;
@@ -65,7 +69,7 @@ export function open(name = "default", options = {}) {
     signal?.throwIfAborted();
     const abort = () => reject(signal?.reason);
     signal?.addEventListener("abort", abort);
-    openWhenUnlocked(name, options)
+    openNode(name, options)
       // Nobody gets a node that opens after the abort, so it must release its lock.
       .then((node) => (signal?.aborted ? node.close() : resolve(node)))
       .catch(reject)
@@ -77,22 +81,55 @@ export function open(name = "default", options = {}) {
  * @param {string} name
  * @param {OpenOptions} options
  */
-async function openWhenUnlocked(name, { signal, wait, ...options }) {
+async function openNode(name, { signal, wait, ...options }) {
   await load();
-  for (;;) {
-    signal?.throwIfAborted();
-    const events = new Events();
-    try {
-      const node = await call(() => bindings.openNode({ ...options, name, onEvent: (event) => events.publish(event) }));
-      return new OverlaneNode(node, events);
-    } catch (error) {
-      if (!(error instanceof OverlaneError && error.code === "store/locked")) throw error;
-      // Each attempt itself waits for the lock for a while.
-      if (wait) continue;
-      error.message = `the node "${name}" is already open, here or in another tab: close it, or open with { wait: true }`;
-      throw error;
+  const events = new Events();
+  /** @type {import("./resume.js").Open} */
+  const openWhenUnlocked = async (onEvent, resumes, waiting = signal) => {
+    if (!resumes) signal?.throwIfAborted();
+    for (;;) {
+      try {
+        return await call(() => bindings.openNode({ ...options, name, onEvent, resumes }));
+      } catch (error) {
+        // Each attempt itself waits for the lock for a while.
+        if (isLocked(error) && wait && !waiting?.aborted) continue;
+        if (isLocked(error)) error.message = `${alreadyOpen(name)}: close it, or open with { wait: true }`;
+        throw error;
+      }
     }
+  };
+  const opening = losesLocks() ? openResumable(openWhenUnlocked, events) : openWhenUnlocked((event) => events.publish(event));
+  return new OverlaneNode(await opening, events);
+}
+
+/**
+ * @param {unknown} error
+ * @returns {error is OverlaneError}
+ */
+const isLocked = (error) => error instanceof OverlaneError && error.code === "store/locked";
+
+/** @param {string} name */
+const alreadyOpen = (name) => `the node "${name}" is already open, here or in another tab`;
+
+/**
+ * Stores the result of `exportIdentity` as the node `name`, which `open` then starts. The copy that it came from must not run again.
+ * Rejects with `key/exists` if that node has another identity. One with the same identity keeps its messages.
+ * @param {string} name
+ * @param {ArrayBuffer | Uint8Array | Blob} file
+ * @param {string} passphrase
+ * @returns {Promise<{ did: string, network: number }>}
+ */
+export async function importIdentity(name, file, passphrase) {
+  if ((file instanceof Blob ? file.size : file?.byteLength) > EXPORT_MAX_BYTES) {
+    throw new OverlaneError("key/bad_export", "usage", "the file is too large to be the result of exportIdentity");
   }
+  const buffer = file instanceof Blob ? await file.arrayBuffer() : file;
+  const bytes = buffer instanceof ArrayBuffer ? new Uint8Array(buffer) : buffer;
+  await load();
+  return call(() => bindings.importIdentity(name, bytes, passphrase)).catch((error) => {
+    if (isLocked(error)) error.message = `${alreadyOpen(name)}: close it before the import`;
+    throw error;
+  });
 }
 
 /**

@@ -56,7 +56,7 @@ export class OverlaneNode {
 
   /**
    * Links to a daemon and resolves to its DID. The node saves the peer and redials it, also after a reload.
-   * With the ticket of a saved peer, it also resolves while that peer is offline.
+   * For a saved peer, it also resolves while that peer is offline or full. A new peer that is full is saved, although this rejects.
    * @param {string} ticket The output of `overlane invite`, or the daemon's URL.
    * @param {Abortable} [options]
    */
@@ -224,8 +224,8 @@ export class OverlaneNode {
     const giveBack = () => unread?.length ? this.#node.settle(unread.splice(0).map(({ id }) => id), "unread", consumer) : undefined;
     try {
       while ((unread = await callUnlessClosed(() => this.#node.receive(request, signal)))) {
-        const leasedAt = performance.now();
-        while (unread.length > 0 && !this.#events.ended) {
+        const [leasedAt, { suspensions }] = [performance.now(), this.#events];
+        while (unread.length > 0 && !this.#events.ended && suspensions === this.#events.suspensions) {
           signal?.throwIfAborted();
           const received = /** @type {Received} */ (unread.shift());
           // The node deletes a request that has expired while it waited here.
@@ -310,6 +310,15 @@ export class OverlaneNode {
    */
   async fetch(ticket, { signal } = {}) {
     return new Download(await call(() => this.#node.fetch(ticket, signal)), signal);
+  }
+
+  /**
+   * Resolves to a file for `importIdentity`, with the key, the network, the membership and the saved peers, but no messages or groups.
+   * Deriving the encryption key blocks this thread for about a second.
+   * @param {string} passphrase At least 8 bytes.
+   */
+  exportIdentity(passphrase) {
+    return call(() => this.#node.exportIdentity(passphrase));
   }
 
   /** Returns the links, the saved peers and any failure. */

@@ -15,17 +15,19 @@ addEventListener("unhandledrejection", (event) => {
   showProblem(event.reason);
 });
 
-/** Takes `join` and `to` from the address bar, because a ticket may be a secret. */
+/** Takes `join`, `network` and `to` from the address bar, because a ticket may be a secret. */
 function takeLink() {
   const link = new URLSearchParams(location.hash.slice(1));
   window.history.replaceState(null, "", location.pathname + location.search);
   return link;
 }
 
-/** @param {string | null} ticket */
-async function openNode(ticket) {
+/** @param {URLSearchParams} link */
+async function openNode(link) {
   const name = new URLSearchParams(location.search).get("as") ?? "chat";
-  const network = ticket ? (await describeTicket(ticket).catch(() => undefined))?.network : undefined;
+  const ticket = await describeTicket(link.get("join") ?? "").catch(() => undefined);
+  // A URL names no network, so the link carries it.
+  const network = ticket?.network ?? (link.has("network") ? Number(link.get("network")) : undefined);
   try {
     return await open(name, { network });
   } catch (error) {
@@ -36,7 +38,7 @@ async function openNode(ticket) {
 }
 
 const firstLink = takeLink();
-const node = await openNode(firstLink.get("join")).catch((error) => {
+const node = await openNode(firstLink).catch((error) => {
   element("status").textContent = "Stopped";
   showProblem(error);
   throw error;
@@ -97,9 +99,10 @@ async function receive() {
 function showStatus() {
   const { links, peers } = node.status();
   const offline = peers.length > 0 ? "Offline, reconnecting…" : "Not joined yet";
-  element("status").textContent = links.length > 0 ? "Online" : offline;
+  // The link for others is complete only once the peer is saved.
+  element("status").textContent = links.length > 0 && peers.length > 0 ? "Online" : offline;
   showDaemons(peers.flatMap(({ did }) => did ?? []));
-  const link = new URLSearchParams({ ...(peers[0] && { join: peers[0].url }), to: node.did });
+  const link = new URLSearchParams({ ...(peers[0] && { join: peers[0].url }), network: String(node.network), to: node.did });
   const page = location.origin + location.pathname;
   element("link").value = `${page}#${link}`;
   element("second").setAttribute("href", `${page}?as=guest-${node.did.slice(0, 6)}#${link}`);
@@ -120,6 +123,7 @@ async function follow(link) {
   const [ticket, to] = [link.get("join"), link.get("to")?.toLowerCase()];
   showProblem();
   if (to && !/^[0-9a-f]{40}$/.test(to)) throw new Error("An address has 40 hexadecimal digits. Paste the whole link or address.");
+  if (Number(link.get("network") ?? node.network) !== node.network) throw new Error("That link is for another network. Open it in a private window.");
   if (to && to !== node.did) select(to);
   if (!ticket) return;
   element("status").textContent = "Joining…";

@@ -75,10 +75,10 @@ export class OverlaneNode {
    * @param {InviteOptions} [options]
    * @returns {Promise<string>}
    */
-  async invite({ urls = [], uses, expiresMs } = {}) {
-    const options = [...urls.map((url) => ["url", url]), ["uses", uses], ["expires", duration(expiresMs)]];
-    const flags = options.flatMap(([name, value]) => (value === undefined ? [] : `--${name}=${value}`));
-    return (await this.#command(["invite", ...flags])).ticket;
+  async invite({ name, tags = [], urls = [], uses, expiresMs } = {}) {
+    const options = [...urls.map((url) => ["url", url]), ...tags.map((tag) => ["tag", tag]), ["uses", uses], ["expires", duration(expiresMs)]];
+    const flags = options.flatMap(([flag, value]) => (value === undefined ? [] : `--${flag}=${value}`));
+    return (await this.#command(["invite", ...flags, "--", ...(name === undefined ? [] : [name])])).ticket;
   }
 
   /**

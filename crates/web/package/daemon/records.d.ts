@@ -19,6 +19,10 @@ export interface OpenOptions {
 }
 
 export interface InviteOptions {
+  /** In a private overlay, the ticket's user becomes a contact of this name. */
+  name?: string | undefined;
+  /** In a private overlay, the tags that its users get. */
+  tags?: string[] | undefined;
   /** Where others reach this node, if that differs from its listen address. */
   urls?: string[] | undefined;
   /** In a private overlay, how many accounts the ticket admits. */
