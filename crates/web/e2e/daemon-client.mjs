@@ -67,8 +67,9 @@ test("two nodes exchange messages and requests", LIMIT, async (t) => {
   // The second path is too long for a socket address.
   const [ann, ben] = await Promise.all([open(join(root, "a"), { private: true }), open(join(root, "b".repeat(110)))]);
   t.after(() => Promise.all([ann.close(), ben.close()]));
-  const ticket = await ann.invite({ uses: 1 });
+  const ticket = await ann.invite({ name: "ben", tags: ["east", "pumps"], uses: 1 });
   assert.equal(await ben.join(ticket), ann.did);
+  assert.deepEqual(await ann.contacts(), [{ did: ben.did, name: "ben", blocked: false, tags: ["east", "pumps"] }]);
   await ben.addContact("ann", ann.did);
   assert.deepEqual([ann.created, await ben.contacts()], [true, [{ did: ann.did, name: "ann", blocked: false }]]);
 

@@ -35,6 +35,8 @@ export interface Contact {
   did: string;
   name?: string;
   blocked: boolean;
+  /** Absent if it has none. */
+  tags?: string[];
 }
 
 /** All messages of a batch must have the same `ttlMs`. */

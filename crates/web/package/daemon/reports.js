@@ -66,4 +66,4 @@ export const message = (report) => present({
  * @param {any} report
  * @returns {Contact}
  */
-export const contact = ({ did, name, blocked }) => present({ did, name, blocked });
+export const contact = ({ did, name, blocked, tags }) => present({ did, name, blocked, tags: tags?.length ? tags : undefined });

@@ -189,7 +189,7 @@ impl Links {
     }
 
     async fn stay_linked(&self, address: &Address) {
-        let (url, mut backoff) = (address.text.as_str(), Redial::default());
+        let (url, mut backoff) = (address.text.as_str(), Redial::for_leaf());
         let linked = || self.dialled(url).filter(|(did, _)| self.is_linked(*did));
         loop {
             self.until(|| (!self.0.is_frozen.get()).then_some(())).await;
