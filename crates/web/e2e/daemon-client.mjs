@@ -30,7 +30,7 @@ const { open } = await import(join(root, "entry.mjs"));
 
 /**
  * Type-checks only while the client has a tab's signatures, apart from the differences that the manual lists.
- * @typedef {"joinGroup" | "groups" | "fetch" | "events" | "connect" | "leave" | "receipt" | "status" | "sendBatch"} Different
+ * @typedef {"joinGroup" | "groups" | "exportIdentity" | "fetch" | "events" | "connect" | "leave" | "receipt" | "status" | "sendBatch"} Different
  * @typedef {"receive" | "messages" | "queue" | "inspect"} WithoutMail
  * @type {(node: OverlaneNode) => Omit<TabNode, Different | WithoutMail> & Record<WithoutMail, Function>}
  */
@@ -67,7 +67,8 @@ test("two nodes exchange messages and requests", LIMIT, async (t) => {
   // The second path is too long for a socket address.
   const [ann, ben] = await Promise.all([open(join(root, "a"), { private: true }), open(join(root, "b".repeat(110)))]);
   t.after(() => Promise.all([ann.close(), ben.close()]));
-  const ticket = await ann.invite({ name: "ben", tags: ["east", "pumps"], uses: 1 });
+  assert.ok(await ann.invite({ uses: 2 }));
+  const ticket = await ann.invite({ name: "ben", tags: ["east", "pumps"] });
   assert.equal(await ben.join(ticket), ann.did);
   assert.deepEqual(await ann.contacts(), [{ did: ben.did, name: "ben", blocked: false, tags: ["east", "pumps"] }]);
   await ben.addContact("ann", ann.did);

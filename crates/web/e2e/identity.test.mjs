@@ -72,9 +72,13 @@ export default [
       await talk(moved);
       await moved.run((node) => node.close());
 
+      await tab.open("tab");
+      await tab.run((node, to) => node.send(to, "from the older copy"), friend.did);
+      await until("the older copy is refused", () => friend.run((node) => node.status().refused["replay/stale"]));
+      await tab.run((node) => node.close());
       await importTo(tab, "tab", file);
       await tab.open("tab");
-      assert.equal((await tab.receive(1))[0].text, "kept");
+      assert.deepEqual([(await tab.receive(1))[0].text, (await friend.receive(1))[0].text], ["kept", "from the older copy"]);
       await talk(tab);
       await exchange(tab, daemon);
     },

@@ -19,7 +19,7 @@ export interface OpenOptions {
 }
 
 export interface InviteOptions {
-  /** In a private overlay, the ticket's user becomes a contact of this name. */
+  /** In a private overlay, the ticket's one user becomes a contact of this name. It excludes `uses`. */
   name?: string | undefined;
   /** In a private overlay, the tags that its users get. */
   tags?: string[] | undefined;
