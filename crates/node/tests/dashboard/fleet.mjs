@@ -125,7 +125,7 @@ await test("parked messages show their reason as text, and are retried", async (
     const { messages } = await post(`/v1/receive?${query}`, {});
     await post("/v1/nack", { ids: messages.map((/** @type {{ lease: string }} */ it) => it.lease), reason });
   }
-  await shows("#parked", /Failed 1 time: database is locked.*3 more/);
+  await shows("#parked", /^this node.*Failed 1 time: database is locked.*3 more/);
   await press("Show more");
   await shows("#parked li:last-child", /gate.*telemetry\.bad.*<b>bold<\/b>\\u\{202e\}<img/);
   assert.equal(await page.locator("main :is(img, b)").count(), 0);
@@ -148,24 +148,24 @@ await test("1,000 members are paged, searched and sorted with the keyboard", asy
   await shows("#member-summary", /1,000 members besides this node: 3 online, 997 offline/);
   await shows("#member-rows tr", /^gate.*plant.*Online \d+\.\d+\.\d+/);
   assert.deepEqual((await names()).slice(1, 6), ["pump", "valve-with-a-long-name.hall-7", "sensor-1", "sensor-2", "sensor-3"]);
-  assert.equal((await names()).length, 50);
+  assert.equal((await names()).length, 25);
 
   await page.focus("#member-next");
-  for (let turn = 0; turn < 20; turn++) await page.keyboard.press("Enter");
-  assert.equal(await page.textContent("#member-announcement"), "951–1,000 of 1,000");
+  for (let turn = 0; turn < 40; turn++) await page.keyboard.press("Enter");
+  assert.equal(await page.textContent("#member-announcement"), "976–1,000 of 1,000");
   assert.equal((await names()).at(-1), unnamed.did.slice(0, 8));
   for (let step = 0; step < 5; step++) await page.keyboard.press("Tab");
   await page.keyboard.press("Space");
   assert.equal(await page.textContent("th[aria-sort=descending]"), "Backlog");
   assert.deepEqual((await names()).slice(0, 2), ["sensor-500", "sensor-7"]);
-  await shows("#member-rows tr", /^sensor-500.*Offline not seen–12$/);
+  await shows("#member-rows tr", /^sensor-500.*Offline not seen yet–12$/);
   await press("Name");
   await press("Name");
   assert.deepEqual((await names()).slice(0, 3), ["valve-with-a-long-name.hall-7", "sensor-996", "sensor-995"]);
   await press("Status");
 
-  assert.equal(await search("north"), "1–50 of 252");
-  assert.equal(await search("tag:north"), "1–50 of 249");
+  assert.equal(await search("north"), "1–25 of 252");
+  assert.equal(await search("tag:north"), "1–25 of 249");
   assert.equal(await search("  SENSOR-99 west "), "2 results");
   assert.deepEqual(await names(), ["sensor-992", "sensor-996"]);
   assert.equal(await search(pump.did), "1 result");
@@ -223,6 +223,9 @@ await test("the other views suit a collector", async () => {
   await inspect("overview");
   await press("999 contacts");
   assert.equal(await focused(), "Contacts");
+  await press("0 parked");
+  // The node has closed an interval by itself: the line has more than the open one's repeated point.
+  await page.waitForFunction(() => new Set(document.querySelector("polyline.outbox")?.getAttribute("points")?.split(" ")).size > 1);
   await press("Diagnostics");
   await shows("#ring-caption", /alone in its ring\. It serves \d lea/);
   assert.equal(await page.locator("#ring .mark").count(), 1);

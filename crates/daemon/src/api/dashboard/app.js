@@ -17,8 +17,9 @@ import { clock, count, setNames, short } from "./words.js";
 
 const EVERY_MS = 2_000;
 const AT_MOST_EVERY_MS = 250;
-// A large or busy node is slow to answer. Resting this many times as long bounds the load that the page adds.
+// A large or busy node is slow to answer. Resting this many times as long limits the load that the page adds.
 const REST_FACTOR = 4;
+const REST_MAX_MS = 10_000;
 // The checks behind the problem list cost more than a refresh.
 const CHECK_EVERY_MS = 5_000;
 // A browser has few connections for all pages of one address: one that is not looked at gives its own back.
@@ -37,6 +38,7 @@ const given = new Bell();
 const again = new Bell();
 
 const after = (ms) => new Promise((done) => setTimeout(done, ms));
+const rest = (began, least) => after(Math.max(least, Math.min(REST_MAX_MS, REST_FACTOR * (performance.now() - began))));
 let paused = false;
 // What the node said of itself last, and when.
 let latest = null;
@@ -70,7 +72,7 @@ function live() {
 async function refresh(token, signal) {
   const get = (...paths) => Promise.all(paths.map((path) => ask(`/v1/${path}`, token, signal)));
   const [status, contacts] = await get("status", "contacts");
-  setNames(contacts.contacts);
+  setNames(contacts.contacts, status.did);
   if (!byId("overview").hidden) await refreshOverview(status, contacts, token, signal);
   else if (!byId("members").hidden) showMembers(await ask("/v1/overlay", token, signal), status.did);
   else if (!byId("delivery").hidden) await refreshDelivery(status.delivery, token, signal);
@@ -98,7 +100,7 @@ async function poll(token, signal) {
     const [next, acted, began] = [happened.rung, resumed.rung, performance.now()];
     await refresh(token, signal);
     live();
-    await Promise.race([acted, after(Math.max(AT_MOST_EVERY_MS, REST_FACTOR * (performance.now() - began)))]);
+    await Promise.race([acted, rest(began, AT_MOST_EVERY_MS)]);
     await Promise.race([next, after(EVERY_MS)]);
   }
 }
@@ -110,7 +112,7 @@ async function check(token, signal) {
     ({ problems } = await ask("/v1/problems", token, signal));
     showProblems(problems);
     happened.ring();
-    await after(Math.max(CHECK_EVERY_MS, REST_FACTOR * (performance.now() - began)));
+    await rest(began, CHECK_EVERY_MS);
   }
 }
 

@@ -35,7 +35,7 @@ const TEXT_SHOWN = 600;
 
 /** @param {{ id: string, text: string | null }} message */
 export const messageBody = ({ id, text }) => (text === null ? detail("Binary or large; save it with ", code(`overlane queue show ${id} >FILE`), ".")
-  : el("p", { class: "body" }, peerText(text.slice(0, TEXT_SHOWN)), text.length > TEXT_SHOWN && "…"));
+  : el("p", { class: "body quoted" }, peerText(text.slice(0, TEXT_SHOWN)), text.length > TEXT_SHOWN && "…"));
 
 /** @type {(old: ChildNode, fresh: ChildNode) => void} */
 function patch(old, fresh) {

@@ -66,7 +66,9 @@ function chart(title, subject, lines, period) {
 
 /** @type {(history: History, delivery: import("./queues.js").Delivery) => HTMLElement[]} */
 export function applications({ spans_ms, apps }, delivery) {
-  const period = Number(/** @type {HTMLSelectElement} */ (byId("period")).value);
+  const chosen = Number(/** @type {HTMLSelectElement} */ (byId("period")).value);
+  // A node that has just started has less to show.
+  const period = Math.min(chosen, Math.ceil((1 + spans_ms.reduce((sum, ms) => sum + ms, 0)) / 60_000) * 60_000);
   const within = spansWithin(spans_ms, period);
   const [undeclared, ...declared] = apps;
   return [...declared, undeclared].map((series) => {

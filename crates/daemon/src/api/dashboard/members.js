@@ -18,7 +18,7 @@ import { clock, count, duration, number, short } from "./words.js";
  * @typedef {{ role: string, owner: string | null, owner_status?: Member | null, admins: string[], members: Member[], invitations: Invitation[] }} Overlay
  */
 
-const PAGE_ROWS = 50;
+const PAGE_ROWS = 25;
 const INVITATIONS_SHOWN = 20;
 
 // A shorter prefix of a DID would match named members by chance.
@@ -89,7 +89,7 @@ function statusCell(member) {
   const status = statusOf(member);
   const [word, note] = {
     online: ["Online", ""],
-    offline: ["Offline", last_seen_ms === null ? "not seen" : `seen ${ago(last_seen_ms)}`],
+    offline: ["Offline", last_seen_ms === null ? "not seen yet" : `seen ${ago(last_seen_ms)}`],
     removed: ["Removed", ago(since_ms)],
   }[status];
   return [el("span", { class: `presence ${status}` }, word), " ", el("span", { class: "detail" }, note)];

@@ -3,7 +3,7 @@ import { ask } from "./ask.js";
 import { button, detail, item, list, messageBody, orFailure, peerText } from "./controls.js";
 import { byId, code, el, show } from "./dom.js";
 import { othersIn, tally } from "./members.js";
-import { bytes, clock, count, did, label, nameOf, number, short } from "./words.js";
+import { bytes, clock, count, did, isOwn, label, nameOf, number, short } from "./words.js";
 
 /**
  * @typedef {{ did: string, name: string | null, tags: string[], blocked: boolean }} Contact
@@ -73,8 +73,8 @@ function unread(message) {
       namespace !== "text" && namespace !== "" && [", ", peerText(namespace)], !sealed && ", not encrypted")),
     messageBody(message),
   ], [
-    button("Reply", `to ${label(from)}`, "compose", nameOf(from) ?? from),
-    !nameOf(from) && [button("Add", `${label(from)} as a contact`, "addContact", from), button("Block", label(from), "block", from)],
+    !isOwn(from) && button("Reply", `to ${label(from)}`, "compose", nameOf(from) ?? from),
+    !isOwn(from) && !nameOf(from) && [button("Add", `${label(from)} as a contact`, "addContact", from), button("Block", label(from), "block", from)],
     button("Delete", subject, "acknowledge", id),
   ]);
 }

@@ -26,12 +26,18 @@ const warning = (...children) => el("p", { class: "bad" }, children);
 /** @param {unknown[]} items */
 const more = (items) => items.length > SHOWN && ` and ${number(items.length - SHOWN)} more`;
 
-/** @type {(name: string, depth: Depth) => string[]} */
-const row = (name, depth) => [
+/** @type {(budgets: Budget[], field: keyof Budget) => string} */
+const total = (budgets, field) => bytes(budgets.reduce((sum, it) => sum + it[field], 0));
+
+/**
+ * The node's depth counts the applications' messages, but not their budgets.
+ * @type {(name: string, depth: Depth, apps: Budget[]) => string[]}
+ */
+const row = (name, depth, apps) => [
   name,
   number(depth.messages),
   depth.messages > 0 ? duration(depth.oldest_age_ms) : "–",
-  `${bytes(depth.bytes)} of ${bytes(depth.max_bytes)}`,
+  `${total([depth, ...apps], "bytes")} of ${total([depth, ...apps], "max_bytes")}`,
 ];
 
 /** @param {Delivery} delivery */
@@ -65,7 +71,8 @@ export function showQueues(delivery) {
   } else if (delivery.failed) {
     show("queues", warning(code(delivery.failed.error), ": ", delivery.failed.message));
   } else {
-    const rows = [row("Outbox", delivery.outbox), row("Receive queue", delivery.queue)];
+    const rows = [row("Outbox", delivery.outbox, delivery.apps.map((it) => it.outbox)),
+      row("Receive queue", delivery.queue, delivery.apps.map((it) => it.queue))];
     show("queues", table("Queue depths", ["Queue", "#Messages", "#Oldest", "#Budget used"], rows),
       warnings(delivery), pending(delivery.destinations));
   }

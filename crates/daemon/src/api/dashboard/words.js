@@ -8,17 +8,21 @@ export const number = (value) => plain.format(value);
 export const count = (value, one, many) => `${number(value)} ${value === 1 ? one : many}`;
 
 let names = new Map();
+let own = "";
 
-export function setNames(contacts) {
+export const isOwn = (text) => text === own;
+
+export function setNames(contacts, ownDid) {
+  own = ownDid;
   names = new Map(contacts.filter((it) => it.name !== null).map((it) => [it.did, it.name]));
 }
 
 export const nameOf = (text) => names.get(text);
 
-export const label = (text) => names.get(text) ?? short(text);
+export const label = (text) => (isOwn(text) ? "this node" : names.get(text) ?? short(text));
 
 // A contact's name, or the first digits of a DID. The tooltip has the whole DID.
-export const did = (text) => (names.has(text) ? el("bdi", { class: "name", title: text }, names.get(text))
+export const did = (text) => (names.has(text) || isOwn(text) ? el("bdi", { class: "name", title: text }, label(text))
   : el("code", { class: "did", title: text }, short(text)));
 
 export const short = (text) => text.slice(0, 8);
