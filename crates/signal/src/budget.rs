@@ -8,8 +8,9 @@ pub const LEAVES_MAX: usize = 2_000;
 /// The default limit on leaves from each link limit upwards. The first fits a full private overlay.
 const LEAVES_DEFAULTS: [(usize, usize); 2] = [(128, 1_200), (32, 200)];
 
-/// One incoming handshake is allowed for this many leaves, which all return after a restart.
-const LEAVES_PER_HANDSHAKE: usize = 8;
+/// One incoming handshake is allowed for this many leaves, which all return after a restart. With
+/// more at once, a busy machine finishes none of them before their deadline.
+const LEAVES_PER_HANDSHAKE: usize = 24;
 
 const _: () = assert!(LEAVES_MAX < LEAF_SLOTS);
 

@@ -18,8 +18,8 @@ const RENEW_MS: u64 = 15_000;
 /// Rounds slow down while nothing changes.
 const ROUNDS: Backoff = Backoff::new(1_000, RENEW_MS);
 
-/// Rounds are this much rarer while the gateway is the only ring node, and so redirects nothing.
-const ALONE_FACTOR: u64 = 4;
+/// The rounds while the gateway is the only ring node, and so redirects nothing.
+const ROUNDS_ALONE: Backoff = Backoff::new(RENEW_MS, 60_000);
 
 /// The backoff between attempts to open a standby link.
 const STANDBY_DIALS: Backoff = Backoff::new(CONNECT_MS, CONNECT_AGAIN_MAX_MS);
@@ -64,10 +64,9 @@ impl Registration {
     fn end_round(&mut self, now: Now) {
         self.registrars.retain(|_, end_ms| *end_ms > now.steady_ms);
         self.holders.clone_from(&self.chain);
-        let mut pause_ms = ROUNDS.next_ms(&mut self.quiet_rounds);
-        if self.chain == self.gateway.as_slice() && self.registrars() == self.chain {
-            pause_ms *= ALONE_FACTOR;
-        }
+        let is_alone = self.chain == self.gateway.as_slice() && self.registrars() == self.chain;
+        let rounds = if is_alone { ROUNDS_ALONE } else { ROUNDS };
+        let pause_ms = rounds.next_ms(&mut self.quiet_rounds);
         self.next_ms = Some(now.steady_ms.saturating_add(pause_ms));
     }
 }
@@ -130,6 +129,11 @@ impl Peer {
         } else {
             // A failed lookup says nothing against the known registrars.
             nodes.extend(leaf.registration.registrars.keys());
+        }
+        // The gateway reaches the leaf by its link, so its own registration needs no renewal.
+        if let Some(end_ms) = leaf.registration.registrars.get_mut(&gateway) {
+            *end_ms = now.steady_ms.saturating_add(LEAF_LEASE_MS);
+            nodes.remove(&gateway);
         }
         let register = LeafMessage::Register { gateway }.to_bytes();
         for node in nodes {
