@@ -1,7 +1,7 @@
 //! Daemons with default settings in temporary homes, and the servers that they are compared with.
 
 use std::fs;
-use std::net::{TcpListener, TcpStream};
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -86,10 +86,11 @@ impl Daemon {
     /// Creates a home, with these further options of `init`, and starts its daemon.
     pub(crate) fn new(
         program: &Path,
+        host: Ipv4Addr,
         init: &[&str],
         environment: &[(&'static str, String)],
     ) -> Result<Self> {
-        let (home, address) = (TempDir::new()?, format!("127.0.0.1:{}", free_port()?));
+        let (home, address) = (TempDir::new()?, format!("{host}:{}", free_port()?));
         let mut daemon = Self {
             process: None,
             home,
@@ -170,7 +171,7 @@ impl Daemon {
         Ok(self.process.as_ref().context("not running")?.0.id())
     }
 
-    /// `field` is `VmRSS` for the resident memory, or `VmHWM` for its peak.
+    /// `field` is `VmRSS` for the resident memory, `VmHWM` for its peak, or `RssAnon` without files.
     pub(crate) fn memory_mb(&self, field: &str) -> Result<f64> {
         let status = fs::read_to_string(format!("/proc/{}/status", self.pid()?))?;
         let mut lines = status.lines();
@@ -214,8 +215,8 @@ impl Pair {
         environment: &[(&'static str, String)],
     ) -> Result<Self> {
         let (sender, receiver) = (
-            Daemon::new(program, &[], &[])?,
-            Daemon::new(program, &[], environment)?,
+            Daemon::new(program, Ipv4Addr::LOCALHOST, &[], &[])?,
+            Daemon::new(program, Ipv4Addr::LOCALHOST, &[], environment)?,
         );
         receiver.run(&["peer", "add", &format!("http://{}", sender.address)])?;
         until(|| sender.run(&["peer", "ping", &receiver.did]))?;

@@ -12,6 +12,7 @@ mod postgres;
 mod window;
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -87,6 +88,9 @@ struct Options {
     /// The size of the fleet, which is compared with one of a tenth of that
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u16).range(10..))]
     leaves: u16,
+    /// The fleet's local address. Except on loopback, the collector limits it as it does a NAT's
+    #[arg(long, default_value_t = Ipv4Addr::LOCALHOST)]
+    host: Ipv4Addr,
     /// How long the fleet idles. Its slowest timer has a period of a minute
     #[arg(long, default_value_t = 60)]
     idle_seconds: u64,

@@ -22,7 +22,7 @@ const MESSAGES_EACH: usize = 100;
 /// The run fails if a leaf needs longer to link, or no message arrives for this long.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// A new leaf renews its registration more often for about this long.
+/// The pause before the idle time, for the messages that follow a new link.
 const SETTLING: Duration = Duration::from_secs(15);
 
 /// A leaf, and the numbers of the messages that it sends.
@@ -44,7 +44,7 @@ fn seconds(duration: Duration) -> f64 {
 impl<'a> Fleet<'a> {
     fn start(options: &'a Options, size: usize) -> Result<Self> {
         let init = ["--private", "--profile", "server"];
-        let collector = Daemon::new(&options.program, &init, &[])?;
+        let collector = Daemon::new(&options.program, options.host, &init, &[])?;
         Ok(Self {
             options,
             leaves: Leaves::start(size, collector.did.parse()?)?,
@@ -83,7 +83,6 @@ impl<'a> Fleet<'a> {
         let linked = self.leaves.next_links();
         self.leaves.join(&invitation)?;
         let linked_s = seconds(self.leaves.last_of(linked)? - start);
-        // The roster may still be spreading, which belongs to this phase.
         sleep(SETTLING);
         self.report("enrolment", cpu, json!({ "linked_s": linked_s }))
     }
@@ -96,6 +95,7 @@ impl<'a> Fleet<'a> {
         let figures = json!({
             "core_percent": rounded(load * 100.0),
             "memory_mb": self.collector.memory_mb("VmRSS")?.round(),
+            "anonymous_mb": self.collector.memory_mb("RssAnon")?.round(),
             "descriptors": self.collector.descriptors()?,
             "links_lost": links.difference(&self.leaves.links()).count(),
         });
