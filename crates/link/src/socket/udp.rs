@@ -51,6 +51,17 @@ pub(super) fn bind(address: SocketAddr) -> io::Result<UdpSocket> {
     Ok(socket.into())
 }
 
+/// Windows fails a read if a datagram is too long, or if one that was sent expired in transit. The
+/// library would give up the socket, but it reads on after a reset.
+fn read_error(error: io::Error) -> io::Error {
+    const WSAEMSGSIZE: i32 = 10040;
+    const WSAENETRESET: i32 = 10052;
+    match error.raw_os_error() {
+        Some(WSAEMSGSIZE | WSAENETRESET) if cfg!(windows) => io::ErrorKind::ConnectionReset.into(),
+        _ => error,
+    }
+}
+
 impl Buffers {
     /// Returns the receive buffer that the kernel granted.
     fn apply(self, socket: &UdpSocket) -> io::Result<usize> {
@@ -143,7 +154,7 @@ impl Udp {
     ) -> Poll<io::Result<usize>> {
         self.receiver.register(cx.waker());
         match self.read().as_ref() {
-            Some((socket, _)) => socket.poll_recv(cx, bufs, meta),
+            Some((socket, _)) => socket.poll_recv(cx, bufs, meta).map_err(read_error),
             None => Poll::Pending,
         }
     }
