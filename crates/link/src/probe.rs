@@ -14,6 +14,7 @@ use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use tokio::io::Interest;
 use tokio::net::UdpSocket;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
@@ -67,8 +68,16 @@ async fn is_gone(bind: IpAddr, far: SocketAddr, name: Option<&IceName>) -> io::R
     let mut question = vec![QUESTION];
     question.extend(name.into_iter().flatten());
     socket.send(&question).await?;
+    // Wine reports the error as a closed socket without data, on which `recv` spins and never yields.
+    let ready = socket.ready(Interest::READABLE | Interest::ERROR).await?;
+    if ready.is_read_closed() {
+        return Ok(true);
+    }
+    if let Some(error) = socket.take_error()? {
+        return Err(error);
+    }
     let mut reply = [0; 32];
-    let bytes = socket.recv(&mut reply).await?;
+    let bytes = socket.try_recv(&mut reply)?;
     Ok(name.is_some_and(|name| reply.get(..bytes) == Some(gone(name).as_slice())))
 }
 
