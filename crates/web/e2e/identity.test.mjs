@@ -59,17 +59,23 @@ export default [
     async run(world) {
       const [{ daemon, tab }, friend, moved] = await Promise.all([world.pair(), world.tab("friend"), world.page()]);
       await friend.join(daemon.url);
-      /** @param {Tab} copy */
-      const talk = async (copy) => {
-        assert.deepEqual([await friend.deliver(tab.did, "there"), await copy.deliver(friend.did, "back")], ["delivered", "delivered"]);
-        assert.deepEqual([(await copy.receive(1))[0].text, (await friend.receive(1))[0].text], ["there", "back"]);
+      /**
+       * @param {Tab} copy
+       * @param {string} text
+       * @param {string} [taken] What another copy received. One that ran without a fence may have fetched it as mail too.
+       */
+      const talk = async (copy, text, taken) => {
+        assert.deepEqual([await friend.deliver(tab.did, text), await copy.deliver(friend.did, "back")], ["delivered", "delivered"]);
+        let [message] = await copy.receive(1);
+        if (message.mail && message.text === taken) [message] = await copy.receive(1);
+        assert.deepEqual([message.text, (await friend.receive(1))[0].text], [text, "back"]);
       };
-      await talk(tab);
+      await talk(tab, "at home");
       const file = await exportFrom(tab);
       await tab.run(async (node) => void (await node.send("self", "kept", { namespace: "notes" }), await node.close()));
       await importTo(moved, "moved", file);
       await moved.open("moved");
-      await talk(moved);
+      await talk(moved, "away");
       await moved.run((node) => node.close());
 
       await tab.open("tab");
@@ -79,7 +85,7 @@ export default [
       await importTo(tab, "tab", file);
       await tab.open("tab");
       assert.deepEqual([(await tab.receive(1))[0].text, (await friend.receive(1))[0].text], ["kept", "from the older copy"]);
-      await talk(tab);
+      await talk(tab, "home again", "away");
       await exchange(tab, daemon);
     },
   },
