@@ -144,11 +144,20 @@ fn cli_a_standby_has_the_active_nodes_state() {
     ok(&first, "group create team");
     ok(&first, "group post team hello");
     eventually(|| first.home().join("neighbours").exists());
-    let members = ok(&first, "member list").out;
+    // Whether a member is online changes with the takeover.
+    let roster = |place: &Place| {
+        let mut list = ok(place, "member list --json").json();
+        let members = list["members"].as_array().expect("members").iter();
+        let members = members.map(|it| ["did", "state", "since_ms"].map(|key| it[key].clone()));
+        let members: Vec<_> = members.collect();
+        (list["owner"].take(), members, list["invitations"].take())
+    };
+    let before = roster(&first);
+    assert_eq!(before.1.len(), 1);
 
     assert_eq!(one.running.terminate(), Some(0));
     becomes(&mut two, "active");
-    assert_eq!(ok(&second, "member list").out, members);
+    assert_eq!(roster(&second), before);
     assert!(ok(&second, "group log team").out.contains("hello"));
     ok(&second, "health --links 1 --wait 90");
     let ticket = share["ticket"].as_str().expect("a ticket");
