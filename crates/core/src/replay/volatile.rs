@@ -21,7 +21,8 @@ pub const DELEGATING_NAMESPACES: usize = 64;
 #[derive(Debug, Clone, Default)]
 pub(super) struct Volatile {
     namespaces: BTreeSet<String>,
-    windows: BTreeMap<Slot, BTreeMap<StreamKey, Window>>,
+    /// Boxed, because a map reserves room for eleven values and most connections have two.
+    windows: BTreeMap<Slot, BTreeMap<StreamKey, Box<Window>>>,
     fullest_ever: usize,
 }
 
@@ -40,7 +41,7 @@ impl Volatile {
     }
 
     pub(super) fn window(&self, slot: Slot, stream: &StreamKey) -> Option<&Window> {
-        self.windows.get(&slot)?.get(stream)
+        self.windows.get(&slot)?.get(stream).map(Box::as_ref)
     }
 
     /// How many link-local streams the connection in this slot has.
@@ -67,7 +68,7 @@ impl Volatile {
     pub(super) fn put(&mut self, slot: Slot, stream: StreamKey, window: Option<Window>) {
         let windows = self.windows.entry(slot).or_default();
         match window {
-            Some(window) => windows.insert(stream, window),
+            Some(window) => windows.insert(stream, Box::new(window)),
             None => windows.remove(&stream),
         };
         self.fullest_ever = self.fullest_ever.max(windows.len());
