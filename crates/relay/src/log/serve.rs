@@ -52,7 +52,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
 
     /// Answers pending requests, and advances the exchanges that have received an answer.
     pub(super) fn answer_all(&mut self, now_ms: u64) -> Closing<(), S> {
-        let asking: Vec<Did> = self.peers.keys().copied().collect();
+        let asking = self.peers.iter().filter(|it| !it.1.asked.is_empty());
+        let asking: Vec<Did> = asking.map(|it| *it.0).collect();
         for peer in asking {
             while let Some((log, space, turn, payload)) = self
                 .peers
