@@ -296,7 +296,12 @@ impl Conversation {
             self.tx.cursor = span.end;
             self.tx.window.push(span.end, bytes, cx.now.steady_ms);
         }
-        let delay_ms = self.tx.probe_delay_ms();
+        let mut delay_ms = self.tx.probe_delay_ms();
+        if self.linked {
+            // A link loses nothing while it lasts, so the line is slow or the destination is busy.
+            // Early probes from many senders would double its work.
+            delay_ms = delay_ms.max(REPROBE_MS.min(self.tx.window.transfer_ms() / 2));
+        }
         self.tx.due_ms.get_or_insert(cx.after(delay_ms));
         Ok(())
     }
