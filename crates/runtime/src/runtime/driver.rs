@@ -1,6 +1,7 @@
 //! The task that owns the [`Host`], feeds it inputs and carries out its outputs.
 
 mod clock_steps;
+mod closing;
 mod outages;
 
 use std::collections::BTreeMap;
@@ -43,16 +44,10 @@ use crate::permits::SendPermit;
 use crate::refs::{Dropped, ReferenceError, STALE_HANDLE, SendBlocks};
 use crate::store_times::StoreWatch;
 use crate::watch::WatchPublisher;
+use closing::{Closing, links_down};
 
 /// How often to check whether the delegatee is due for rotation.
 const ROTATION_CHECK: Duration = Duration::from_secs(60);
-
-/// How long a shutdown waits to queue its leave notice on a full lane. Closing a link then waits until the
-/// queued frames and the FIN are acknowledged.
-const LEAVE_MAX: Duration = Duration::from_secs(2);
-
-/// How long a shutdown waits for sends without a route, once every link is down.
-const SETTLE_MAX: Duration = Duration::from_secs(1);
 
 /// Up to this many links, backlogs are checked before every timeout; beyond it, once a second.
 const BACKLOG_SCAN_MAX: usize = 64;
@@ -179,70 +174,6 @@ pub(crate) struct Driver {
     pub(crate) progress: BTreeMap<SendId, watch::Sender<Progress>>,
     /// Credit that has not been returned to the links yet, in frames.
     pub(crate) taken: BTreeMap<(LinkId, Class), usize>,
-}
-
-/// A graceful shutdown: the node notifies its neighbours, then drains and closes every link.
-struct Closing {
-    /// When the links close even if a neighbour has not been notified.
-    until: Instant,
-    /// Resolves once every link is down; `None` before they close.
-    links: Option<oneshot::Receiver<()>>,
-    links_down: bool,
-    /// When sends without a route are dropped. Set once every link is down.
-    settled_by: Option<Instant>,
-    replies: Vec<oneshot::Sender<()>>,
-}
-
-impl Closing {
-    fn begin(reply: Option<oneshot::Sender<()>>) -> Self {
-        Self {
-            until: Instant::now() + LEAVE_MAX,
-            links: None,
-            links_down: false,
-            settled_by: None,
-            replies: reply.into_iter().collect(),
-        }
-    }
-
-    /// Drops other commands at once: closing the links waits for the tasks that sent them.
-    fn handle_command(&mut self, command: Option<Command>) {
-        if let Some(Command::Shutdown(reply)) = command {
-            self.replies.push(reply);
-        }
-    }
-
-    /// The next deadline of the shutdown.
-    fn due(&self) -> Option<Instant> {
-        if self.links.is_none() {
-            return Some(self.until);
-        }
-        self.settled_by
-    }
-
-    /// Whether the wait for sends without a route is over.
-    fn waited(&self) -> bool {
-        self.settled_by.is_some_and(|by| Instant::now() >= by)
-    }
-
-    /// Closes the links once the neighbours are notified or the deadline has passed.
-    fn close_links_if_due(&mut self, has_left: bool, links: &Links) {
-        if self.links_down && self.settled_by.is_none() {
-            self.settled_by = Some(Instant::now() + SETTLE_MAX);
-        }
-        if self.links.is_some() || !has_left && Instant::now() < self.until {
-            return;
-        }
-        if !has_left {
-            tracing::warn!("cannot notify a neighbour of the shutdown: its send queue is full");
-        }
-        let links = links.clone();
-        let (down, links_down) = oneshot::channel();
-        self.links = Some(links_down);
-        tokio::spawn(async move {
-            links.shutdown().await;
-            let _ = down.send(());
-        });
-    }
 }
 
 impl Driver {
@@ -588,21 +519,6 @@ impl Driver {
         due.map_or(deadline, |due| deadline.min(due))
     }
 
-    /// Whether the shutdown can finish: the host is idle, or everything is durable and only sends without a
-    /// route remain.
-    fn may_end(&self, closing: &Closing) -> bool {
-        if !closing.links_down {
-            return false;
-        }
-        let durable = self.host.verifying() == 0 && self.host.is_durable();
-        let given_up = durable && closing.waited() && !self.host.is_idle();
-        if given_up {
-            let sends = self.host.pending_sends();
-            tracing::info!(sends, "dropping queued messages that have no route");
-        }
-        given_up || self.host.is_idle()
-    }
-
     fn do_outputs(&mut self) {
         while let Some(output) = self.host.poll_output() {
             match output {
@@ -744,45 +660,6 @@ impl Driver {
             _ => {}
         }
         let _ = self.events.send(event);
-    }
-
-    async fn finish(self, closing: Option<Closing>, mut commands: mpsc::Receiver<Command>) {
-        drop((self.workers, self.refs, self.mail));
-        self.registrar.close().await;
-        // The stores hold the home's lock.
-        if let Some(saver) = self.key_saver {
-            let unsaved = self.host.unsaved_daily_keys();
-            saver.close(unsaved).await;
-        }
-        self.stores.close().await;
-        self.neighbours.close();
-        if let Some(keeping) = self.keeping {
-            let _ = keeping.await;
-        }
-        self.messages.close();
-        let mut replies = closing.map(|closing| closing.replies).unwrap_or_default();
-        // Callers that requested the shutdown meanwhile are answered too.
-        commands.close();
-        while let Some(command) = commands.recv().await {
-            if let Command::Shutdown(reply) = command {
-                replies.push(reply);
-            }
-        }
-        for reply in replies {
-            let _ = reply.send(());
-        }
-    }
-}
-
-/// Resolves once, when every link of a closing node is down.
-async fn links_down(closing: &mut Option<Closing>) {
-    let waiting = closing.as_mut().filter(|closing| !closing.links_down);
-    match waiting.and_then(|closing| Some((closing.links.as_mut()?, &mut closing.links_down))) {
-        Some((links, down)) => {
-            let _ = links.await;
-            *down = true;
-        }
-        None => std::future::pending().await,
     }
 }
 
