@@ -1,10 +1,11 @@
 //! When each member was last seen, and which version it ran.
 //!
-//! `last-seen.json` is only informational: a missing or unreadable file counts as empty. The less a
-//! change says, the later it is saved, so that an idle node rarely writes.
+//! `last-seen.json` is only informational: an unreadable file is logged and counts as empty. The less
+//! a change says, the later it is saved, so that an idle node rarely writes.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -67,18 +68,30 @@ impl Home {
     }
 }
 
+fn read(path: &Path) -> io::Result<BTreeMap<String, Sighting>> {
+    let stored: Stored = match std::fs::read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(BTreeMap::new()),
+        bytes => serde_json::from_slice(&bytes?)?,
+    };
+    match stored.version {
+        VERSION => Ok(stored.members),
+        other => Err(io::Error::other(format!("unknown version {other}"))),
+    }
+}
+
 impl Sightings {
     /// Reads the file. Blocks.
     pub(super) fn load(&self, home: &Home) {
-        let bytes = std::fs::read(home.last_seen_path()).unwrap_or_default();
-        let stored = serde_json::from_slice::<Stored>(&bytes).ok();
-        let stored = stored.into_iter().filter(|it| it.version == VERSION);
-        let members = stored
-            .flat_map(|it| it.members)
-            .filter_map(|(did, mut it)| {
-                it.version = it.version.filter(|it| is_version(it));
-                Some((did.parse::<Did>().ok()?, it))
-            });
+        let path = home.last_seen_path();
+        let stored = read(&path).unwrap_or_else(|error| {
+            let path = path.display();
+            tracing::warn!(%error, %path, "cannot read when members were last seen; starting afresh");
+            BTreeMap::new()
+        });
+        let members = stored.into_iter().filter_map(|(did, mut it)| {
+            it.version = it.version.filter(|it| is_version(it));
+            Some((did.parse::<Did>().ok()?, it))
+        });
         self.lock().members = members.collect();
     }
 
@@ -217,6 +230,10 @@ mod tests {
         assert_eq!(restarted.all()[&owner].version, None);
         std::fs::write(home.last_seen_path(), &text[..text.len() / 2]).unwrap();
         restarted.load(&home);
-        assert!(restarted.all().is_empty());
+        assert!(restarted.all().is_empty() && read(&home.last_seen_path()).is_err());
+        let newer = text.replace(r#""version":1"#, r#""version":2"#);
+        std::fs::write(home.last_seen_path(), newer).unwrap();
+        assert!(read(&home.last_seen_path()).is_err());
+        assert!(read(&dir.path().join("missing")).unwrap().is_empty());
     }
 }
