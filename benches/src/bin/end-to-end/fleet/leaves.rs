@@ -163,6 +163,22 @@ impl Leaves {
         }))
     }
 
+    /// Waits until every leaf knows every other as a member.
+    pub(super) fn await_rosters(&self) -> Result<()> {
+        let is_complete = |node: &Node| {
+            let membership = node.membership();
+            membership.is_some_and(|it| self.nodes.iter().all(|leaf| it.check(leaf.did()).is_ok()))
+        };
+        let end = Instant::now() + 2 * PATIENCE;
+        for node in &self.nodes {
+            while !is_complete(node) {
+                ensure!(Instant::now() < end, "a leaf's roster stays incomplete");
+                std::thread::sleep(Duration::from_millis(100));
+            }
+        }
+        Ok(())
+    }
+
     /// When each leaf consumes its next message.
     pub(super) fn next_messages(&self) -> Tasks<Instant> {
         self.spawn(self.nodes.iter().cloned().map(|node| async move {

@@ -22,8 +22,11 @@ const MESSAGES_EACH: usize = 100;
 /// The run fails if a leaf needs longer to link, or no message arrives for this long.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// The pause before the idle time, for the messages that follow a new link.
+/// The pause for the messages that follow a new link.
 const SETTLING: Duration = Duration::from_secs(15);
+
+/// Neighbours confirm a new roster within this time.
+const DIGEST_PERIOD: Duration = Duration::from_secs(30);
 
 /// A leaf, and the numbers of the messages that it sends.
 type Batch = (usize, Range<usize>);
@@ -87,13 +90,27 @@ impl<'a> Fleet<'a> {
         self.report("enrolment", cpu, json!({ "linked_s": linked_s }))
     }
 
-    fn idle(&mut self) -> Result<()> {
-        let links = self.leaves.links();
+    /// The collector's share of a core over the idle time.
+    fn core_percent(&self) -> Result<f64> {
         let (start, cpu) = (Instant::now(), self.collector.cpu_seconds()?);
         sleep(Duration::from_secs(self.options.idle_seconds));
         let load = (self.collector.cpu_seconds()? - cpu) / start.elapsed().as_secs_f64();
+        Ok(rounded(load * 100.0))
+    }
+
+    /// The collector sends the final roster to every leaf, at a limited rate.
+    fn spread_roster(&mut self) -> Result<()> {
+        let cpu = self.collector.cpu_seconds()?;
+        let figures = json!({ "core_percent": self.core_percent()? });
+        self.leaves.await_rosters()?;
+        sleep(DIGEST_PERIOD);
+        self.report("roster", cpu, figures)
+    }
+
+    fn idle(&mut self) -> Result<()> {
+        let (links, cpu) = (self.leaves.links(), self.collector.cpu_seconds()?);
         let figures = json!({
-            "core_percent": rounded(load * 100.0),
+            "core_percent": self.core_percent()?,
             "memory_mb": self.collector.memory_mb("VmRSS")?.round(),
             "anonymous_mb": self.collector.memory_mb("RssAnon")?.round(),
             "descriptors": self.collector.descriptors()?,
@@ -196,6 +213,7 @@ impl<'a> Fleet<'a> {
 
     fn run(mut self) -> Result<Run> {
         self.enrol()?;
+        self.spread_roster()?;
         self.idle()?;
         self.send_to_all()?;
         self.rates()?;
