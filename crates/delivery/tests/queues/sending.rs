@@ -419,3 +419,29 @@ fn an_ack_shares_a_later_commit() {
         assert_eq!(pair.a.status(id).state, SendState::Delivered);
     }
 }
+
+#[test]
+fn a_large_bundle_on_a_link_is_probed_later_and_still_repaired() {
+    for (bytes, probed_s) in [(100, 1), (6_000, 3), (30_000, 5)] {
+        let mut pair = Pair::acquainted();
+        pair.link(true);
+        pair.run(1);
+        pair.rate = Some(0);
+        pair.send([vec![7; bytes]]);
+        pair.step();
+        assert_eq!(
+            std::mem::take(&mut pair.line).len(),
+            1,
+            "the bundle is lost"
+        );
+        for _ in 0..probed_s * 10 - 3 {
+            pair.step();
+        }
+        assert!(pair.line.is_empty(), "{bytes} bytes");
+        pair.run(1);
+        assert_eq!(pair.line.len(), 1, "{bytes} bytes");
+        pair.rate = Some(100_000);
+        pair.run(2);
+        assert_eq!(pair.b.drain().len(), 1);
+    }
+}
