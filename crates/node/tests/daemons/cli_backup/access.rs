@@ -109,6 +109,50 @@ fn cli_a_restored_owner_undoes_no_group_removal() {
 }
 
 #[test]
+fn cli_diverged_rosters_fail_health_until_the_owner_merges_them() {
+    let mut owner = Host::running(&["--private"]);
+    let [mut ann, mut ben, mut cy] = [(); 3].map(|()| Host::member_of(&owner));
+    let guests = [(); 2].map(|()| Host::init(&[]));
+    owner.ok(&[
+        "group", "create", "team", "--host", &ann.did, "--host", &cy.did,
+    ]);
+    for member in [&ann, &cy, &ben] {
+        member.ok(&["group", "join", &invite(&owner, member)]);
+    }
+    until("the hosts see ben", || {
+        lists(&ann, &ben) && lists(&cy, &ben)
+    });
+    owner.ok(&["backup", "copy"]);
+    ben.stop();
+
+    // Each host sees another branch.
+    cy.stop();
+    owner.ok(&["group", "remove", "team", &ben.did]);
+    until("ann sees the removal", || !lists(&ann, &ben));
+    ann.stop();
+    restore(&mut owner);
+    owner.start(&[]);
+    guests.iter().for_each(|it| drop(invite(&owner, it)));
+    cy.start(&[]);
+    until("cy sees the guests", || lists(&cy, &guests[1]));
+    owner.stop();
+
+    ann.start(&[]);
+    ann.ok(&["peer", "add", &cy.url]);
+    let health = || ann.place.overlane(["health"]);
+    until("health names the divergence", || {
+        ann.place.overlane(["group", "sync", "team"]);
+        let health = health();
+        health.code == 1 && health.out.contains("(group/diverged)")
+    });
+    let doctor = ann.place.overlane(["doctor", "--json"]);
+    assert!(doctor.out.contains("(group/diverged)"), "{doctor:?}");
+    owner.start(&[]);
+    until("the rosters merge", || health().code == 0);
+    assert!(!lists(&ann, &ben) && lists(&ann, &guests[1]));
+}
+
+#[test]
 fn cli_an_overlay_removal_removes_from_owned_groups() {
     let [owner, ann, ben] = team();
     // The owner of this group is offline during the removal.

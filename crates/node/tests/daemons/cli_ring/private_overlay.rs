@@ -22,7 +22,7 @@ pub(crate) struct Host {
     pub(crate) place: Place,
     daemon: Option<Daemon>,
     pub(crate) did: String,
-    url: String,
+    pub(crate) url: String,
 }
 
 impl Host {

@@ -168,6 +168,50 @@ fn cli_a_standby_has_the_active_nodes_state() {
 
 #[test]
 #[ignore = "needs PostgreSQL: run scripts/postgres test"]
+fn cli_a_standby_completes_a_send_to_many() {
+    let (database, first) = (TestDatabase::create(), Place::new());
+    ok(&first, "init --private --listen 127.0.0.1:0");
+    configure(&first, &database.url());
+    let (second, mut one) = (standby_of(&first), active(&first));
+    let mut two = start(&second);
+    becomes(&mut two, "standby");
+    let members = [Place::with_node(), Place::with_node()];
+    let [_online, mut offline] = members.each_ref().map(Place::daemon);
+    for member in &members {
+        let invitation = ok(&first, "invite --tag pumps --json").json();
+        let ticket = invitation["ticket"].as_str().expect("a ticket");
+        ok(member, &format!("join {ticket} --wait 90"));
+    }
+    assert_eq!(offline.running.terminate(), Some(0));
+    // Too large to be mailed, so only the database has the body.
+    let body = "x".repeat(20_000);
+    let send = format!("send --tag pumps {body} --id one --wait 0 --json");
+    let sent = ok(&first, &send).json();
+    let receive = "recv --count 1 --timeout 90s";
+    assert_eq!(ok(&members[0], receive).out.trim_end(), body);
+
+    one.running.kill();
+    let url = becomes(&mut two, "active")["url"].take();
+    let repeat = ok(&second, &send).json();
+    assert!(repeat["duplicate"] == true && repeat["id"] == sent["id"]);
+    let _returned = members[1].daemon();
+    for member in &members {
+        ok(
+            member,
+            &format!("peer add {}", url.as_str().expect("a URL")),
+        );
+    }
+    assert_eq!(ok(&members[1], receive).out.trim_end(), body);
+    let id = sent["id"].as_str().expect("an id");
+    let shown = ok(&second, &format!("outbox show {id} --wait 90 --json"));
+    assert_eq!(shown.json()["state"], "delivered");
+    for member in &members {
+        assert_eq!(ok(member, "recv --timeout 0").out, "");
+    }
+}
+
+#[test]
+#[ignore = "needs PostgreSQL: run scripts/postgres test"]
 fn cli_a_standby_takes_over_with_the_latest_delegation() {
     let database = TestDatabase::create();
     let (account, first) = (Place::new(), Place::new());
