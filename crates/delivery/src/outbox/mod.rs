@@ -488,6 +488,7 @@ impl Outbox {
             }
         }
         let due_ms = self.transmit(cx, to, active)?;
+        self.inherit_problems(to);
         for id in &ids {
             let Some(conversation) = self.conversations.get_mut(id) else {
                 continue;

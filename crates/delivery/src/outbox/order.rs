@@ -85,6 +85,20 @@ impl Outbox {
             .collect()
     }
 
+    /// A conversation that waits for an earlier one of its scope reports that one's problem.
+    pub(super) fn inherit_problems(&mut self, to: Did) {
+        let live = || self.to(to).filter(|it| it.is_live());
+        let waiting = live().skip(1).filter_map(|later| {
+            let first = live().find(|it| it.scope.app == later.scope.app)?;
+            Some((later.id, first.problem().filter(|_| first.id != later.id)?))
+        });
+        for (id, problem) in waiting.collect::<Vec<_>>() {
+            if let Some(conversation) = self.conversations.get_mut(&id) {
+                conversation.behind = Some(problem);
+            }
+        }
+    }
+
     /// The conversation that new messages of an application, or of the undeclared namespaces, join.
     pub(super) fn current(
         &mut self,

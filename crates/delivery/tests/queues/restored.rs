@@ -89,3 +89,17 @@ fn nodes_that_never_meet_still_finish() {
     let states = ids.map(|id| pair.a.status(id).state);
     assert_eq!(states, [SendState::Unconfirmed; 2]);
 }
+
+#[test]
+fn a_message_behind_a_restored_backlog_reports_why_it_waits() {
+    let (mut pair, _) = restored();
+    pair.link(false);
+    pair.run(1);
+    let id = pair.send(["new"])[0];
+    let settled = pair.a.statuses(Request::Status(id, Until::Settled));
+    assert_eq!(settled.unwrap()[0].problem, Some("delivery/offline"));
+    pair.link(true);
+    pair.run(20);
+    assert_eq!(texts(&pair.b.drain()), ["first", "last", "new"]);
+    assert_eq!(pair.a.status(id).problem, None);
+}
