@@ -82,6 +82,8 @@ pub struct QueueStats {
     pub blocked_senders: Vec<Did>,
     /// Those of them that are held back in undeclared namespaces.
     pub blocked_undeclared: Vec<Did>,
+    /// Senders whose [restore gaps](QueueCounters::restore_gaps) were found since the node started.
+    pub restore_gap_senders: Vec<Did>,
     /// The applications, by name. `outbox` and `queue` count their messages, but not their bytes.
     pub apps: Vec<crate::AppStats>,
     /// Whether a lack of disk space, and not a budget, holds senders back or would refuse a send.

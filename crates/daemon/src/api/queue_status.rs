@@ -62,6 +62,9 @@ pub struct DeliveryReport {
     /// Those of them that wait in namespaces of no application.
     #[serde(default)]
     pub blocked_undeclared: Vec<String>,
+    /// Senders whose messages a restore has lost, as found since the node started.
+    #[serde(default)]
+    pub restore_gap_senders: Vec<String>,
     /// The applications. `outbox` and `queue` count their messages, but not their bytes.
     #[serde(default)]
     pub apps: Vec<AppReport>,
@@ -209,6 +212,7 @@ impl From<QueueStats> for DeliveryReport {
             oldest_age_ms: it.oldest_age_ms,
             problem: it.problem.map(str::to_owned),
         });
+        let texts = |dids: &[Did]| dids.iter().map(Did::to_string).collect();
         Self {
             failed: stats
                 .failure
@@ -220,12 +224,9 @@ impl From<QueueStats> for DeliveryReport {
             leased: stats.leased,
             retrying: stats.retrying,
             parked: stats.parked,
-            blocked_senders: stats.blocked_senders.iter().map(Did::to_string).collect(),
-            blocked_undeclared: stats
-                .blocked_undeclared
-                .iter()
-                .map(Did::to_string)
-                .collect(),
+            blocked_senders: texts(&stats.blocked_senders),
+            blocked_undeclared: texts(&stats.blocked_undeclared),
+            restore_gap_senders: texts(&stats.restore_gap_senders),
             apps: stats.apps.iter().map(AppReport::from).collect(),
             disk_full: stats.disk_full,
             expired_bytes: stats.expired_bytes,

@@ -110,6 +110,8 @@ pub(super) struct Intake {
     /// Single transactions that were stored beyond their sender's share and hold it back.
     held: BTreeMap<Did, Vec<u64>>,
     sweep_at_ms: u64,
+    /// Senders that had more acknowledged than this restored store knows; at most [`CONVERSATIONS_MAX`].
+    pub(super) restore_gaps: BTreeSet<Did>,
 }
 
 impl Intake {
@@ -360,6 +362,9 @@ impl ReceiveQueue {
         }
         if bundle.acked > incoming.next {
             cx.counters.restore_gaps += 1;
+            if intake.restore_gaps.len() < CONVERSATIONS_MAX {
+                intake.restore_gaps.insert(from);
+            }
             let at_most = bundle.acked - incoming.next;
             tracing::warn!(%from, at_most, "messages that were delivered after this node's backup are not in its queue");
         }

@@ -149,6 +149,7 @@ impl ReceiveQueue {
         stats.retrying = self.retries.len() as u64;
         stats.parked = self.pages.totals.parked;
         stats.blocked_senders = self.intake.blocked_senders().into_iter().collect();
+        stats.restore_gap_senders = self.intake.restore_gaps.iter().copied().collect();
         stats.conversations = self.intake.len() as u64;
     }
 }

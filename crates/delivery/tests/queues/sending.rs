@@ -310,6 +310,7 @@ fn a_restored_receiver_redelivers_its_queue_and_reports_the_gap() {
         (id, 2, 1)
     );
     assert_eq!(pair.b.stats().counters.restore_gaps, 1);
+    assert_eq!(pair.b.stats().restore_gap_senders, [A]);
 }
 
 fn file(name: &str, bytes: usize) -> NewMessage {

@@ -80,7 +80,7 @@ fn steps(report: &DeliveryReport, overlane: &str) -> Vec<Step> {
     steps.extend(blocked(report, overlane));
     steps.extend(report.apps.iter().map(|it| app(it, overlane)));
     steps.extend(parked(report, overlane));
-    steps.extend(restore_gaps(report, overlane));
+    steps.extend(restore_gaps(report));
     steps
 }
 
@@ -262,17 +262,16 @@ fn parked(report: &DeliveryReport, overlane: &str) -> Option<Step> {
     })
 }
 
-fn restore_gaps(report: &DeliveryReport, overlane: &str) -> Option<Step> {
+fn restore_gaps(report: &DeliveryReport) -> Option<Step> {
     let gaps = report.counters.get("restore_gaps").filter(|it| **it > 0)?;
-    let step = Step::good(
-        "restore",
-        "look for gaps left by a restore",
-        format!("{} in received messages", counted(gaps, "gap")),
-    );
+    let mut found = format!("{} in received messages", counted(gaps, "gap"));
+    // An older daemon does not name them.
+    if !report.restore_gap_senders.is_empty() {
+        found += &format!(" from {}", list(report.restore_gap_senders.clone(), ", "));
+    }
+    let step = Step::good("restore", "look for gaps left by a restore", found);
     let meaning = "messages delivered after the backup are missing, and senders have deleted them";
-    let next = format!(
-        "ask the senders for any that were not processed; `{overlane} log --lines` has details"
-    );
+    let next = "ask the senders for any that were not processed".to_owned();
     Some(step.but(Finding::Warning, meaning, next))
 }
 
