@@ -48,7 +48,11 @@ impl Daemon {
 
     pub(super) async fn full_status(&self) -> Result<FullStatusReport, ApiError> {
         let node = self.status().await?;
-        let mut delivery = self.queue_stats().await?.map(DeliveryReport::from);
+        let mut stats = self.queue_stats().await?;
+        for destination in stats.iter_mut().flat_map(|it| &mut it.destinations) {
+            destination.problem = self.removal(destination.to).or(destination.problem);
+        }
+        let mut delivery = stats.map(DeliveryReport::from);
         if let Some(delivery) = &mut delivery {
             let keys = self.node.seen(|peer| peer.daily_keys()).await?;
             delivery.daily_keys_failed = keys.and_then(|it| it.failure);

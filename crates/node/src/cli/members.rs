@@ -8,10 +8,12 @@ use serde_json::json;
 use super::args::Member;
 use super::contacts::tags_column;
 use super::output::{Done, Failure, Output, Text, names, notice};
-use super::{ask, only_if_running, recovery, request};
+use super::{ask, depths, only_if_running, recovery, request};
 
 /// The code for a member whose release obeys only the founder.
 pub(super) const UPGRADE: &str = "overlay/upgrade_required";
+
+pub(super) const REMOVED: &str = "overlay/removed";
 
 /// Runs a `member` command.
 pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<Done, Failure> {
@@ -36,6 +38,7 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
                     "note: a ticket that another node issued stays valid only if it is --shared",
                 );
             }
+            warn_of_backlogs(home, output);
             warn_of_older_members(&report);
         }
         Member::Readmit { did } => {
@@ -111,6 +114,24 @@ fn load(home: &Home, is_detailed: bool) -> Result<OverlayReport, Failure> {
     // `contact list` reports damaged contacts.
     let contacts = names::load(home).unwrap_or_default().list();
     Ok(report.detailed(home.members(&membership, &contacts), &contacts))
+}
+
+/// What to do with the pending messages to a removed member.
+pub(super) fn cancel_or_readmit(overlane: &str) -> String {
+    format!("`{overlane} outbox cancel --to PEER` drops them; a readmission would deliver them")
+}
+
+fn warn_of_backlogs(home: &Home, output: &Output) {
+    let report = depths::of_running(home).ok().flatten();
+    let mut waiting = report.unwrap_or_default().destinations;
+    waiting.retain(|it| it.problem.as_deref() == Some(REMOVED));
+    if !waiting.is_empty() {
+        notice(format_args!(
+            "note: messages to removed members stay in the outbox ({}); {}",
+            depths::list(waiting.iter().map(depths::backlog), "; "),
+            cancel_or_readmit(&output.overlane)
+        ));
+    }
 }
 
 /// An older release learns of an administrator's changes only through the owner.

@@ -5,9 +5,8 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::Response;
-use overlane_core::{Coded, Did};
-use overlane_runtime::delivery::{FanoutStatus, SendState, Until};
-use overlane_runtime::membership::Denied;
+use overlane_core::Did;
+use overlane_runtime::delivery::{FanoutStatus, Until};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -122,18 +121,13 @@ impl Daemon {
     }
 
     pub(super) fn fanout_status(&self, status: FanoutStatus) -> MessageStatus {
-        let (membership, contacts) = (self.node.membership(), self.node.contacts().list());
-        // To the outbox, a removed member only looks offline.
-        let removal = |to: Did, state: SendState| match membership.as_ref()?.check(to) {
-            Err(denied @ Denied::Removed(_)) if !state.is_final() => Some(denied.code()),
-            _ => None,
-        };
+        let contacts = self.node.contacts().list();
         let recipients = status.recipients.iter().map(|it| RecipientStatus {
             id: id_text(it.id),
             to: it.to.to_string(),
             to_name: contacts.name(it.to).map(str::to_owned),
             state: it.state.name().to_owned(),
-            problem: removal(it.to, it.state).or(it.problem).map(str::to_owned),
+            problem: self.problem_of(it),
             headers_dropped: it.headers_dropped,
         });
         MessageStatus {

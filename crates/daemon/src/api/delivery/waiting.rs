@@ -145,7 +145,14 @@ impl Daemon {
         }
     }
 
+    pub(super) fn problem_of(&self, status: &SendStatus) -> Option<String> {
+        let pending = Some(status.to).filter(|_| !status.state.is_final());
+        let removal = pending.and_then(|to| self.removal(to));
+        removal.or(status.problem).map(str::to_owned)
+    }
+
     pub(super) fn message_status(&self, status: SendStatus) -> MessageStatus {
+        let problem = self.problem_of(&status);
         let held_by = status.held_by.iter().map(|hold| HoldReport {
             did: hold.by.to_string(),
             until_ms: hold.until_ms,
@@ -157,7 +164,7 @@ impl Daemon {
             to_name: self.name_of(status.to),
             state: status.state.name().to_owned(),
             duplicate: status.duplicate,
-            problem: status.problem.map(str::to_owned),
+            problem,
             held_by: held_by.collect(),
             stream: self.stream_to(status.to).to_string(),
             sequence: status.carrier.map(|it| it.sequence),

@@ -12,9 +12,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::extract::State;
-use overlane_core::Did;
 use overlane_core::identity::Signer;
 use overlane_core::wire::cbor::to_vec;
+use overlane_core::{Coded, Did};
 use overlane_runtime::membership::{Denied, MembershipError};
 use overlane_runtime::{Node, Outcome, Receipt, Sealing};
 use tokio::net::TcpListener;
@@ -141,6 +141,14 @@ impl Daemon {
         tokio::select! {
             _ = linked => {}
             _ = stopping.wait_for(|stopping| *stopping) => {}
+        }
+    }
+
+    /// The error code, if the overlay has removed this account. To the outbox it only looks offline.
+    pub(super) fn removal(&self, account: Did) -> Option<&'static str> {
+        match self.node.membership()?.check(account) {
+            Err(denied @ Denied::Removed(_)) => Some(denied.code()),
+            _ => None,
         }
     }
 

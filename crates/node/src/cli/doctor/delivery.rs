@@ -8,6 +8,7 @@ use overlane_node::home::Home;
 use super::{Finding, Step};
 use crate::cli::depths::{self, backlog, depth, list};
 use crate::cli::explain::{meaning, to_do};
+use crate::cli::members::{REMOVED, cancel_or_readmit};
 use crate::cli::output::{Failure, Output};
 
 const OUTBOX_WARNING_PERCENT: u64 = 80;
@@ -136,9 +137,10 @@ fn problems(destinations: &[BacklogReport], overlane: &str) -> Vec<Step> {
             Finding::Warning
         };
         // The remedy of a transport error may say to send again, which would queue a duplicate.
-        let next = match code.starts_with("delivery/") {
-            true => to_do(code, overlane),
-            false => Some("do not resend; the outbox retries until the cause is fixed".to_owned()),
+        let next = match code {
+            REMOVED => Some(cancel_or_readmit(overlane)),
+            _ if code.starts_with("delivery/") => to_do(code, overlane),
+            _ => Some("do not resend; the outbox retries until the cause is fixed".to_owned()),
         };
         // The remedy names the destination that has waited longest.
         let peer = format!("doctor peer {}", waiting.first().map_or("DID", |it| &it.to));

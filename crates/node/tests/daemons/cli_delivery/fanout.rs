@@ -54,7 +54,16 @@ fn every_member_gets_its_own_message_under_one_id() {
         &format!("{} --wait 90", show(state_at(&second, &ann))),
     );
 
-    out(&owner, &format!("member remove {}", ben.did()));
+    let removed = run(&owner, &format!("member remove {}", ben.did()));
+    assert!(
+        removed.code == 0 && removed.err.contains("outbox cancel --to"),
+        "{removed:?}"
+    );
+    assert_eq!(
+        object(&owner, "outbox list")["messages"][0]["problem"],
+        "overlay/removed"
+    );
+    assert!(run(&owner, "doctor").out.contains("outbox cancel --to"));
     let shown = object(&owner, &show(&second));
     assert_eq!(state_at(&shown, &ben)["problem"], "overlay/removed");
     let repeat = object(&owner, "send --all first --id one --header kind=test");
