@@ -90,7 +90,7 @@ pub(super) fn report(home: &Home) -> Result<OverlayReport, Failure> {
 }
 
 /// `is_detailed` includes everything that the node knows about each member.
-fn load(home: &Home, is_detailed: bool) -> Result<OverlayReport, Failure> {
+pub(super) fn load(home: &Home, is_detailed: bool) -> Result<OverlayReport, Failure> {
     let path = match is_detailed {
         true => "/v1/overlay",
         false => "/v1/overlay?brief=true",

@@ -332,7 +332,7 @@ impl Backup {
     pub fn cost(&self) -> String {
         format!(
             "This is the state of {}. Stop the original node for good before you restore it.\n\
-             - Later changes to peers, references and groups are lost.\n\
+             - Later changes to peers, contacts, tags, references and groups are lost.\n\
              - Access that was revoked since then is back: revoked shares, blocked contacts, replaced \
              application tokens, and removed members until a peer reports the removal. `doctor` warns \
              of each until `restore --confirm`. Invitations are revoked.\n\

@@ -22,6 +22,7 @@ pub(super) fn steps(home: &Home, output: &Output) -> Vec<Step> {
     if let Some(review) = home.restore_review() {
         let has_groups = groups.map_or_else(|| home.groups_bytes() > 0, |it| !it.is_empty());
         steps.extend(restored(home, &review, has_groups, output));
+        steps.extend(untagged(home, output));
     }
     steps
 }
@@ -107,6 +108,24 @@ fn restored(home: &Home, review: &RestoreReview, has_groups: bool, output: &Outp
         Some(step.but(Finding::Warning, meaning.as_str(), next))
     });
     steps.collect()
+}
+
+/// A member that joined after the backup returns with the roster, but its name and tags do not.
+fn untagged(home: &Home, output: &Output) -> Option<Step> {
+    let members = members::load(home, true).ok()?.members;
+    let uses_tags = members.iter().any(|it| !it.tags.is_empty());
+    let unknown = members.into_iter();
+    let unknown = unknown.filter(|it| it.state == "member" && it.name.is_none());
+    let dids: Vec<_> = unknown.map(|it| it.did).collect();
+    (uses_tags && !dids.is_empty()).then(|| {
+        let found = format!("members without tags: {}", depths::list(dids, ", "));
+        let overlane = &output.overlane;
+        Step::good("tags", "look for tags that a restore has lost", found).but(
+            Finding::Warning,
+            "`send --tag` leaves them out; tags given since the backup are lost",
+            format!("`{overlane} contact tag DID TAG`; when all is right, `{overlane} restore --confirm`"),
+        )
+    })
 }
 
 /// The references from the backup that the node still serves; `None` if that is unknown.

@@ -92,6 +92,40 @@ fn cli_restored_access_is_reported_until_revoked_or_confirmed() {
 }
 
 #[test]
+fn cli_doctor_names_members_whose_tags_a_restore_lost() {
+    let mut owner = Host::running(&["--private"]);
+    let ticket = owner.invite(&["--uses", "2", "--tag", "sensor"]);
+    let [ann, ben] = [(); 2].map(|()| Host::running(&[]));
+    ann.ok(&["join", &ticket]);
+    let tags = |owner: &Host| {
+        let doctor = owner.place.overlane(["doctor", "--json"]).out;
+        let mut steps = doctor.lines().map(|it| it.parse::<Value>().expect("JSON"));
+        steps
+            .find(|it| it["step"] == "tags")
+            .map(|it| it["found"].to_string())
+    };
+    let is_tagged = |owner: &Host| {
+        owner
+            .ok(&["contact", "list"])
+            .to_string()
+            .contains("sensor")
+    };
+    until("ann is tagged", || is_tagged(&owner));
+    owner.ok(&["backup", "copy"]);
+    ben.ok(&["join", &ticket]);
+    restore(&mut owner);
+    owner.start(&[]);
+    until("doctor misses tags", || tags(&owner).is_some());
+    let found = tags(&owner).expect("a warning");
+    assert!(
+        found.contains(&ben.did) && !found.contains(&ann.did),
+        "{found}"
+    );
+    owner.ok(&["contact", "tag", &ben.did, "sensor"]);
+    assert_eq!(tags(&owner), None);
+}
+
+#[test]
 fn cli_a_restored_owner_undoes_no_group_removal() {
     let [mut owner, mut ann, ben] = team();
     owner.ok(&["backup", "copy"]);
