@@ -81,7 +81,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "contact/bad_tag",
         "A tag has 1 to 32 letters, digits or the characters - _ . @, and starts with a letter or digit.",
-        "choose another tag; give several tags as separate arguments",
+        "choose another tag; `send` takes one, and other commands take several as separate arguments",
     ),
     entry(
         "contact/blocked",

@@ -165,6 +165,14 @@ fn refusing(full: &FullStatusReport) -> String {
     })
 }
 
+/// Says that a leaf is offline. It stays healthy, because that is ordinary for a device.
+fn without_gateway(full: &FullStatusReport) -> &'static str {
+    match &full.role.leaf {
+        Some(leaf) if leaf.gateway.is_none() => "; this leaf has no gateway, so its messages wait",
+        _ => "",
+    }
+}
+
 /// Says that the UDP port is not bound. The node stays healthy: it dials, and accepts WebSockets.
 fn unbound(full: &FullStatusReport) -> String {
     let cause = full.udp_port_failed.as_ref();
@@ -228,6 +236,7 @@ pub(super) fn health(full: &FullStatusReport) -> HealthReport {
                 + &full_apps(full)
                 + &stuck_keys(full)
                 + &refusing(full)
+                + without_gateway(full)
                 + &unbound(full),
             links: up,
         },

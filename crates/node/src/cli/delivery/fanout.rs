@@ -1,6 +1,6 @@
 //! `send --all` and `send --tag`, and the states of their recipients.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use overlane_core::Fault;
 use overlane_node::api::delivery::{MessageStatus, RecipientStatus};
@@ -12,9 +12,9 @@ use super::notice;
 use super::outbox::{problem, summary};
 use super::send::{file_name, not_accepted, request};
 use crate::cli::args::Send;
-use crate::cli::ask;
-use crate::cli::output::{Done, Failure, Output, Text};
+use crate::cli::output::{Done, Failure, Output, Text, names};
 use crate::cli::send::body;
+use crate::cli::{ask, depths};
 
 /// `send` lists this many of the recipients that do not have the message.
 const LISTED_MAX: usize = 20;
@@ -38,7 +38,12 @@ pub(in crate::cli) fn send_many(
         .body(body(&args)?);
     let status = ask(async {
         let mut connection = Client::of(home).connection();
-        let mut status: MessageStatus = connection.send(call).await.map_err(not_accepted)?;
+        let mut status: MessageStatus = match connection.send(call).await {
+            Err(error) if args.tag.is_some() && error.code() == "delivery/bad_audience" => {
+                return Err(not_accepted(error).and(known_tags(home)));
+            }
+            sent => sent.map_err(not_accepted)?,
+        };
         let call = Call::get(format!("/v1/outbox/{}?until=settled", status.id));
         // The messages are durable, so losing the node from here on is not a failed send.
         let later = connection.send::<MessageStatus>(call.duration("wait", args.wait));
@@ -78,6 +83,18 @@ pub(in crate::cli) fn send_many(
         true => Done::Yes,
         false => Done::No,
     })
+}
+
+fn known_tags(home: &Home) -> String {
+    let contacts = names::load(home).unwrap_or_default().list();
+    let tags: BTreeSet<_> = contacts
+        .iter()
+        .flat_map(|it| contacts.tags(it.did))
+        .collect();
+    match tags.is_empty() {
+        true => "no contact has a tag".to_owned(),
+        false => format!("the tags are {}", depths::list(tags, ", ")),
+    }
 }
 
 /// How many recipients are in each state, and any problem that they share.

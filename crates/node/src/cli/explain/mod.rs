@@ -93,7 +93,8 @@ pub(super) fn explain(
     let unknown = asked.code.as_ref().filter(|_| !found);
     unknown.map_or(Ok(Done::Yes), |code| {
         let message = format!(
-            "\"{code}\" is not an error code, a transaction digest, or a DID with a sequence number"
+            "\"{code}\" is not an error code, a transaction digest, or a DID with a sequence \
+             number; `outbox show` takes a message id"
         );
         Err(Failure::new("cli/unknown_code", Fault::Usage, message))
     })

@@ -29,6 +29,8 @@ fn every_member_gets_its_own_message_under_one_id() {
         );
     }
     run(&owner, "send --all ann hi --json").is_refused(2, "cli/usage");
+    let mistyped = run(&owner, "send --tag pumsp hi");
+    assert!(mistyped.err.contains("the tags are pumps"), "{mistyped:?}");
 
     let first = object(&owner, "send --all first --id one --header kind=test");
     let show = |sent: &Value| format!("outbox show {}", text(&sent["id"]));
