@@ -99,6 +99,10 @@ fn cli_private_leaves_link_directly_and_outlive_the_ring() {
     assert_eq!(owner.ok(&["status"])["neighbours"], json!([]));
     owner.stop();
     ben.tells(&ann, "directly");
+    until("health says that the gateway is gone", || {
+        let health = ann.ok(&["health"]);
+        health["why"].to_string().contains("no gateway")
+    });
 }
 
 #[test]
