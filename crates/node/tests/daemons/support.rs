@@ -280,6 +280,16 @@ impl Pair {
     }
 }
 
+/// Checks the verdict on an outbox's first message. A new link triggers a probe in the same stream,
+/// which may be admitted earlier.
+#[track_caller]
+pub(crate) fn assert_admitted(verdict: &Value) {
+    assert!(
+        ["First", "Advance", "Late"].contains(&text(verdict)),
+        "{verdict}"
+    );
+}
+
 /// Runs a command with `--json`, which must succeed.
 pub(crate) fn run_json(place: &Place, args: &[&str]) -> Value {
     let answer = place.overlane(args.iter().chain(&["--json"]));
