@@ -14,6 +14,7 @@ use overlane_core::overlay::InvitationId;
 use serde::{Deserialize, Serialize};
 
 use super::{ContactError, ContactList, Contacts, file};
+use crate::home::{Home, HomeError};
 use crate::membership::Membership;
 
 /// The tags of an invitation.
@@ -61,6 +62,21 @@ impl Contacts {
             file::write(home, &self.list())?;
         }
         *is_unsaved = false;
+        Ok(())
+    }
+}
+
+impl Home {
+    /// Saves the guests that a stopped node's contacts lack, before their invitations are dropped.
+    /// It needs no account key, because a restore writes that last.
+    pub(crate) fn save_guests(&self) -> Result<(), HomeError> {
+        // A node reports an unreadable file when it starts.
+        if let Ok(mut list) = file::read(&self.contacts_path())
+            && let Ok(Some(membership)) = self.read_membership()
+            && list.enrol(&membership)
+        {
+            file::write(self, &list)?;
+        }
         Ok(())
     }
 }

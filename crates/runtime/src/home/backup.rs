@@ -42,8 +42,9 @@ const COPIED: &[&str] = &[
     "delegated.key",
     "account.key",
     "config.toml",
-    "contacts.json",
+    // Before the contacts, which have an invitation's guests once the membership drops it.
     "membership",
+    "contacts.json",
     "replay",
     "references",
     "groups",

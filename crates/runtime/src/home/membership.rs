@@ -13,7 +13,6 @@ use zeroize::Zeroizing;
 
 use super::{Home, HomeError, Settings, Sources, config, files};
 use crate::NodeError;
-use crate::contacts::{Accept, ContactError};
 use crate::membership::{
     Invitation, Membership, MembershipError, MembershipStore, RecoveryKey, at_start,
     new_recovery_key,
@@ -64,6 +63,7 @@ impl Home {
         let home = self.lock_for_editing()?;
         let current = self.membership(settings)?;
         let next = Membership::invited(current.as_ref(), node, invitation, Clock::wall_ms())?;
+        home.save_guests()?;
         Ok(MembershipFile::of(&home).save(&next)?)
     }
 
@@ -84,6 +84,7 @@ impl Home {
         if owner == own {
             return Err(MembershipError::IsOwner.into());
         }
+        home.save_guests()?;
         home.save_file(&self.membership_path(), None)?;
         config::write_value(&self.config_path(), Some("overlay"), "owner", None)?;
         Ok(owner)
@@ -105,12 +106,7 @@ impl Home {
         let Ok(Some(mut membership)) = self.read_membership() else {
             return Ok(());
         };
-        // Their latest guests can be named and tagged only while they are on record.
-        if let Ok(contacts) = self.contacts(Accept::Anyone)
-            && let Err(ContactError::Home(error)) = contacts.save_enrolled()
-        {
-            return Err(error);
-        }
+        self.save_guests()?;
         membership.revoke_all();
         self.write_membership(&membership)
     }

@@ -92,6 +92,26 @@ fn cli_restored_access_is_reported_until_revoked_or_confirmed() {
 }
 
 #[test]
+fn cli_a_restore_keeps_the_names_and_tags_of_the_latest_guests() {
+    let mut owner = Host::running(&["--private"]);
+    let ticket = owner.invite(&["ann", "--tag", "sensor"]);
+    let path = owner.place.home().join("contacts.json");
+    let without_guests = fs::read(&path).expect("read");
+    let ann = Host::running(&[]);
+    ann.ok(&["join", &ticket]);
+    owner.stop();
+    // The file lags an admission by two seconds, and a backup or a crash can fall into them.
+    fs::write(&path, without_guests).expect("written");
+    owner.ok(&["backup", "copy"]);
+    fs::remove_dir_all(owner.place.home()).expect("removed");
+    owner.ok(&["restore", "copy"]);
+    let contact = owner.ok(&["contact", "list"])["contacts"][0].take();
+    assert_eq!(contact["did"], ann.did);
+    assert_eq!(contact["name"], "ann");
+    assert_eq!(contact["tags"], json!(["sensor"]));
+}
+
+#[test]
 fn cli_doctor_names_members_whose_tags_a_restore_lost() {
     let mut owner = Host::running(&["--private"]);
     let ticket = owner.invite(&["--uses", "2", "--tag", "sensor"]);
