@@ -7,7 +7,7 @@ use std::net::TcpListener;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
-use crate::support::{Pair, Place, Running, assert_admitted, event};
+use crate::support::{Pair, Place, Running, event};
 use axum::http::Method;
 use overlane_node::api::{ClassName, Client, UploadLine, UploadRequest};
 use overlane_node::home::Home;
@@ -137,8 +137,10 @@ fn cli_a_message_is_taken_once_and_its_bytes_again_are_a_replay() {
     let kept = kept.to_str().expect("text");
     let sent = pair.send(&["hello", "--keep", kept]);
     let taken = pair.take();
-    assert_admitted(&taken["verdict"]);
-    assert_eq!(taken["text"], "hello");
+    assert_eq!(
+        (&taken["verdict"], &taken["text"]),
+        (&"First".into(), &"hello".into())
+    );
     for field in ["stream", "sequence", "digest"] {
         assert_eq!(taken[field], sent[field], "{field}");
     }

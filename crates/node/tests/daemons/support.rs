@@ -232,7 +232,10 @@ pub(crate) struct Pair {
 
 impl Pair {
     pub(crate) fn linked() -> Self {
-        Self::of(Place::with_node(), Place::with_node())
+        let pair = Self::of(Place::with_node(), Place::with_node());
+        // A first message that races the link can travel twice, in different transactions.
+        eventually(|| run_json(&pair.here, &["status"])["links"][0]["up"] == true);
+        pair
     }
 
     pub(crate) fn of(here: Place, there: Place) -> Self {
@@ -278,16 +281,6 @@ impl Pair {
         assert_eq!(watch.line()["event"], "watching");
         watch
     }
-}
-
-/// Checks the verdict on an outbox's first message. A new link triggers a probe in the same stream,
-/// which may be admitted earlier.
-#[track_caller]
-pub(crate) fn assert_admitted(verdict: &Value) {
-    assert!(
-        ["First", "Advance", "Late"].contains(&text(verdict)),
-        "{verdict}"
-    );
 }
 
 /// Runs a command with `--json`, which must succeed.
