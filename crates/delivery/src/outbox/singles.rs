@@ -81,6 +81,8 @@ pub(super) struct Singles {
     /// Messages with headers that have a receipt, and until when they wait for a report on those.
     confirmed: BTreeSet<u64>,
     pub(super) report_due_ms: Option<u64>,
+    /// When to probe a linked destination that has not confirmed the offer in `busy`.
+    pub(super) probe_due_ms: Option<u64>,
 }
 
 /// What is known of the mail to a destination that has never acknowledged anything.
@@ -180,9 +182,17 @@ impl Conversation {
                 self.finish_one(cx, offset, SendState::Delivered)?;
             }
         }
-        if self.tx.singles.busy.is_some() {
+        let singles = &mut self.tx.singles;
+        if singles.busy.is_some() {
+            // The offer may have been refused, as by the fence of a restored node. It would be
+            // refused each time, but an answer to the probe switches to bundles.
+            let due = singles.probe_due_ms.take_if(|it| *it <= cx.now.steady_ms);
+            if due.is_some() && self.linked && !self.is_older(cx)? {
+                self.probe(cx);
+            }
             return Ok(());
         }
+        singles.probe_due_ms = None;
         match self.tx.mode {
             Mode::Probing if due && self.tx.singles.online => self.tx.mode = Mode::Open,
             Mode::Probing if due => self.ping_failed(cx),
@@ -261,6 +271,7 @@ impl Conversation {
                 if cautious {
                     cx.act(Action::AskReceipt(to, signed.carrier));
                 }
+                self.tx.singles.probe_due_ms = self.linked.then(|| cx.after(ANSWER_MS));
                 Action::Offer {
                     to,
                     token,

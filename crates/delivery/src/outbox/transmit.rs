@@ -154,10 +154,9 @@ impl Transmitter {
     }
 
     pub(super) fn next_due_ms(&self) -> Option<u64> {
-        [self.due_ms, self.deposit_at_ms, self.singles.report_due_ms]
-            .into_iter()
-            .flatten()
-            .min()
+        let singles = [self.singles.report_due_ms, self.singles.probe_due_ms];
+        let times = [self.due_ms, self.deposit_at_ms].into_iter().chain(singles);
+        times.flatten().min()
     }
 
     fn probe_delay_ms(&self) -> u64 {

@@ -446,3 +446,20 @@ fn a_large_bundle_on_a_link_is_probed_later_and_still_repaired() {
         assert_eq!(pair.b.drain().len(), 1);
     }
 }
+
+#[test]
+fn a_first_message_that_a_linked_node_refuses_goes_as_a_bundle() {
+    let mut pair = Pair::strangers();
+    pair.link(true);
+    pair.run(1);
+    let id = pair.send(["hello"])[0];
+    // A refused offer has no result until the transport gives up.
+    pair.step();
+    let is_offer = |it: &mut Action| matches!(it, Action::Offer { .. });
+    assert_eq!(pair.a.actions.extract_if(.., is_offer).count(), 1);
+    pair.run(2);
+    assert_eq!(pair.a.status(id).state, SendState::Queued);
+    pair.run(2);
+    assert_eq!(pair.a.status(id).state, SendState::Delivered);
+    assert_eq!(pair.b.drain().len(), 1);
+}
