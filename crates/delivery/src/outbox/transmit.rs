@@ -296,7 +296,8 @@ impl Conversation {
             self.tx.window.push(span.end, bytes, cx.now.steady_ms);
         }
         let mut delay_ms = self.tx.probe_delay_ms();
-        if self.linked {
+        // After a restore, probes also end the rounds of asking for receipts.
+        if self.linked && !self.is_restored() {
             // A link loses nothing while it lasts, so the line is slow or the destination is busy.
             // Early probes from many senders would double its work.
             delay_ms = delay_ms.max(REPROBE_MS.min(self.tx.window.transfer_ms() / 2));

@@ -52,6 +52,17 @@ fn a_link_that_comes_up_before_the_receipt_loses_no_confirmation() {
 }
 
 #[test]
+fn a_lost_receipt_for_a_large_bundle_is_soon_asked_for_again() {
+    let mut pair = Pair::acquainted();
+    let id = pair.send([vec![7; 30_000]])[0];
+    pair.a.restore(pair.a.backup());
+    pair.link(true);
+    lose_a_receipt(&mut pair);
+    pair.run(3);
+    assert_eq!(pair.a.status(id).state, SendState::Delivered);
+}
+
+#[test]
 fn a_probe_that_is_answered_before_the_receipt_loses_no_confirmation() {
     let (mut pair, ids) = restored();
     lose_a_receipt(&mut pair);
