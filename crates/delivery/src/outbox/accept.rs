@@ -143,6 +143,9 @@ impl Outbox {
             }));
         }
         cx.rows.expire_at(cx.clock.after(REMEMBERED_MS), keys);
+        for &(old, _) in &replaced {
+            expired::discard(cx, old)?;
+        }
         expired::note_retries(cx, replaced.into_iter());
         Ok(statuses)
     }

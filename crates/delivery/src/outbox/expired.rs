@@ -109,6 +109,16 @@ fn release(cx: &mut Context, id: ConversationId, offsets: Range<u64>) -> Stored 
     Ok(())
 }
 
+/// Deletes the body of a message that a repeat of its key has replaced.
+pub(super) fn discard(cx: &mut Context, id: MessageId) -> Stored {
+    let row = (cx.rows).seek::<ExpiredPage>(Table::Expired, &id.conversation, id.offset)?;
+    let mut records = row.into_iter().flat_map(|(_, row)| row.page.records);
+    match records.find(|it| it.offset == id.offset) {
+        Some(first) => release(cx, id.conversation, first.offset..first.end()),
+        None => Ok(()),
+    }
+}
+
 /// The message that begins with `first`, or `None` if a part of it was evicted.
 fn assemble(
     cx: &mut Context,

@@ -100,6 +100,7 @@ fn law_a_key_arrives_once_through_expiry_and_retry() {
         ending(&mut pair, old);
         let new = send(&mut pair);
         assert!(new.id != old && new.state == SendState::Queued);
+        assert_eq!(pair.a.stats().expired_bytes, 0);
         assert_eq!(tally(&mut pair.a, retry_all(true)), (0, 0));
         assert_eq!(texts(&arrivals(&mut pair)), ["pending", "order"]);
         pair.a.pass(REMEMBERED_MS - 4_000);
