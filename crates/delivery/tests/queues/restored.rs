@@ -55,7 +55,10 @@ fn a_link_that_comes_up_before_the_receipt_loses_no_confirmation() {
 fn a_lost_receipt_for_a_large_bundle_is_soon_asked_for_again() {
     let mut pair = Pair::acquainted();
     let id = pair.send([vec![7; 30_000]])[0];
-    pair.a.restore(pair.a.backup());
+    let backup = pair.a.backup();
+    // The destination has it already, so no acknowledgement empties the restored window.
+    pair.run(1);
+    pair.a.restore(backup);
     pair.link(true);
     lose_a_receipt(&mut pair);
     pair.run(3);
