@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. docs/metrics.md describes the metrics.
+# Alert rules for Prometheus. docs/reference/metrics.md describes the metrics.
 groups:
   - name: overlane
     rules:
@@ -7,25 +7,25 @@ groups:
         labels: { severity: page }
         annotations:
           summary: The replay store failed; all sends and admissions are refused.
-          what_to_do: "`overlane status` shows the cause. After a full disk the node resumes by itself; for damage, see docs/recovery.md."
+          what_to_do: "`overlane status` shows the cause. After a full disk the node resumes by itself; for damage, see docs/guides/recovery.md."
       - alert: OverlaneReferencesFailed
         expr: overlane_references_durable == 0
         labels: { severity: page }
         annotations:
           summary: The reference store failed; references and shared files are unavailable.
-          what_to_do: "`overlane status` shows the cause. After a full disk the node resumes by itself; for damage, see docs/recovery.md."
+          what_to_do: "`overlane status` shows the cause. After a full disk the node resumes by itself; for damage, see docs/guides/recovery.md."
       - alert: OverlaneGroupsFailed
         expr: overlane_groups_durable == 0
         labels: { severity: page }
         annotations:
           summary: The group store failed; groups are unavailable.
-          what_to_do: "`overlane status` shows the cause. After a full disk the node resumes by itself; for damage, see docs/recovery.md."
+          what_to_do: "`overlane status` shows the cause. After a full disk the node resumes by itself; for damage, see docs/guides/recovery.md."
       - alert: OverlaneMailFailed
         expr: overlane_mail_durable == 0
         labels: { severity: page }
         annotations:
           summary: The mail store failed; mail cannot be held or fetched.
-          what_to_do: "`overlane status` shows the cause. After a full disk the node resumes by itself; for damage, see docs/recovery.md."
+          what_to_do: "`overlane status` shows the cause. After a full disk the node resumes by itself; for damage, see docs/guides/recovery.md."
       - alert: OverlaneStoreSlow
         expr: histogram_quantile(0.9, sum by (instance, le) (rate(overlane_durable_wait_seconds_bucket[5m]))) > 1
         for: 10m
@@ -85,7 +85,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: The queue store failed; no message is accepted, received or consumed.
-          what_to_do: "`overlane status` shows the cause. After a full disk the node resumes by itself; for damage, see docs/recovery.md."
+          what_to_do: "`overlane status` shows the cause. After a full disk the node resumes by itself; for damage, see docs/guides/recovery.md."
       - alert: OverlaneReceiveQueueFull
         expr: overlane_queue_blocked_senders > 0
         for: 10m

@@ -1,7 +1,7 @@
 //! The entry type of the error catalogue, and remedies that several crates share.
 //!
 //! Each crate lists the codes of its errors in its `codes` module. Together they are the source of
-//! `overlane explain`, the last line of every error, and `docs/errors.md`.
+//! `overlane explain`, the last line of every error, and `docs/reference/errors.md`.
 //!
 //! Put commands and configuration keys in backticks. Tests check that they exist, and that the
 //! catalogue has exactly the codes that the sources use.

@@ -894,12 +894,12 @@ pub const ENTRIES: &[Entry] = &[
         "The browser provides no persistent storage. The page is in a private window or a \
          sandboxed frame, storage is disabled, or the page is not served over HTTPS or from \
          localhost.",
-        "open the page in a normal window over HTTPS; see docs/browser.md",
+        "open the page in a normal window over HTTPS; see docs/guides/browser.md",
     ),
     entry(
         "store/not_strict",
         "The browser does not support durable IndexedDB transactions.",
-        "use a browser that supports strict durability; see docs/browser.md",
+        "use a browser that supports strict durability; see docs/guides/browser.md",
     ),
     entry(
         "store/poisoned",

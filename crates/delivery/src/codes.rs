@@ -149,7 +149,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "delivery/routed_to_sql",
         "The configuration routes this namespace to SQL, so no other consumer gets its messages.",
-        "receive them in the database (docs/postgres-sql.md), or remove the namespace from `postgres.namespaces` in config.toml",
+        "receive them in the database (docs/guides/postgres-sql.md), or remove the namespace from `postgres.namespaces` in config.toml",
     ),
     entry(
         "delivery/store_failed",

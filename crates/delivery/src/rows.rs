@@ -15,7 +15,7 @@ use crate::{Changes, QueueStore, Row};
 
 pub(crate) type Stored<T = ()> = Result<T, StoreError>;
 
-/// The first byte of a key. `docs/delivery-protocol.md` describes the rows.
+/// The first byte of a key. `docs/internals/delivery-protocol.md` describes the rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Table {

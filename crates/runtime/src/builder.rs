@@ -288,7 +288,7 @@ impl NodeBuilder {
     }
 
     /// Sets the STUN servers for NAT traversal, and the TURN servers that relay links which cannot
-    /// connect directly. `docs/security.md` describes what a TURN server can see.
+    /// connect directly. `docs/reference/security.md` describes what a TURN server can see.
     ///
     /// # Errors
     /// [`IceServerError::TooMany`].

@@ -362,12 +362,12 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "postgres/possibly_restored",
         "The node could not prove that the database has every commit, so it refuses what it may have admitted before, and has revoked open invitations.",
-        "if the database was restored, see docs/backups.md for what is lost; a home on a persistent volume avoids this after a mere restart",
+        "if the database was restored, see docs/guides/backups.md for what is lost; a home on a persistent volume avoids this after a mere restart",
     ),
     entry(
         "postgres/unsupported",
         "The command works only on embedded stores, or this program was built without PostgreSQL support.",
-        "back up and restore the database with PostgreSQL's tools, and copy the home's key and config.toml; see docs/postgres.md",
+        "back up and restore the database with PostgreSQL's tools, and copy the home's key and config.toml; see docs/guides/postgres.md",
     ),
     entry(
         "postgres/url_missing",

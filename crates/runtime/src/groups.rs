@@ -5,7 +5,7 @@
 //! hosts. An invited node joins with a ticket and then syncs with a host automatically. A post is
 //! on the local disk when [`Group::post`] returns, and gets its number when a host stores it.
 //!
-//! `docs/security.md` describes what hosts and removed members can see.
+//! `docs/reference/security.md` describes what hosts and removed members can see.
 
 use std::collections::VecDeque;
 

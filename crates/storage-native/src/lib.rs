@@ -5,7 +5,7 @@
 //! suites.
 //!
 //! [`RefsStore`] keeps a node's references in an embedded database, and [`LogsStore`] its logs and
-//! mail. [`QueuesStore`] puts an append-only log in front of one. `docs/store-format.md` specifies
+//! mail. [`QueuesStore`] puts an append-only log in front of one. `docs/internals/store-format.md` specifies
 //! every store's format.
 
 mod admin;

@@ -11,7 +11,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "postgres/bad_url",
         "The PostgreSQL URL is invalid.",
-        "correct `postgres.url`; see docs/postgres.md",
+        "correct `postgres.url`; see docs/guides/postgres.md",
     ),
     entry(
         "postgres/failed",
@@ -41,7 +41,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "postgres/no_access",
         "The database does not exist, or the role may not create or use the node's schema in it.",
-        "create the database with the node's role as its owner; see docs/postgres.md",
+        "create the database with the node's role as its owner; see docs/guides/postgres.md",
     ),
     entry(
         "postgres/other_database",
@@ -76,7 +76,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "postgres/unsuitable",
         "The server, the database or a connection pooler is set up in a way that the node cannot work with.",
-        "change what the message names; docs/postgres.md lists the requirements",
+        "change what the message names; docs/guides/postgres.md lists the requirements",
     ),
     entry(
         "sql/bad_argument",

@@ -12,7 +12,7 @@
 //! - A full store refuses new records. It never evicts one, since that would allow replays.
 //! - A Web Lock gives an open store a single owner.
 //!
-//! `docs/browser-store.md` describes what a strict commit guarantees in each browser.
+//! `docs/internals/browser-store.md` describes what a strict commit guarantees in each browser.
 
 pub mod rows;
 

@@ -123,7 +123,7 @@ fn part<'a>(text: &'a str, heading: &str) -> &'a str {
 
 /// One protocol page, by its topic.
 fn topic(name: &str) -> String {
-    fs::read_to_string(root().join(format!("docs/protocol-{name}.md"))).unwrap()
+    fs::read_to_string(root().join(format!("docs/internals/protocol-{name}.md"))).unwrap()
 }
 
 /// All protocol pages as one text, except those on these topics.
@@ -355,7 +355,7 @@ fn the_page_names_every_context_and_every_code() {
     for name in codes.iter().chain(&contexts) {
         assert!(
             named.contains(name),
-            "{name} is on none of the pages docs/protocol-*.md: describe it there"
+            "{name} is on none of the pages docs/internals/protocol-*.md: describe it there"
         );
     }
     let areas: BTreeSet<_> = codes
@@ -394,7 +394,7 @@ fn every_test_that_the_list_of_invariants_names_exists() {
 
 #[test]
 fn every_test_that_the_page_of_security_names_exists() {
-    let page = fs::read_to_string(root().join("docs/security.md")).unwrap();
+    let page = fs::read_to_string(root().join("docs/reference/security.md")).unwrap();
     let tests = tests();
     let named = page.split('`').skip(1).step_by(2);
     let is_test = |it: &&str| {

@@ -176,10 +176,10 @@ fn cli_config_explain_matches_the_docs() {
     assert!(keys.iter().all(|key| shown.contains_key(*key)));
 
     let page = place.overlane(["config", "explain", "--page"]).out;
-    let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/config.md");
+    let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/config.md");
     assert!(
         page == fs::read_to_string(kept).expect("the page"),
-        "make it again: overlane config explain --page > docs/config.md"
+        "make it again: overlane config explain --page > docs/reference/config.md"
     );
 }
 

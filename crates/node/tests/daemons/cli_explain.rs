@@ -166,10 +166,10 @@ fn cli_explain_knows_every_code_and_no_other() {
 #[test]
 fn cli_explain_matches_the_docs() {
     let page = Place::new().overlane(["explain", "--page"]);
-    let kept = fs::read_to_string(workspace().join("docs/errors.md")).expect("the page");
+    let kept = fs::read_to_string(workspace().join("docs/reference/errors.md")).expect("the page");
     assert!(
         page.out == kept,
-        "make it again: overlane explain --page > docs/errors.md"
+        "make it again: overlane explain --page > docs/reference/errors.md"
     );
 }
 

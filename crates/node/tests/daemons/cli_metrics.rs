@@ -132,10 +132,10 @@ fn cli_metrics_are_served_only_on_loopback() {
 #[test]
 fn cli_metrics_match_the_docs_and_dashboards() {
     let page = Place::new().overlane(["metrics", "--page"]).out;
-    let kept = fs::read_to_string(workspace().join("docs/metrics.md")).expect("the page");
+    let kept = fs::read_to_string(workspace().join("docs/reference/metrics.md")).expect("the page");
     assert!(
         page == kept,
-        "make it again: overlane metrics --page > docs/metrics.md"
+        "make it again: overlane metrics --page > docs/reference/metrics.md"
     );
     let known: BTreeSet<&str> = page
         .split('`')

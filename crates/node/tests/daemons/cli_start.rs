@@ -200,9 +200,8 @@ fn cli_start_rotates_the_log_of_a_running_node() {
 fn config_examples() -> Vec<String> {
     let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");
     let mut examples = Vec::new();
-    for entry in fs::read_dir(docs).expect("the manual") {
-        let path = entry.expect("an entry").path();
-        let page = fs::read_to_string(path).unwrap_or_default();
+    for name in crate::cli_tour::pages() {
+        let page = fs::read_to_string(docs.join(name)).expect("a page");
         for (at, part) in page.split("```").enumerate() {
             if at % 2 == 1 {
                 let block = part.strip_prefix("toml\n");

@@ -8,9 +8,9 @@ use std::process::{Command, Stdio};
 
 use crate::support::workspace;
 
-const TOUR: &str = include_str!("../../../../docs/tour.md");
-const RECIPES: &str = include_str!("../../../../docs/recipes.md");
-const FLEET: &str = include_str!("../../../../docs/fleet.md");
+const TOUR: &str = include_str!("../../../../docs/tutorial/tour.md");
+const RECIPES: &str = include_str!("../../../../docs/tutorial/recipes.md");
+const FLEET: &str = include_str!("../../../../docs/tutorial/fleet.md");
 const README: &str = include_str!("../../../../README.md");
 
 /// The marker that follows each block of commands in the output.
@@ -224,14 +224,22 @@ fn a_page_that_shows_something_else_is_noticed() {
     assert!(!matches("exact", "exactly"));
 }
 
-/// The pages of docs/, by name.
-fn pages() -> BTreeSet<String> {
-    let entries = fs::read_dir(workspace().join("docs")).expect("the folder");
-    let names = entries.map(|entry| entry.expect("an entry").file_name());
-    names
-        .map(|name| name.into_string().expect("text"))
-        .filter(|name| name.ends_with(".md") && name != "SUMMARY.md")
-        .collect()
+/// The pages of the manual, by their paths below docs/.
+pub(crate) fn pages() -> BTreeSet<String> {
+    let mut pages = BTreeSet::new();
+    let mut folders = vec![String::new()];
+    while let Some(folder) = folders.pop() {
+        for entry in fs::read_dir(workspace().join("docs").join(&folder)).expect("the folder") {
+            let entry = entry.expect("an entry");
+            let name = format!("{folder}{}", entry.file_name().to_string_lossy());
+            if entry.path().is_dir() {
+                folders.push(format!("{name}/"));
+            } else if name.ends_with(".md") && name != "SUMMARY.md" {
+                pages.insert(name);
+            }
+        }
+    }
+    pages
 }
 
 /// A page without its code, which links to nothing.
@@ -329,7 +337,7 @@ fn every_link_of_the_documents_leads_somewhere() {
 
 #[test]
 fn a_link_that_leads_nowhere_is_noticed() {
-    let path = workspace().join("docs/tour.md");
-    let page = "[a](operating.md) [b](nowhere.md) [c](protocol.md#pages) [d](protocol.md#no) `[e](f.md)` [g](https://h)";
+    let path = workspace().join("docs/internals/simulator.md");
+    let page = "[a](../guides/operating.md) [b](nowhere.md) [c](protocol.md#pages) [d](protocol.md#no) `[e](f.md)` [g](https://h)";
     assert_eq!(dead_links(&path, page), ["nowhere.md", "protocol.md#no"]);
 }

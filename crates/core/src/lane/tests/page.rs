@@ -3,7 +3,7 @@
 use super::frames::golden_vectors;
 use crate::lane::bounds::*;
 
-const PAGE: &str = include_str!("../../../../../docs/protocol-links.md");
+const PAGE: &str = include_str!("../../../../../docs/internals/protocol-links.md");
 const INVARIANTS: &str = include_str!("../../../../../papers/invariants.md");
 
 /// The section of `text` under this second-level heading.

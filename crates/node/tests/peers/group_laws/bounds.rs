@@ -183,11 +183,11 @@ fn law_group_send_queues_are_bounded() {
     assert!(said.count() <= IN_HAND_MAX);
 }
 
-/// docs/protocol-groups.md states the limits of the code.
+/// docs/internals/protocol-groups.md states the limits of the code.
 #[test]
 fn group_page_lists_every_limit() {
-    let page =
-        std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/protocol-groups.md");
+    let page = std::path::Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../../docs/internals/protocol-groups.md");
     let part = std::fs::read_to_string(page).unwrap();
     use overlane_node::peer::groups as bounds;
     macro_rules! told {

@@ -1,4 +1,4 @@
-//! The table of configuration keys. `explain`, the generated file and `docs/config.md` derive from
+//! The table of configuration keys. `explain`, the generated file and `docs/reference/config.md` derive from
 //! it.
 
 use super::http::{ALLOWED_ORIGINS_MAX, TRUSTED_PROXIES_MAX};

@@ -1,4 +1,4 @@
-//! Runs the commands of docs/postgres.md and docs/postgres-sql.md, with the roles that they create.
+//! Runs the commands of docs/guides/postgres.md and docs/guides/postgres-sql.md, with the roles that they create.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -33,7 +33,7 @@ impl Manual {
 
     /// A page's blocks in `language`, with this server in place of the example's.
     fn blocks<const N: usize>(&self, page: &str, language: &str) -> [String; N] {
-        let text = fs::read_to_string(root().join("docs").join(page)).expect("a page");
+        let text = fs::read_to_string(root().join("docs/guides").join(page)).expect("a page");
         let (host, ca) = (
             format!("127.0.0.1:{}", self.server_file("port")),
             self.server.dir().join("ca.crt"),

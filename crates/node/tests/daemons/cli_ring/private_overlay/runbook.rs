@@ -1,4 +1,4 @@
-//! The procedures of `docs/runbook.md`, administrators, and web pages, with real daemons.
+//! The procedures of `docs/guides/runbook.md`, administrators, and web pages, with real daemons.
 
 use std::fs;
 use std::io::{Read, Write};
