@@ -28,3 +28,10 @@ async fn must<T>(what: &str, future: impl Future<Output = T>) -> T {
         Err(_) => panic!("{what} did not come within {DEADLINE:?}"),
     }
 }
+
+/// With `CI=true`, a check that cannot run is a failure.
+fn skip_without_ipv6() {
+    let required = std::env::var("CI").is_ok_and(|value| value == "true");
+    assert!(!required, "CI needs IPv6 on loopback");
+    eprintln!("skipped: this machine has no IPv6");
+}

@@ -161,7 +161,7 @@ async fn a_restarted_peer_is_noticed_although_its_port_is_open() {
 async fn the_port_carries_ipv6() {
     let bind = std::net::IpAddr::from(std::net::Ipv6Addr::LOCALHOST);
     if UdpSocket::bind((bind, 0)).is_err() {
-        eprintln!("skipped: this machine has no IPv6");
+        super::skip_without_ipv6();
         return;
     }
     let config = with(ConnectionConfig {

@@ -391,7 +391,7 @@ async fn relayed_both_ways(server: &mut Server) -> (Node, Node) {
 async fn a_turn_server_at_an_ipv6_address_relays() {
     let here = IpAddr::from(std::net::Ipv6Addr::LOCALHOST);
     let Ok(socket) = UdpSocket::bind((here, 0)).await else {
-        eprintln!("skipped: this machine has no IPv6");
+        super::skip_without_ipv6();
         return;
     };
     let mut server = Server::at(socket, Quirks::default());

@@ -48,7 +48,9 @@ fn can_become_another() -> bool {
             true
         }
         Err(why) => {
-            eprintln!("skipped: this process may not become user {OTHER} (run it as root): {why}");
+            crate::support::skip(format_args!(
+                "this process may not become user {OTHER} (run it as root): {why}"
+            ));
             false
         }
     }

@@ -361,3 +361,11 @@ pub(crate) fn lose_an_answer(listener: &TcpListener, url: &str) {
     let mut first = [0; 1];
     to.read_exact(&mut first).expect("it is answered");
 }
+
+/// Reports that this machine cannot run a check. With `CI=true` that is a failure.
+#[track_caller]
+pub(crate) fn skip(reason: impl std::fmt::Display) {
+    let required = std::env::var("CI").is_ok_and(|value| value == "true");
+    assert!(!required, "CI must not skip this check: {reason}");
+    eprintln!("skipped: {reason}");
+}

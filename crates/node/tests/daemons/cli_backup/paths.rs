@@ -57,7 +57,7 @@ fn sandboxed(place: &Place, flags: &str) -> Option<Running> {
     let wrapper = ["unshare", flags, "sh", "-c", script, "sh"];
     let trial = wrapped(place, &wrapper, "true".as_ref(), &[]).output();
     if !trial.is_ok_and(|it| it.status.success()) {
-        println!("skipped: `unshare {flags}` cannot mount here");
+        crate::support::skip(format_args!("`unshare {flags}` cannot mount here"));
         return None;
     }
     let run = wrapped(place, &wrapper, PROGRAM.as_ref(), &["run", "--json"]);
@@ -243,7 +243,7 @@ fn cli_root_backs_up_and_shares_for_another_user() {
         command
     };
     if as_nobody(Command::new("true")).status().is_err() {
-        return println!("skipped: only root can become user {NOBODY}");
+        return crate::support::skip(format_args!("only root can become user {NOBODY}"));
     }
     let place = Place::new();
     let (root, program) = (place.dir.path(), place.dir.path().join("overlane"));
@@ -288,7 +288,7 @@ fn cli_new_directories_are_flushed_with_their_parents() {
     let strace = ["strace", "-f", "-y", "-o", "trace", "-e", "trace=fsync"];
     let trial = wrapped(&place, &strace, "true".as_ref(), &[]).output();
     if !trial.is_ok_and(|it| it.status.success()) {
-        return println!("skipped: strace does not work here");
+        return crate::support::skip("strace does not work here");
     }
     let _daemon = place.daemon();
     for (line, dir, file) in [

@@ -52,7 +52,7 @@ impl Disk {
         unshare.arg(size).stdin(Stdio::piped());
         unshare.stdout(Stdio::piped()).stderr(Stdio::piped());
         let Ok(mut keeper) = unshare.spawn() else {
-            println!("skipped: there is no unshare, and so no small disk");
+            crate::support::skip("there is no unshare, and so no small disk");
             return None;
         };
         let mut said = String::new();
@@ -65,10 +65,10 @@ impl Disk {
                 .take()
                 .map(|mut it| it.read_to_string(&mut why));
             let _ = keeper.wait();
-            println!(
-                "skipped: no permission to make a small disk ({})",
+            crate::support::skip(format_args!(
+                "no permission to make a small disk ({})",
                 why.trim()
-            );
+            ));
             return None;
         }
         // Use a path of its own, because a node syncs the directories above its home.
