@@ -9,6 +9,7 @@
 
 mod job;
 mod ledger;
+mod own_mail;
 mod rows;
 #[cfg(any(test, feature = "testkit"))]
 #[doc(hidden)]
@@ -37,6 +38,8 @@ pub use ledger::{
     SILENT_FOR_MS,
 };
 use ledger::{Changed, Ledger};
+pub use own_mail::Recall;
+use own_mail::{Unshared, read_unshared};
 use rows::{LEDGER_ROWS, TAKEN_ROWS, key, read_ledger, read_taken};
 pub use wire::{INBOX_NAMESPACE, Said};
 
@@ -69,6 +72,7 @@ pub struct Keeper<S: LogStore> {
     waiting: VecDeque<(Did, Did)>,
     in_flight: BTreeSet<(Did, Did)>,
     ledger: Ledger,
+    unshared: Unshared,
     told: Vec<Told>,
     places: usize,
     reports_holdings: bool,
@@ -114,6 +118,7 @@ impl<S: LogStore> Keeper<S> {
             own,
             network,
             told: told.collect(),
+            unshared: read_unshared(&mut inboxes)?,
             ledger,
             inboxes,
             drain,
@@ -231,6 +236,12 @@ impl<S: LogStore> Keeper<S> {
                 chain,
                 signer,
             } => {
+                if by.slot == OWN_SLOT
+                    && chain == [self.own]
+                    && let Some((_, digest)) = claims(&payload)
+                {
+                    self.note_unshared(owner, digest, now_ms);
+                }
                 // An inbox that was removed as empty is created again.
                 if !self.inboxes.knows(&owner) {
                     self.inboxes.set_chain(owner, chain, [])?;
@@ -293,6 +304,7 @@ impl<S: LogStore> Keeper<S> {
                 self.inboxes.maintain(now_ms)?;
                 self.drain.handle_timeout(now_ms);
                 let settled_ms = self.inboxes.logs().settled_ms(now_ms);
+                self.expire_unshared(settled_ms);
                 for changed in self.ledger.maintain(settled_ms) {
                     self.write(changed);
                 }
@@ -384,6 +396,11 @@ impl<S: LogStore> Keeper<S> {
     }
 
     fn handle_frame(&mut self, by: LogPeer, frame: &[u8], now_ms: u64) -> Fatal<S::Error> {
+        if by.slot == OWN_SLOT
+            && let Ok(recall) = Recall::from_bytes(frame)
+        {
+            return self.recall(recall, now_ms);
+        }
         self.drain.handle_frame(by.account, frame);
         match self.inboxes.handle_frame(by, frame, now_ms) {
             // None of that mail is held here, which is what its owner wants.
@@ -462,6 +479,7 @@ impl<S: LogStore> Keeper<S> {
             self.told.push(Told::Say(it.to, it.frame));
         }
         while let Some(it) = self.inboxes.poll_log_transmit()? {
+            self.note_shared(&it.frame, now_ms)?;
             self.told.push(Told::SayLog(it.to, it.frame));
         }
         while let Some(it) = self.drain.poll_log_transmit() {

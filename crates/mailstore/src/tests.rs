@@ -313,3 +313,78 @@ fn law_a_holder_deletes_and_refuses_a_removed_members_mail() {
     let left = keeper.into_store().entries(&log, 0, 10).unwrap();
     assert_eq!(Vec::from_iter(left.iter().map(|it| it.author)), [other]);
 }
+
+#[test]
+fn a_recall_deletes_own_mail_and_knows_whether_it_was_given_out() {
+    let (own, owner, digest) = (account(1).did(), account(3).did(), mail(1, 3).digest());
+    let open = |store, did| Keeper::open(store, NETWORK, did, 10, NOW.wall_ms).unwrap();
+    let run = |keeper: &mut Keeper<MemoryLogs>, job| {
+        keeper.handle(Work {
+            job,
+            now_ms: NOW.wall_ms,
+            holds_place: false,
+        });
+        keeper.flush(NOW.wall_ms)
+    };
+    for fetched in [false, true] {
+        let by = LogPeer {
+            account: own,
+            slot: OWN_SLOT,
+        };
+        let (mut holder, payload) = (
+            open(MemoryLogs::default(), own),
+            mail(1, 3).to_frame(|_| false),
+        );
+        run(
+            &mut holder,
+            Job::Deposit {
+                payload,
+                by,
+                owner,
+                chain: vec![own],
+                signer: signer(1),
+            },
+        );
+        let mut recipient = open(MemoryLogs::default(), owner);
+        let mut outputs = VecDeque::from(run(&mut recipient, Job::Fetch(vec![own])));
+        while fetched && let Some(output) = outputs.pop_front() {
+            if let Told::SayLog(to, frame) = output {
+                let (keeper, account) = if to == own {
+                    (&mut holder, owner)
+                } else {
+                    (&mut recipient, own)
+                };
+                let by = LogPeer { account, slot: 1 };
+                outputs.extend(run(keeper, Job::Log { by, frame }));
+            }
+        }
+        let mut holder = open(holder.into_store(), own);
+        let frame = Recall {
+            owner,
+            token: 7,
+            mails: vec![digest],
+            unshared: vec![digest],
+        }
+        .to_bytes();
+        let stranger = LogPeer {
+            account: owner,
+            slot: 1,
+        };
+        run(
+            &mut holder,
+            Job::Frame {
+                by: stranger,
+                frame: frame.clone(),
+            },
+        );
+        assert_eq!(holder.inboxes().held(&owner).unwrap(), 1);
+        let answer = run(&mut holder, Job::Frame { by, frame })
+            .into_iter()
+            .find_map(|output| match output {
+                Told::Say(_, frame) => Recall::from_bytes(&frame).ok(),
+                _ => None,
+            });
+        assert_eq!(answer.unwrap().unshared.is_empty(), fetched);
+        assert_eq!(holder.inboxes().held(&owner).unwrap(), 0);
+    }
+}
