@@ -4,24 +4,23 @@
 //! an ordinary acknowledgement, and a newer one answers with a [`Report`]. So no node is sent a
 //! frame of a kind that it does not know, and every probe corrects what the sender believes.
 
-use bytes::Bytes;
-
-use crate::codec::{Field, Reader, Writer, record};
-use crate::wire::{Ack, VERSION};
+use crate::codec::record;
+use crate::wire::Ack;
 
 /// Headers, requests and replies.
 pub(crate) const EXTENSIONS: u64 = 1;
 
+/// Frames with an annex: see [`lineage`](crate::lineage).
+pub(crate) const LINEAGE: u64 = 2;
+
 /// This node's features.
-pub(crate) const OWN: u64 = EXTENSIONS;
+pub(crate) const OWN: u64 = EXTENSIONS | LINEAGE;
 
 /// The position of the features in a nonce. Older nodes' nonces have 33 bits.
 pub(crate) const NONCE_SHIFT: u32 = 48;
 
 /// Ranges in a [`Report`]. The oldest is forgotten, and its headers then count as dropped.
 pub(crate) const INTACT_MAX: usize = 256;
-
-const KIND: u64 = 40;
 
 record! {
     /// An acknowledgement for a sender that has features.
@@ -37,24 +36,4 @@ record! {
 /// Whether an acknowledgement answers a probe that announced features.
 pub(crate) fn is_asked(ack: &Ack) -> bool {
     ack.echo.is_some_and(|nonce| nonce >> NONCE_SHIFT != 0)
-}
-
-impl Report {
-    pub(crate) fn encode(&self) -> Bytes {
-        let mut writer = Writer::append(Vec::new());
-        self.write(writer.array(3).uint(VERSION).uint(KIND));
-        writer.into_bytes().into()
-    }
-
-    /// `None` for any other frame.
-    pub(crate) fn decode(source: &Bytes) -> Option<Self> {
-        let mut reader = Reader::new(source);
-        reader.expect_array(3).ok()?;
-        if (reader.uint().ok()?, reader.uint().ok()?) != (VERSION, KIND) {
-            return None;
-        }
-        let report = Self::read(&mut reader, source).ok()?;
-        reader.finish().ok()?;
-        (report.intact.len() <= INTACT_MAX).then_some(report)
-    }
 }

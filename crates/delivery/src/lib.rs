@@ -22,9 +22,11 @@ mod id;
 mod label;
 mod lease;
 mod limits;
+mod lineage;
 mod machine;
 mod message;
 mod outbox;
+mod peers;
 mod port;
 #[doc(hidden)]
 pub mod privacy;

@@ -77,8 +77,16 @@ pub const BATCH_MAX_BYTES: usize = 4 << 20;
 /// Digests of stored single transactions that can still get a receipt.
 pub const RECEIPTABLE_MAX: usize = 4_096;
 
-/// Room for a bundle's header and its seal.
+/// Room for a bundle's header, its lineage and its seal.
 const ENVELOPE_BYTES: usize = 512;
+
+/// The header of a bundle and the namespace of its transaction.
+const HEADER_BYTES: usize = 80;
+
+const _: () = assert!(
+    HEADER_BYTES + crate::lineage::LINEAGE_BYTES + overlane_core::seal::SEALED_OVERHEAD_BYTES
+        <= ENVELOPE_BYTES
+);
 
 /// The records of one bundle, and of one outbox page.
 pub(crate) const BUNDLE_BYTES: usize = DATA_MAX_BYTES - ENVELOPE_BYTES;

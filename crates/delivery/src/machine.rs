@@ -30,8 +30,8 @@ pub use aside::Aside;
 use calls::Job;
 pub(crate) use context::Context;
 
-/// The version of the rows, whichever store holds them. Version 2 only adds to version 1.
-pub(crate) const ROWS_VERSION: u64 = 2;
+/// The version of the rows, whichever store holds them. Each version only adds to the one before.
+pub(crate) const ROWS_VERSION: u64 = 3;
 
 /// Input that shares one commit, at most.
 const ROUND_MAX_BYTES: usize = 4 << 20;
@@ -69,6 +69,8 @@ pub struct Queues {
     /// Accepted together at the flush, so that they share pages.
     sends: Vec<(RequestId, Submission)>,
     jobs: Vec<(RequestId, Job)>,
+    /// Cancellations that wait for the mail store.
+    cancels: Vec<(RequestId, crate::Request)>,
     unanswered: BTreeSet<RequestId>,
     /// The unanswered requests that are confined to an application.
     confined: BTreeMap<RequestId, Grant>,
@@ -123,7 +125,9 @@ impl Queues {
     ) -> Result<Self, StoreError> {
         let mut rows = Rows::new(store);
         match rows.get(&Table::Version.key(&[]))? {
-            None | Some(1) => rows.lazily(|rows| rows.put(Table::Version.key(&[]), &ROWS_VERSION)),
+            None | Some(1..ROWS_VERSION) => {
+                rows.lazily(|rows| rows.put(Table::Version.key(&[]), &ROWS_VERSION))
+            }
             Some(ROWS_VERSION) => {}
             Some(version) => {
                 let cause =
@@ -147,6 +151,7 @@ impl Queues {
             own,
             now,
             linked: BTreeSet::new(),
+            peers: Default::default(),
             limits,
             counters: QueueCounters::default(),
             outbox_bytes: 0,
@@ -169,6 +174,7 @@ impl Queues {
             queue,
             sends: Vec::new(),
             jobs: Vec::new(),
+            cancels: Vec::new(),
             unanswered: BTreeSet::new(),
             confined: BTreeMap::new(),
             retransmittable: Vec::new(),

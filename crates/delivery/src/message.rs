@@ -174,7 +174,8 @@ pub struct SendStatus {
     pub carrier: Option<Carrier>,
     /// Details of a pending message, in answers to queries.
     pub info: Option<MessageInfo>,
-    /// The new message that this one was sent again as, in answers to queries.
+    /// The new message that this one was sent again as, in answers to queries. After a rollback of
+    /// this home, it can be the id under which the destination gets this message.
     pub retried_as: Option<MessageId>,
     /// Whether the destination gets the body without its headers, as one older than 0.3.0 does.
     pub headers_dropped: bool,

@@ -36,6 +36,19 @@ pub enum Input {
     /// This node sent an acknowledgement on its own link, without a transaction. The number is a
     /// ticket for [`Action::Release`].
     LinkAck(u64, Did, Ack),
+    /// The same for an acknowledgement [with an annex](crate::wire::Frame::has_annex), still encoded.
+    LinkProof(u64, Did, Bytes),
+    /// The transaction of the action with this token went to no other node. Its result follows.
+    NotTransmitted(Did, u64),
+    /// This node's mail store has carried out a [`Withdrawal`](crate::wire::Withdrawal).
+    Withdrawn {
+        /// The mail's destination.
+        to: Did,
+        /// The token of the action.
+        token: u64,
+        /// Whether it may have given any mail for that destination to another node.
+        shared: bool,
+    },
     /// A link to this node came up.
     Linked(Did),
     /// The last link to this node went down.

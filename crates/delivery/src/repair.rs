@@ -92,7 +92,7 @@ pub fn repair(
         outgoing,
         may_lack_apps,
         may_duplicate: may_lack_fanouts
-            || [Table::Incoming, Table::Key]
+            || [Table::Incoming, Table::Key, Table::Term, Table::Routing]
                 .iter()
                 .any(|it| lost_in(*it, &[], lost)),
     })

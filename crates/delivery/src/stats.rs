@@ -53,7 +53,7 @@ pub struct QueueCounters {
     pub acked: u64,
     /// Messages that were handed to a consumer again.
     pub redelivered: u64,
-    /// Malformed frames, and acknowledgements of messages that were never sent.
+    /// Malformed frames, and acknowledgements in conversations that this node never began.
     pub invalid_frames: u64,
     /// Conversations in which this node had acknowledged more than its restored store knows.
     pub restore_gaps: u64,
@@ -84,6 +84,10 @@ pub struct QueueStats {
     pub blocked_undeclared: Vec<Did>,
     /// Senders whose [restore gaps](QueueCounters::restore_gaps) were found since the node started.
     pub restore_gap_senders: Vec<Did>,
+    /// Destinations that have shown, since the node started, that this home was reverted or copied.
+    pub rollback_witnesses: Vec<Did>,
+    /// Nodes whose home was found reverted or copied since the node started.
+    pub rolled_back_peers: Vec<Did>,
     /// The applications, by name. `outbox` and `queue` count their messages, but not their bytes.
     pub apps: Vec<crate::AppStats>,
     /// Whether a lack of disk space, and not a budget, holds senders back or would refuse a send.

@@ -1,12 +1,14 @@
 //! The frames of the delivery namespace, and positions in transaction ids.
 
 use bytes::Bytes;
-use overlane_core::TxId;
 use overlane_core::seal::SEALED_NAMESPACE;
 use overlane_core::wire::bounds::{DATA_MAX_BYTES, NAMESPACE_MAX_BYTES};
+use overlane_core::{TransactionDigest, TxId};
 
 use crate::codec::{CborError, Field, Reader, Writer, numbered, record};
+use crate::features::{INTACT_MAX, Report};
 pub(crate) use crate::label::{label, split_label};
+use crate::lineage::{Lineage, Proof};
 use crate::{BODY_MAX_BYTES, DeliveryError, PART_BYTES, RECORD_OVERHEAD_BYTES};
 
 /// The version that every frame starts with.
@@ -173,6 +175,13 @@ record! {
     }
 }
 
+impl Ack {
+    /// The offset of a message that exceeds the receiver's whole budget.
+    pub(crate) fn too_large(&self) -> Option<u64> {
+        self.rejected.filter(|_| self.flow != Flow::Refused)
+    }
+}
+
 record! {
     /// Asks for an acknowledgement.
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -184,7 +193,8 @@ record! {
     }
 }
 
-/// The body of a transaction in the delivery namespace: `[version, kind, fields]`.
+/// The body of a transaction in the delivery namespace: `[version, kind, fields]`. A bundle or an
+/// acknowledgement may have an annex as a fourth element, which only the queues read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Frame {
     /// Kind 0.
@@ -195,49 +205,151 @@ pub enum Frame {
     Probe(Probe),
 }
 
+/// The kind of a [`Report`].
+pub(crate) const REPORT: u64 = 40;
+
+/// The kind of a [`Withdrawal`].
+const WITHDRAWAL: u64 = 60;
+
+/// Encodes a frame of about `bytes` beside its header.
+pub(crate) fn encode(
+    kind: u64,
+    fields: &impl Field,
+    annex: Option<&impl Field>,
+    bytes: usize,
+) -> Bytes {
+    let mut writer = Writer::append(Vec::with_capacity(bytes + 128));
+    writer.array(3 + usize::from(annex.is_some()));
+    fields.write(writer.uint(VERSION).uint(kind));
+    if let Some(annex) = annex {
+        annex.write(&mut writer);
+    }
+    writer.into_bytes().into()
+}
+
 impl Frame {
-    /// The frame's one encoding.
+    /// The frame's one encoding without an annex.
     pub fn encode(&self) -> Bytes {
-        let records = match self {
-            Self::Bundle(bundle) => bundle.records.iter().map(Record::cost).sum(),
-            _ => 0,
-        };
-        let mut writer = Writer::append(Vec::with_capacity(records + 64));
-        writer.array(3).uint(VERSION);
-        match self {
-            Self::Bundle(bundle) => bundle.write(writer.uint(0)),
-            Self::Ack(ack) => ack.write(writer.uint(1)),
-            Self::Probe(probe) => probe.write(writer.uint(2)),
-        }
-        writer.into_bytes().into()
+        self.encode_with(None::<&Proof>)
     }
 
-    /// Parses a frame.
+    pub(crate) fn encode_with(&self, annex: Option<&impl Field>) -> Bytes {
+        match self {
+            Self::Bundle(bundle) => encode(
+                0,
+                bundle,
+                annex,
+                bundle.records.iter().map(Record::cost).sum(),
+            ),
+            Self::Ack(ack) => encode(1, ack, annex, 0),
+            Self::Probe(probe) => encode(2, probe, annex, 0),
+        }
+    }
+
+    /// Parses a frame, and leaves out its annex.
     ///
     /// # Errors
     /// It is oversized, of another version, not canonical, or has inconsistent records.
     pub fn decode(source: &Bytes) -> Result<Self, CborError> {
+        match Parsed::decode(source)? {
+            Parsed::Bundle(bundle, _) => Ok(Self::Bundle(bundle)),
+            Parsed::Ack(ack, None, _) => Ok(Self::Ack(ack)),
+            Parsed::Probe(probe) => Ok(Self::Probe(probe)),
+            Parsed::Ack(..) => Err(Reader::invalid(1, "delivery frame version or kind")),
+        }
+    }
+
+    /// Whether an encoded frame has an annex.
+    pub fn has_annex(source: &[u8]) -> bool {
+        Reader::new(source).expect_array(4).is_ok()
+    }
+}
+
+/// A frame with all that accompanies it.
+pub(crate) enum Parsed {
+    Bundle(Bundle, Option<Lineage>),
+    Ack(Ack, Option<Report>, Option<Proof>),
+    Probe(Probe),
+}
+
+impl Parsed {
+    pub(crate) fn decode(source: &Bytes) -> Result<Self, CborError> {
+        fn read<T: Field, Annex: Field>(
+            reader: &mut Reader<'_>,
+            source: &Bytes,
+        ) -> Result<(T, Option<Annex>), CborError> {
+            let fields = T::read(reader, source)?;
+            let annex = Frame::has_annex(source).then(|| Annex::read(reader, source));
+            Ok((fields, annex.transpose()?))
+        }
+
         if source.len() > DATA_MAX_BYTES {
             return Err(Reader::invalid(0, "delivery frame size"));
         }
         let mut reader = Reader::new(source);
-        reader.expect_array(3)?;
-        let frame = match (reader.uint()?, reader.uint()?) {
-            (VERSION, 0) => Self::Bundle(Field::read(&mut reader, source)?),
-            (VERSION, 1) => Self::Ack(Field::read(&mut reader, source)?),
-            (VERSION, 2) => Self::Probe(Field::read(&mut reader, source)?),
-            _ => return Err(Reader::invalid(1, "delivery frame version or kind")),
-        };
-        reader.finish()?;
-        if let Self::Bundle(Bundle { from, records, .. }) = &frame {
-            let valid = records.first().is_some_and(|first| *from <= first.offset)
-                && records.is_sorted_by(|one, next| one.offset < next.offset)
-                && records.iter().all(Record::is_valid);
-            if !valid {
-                return Err(Reader::invalid(0, "bundle"));
+        let parsed = match (reader.array()?, reader.uint()?, reader.uint()?) {
+            (3 | 4, VERSION, 0) => {
+                read(&mut reader, source).map(|(bundle, lineage)| Self::Bundle(bundle, lineage))
             }
+            (3 | 4, VERSION, 1) => {
+                read(&mut reader, source).map(|(ack, proof)| Self::Ack(ack, None, proof))
+            }
+            (3, VERSION, 2) => Field::read(&mut reader, source).map(Self::Probe),
+            (3 | 4, VERSION, REPORT) => read::<Report, _>(&mut reader, source)
+                .map(|(report, proof)| Self::Ack(report.ack, Some(report), proof)),
+            _ => Err(Reader::invalid(1, "delivery frame version or kind")),
+        }?;
+        reader.finish()?;
+        match parsed.is_valid() {
+            true => Ok(parsed),
+            false => Err(Reader::invalid(0, "delivery frame")),
         }
-        Ok(frame)
+    }
+
+    fn is_valid(&self) -> bool {
+        match self {
+            Self::Bundle(Bundle { from, records, .. }, lineage) => {
+                records.first().is_some_and(|first| *from <= first.offset)
+                    && records.is_sorted_by(|one, next| one.offset < next.offset)
+                    && records.iter().all(Record::is_valid)
+                    && lineage.as_ref().is_none_or(Lineage::is_valid)
+            }
+            Self::Ack(ack, report, proof) => {
+                report
+                    .as_ref()
+                    .is_none_or(|report| report.intact.len() <= INTACT_MAX)
+                    && proof.as_ref().is_none_or(|proof| proof.is_valid(ack.next))
+            }
+            Self::Probe(_) => true,
+        }
+    }
+}
+
+record! {
+    /// Asks this node's own mail store to delete mail that it holds for a destination. The transport
+    /// gets it as a control frame for that destination, does not transmit it, and answers with
+    /// [`Input::Withdrawn`](crate::Input::Withdrawn).
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    #[non_exhaustive]
+    pub struct Withdrawal {
+        /// The mail to delete.
+        pub mails: Vec<TransactionDigest>,
+        /// The mail from whose deposit on the answer counts what was given out.
+        pub since: Option<TransactionDigest>,
+    }
+}
+
+impl Withdrawal {
+    pub(crate) fn encode(&self) -> Bytes {
+        encode(WITHDRAWAL, self, None::<&Proof>, 0)
+    }
+
+    /// `None` for any other frame.
+    pub fn decode(source: &Bytes) -> Option<Self> {
+        let mut reader = Reader::new(source);
+        reader.expect_array(3).ok()?;
+        let head = (reader.uint().ok()?, reader.uint().ok()?);
+        (head == (VERSION, WITHDRAWAL)).then(|| Self::read(&mut reader, source).ok())?
     }
 }
 

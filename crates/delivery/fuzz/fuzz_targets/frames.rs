@@ -19,7 +19,10 @@ libfuzzer_sys::fuzz_target!(|input: &[u8]| {
     for bytes in input.split(|&byte| byte == 0xfe) {
         let bytes = Bytes::copy_from_slice(bytes);
         if let Ok(frame) = Frame::decode(&bytes) {
-            assert_eq!(frame.encode(), bytes);
+            match Frame::has_annex(&bytes) {
+                true => assert!(bytes[1..].starts_with(&frame.encode()[1..])),
+                false => assert_eq!(frame.encode(), bytes),
+            }
         }
         node.arrive(node::arrival(Did([1; 20]), bytes));
     }

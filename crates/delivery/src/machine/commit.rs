@@ -116,6 +116,7 @@ impl Queues {
             // Each round's expiries are committed, which bounds the changes in memory.
             self.commit_at_ms = Some(0);
         }
+        self.resume_cancels()?;
         self.outbox.check_calls(&mut self.cx)?;
         for (id, send) in take(&mut self.sends) {
             let (cx, outbox, queue) = (&mut self.cx, &mut self.outbox, &self.queue);

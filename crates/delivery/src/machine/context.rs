@@ -10,6 +10,7 @@ use super::Output;
 use super::calls::LOOPBACK;
 use crate::apps::Apps;
 use crate::clock::Clock;
+use crate::peers::Peers;
 use crate::rows::Rows;
 use crate::wire::Frame;
 use crate::{Action, DeliveryError, QueueCounters, QueueLimits, RequestId, Response, Route};
@@ -22,6 +23,7 @@ pub(crate) struct Context {
     pub(crate) clock: Clock,
     /// The nodes that have a link to this one.
     pub(crate) linked: BTreeSet<Did>,
+    pub(crate) peers: Peers,
     pub(crate) limits: QueueLimits,
     pub(crate) apps: Apps,
     pub(crate) counters: QueueCounters,

@@ -1,22 +1,25 @@
 //! Passes the transport's reports to the outbox or the receive queue.
 
+use overlane_core::Did;
 use overlane_core::identity::CLOCK_SKEW_MS;
 use overlane_core::replay::{DELIVERY_NAMESPACE, Now};
 
 use super::commit::ARRIVING_MS;
 use super::{INPUT_BYTES, Queues, UNTRACKED};
-use crate::features::Report;
 use crate::rows::Stored;
-use crate::wire::{Ack, Bundle, Flow, Frame, Position, Probe};
+use crate::wire::{Ack, Bundle, Flow, Frame, Parsed, Position, Probe};
 use crate::{Action, Arrival, Input, Route, accounts};
 
 /// `None` if the arrival did not come from an outbox, and `Some(None)` if its frame is malformed.
-fn frame_of(arrival: &Arrival) -> Option<Option<Frame>> {
+fn frame_of(arrival: &Arrival) -> Option<Option<Parsed>> {
     if arrival.namespace == DELIVERY_NAMESPACE {
-        return Some(Frame::decode(&arrival.body).ok());
+        return Some(Parsed::decode(&arrival.body).ok());
     }
     let position = Position::of(arrival.tx_id).filter(|_| arrival.source.sealed)?;
-    Some(Some(Frame::Bundle(Bundle::of_single(position, arrival))))
+    Some(Some(Parsed::Bundle(
+        Bundle::of_single(position, arrival),
+        None,
+    )))
 }
 
 impl Queues {
@@ -46,19 +49,18 @@ impl Queues {
             Input::Arrival(arrival) => self.handle_arrival(*arrival),
             Input::Refused(arrival) => {
                 self.retransmittable.push(arrival.ticket);
-                if let (Some(Some(Frame::Bundle(bundle))), None) =
-                    (frame_of(&arrival), &self.failure)
-                {
-                    self.queue.refuse_bundle(&mut self.cx, &arrival, &bundle);
+                match (frame_of(&arrival), &self.failure) {
+                    (Some(Some(Parsed::Bundle(bundle, _))), None) => {
+                        self.queue.refuse_bundle(&mut self.cx, &arrival, &bundle)
+                    }
+                    _ => Ok(()),
                 }
-                Ok(())
             }
             Input::LinkAck(ticket, from, ack) => {
-                self.retransmittable.push(ticket);
-                match self.failure {
-                    None => self.outbox.take_ack(&mut self.cx, from, ack, false),
-                    Some(_) => Ok(()),
-                }
+                self.handle_link_ack(ticket, from, Some(Parsed::Ack(ack, None, None)))
+            }
+            Input::LinkProof(ticket, from, frame) => {
+                self.handle_link_ack(ticket, from, Parsed::decode(&frame).ok())
             }
             _ if self.failure.is_some() => Ok(()),
             Input::Key(key) if self.outbox.knows(key.did()) || self.queue.knows(key.did()) => {
@@ -73,6 +75,17 @@ impl Queues {
         };
         if let Err(error) = handled {
             self.fail(error);
+        }
+    }
+
+    fn handle_link_ack(&mut self, ticket: u64, from: Did, frame: Option<Parsed>) -> Stored {
+        self.retransmittable.push(ticket);
+        match (frame, &self.failure) {
+            (Some(Parsed::Ack(ack, _, proof)), None) => {
+                self.outbox
+                    .handle_ack(&mut self.cx, from, (ack, proof), false)
+            }
+            _ => Ok(()),
         }
     }
 
@@ -99,9 +112,8 @@ impl Queues {
             return self.queue.handle_single(cx, arrival);
         };
         self.retransmittable.push(arrival.ticket);
-        let report = Report::decode(&arrival.body).filter(|_| frame.is_none());
-        match frame.or(report.as_ref().map(|it| Frame::Ack(it.ack))) {
-            Some(Frame::Bundle(Bundle { epoch, .. }) | Frame::Probe(Probe { epoch, .. }))
+        match frame {
+            Some(Parsed::Bundle(Bundle { epoch, .. }, _) | Parsed::Probe(Probe { epoch, .. }))
                 if self.failure.is_some() =>
             {
                 let ack = Ack {
@@ -114,15 +126,19 @@ impl Queues {
                 cx.send(from, UNTRACKED, &Frame::Ack(ack), Route::Control);
             }
             _ if self.failure.is_some() => {}
-            Some(Frame::Bundle(bundle)) if arrival.source.sealed => {
-                for reply in self.queue.take_bundle(cx, &arrival, bundle)? {
+            Some(Parsed::Bundle(bundle, lineage)) if arrival.source.sealed => {
+                for reply in self
+                    .queue
+                    .take_bundle(cx, &arrival, bundle, lineage.as_ref())?
+                {
                     self.outbox.handle_reply(cx, from, &reply);
                 }
             }
-            Some(Frame::Probe(probe)) => self.queue.handle_probe(&arrival, probe),
-            Some(Frame::Ack(ack)) => {
+            Some(Parsed::Probe(probe)) => self.queue.handle_probe(&arrival, probe),
+            Some(Parsed::Ack(ack, report, proof)) => {
                 self.outbox.learn(cx, &arrival.source, &ack, report)?;
-                self.outbox.handle_ack(cx, &arrival.source, ack)?;
+                let by_mail = arrival.source.mail.is_some();
+                self.outbox.handle_ack(cx, from, (ack, proof), by_mail)?;
                 if arrival.source.sealed {
                     // Unless it is confirmed, it is also mailed.
                     cx.act(Action::Stored {

@@ -42,6 +42,17 @@ impl Queues {
         Ok(())
     }
 
+    /// Serves the waiting cancellations again if the mail store has answered.
+    pub(super) fn resume_cancels(&mut self) -> Stored {
+        if std::mem::take(&mut self.outbox.recalled) {
+            for (id, request) in std::mem::take(&mut self.cancels) {
+                let served = self.serve(id, request).transpose();
+                served.map_or(Ok(()), |response| self.stage(id, response))?;
+            }
+        }
+        Ok(())
+    }
+
     /// `None` if the request is answered later.
     pub(super) fn serve(
         &mut self,
@@ -61,6 +72,16 @@ impl Queues {
             Request::SendMany(audience, message) => {
                 self.round_bytes += message.body.len() + audience.recipients.len() * INPUT_BYTES;
                 self.sends.push((id, Submission::Many(audience, message)));
+                None
+            }
+            Request::Fanout(fanout, crate::FanoutAction::Cancel)
+                if !outbox.cancel_fanout(cx, fanout)? =>
+            {
+                self.cancels.push((id, request));
+                None
+            }
+            Request::Cancel(message) if !outbox.recall(cx, message)? => {
+                self.cancels.push((id, request));
                 None
             }
             Request::Fanout(fanout, action) => {
@@ -195,6 +216,7 @@ impl Queues {
         };
         self.outbox.report(&self.cx, &mut stats);
         self.queue.report(&self.cx, &mut stats);
+        self.cx.peers.report(&mut stats);
         self.report_apps(&mut stats);
         Box::new(stats)
     }

@@ -5,8 +5,8 @@ use std::collections::btree_map::Entry;
 
 use overlane_core::Did;
 
+use super::keys::Keyed;
 use super::{Outbox, expired, keys};
-use crate::codec::record;
 use crate::machine::Context;
 use crate::wire::{check_file_name, check_namespace, label, message_cost};
 use crate::{
@@ -14,19 +14,11 @@ use crate::{
     SendStatus, TTL_MAX_MS,
 };
 
-record! {
-    /// What an idempotency key stands for.
-    pub(super) struct Keyed {
-        pub(super) id: MessageId,
-        pub(super) hash: [u8; 32],
-    }
-}
-
 enum Plan {
     /// A new message, with the row and the hash of its key.
     New(Option<(Vec<u8>, [u8; 32])>),
-    /// It repeats this message, which never arrives.
-    Replace(MessageId),
+    /// It repeats this message, which never arrives, and takes over its key.
+    Replace(MessageId, Vec<u8>, [u8; 32]),
     /// It repeats an earlier request.
     Repeat(Box<SendStatus>),
     /// It repeats the message at this index of the same request.
@@ -88,7 +80,7 @@ impl Outbox {
         let capable = capable || to == cx.own;
         let plans = self.plan(cx, to, &messages)?;
         let planned = messages.iter().zip(&plans);
-        let new = planned.filter(|(_, plan)| matches!(plan, Plan::New(_) | Plan::Replace(_)));
+        let new = planned.filter(|(_, plan)| matches!(plan, Plan::New(_) | Plan::Replace(..)));
         let costs = new.map(|(it, _)| {
             (
                 it.namespace.as_str(),
@@ -113,10 +105,13 @@ impl Outbox {
             let earlier = match plan {
                 Plan::Repeat(status) => Some(*status),
                 Plan::Twin(index) => statuses.get(index).cloned(),
-                Plan::Replace(old) => {
+                Plan::Replace(old, row, hash) => {
                     let offset = conversation.append(cx, message);
                     let status = conversation.status(offset, SendState::Queued);
                     replaced.push((old, status.id));
+                    keys.push(row.clone().into());
+                    let keyed = Keyed::replacing(cx, status.id, hash);
+                    cx.rows.put(row, &keyed);
                     statuses.push(status);
                     None
                 }
@@ -125,13 +120,7 @@ impl Outbox {
                     let status = conversation.status(offset, SendState::Queued);
                     if let Some((row, hash)) = key {
                         keys.push(row.clone().into());
-                        cx.rows.put(
-                            row,
-                            &Keyed {
-                                id: status.id,
-                                hash,
-                            },
-                        );
+                        cx.rows.put(row, &Keyed::new(status.id, hash));
                     }
                     statuses.push(status);
                     None
@@ -183,11 +172,10 @@ impl Outbox {
             }
             Ok(match stored {
                 _ if first < index => Plan::Twin(first),
-                Some(Keyed { id, .. }) => {
-                    let latest = expired::latest(cx, id)?;
-                    let status = self.repeated(cx, latest)?;
+                Some(keyed) => {
+                    let status = self.keyed_status(cx, to, &keyed)?;
                     match status.state.never_arrives() {
-                        true => Plan::Replace(status.id),
+                        true => Plan::Replace(status.id, row, hash),
                         false => Plan::Repeat(Box::new(status)),
                     }
                 }

@@ -30,6 +30,8 @@ pub(super) struct Bulk {
     left: VecDeque<(ConversationId, u64)>,
     from: u64,
     tally: Tally,
+    /// Whether it waits for the mail store.
+    pub(super) waits: bool,
 }
 
 impl Outbox {
@@ -50,6 +52,7 @@ impl Outbox {
             left,
             from: 0,
             tally: Tally::default(),
+            waits: false,
         });
     }
 
@@ -63,6 +66,7 @@ impl Outbox {
         let Some(mut bulk) = self.bulk.pop_front() else {
             return Ok(());
         };
+        bulk.waits = false;
         self.touched.insert(bulk.to);
         for _ in 0..ROUND_PAGES_MAX {
             let Some(&(id, end)) = bulk.left.front() else {
@@ -74,6 +78,7 @@ impl Outbox {
                 Operation::Retry(all) => self.retry_page(cx, &mut bulk, (id, end), all),
             };
             match stepped {
+                Ok(_) if bulk.waits => break,
                 Ok(Some(next)) => bulk.from = next,
                 Ok(None) => (_, bulk.from) = (bulk.left.pop_front(), 0),
                 Err(DeliveryError::StoreFailed(error)) => return Err(error),
@@ -102,14 +107,22 @@ impl Outbox {
         let Some((last, page)) = page.filter(|_| bulk.from < end) else {
             return Ok(None);
         };
-        let (next, sent) = (end.min(last + 1), conversation.progress().sent);
+        bulk.waits = !conversation.recall(&(0..end));
+        if bulk.waits {
+            return Ok(Some(bulk.from));
+        }
+        let next = end.min(last + 1);
+        let unsent = conversation.unsent(&(0..next));
         for first in page
             .records
             .iter()
             .filter(|it| it.part == 0 && it.offset < next)
         {
             bulk.tally.messages += 1;
-            bulk.tally.unconfirmed += u64::from(first.offset < sent);
+            let stayed = unsent
+                .iter()
+                .any(|&(from, to)| (from..to).contains(&first.offset));
+            bulk.tally.unconfirmed += u64::from(!stayed);
         }
         let (unsent, sent) = (SendState::Cancelled, SendState::CancelledUnconfirmed);
         conversation.give_up(cx, 0..next, unsent, sent)?;

@@ -102,6 +102,7 @@ impl Outbox {
         let Some((id, answer)) = extension.reply else {
             return;
         };
+        let id = super::original_id(cx, self.to(from), id);
         let Some(call) = self.calls.waiting.get_mut(&id).filter(|it| it.to == from) else {
             return;
         };

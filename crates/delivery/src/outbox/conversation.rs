@@ -8,11 +8,13 @@ use std::ops::Range;
 
 use overlane_core::{Did, TransactionDigest};
 
+use super::copies::Copies;
 use super::expired;
 use super::order::Scope;
 use super::page::{Page, stubs};
 use super::shared::{self, BodyId};
 use super::singles::Stranger;
+use super::terms::Terms;
 use super::transmit::{NO_ANSWER, OFFLINE, RETRANSMITTING, Transmitter};
 use crate::codec::record;
 use crate::features;
@@ -83,8 +85,8 @@ record! {
         pub(super) since: u64,
         /// Whether the destination has shown, signed, that it deduplicates by offset.
         pub(super) capable: bool,
-        /// Whether the destination acknowledged offsets that were never sent.
-        pub(super) diverged: bool,
+        /// Whether it takes no new messages, because another history of this home has used their ids.
+        pub(super) closed: bool,
         pub(super) deposits: Vec<Deposit>,
     }
 }
@@ -108,6 +110,8 @@ pub(super) struct Conversation {
     /// The problem of the conversation that it waits for.
     pub(super) behind: Option<&'static str>,
     pub(super) tx: Transmitter,
+    pub(super) terms: Terms,
+    pub(super) copies: Copies,
     pub(super) stranger: Stranger,
     /// Whether the destination has a link to this node.
     pub(super) linked: bool,
@@ -137,6 +141,8 @@ impl Conversation {
             scope: Scope::default(),
             searched_to: 0,
             behind: None,
+            terms: Terms::default(),
+            copies: Copies::default(),
             stranger: Stranger::default(),
             linked: false,
             in_doubt: false,
@@ -246,6 +252,7 @@ impl Conversation {
             self.tx.reset(&self.head.progress);
             self.head.progress.since = cx.clock.now();
         }
+        self.open_term(cx);
         cx.counters.accepted += 1;
         let app = self.scope.app.as_deref();
         cx.apps.count(app, |it| it.accepted += 1);
@@ -283,11 +290,12 @@ impl Conversation {
         unsent: SendState,
         sent: SendState,
     ) -> Stored {
-        let split = self.progress().sent.clamp(starts.start, starts.end);
-        self.finish(cx, starts.start, sent, |record| record.start() < split)?;
-        self.finish(cx, starts.start, unsent, |record| {
-            record.start() < starts.end
-        })
+        self.copies.condemn(&starts, self.head.progress.capable);
+        for (first, end) in self.unsent(&starts) {
+            self.finish(cx, starts.start, sent, |record| record.start() < first)?;
+            self.finish(cx, starts.start, unsent, |record| record.start() < end)?;
+        }
+        self.finish(cx, starts.start, sent, |record| record.start() < starts.end)
     }
 
     pub(super) fn finish_one(&mut self, cx: &mut Context, offset: u64, state: SendState) -> Stored {
@@ -389,7 +397,7 @@ impl Conversation {
             .waiters
             .range((first, RequestId(0))..(last + 1, RequestId(0)));
         for (offset, request) in waiting.map(|(key, _)| *key).collect::<Vec<_>>() {
-            let status = if alone {
+            let status = if alone || self.progress().closed {
                 self.with_carrier(cx, offset, state)?
             } else {
                 self.with_headers(cx, self.status(offset, state))?
@@ -418,9 +426,7 @@ impl Conversation {
 
     /// Answers the queries whose message is now held, or waits for a known reason.
     pub(super) fn answer_settled(&mut self, cx: &mut Context) -> Stored {
-        let stalled = self.tx.is_stalled()
-            || self.progress().diverged
-            || self.behind.is_some_and(|it| it != RETRANSMITTING);
+        let stalled = self.tx.is_stalled() || self.behind.is_some_and(|it| it != RETRANSMITTING);
         if !stalled && self.progress().deposits.is_empty() && self.stranger.bundle.is_none() {
             return Ok(());
         }
@@ -459,7 +465,6 @@ impl Conversation {
 
     pub(super) fn problem(&self) -> Option<&'static str> {
         match self.tx.problem {
-            _ if self.progress().diverged => Some("delivery/diverged"),
             _ if self.behind.is_some() => self.behind,
             _ if self.in_doubt => Some("delivery/clock_unconfirmed"),
             Some(OFFLINE) if self.linked => Some(NO_ANSWER),
@@ -495,7 +500,7 @@ impl Conversation {
     ) -> Stored<SendStatus> {
         let carrier = cx.rows.get(&Table::Carrier.at(&self.id, offset))?;
         let retried_as = match state {
-            SendState::Queued | SendState::Delivered => None,
+            SendState::Queued | SendState::Delivered => self.moved_id(cx, offset),
             _ => expired::retried_as(cx, MessageId::new(self.id, offset))?,
         };
         Ok(SendStatus {

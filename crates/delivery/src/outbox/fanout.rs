@@ -8,7 +8,8 @@ use std::mem::take;
 use bytes::Bytes;
 use overlane_core::Did;
 
-use super::accept::{Keyed, content_hash, validate};
+use super::accept::{content_hash, validate};
+use super::keys::Keyed;
 use super::page::Page;
 use super::shared::{self, BodyId};
 use super::{Outbox, expired, keys};
@@ -83,7 +84,7 @@ fn find(cx: &mut Context, id: MessageId) -> Stored<Option<Fanout>> {
 }
 
 /// The status of a message whose final state is no longer stored.
-fn forgotten(to: Did, id: MessageId) -> SendStatus {
+pub(super) fn forgotten(to: Did, id: MessageId) -> SendStatus {
     SendStatus {
         id,
         to,
@@ -170,7 +171,8 @@ impl Outbox {
         cx.rows.put_until(Table::Fanout.key(&body), &fanout, until);
         if let Some((row, hash)) = keyed {
             let until = cx.clock.after(REMEMBERED_MS);
-            cx.rows.put_until(row, &Keyed { id, hash }, until);
+            let keyed = Keyed::replacing(cx, id, hash);
+            cx.rows.put_until(row, &keyed, until);
         }
         Ok(FanoutStatus {
             id,
@@ -246,25 +248,31 @@ impl Outbox {
         let fanout = find(cx, id)?.ok_or(DeliveryError::Unknown(id))?;
         let status = self.report_fanout(cx, id, &fanout, false)?;
         let duplicate = match action {
-            FanoutAction::Status => return Ok(status),
-            FanoutAction::Cancel => self.cancel_fanout(cx, &status).map(|()| false)?,
+            // `cancel_fanout` has done the cancelling.
+            FanoutAction::Status | FanoutAction::Cancel => return Ok(status),
             FanoutAction::Retry => self.retry_fanout(cx, &fanout, &status)?,
         };
         Ok(self.report_fanout(cx, id, &fanout, duplicate)?)
     }
 
-    fn cancel_fanout(
+    /// Cancels the pending messages, and returns `false` if some still wait for the mail store.
+    pub(crate) fn cancel_fanout(
         &mut self,
         cx: &mut Context,
-        status: &FanoutStatus,
-    ) -> Result<(), DeliveryError> {
+        id: MessageId,
+    ) -> Result<bool, DeliveryError> {
+        let fanout = find(cx, id)?.ok_or(DeliveryError::Unknown(id))?;
+        let (status, mut done) = (self.report_fanout(cx, id, &fanout, false)?, true);
         for pending in status.recipients.iter().filter(|it| !it.state.is_final()) {
             if let Some(conversation) = self.touch(pending.id.conversation) {
                 conversation.seal(cx);
             }
-            self.cancel(cx, pending.id)?;
+            match self.recall(cx, pending.id)? {
+                true => _ = self.cancel(cx, pending.id)?,
+                false => done = false,
+            }
         }
-        Ok(())
+        Ok(done)
     }
 
     /// Returns whether an earlier retry had left nothing to do.

@@ -6,14 +6,13 @@
 //! Requests and replies are never stripped.
 
 use super::Outbox;
+use super::bundles::Draft;
 use super::conversation::Conversation;
-use super::transmit::Span;
-use crate::features::{EXTENSIONS, Report, is_asked};
-use crate::id::conversation_id;
+use crate::features::{EXTENSIONS, LINEAGE, Report, is_asked};
 use crate::label::Role;
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
-use crate::wire::{Ack, Bundle, Record};
+use crate::wire::{Ack, Record};
 use crate::{
     BUNDLE_BYTES, MAIL_BUNDLE_BYTES, REMEMBERED_MS, SendState, SendStatus, Source, TTL_MAX_MS,
 };
@@ -30,10 +29,14 @@ impl Outbox {
         ack: &Ack,
         report: Option<Report>,
     ) -> Stored {
-        let Some(conversation) = self.touch(conversation_id(cx.own, source.from, ack.epoch)) else {
+        let Some(conversation) = self.touch_epoch(source.from, ack.epoch) else {
             return Ok(());
         };
         conversation.tx.features_checked |= is_asked(ack);
+        if is_asked(ack) {
+            let features = report.as_ref().map_or(0, |report| report.features);
+            cx.peers.set_lineage(source.from, features & LINEAGE != 0);
+        }
         let Some(report) = report else {
             if is_asked(ack) {
                 conversation.set_features(cx, 0);
@@ -59,16 +62,16 @@ impl Conversation {
     }
 
     /// The next bundle for a destination that is online.
-    pub(super) fn live_bundle(&mut self, cx: &mut Context) -> Stored<Option<(Bundle, Span)>> {
+    pub(super) fn live_bundle(&mut self, cx: &mut Context) -> Stored<Option<Draft>> {
         let (from, checked) = (self.tx.cursor, self.tx.features_checked);
         if self.accepts_extensions() {
             return self.bundle(cx, from, BUNDLE_BYTES, |_| true);
         }
         loop {
             let admits = |it: &Record| !it.is_extended() || (checked && !it.is_call());
-            if let Some((mut bundle, span)) = self.bundle(cx, from, BUNDLE_BYTES, admits)? {
-                self.strip(cx, &mut bundle.records)?;
-                return Ok(Some((bundle, span)));
+            if let Some(mut draft) = self.bundle(cx, from, BUNDLE_BYTES, admits)? {
+                self.strip(cx, &mut draft.bundle.records)?;
+                return Ok(Some(draft));
             }
             match self.record(cx, from)?.filter(|it| !admits(it)) {
                 Some(call) if checked => self.finish_one(cx, call.start(), SendState::Rejected)?,
@@ -89,7 +92,7 @@ impl Conversation {
         &mut self,
         cx: &mut Context,
         from: u64,
-    ) -> Stored<Option<(Bundle, Span, bool)>> {
+    ) -> Stored<Option<(Draft, bool)>> {
         let (accepts, twinned_to) = (self.accepts_extensions(), self.tx.twinned_to);
         let first = self.record(cx, from)?;
         let twinned = first.is_some_and(|it| it.offset < twinned_to);
@@ -98,18 +101,18 @@ impl Conversation {
             Role::Request => false,
             Role::Reply(..) => accepts,
         };
-        let Some((mut bundle, span)) = self.bundle(cx, from, MAIL_BUNDLE_BYTES, admits)? else {
+        let Some(mut draft) = self.bundle(cx, from, MAIL_BUNDLE_BYTES, admits)? else {
             return Ok(None);
         };
-        let records = &mut bundle.records;
-        if span.end >= self.progress().next && records.iter().all(Record::is_call) {
+        let records = &mut draft.bundle.records;
+        if draft.span.end >= self.progress().next && records.iter().all(Record::is_call) {
             return Ok(None);
         }
         let twin = self.features.is_none() && !twinned && records.iter().any(Record::is_extended);
         if !accepts && !twin {
             self.strip(cx, records)?;
         }
-        Ok(Some((bundle, span, twin)))
+        Ok(Some((draft, twin)))
     }
 
     /// Removes the headers of records that are about to leave, and records whose they were.

@@ -1,14 +1,170 @@
 //! The rows of idempotency keys. A key is scoped to its destination and its application.
+//!
+//! A program repeats a whole import when a part of it has failed. So the key of a delivered message
+//! is renewed while later messages to its destination are overdue, or are remembered as failed.
 
+use bytes::Bytes;
 use overlane_core::Did;
 
-use super::accept::Keyed;
+use super::{Outbox, expired, shared};
+use crate::codec::{CborError, Field, Reader, Writer, record};
 use crate::machine::Context;
 use crate::privacy::hashed;
 use crate::rows::{Stored, Table};
+use crate::{DeliveryError, MessageId, REMEMBERED_MS, SendState, SendStatus, TTL_MAX_MS};
 
 /// Separates a key from its application's name. It never occurs in UTF-8.
 const APP_MARK: u8 = 0xff;
+
+/// Renewals for the sake of other messages: enough for the longest time to live and its final state.
+const RENEWALS_MAX: u64 = TTL_MAX_MS.div_ceil(REMEMBERED_MS);
+
+/// A backlog of this age may still fail.
+const OVERDUE_MS: u64 = 3_600_000;
+
+record! {
+    #[derive(Clone, Copy)]
+    struct Renewal {
+        /// A stamp. An earlier timer is that of a key that this one has replaced.
+        until: u64,
+        count: u64,
+        /// The message's final state, which its conversation may forget first.
+        state: Option<SendState>,
+    }
+}
+
+/// What an idempotency key stands for. It is stored as `[id, hash]` or `[id, hash, renewal]`.
+pub(super) struct Keyed {
+    pub(super) id: MessageId,
+    pub(super) hash: [u8; 32],
+    renewal: Option<Renewal>,
+}
+
+impl Keyed {
+    pub(super) fn new(id: MessageId, hash: [u8; 32]) -> Self {
+        Self {
+            id,
+            hash,
+            renewal: None,
+        }
+    }
+
+    /// A key that takes the place of an earlier one, and lasts as long as a new one.
+    pub(super) fn replacing(cx: &Context, id: MessageId, hash: [u8; 32]) -> Self {
+        let until = cx.clock.after(REMEMBERED_MS);
+        let renewal = Some(Renewal {
+            until,
+            count: 0,
+            state: None,
+        });
+        Self { id, hash, renewal }
+    }
+}
+
+impl Field for Keyed {
+    fn write(&self, writer: &mut Writer) {
+        self.id
+            .write(writer.array(2 + usize::from(self.renewal.is_some())));
+        self.hash.write(writer);
+        if let Some(renewal) = &self.renewal {
+            renewal.write(writer);
+        }
+    }
+
+    fn read(reader: &mut Reader<'_>, source: &Bytes) -> Result<Self, CborError> {
+        let (at, fields) = (reader.at(), reader.array()?);
+        let (id, hash) = (Field::read(reader, source)?, Field::read(reader, source)?);
+        let renewal = match fields {
+            2 => None,
+            3 => Some(Field::read(reader, source)?),
+            _ => return Err(Reader::invalid(at, "idempotency key")),
+        };
+        Ok(Self { id, hash, renewal })
+    }
+}
+
+impl Outbox {
+    /// The message that a repeat of a key returns or replaces.
+    pub(super) fn keyed_status(
+        &mut self,
+        cx: &mut Context,
+        to: Did,
+        keyed: &Keyed,
+    ) -> Result<SendStatus, DeliveryError> {
+        let id = expired::latest(cx, keyed.id)?;
+        match self.repeated(cx, id) {
+            Err(DeliveryError::Unknown(_)) => {
+                let mut status = super::fanout::forgotten(to, id);
+                match keyed
+                    .renewal
+                    .and_then(|renewal| renewal.state)
+                    .filter(|_| id == keyed.id)
+                {
+                    Some(state) => (status.state, status.problem) = (state, None),
+                    None => return Err(DeliveryError::Unknown(id)),
+                }
+                Ok(status)
+            }
+            status => status,
+        }
+    }
+
+    /// A key's timer has fired. Returns whether the key needs another.
+    pub(super) fn expire_key(&mut self, cx: &mut Context, row: &[u8]) -> Stored<bool> {
+        let Some(keyed) = cx.rows.get::<Keyed>(row)? else {
+            return Ok(false);
+        };
+        if keyed
+            .renewal
+            .is_some_and(|renewal| cx.clock.until_ms(renewal.until) > 0)
+        {
+            return Ok(false);
+        }
+        let id = expired::latest(cx, keyed.id)?;
+        let earlier = keyed.renewal.filter(|_| id == keyed.id);
+        let (count, mut state) =
+            earlier.map_or((0, None), |renewal| (renewal.count, renewal.state));
+        let needed = match self.conversations.get(&id.conversation) {
+            Some(own) => {
+                state = own
+                    .state(cx, id.offset)?
+                    .filter(|state| state.is_final())
+                    .or(state);
+                let mut later = self.to(own.head.to).filter(|other| {
+                    other.head.generation >= own.head.generation || other.scope.app != own.scope.app
+                });
+                let unfinished = later.any(|other| {
+                    let progress = other.progress();
+                    let from = if other.id == own.id { id.offset } else { 0 };
+                    progress.ended_to > progress.known_from.max(from)
+                        || (progress.messages > 0 && cx.clock.since_ms(progress.since) > OVERDUE_MS)
+                });
+                own.progress().low <= id.offset || (unfinished && count < RENEWALS_MAX)
+            }
+            None => shared::find(cx, id.conversation)?.is_some(),
+        };
+        // A key that now stands for a retry is remembered as long as that.
+        if !needed && id == keyed.id {
+            cx.rows.delete(row.to_vec());
+            return Ok(false);
+        }
+        let (until, count) = (cx.clock.after(REMEMBERED_MS), count.saturating_add(1));
+        let renewal = Some(Renewal {
+            until,
+            count,
+            state,
+        });
+        cx.rows.put(
+            row.to_vec(),
+            &Keyed {
+                id,
+                renewal,
+                ..keyed
+            },
+        );
+        Ok(true)
+    }
+}
 
 fn row(salt: Option<&[u8; 32]>, to: Did, key: &str, app: Option<&[u8]>) -> Vec<u8> {
     let mut row = Table::Key.key(&[&to.0, key.as_bytes()].concat());

@@ -4,8 +4,11 @@
 mod accept;
 mod budget;
 mod bulk;
+mod bundles;
 mod calls;
+mod confirm;
 mod conversation;
+mod copies;
 mod expired;
 mod fanout;
 mod headers;
@@ -14,9 +17,9 @@ mod order;
 mod pace;
 mod page;
 mod repair;
-mod restored;
 mod shared;
 mod singles;
+mod terms;
 mod transmit;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -29,14 +32,14 @@ use overlane_core::replay::Now;
 use crate::apps::UNDECLARED;
 use crate::clock::{Clock, Step};
 use crate::id::{ConversationId, conversation_id};
+use crate::lineage::{ANNOUNCEMENT, Proof};
 use crate::machine::Context;
 use crate::rows::{Rows, Stored, Table, position};
 use crate::wire::{Ack, Flow};
 use crate::{
     BATCH_MAX, CONVERSATION_IDLE_MS, CONVERSATIONS_MAX, DeliveryError, Depth, DestinationStats,
-    Input, MessageId, QueueStats, REMEMBERED_MS, RequestId, SendState, SendStatus, Source, Until,
+    Input, MessageId, QueueStats, REMEMBERED_MS, RequestId, SendState, SendStatus, Until,
 };
-use accept::Keyed;
 use bulk::Bulk;
 pub(crate) use bulk::Operation;
 use calls::Calls;
@@ -46,6 +49,9 @@ pub use headers::HEADERS_DROPPED;
 use page::Page;
 pub(crate) use repair::repair;
 pub(crate) use transmit::REDEPOSIT;
+
+/// An expiry that waits for the mail store is looked at this often.
+const RECALL_CHECK_MS: u64 = 250;
 
 #[derive(Default)]
 struct Destination {
@@ -67,6 +73,8 @@ pub(crate) struct Outbox {
     waiting: BTreeMap<RequestId, MessageId>,
     calls: Calls,
     bulk: VecDeque<Bulk>,
+    /// Whether a cancellation that waited for the mail store may be able to end.
+    pub(crate) recalled: bool,
     /// Until when the destinations that have answered count as online.
     answered: BTreeMap<Did, u64>,
     /// The disk's room when it last caused a refusal.
@@ -78,6 +86,18 @@ pub(crate) struct Outbox {
 pub(crate) fn open_clock(rows: &mut Rows, heads: &[Head], now: Now) -> Stored<Clock> {
     let stamps: Vec<_> = heads.iter().map(|head| head.progress.since).collect();
     Clock::open(rows, &stamps, now)
+}
+
+/// The id that a message has here, given the one that it has at its destination.
+fn original_id<'a>(
+    cx: &Context,
+    mut among: impl Iterator<Item = &'a Conversation>,
+    id: MessageId,
+) -> MessageId {
+    let moved = among.find(|conversation| conversation.moved_id(cx, id.offset) == Some(id));
+    moved.map_or(id, |conversation| {
+        MessageId::new(conversation.id, id.offset)
+    })
 }
 
 impl Outbox {
@@ -97,6 +117,8 @@ impl Outbox {
             cx.outbox_bytes += head.progress.bytes;
             let mut conversation = Conversation::new(cx.own, head);
             conversation.load_stranger(cx, restored)?;
+            conversation.load_terms(cx)?;
+            conversation.load_copies(cx)?;
             let features = cx.rows.get(&Table::Features.key(&conversation.id))?;
             conversation.features = conversation.features.or(features);
             let scope = cx.rows.get(&Table::Scope.key(&conversation.id))?;
@@ -136,8 +158,7 @@ impl Outbox {
 
     /// Whether a message to a node is pending.
     pub(crate) fn has_pending(&self, to: Did) -> bool {
-        self.to(to)
-            .any(|it| it.progress().messages > 0 && !it.progress().diverged)
+        self.to(to).any(|it| it.progress().messages > 0)
     }
 
     /// Whether a message is pending for a node that has no link to this one.
@@ -152,6 +173,15 @@ impl Outbox {
         Some(conversation)
     }
 
+    /// The conversation that is sent in an epoch.
+    fn touch_epoch(&mut self, to: Did, epoch: u64) -> Option<&mut Conversation> {
+        let id = self
+            .to(to)
+            .rfind(|conversation| conversation.epoch() == epoch)?
+            .id;
+        self.touch(id)
+    }
+
     /// Keeps the conversations with `to`, which a request is about to use.
     fn evict_idle(&mut self, cx: &mut Context, to: Did) -> Result<(), DeliveryError> {
         self.conversations.retain(|id, it| {
@@ -162,6 +192,8 @@ impl Outbox {
                 cx.rows.delete(Table::Outgoing.key(id));
                 cx.rows.delete(Table::Features.key(id));
                 cx.rows.delete(Table::Scope.key(id));
+                cx.rows.delete(Table::Copies.key(id));
+                it.delete_terms(cx);
             }
             stays
         });
@@ -195,6 +227,10 @@ impl Outbox {
         id: MessageId,
         until: Until,
     ) -> Result<Option<SendStatus>, DeliveryError> {
+        let id = match self.conversations.contains_key(&id.conversation) {
+            true => id,
+            false => original_id(cx, self.conversations.values(), id),
+        };
         let (conversation, state) = self.find(cx, id)?;
         if until == Until::Now || state.is_final() {
             return conversation
@@ -214,6 +250,16 @@ impl Outbox {
             conversation.waiters.remove(&(id.offset, request))
         });
         waiter.is_some() || self.abandon_call(request)
+    }
+
+    /// Prepares to cancel a message, and returns `false` while that waits for the mail store.
+    pub(crate) fn recall(
+        &mut self,
+        cx: &mut Context,
+        id: MessageId,
+    ) -> Result<bool, DeliveryError> {
+        let (conversation, state) = self.find(cx, id)?;
+        Ok(state.is_final() || conversation.recall(&(id.offset..id.offset + 1)))
     }
 
     pub(crate) fn cancel(
@@ -287,29 +333,24 @@ impl Outbox {
         Ok(listed)
     }
 
-    pub(crate) fn handle_ack(&mut self, cx: &mut Context, source: &Source, ack: Ack) -> Stored {
-        let id = conversation_id(cx.own, source.from, ack.epoch);
-        if let Some((conversation, mail)) = self.conversations.get_mut(&id).zip(source.mail) {
-            conversation.note_mailed_ack(cx, ack.next, mail.held_ms);
-        }
-        self.take_ack(cx, source.from, ack, source.mail.is_some())
-    }
-
-    pub(crate) fn take_ack(
+    pub(crate) fn handle_ack(
         &mut self,
         cx: &mut Context,
         from: Did,
-        ack: Ack,
+        (ack, proof): (Ack, Option<Proof>),
         by_mail: bool,
     ) -> Stored {
-        let Some(conversation) = self.touch(conversation_id(cx.own, from, ack.epoch)) else {
-            cx.counters.invalid_frames += 1;
+        let Some(conversation) = self.touch_epoch(from, ack.epoch) else {
+            let left = self
+                .to(from)
+                .any(|conversation| conversation.head.epoch == ack.epoch);
+            cx.counters.invalid_frames += u64::from(!left);
             return Ok(());
         };
-        if !by_mail {
-            conversation.tx.inquiry.mailed = None;
+        if ack.echo == Some(ANNOUNCEMENT) {
+            cx.peers.set_lineage(from, true);
         }
-        conversation.handle_ack(cx, ack, by_mail)?;
+        conversation.handle_ack(cx, (ack, proof), by_mail)?;
         if !by_mail && ack.flow == Flow::Open {
             self.note_answer(cx, from);
         }
@@ -328,6 +369,10 @@ impl Outbox {
 
     /// What was signed by the wrong clock is refused, so it is sent and deposited again.
     pub(crate) fn handle_step(&mut self, step: Step) {
+        // The process may have resumed from a memory snapshot.
+        for conversation in self.conversations.values_mut() {
+            conversation.terms.open = false;
+        }
         if step == Step::Backward {
             let conversations = self.conversations.values_mut();
             conversations.for_each(Conversation::forget_deposits);
@@ -354,13 +399,33 @@ impl Outbox {
             }
             Input::Unreachable(to)
             | Input::Result(to, ..)
+            | Input::NotTransmitted(to, _)
+            | Input::Withdrawn { to, .. }
             | Input::Confirmed(to, _)
             | Input::NewKey { node: to, .. }
             | Input::MailEnded { to, .. } => to,
-            Input::Arrival(_) | Input::Refused(_) | Input::Key(_) | Input::LinkAck(..) => {
+            Input::Arrival(_)
+            | Input::Refused(_)
+            | Input::Key(_)
+            | Input::LinkAck(..)
+            | Input::LinkProof(..) => {
                 return Ok(());
             }
         };
+        self.recalled |= matches!(input, Input::Withdrawn { .. });
+        // Own mail outlasts the last pending message.
+        for id in self
+            .destinations
+            .get(&to)
+            .into_iter()
+            .flat_map(|destination| &destination.conversations)
+        {
+            if let Some(conversation) = self.conversations.get_mut(id)
+                && conversation.copies.handle(cx, input)
+            {
+                self.touched.insert(to);
+            }
+        }
         for id in self.active(to) {
             if let Some(conversation) = self.touch(id) {
                 conversation.handle(cx, input)?;
@@ -373,8 +438,13 @@ impl Outbox {
     pub(crate) fn expire(&mut self, cx: &mut Context, keys: Vec<Bytes>) -> Stored {
         let mut kept = Vec::new();
         for key in keys {
-            if self.expire_row(cx, &key)? {
+            if Table::Key.owns(&key) {
+                kept.extend(self.expire_key(cx, &key)?.then_some(key));
+            } else if self.expire_row(cx, &key)? {
                 cx.rows.delete(key.into());
+            } else if Table::OutboxPage.owns(&key) {
+                cx.rows
+                    .expire_at(cx.clock.after(RECALL_CHECK_MS), vec![key]);
             } else {
                 kept.push(key);
             }
@@ -385,22 +455,6 @@ impl Outbox {
 
     /// Whether the row can be deleted now.
     fn expire_row(&mut self, cx: &mut Context, key: &[u8]) -> Stored<bool> {
-        if Table::Key.owns(key) {
-            let Some(mut keyed) = cx.rows.get::<Keyed>(key)? else {
-                return Ok(true);
-            };
-            let id = expired::latest(cx, keyed.id)?;
-            if std::mem::replace(&mut keyed.id, id) != id {
-                // The key now stands for the retry, and is remembered as long.
-                cx.rows.put(key.to_vec(), &keyed);
-                return Ok(false);
-            }
-            let conversation = self.conversations.get(&id.conversation);
-            return Ok(match conversation {
-                Some(conversation) => conversation.progress().low > id.offset,
-                None => !shared::is_pending(cx, id.conversation)?,
-            });
-        }
         if Table::Fanout.owns(key) {
             let body = key.last_chunk().copied().unwrap_or_default();
             return Ok(shared::find(cx, body)?.is_none());
@@ -423,9 +477,13 @@ impl Outbox {
             && let Some(page) = cx.rows.get::<Page>(key)?
             && let Some(first) = page.records.first()
         {
+            let starts = first.start()..last + 1;
+            if !conversation.recall(&starts) {
+                return Ok(false);
+            }
             conversation.give_up(
                 cx,
-                first.start()..last + 1,
+                starts,
                 SendState::Expired,
                 SendState::ExpiredUnconfirmed,
             )?;
@@ -466,6 +524,8 @@ impl Outbox {
             if let Some(conversation) = self.conversations.get_mut(id) {
                 conversation.seal(cx);
                 (conversation.linked, conversation.behind) = (cx.linked.contains(&to), None);
+                conversation.update_terms(cx);
+                conversation.drop_condemned();
             }
         }
         self.release_stuck(cx, to)?;
@@ -487,12 +547,15 @@ impl Outbox {
                 skips.extend(conversation.skip());
             }
         }
-        let due_ms = self.transmit(cx, to, active)?;
+        let mut due_ms = self.transmit(cx, to, active)?;
         self.inherit_problems(to);
         for id in &ids {
             let Some(conversation) = self.conversations.get_mut(id) else {
                 continue;
             };
+            self.recalled |= conversation.withdraw(cx);
+            due_ms = due_ms.into_iter().chain(conversation.copies.due_ms()).min();
+            conversation.save_copies(cx);
             conversation.save_stranger(cx);
             conversation.answer_settled(cx)?;
             for request in conversation.answered.drain(..) {
@@ -510,7 +573,10 @@ impl Outbox {
     }
 
     pub(crate) fn due_ms(&self, cx: &Context) -> Option<u64> {
-        if !self.bulk.is_empty() || !self.touched.is_empty() {
+        if self.recalled
+            || self.bulk.front().is_some_and(|bulk| !bulk.waits)
+            || !self.touched.is_empty()
+        {
             return Some(cx.now.steady_ms);
         }
         let timer = self.timers.first().map(|(at_ms, _)| *at_ms);

@@ -17,10 +17,14 @@ use crate::id::ConversationId;
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
 use crate::wire::{POSITION_END, Record, split_label};
-use crate::{CONVERSATIONS_MAX, DeliveryError, MessageId};
+use crate::{CONVERSATION_IDLE_MS, CONVERSATIONS_MAX, DeliveryError, MessageId};
 
 /// Pages that a conversation searches in one round for the messages that it must follow.
 const ROUND_PAGES_MAX: usize = 32;
+
+/// A destination that keeps no lineage gets a new epoch in each run, so that no rollback reuses an
+/// offset. It keeps only 64 epochs of a sender, so that stops at this many recent conversations.
+const RECENT_EPOCHS_MAX: usize = 16;
 
 record! {
     /// Whose messages a conversation carries. The default is not stored.
@@ -42,7 +46,7 @@ impl Conversation {
 
     /// Whether it has messages that can still be delivered.
     fn is_live(&self) -> bool {
-        self.progress().messages > 0 && !self.progress().diverged
+        self.progress().messages > 0
     }
 
     /// Whether it may have to wait for a conversation that is older, or of another scope.
@@ -113,18 +117,29 @@ impl Outbox {
             it.is_live() && it.scope.app != app && !it.scope.app.as_ref().is_some_and(is_declared)
         });
         let after: Vec<_> = others.map(|it| it.id).collect();
-        let usable = |it: &Progress| !it.diverged && it.sent.max(it.next) < POSITION_END / 2;
+        let is_recent = |other: &&Conversation| {
+            cx.clock.since_ms(other.progress().since) <= CONVERSATION_IDLE_MS
+        };
+        let usable = |last: &&Conversation| {
+            let renewed =
+                last.is_unguarded(cx) && self.to(to).filter(is_recent).count() < RECENT_EPOCHS_MAX;
+            let progress = last.progress();
+            !renewed && !progress.closed && progress.sent.max(progress.next) < POSITION_END / 2
+        };
         let last = self.to(to).rfind(|it| it.scope.app == app);
         // No other conversation takes an application's messages while it stays declared.
         let knows_order = |it: &Scope| match app {
             Some(_) => it.declaration == declaration,
             None => it.after == after,
         };
-        let reused = last.filter(|it| usable(it.progress())).and_then(|it| {
+        let reused = last.filter(usable).and_then(|it| {
             let (idle, known) = (!it.is_live(), knows_order(&it.scope));
             let covered = after.iter().all(|id| it.scope.after.contains(id));
             (idle || known || covered).then_some((it.id, idle, known))
         });
+        let features = last
+            .and_then(|last| last.features)
+            .filter(|_| reused.is_none());
         let (id, idle, known) = match reused {
             Some(reused) => reused,
             None => (self.begin(cx, to, capable)?, true, false),
@@ -137,6 +152,9 @@ impl Outbox {
             }
         }
         if let Some(conversation) = self.touch(id).filter(|_| !known) {
+            if let Some(features) = features {
+                conversation.set_features(cx, features);
+            }
             let after = match idle {
                 true => after,
                 false => conversation.scope.after.clone(),

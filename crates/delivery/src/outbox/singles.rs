@@ -23,7 +23,7 @@ use super::transmit::{ANSWER_MS, Mode, OFFLINE, Span, problem_of};
 use crate::codec::record;
 use crate::machine::{Context, UNTRACKED};
 use crate::rows::{Stored, Table, corrupt};
-use crate::wire::{Frame, Position, Record, split_label};
+use crate::wire::{Position, Record, split_label};
 use crate::{Action, Carrier, Input, MAIL_BUNDLE_BYTES, Outcome, PART_BYTES, Route, SendState};
 
 /// A node that answers a ping but not a probe within this time gets single transactions.
@@ -205,7 +205,8 @@ impl Conversation {
             }
             _ => {}
         }
-        while self.tx.mode == Mode::Open && self.tx.singles.busy.is_none() {
+        while self.tx.mode == Mode::Open && self.tx.singles.busy.is_none() && !self.copies.recalling
+        {
             let page = self.page(cx, self.tx.cursor)?;
             // The timer of an expired page may not have fired yet.
             let page = page.filter(|(_, page)| !cx.clock.seems_past(page.expires));
@@ -309,7 +310,11 @@ impl Conversation {
             },
         };
         let alone = Some(first);
-        self.tx.singles.busy = Some((token, Span { first, end, alone }));
+        let span = Span { first, end, alone };
+        if matches!(action, Action::Offer { .. }) {
+            self.copies.depart(token, span, true);
+        }
+        self.tx.singles.busy = Some((token, span));
         cx.act(action);
         Ok(())
     }
@@ -322,7 +327,7 @@ impl Conversation {
         record: &Record,
         holdable: bool,
     ) -> Stored<bool> {
-        let (to, first, online) = (self.head.to, record.offset, self.tx.singles.online);
+        let (first, online) = (record.offset, self.tx.singles.online);
         let holdable = holdable && !record.is_call();
         if !(online || (holdable && self.tx.singles.absent)) {
             self.ping(cx);
@@ -341,16 +346,17 @@ impl Conversation {
         // A node without a queue would show a mailed twin to its user.
         if first >= self.tx.twinned_to
             && !older
-            && let Some((twin, span)) = self.bundle(cx, first, MAIL_BUNDLE_BYTES, admits)?
+            && let Some(twin) = self.bundle(cx, first, MAIL_BUNDLE_BYTES, admits)?
         {
+            let span = twin.span;
             if !online {
                 let token = cx.token();
-                cx.send(to, token, &Frame::Bundle(twin), Route::Mail);
+                self.send_bundle(cx, twin, token, Route::Mail);
                 (self.tx.singles.busy, self.tx.singles.twin) = (Some((token, span)), true);
                 return Ok(false);
             }
             // The answer to the probe may only be slow.
-            cx.send(to, UNTRACKED, &Frame::Bundle(twin), Route::Live);
+            self.send_bundle(cx, twin, UNTRACKED, Route::Live);
             self.tx.twinned_to = span.end;
         }
         self.strip(cx, &mut [record.clone()])?;
@@ -483,7 +489,7 @@ impl Conversation {
                 };
                 cx.rows.put(Table::Signed.at(&self.id, span.first), &signed);
                 self.note_carrier(cx, span.first, carrier);
-                self.progress_mut().sent = self.progress().sent.max(span.end);
+                self.raise_sent(span.end);
             }
             Outcome::Delivered => {
                 (self.tx.singles.cautious, self.tx.problem, self.tx.retries) = (false, None, 0);

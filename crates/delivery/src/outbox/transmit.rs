@@ -9,17 +9,16 @@ use std::collections::BTreeMap;
 
 use overlane_core::Backoff;
 
+use super::confirm::Standing;
 use super::conversation::{Conversation, Deposit, Progress};
 use super::pace::Window;
-use super::restored::Inquiry;
-use super::shared;
 use super::singles::Singles;
-use crate::label::Deadline;
+use crate::lineage::Proof;
 use crate::machine::{Context, UNTRACKED};
 use crate::rows::{Stored, Table};
 use crate::skip::Skip;
-use crate::wire::{Ack, Bundle, Flow, Frame, Probe, Record};
-use crate::{BUNDLE_BYTES, Carrier, Hold, Input, Outcome, REMEMBERED_MS, Route, SendState};
+use crate::wire::{Ack, Flow, Frame, Probe, Record};
+use crate::{Carrier, Hold, Input, Outcome, REMEMBERED_MS, Route, SendState};
 
 /// Silence before a probe, and between probes.
 const PROBE: Backoff = Backoff::new(1_000, 30_000);
@@ -107,7 +106,6 @@ pub(super) struct Transmitter {
     pub(super) delayed_to: u64,
     /// Live bundles whose transaction matters, by token.
     receiptable: BTreeMap<u64, Span>,
-    pub(super) inquiry: Inquiry,
     /// What the destination must skip in earlier epochs before it takes this one's messages.
     pub(super) skips: Vec<Skip>,
     /// The destination's mails in other conversations, if this node has applications.
@@ -241,6 +239,11 @@ impl Conversation {
         if !self.progress().capable {
             return self.transmit_singles(cx, due);
         }
+        if self.in_doubt {
+            // The link that confirms the clock could fetch the overdue message first.
+            let low = self.progress().low;
+            self.copies.condemn(&(low..low + 1), true);
+        }
         match self.tx.mode {
             Mode::Open | Mode::Blocked if due => {
                 self.probe(cx);
@@ -259,16 +262,13 @@ impl Conversation {
         }
         match self.tx.mode {
             Mode::Open => self.fill_window(cx),
-            Mode::Offline => {
-                self.give_up_inquiry(cx)?;
-                self.deposit(cx)
-            }
+            Mode::Offline => self.deposit(cx),
             Mode::Probing | Mode::Blocked => Ok(()),
         }
     }
 
     pub(super) fn probe(&mut self, cx: &mut Context) {
-        let (epoch, nonce) = (self.head.epoch, cx.token());
+        let (epoch, nonce) = (self.epoch(), cx.token());
         self.tx.first_nonce.get_or_insert(nonce);
         self.tx.probed_ms = cx.now.steady_ms;
         cx.send(
@@ -282,22 +282,20 @@ impl Conversation {
     fn fill_window(&mut self, cx: &mut Context) -> Stored {
         self.tx.window.shared = !cx.apps.declared.is_empty();
         while self.tx.window.has_room()
-            && let Some((bundle, span)) = self.live_bundle(cx)?
+            && let Some(draft) = self.live_bundle(cx)?
         {
-            let (token, mut route) = (cx.token(), Route::Live);
-            if (span.alone.is_some() && !self.local) || self.is_restored() {
+            let (token, span, mut route) = (cx.token(), draft.span, Route::Live);
+            if span.alone.is_some() && !self.local {
                 self.tx.receiptable.insert(token, span);
                 route = Route::Receiptable;
             }
-            let bytes = bundle.records.iter().map(Record::cost).sum();
-            self.send_skips(cx, &bundle, Route::Live);
-            cx.send(self.head.to, token, &Frame::Bundle(bundle), route);
+            let bytes = draft.bundle.records.iter().map(Record::cost).sum();
+            self.send_bundle(cx, draft, token, route);
             self.tx.cursor = span.end;
             self.tx.window.push(span.end, bytes, cx.now.steady_ms);
         }
         let mut delay_ms = self.tx.probe_delay_ms();
-        // After a restore, probes also end the rounds of asking for receipts.
-        if self.linked && !self.is_restored() {
+        if self.linked {
             // A link loses nothing while it lasts, so the line is slow or the destination is busy.
             // Early probes from many senders would double its work.
             delay_ms = delay_ms.max(REPROBE_MS.min(self.tx.window.transfer_ms() / 2));
@@ -333,89 +331,19 @@ impl Conversation {
         if self.tx.mailing.is_none()
             && self.tx.deposit_at_ms.is_none()
             && !misdated
-            && let Some((bundle, span, twin)) = self.mailable_bundle(cx, from)?
+            && !self.copies.recalling
+            && let Some((draft, twin)) = self.mailable_bundle(cx, from)?
         {
             let token = cx.token();
-            (self.tx.mailing, self.tx.mailing_twin) = (Some((token, span)), twin);
-            self.send_skips(cx, &bundle, Route::Mail);
-            cx.send(self.head.to, token, &Frame::Bundle(bundle), Route::Mail);
+            (self.tx.mailing, self.tx.mailing_twin) = (Some((token, draft.span)), twin);
+            self.send_bundle(cx, draft, token, Route::Mail);
         }
         Ok(())
     }
 
-    /// The pending records from offset `from` that fit in `room` bytes, up to the first that is not
-    /// admitted. Marks them as sent.
-    pub(super) fn bundle(
-        &mut self,
-        cx: &mut Context,
-        mut from: u64,
-        mut room: usize,
-        admits: impl Fn(&Record) -> bool,
-    ) -> Stored<Option<(Bundle, Span)>> {
-        let mut limit = u64::MAX;
-        if self.is_restored() {
-            from = self.skip_acknowledged_parts(cx, from)?;
-            // A receipt covers all of a bundle, so records that may have been skipped go apart.
-            let first = self.record(cx, from)?;
-            if first.is_some_and(|it| it.offset < self.tx.expected) {
-                limit = self.tx.expected;
-            }
-        }
-        let (mut records, mut end, mut alone) = (Vec::<Record>::new(), from, None);
-        while let Some((last, mut page)) = self.page(cx, end)? {
-            // Its timer may not have fired yet.
-            if cx.clock.seems_past(page.expires) {
-                break;
-            }
-            page.records
-                .retain(|record| (end..limit).contains(&record.offset));
-            // A page that is acknowledged whole need not be rewritten.
-            let whole = page.records.iter().map(Record::cost).sum::<usize>() <= room;
-            if !records.is_empty() && (page.alone || !whole) {
-                break;
-            }
-            for mut record in page.records {
-                if !admits(&record) || self.waits_at_gap(end, &record) {
-                    break;
-                }
-                if let Some(body) = page.shared {
-                    record.body = shared::part(cx, body, record.part.into())?;
-                }
-                let Some(left) = room.checked_sub(record.cost()) else {
-                    break;
-                };
-                record.set_deadline(Deadline {
-                    left_ms: cx.clock.until_ms(page.expires),
-                    sent_ms: cx.now.wall_ms,
-                });
-                (room, end) = (left, record.offset + 1);
-                alone = (page.alone && record.is_last()).then(|| record.start());
-                records.push(record);
-            }
-            if page.alone || end <= last || room < BUNDLE_BYTES / 16 {
-                break;
-            }
-        }
-        let Some(first) = records.first().map(|record| record.offset) else {
-            return Ok(None);
-        };
-        cx.counters.retransmitted += u64::from(first < self.progress().sent);
-        if end > self.progress().sent {
-            self.progress_mut().sent = end;
-        }
-        let bundle = Bundle {
-            epoch: self.head.epoch,
-            from: if from <= self.progress().low { 0 } else { from },
-            acked: self.progress().acked,
-            delayed: first < self.tx.delayed_to && !self.local,
-            records,
-        };
-        Ok(Some((bundle, Span { first, end, alone })))
-    }
-
     /// Forgets the first deposit that is `lost`. Bundles are accepted only in order, so the later
     /// ones must be deposited again too.
-    fn drop_deposit(&mut self, lost: impl Fn(&Deposit) -> bool) -> bool {
+    pub(super) fn drop_deposit(&mut self, lost: impl Fn(&Deposit) -> bool) -> bool {
         if self.stranger.bundle.take_if(|it| lost(it)).is_some() {
             (self.stranger.changed, self.tx.twinned_to) = (true, 0);
             return true;
@@ -438,13 +366,12 @@ impl Conversation {
         while self.drop_deposit(|_| true) {}
     }
 
-    pub(super) fn handle_ack(&mut self, cx: &mut Context, ack: Ack, by_mail: bool) -> Stored {
-        if ack.next > self.progress().sent || self.progress().diverged {
-            // This store was rolled back, or the destination lies. Believing it would drop messages.
-            cx.counters.invalid_frames += 1;
-            self.progress_mut().diverged = true;
-            return Ok(());
-        }
+    pub(super) fn handle_ack(
+        &mut self,
+        cx: &mut Context,
+        (mut ack, proof): (Ack, Option<Proof>),
+        by_mail: bool,
+    ) -> Stored {
         let resumes = match self.progress().capable {
             true => self
                 .tx
@@ -455,20 +382,27 @@ impl Conversation {
                 true
             }
         };
-        let (messages, advanced) = (self.progress().messages, ack.next > self.tx.expected);
+        self.update_terms(cx);
+        let (messages, refused) = (self.progress().messages, ack.flow == Flow::Refused);
+        let standing = self.confirm(cx, &ack, proof)?;
+        self.terms.probed |= resumes && !by_mail;
+        match standing {
+            Standing::Parted => return Ok(()),
+            Standing::Unproved if !refused => {
+                (ack.next, ack.flow, ack.rejected) = (self.progress().low, Flow::Gap, None);
+            }
+            Standing::Unproved | Standing::Proved => {}
+        }
+        let advanced = ack.next > self.tx.expected;
         let rejected = ack.rejected.filter(|&offset| offset >= self.progress().low);
-        let refused = ack.flow == Flow::Refused;
         if let Some(offset) = rejected.filter(|_| !refused) {
             self.finish_one(cx, offset, SendState::Rejected)?;
-        }
-        if !self.is_restored() && ack.next > self.progress().low {
-            self.finish(cx, 0, SendState::Delivered, |it| it.end() <= ack.next)?;
         }
         // A mailed refusal can be old. If a live copy is in flight, the answer to that decides.
         let outdated = by_mail && self.tx.mode != Mode::Offline && !self.tx.window.is_empty();
         if let Some(last) = rejected.filter(|_| refused && !outdated) {
             let end = self.progress().sent.min(last.saturating_add(1));
-            // Only after a restore is anything pending that the acknowledgement covers.
+            // A destination that refuses this node gives no further proof.
             self.finish(cx, 0, SendState::Unconfirmed, |it| it.end() <= ack.next)?;
             self.finish(cx, 0, SendState::Refused, |record| record.start() < end)?;
             let low = self.progress().low;
@@ -494,13 +428,8 @@ impl Conversation {
             Flow::TooManyConversations => Some("delivery/receiver_conversations"),
             Flow::Failed => Some("delivery/receiver_failed"),
         };
-        let cursor = match resumes && self.is_restored() {
-            true => self.judge(cx, ack.next, ack.echo.unwrap_or_default())?,
-            false => ack.next,
-        };
         let tx = &mut self.tx;
-        // After a restore, what the destination has already needs no room.
-        if refusal.is_some() && cursor >= ack.next {
+        if refusal.is_some() {
             if by_mail {
                 tx.defer_deposit(cx);
             }
@@ -512,7 +441,7 @@ impl Conversation {
             let lost = tx.window.restart(ack.next);
             tx.retries = tx.retries.saturating_add(lost.into());
             tx.problem = lost.then_some(RETRANSMITTING);
-            (tx.mode, tx.cursor, tx.first_nonce, tx.due_ms) = (Mode::Open, cursor, None, None);
+            (tx.mode, tx.cursor, tx.first_nonce, tx.due_ms) = (Mode::Open, ack.next, None, None);
         } else if tx.mode == Mode::Blocked || (tx.mode == Mode::Open && ack.flow == Flow::Gap) {
             tx.due_ms = Some(tx.probed_ms + PROBE_SPACING_MS);
         } else {
@@ -568,7 +497,6 @@ impl Conversation {
         match *input {
             Input::Linked(_) | Input::Unlinked(_) => {
                 // What was in flight on another route may be lost.
-                self.tx.inquiry.asked.clear();
                 self.tx.retries = 0;
                 let linked = matches!(input, Input::Linked(_));
                 if linked || self.tx.mode != Mode::Offline {
@@ -579,7 +507,6 @@ impl Conversation {
                 }
             }
             Input::Unreachable(_) => self.tx.go_offline(cx, OFFLINE),
-            Input::Confirmed(_, carrier) => self.handle_receipt(cx, carrier)?,
             Input::Result(_, token, ref outcome) => self.handle_result(cx, token, outcome),
             _ => {}
         }
@@ -591,9 +518,6 @@ impl Conversation {
             (Some(span), &Outcome::Sent(carrier)) => {
                 if let Some(offset) = span.alone {
                     self.note_carrier(cx, offset, carrier);
-                }
-                if self.is_restored() {
-                    self.ask_receipt(cx, carrier, span);
                 }
             }
             (_, Outcome::Failed(code)) if !is_about_mail(code) => {

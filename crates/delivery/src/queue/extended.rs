@@ -9,9 +9,10 @@ use super::intake::Intake;
 use crate::features::{INTACT_MAX, OWN, Report, is_asked};
 use crate::id::conversation_id;
 use crate::label::Role;
+use crate::lineage::{Lineage, Proof};
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
-use crate::wire::{Ack, Bundle, Frame, Record};
+use crate::wire::{Ack, Bundle, Frame, REPORT, Record, encode};
 use crate::{Action, Arrival, Route};
 
 /// A sender and its epoch.
@@ -60,20 +61,29 @@ impl Intact {
 
     /// Sends an acknowledgement. If `to` has shown that it supports extensions, by a probe or by
     /// records with headers, it gets a `Report`, which adds this node's features and the ranges.
-    pub(super) fn send(&self, cx: &mut Context, to: Did, token: u64, ack: Ack, route: Route) {
+    pub(super) fn send(
+        &self,
+        cx: &mut Context,
+        to: Did,
+        token: u64,
+        (ack, proof): (Ack, Option<Proof>),
+        route: Route,
+    ) {
         let intact = self.0.get(&(to, ack.epoch)).cloned().unwrap_or_default();
-        if intact.is_empty() && !is_asked(&ack) {
-            return cx.send(to, token, &Frame::Ack(ack), route);
-        }
-        let report = Report {
-            ack,
-            features: OWN,
-            intact,
+        let frame = if intact.is_empty() && !is_asked(&ack) {
+            Frame::Ack(ack).encode_with(proof.as_ref())
+        } else {
+            let report = Report {
+                ack,
+                features: OWN,
+                intact,
+            };
+            encode(REPORT, &report, proof.as_ref(), 0)
         };
         cx.act(Action::Send {
             to,
             token,
-            frame: report.encode(),
+            frame,
             route,
         });
     }
@@ -86,6 +96,7 @@ impl ReceiveQueue {
         cx: &mut Context,
         arrival: &Arrival,
         mut bundle: Bundle,
+        lineage: Option<&Lineage>,
     ) -> Stored<Vec<Record>> {
         let (key, acked) = ((arrival.source.from, bundle.epoch), bundle.acked);
         let first = self.intake.next(key);
@@ -96,7 +107,7 @@ impl ReceiveQueue {
             // so that it is discarded and the sender retransmits only the records still pending.
             bundle.from = u64::MAX;
         }
-        self.store_bundle(cx, arrival, bundle)?;
+        self.store_bundle(cx, arrival, bundle, lineage)?;
         let end = self.intake.next(key);
         new.retain(|it| it.offset < end);
         let first = new.iter().find(|it| !it.is_call()).map(|it| it.offset);

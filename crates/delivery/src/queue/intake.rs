@@ -6,20 +6,23 @@ use std::mem::take;
 
 use bytes::Bytes;
 use overlane_core::Did;
-use overlane_core::replay::{MAIL_LIFE_MAX_MS, RIPE_MS};
+use overlane_core::replay::{DELIVERY_NAMESPACE, MAIL_LIFE_MAX_MS, RIPE_MS};
 
 use super::ReceiveQueue;
 use super::apps::{Move, namespace};
+use super::history::{Histories, extents_of};
 use super::pages::{Pages, Room, delete_parts, is_large};
 use super::refusals::Refusals;
 use crate::apps::UNDECLARED;
 use crate::codec::record;
+use crate::features::{LINEAGE, NONCE_SHIFT};
 use crate::id::{ConversationId, conversation_id};
 use crate::label::Role;
+use crate::lineage::{ANNOUNCEMENT, Extent, Fate, Lineage, Proof};
 use crate::machine::{Context, UNTRACKED};
 use crate::rows::{Stored, Table};
 use crate::skip::Skip;
-use crate::wire::{Ack, Bundle, Flow, Frame, Probe, Record};
+use crate::wire::{Ack, Bundle, Flow, Probe, Record};
 use crate::{
     Action, Arrival, CONVERSATION_IDLE_MS, CONVERSATIONS_MAX, EPOCHS_MAX, MailInfo, MessageId,
     PART_BYTES, RECEIPTABLE_MAX, Route,
@@ -68,6 +71,11 @@ impl Incoming {
         conversation_id(self.from, cx.own, self.epoch)
     }
 
+    /// What its [history](super::history) must cover.
+    fn position(&self) -> (Key, (u64, u64)) {
+        ((self.from, self.epoch), (self.next, self.skipped_to))
+    }
+
     /// Sets disk space aside for the parts that are still to come.
     fn promise_room(&self, cx: &mut Context) {
         let parts = self.partial.as_ref().map_or(0, Record::end);
@@ -107,6 +115,9 @@ pub(super) struct Intake {
     /// This round's acknowledgements, each with its introducer and the nonce to echo.
     owed: BTreeMap<Key, (Did, Option<u64>)>,
     refusals: Refusals,
+    histories: Histories,
+    /// Conversations that a bundle has extended in this round.
+    extended: BTreeSet<Key>,
     /// Single transactions that were stored beyond their sender's share and hold it back.
     held: BTreeMap<Did, Vec<u64>>,
     sweep_at_ms: u64,
@@ -118,6 +129,7 @@ impl Intake {
     pub(super) fn open(cx: &mut Context) -> Stored<Self> {
         let mut intake = Self {
             refusals: Refusals::open(cx)?,
+            histories: Histories::open(cx)?,
             ..Self::default()
         };
         for incoming in cx.rows.all::<Incoming>(Table::Incoming)? {
@@ -190,7 +202,35 @@ impl Intake {
         }
     }
 
-    fn ack(&self, key: Key, via: Did, echo: Option<u64>) -> Ack {
+    /// Whether a bundle continues the history of its conversation.
+    fn admits(
+        &mut self,
+        cx: &mut Context,
+        arrival: &Arrival,
+        bundle: &Bundle,
+        lineage: Option<&Lineage>,
+    ) -> Stored<bool> {
+        let key = (arrival.source.from, bundle.epoch);
+        if let Some((incoming, lineage)) = self.conversations.get(&key).zip(lineage) {
+            return self
+                .histories
+                .admits(cx, incoming.position(), bundle, lineage);
+        }
+        // A newer sender that knows no better probes before it sends a live bundle.
+        let live = arrival.source.mail.is_none() && arrival.namespace == DELIVERY_NAMESPACE;
+        if live && !self.histories.admits_plain(key, bundle) {
+            self.histories.mute(key);
+        }
+        Ok(self.histories.admits_plain(key, bundle))
+    }
+
+    fn ack(
+        &mut self,
+        cx: &mut Context,
+        key: Key,
+        via: Did,
+        echo: Option<u64>,
+    ) -> Stored<(Ack, Option<Proof>)> {
         let incoming = self.conversations.get(&key);
         let flow = match incoming {
             None if !self.may_begin(key.0, via) => Flow::TooManyConversations,
@@ -199,13 +239,26 @@ impl Intake {
             _ => Flow::Open,
         };
         let (next, rejected) = incoming.map_or((0, None), |it| (it.next, it.rejected));
-        Ack {
+        let mut proof = match incoming {
+            Some(incoming) => self.histories.proof(cx, incoming.position())?,
+            None => None,
+        };
+        let extended = self.extended.remove(&key);
+        if let Some(proof) = &mut proof {
+            proof.rolled_back = self.restore_gaps.contains(&key.0);
+            // The digest is of a record that has just come, so its sender need not read that again.
+            if let Some(last) = proof.extents.last_mut().filter(|_| extended) {
+                last.digest = None;
+            }
+        }
+        let ack = Ack {
             epoch: key.1,
             next,
             flow,
             rejected,
-            echo,
-        }
+            echo: echo.or(Some(ANNOUNCEMENT)),
+        };
+        Ok((ack, proof))
     }
 }
 
@@ -294,6 +347,11 @@ impl ReceiveQueue {
     }
 
     pub(crate) fn handle_probe(&mut self, arrival: &Arrival, probe: Probe) {
+        if (probe.nonce >> NONCE_SHIFT) & LINEAGE == 0 {
+            self.intake
+                .histories
+                .mute((arrival.source.from, probe.epoch));
+        }
         self.intake.owed.insert(
             (arrival.source.from, probe.epoch),
             (arrival.via, Some(probe.nonce)),
@@ -332,23 +390,24 @@ impl ReceiveQueue {
         cx: &mut Context,
         arrival: &Arrival,
         bundle: Bundle,
+        lineage: Option<&Lineage>,
     ) -> Stored {
         let (from, via, epoch) = (arrival.source.from, arrival.via, bundle.epoch);
         if let (None, Some(first)) = (arrival.source.mail, bundle.records.first()) {
             self.drop_superseded(cx, (from, epoch), Some(namespace(first)))?;
         }
         let (key, intake) = ((from, epoch), &mut self.intake);
-        if let Some(last) = intake.refusals.last(key) {
+        intake.begin(cx, key, via);
+        let admitted = intake.admits(cx, arrival, &bundle, lineage)?;
+        if let Some(last) = intake.refusals.last(key).filter(|_| admitted) {
             // Its sender may have reported these messages as rejected.
             let next = intake.next(key);
             let refused = |it: &Record| it.offset >= next && it.start() <= last;
             if bundle.records.iter().any(refused) {
-                self.send_refusal(cx, arrival, key, last);
-                return Ok(());
+                return self.send_refusal(cx, arrival, key, last);
             }
         }
         intake.owed.entry(key).or_insert((via, None));
-        intake.begin(cx, key, via);
         let has_siblings = intake.epochs(from) > 1;
         let Some(incoming) = intake.conversations.get_mut(&key) else {
             return Ok(());
@@ -356,7 +415,7 @@ impl ReceiveQueue {
         if arrival.source.mail.is_some() {
             self.mailed_acks.owe(cx, key);
         }
-        if bundle.from > incoming.next {
+        if bundle.from > incoming.next || !admitted {
             intake.gaps.insert(key);
             return Ok(());
         }
@@ -368,9 +427,25 @@ impl ReceiveQueue {
             let at_most = bundle.acked - incoming.next;
             tracing::warn!(%from, at_most, "messages that were delivered after this node's backup are not in its queue");
         }
-        let before = incoming.next;
-        let taken = take_records(cx, &mut self.pages, incoming, bundle.records, has_siblings)?;
+        let (before, position, source) = (incoming.next, incoming.position(), &arrival.source);
+        let extents = lineage.map(|lineage| extents_of(&bundle.records, lineage, source, before));
+        let expired =
+            |record: &Record| lineage.is_some_and(|lineage| lineage.has_expired(record, source));
+        let taken = take_records(
+            cx,
+            &mut self.pages,
+            incoming,
+            bundle.records,
+            has_siblings,
+            expired,
+        )?;
+        if let Some(extents) = extents {
+            intake
+                .histories
+                .append(cx, position, extents, incoming.next)?;
+        }
         if incoming.next > before {
+            intake.extended.extend(source.mail.is_none().then_some(key));
             intake.gaps.remove(&key);
             intake.blocked.remove(&key);
         }
@@ -397,7 +472,7 @@ impl ReceiveQueue {
             self.intake.blocked.remove(&key);
             self.intake.gaps.extend(more.then_some(key));
             (self.intake.refusals).note(cx, key, last, source.mail.is_some());
-            self.send_refusal(cx, arrival, key, last);
+            self.send_refusal(cx, arrival, key, last)?;
         }
         self.pages.append(cx, id, source, taken.messages)
     }
@@ -408,6 +483,10 @@ impl ReceiveQueue {
         let incoming = self.intake.conversations.get_mut(&key);
         if let Some(incoming) = incoming.filter(|it| it.next < skip.to) {
             incoming.drop_partial(cx, &mut self.pages)?;
+            let skipped = vec![Extent::without_term(incoming.next, skip.to, Fate::Skipped)];
+            self.intake
+                .histories
+                .append(cx, incoming.position(), skipped, skip.to)?;
             (incoming.next, incoming.skipped_to) = (skip.to, skip.to);
             cx.rows.put(Table::Incoming.key(&incoming.id(cx)), incoming);
         }
@@ -415,27 +494,30 @@ impl ReceiveQueue {
     }
 
     /// Answers a bundle without storing it.
-    pub(crate) fn refuse_bundle(&mut self, cx: &mut Context, arrival: &Arrival, bundle: &Bundle) {
+    pub(crate) fn refuse_bundle(
+        &mut self,
+        cx: &mut Context,
+        arrival: &Arrival,
+        bundle: &Bundle,
+    ) -> Stored {
         let last = bundle.records.last().map_or(0, |record| record.offset);
         let mailed = bundle.delayed || arrival.source.mail.is_some();
         let key = (arrival.source.from, bundle.epoch);
         self.intake.refusals.note(cx, key, last, mailed);
-        self.send_refusal(cx, arrival, key, last);
+        self.send_refusal(cx, arrival, key, last)
     }
 
     /// Refuses the offsets up to `last`. The acknowledgement still confirms what was stored earlier.
-    fn send_refusal(&self, cx: &mut Context, arrival: &Arrival, key: Key, last: u64) {
-        let refusal = Frame::Ack(Ack {
-            flow: Flow::Refused,
-            rejected: Some(last),
-            ..self.intake.ack(key, arrival.via, None)
-        });
+    fn send_refusal(&mut self, cx: &mut Context, arrival: &Arrival, key: Key, last: u64) -> Stored {
+        let (mut ack, proof) = self.intake.ack(cx, key, arrival.via, None)?;
+        (ack.flow, ack.rejected) = (Flow::Refused, Some(last));
         // A lost refusal is not retried: the sender retransmits, and is refused again.
         let route = arrival
             .source
             .mail
             .map_or(Route::Control, |_| Route::LiveOrMail);
-        cx.send(key.0, UNTRACKED, &refusal, route);
+        self.intact.send(cx, key.0, UNTRACKED, (ack, proof), route);
+        Ok(())
     }
 
     /// The senders that wait for room in an application, or in the undeclared namespaces.
@@ -499,12 +581,12 @@ impl ReceiveQueue {
     pub(super) fn acknowledge(&mut self, cx: &mut Context) -> Stored {
         let (intake, mut refused) = (&mut self.intake, false);
         for (key, (via, echo)) in take(&mut intake.owed) {
-            let ack = intake.ack(key, via, echo);
-            refused |= matches!(ack.flow, Flow::Full | Flow::TooManyConversations);
+            let ack = intake.ack(cx, key, via, echo)?;
+            refused |= matches!(ack.0.flow, Flow::Full | Flow::TooManyConversations);
             self.intact.send(cx, key.0, UNTRACKED, ack, Route::Control);
         }
         for (key, token, route) in self.mailed_acks.take_due(cx) {
-            let ack = intake.ack(key, key.0, None);
+            let ack = intake.ack(cx, key, key.0, None)?;
             self.intact.send(cx, key.0, token, ack, route);
         }
         if refused && intake.sweep_at_ms <= cx.now.steady_ms {
@@ -534,6 +616,7 @@ impl ReceiveQueue {
             {
                 cx.rows.delete(Table::Incoming.key(&incoming.id(cx)));
                 self.mailed_acks.forget(cx, key);
+                self.intake.histories.forget(cx, key)?;
                 self.intake.gaps.remove(&key);
                 self.intake.blocked.remove(&key);
             } else {
@@ -599,6 +682,7 @@ fn take_records(
     incoming: &mut Incoming,
     records: Vec<Record>,
     has_siblings: bool,
+    has_expired: impl Fn(&Record) -> bool,
 ) -> Stored<Appended> {
     let (id, from, mut charged) = (incoming.id(cx), incoming.from, 0);
     let (mut messages, mut needed, mut missing) = (Vec::new(), None, records.len());
@@ -611,7 +695,8 @@ fn take_records(
         }
         // A reply goes to the call that waits for it, so it needs no room.
         let reply = matches!(record.role(), Role::Reply(..));
-        if record.part == 0 || reply {
+        let expired = has_expired(&record);
+        if record.part == 0 || reply || expired {
             if incoming.partial.is_some() {
                 pages.charge(cx, incoming.from, take(&mut charged), 0)?;
                 incoming.drop_partial(cx, pages)?;
@@ -619,6 +704,10 @@ fn take_records(
             }
             if record.offset > incoming.next {
                 (incoming.next, incoming.skipped_to) = (record.offset, record.offset);
+            }
+            if expired {
+                (incoming.next, incoming.skipped_to) = (record.end(), record.end());
+                continue;
             }
             if reply {
                 (incoming.next, missing) = (incoming.next + 1, missing - 1);

@@ -5,6 +5,7 @@ mod apps;
 mod consume;
 mod cursor;
 mod extended;
+mod history;
 mod intake;
 mod leases;
 mod list;

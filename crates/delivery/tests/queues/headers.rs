@@ -165,7 +165,7 @@ fn a_node_without_a_queue_gets_the_body() {
 
 #[test]
 fn a_node_without_headers_gets_only_readable_frames() {
-    for mut pair in [Pair::strangers(), Pair::acquainted()] {
+    for mut pair in [Pair::strangers(), Pair::acquainted_with_older()] {
         pair.b.unreadable = Some(0);
         let ids = [traced("one"), NewMessage::new("two")].map(|it| send(&mut pair, it));
         pair.run(2);
@@ -185,7 +185,7 @@ fn a_node_without_headers_gets_only_readable_frames() {
 
 #[test]
 fn a_node_without_headers_gets_the_body_of_its_first_mail() {
-    for mut pair in [Pair::strangers(), Pair::acquainted()] {
+    for mut pair in [Pair::strangers(), Pair::acquainted_with_older()] {
         (pair.linked, pair.b.unreadable) = (false, Some(0));
         let id = send(&mut pair, traced("one"));
         pair.run(5);

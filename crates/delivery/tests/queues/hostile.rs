@@ -159,6 +159,7 @@ fn forged_and_stale_acknowledgements_deliver_nothing() {
         (HOLDER, epoch, 2),
         (B, epoch + 1, 2),
         (B, epoch, 1),
+        (B, epoch, 2),
         (B, epoch, 3),
     ] {
         let ack = Ack {
@@ -171,8 +172,7 @@ fn forged_and_stale_acknowledgements_deliver_nothing() {
         pair.a.arrive(arrival(from, Frame::Ack(ack).encode()));
         assert_eq!(pair.a.status(id).state, SendState::Queued);
     }
-    assert_eq!(pair.a.status(id).problem, Some("delivery/diverged"));
-    pair.send(["in a new epoch"]);
+    pair.send(["later"]);
     pair.run(1);
-    assert_eq!(texts(&pair.b.drain()), ["in a new epoch"]);
+    assert_eq!(texts(&pair.b.drain()), ["pending", "later"]);
 }

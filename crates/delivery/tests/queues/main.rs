@@ -25,5 +25,7 @@ mod refusals;
 mod repair;
 mod restored;
 mod retries;
+mod rollbacks;
 mod sending;
 mod states;
+mod withdrawals;

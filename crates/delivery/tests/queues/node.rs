@@ -72,10 +72,18 @@ pub(crate) fn arrival(from: Did, body: Bytes) -> Arrival {
     }
 }
 
-/// The plain acknowledgement in a report, or any other frame unchanged.
+/// The plain acknowledgement in a report, or any other frame as release 0.2.0 would send it.
 fn without_report(frame: &Bytes) -> Bytes {
-    let Some(fields) = frame.strip_prefix(b"\x83\x01\x18\x28\x83") else {
-        return frame.clone();
+    let Some(fields) = frame[1..].strip_prefix(b"\x01\x18\x28\x83") else {
+        return match wire::Frame::decode(frame) {
+            Ok(wire::Frame::Ack(ack)) => wire::Frame::Ack(wire::Ack {
+                echo: ack.echo.filter(|nonce| *nonce != 0),
+                ..ack
+            })
+            .encode(),
+            Ok(other) => other.encode(),
+            Err(_) => frame.clone(),
+        };
     };
     let ack = |end| Bytes::from([&b"\x83\x01\x01"[..], &fields[..end]].concat());
     let mut acks = (0..fields.len()).map(ack);
@@ -150,6 +158,12 @@ impl Node {
         self.restart();
     }
 
+    /// Starts on an earlier copy of the store, without being told.
+    pub(crate) fn revert(&mut self, image: Contents) {
+        *self.store.0.lock().unwrap() = image;
+        self.restart();
+    }
+
     pub(crate) fn stored_bytes(&self) -> usize {
         self.backup().rows.values().map(Vec::len).sum()
     }
@@ -196,7 +210,8 @@ impl Node {
     pub(crate) fn arrive(&mut self, arrival: Arrival) {
         if let Some(count) = &mut self.unreadable
             && let Ok(wire::Frame::Bundle(bundle)) = wire::Frame::decode(&arrival.body)
-            && bundle.records.iter().any(|it| it.namespace.contains(&0xfe))
+            && (wire::Frame::has_annex(&arrival.body)
+                || bundle.records.iter().any(|it| it.namespace.contains(&0xfe)))
         {
             *count += 1;
             return;

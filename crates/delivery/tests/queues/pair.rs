@@ -22,6 +22,9 @@ pub(crate) struct Pair {
     pub(crate) linked: bool,
     /// Whether the holder accepts mail.
     pub(crate) holds: bool,
+    /// The holder. If it is the sender, nothing leaves that node unless it is `linked` or mail is fetched.
+    pub(crate) holder: Did,
+    fetched: bool,
     /// Bytes that the line to `b` carries in a step, if it is slow.
     pub(crate) rate: Option<usize>,
     /// The frames on that line, each with the bytes that are still to cross.
@@ -48,6 +51,8 @@ impl Pair {
             b: Node::new(B, QueueLimits::default()),
             linked: true,
             holds: true,
+            holder: HOLDER,
+            fetched: false,
             rate: None,
             line: VecDeque::new(),
             stored: BTreeSet::new(),
@@ -64,7 +69,17 @@ impl Pair {
 
     /// Two nodes that have exchanged a message.
     pub(crate) fn acquainted() -> Self {
+        Self::acquaint(Self::strangers())
+    }
+
+    /// The same with a destination that acts as release 0.2.0.
+    pub(crate) fn acquainted_with_older() -> Self {
         let mut pair = Self::strangers();
+        pair.b.unreadable = Some(0);
+        Self::acquaint(pair)
+    }
+
+    fn acquaint(mut pair: Self) -> Self {
         pair.send(["hello"]);
         pair.run(1);
         assert_eq!(pair.b.drain().len(), 1);
@@ -128,6 +143,7 @@ impl Pair {
     }
 
     pub(crate) fn fetch(&mut self, owner: Did) {
+        self.fetched |= owner == B;
         for mail in self.mails.remove(&owner).unwrap_or_default() {
             self.node(owner).arrive(mail);
         }
@@ -141,6 +157,25 @@ impl Pair {
     }
 
     pub(crate) fn act(&mut self, from: Did, action: Action) -> Option<Input> {
+        if let Action::Send {
+            to,
+            token,
+            ref frame,
+            ..
+        } = action
+            && let Some(withdrawal) = wire::Withdrawal::decode(frame)
+        {
+            let mails = self.mails.entry(to).or_default();
+            mails.retain(|mail| !withdrawal.mails.contains(&mail.source.carrier.digest));
+            let shared = self.fetched;
+            return Some(Input::Withdrawn { to, token, shared });
+        }
+        if let Action::Send { to, token, .. } | Action::Offer { to, token, .. } = action
+            && from == self.holder
+            && !self.linked
+        {
+            self.node(from).input(Input::NotTransmitted(to, token));
+        }
         Some(match action {
             Action::Send {
                 to,
@@ -236,7 +271,7 @@ impl Pair {
         let outcome = Outcome::Held(
             arrival.source.carrier,
             vec![Hold {
-                by: HOLDER,
+                by: self.holder,
                 until_ms: held_ms + DAY_MS,
             }],
         );

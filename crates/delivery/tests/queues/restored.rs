@@ -1,7 +1,5 @@
 //! A restored sender confirms what arrives, whichever answer reaches it first.
 
-use std::mem::take;
-
 use overlane_delivery::*;
 
 use crate::node::texts;
@@ -24,52 +22,47 @@ fn assert_delivered(mut pair: Pair, ids: [MessageId; 2]) {
     assert_eq!(states, [SendState::Delivered; 2]);
 }
 
-/// Runs until the sender asks for a receipt, and drops that request.
-fn lose_a_receipt(pair: &mut Pair) {
+/// Runs until the destination answers with a proof, and drops that answer.
+fn lose_a_proof(pair: &mut Pair) {
     for _ in 0..10 {
-        for from in [A, B] {
-            for action in take(&mut pair.node(from).actions) {
+        for from in [B, A] {
+            for action in std::mem::take(&mut pair.node(from).actions) {
                 if let Some(input) = pair.act(from, action) {
                     pair.node(from).input(input);
                 }
             }
         }
-        let is_request = |it: &Action| matches!(it, Action::AskReceipt(..));
-        if let Some(index) = pair.a.actions.iter().position(is_request) {
-            pair.a.actions.remove(index);
+        let is_proof = |action: &mut Action| matches!(action, Action::Send { frame, .. } if wire::Frame::has_annex(frame));
+        if pair.b.actions.extract_if(.., is_proof).count() > 0 {
             return;
         }
     }
-    panic!("no receipt was requested");
+    panic!("no proof was sent");
 }
 
 #[test]
-fn a_link_that_comes_up_before_the_receipt_loses_no_confirmation() {
-    let (mut pair, ids) = restored();
-    lose_a_receipt(&mut pair);
-    pair.link(true);
-    assert_delivered(pair, ids);
+fn a_lost_proof_loses_no_confirmation() {
+    for relinks in [false, true] {
+        let (mut pair, ids) = restored();
+        lose_a_proof(&mut pair);
+        if relinks {
+            pair.link(true);
+        }
+        assert_delivered(pair, ids);
+    }
 }
 
 #[test]
-fn a_lost_receipt_for_a_large_bundle_is_soon_asked_for_again() {
+fn a_message_that_arrived_after_the_backup_is_confirmed() {
     let mut pair = Pair::acquainted();
     let id = pair.send([vec![7; 30_000]])[0];
     let backup = pair.a.backup();
-    // The destination has it already, so no acknowledgement empties the restored window.
     pair.run(1);
     pair.a.restore(backup);
     pair.link(true);
-    lose_a_receipt(&mut pair);
-    pair.run(3);
+    pair.run(1);
     assert_eq!(pair.a.status(id).state, SendState::Delivered);
-}
-
-#[test]
-fn a_probe_that_is_answered_before_the_receipt_loses_no_confirmation() {
-    let (mut pair, ids) = restored();
-    lose_a_receipt(&mut pair);
-    assert_delivered(pair, ids);
+    assert_eq!(pair.b.drain().len(), 1);
 }
 
 /// The destination has fetched its mail, and the sender the acknowledgement, without a route.
@@ -101,7 +94,7 @@ fn nodes_that_never_meet_still_finish() {
     pair.run(5);
     assert_eq!(texts(&pair.b.drain()), ["first", "last"]);
     let states = ids.map(|id| pair.a.status(id).state);
-    assert_eq!(states, [SendState::Unconfirmed; 2]);
+    assert_eq!(states, [SendState::Delivered; 2]);
 }
 
 #[test]

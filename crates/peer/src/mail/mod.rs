@@ -30,7 +30,7 @@ use overlane_core::lane::bounds::BACKLOG_WAIT_MAX_MS;
 use overlane_core::replay::Now;
 use overlane_core::transaction::Payload;
 use overlane_core::{Coded, Did, TransactionDigest};
-use overlane_mailstore::{STORE_FAILED, claims};
+use overlane_mailstore::{Recall, STORE_FAILED, claims};
 use overlane_relay::log::Peer as LogPeer;
 
 use crate::counters::count;
@@ -206,10 +206,10 @@ impl MailState {
 impl MailContext<'_> {
     fn handle_store_output(&mut self, told: Told) {
         match told {
-            Told::Say(to, frame) if to == self.did() => {
-                let by = self.own_log_peer();
-                self.submit_mail_job(Job::Frame { by, frame }, false);
-            }
+            Told::Say(to, frame) if to == self.did() => match Recall::from_bytes(&frame) {
+                Ok(answer) => self.queues_mut().note_recalled(&answer),
+                Err(_) => self.submit_own_frame(frame),
+            },
             Told::Say(to, frame) => self.send_mail_message(to, &Said::Inbox(frame)),
             Told::SayLog(to, frame) => self.send_mail_message(to, &Said::Log(frame)),
             Told::Refused(to, digest, code) if to == self.did() => {
@@ -488,6 +488,12 @@ impl MailContext<'_> {
             account: self.did(),
             slot: OWN_SLOT,
         }
+    }
+
+    /// Gives the mail store a frame from this node.
+    pub(crate) fn submit_own_frame(&mut self, frame: Vec<u8>) {
+        let by = self.own_log_peer();
+        self.submit_mail_job(Job::Frame { by, frame }, false);
     }
 }
 

@@ -510,6 +510,10 @@ impl MailContext<'_> {
         else {
             return;
         };
+        // Without a receipt or a refusal for lack of room, the store may have it or have had it.
+        if only_here && (!unheld || refused.values().any(|code| code.ends_with("_full"))) {
+            self.queues_mut().note_deposited_locally(id);
+        }
         if receipts.is_empty() {
             self.state().counters.not_held += 1;
             let refused = InboxError::NotHeld {

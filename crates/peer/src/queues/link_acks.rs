@@ -21,7 +21,8 @@ impl DeliveryContext<'_> {
 
     /// Passes an acknowledgement to the outbox. It holds a dispatch slot until it is released.
     pub(crate) fn take_link_ack(&mut self, from: Did, frame: &[u8]) -> Result<(), Refusal> {
-        let Ok(Frame::Ack(ack)) = Frame::decode(&Bytes::copy_from_slice(frame)) else {
+        let frame = Bytes::copy_from_slice(frame);
+        let Ok(Frame::Ack(ack)) = Frame::decode(&frame) else {
             return Err(VerifyError::from(Reader::invalid(0, "acknowledgement")).into());
         };
         if !self.view().attached {
@@ -34,7 +35,10 @@ impl DeliveryContext<'_> {
         let ticket = port.next_ticket;
         port.next_ticket += 1;
         port.link_acks.insert(ticket, from);
-        port.report(Input::LinkAck(ticket, from, ack));
+        port.report(match Frame::has_annex(&frame) {
+            true => Input::LinkProof(ticket, from, frame),
+            false => Input::LinkAck(ticket, from, ack),
+        });
         Ok(())
     }
 }

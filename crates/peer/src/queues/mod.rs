@@ -14,6 +14,7 @@ use overlane_core::replay::DELIVERY_NAMESPACE;
 use overlane_core::ring::WhyUnreachable;
 use overlane_core::transaction::Message;
 use overlane_core::{Class, Did};
+use overlane_delivery::wire::Withdrawal;
 use overlane_delivery::{Action, Input, Route};
 use overlane_policy::membership::Gate;
 use overlane_relay::inbox::OutcomeKind;
@@ -145,7 +146,9 @@ impl DeliveryContext<'_> {
                 frame,
                 route,
             } => {
-                if route != Route::Control || !self.send_link_ack(to, &frame) {
+                if let Some(withdrawal) = Withdrawal::decode(&frame) {
+                    self.withdraw(to, token, withdrawal);
+                } else if route != Route::Control || !self.send_link_ack(to, &frame) {
                     self.send_frame(to, token, &frame, route);
                 }
             }
@@ -158,7 +161,7 @@ impl DeliveryContext<'_> {
             } => {
                 self.sign_single(to, token, position, (&namespace, &body));
             }
-            Action::Offer { to, token, signed } => self.offer_single(to, token, signed),
+            Action::Offer { to, token, signed } => self.offer_signed(to, token, signed, true),
             Action::Ping(to) => self.ping_for_queues(to),
             Action::AskReceipt(to, carrier) => self.ask_receipt_of(to, carrier),
             Action::Stored { ticket, mail } => self.confirm_stored(ticket, mail),

@@ -5,8 +5,9 @@ use overlane_core::replay::{DELIVERY_NAMESPACE, LINK_LOCAL_TAG};
 use overlane_core::transaction::{Data, Message, Namespace, PROOF_TTL_MAX_MS, SignError};
 use overlane_core::wire::cbor::to_vec;
 use overlane_core::{Coded, Did, TxId};
-use overlane_delivery::wire::Position;
+use overlane_delivery::wire::{Position, Withdrawal};
 use overlane_delivery::{Carrier, Hold, Input, Outcome, Route};
+use overlane_mailstore::Recall;
 use zeroize::Zeroizing;
 
 use super::{DeliveryContext, QueuePort};
@@ -23,6 +24,8 @@ pub(super) struct Tracked {
     to: Did,
     token: u64,
     step: Step,
+    /// Whether it was offered to its destination before any deposit.
+    routed: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -63,7 +66,18 @@ impl QueuePort {
         };
         let receipt = match result {
             Ok(receipt) => receipt,
-            Err(error) => return self.finish(tracked, Outcome::Failed(error.code())),
+            Err(error) => {
+                let stayed = match tracked.step {
+                    Step::Sending(Route::Live | Route::Receiptable) => {
+                        matches!(error, SendError::Unreachable { .. })
+                    }
+                    step => matches!(step, Step::Sending(Route::Mail)),
+                };
+                if stayed {
+                    self.report(Input::NotTransmitted(tracked.to, tracked.token));
+                }
+                return self.finish(tracked, Outcome::Failed(error.code()));
+            }
         };
         let carrier = Carrier {
             sequence: receipt.sequence,
@@ -86,6 +100,22 @@ impl QueuePort {
                 );
             }
         }
+    }
+
+    /// No other node was asked to hold a transaction.
+    pub(crate) fn note_deposited_locally(&mut self, id: SendId) {
+        if let Some(tracked) = self.sends.get(&id).filter(|tracked| !tracked.routed) {
+            self.report(Input::NotTransmitted(tracked.to, tracked.token));
+        }
+    }
+
+    /// The mail store has answered a withdrawal.
+    pub(crate) fn note_recalled(&mut self, answer: &Recall) {
+        self.report(Input::Withdrawn {
+            to: answer.owner,
+            token: answer.token,
+            shared: answer.unshared.is_empty(),
+        });
     }
 
     /// Takes the result of an offer, if the offer was the outbox's.
@@ -141,7 +171,15 @@ impl DeliveryContext<'_> {
 
     fn track(&mut self, to: Did, token: u64, step: Step) -> (SendId, TxId) {
         let (id, tx_id) = self.claim_send(to);
-        self.state().sends.insert(id, Tracked { to, token, step });
+        self.state().sends.insert(
+            id,
+            Tracked {
+                to,
+                token,
+                step,
+                routed: false,
+            },
+        );
         (id, tx_id)
     }
 
@@ -191,18 +229,48 @@ impl DeliveryContext<'_> {
         self.sign_only(id, outgoing);
     }
 
-    pub(super) fn offer_single(&mut self, to: Did, token: u64, signed: Bytes) {
-        let (id, _) = self.track(to, token, Step::Offering);
-        self.deliver_or_hold(id, signed, true);
+    /// Unless `live`, the transaction goes straight to the holders.
+    pub(super) fn offer_signed(&mut self, to: Did, token: u64, signed: Bytes, live: bool) {
+        let ((id, _), routed) = (self.claim_send(to), live && self.has_route(to));
+        let step = Step::Offering;
+        self.state().sends.insert(
+            id,
+            Tracked {
+                to,
+                token,
+                step,
+                routed,
+            },
+        );
+        self.deliver_or_hold(id, signed, live);
+    }
+
+    pub(super) fn withdraw(&mut self, owner: Did, token: u64, withdrawal: Withdrawal) {
+        self.recall_mail(&Recall {
+            owner,
+            token,
+            mails: withdrawal.mails,
+            unshared: Vec::from_iter(withdrawal.since),
+        });
     }
 
     /// Mails what was signed for that; `false` if there was nothing.
     pub(super) fn mail_signed(&mut self) -> bool {
         let signed = std::mem::take(&mut self.state().to_mail);
         let any = !signed.is_empty();
-        for (Tracked { to, token, step }, signed) in signed {
-            let (id, _) = self.track(to, token, Step::Offering);
-            self.deliver_or_hold(id, signed, matches!(step, Step::Sending(Route::LiveOrMail)));
+        for (
+            Tracked {
+                to, token, step, ..
+            },
+            signed,
+        ) in signed
+        {
+            self.offer_signed(
+                to,
+                token,
+                signed,
+                matches!(step, Step::Sending(Route::LiveOrMail)),
+            );
         }
         any
     }

@@ -172,7 +172,9 @@ impl Machine for QueueMachine {
                         let mut backlog = self.backlog.lock();
                         backlog.insert(arrival.ticket, Some(input.clone()));
                     }
-                    Input::LinkAck(ticket, ..) => _ = self.backlog.lock().insert(*ticket, None),
+                    Input::LinkAck(ticket, ..) | Input::LinkProof(ticket, ..) => {
+                        _ = self.backlog.lock().insert(*ticket, None)
+                    }
                     Input::Linked(peer) => _ = self.linked.lock().insert(*peer),
                     Input::Unlinked(peer) => _ = self.linked.lock().remove(peer),
                     _ => {}

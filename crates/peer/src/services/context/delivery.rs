@@ -8,6 +8,7 @@ use overlane_core::transaction::{Message, Payload};
 use overlane_core::wire::link_frame::LinkFrame;
 use overlane_core::{Class, Did, TransactionDigest, TxId};
 use overlane_delivery::Carrier;
+use overlane_mailstore::Recall;
 
 use super::attach;
 use crate::inbound::reorder::InboundLane;
@@ -108,6 +109,12 @@ impl DeliveryContext<'_> {
         self.peer
             .mail_service(self.now)
             .deliver_or_hold(id, signed, live);
+    }
+
+    pub(crate) fn recall_mail(&mut self, recall: &Recall) {
+        self.peer
+            .mail_service(self.now)
+            .submit_own_frame(recall.to_bytes());
     }
 
     pub(crate) fn note_delivered(&mut self, digest: TransactionDigest) {

@@ -106,6 +106,10 @@ impl MailContext<'_> {
         &self.peer.services.delivery
     }
 
+    pub(crate) fn queues_mut(&mut self) -> &mut QueuePort {
+        &mut self.peer.services.delivery
+    }
+
     /// Gives the outbox the result of an offer. Returns `false` if the offer was not the outbox's.
     pub(crate) fn report_to_outbox(
         &mut self,

@@ -1,0 +1,190 @@
+//! What makes an acknowledgement confirm messages instead of a position.
+//!
+//! A home that goes back in time gives new messages the offsets of earlier ones. So each run of a
+//! sender draws a random *term* for the messages that it accepts, and an offset with its term names
+//! one message in all histories of that home. A bundle carries its [`Lineage`]. The destination
+//! appends it only to the same history, and answers with a [`Proof`] of what it has.
+//!
+//! Both travel as the *annex* of a frame, which only a node with
+//! [`LINEAGE`](crate::features::LINEAGE) is sent.
+
+use overlane_core::identity::CLOCK_SKEW_MS;
+
+use crate::Source;
+use crate::codec::{numbered, record};
+use crate::wire::{POSITION_END, Record};
+
+/// Stands for the term of offsets that came without one.
+pub(crate) const UNKNOWN: u64 = 0;
+
+/// The term of messages that a release without terms accepted.
+pub(crate) const LEGACY: u64 = 1;
+
+/// The echo in an acknowledgement that answers no probe, if its sender accepts an annex. No nonce
+/// is this small, so older nodes ignore it.
+pub(crate) const ANNOUNCEMENT: u64 = 0;
+
+/// Terms in a bundle up to that of its first record.
+pub(crate) const LEADING_TERMS_MAX: usize = 6;
+
+/// Further terms and gaps in a bundle. Each costs the destination a row.
+pub(crate) const BREAKS_MAX: usize = 16;
+
+/// The largest encoding of a term or a lifetime with its offset.
+pub(crate) const ENTRY_BYTES: usize = 19;
+
+/// The largest lineage of a bundle with one page. Further pages pay for their entries.
+pub(crate) const LINEAGE_BYTES: usize = 48 + (LEADING_TERMS_MAX + 1) * ENTRY_BYTES;
+
+/// Extents in one proof, which fits in a mail.
+pub(crate) const EXTENTS_MAX: usize = 512;
+
+record! {
+    /// The history that a bundle continues.
+    #[derive(Debug)]
+    pub(crate) struct Lineage {
+        /// The offset from which the sender needs proofs.
+        pub(crate) base: u64,
+        /// The sender's lowest pending offset.
+        pub(crate) low: u64,
+        /// No record from this offset on was sent without a lineage.
+        pub(crate) plain_to: u64,
+        /// Whether the sender has found that its home went back in time.
+        pub(crate) rolled_back: bool,
+        /// Offsets in increasing order, each with the term that starts there.
+        pub(crate) terms: Vec<(u64, u64)>,
+        /// The sender's wall clock.
+        pub(crate) sent_ms: u64,
+        /// Offsets in increasing order, each with the time that records from there on had left, at most.
+        pub(crate) lives: Vec<(u64, u64)>,
+    }
+}
+
+/// The value that applies at an offset, and the offset at which the next one starts.
+pub(crate) fn entry_at(entries: &[(u64, u64)], offset: u64) -> (Option<u64>, u64) {
+    let (started, later) = entries.split_at(entries.partition_point(|entry| entry.0 <= offset));
+    let end = later.first().map_or(u64::MAX, |entry| entry.0);
+    (started.last().map(|entry| entry.1), end)
+}
+
+impl Lineage {
+    pub(crate) fn is_valid(&self) -> bool {
+        let ascends = |entries: &[(u64, u64)]| entries.is_sorted_by(|one, next| one.0 < next.0);
+        self.terms.len() <= LEADING_TERMS_MAX + BREAKS_MAX
+            && ascends(&self.terms)
+            && ascends(&self.lives)
+    }
+
+    /// The term at an offset, and where it ends.
+    pub(crate) fn term_at(&self, offset: u64) -> (u64, u64) {
+        let (term, end) = entry_at(&self.terms, offset);
+        (term.unwrap_or(UNKNOWN), end)
+    }
+
+    /// Whether a message's time to live has passed, however the clocks differ within their bound.
+    /// Requests have their own deadline.
+    pub(crate) fn has_expired(&self, record: &Record, source: &Source) -> bool {
+        let held_ms = source.mail.map_or(0, |mail| mail.held_ms);
+        let age_ms = source.received_ms.saturating_sub(self.sent_ms.max(held_ms));
+        let is_over = |left_ms| left_ms < age_ms - CLOCK_SKEW_MS;
+        age_ms > CLOCK_SKEW_MS
+            && entry_at(&self.lives, record.offset).0.is_some_and(is_over)
+            && !record.is_call()
+    }
+}
+
+numbered! {
+    /// What a destination did with offsets.
+    pub(crate) enum Fate {
+        Stored = 0,
+        /// Their sender passed over them.
+        Skipped = 1,
+        /// They came after their time to live.
+        Expired = 2,
+        /// It has no record of that.
+        Unknown = 3,
+    }
+}
+
+record! {
+    /// Consecutive offsets with one term and one fate.
+    #[derive(Debug, Clone, Copy)]
+    pub(crate) struct Extent {
+        pub(crate) first: u64,
+        pub(crate) end: u64,
+        /// The [`name`] of their term.
+        pub(crate) term: u64,
+        pub(crate) fate: Fate,
+        /// The [`digest`] of the last record.
+        pub(crate) digest: Option<u64>,
+    }
+}
+
+impl Extent {
+    pub(crate) fn without_term(first: u64, end: u64, fate: Fate) -> Self {
+        Self {
+            first,
+            end,
+            term: UNKNOWN,
+            fate,
+            digest: None,
+        }
+    }
+}
+
+record! {
+    /// What a destination has of a conversation.
+    #[derive(Debug, Default)]
+    pub(crate) struct Proof {
+        /// Adjacent, from the latest [`Lineage::base`] on.
+        pub(crate) extents: Vec<Extent>,
+        /// The evicted extents arrived before this time of its wall clock.
+        pub(crate) evicted_ms: Option<u64>,
+        /// It has seen two bodies under one offset and term, and appends nothing more.
+        pub(crate) closed: bool,
+        /// Whether it has found that its own home went back in time.
+        pub(crate) rolled_back: bool,
+    }
+}
+
+impl Proof {
+    pub(crate) fn is_valid(&self, next: u64) -> bool {
+        let fits = |extent: &Extent| extent.first < extent.end && extent.end <= next;
+        self.extents.len() <= EXTENTS_MAX
+            && self.extents.iter().all(fits)
+            && (self.extents).is_sorted_by(|one, later| one.end == later.first)
+    }
+}
+
+/// 64 bits that depend on a purpose, a term and some data, and are neither of the reserved terms.
+fn derive(purpose: u8, term: u64, data: &[u8]) -> u64 {
+    let mut hasher = blake3::Hasher::new();
+    hasher.update(data).update(&term.to_be_bytes());
+    let hash = hasher.update(&[purpose]).finalize();
+    u64::from_be_bytes(hash.as_bytes().first_chunk().copied().unwrap_or_default()).max(LEGACY + 1)
+}
+
+/// Stands for a term in proofs, which relays can read, and on the destination's disk.
+pub(crate) fn name(term: u64) -> u64 {
+    match term {
+        UNKNOWN | LEGACY => term,
+        _ => derive(0, term, &[]),
+    }
+}
+
+/// Tells two bodies apart within one term, as a process that resumes from a memory snapshot can
+/// accept them. Without the term, nobody can test a guess of the body against it.
+pub(crate) fn digest(term: u64, body: &[u8]) -> Option<u64> {
+    (term > LEGACY).then(|| derive(1, term, body))
+}
+
+/// The epoch that a history moves to when it parts from the destination's at this term. Every copy
+/// of the home derives the same one, so the messages that they share still arrive once.
+pub(crate) fn branch_epoch(epoch: u64, term: u64) -> u64 {
+    derive(2, term, &epoch.to_be_bytes()) % POSITION_END
+}
+
+/// A memory snapshot repeats the random number, but not the time.
+pub(crate) fn new_term(random: u64, wall_ms: u64) -> u64 {
+    derive(3, random, &wall_ms.to_be_bytes())
+}

@@ -1,0 +1,205 @@
+//! Decides what an acknowledgement proves about the pending messages.
+//!
+//! Invariant: a message that was sent with its [lineage](crate::lineage) is delivered only if the
+//! destination has stored its last offset under its term. Where the two histories part, the pending
+//! messages move to another epoch, and keep their order.
+
+use overlane_core::identity::CLOCK_SKEW_MS;
+
+use super::conversation::Conversation;
+use super::shared;
+use crate::SendState;
+use crate::lineage::{Extent, Fate, Proof, UNKNOWN, digest, name};
+use crate::machine::Context;
+use crate::rows::Stored;
+use crate::wire::Ack;
+
+/// What is left of an acknowledgement once its proof is applied.
+#[derive(PartialEq, Eq)]
+pub(super) enum Standing {
+    /// Sending can resume at its offset.
+    Proved,
+    /// It covers pending records without proof. Sending them again brings one.
+    Unproved,
+    /// It is about another history, and the conversation has left that epoch.
+    Parted,
+}
+
+/// What an extent means for the pending messages of one term.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Verdict {
+    Ended(SendState),
+    /// The destination has other messages at their offsets.
+    Parted,
+}
+
+const DELIVERED: Verdict = Verdict::Ended(SendState::Delivered);
+const UNCONFIRMED: Verdict = Verdict::Ended(SendState::Unconfirmed);
+
+impl Conversation {
+    /// Whether it comes from a backup, and so does not know what it has sent.
+    pub(super) fn is_restored(&self) -> bool {
+        // A backup has both ends of a node's conversation with itself.
+        self.progress().sent == u64::MAX && !self.local
+    }
+
+    /// Ends the messages that an acknowledgement decides.
+    pub(super) fn confirm(
+        &mut self,
+        cx: &mut Context,
+        ack: &Ack,
+        proof: Option<Proof>,
+    ) -> Stored<Standing> {
+        // An older destination gives only a position, and so does the answer to a first contact.
+        let by_position =
+            !self.terms.are_sent() || (ack.next <= self.plain_to() && !self.is_restored());
+        let proof = proof.unwrap_or_else(|| Proof {
+            extents: Vec::from_iter(
+                by_position.then(|| Extent::without_term(0, ack.next, Fate::Unknown)),
+            ),
+            ..Proof::default()
+        });
+        if proof.rolled_back {
+            cx.peers.note_rolled_back(self.head.to);
+        }
+        let (mut at, mut resumable) = (self.base(), true);
+        for extent in &proof.extents {
+            if extent.first > at.max(self.progress().low) {
+                break;
+            }
+            at = at.max(extent.first);
+            while at < extent.end.min(self.progress().next) {
+                let ((term, term_end), plain_to) = (self.terms.at(at), self.plain_to());
+                let limit = if at < plain_to { plain_to } else { u64::MAX };
+                let end = extent.end.min(term_end).min(limit);
+                let named = extent.term != UNKNOWN && term != UNKNOWN;
+                if named && extent.term != name(term) {
+                    return Ok(self.part(cx, term));
+                }
+                if end > self.progress().low {
+                    let verdict = match named {
+                        true => self.judge(cx, extent, at)?,
+                        false => self.judge_position(cx, (ack, &proof), extent, at)?,
+                    };
+                    let Verdict::Ended(state) = verdict else {
+                        return Ok(self.part(cx, term));
+                    };
+                    if let Some(offset) =
+                        ack.too_large().filter(|offset| (at..end).contains(offset))
+                    {
+                        self.finish_one(cx, offset, SendState::Rejected)?;
+                    }
+                    self.finish(cx, 0, state, |record| record.end() <= end)?;
+                    resumable = verdict == DELIVERED && (named || at < plain_to);
+                }
+                (at, self.terms.proved_to) = (end, end.max(self.terms.proved_to));
+            }
+        }
+        let (low, next) = (self.progress().low, self.progress().next);
+        if at.max(low) < ack.next.min(next) {
+            return Ok(Standing::Unproved);
+        }
+        // The first parts of a large message may be another message's.
+        if proof.closed || ack.next > next || (low < ack.next && !resumable) {
+            return Ok(self.part(cx, self.terms.at(low).0));
+        }
+        Ok(Standing::Proved)
+    }
+
+    /// Judges the messages from offset `at` by an extent of their own term.
+    fn judge(&self, cx: &mut Context, extent: &Extent, at: u64) -> Stored<Verdict> {
+        let (term, term_end) = self.terms.at(at);
+        // Only a process that has resumed from a memory snapshot does not know all of its own term.
+        let overrun = self.terms.is_own(at) && extent.end > term_end.min(self.progress().next);
+        Ok(match extent.fate {
+            Fate::Stored if !overrun && !self.contradicts(cx, extent, term)? => DELIVERED,
+            Fate::Expired => Verdict::Ended(SendState::Expired),
+            // They have ended in a lost history, perhaps by being cancelled.
+            _ => {
+                self.note_rollback(cx);
+                UNCONFIRMED
+            }
+        })
+    }
+
+    /// Whether an extent's last record is pending here with another body.
+    fn contradicts(&self, cx: &mut Context, extent: &Extent, term: u64) -> Stored<bool> {
+        let last = extent.end - 1;
+        if extent.digest.is_some()
+            && self.terms.at(last).0 == term
+            && let Some((_, page)) = self.page(cx, last)?
+            && let Some(record) = page.records.iter().find(|record| record.offset == last)
+        {
+            let body = match page.shared {
+                Some(body) => shared::part(cx, body, record.part.into())?,
+                None => record.body.clone(),
+            };
+            return Ok(digest(term, &body) != extent.digest);
+        }
+        Ok(false)
+    }
+
+    /// Judges the messages from offset `at` by an extent without a term. A message that a lost
+    /// history may have sent is neither called delivered nor sent twice.
+    fn judge_position(
+        &self,
+        cx: &mut Context,
+        (ack, proof): (&Ack, &Proof),
+        extent: &Extent,
+        at: u64,
+    ) -> Stored<Verdict> {
+        let (sent, own, plain) = (
+            self.progress().sent,
+            self.terms.is_own(at),
+            at < self.plain_to(),
+        );
+        let verdict = match extent.fate {
+            Fate::Stored if self.is_restored() || (plain && extent.end <= sent) => DELIVERED,
+            Fate::Unknown if ack.next <= sent => {
+                // After a restore, the destination may have skipped what it had passed at first.
+                let trusted = plain && (self.terms.probed || !self.is_restored());
+                return Ok(if trusted { DELIVERED } else { UNCONFIRMED });
+            }
+            Fate::Unknown if self.was_accepted_after(cx, at, proof.evicted_ms)? => Verdict::Parted,
+            _ if own => Verdict::Parted,
+            _ => UNCONFIRMED,
+        };
+        if verdict != DELIVERED {
+            self.note_rollback(cx);
+        }
+        Ok(verdict)
+    }
+
+    /// Whether the first pending message from an offset on is newer than a time at the destination.
+    fn was_accepted_after(
+        &self,
+        cx: &mut Context,
+        offset: u64,
+        wall_ms: Option<u64>,
+    ) -> Stored<bool> {
+        let page = self.page(cx, offset)?.zip(wall_ms);
+        Ok(page.is_some_and(|((_, page), wall_ms)| {
+            cx.clock.to_wall_ms(page.accepted) > wall_ms.saturating_add(CLOCK_SKEW_MS)
+        }))
+    }
+
+    /// A restore is no news to the operator.
+    fn note_rollback(&self, cx: &mut Context) {
+        if !self.is_restored() {
+            cx.peers.note_witness(self.head.to);
+        }
+    }
+
+    /// Leaves the epoch, whose offsets another history has used from this term on.
+    fn part(&mut self, cx: &mut Context, term: u64) -> Standing {
+        self.note_rollback(cx);
+        self.progress_mut().closed = true;
+        if self.progress().messages > 0 {
+            self.change_epoch(cx, term);
+            self.forget_deposits();
+            self.copies.condemn(&(0..u64::MAX), true);
+            self.tx.reset(&self.head.progress);
+        }
+        Standing::Parted
+    }
+}

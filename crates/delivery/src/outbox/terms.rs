@@ -1,0 +1,220 @@
+//! The [terms](crate::lineage) of an outgoing conversation, and the epoch that it is sent in.
+
+use super::conversation::Conversation;
+use super::transmit::Mode;
+use crate::MessageId;
+use crate::codec::record;
+use crate::id::conversation_id;
+use crate::lineage::{
+    LEADING_TERMS_MAX, LEGACY, Lineage, UNKNOWN, branch_epoch, entry_at, new_term,
+};
+use crate::machine::Context;
+use crate::rows::{Stored, Table};
+use crate::wire::Bundle;
+
+/// Terms that are kept although all their messages have ended.
+const ENDED_TERMS_MAX: usize = LEADING_TERMS_MAX - 2;
+
+/// Moves to another epoch that a conversation remembers.
+const BRANCHES_MAX: usize = 8;
+
+record! {
+    #[derive(Default)]
+    struct Routing {
+        /// Records from this offset on were sent only with a lineage. `None` while the destination
+        /// is not known to accept one.
+        plain_to: Option<u64>,
+        /// The lowest pending offset at each move to another epoch, and that epoch.
+        branches: Vec<(u64, u64)>,
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Terms {
+    /// Offsets in increasing order, each with the term that starts there.
+    starts: Vec<(u64, u64)>,
+    routing: Routing,
+    /// The first offset that this run of the node has assigned.
+    own_from: Option<u64>,
+    /// Whether new messages join the last term.
+    pub(super) open: bool,
+    /// Proofs have been applied up to this offset.
+    pub(super) proved_to: u64,
+    /// Whether the destination has answered a probe in this run.
+    pub(super) probed: bool,
+}
+
+impl Terms {
+    /// The term at an offset, and where it ends.
+    pub(super) fn at(&self, offset: u64) -> (u64, u64) {
+        let (term, end) = entry_at(&self.starts, offset);
+        (term.unwrap_or(UNKNOWN), end)
+    }
+
+    /// How many terms start at or below an offset.
+    pub(super) fn started_by(&self, offset: u64) -> usize {
+        self.starts.partition_point(|start| start.0 <= offset)
+    }
+
+    /// Whether this run accepted the message at an offset, so that no copy of the home has sent it.
+    pub(super) fn is_own(&self, offset: u64) -> bool {
+        self.own_from.is_some_and(|from| from <= offset)
+    }
+
+    /// Whether bundles carry their lineage.
+    pub(super) fn are_sent(&self) -> bool {
+        self.routing.plain_to.is_some()
+    }
+}
+
+impl Conversation {
+    pub(super) fn load_terms(&mut self, cx: &mut Context) -> Stored {
+        let (low, next, mut from) = (self.progress().low, self.progress().next, 0);
+        let terms = &mut self.terms;
+        while let Some((start, term)) = cx.rows.seek(Table::Term, &self.id, from)? {
+            match start < next {
+                true => terms.starts.push((start, term)),
+                // A repair has lost its messages.
+                false => cx.rows.delete(Table::Term.at(&self.id, start)),
+            }
+            from = start.saturating_add(1);
+        }
+        if low < next && terms.started_by(low) == 0 {
+            terms.starts.insert(0, (low, LEGACY));
+        }
+        terms.routing = cx
+            .rows
+            .get(&Table::Routing.key(&self.id))?
+            .unwrap_or_default();
+        if terms.are_sent() {
+            cx.peers.set_lineage(self.head.to, true);
+        }
+        Ok(())
+    }
+
+    pub(super) fn delete_terms(&mut self, cx: &mut Context) {
+        self.drop_terms(cx, self.terms.starts.len());
+        cx.rows.delete(Table::Routing.key(&self.id));
+    }
+
+    fn drop_terms(&mut self, cx: &mut Context, count: usize) {
+        for (start, _) in self.terms.starts.drain(..count) {
+            cx.rows
+                .lazily(|rows| rows.delete(Table::Term.at(&self.id, start)));
+        }
+    }
+
+    /// Whether its next offset may have been used already, and the destination could not tell.
+    pub(super) fn is_unguarded(&self, cx: &Context) -> bool {
+        let progress = self.progress();
+        let inherited = progress.next > 0 && self.terms.own_from.is_none() && !self.local;
+        inherited
+            && progress.capable
+            && progress.messages == 0
+            && !cx.peers.has_lineage(self.head.to)
+    }
+
+    /// Makes sure that the next message has a term of this run. A home holds both ends of a
+    /// conversation with itself, so that needs none.
+    pub(super) fn open_term(&mut self, cx: &mut Context) {
+        if self.local || self.terms.open {
+            return;
+        }
+        if self.is_unguarded(cx) {
+            // Only the answer to a probe that precedes the message can reveal a rollback.
+            (self.tx.mode, self.tx.due_ms) = (Mode::Blocked, Some(0));
+        }
+        let (start, term) = (self.progress().next, new_term(cx.random(), cx.now.wall_ms));
+        cx.rows.put(Table::Term.at(&self.id, start), &term);
+        self.terms.starts.push((start, term));
+        self.terms.own_from.get_or_insert(start);
+        self.terms.open = true;
+    }
+
+    /// Follows what is known of the destination, and drops the terms that no proof needs.
+    pub(super) fn update_terms(&mut self, cx: &mut Context) {
+        let accepted = self.progress().capable && !self.local && cx.peers.has_lineage(self.head.to);
+        if accepted != self.terms.are_sent() {
+            self.terms.routing.plain_to = accepted.then_some(self.progress().sent);
+            cx.rows
+                .put(Table::Routing.key(&self.id), &self.terms.routing);
+        }
+        let surplus = (self.terms.started_by(self.progress().low)).saturating_sub(ENDED_TERMS_MAX);
+        let needed = surplus.max(self.terms.started_by(self.base()));
+        self.drop_terms(cx, needed.saturating_sub(1));
+    }
+
+    /// The offset from which its history is compared with the destination's.
+    pub(super) fn base(&self) -> u64 {
+        let low = self.progress().low;
+        let agreed = self.progress().acked.max(self.terms.proved_to).min(low);
+        let known = self
+            .terms
+            .starts
+            .first()
+            .map_or(low, |start| start.0.min(low));
+        agreed.saturating_sub(1).max(known)
+    }
+
+    /// No record from this offset on was sent without a lineage.
+    pub(super) fn plain_to(&self) -> u64 {
+        self.terms.routing.plain_to.unwrap_or(self.progress().sent)
+    }
+
+    /// The epoch that its pending messages are sent in.
+    pub(super) fn epoch(&self) -> u64 {
+        let last = self.terms.routing.branches.last();
+        last.map_or(self.head.epoch, |branch| branch.1)
+    }
+
+    /// Sends the pending messages in another epoch from now on.
+    pub(super) fn change_epoch(&mut self, cx: &mut Context, term: u64) {
+        let branch = (self.progress().low, branch_epoch(self.epoch(), term));
+        let routing = &mut self.terms.routing;
+        routing.branches.push(branch);
+        routing
+            .branches
+            .drain(..routing.branches.len().saturating_sub(BRANCHES_MAX));
+        routing.plain_to = routing.plain_to.map(|_| 0);
+        cx.rows.put(Table::Routing.key(&self.id), routing);
+        (self.terms.proved_to, self.progress_mut().acked) = (0, 0);
+    }
+
+    /// The id that the destination gives a message, if that differs from its id here.
+    pub(super) fn moved_id(&self, cx: &Context, offset: u64) -> Option<MessageId> {
+        let epoch = entry_at(&self.terms.routing.branches, offset).0?;
+        Some(MessageId::new(
+            conversation_id(cx.own, self.head.to, epoch),
+            offset,
+        ))
+    }
+
+    /// `None` for a destination that accepts none.
+    pub(super) fn lineage(
+        &self,
+        cx: &Context,
+        bundle: &Bundle,
+        lives: Vec<(u64, u64)>,
+    ) -> Option<Lineage> {
+        let (plain_to, base) = (self.terms.routing.plain_to?, self.base());
+        let from = bundle.from.checked_sub(1).unwrap_or(base);
+        let (first, last) = (bundle.records.first()?, bundle.records.last()?);
+        let [before, leading, all] =
+            [from, first.offset, last.offset].map(|offset| self.terms.started_by(offset));
+        let (term, term_end) = self.terms.at(from);
+        let mut terms = vec![(from, term)];
+        // The middle of a long gap goes without its terms.
+        let listed = before.max(leading.saturating_sub(ENDED_TERMS_MAX));
+        terms.extend((listed > before).then_some((term_end, UNKNOWN)));
+        terms.extend(self.terms.starts.get(listed..all).unwrap_or_default());
+        Some(Lineage {
+            base,
+            low: self.progress().low,
+            plain_to,
+            rolled_back: bundle.acked == 0 && cx.peers.is_witness(self.head.to),
+            terms,
+            sent_ms: cx.now.wall_ms,
+            lives,
+        })
+    }
+}

@@ -1,0 +1,56 @@
+//! What the outbox and the receive queue have learned about other nodes. Each set holds at most
+//! [`CONVERSATIONS_MAX`] nodes.
+
+use std::collections::BTreeSet;
+
+use overlane_core::Did;
+
+use crate::{CONVERSATIONS_MAX, QueueStats};
+
+#[derive(Default)]
+pub(crate) struct Peers {
+    with_lineage: BTreeSet<Did>,
+    /// Those whose history shows that this home went back in time.
+    witnesses: BTreeSet<Did>,
+    /// Those whose own home did.
+    rolled_back: BTreeSet<Did>,
+}
+
+/// Returns whether the node was added.
+fn add(nodes: &mut BTreeSet<Did>, node: Did) -> bool {
+    nodes.len() < CONVERSATIONS_MAX && nodes.insert(node)
+}
+
+impl Peers {
+    pub(crate) fn has_lineage(&self, node: Did) -> bool {
+        self.with_lineage.contains(&node)
+    }
+
+    pub(crate) fn set_lineage(&mut self, node: Did, supported: bool) {
+        match supported {
+            true => add(&mut self.with_lineage, node),
+            false => self.with_lineage.remove(&node),
+        };
+    }
+
+    pub(crate) fn is_witness(&self, node: Did) -> bool {
+        self.witnesses.contains(&node)
+    }
+
+    pub(crate) fn note_witness(&mut self, peer: Did) {
+        if add(&mut self.witnesses, peer) {
+            tracing::warn!(%peer, "this home was reverted or copied: a peer has messages that it does not remember sending");
+        }
+    }
+
+    pub(crate) fn note_rolled_back(&mut self, peer: Did) {
+        if add(&mut self.rolled_back, peer) {
+            tracing::warn!(%peer, "a peer's home was reverted or copied: it has forgotten messages that it sent or received");
+        }
+    }
+
+    pub(crate) fn report(&self, stats: &mut QueueStats) {
+        stats.rollback_witnesses = self.witnesses.iter().copied().collect();
+        stats.rolled_back_peers = self.rolled_back.iter().copied().collect();
+    }
+}

@@ -1,0 +1,346 @@
+//! What became of each offset of an incoming conversation, and under which term.
+//!
+//! Invariant: a bundle is appended only if its [lineage](crate::lineage) agrees with the history
+//! where the two meet. A conversation has a history from its first bundle with a lineage on.
+
+use std::collections::BTreeMap;
+
+use overlane_core::Did;
+
+use crate::Source;
+use crate::codec::record;
+use crate::id::{ConversationId, conversation_id};
+use crate::lineage::{EXTENTS_MAX, Extent, Fate, Lineage, Proof, UNKNOWN, digest, name};
+use crate::machine::Context;
+use crate::rows::{Stored, Table};
+use crate::wire::{Bundle, Record};
+
+/// Extents of one conversation. Beyond this, the oldest is evicted.
+const HISTORY_MAX: u64 = 4_096;
+
+/// While all conversations together have more extents than this, each keeps only [`HISTORY_MIN`].
+const ALL_HISTORIES_MAX: u64 = 1 << 20;
+const HISTORY_MIN: u64 = 64;
+
+/// A sender and its epoch.
+type Key = (Did, u64);
+
+/// An earlier extent, and the wall clock when the next one began. Its key is its last offset.
+type Row = (Extent, u64);
+
+record! {
+    struct History {
+        key: Key,
+        id: ConversationId,
+        /// The offset that proofs start at. `None` while the sender cannot read them.
+        base: Option<u64>,
+        /// Its sender may have sent the records below this offset without a lineage too.
+        plain_to: u64,
+        /// The latest extent. The others are rows.
+        tip: Extent,
+        rows: u64,
+        evicted_ms: Option<u64>,
+        closed: bool,
+    }
+}
+
+impl History {
+    /// The extent that has an offset below the tip's end.
+    fn at(&self, cx: &mut Context, offset: u64) -> Stored<Extent> {
+        let row = match offset < self.tip.first {
+            true => cx.rows.seek::<Row>(Table::Extent, &self.id, offset)?,
+            false => None,
+        };
+        let extent = row.map_or(self.tip, |(_, (extent, _))| extent);
+        Ok(match extent.first <= offset {
+            true => extent,
+            false => Extent::without_term(offset, extent.first, Fate::Unknown),
+        })
+    }
+
+    fn delete_row(&mut self, cx: &mut Context, last: u64) {
+        cx.rows.delete(Table::Extent.at(&self.id, last));
+        self.rows = self.rows.saturating_sub(1);
+    }
+
+    /// Appends an extent that starts at the tip's end.
+    fn push(&mut self, cx: &mut Context, mut extent: Extent) {
+        let tip = self.tip;
+        if extent.end <= tip.end {
+            return;
+        }
+        if (tip.term, tip.fate) == (extent.term, extent.fate) {
+            extent.first = tip.first;
+        } else if tip.first < tip.end {
+            let key = Table::Extent.at(&self.id, tip.end - 1);
+            cx.rows.put(key, &(tip, cx.now.wall_ms));
+            self.rows += 1;
+        }
+        self.tip = extent;
+    }
+
+    /// Makes the history end at `next`. An incomplete message may have been dropped, and records may
+    /// have come without a lineage.
+    fn align(&mut self, cx: &mut Context, (next, skipped_to): (u64, u64)) -> Stored {
+        while next < self.tip.first
+            && let Some((last, (extent, _))) = cx.rows.seek::<Row>(Table::Extent, &self.id, next)?
+        {
+            self.delete_row(cx, last);
+            if extent.first < next {
+                let (end, digest) = (next, None);
+                let kept = Extent {
+                    end,
+                    digest,
+                    ..extent
+                };
+                cx.rows.put(
+                    Table::Extent.at(&self.id, next - 1),
+                    &(kept, cx.now.wall_ms),
+                );
+                self.rows += 1;
+            }
+        }
+        if next < self.tip.end {
+            (self.tip.first, self.tip.end, self.tip.digest) =
+                (self.tip.first.min(next), next, None);
+        }
+        for (end, fate) in [(skipped_to.min(next), Fate::Unknown), (next, Fate::Stored)] {
+            self.push(cx, Extent::without_term(self.tip.end, end, fate));
+        }
+        Ok(())
+    }
+
+    fn evict(&mut self, cx: &mut Context, kept: u64) -> Stored {
+        while self.rows > kept {
+            let Some((last, (_, ended_ms))) = cx.rows.seek::<Row>(Table::Extent, &self.id, 0)?
+            else {
+                self.rows = 0;
+                break;
+            };
+            self.delete_row(cx, last);
+            self.evicted_ms = self.evicted_ms.max(Some(ended_ms));
+        }
+        Ok(())
+    }
+
+    /// Whether a bundle belongs to this history.
+    fn agrees(&mut self, cx: &mut Context, bundle: &Bundle, lineage: &Lineage) -> Stored<bool> {
+        let end = bundle.records.last().map_or(0, |last| last.offset + 1);
+        let seams = [bundle.from, end.min(self.tip.end)];
+        for offset in seams.into_iter().filter_map(|seam| seam.checked_sub(1)) {
+            let term = lineage.term_at(offset).0;
+            if offset >= self.tip.end || term == UNKNOWN {
+                continue;
+            }
+            let extent = self.at(cx, offset)?;
+            if extent.term == UNKNOWN {
+                // Its sender must first decide about pending records that it cannot have sent so.
+                if offset >= lineage.low.max(lineage.plain_to) {
+                    return Ok(false);
+                }
+                continue;
+            }
+            let same = extent.term == name(term);
+            let differs = |record: &Record| {
+                record.offset + 1 == extent.end && extent.digest != digest(term, &record.body)
+            };
+            self.closed |= same && extent.digest.is_some() && bundle.records.iter().any(differs);
+            if !same || self.closed {
+                cx.peers.note_rolled_back(self.key.0);
+                return Ok(false);
+            }
+        }
+        Ok(!self.closed)
+    }
+}
+
+/// The extents that a bundle adds from offset `next` on, if all of it is taken.
+pub(super) fn extents_of(
+    records: &[Record],
+    lineage: &Lineage,
+    source: &Source,
+    mut next: u64,
+) -> Vec<Extent> {
+    // Each with its term in place of the name, and with its last body.
+    let mut extents = Vec::<(Extent, &[u8])>::new();
+    for record in records {
+        while next <= record.offset {
+            let (term, term_end) = lineage.term_at(next);
+            let (end, fate) = if next < record.offset {
+                (term_end.min(record.offset), Fate::Skipped)
+            } else if lineage.has_expired(record, source) {
+                (record.end(), Fate::Expired)
+            } else {
+                (next + 1, Fate::Stored)
+            };
+            let joined = extents.pop_if(|(last, _)| (last.term, last.fate) == (term, fate));
+            let first = joined.map_or(next, |(last, _)| last.first);
+            let extent = Extent {
+                term,
+                ..Extent::without_term(first, end, fate)
+            };
+            extents.push((extent, &record.body));
+            next = end;
+        }
+    }
+    let named = extents.into_iter().map(|(extent, body)| Extent {
+        term: name(extent.term),
+        digest: digest(extent.term, body).filter(|_| extent.fate == Fate::Stored),
+        ..extent
+    });
+    named.collect()
+}
+
+/// The histories of all incoming conversations. Where a method takes a `position`, that is the
+/// conversation's next offset and the end of its last skip.
+#[derive(Default)]
+pub(super) struct Histories {
+    all: BTreeMap<Key, History>,
+    rows: u64,
+}
+
+impl Histories {
+    pub(super) fn open(cx: &mut Context) -> Stored<Self> {
+        let mut histories = Self::default();
+        for history in cx.rows.all::<History>(Table::History)? {
+            if history.base.is_some() {
+                cx.peers.set_lineage(history.key.0, true);
+            }
+            histories.rows = histories.rows.saturating_add(history.rows);
+            histories.all.insert(history.key, history);
+        }
+        Ok(histories)
+    }
+
+    /// Aligns a history if there is one, lets `change` use it, and writes it if it has changed.
+    fn with<T>(
+        &mut self,
+        cx: &mut Context,
+        (key, position): (Key, (u64, u64)),
+        change: impl FnOnce(&mut Context, &mut History) -> Stored<T>,
+    ) -> Stored<Option<T>> {
+        let Some(history) = self.all.get_mut(&key) else {
+            return Ok(None);
+        };
+        let state =
+            |history: &History| (history.rows, history.tip.end, history.base, history.closed);
+        let before = state(history);
+        history.align(cx, position)?;
+        let result = change(cx, history)?;
+        if state(history) != before || position.0 != before.1 {
+            let crowded = self.rows > ALL_HISTORIES_MAX;
+            history.evict(cx, if crowded { HISTORY_MIN } else { HISTORY_MAX })?;
+            self.rows = self
+                .rows
+                .saturating_sub(before.0)
+                .saturating_add(history.rows);
+            cx.rows.put(Table::History.key(&history.id), history);
+        }
+        Ok(Some(result))
+    }
+
+    /// Whether a bundle with a lineage may be taken.
+    pub(super) fn admits(
+        &mut self,
+        cx: &mut Context,
+        (key, position): (Key, (u64, u64)),
+        bundle: &Bundle,
+        lineage: &Lineage,
+    ) -> Stored<bool> {
+        cx.peers.set_lineage(key.0, true);
+        if lineage.rolled_back {
+            cx.peers.note_rolled_back(key.0);
+        }
+        self.all.entry(key).or_insert_with(|| History {
+            key,
+            id: conversation_id(key.0, cx.own, key.1),
+            base: None,
+            plain_to: lineage.plain_to,
+            tip: Extent::without_term(0, 0, Fate::Unknown),
+            rows: 0,
+            evicted_ms: None,
+            closed: false,
+        });
+        let agrees = self.with(cx, (key, position), |cx, history| {
+            history.base = Some(lineage.base);
+            history.agrees(cx, bundle, lineage)
+        })?;
+        Ok(agrees == Some(true))
+    }
+
+    /// Whether a bundle without a lineage can be from the sender that this history knows.
+    pub(super) fn admits_plain(&self, key: Key, bundle: &Bundle) -> bool {
+        let last = bundle.records.last().map_or(0, |last| last.offset);
+        (self.all.get(&key)).is_none_or(|history| history.base.is_none() || last < history.plain_to)
+    }
+
+    /// Sends no more proofs, because an older release has taken the conversation over.
+    pub(super) fn mute(&mut self, key: Key) {
+        if let Some(history) = self.all.get_mut(&key) {
+            history.base = None;
+        }
+    }
+
+    /// Appends the part of `extents` that is below offset `next`.
+    pub(super) fn append(
+        &mut self,
+        cx: &mut Context,
+        before: (Key, (u64, u64)),
+        extents: Vec<Extent>,
+        next: u64,
+    ) -> Stored {
+        self.with(cx, before, |cx, history| {
+            for extent in extents {
+                let (end, digest) = (
+                    extent.end.min(next),
+                    extent.digest.filter(|_| extent.end <= next),
+                );
+                history.push(
+                    cx,
+                    Extent {
+                        end,
+                        digest,
+                        ..extent
+                    },
+                );
+            }
+            Ok(())
+        })
+        .map(drop)
+    }
+
+    /// `None` unless the sender reads proofs.
+    pub(super) fn proof(
+        &mut self,
+        cx: &mut Context,
+        of: (Key, (u64, u64)),
+    ) -> Stored<Option<Proof>> {
+        let proof = self.with(cx, of, |cx, history| {
+            let (Some(mut offset), mut extents) = (history.base, Vec::new()) else {
+                return Ok(None);
+            };
+            while offset < history.tip.end && extents.len() < EXTENTS_MAX {
+                let extent = history.at(cx, offset)?;
+                offset = extent.end;
+                extents.push(extent);
+            }
+            Ok(Some(Proof {
+                extents,
+                evicted_ms: history.evicted_ms,
+                closed: history.closed,
+                rolled_back: false,
+            }))
+        })?;
+        Ok(proof.flatten())
+    }
+
+    /// Deletes the history of a conversation that is evicted.
+    pub(super) fn forget(&mut self, cx: &mut Context, key: Key) -> Stored {
+        let Some(mut history) = self.all.remove(&key) else {
+            return Ok(());
+        };
+        self.rows = self.rows.saturating_sub(history.rows);
+        cx.rows.delete(Table::History.key(&history.id));
+        history.evict(cx, 0)
+    }
+}

@@ -1,0 +1,226 @@
+//! Homes that go back in time without saying so.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use overlane_delivery::*;
+use overlane_storage_native::disk::Seeded;
+
+use crate::node::texts;
+use crate::pair::{A, B, Pair};
+
+fn numbered(prefix: &str, count: usize) -> Vec<String> {
+    (0..count)
+        .map(|number| format!("{prefix} {number}"))
+        .collect()
+}
+
+/// Runs long enough for a few exchanges, live or by mail.
+fn settle(pair: &mut Pair) {
+    for owner in [B, A].repeat(5) {
+        pair.run(6);
+        pair.fetch(owner);
+    }
+}
+
+#[track_caller]
+fn assert_states(pair: &mut Pair, ids: &[MessageId], state: SendState) {
+    for id in ids {
+        assert_eq!(pair.a.status(*id).state, state, "{id}");
+    }
+}
+
+#[test]
+fn law_a_reverted_sender_delivers_its_new_messages_once() {
+    for (lost, live) in [5, 30, 500]
+        .into_iter()
+        .flat_map(|lost| [(lost, true), (lost, false)])
+    {
+        let mut pair = Pair::acquainted();
+        let mut ids = pair.send(["in the image"]);
+        let image = pair.a.backup();
+        // Equal bodies must not make the two histories look alike.
+        pair.send(numbered("reading", lost));
+        pair.run(1);
+        let earlier: BTreeSet<_> = pair.b.drain().iter().map(|message| message.id).collect();
+        pair.a.revert(image);
+        ids.extend(pair.send(numbered("reading", 30)));
+        pair.a.restart();
+        pair.linked = live;
+        settle(&mut pair);
+        let received = pair.b.drain();
+        assert_eq!(texts(&received), numbered("reading", 30), "{lost} {live}");
+        assert_states(&mut pair, &ids, SendState::Delivered);
+        for (id, message) in ids[1..].iter().zip(&received) {
+            assert!(!earlier.contains(&message.id));
+            assert_eq!(pair.a.status(*id).retried_as, Some(message.id));
+            assert_eq!(pair.a.status(message.id).id, *id);
+        }
+        assert_eq!(pair.a.stats().rollback_witnesses, [B]);
+        assert_eq!(pair.b.stats().rolled_back_peers, [A]);
+        let later = pair.send(["later"]);
+        settle(&mut pair);
+        assert_eq!(pair.b.drain()[0].id, later[0]);
+    }
+}
+
+#[test]
+fn a_message_that_the_lost_history_cancelled_is_not_called_delivered() {
+    let mut pair = Pair::acquainted();
+    let ids = pair.send(["first", "cancelled", "last"]);
+    let image = pair.a.backup();
+    pair.a.ask(Request::Cancel(ids[1])).unwrap();
+    pair.a.restart();
+    pair.run(2);
+    pair.a.revert(image);
+    pair.run(2);
+    assert_eq!(texts(&pair.b.drain()), ["first", "last"]);
+    assert_states(&mut pair, &[ids[0], ids[2]], SendState::Delivered);
+    assert_states(&mut pair, &ids[1..2], SendState::Unconfirmed);
+}
+
+#[test]
+fn both_ends_report_a_reverted_destination() {
+    let mut pair = Pair::acquainted();
+    let image = pair.b.backup();
+    pair.send(["forgotten"]);
+    pair.run(1);
+    pair.b.revert(image);
+    pair.send(["new"]);
+    pair.run(1);
+    assert_eq!(texts(&pair.b.drain()), ["new"]);
+    assert_eq!(pair.b.stats().restore_gap_senders, [A]);
+    assert_eq!(pair.a.stats().rolled_back_peers, [B]);
+}
+
+#[test]
+fn an_older_destination_loses_nothing_to_a_reverted_sender() {
+    // After many starts, the sender has no new epochs left for such a node.
+    for starts in [1, 100] {
+        let mut pair = Pair::strangers();
+        pair.b.unreadable = Some(0);
+        for _ in 0..starts {
+            pair.a.restart();
+            pair.send(["hello"]);
+            pair.run(1);
+        }
+        let image = pair.a.backup();
+        pair.send(numbered("old", 20));
+        pair.run(1);
+        assert_eq!(pair.b.drain().len(), starts + 20);
+        pair.a.revert(image);
+        let ids = pair.send(numbered("new", 30));
+        pair.run(2);
+        assert_eq!(texts(&pair.b.drain()), numbered("new", 30));
+        assert_states(&mut pair, &ids, SendState::Delivered);
+        assert!(pair.b.stats().conversations < 20);
+        assert_eq!(pair.b.unreadable, Some(0));
+    }
+}
+
+#[test]
+fn a_sender_that_resumes_from_a_memory_snapshot_claims_nothing_false() {
+    for (lost, stepped) in [(20, false), (40, false), (20, true)] {
+        // Both pairs draw the same random numbers, so the second sender is a copy of the first.
+        let (mut pair, snapshot) = (Pair::acquainted(), Pair::acquainted().a);
+        pair.send(numbered("old", lost));
+        pair.run(1);
+        pair.b.drain();
+        pair.a = snapshot;
+        pair.a.now.wall_ms += if stepped { 3_600_000 } else { 0 };
+        let ids = pair.send(numbered("new", 30));
+        pair.run(5);
+        let doubtful = if stepped { 0 } else { lost.min(30) };
+        assert_eq!(texts(&pair.b.drain()), numbered("new", 30)[doubtful..]);
+        assert_states(&mut pair, &ids[..doubtful], SendState::Unconfirmed);
+        assert_states(&mut pair, &ids[doubtful..], SendState::Delivered);
+    }
+}
+
+#[test]
+fn thousands_of_starts_keep_one_conversation_and_a_bounded_history() {
+    let mut pair = Pair::acquainted();
+    let image = pair.a.backup();
+    for start in 0..4_200 {
+        pair.a.restart();
+        pair.send(["reading"]);
+        if start % 20 == 19 {
+            pair.run(2);
+            assert_eq!(pair.b.drain().len(), 20);
+        }
+    }
+    assert_eq!(pair.b.stats().conversations, 1);
+    assert!(pair.b.stats().rolled_back_peers.is_empty());
+    assert!(pair.a.backup().rows.len() < 20 && pair.b.backup().rows.len() < 9_000);
+    // The destination has evicted the part of its history that the image knows.
+    pair.a.pass(600_000);
+    pair.a.revert(image);
+    pair.send(["new"]);
+    pair.a.restart();
+    pair.run(3);
+    assert_eq!(texts(&pair.b.drain()), ["new"]);
+}
+
+#[test]
+fn prop_copies_of_a_home_in_turns_deliver_what_they_report_once() {
+    for seed in 0..40 {
+        let (mut pair, mut random) = (Pair::acquainted(), Seeded::new(seed));
+        (pair.random, pair.faults) = (Seeded::new(seed + 1_000), seed % 2 * 12);
+        // Each copy with the ids and numbers of the messages that it knows.
+        let (mut copies, mut sent) = (vec![(pair.a.backup(), Vec::new())], Vec::new());
+        let mut cancelled = BTreeSet::new();
+        for number in 0..300_u64 {
+            match random.below(40) {
+                0..8 => {
+                    let words = if random.below(12) == 0 { 9_000 } else { 1 };
+                    sent.push((pair.send([number.to_be_bytes().repeat(words)])[0], number));
+                }
+                8 if copies.len() < 4 => copies.push((pair.a.backup(), sent.clone())),
+                9 => {
+                    copies.push((pair.a.backup(), sent));
+                    let copy = copies.remove(random.below(copies.len() as u64) as usize);
+                    pair.a.revert(copy.0);
+                    sent = copy.1;
+                }
+                10 => pair.node([A, B][random.below(2) as usize]).restart(),
+                11 => pair.linked = !pair.linked,
+                12..15 => pair.fetch([A, B][random.below(2) as usize]),
+                15 if !sent.is_empty() => {
+                    let (id, number) = sent[sent.len() - 1];
+                    drop(pair.a.ask(Request::Cancel(id)));
+                    cancelled.insert(number);
+                }
+                _ => pair.step(),
+            }
+        }
+        copies.push((pair.a.backup(), sent));
+        (pair.linked, pair.faults) = (true, 0);
+        let mut arrived = BTreeMap::new();
+        for (store, sent) in copies {
+            pair.a.revert(store);
+            settle(&mut pair);
+            for message in pair.b.drain() {
+                let number = u64::from_be_bytes(message.body[..8].try_into().unwrap());
+                assert!(message.body.ends_with(&number.to_be_bytes()), "seed {seed}");
+                assert_eq!(
+                    arrived.insert(number, arrived.len()),
+                    None,
+                    "seed {seed}: {number} twice"
+                );
+            }
+            let mut order = Vec::new();
+            for (id, number) in sent {
+                match pair.a.status(id).state {
+                    SendState::Delivered => order.push(arrived.get(&number)),
+                    state => assert!(
+                        cancelled.contains(&number),
+                        "seed {seed}: {number} is {state}"
+                    ),
+                }
+            }
+            assert!(
+                order.is_sorted() && !order.contains(&None),
+                "seed {seed}: {order:?}"
+            );
+        }
+    }
+}
