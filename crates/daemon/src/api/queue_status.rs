@@ -65,6 +65,12 @@ pub struct DeliveryReport {
     /// Senders whose messages a restore has lost, as found since the node started.
     #[serde(default)]
     pub restore_gap_senders: Vec<String>,
+    /// Destinations that have shown, since the node started, that this home was reverted or copied.
+    #[serde(default)]
+    pub rollback_witnesses: Vec<String>,
+    /// Nodes whose home was found reverted or copied since the node started.
+    #[serde(default)]
+    pub rolled_back_peers: Vec<String>,
     /// The applications. `outbox` and `queue` count their messages, but not their bytes.
     #[serde(default)]
     pub apps: Vec<AppReport>,
@@ -227,6 +233,8 @@ impl From<QueueStats> for DeliveryReport {
             blocked_senders: texts(&stats.blocked_senders),
             blocked_undeclared: texts(&stats.blocked_undeclared),
             restore_gap_senders: texts(&stats.restore_gap_senders),
+            rollback_witnesses: texts(&stats.rollback_witnesses),
+            rolled_back_peers: texts(&stats.rolled_back_peers),
             apps: stats.apps.iter().map(AppReport::from).collect(),
             disk_full: stats.disk_full,
             expired_bytes: stats.expired_bytes,

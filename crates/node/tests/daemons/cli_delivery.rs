@@ -6,6 +6,7 @@ mod delivery_http;
 mod fanout;
 mod outbox_retry;
 mod requests;
+mod rollbacks;
 mod workers;
 
 use std::fs::{self, File};

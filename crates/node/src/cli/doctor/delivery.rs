@@ -82,6 +82,7 @@ fn steps(report: &DeliveryReport, overlane: &str) -> Vec<Step> {
     steps.extend(report.apps.iter().map(|it| app(it, overlane)));
     steps.extend(parked(report, overlane));
     steps.extend(restore_gaps(report));
+    steps.extend(rollbacks(report, overlane));
     steps
 }
 
@@ -262,6 +263,28 @@ fn parked(report: &DeliveryReport, overlane: &str) -> Option<Step> {
         );
         step.but(Finding::Warning, meaning, next)
     })
+}
+
+fn rollbacks(report: &DeliveryReport, overlane: &str) -> impl Iterator<Item = Step> {
+    let warning = |nodes: &[String], found: &str, meaning: &str, next: String| {
+        let found = format!("{found} {}", list(nodes.to_vec(), ", "));
+        let step = Step::good("rollback", "look for reverted or copied homes", found);
+        (!nodes.is_empty()).then(|| step.but(Finding::Warning, meaning, next))
+    };
+    let own = warning(
+        &report.rollback_witnesses,
+        "this home has forgotten messages that it sent to",
+        "it was reverted or copied; its new messages are delivered all the same",
+        format!("see `{overlane} outbox list --failed`, and give each device a home of its own"),
+    );
+    let others = warning(
+        &report.rolled_back_peers,
+        "messages were forgotten by",
+        "their home was restored, reverted or copied; new messages are delivered all the same",
+        "check that no two devices share that home, and what it had not yet sent or processed"
+            .to_owned(),
+    );
+    own.into_iter().chain(others)
 }
 
 fn restore_gaps(report: &DeliveryReport) -> Option<Step> {
