@@ -47,7 +47,7 @@ pub struct NodeBuilder {
     pub(crate) restore_shares: bool,
     pub(crate) share_indexes: Option<std::path::PathBuf>,
     pub(crate) home_stores: runtime::HomeStores,
-    pub(crate) daily_keys: Option<crate::home::DailyKeyFile>,
+    pub(crate) daily_keys: Option<overlane_home::internal::DailyKeyFile>,
     #[cfg(feature = "postgres")]
     pub(crate) lease: Option<overlane_storage_postgres::Lease>,
     #[cfg(feature = "postgres")]
@@ -359,7 +359,7 @@ impl NodeBuilder {
         let node = runtime::start(self.with_addresses()).await?;
         #[cfg(feature = "postgres")]
         if let Some(lease) = &lease {
-            crate::home::postgres::attach(&node, lease);
+            shut_down_with_lease(&node, lease);
         }
         #[cfg(feature = "postgres")]
         if let Some(sql) = sql {
@@ -377,6 +377,18 @@ impl NodeBuilder {
         }
         Ok(node)
     }
+}
+
+/// Shuts `node` down when its lease ends, so that it stops answering for the identity.
+#[cfg(feature = "postgres")]
+fn shut_down_with_lease(node: &Node, lease: &overlane_storage_postgres::Lease) {
+    let (ended, node) = (lease.until_ended(), node.downgrade());
+    tokio::spawn(async move {
+        ended.await;
+        if let Some(node) = node() {
+            node.shutdown().await;
+        }
+    });
 }
 
 #[cfg(test)]

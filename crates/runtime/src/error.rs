@@ -7,12 +7,12 @@ use overlane_core::replay::DELEGATING_NAMESPACES;
 use overlane_core::ring::RingError;
 use overlane_core::store::StoreError;
 use overlane_core::{Coded, Fault};
+use overlane_home::{BackupError, HomeError};
 use overlane_link::LinkError;
 use overlane_peer::groups;
 use overlane_peer::membership::MembershipError;
 use overlane_peer::refs::OpenError;
 
-use crate::home::{BackupError, HomeError};
 use crate::runtime::PEERS_MAX;
 use overlane_link::ice::IceServerError;
 

@@ -13,7 +13,6 @@ mod error;
 pub mod groups;
 mod handlers;
 pub mod home;
-pub mod input;
 mod leaf;
 mod mail;
 pub mod membership;
@@ -22,7 +21,6 @@ mod node;
 mod outcome;
 mod overlay;
 mod permits;
-mod profile;
 mod quota;
 mod receipts;
 pub mod refs;
@@ -35,8 +33,6 @@ mod status;
 mod store_times;
 mod watch;
 mod web;
-#[doc(hidden)]
-pub mod words;
 
 pub use builder::NodeBuilder;
 pub use diagnosis::{ClockOffset, Diagnosis, DuplicateIdentity};
@@ -47,13 +43,15 @@ pub use mail::SentMail;
 pub use messages::Messages;
 pub use node::Node;
 pub use outcome::{Outcome, Outcomes};
+#[doc(hidden)]
+pub use overlane_home::words;
+pub use overlane_home::{Profile, input};
 pub use overlane_peer::inbox;
 pub use overlane_peer::{
     Delivery, Event, LeafStatus, Limits, NeighbourStatus, Quota, Quotas, Receipt, Refusal,
     Relaying, Role, SendError,
 };
 pub use overlay::Pong;
-pub use profile::Profile;
 pub use runtime::{EVENTS_KEPT_MAX, NEIGHBOURS_MAX, Neighbour, PEERS_MAX, Progress};
 pub use send_builder::{Presigned, SendBuilder, Single};
 pub use sending::{Sealing, Sending};

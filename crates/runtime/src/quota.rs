@@ -4,11 +4,9 @@ use std::time::Duration;
 
 use overlane_core::Did;
 use overlane_core::mail::MAIL_LIFE_MAX_MS;
+use overlane_home::MAIL_LIFE_MIN_MS;
 
 use crate::{NodeBuilder, Quota, Quotas};
-
-/// The shortest mail lifetime: holders need some rounds to replicate a deposit.
-pub(crate) const MAIL_LIFE_MIN_MS: u64 = 600_000;
 
 impl NodeBuilder {
     /// Limits each directly linked peer; unlimited by default. A faster sender is slowed down, and

@@ -49,6 +49,7 @@ fn in_sources() -> BTreeSet<String> {
         "signal",
         "peer",
         "link",
+        "home",
         "runtime",
         "daemon",
         "sim",

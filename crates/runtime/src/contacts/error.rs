@@ -3,9 +3,11 @@
 use std::path::PathBuf;
 
 use overlane_core::{Coded, Did, Fault};
+use overlane_home::HomeError;
+use overlane_home::contacts::BadName;
+pub(super) use overlane_home::contacts::excerpt;
 
 use super::{CONTACTS_MAX, NAME_MAX_CHARS, TAGS_MAX};
-use crate::home::HomeError;
 
 /// Why an identifier did not resolve, or the contacts did not change.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -28,9 +30,7 @@ pub enum ContactError {
         candidates: Vec<String>,
     },
     /// The name is not allowed.
-    #[error(
-        "{name:?} is not a valid contact name: use 1 to {NAME_MAX_CHARS} letters, digits or the characters - _ . @, starting with a letter or digit"
-    )]
+    #[error("{}", BadName(name.clone()))]
     BadName {
         /// The start of the name.
         name: String,
@@ -80,11 +80,6 @@ pub enum ContactError {
     /// The runtime is shutting down.
     #[error("the node has shut down")]
     Closed,
-}
-
-/// Enough of some input to recognise it in an error.
-pub(super) fn excerpt(text: &str) -> String {
-    text.chars().take(100).collect()
 }
 
 impl Coded for ContactError {

@@ -9,11 +9,11 @@ use std::path::Path;
 
 use overlane_core::Did;
 use overlane_core::identity::AccountKey;
+use overlane_home::{HomeDir, HomeError};
 use serde::{Deserialize, Serialize};
 
 use super::guests::Enrolment;
 use super::{ContactError, ContactList, Identifier, valid_tags};
-use crate::home::{Home, HomeError};
 
 const VERSION_WITHOUT_TAGS: u32 = 1;
 
@@ -89,7 +89,7 @@ fn decode(bytes: &[u8]) -> Result<ContactList, Box<dyn std::error::Error>> {
     Ok(list)
 }
 
-pub(super) fn write(home: &Home, list: &ContactList) -> Result<(), HomeError> {
+pub(super) fn write(home: &HomeDir, list: &ContactList) -> Result<(), HomeError> {
     let path = &home.contacts_path();
     let entries = list.iter().map(|contact| Entry {
         did: contact.did.to_string(),
@@ -132,12 +132,12 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("contacts.json");
         assert!(read(&path).unwrap().is_empty());
-        write(&Home::at(dir.path()), &list).unwrap();
+        write(&HomeDir::at(dir.path()), &list).unwrap();
         assert_eq!(read(&path).unwrap(), list);
         let text = || std::fs::read_to_string(&path).unwrap();
         assert!(text().contains("\"version\": 1") && !text().contains("tags"));
         list.tag(Did([1; 20]).into(), &["ops".to_owned()]).unwrap();
-        write(&Home::at(dir.path()), &list).unwrap();
+        write(&HomeDir::at(dir.path()), &list).unwrap();
         assert_eq!(read(&path).unwrap(), list);
         assert!(text().contains("\"version\": 2"));
     }

@@ -11,10 +11,10 @@ use std::sync::{Arc, PoisonError};
 
 use overlane_core::Did;
 use overlane_core::overlay::InvitationId;
+use overlane_home::{HomeDir, HomeError};
 use serde::{Deserialize, Serialize};
 
 use super::{ContactError, ContactList, Contacts, file};
-use crate::home::{Home, HomeError};
 use crate::membership::Membership;
 
 /// The tags of an invitation.
@@ -66,19 +66,17 @@ impl Contacts {
     }
 }
 
-impl Home {
-    /// Saves the guests that a stopped node's contacts lack, before their invitations are dropped.
-    /// It needs no account key, because a restore writes that last.
-    pub(crate) fn save_guests(&self) -> Result<(), HomeError> {
-        // A node reports an unreadable file when it starts.
-        if let Ok(mut list) = file::read(&self.contacts_path())
-            && let Ok(Some(membership)) = self.read_membership()
-            && list.enrol(&membership)
-        {
-            file::write(self, &list)?;
-        }
-        Ok(())
+/// Saves the guests that a stopped node's contacts lack, before their invitations are dropped.
+/// It needs no account key, because a restore writes that last.
+pub(crate) fn save_guests(home: &HomeDir) -> Result<(), HomeError> {
+    // A node reports an unreadable file when it starts.
+    if let Ok(mut list) = file::read(&home.contacts_path())
+        && let Ok(Some(membership)) = home.read_membership()
+        && list.enrol(&membership)
+    {
+        file::write(home, &list)?;
     }
+    Ok(())
 }
 
 impl ContactList {

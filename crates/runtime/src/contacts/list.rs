@@ -1,53 +1,17 @@
 //! The contact list as a value, and its rules.
 
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
-use std::str::FromStr;
 
-use icu_normalizer::ComposingNormalizerBorrowed;
 use overlane_core::Did;
 use overlane_core::identity::AccountKey;
+pub use overlane_home::contacts::{Accept, NAME_MAX_CHARS};
+use overlane_home::contacts::{BadName, composed};
 
-use super::error::excerpt;
 use super::guests::Enrolment;
 use super::{ContactError, Identifier};
 
 /// The most entries, blocked accounts included.
 pub const CONTACTS_MAX: usize = 10_000;
-
-/// The longest name. Every full identifier is longer, so a name never hides one.
-pub const NAME_MAX_CHARS: usize = 32;
-
-/// Whose messages a node accepts. Blocked accounts are refused in either case.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Accept {
-    /// Every account's.
-    #[default]
-    Anyone,
-    /// Only those of accounts that have a name in the contact list.
-    Contacts,
-}
-
-impl Accept {
-    /// Its value in the configuration.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Anyone => "anyone",
-            Self::Contacts => "contacts",
-        }
-    }
-}
-
-impl FromStr for Accept {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let mut all = [Self::Anyone, Self::Contacts].into_iter();
-        all.find(|accept| accept.name() == text.trim())
-            .ok_or("expected \"anyone\" or \"contacts\"")
-    }
-}
 
 /// An account that has a name, is blocked, or both.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -168,31 +132,13 @@ impl ContactList {
     }
 }
 
-/// Some keyboards and file systems type an accented letter as two code points.
-fn composed(name: &str) -> Cow<'_, str> {
-    ComposingNormalizerBorrowed::new_nfc().normalize(name)
-}
-
 /// The form of `name` that a contact list stores.
 ///
 /// # Errors
 /// [`ContactError::BadName`]
 pub fn valid_name(name: &str) -> Result<String, ContactError> {
-    let name = composed(name.trim());
-    if !is_name(&name) {
-        let name = excerpt(&name);
-        return Err(ContactError::BadName { name });
-    }
-    Ok(name.into_owned())
-}
-
-/// A name is one shell word and contains nothing that a terminal or a page interprets.
-fn is_name(name: &str) -> bool {
-    name.chars().count() <= NAME_MAX_CHARS
-        && name.starts_with(char::is_alphanumeric)
-        && name
-            .chars()
-            .all(|it| it.is_alphanumeric() || "-_.@".contains(it))
+    overlane_home::contacts::valid_name(name)
+        .map_err(|BadName(name)| ContactError::BadName { name })
 }
 
 #[cfg(test)]

@@ -20,17 +20,17 @@ mod list;
 mod tags;
 mod tickets;
 
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use overlane_core::Did;
 use overlane_core::identity::AccountKey;
+use overlane_home::HomeDir;
 use overlane_peer::policy::{Decision, Policy};
 
-use crate::home::Home;
 use crate::{Node, NodeBuilder, NodeError};
 
 pub use error::ContactError;
+pub(crate) use guests::save_guests;
 pub use identifier::{Identifier, PREFIX_MAX_DIGITS, PREFIX_MIN_DIGITS};
 pub use list::{Accept, CONTACTS_MAX, Contact, ContactList, NAME_MAX_CHARS, valid_name};
 pub(crate) use tags::valid_tags;
@@ -47,7 +47,7 @@ pub struct Contacts(Arc<Shared>);
 #[derive(Debug, Default)]
 struct Shared {
     list: RwLock<Arc<ContactList>>,
-    home: Option<Home>,
+    home: Option<HomeDir>,
     /// Serializes edits, so that readers never wait for the disk. Holds whether the file lacks
     /// some of the list's guests.
     editing: Mutex<bool>,
@@ -126,7 +126,7 @@ impl Contacts {
     }
 
     /// The home that saves the list, if any.
-    pub(crate) fn home(&self) -> Option<&Home> {
+    pub(crate) fn home(&self) -> Option<&HomeDir> {
         self.0.home.as_ref()
     }
 
@@ -151,28 +151,19 @@ impl Policy for Contacts {
     }
 }
 
-impl Home {
-    /// The path of the contacts file.
-    pub fn contacts_path(&self) -> PathBuf {
-        self.dir().join("contacts.json")
-    }
-
-    /// Reads the contacts; a home without the file has none. Change them only while holding the
-    /// home through [`lock_for_editing`](Self::lock_for_editing), because a running node does not read the file again.
-    ///
-    /// # Errors
-    /// The home has no account, or the file is unreadable, damaged or of a later version.
-    pub fn contacts(&self, accept: Accept) -> Result<Contacts, ContactError> {
-        let (own, path) = (self.account_key()?.0.did(), self.contacts_path());
+impl Contacts {
+    /// Reads the contacts of `home`.
+    pub(crate) fn load(home: &HomeDir, accept: Accept) -> Result<Contacts, ContactError> {
+        let (own, path) = (home.account_key()?.0.did(), home.contacts_path());
         let contacts = Contacts(Arc::new(Shared {
             list: RwLock::new(Arc::new(file::read(&path)?)),
-            home: Some(self.clone()),
+            home: Some(home.clone()),
             editing: Mutex::default(),
         }));
         contacts.configure(own, None, accept);
         // The file may lack the latest guests. An unreadable membership is reported elsewhere.
         if contacts.list().expects_guests()
-            && let Ok(Some(membership)) = self.read_membership()
+            && let Ok(Some(membership)) = home.read_membership()
         {
             contacts.enrol(&membership);
         }

@@ -74,7 +74,7 @@ mod tests {
     use overlane_core::NetworkId;
 
     use super::*;
-    use crate::home::peer_url;
+    use overlane_home::peer_url;
 
     const BEN: Did = Did([0xbe; 20]);
 

@@ -2,6 +2,7 @@
 
 use overlane_core::Did;
 use overlane_delivery::{QueueLimits, QueueStore, Queues};
+use overlane_home::internal::is_backup;
 
 use super::{BackupError, Home, StoreName};
 use crate::NodeError;
@@ -23,7 +24,7 @@ impl Home {
         self.refuse_postgres(&self.settings(&super::Sources::of_process())?)?;
         let own = self.account_key()?.0.did();
         let lock = self.lock()?;
-        if super::backup::is_backup(self)? {
+        if is_backup(self)? {
             return Err(BackupError::IsCopy(self.dir().to_owned()).into());
         }
         self.check_present(StoreName::Queues)?;

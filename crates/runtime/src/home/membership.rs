@@ -4,27 +4,23 @@
 //! overlays reject the unknown key, so they cannot run the home as an open node. Either the key or
 //! the file keeps the home private.
 
-use std::fs;
-use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use overlane_core::Did;
+use overlane_home::files;
+use overlane_home::internal::write_value;
 use zeroize::Zeroizing;
 
-use super::{Home, HomeError, Settings, Sources, config, files};
+use super::{Home, HomeError, Settings, Sources};
 use crate::NodeError;
+use crate::contacts::{ContactList, save_guests};
 use crate::membership::{
-    Invitation, Membership, MembershipError, MembershipStore, RecoveryKey, at_start,
-    new_recovery_key,
+    Invitation, MemberStatus, Membership, MembershipError, MembershipStore, RecoveryKey, at_start,
+    new_recovery_key, saved_members,
 };
 use crate::runtime::Clock;
 
 impl Home {
-    /// Where the membership of a private overlay is saved.
-    pub fn membership_path(&self) -> PathBuf {
-        self.dir.join("membership")
-    }
-
     /// The membership that a node would start with here; `None` in an open network.
     ///
     /// # Errors
@@ -33,6 +29,12 @@ impl Home {
         let node = (settings.config.network, self.account_key()?.0.did());
         let owner = settings.extended.overlay_owner;
         Ok(at_start(self.read_membership()?, owner, node)?)
+    }
+
+    /// As [`Members::list`](crate::membership::Members::list), from the files of a stopped node. Nobody
+    /// is online, and no backlog is known.
+    pub fn members(&self, membership: &Membership, contacts: &ContactList) -> Vec<MemberStatus> {
+        saved_members(self, membership, contacts)
     }
 
     /// Makes the home's account the owner of a private overlay. The node must be stopped.
@@ -63,7 +65,7 @@ impl Home {
         let home = self.lock_for_editing()?;
         let current = self.membership(settings)?;
         let next = Membership::invited(current.as_ref(), node, invitation, Clock::wall_ms())?;
-        home.save_guests()?;
+        save_guests(&home)?;
         Ok(MembershipFile::of(&home).save(&next)?)
     }
 
@@ -84,9 +86,9 @@ impl Home {
         if owner == own {
             return Err(MembershipError::IsOwner.into());
         }
-        home.save_guests()?;
+        save_guests(&home)?;
         home.save_file(&self.membership_path(), None)?;
-        config::write_value(&self.config_path(), Some("overlay"), "owner", None)?;
+        write_value(&self.config_path(), Some("overlay"), "owner", None)?;
         Ok(owner)
     }
 
@@ -106,21 +108,9 @@ impl Home {
         let Ok(Some(mut membership)) = self.read_membership() else {
             return Ok(());
         };
-        self.save_guests()?;
+        save_guests(self)?;
         membership.revoke_all();
         self.write_membership(&membership)
-    }
-
-    pub(crate) fn read_membership(&self) -> Result<Option<Membership>, MembershipError> {
-        let path = self.membership_path();
-        let cause = match fs::read(&path).map(|bytes| Membership::from_bytes(&bytes)) {
-            Ok(Err(MembershipError::Unreadable(cause))) => cause,
-            Ok(read) => return read.map(Some),
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            Err(error) => error.to_string(),
-        };
-        let cause = format!("{}: {cause}", path.display());
-        Err(MembershipError::Unreadable(cause))
     }
 
     fn write_membership(&self, membership: &Membership) -> Result<(), HomeError> {
@@ -136,7 +126,7 @@ impl Home {
             return Ok(());
         }
         let value = Some(owner.to_string().into());
-        config::write_value(&self.config_path(), Some("overlay"), "owner", value)
+        write_value(&self.config_path(), Some("overlay"), "owner", value)
     }
 }
 

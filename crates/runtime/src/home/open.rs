@@ -6,14 +6,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use overlane_core::identity::Account;
+use overlane_home::internal::{DailyKeyFile, QueueKeys};
+use overlane_home::{Configurable, files};
 use overlane_storage_native::StoreSummary;
 use zeroize::Zeroizing;
 
-use super::encryption::QueueKeys;
 use super::membership::MembershipFile;
 use super::{
-    Config, DailyKeyFile, Home, HomeError, HomeLock, KeyLock, Settings, Sources, Stillness,
-    check_ripe, files,
+    Config, ExtendedConfig, Home, HomeError, HomeLock, KeyLock, Settings, Sources, Stillness,
+    check_ripe,
 };
 use crate::runtime::Clock;
 use crate::{Node, NodeBuilder, NodeError};
@@ -54,7 +55,10 @@ impl Home {
         #[cfg(not(feature = "postgres"))]
         self.refuse_postgres(settings)?;
         let (mut builder, queue_keys) = self.builder(settings, key_lock)?;
-        let (unlocked, kind) = (self.with_queue_keys(queue_keys), settings.config.store);
+        let (unlocked, kind) = (
+            Self(self.with_queue_keys(queue_keys)),
+            settings.config.store,
+        );
         let lock = Arc::new(self.lock()?);
         check_ripe(self)?;
         let stillness = Stillness::holding(Arc::clone(&lock));
@@ -156,6 +160,42 @@ fn configured(config: &Config) -> Result<NodeBuilder, NodeError> {
     Ok(config.peers.iter().fold(builder, NodeBuilder::peer))
 }
 
+impl Configurable for NodeBuilder {
+    fn configure(self, config: &ExtendedConfig) -> Self {
+        if config.postgres_url.is_none()
+            && config
+                .postgres_namespaces
+                .as_ref()
+                .is_some_and(|namespaces| !namespaces.is_empty())
+        {
+            tracing::warn!(
+                "postgres.namespaces has no effect without postgres.url: no message goes to SQL"
+            );
+        }
+        let advertised = config.advertised.iter().cloned();
+        let builder = advertised.fold(self, NodeBuilder::advertise);
+        let builder = config
+            .leaves_max
+            .into_iter()
+            .fold(builder, NodeBuilder::leaves_max);
+        let builder = config.name.iter().fold(builder, NodeBuilder::name);
+        let builder = config
+            .overlay_owner
+            .into_iter()
+            .fold(builder, NodeBuilder::overlay_owner);
+        builder
+            .web(config.http.web())
+            .accept(config.accept)
+            .relay(config.relaying.enabled)
+            .relay_limit(config.relaying.quota)
+            .hold_mail(config.holds_mail)
+            .leaf(config.leaf)
+            .quotas(config.quotas.clone())
+            .queue_limits(config.queues)
+            .inbox_lifetime(Duration::from_millis(config.inbox_lifetime_ms))
+    }
+}
+
 fn random_account() -> Result<Account, HomeError> {
     let failed = |cause| HomeError::Random { cause };
     let mut seed = Zeroizing::new([0; 32]);
@@ -206,4 +246,23 @@ async fn open_in_background(
     let home = Home::at(std::path::absolute(path).map_err(HomeError::io("resolve", path))?);
     let opened = tokio::task::spawn_blocking(move || home.create_or_open(key_lock)).await;
     opened.map_err(|_| NodeError::Broken)?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Quota;
+
+    #[test]
+    fn quota_keys_reach_the_builder() {
+        let mut config = ExtendedConfig::default();
+        config.inbox_lifetime_ms = 604_800_000;
+        config.quotas.direct = Quota::per_second(1, 2);
+        config.quotas.relayed = Quota::per_second(3, 0);
+        let peer = overlane_core::Did([1; 20]);
+        config.quotas.peers.insert(peer, Quota::per_second(4, 0));
+        let builder = config.apply(Node::builder());
+        assert_eq!(builder.inbox_lifetime_ms, 604_800_000);
+        assert_eq!(builder.quotas, config.quotas);
+    }
 }

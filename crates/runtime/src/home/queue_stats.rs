@@ -3,9 +3,10 @@
 use overlane_core::Did;
 use overlane_core::store::StoreError;
 use overlane_delivery::{Changes, QueueLimits, QueueStats, QueueStore, Queues, Row};
+use overlane_home::files;
+use overlane_home::internal::{is_backup, is_locked};
 
-use super::encryption::is_locked;
-use super::{Home, StoreName, files};
+use super::{Home, StoreName};
 use crate::NodeError;
 use crate::runtime::Clock;
 
@@ -46,7 +47,7 @@ impl Home {
         let _lock = self.lock()?;
         self.check_present(StoreName::Queues)?;
         // Opening a database may rewrite its header, which would invalidate a backup's checksums.
-        if super::backup::is_backup(self)? || !files::exists(&self.queues_path())? {
+        if is_backup(self)? || !files::exists(&self.queues_path())? {
             return Ok(None);
         }
         read(self.open_queues()?, own, limits).map(Some)

@@ -10,6 +10,8 @@ use std::sync::Arc;
 use overlane_core::Did;
 use overlane_core::store::StoreError;
 use overlane_delivery::{QueueLimits, Queues};
+use overlane_home::files;
+use overlane_home::internal::{KnownStore, is_backup};
 use overlane_peer::refs::{References, limits};
 use overlane_relay::refs::store::Store as _;
 use overlane_storage_native::repair::{self, DatabaseKind, Salvaged};
@@ -18,7 +20,7 @@ use overlane_storage_native::{LogsStore, QUEUE_LOG_SEGMENTS, RefsStore};
 use serde::Serialize;
 
 use super::queue_stats::DryRun;
-use super::{BackupError, Home, HomeError, HomeLock, StoreName, files};
+use super::{BackupError, Home, HomeError, HomeLock, StoreName};
 use crate::NodeError;
 use crate::runtime::Clock;
 use crate::share::Note;
@@ -63,7 +65,7 @@ impl Home {
         let own = self.account_key()?.0.did();
         self.require_embedded("a repair")?;
         // Opening a database writes to it, after which a backup would fail its checksums.
-        if super::backup::is_backup(self)? {
+        if is_backup(self)? {
             return Err(BackupError::IsCopy(self.dir().to_owned()).into());
         }
         Ok(Databases {
@@ -166,8 +168,8 @@ impl Databases {
     ) -> Result<Vec<String>, NodeError> {
         let now = Clock::start().now();
         let mut notes = Vec::new();
-        match store {
-            StoreName::Mail => {
+        match store.known() {
+            KnownStore::Mail => {
                 let mut mail = LogsStore::open(path)?;
                 let logs = mail.logs()?;
                 overlane_relay::inbox::repair(&mut mail, &logs)?;
@@ -177,7 +179,7 @@ impl Databases {
                         .to_owned(),
                 );
             }
-            StoreName::Groups => {
+            KnownStore::Groups => {
                 let mut groups = LogsStore::open(path)?;
                 let logs = groups.logs()?;
                 let orphans = overlane_peer::groups::repair(&mut groups, &logs)?;
@@ -190,7 +192,7 @@ impl Databases {
                     format!("The roster of group {group} is lost, and its posts are kept.")
                 }));
             }
-            StoreName::References => {
+            KnownStore::References => {
                 let mut references = RefsStore::open(path)?;
                 let is_share = |note: &[u8]| matches!(Note::read(note), Some(Note::Shared { .. }));
                 let (changes, shares) =
@@ -201,7 +203,7 @@ impl Databases {
                      and their tickets are refused: share or fetch those again."
                 ));
             }
-            StoreName::Queues => {
+            KnownStore::Queues => {
                 let queues = Box::new(self.home.open_queues_at(path)?);
                 let lost = |from: &[u8], to: &[u8]| salvaged.may_have_lost(from, to);
                 notes.extend(overlane_delivery::repair(queues, self.own, &lost, now)?.describe());
@@ -214,7 +216,7 @@ impl Databases {
                     );
                 }
             }
-            StoreName::Replay => {}
+            KnownStore::Replay => {}
         }
         Ok(notes)
     }

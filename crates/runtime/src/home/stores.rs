@@ -1,81 +1,10 @@
-//! The five stores of a home, and how a node opens them.
-
-use std::path::PathBuf;
-use std::sync::Arc;
+//! How a node opens the embedded stores of its home.
 
 use overlane_core::store::{RecordStore, StoreError};
-use overlane_storage_native::repair::DatabaseKind;
 use overlane_storage_native::{StoreAdmin, StoreKind};
 
-use super::{Home, Stillness};
+use super::{Home, Stillness, StoreName};
 use crate::runtime::{HomeStores, InboxStore, Opener, opens};
-
-/// One of the stores of a home.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum StoreName {
-    /// Replay records.
-    Replay,
-    /// The outbox and the receive queue.
-    Queues,
-    /// Mail held for other nodes.
-    Mail,
-    /// Groups and their posts.
-    Groups,
-    /// References and shared files.
-    References,
-}
-
-impl StoreName {
-    /// Every store.
-    pub const ALL: &'static [Self] = &[
-        Self::Replay,
-        Self::Queues,
-        Self::Mail,
-        Self::Groups,
-        Self::References,
-    ];
-
-    /// Its name in commands and reports.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Replay => "replay",
-            Self::Queues => "queues",
-            Self::Mail => "mail",
-            Self::Groups => "groups",
-            Self::References => "references",
-        }
-    }
-
-    /// The subcommand that repairs it.
-    pub const fn remedy(self) -> &'static str {
-        match self {
-            Self::Replay => "replay recover",
-            _ => "store repair",
-        }
-    }
-
-    /// `None` for the replay store, which is not an embedded database.
-    pub(super) const fn database_kind(self) -> Option<DatabaseKind> {
-        match self {
-            Self::Replay => None,
-            Self::Queues => Some(DatabaseKind::Queues),
-            Self::Mail | Self::Groups => Some(DatabaseKind::Logs),
-            Self::References => Some(DatabaseKind::References),
-        }
-    }
-
-    /// Its folder in `home`.
-    pub fn path(self, home: &Home) -> PathBuf {
-        match self {
-            Self::Replay => home.store_path(),
-            Self::Queues => home.queues_path(),
-            Self::Mail => home.inbox_path(),
-            Self::Groups => home.groups_path(),
-            Self::References => home.references_path(),
-        }
-    }
-}
 
 impl Home {
     /// How the store workers open this home's stores. `replay` is already open.
@@ -101,7 +30,7 @@ impl Home {
                 Ok(opens(still.keep(home.open_groups()?)))
             }),
             queues: self.opener(StoreName::Queues, still, |home, still| {
-                let pause = Arc::clone(&still.checkpoints);
+                let pause = still.checkpoints();
                 let store = home.start_queues()?.with_background_checkpoints(pause);
                 Ok(Box::new(still.keep(store)) as _)
             }),

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use overlane_core::Did;
+use overlane_home::HomeDir;
 
 use super::sightings::{Sighting, Sightings};
 use super::{Denied, Membership, MembershipError};
 use crate::contacts::ContactList;
-use crate::home::Home;
 use crate::runtime::Clock;
 use crate::{Node, NodeError};
 
@@ -123,13 +123,15 @@ impl Members {
     }
 }
 
-impl Home {
-    /// As [`Members::list`], from the files of a stopped node. Nobody is online, and no backlog is known.
-    pub fn members(&self, membership: &Membership, contacts: &ContactList) -> Vec<MemberStatus> {
-        let sightings = Sightings::default();
-        sightings.load(self);
-        statuses(membership, contacts, sightings.all())
-    }
+/// As [`Members::list`], from the files of a stopped node. Nobody is online, and no backlog is known.
+pub(crate) fn saved_members(
+    home: &HomeDir,
+    membership: &Membership,
+    contacts: &ContactList,
+) -> Vec<MemberStatus> {
+    let sightings = Sightings::default();
+    sightings.load(home);
+    statuses(membership, contacts, sightings.all())
 }
 
 /// The owner, and then the other accounts of the roster.

@@ -25,10 +25,12 @@ use std::time::Duration;
 
 use overlane_core::ring::Ticket;
 use overlane_core::{Did, NetworkId};
+use overlane_home::peer_url;
 use overlane_link::http::URL_SEPARATOR;
 use zeroize::Zeroizing;
 
 pub use administration::{Administration, new_recovery_key};
+pub(crate) use members::saved_members;
 pub use members::{MemberStatus, Members};
 pub use overlane_core::overlay::{
     ADMINS_MAX, Anchor, Charter, Invitation, InvitationId, MEMBERS_MAX, NotARecoveryKey, OverlayId,
@@ -41,7 +43,6 @@ pub use overlane_peer::membership::{
 pub(crate) use registrar::Registrar;
 
 use crate::contacts::{named_ticket, valid_name, valid_tags};
-use crate::home::peer_url;
 use crate::runtime::Clock;
 use crate::{Node, NodeBuilder, NodeError};
 

@@ -5,11 +5,12 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use overlane_core::Did;
+use overlane_home::{HomeDir, HomeError};
 use overlane_link::LinkId;
 use overlane_peer::driver::link::credential::is_version;
 use serde::{Deserialize, Serialize};
@@ -17,7 +18,6 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 use super::Membership;
-use crate::home::{Home, HomeError};
 use crate::runtime::Clock;
 
 const VERSION: u32 = 1;
@@ -61,13 +61,6 @@ struct State {
     save_at: Option<Instant>,
 }
 
-impl Home {
-    /// Where the node saves when each member of its overlay was last seen.
-    pub fn last_seen_path(&self) -> PathBuf {
-        self.dir().join("last-seen.json")
-    }
-}
-
 fn read(path: &Path) -> io::Result<BTreeMap<String, Sighting>> {
     let stored: Stored = match std::fs::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(BTreeMap::new()),
@@ -81,7 +74,7 @@ fn read(path: &Path) -> io::Result<BTreeMap<String, Sighting>> {
 
 impl Sightings {
     /// Reads the file. Blocks.
-    pub(super) fn load(&self, home: &Home) {
+    pub(super) fn load(&self, home: &HomeDir) {
         let path = home.last_seen_path();
         let stored = read(&path).unwrap_or_else(|error| {
             let path = path.display();
@@ -96,7 +89,7 @@ impl Sightings {
     }
 
     /// Writes the file if anything has changed, without the accounts that the roster has dropped. Blocks.
-    pub(super) fn save(&self, home: Option<&Home>, of: &Membership) -> Result<(), HomeError> {
+    pub(super) fn save(&self, home: Option<&HomeDir>, of: &Membership) -> Result<(), HomeError> {
         let mut state = self.lock();
         let is_listed = |did: Did| of.check(did).is_ok() || of.roster().entry(did).is_some();
         state.members.retain(|&did, _| is_listed(did));
@@ -207,7 +200,7 @@ mod tests {
     #[test]
     fn sightings_survive_a_restart_and_traffic_is_saved_late() {
         let (dir, owner) = (tempfile::tempdir().unwrap(), Did([1; 20]));
-        let (home, network) = (Home::at(dir.path()), NetworkId(1));
+        let (home, network) = (HomeDir::at(dir.path()), NetworkId(1));
         let membership = Membership::new(OverlayId { network, owner }, Did([2; 20]));
         let (sightings, restarted) = (Sightings::default(), Sightings::default());
         sightings.handshake(owner, Some("0.3.0".to_owned()));

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use overlane_home::internal::DailyKeyFile;
 use overlane_peer::{Now, Peer};
 use tokio::sync::mpsc;
 use tokio::task::{JoinHandle, spawn_blocking};
@@ -9,7 +10,6 @@ use zeroize::Zeroizing;
 
 use super::Command;
 use super::suspends::Suspends;
-use crate::home::DailyKeyFile;
 
 /// The daily keys of a node with a home.
 pub(crate) struct KeySaver {

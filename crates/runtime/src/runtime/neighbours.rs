@@ -4,31 +4,11 @@
 //! The list is bounded. Nodes that the ring needs come first, then newer entries. Every address belongs to
 //! a node that authenticated itself there.
 
-use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use overlane_core::Did;
+pub use overlane_home::{NEIGHBOURS_MAX, Neighbour};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, spawn_blocking};
-
-/// The maximum number of saved neighbours. The least important and oldest is evicted first.
-pub const NEIGHBOURS_MAX: usize = 8;
-
-/// A previously linked node and its address.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Neighbour {
-    /// The node.
-    pub did: Did,
-    /// The address on which it accepted links.
-    pub at: SocketAddr,
-}
-
-impl Neighbour {
-    /// The URL for dialling it.
-    pub fn url(&self) -> String {
-        format!("http://{}", self.at)
-    }
-}
 
 /// Saves the list. It may block.
 pub(crate) type Keep = Box<dyn FnMut(&[Neighbour]) + Send>;
@@ -156,6 +136,10 @@ async fn save_changes(mut keep: Keep, mut changes: watch::Receiver<Vec<Neighbour
 
 #[cfg(test)]
 mod tests {
+    use std::net::SocketAddr;
+
+    use overlane_core::Did;
+
     use std::sync::mpsc::channel;
 
     use super::*;

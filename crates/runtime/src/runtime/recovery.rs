@@ -15,6 +15,7 @@ use overlane_core::identity::AccountKey;
 use overlane_core::store::{RecordStore, Scan, StoreError};
 use overlane_core::{Did, TransactionDigest};
 use overlane_delivery::QueueStore;
+use overlane_home::StoreName;
 use overlane_peer::Now;
 use overlane_peer::groups::OpenError;
 use overlane_peer::inbox::Told;
@@ -24,7 +25,6 @@ use overlane_storage_native::vfs::{RealVfs, Vfs as _};
 use super::worker::{BoxMachine, Machine, Output, catch_panic};
 use super::{AnyStore, InboxStore, OpenGroups};
 use crate::error::NodeError;
-use crate::home::StoreName;
 
 /// The backoff between attempts to reopen a store.
 const REOPEN: Backoff = Backoff::new(1_000, 30_000);

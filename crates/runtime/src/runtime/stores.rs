@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use overlane_core::replay::Batch;
+use overlane_home::StoreName;
 use overlane_host::{Report, StoreInput};
 use overlane_peer::groups::{GroupEvent, Own};
 use overlane_peer::inbox::Work;
@@ -21,7 +22,6 @@ use super::worker::{BoxMachine, Output, StoreWorkers, Worker};
 use super::{records, reference_store};
 use crate::builder::NodeBuilder;
 use crate::error::NodeError;
-use crate::home::StoreName;
 
 /// The stores of a node. An input for a missing or ended worker is answered with a failure output.
 pub(crate) struct Stores {

@@ -19,8 +19,7 @@ use super::roles::{self, Refused, Roles};
 use crate::diagnosis::{Observer, REPLACED};
 use crate::status::{PeerState, PeerStatus};
 
-/// The maximum number of configured peers.
-pub const PEERS_MAX: usize = 64;
+pub use overlane_home::PEERS_MAX;
 
 /// How long to wait for the driver to report the link of a successful dial.
 const UP_WITHIN: Duration = Duration::from_secs(5);

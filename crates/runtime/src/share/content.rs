@@ -71,7 +71,7 @@ impl std::fmt::Debug for Content {
 
 /// Checks that a copy of `bytes` fits into `home`.
 #[doc(hidden)]
-pub fn check_room(home: &crate::home::Home, bytes: u64) -> Result<(), ShareError> {
+pub fn check_room(home: &overlane_home::HomeDir, bytes: u64) -> Result<(), ShareError> {
     match home.spare_bytes() {
         spare_bytes if bytes > spare_bytes => Err(ShareError::NoRoom { bytes, spare_bytes }),
         _ => Ok(()),

@@ -7,11 +7,11 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
+use overlane_home::HomeDir;
 use overlane_relay::manifest::{ENTRIES_MAX, Entry, EntryKind, Manifest, ManifestError};
 
 use super::stamp::Stamp;
 use super::{About, ShareError};
-use crate::home::Home;
 
 /// A summary of a shared folder's contents.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -202,7 +202,7 @@ fn walk(root: &Path) -> Result<(Vec<Found>, usize), ShareError> {
         (Vec::new(), 0, vec![(PathBuf::new(), Duration::ZERO)]);
     while let Some((relative, not_before)) = pending.pop() {
         let directory = root.join(&relative);
-        if Home::at(&directory).is_initialised().unwrap_or_default() {
+        if HomeDir::at(&directory).is_initialised().unwrap_or_default() {
             return Err(ShareError::no_file(
                 &directory,
                 "it contains a node's private key",

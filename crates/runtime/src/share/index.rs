@@ -11,13 +11,13 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use overlane_core::wire::cbor::{Reader, Writer};
+use overlane_home::files;
 use overlane_relay::manifest::{EntryKind, Manifest};
 use tokio::task::spawn_blocking;
 
 use super::folder::{FileHash, Listing};
 use super::stamp::{Stamp, Unavailable, Unservable};
 use super::{About, Note};
-use crate::home::Home;
 use crate::node::Node;
 use crate::refs::RefState;
 
@@ -137,7 +137,7 @@ impl Indexes {
         if self.load(about, *modified_ns).is_some() {
             return Ok(());
         }
-        Home::create_directory(dir).map_err(io::Error::other)?;
+        files::private_dir(dir).map_err(io::Error::other)?;
         let mut file = File::create(dir.join(file_name(about, *modified_ns)))?;
         file.write_all(index)?;
         file.sync_all()

@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use overlane_core::store::RecordStore;
 use overlane_delivery::mark_restored;
+use overlane_storage_native::fence::fence_store;
 
 use super::{PostgresHome, ReplayStore, Tenure};
 use crate::NodeError;
-use crate::home::recovery::{Recovered, fence_store};
+use crate::home::Recovered;
 use crate::runtime::Clock;
 
 impl PostgresHome {
@@ -44,10 +45,6 @@ impl PostgresHome {
         tenure.lease.finish_recovery(Clock::wall_ms())?;
         tenure.lease.vouch()?;
         self.save_marker(true)?;
-        Ok(Recovered {
-            fence_ms: fence.latest_ms(),
-            cleared,
-            kept: None,
-        })
+        Ok(Recovered::in_place(fence.latest_ms(), cleared))
     }
 }

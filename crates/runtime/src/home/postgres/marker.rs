@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::PoisonError;
 
 use overlane_core::store::StoreError;
+use overlane_home::files;
+use overlane_home::internal::MARKER_PREFIX;
 use overlane_storage_postgres::Witness;
 use serde::{Deserialize, Serialize};
 
 use super::PostgresHome;
 use crate::NodeError;
-use crate::home::database::MARKER_PREFIX;
 use crate::home::{Home, HomeError};
 
 const VERSION: &str = "1\n";
@@ -75,9 +76,10 @@ impl PostgresHome {
             let path = self.0.home.marker_path();
             let json = serde_json::to_string(&marker);
             let json = json.map_err(|error| HomeError::io("write", &path)(error.into()))?;
-            Home::replace_file(
+            files::replace(
                 &path,
                 format!("{MARKER_PREFIX}{VERSION}{json}\n").as_bytes(),
+                files::PRIVATE,
             )?;
             *saved = Some(marker);
         }

@@ -10,16 +10,16 @@ mod tenure;
 use std::sync::{Arc, Mutex};
 
 use overlane_core::store::{RecordStore, StoreError};
+use overlane_home::internal::Mismatch;
 use overlane_storage_native::StoreAdmin;
 use overlane_storage_postgres::{
     Attempt, Database, DatabaseUrl, Holder, Lease, LogsKind, Owner, Purpose,
 };
 
-use super::database::Mismatch;
 use super::{Home, HomeLock, KeyLock, OpenHome, Settings, Sources, Stillness, check_ripe};
+use crate::NodeError;
 use crate::delivery::SqlBridge;
 use crate::runtime::{HomeStores, InboxStore, Opener, opens};
-use crate::{Node, NodeError};
 use marker::Marker;
 pub use migrate::{Destination, Migrated, MigratedStore};
 use replay::ReplayStore;
@@ -142,7 +142,7 @@ impl Home {
         Ok(Some(PostgresHome(Arc::new(Shared {
             home: Self::at(self.dir()),
             settings: settings.clone(),
-            database: Database::new(url.text.parse()?, owner, witness),
+            database: Database::new(url.expose().parse()?, owner, witness),
             marker: Mutex::new(marker),
             lock,
         }))))
@@ -233,15 +233,4 @@ fn stores(tenure: &Arc<Tenure>, replay: ReplayStore) -> HomeStores {
         groups: opener(tenure, |it| it.lease.logs(LogsKind::Groups).map(opens)),
         queues: opener(tenure, |it| Ok(Box::new(it.lease.queues()?) as _)),
     }
-}
-
-/// Shuts `node` down when its lease ends, so that it stops answering for the identity.
-pub(crate) fn attach(node: &Node, lease: &Lease) {
-    let (ended, node) = (lease.until_ended(), node.downgrade());
-    tokio::spawn(async move {
-        ended.await;
-        if let Some(node) = node() {
-            node.shutdown().await;
-        }
-    });
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use overlane_core::store::StoreError;
 use overlane_delivery::{QueueLimits, QueueStats, QueueStore};
+use overlane_home::internal::{KnownStore, document_name, save_locally};
 use overlane_relay::log::LogStore;
 use overlane_relay::refs::store::Store;
 use overlane_storage_native::StoreAdmin;
@@ -13,9 +14,7 @@ use overlane_storage_postgres::{LogsKind, PostgresLogs, Purpose, Status};
 use super::{Marker, PostgresHome, ReplayStore, Tenure};
 use crate::NodeError;
 use crate::delivery::Apps;
-use crate::home::database::{document_name, save_locally};
-use crate::home::recovery::Recovered;
-use crate::home::{EditableHome, Home, StoreName, apps, queue_stats};
+use crate::home::{EditableHome, Home, Recovered, StoreName, apps, queue_stats};
 
 /// Envelopes that one query reads during a verification.
 const VERIFY_PAGE: usize = 256;
@@ -45,13 +44,13 @@ impl PostgresHome {
     pub fn verify(&self, store: StoreName) -> Result<(), NodeError> {
         let tenure = self.take_lease()?;
         let lease = &tenure.lease;
-        match store {
+        match store.known() {
             // A damaged record blocks only its stream. The scan names it.
-            StoreName::Replay => drop(ReplayStore::open(&tenure)?),
-            StoreName::Queues => verify_queues(&mut lease.queues()?)?,
-            StoreName::Mail => verify_logs(&mut lease.logs(LogsKind::Mail)?)?,
-            StoreName::Groups => verify_logs(&mut lease.logs(LogsKind::Groups)?)?,
-            StoreName::References => drop(lease.references()?.rows()?),
+            KnownStore::Replay => drop(ReplayStore::open(&tenure)?),
+            KnownStore::Queues => verify_queues(&mut lease.queues()?)?,
+            KnownStore::Mail => verify_logs(&mut lease.logs(LogsKind::Mail)?)?,
+            KnownStore::Groups => verify_logs(&mut lease.logs(LogsKind::Groups)?)?,
+            KnownStore::References => drop(lease.references()?.rows()?),
         }
         Ok(())
     }

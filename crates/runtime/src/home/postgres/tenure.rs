@@ -8,12 +8,11 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use overlane_core::store::StoreError;
-use overlane_storage_postgres::{self as postgres, Lease};
+use overlane_home::internal::{Documents, document_name, save_locally};
+use overlane_storage_postgres::Lease;
 
 use super::PostgresHome;
 use crate::NodeError;
-use crate::home::database::{Documents, Upstream, document_name, save_locally};
 use crate::home::{Home, HomeError};
 
 /// After a crash of the machine or the process, the marker lacks this much of the latest history.
@@ -46,7 +45,7 @@ impl Tenure {
             refresh(documents.as_ref(), &path, are_copies)?;
         }
         postgres.save_marker(true)?;
-        home.upstream = Upstream(Some(documents));
+        home.0.commit_files_to(documents);
         let ((stop, stopped), postgres) = (mpsc::channel(), postgres.clone());
         let thread = std::thread::Builder::new()
             .name("overlane-marker".to_owned())
@@ -107,14 +106,4 @@ fn refresh(documents: &dyn Documents, path: &Path, is_copy: bool) -> Result<(), 
         tracing::warn!(%kept, "the database has another version of a file in this home, and replaces it");
     }
     save_locally(path, stored.as_deref())
-}
-
-impl Documents for AssertUnwindSafe<postgres::Documents> {
-    fn get(&self, name: &str) -> Result<Option<Vec<u8>>, StoreError> {
-        self.0.get(name)
-    }
-
-    fn put(&self, name: &str, value: Option<&[u8]>) -> Result<(), StoreError> {
-        self.0.put(name, value)
-    }
 }

@@ -1,22 +1,22 @@
 //! Suspends a service while its store is closed, and resumes it when the store is reopened.
 
+use overlane_home::internal::KnownStore;
 use overlane_peer::Keeper;
 
 use super::Driver;
-use crate::home::StoreName;
 use crate::runtime::recovery::{Opened, Outage};
 
 impl Driver {
     pub(in crate::runtime) fn handle_outage(&mut self, outage: Outage) {
         let (cause, now) = (outage.failure.cause(), self.clock.now());
-        match outage.store {
-            StoreName::Replay => self
+        match outage.store.known() {
+            KnownStore::Replay => self
                 .host
                 .handle_store_scanned(Err(outage.failure.error()), now),
-            StoreName::References => self.host.handle_references_failed(cause, now),
-            StoreName::Mail => self.host.handle_mail_failed(cause, now),
-            StoreName::Queues => self.queues_failed(cause),
-            StoreName::Groups => {
+            KnownStore::References => self.host.handle_references_failed(cause, now),
+            KnownStore::Mail => self.host.handle_mail_failed(cause, now),
+            KnownStore::Queues => self.queues_failed(cause),
+            KnownStore::Groups => {
                 // Frees the dispatch slots of the messages that the failed machine held.
                 self.host.detach_keeper(Keeper::Groups, now);
                 self.host

@@ -15,6 +15,10 @@ use std::sync::{Arc, Mutex};
 use overlane_core::replay::marker::Marker as EmbeddedMarker;
 use overlane_core::store::StoreError;
 use overlane_delivery::{Disposition, MessageId, Queues, Request, RequestId};
+use overlane_home::files;
+use overlane_home::internal::{
+    KnownStore, Mismatch, document_name, open_replay_store, save_locally, write_value,
+};
 use overlane_storage_native::vfs::RealVfs;
 use overlane_storage_native::{JOURNAL_BUDGET_BYTES, kind_of};
 use overlane_storage_postgres::{Cause, Database, Lease, LogsKind, Owner, Purpose, State};
@@ -22,10 +26,7 @@ use serde::Serialize;
 
 use super::{Marker, PostgresHome, Shared, Tenure};
 use crate::NodeError;
-use crate::home::database::{Mismatch, document_name, save_locally};
-use crate::home::{
-    Home, HomeError, KeyLock, Settings, StoreName, check_ripe, config, files, store,
-};
+use crate::home::{Home, HomeError, KeyLock, Settings, StoreName, check_ripe};
 use crate::runtime::Clock;
 use sides::{Logs, Pass, Records, References, Side, compare};
 
@@ -100,7 +101,7 @@ impl Home {
         let postgres = PostgresHome(Arc::new(Shared {
             home: self.unlocked(key_lock).unwrap_or_else(|_| self.clone()),
             settings: settings.clone(),
-            database: Database::new(url.text.parse()?, owner, witness),
+            database: Database::new(url.expose().parse()?, owner, witness),
             marker: Mutex::new(marker),
             lock,
         }));
@@ -124,7 +125,7 @@ impl Home {
             .postgres_url
             .is_some()
         {
-            config::write_value(&self.config_path(), Some("postgres"), "url", None)?;
+            write_value(&self.config_path(), Some("postgres"), "url", None)?;
         }
         Ok(save_locally(&self.ticket_path(), None)?)
     }
@@ -304,25 +305,25 @@ impl<'a> Migration<'a> {
 
     fn remote(&self, store: StoreName) -> Result<Box<dyn Side>, StoreError> {
         let lease = &self.lease;
-        Ok(match store {
-            StoreName::Replay => Box::new(Records(Box::new(
+        Ok(match store.known() {
+            KnownStore::Replay => Box::new(Records(Box::new(
                 lease.records_within(JOURNAL_BUDGET_BYTES)?,
             ))),
-            StoreName::Queues => Box::new(sides::Queues(lease.queues()?)),
-            StoreName::Mail => Box::new(Logs::of(lease.logs(LogsKind::Mail)?)),
-            StoreName::Groups => Box::new(Logs::of(lease.logs(LogsKind::Groups)?)),
-            StoreName::References => Box::new(References(lease.references()?)),
+            KnownStore::Queues => Box::new(sides::Queues(lease.queues()?)),
+            KnownStore::Mail => Box::new(Logs::of(lease.logs(LogsKind::Mail)?)),
+            KnownStore::Groups => Box::new(Logs::of(lease.logs(LogsKind::Groups)?)),
+            KnownStore::References => Box::new(References(lease.references()?)),
         })
     }
 
     fn embedded(&self, store: StoreName) -> Result<Box<dyn Side>, StoreError> {
         let home = self.home;
-        Ok(match store {
-            StoreName::Replay => Box::new(Records(self.open_replay()?)),
-            StoreName::Queues => Box::new(sides::Queues(home.open_queues()?)),
-            StoreName::Mail => Box::new(Logs::of(home.open_inbox()?)),
-            StoreName::Groups => Box::new(Logs::of(home.open_groups()?)),
-            StoreName::References => Box::new(References(home.open_references()?)),
+        Ok(match store.known() {
+            KnownStore::Replay => Box::new(Records(self.open_replay()?)),
+            KnownStore::Queues => Box::new(sides::Queues(home.open_queues()?)),
+            KnownStore::Mail => Box::new(Logs::of(home.open_inbox()?)),
+            KnownStore::Groups => Box::new(Logs::of(home.open_groups()?)),
+            KnownStore::References => Box::new(References(home.open_references()?)),
         })
     }
 
@@ -330,7 +331,7 @@ impl<'a> Migration<'a> {
     fn open_replay(&self) -> Result<Box<dyn overlane_storage_native::StoreAdmin>, StoreError> {
         let path = self.home.store_path();
         let kind = kind_of(&RealVfs, &path)?;
-        store::open(&path, kind.unwrap_or(self.postgres.0.settings.config.store))
+        open_replay_store(&path, kind.unwrap_or(self.postgres.0.settings.config.store))
     }
 }
 

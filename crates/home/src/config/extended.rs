@@ -1,0 +1,80 @@
+//! Settings that are not in [`Config`](super::Config), whose set of fields is frozen.
+
+use overlane_core::Did;
+use overlane_core::mail::MAIL_LIFE_DEFAULT_MS;
+use overlane_delivery::QueueLimits;
+use overlane_link::network::Host;
+use overlane_peer::{Quotas, Relaying};
+
+use super::HttpConfig;
+use crate::PostgresUrl;
+use crate::contacts::Accept;
+
+/// The part of the configuration that can gain fields.
+#[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
+pub struct ExtendedConfig {
+    /// Hosts that are offered to peers as addresses of this node.
+    pub advertised: Vec<Host>,
+    /// HTTP signalling and WebSocket links.
+    pub http: HttpConfig,
+    /// Rate limits on inbound messages.
+    pub quotas: Quotas,
+    /// Limits of the outbox and the receive queue.
+    pub queues: QueueLimits,
+    /// How long mail is held for an offline peer, in milliseconds.
+    pub inbox_lifetime_ms: u64,
+    /// Whose messages the node accepts.
+    pub accept: Accept,
+    /// The owner of the node's private overlay.
+    pub overlay_owner: Option<Did>,
+    /// How much the node forwards for others.
+    pub relaying: Relaying,
+    /// Whether the node holds mail for others.
+    pub holds_mail: bool,
+    /// The database that holds the stores, in place of the home.
+    pub postgres_url: Option<PostgresUrl>,
+    /// Namespaces whose messages go to the SQL functions in that database. `None` keeps the ones
+    /// that the database already has.
+    pub postgres_namespaces: Option<Vec<String>>,
+    /// Whether the node is a leaf.
+    pub leaf: bool,
+    /// The most leaves that the node serves. `None` follows the link limit.
+    pub leaves_max: Option<usize>,
+    /// The name that the node's tickets give it.
+    pub name: Option<String>,
+}
+
+impl Default for ExtendedConfig {
+    fn default() -> Self {
+        Self {
+            advertised: Vec::new(),
+            http: HttpConfig::default(),
+            quotas: Quotas::default(),
+            queues: QueueLimits::default(),
+            inbox_lifetime_ms: MAIL_LIFE_DEFAULT_MS,
+            accept: Accept::default(),
+            overlay_owner: None,
+            relaying: Relaying::default(),
+            holds_mail: true,
+            postgres_url: None,
+            postgres_namespaces: None,
+            leaf: false,
+            leaves_max: None,
+            name: None,
+        }
+    }
+}
+
+/// A node builder, which a higher crate defines.
+pub trait Configurable {
+    /// Applies `config`.
+    fn configure(self, config: &ExtendedConfig) -> Self;
+}
+
+impl ExtendedConfig {
+    /// Applies these settings to a `NodeBuilder`.
+    pub fn apply<B: Configurable>(&self, builder: B) -> B {
+        builder.configure(self)
+    }
+}

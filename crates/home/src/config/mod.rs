@@ -1,0 +1,279 @@
+//! The TOML configuration. Every error in the file is reported with its line.
+//!
+//! Each key's name, range, description and default are defined once, in its [`KeySpec`]. Parsing,
+//! display, `explain`, the generated file and the reference page all derive from that table.
+
+mod advertise;
+mod extended;
+mod http;
+mod keys;
+mod layers;
+mod log;
+mod page;
+mod quota;
+mod sections;
+mod set;
+#[cfg(test)]
+mod tests;
+mod url;
+mod values;
+mod write;
+
+use std::fs::File;
+use std::io::{self, ErrorKind, Read};
+use std::net::{IpAddr, SocketAddr};
+use std::path::{Path, PathBuf};
+
+use overlane_core::NetworkId;
+use overlane_link::ice::{IceServer, facing_the_network};
+use overlane_link::ports::Ports;
+use overlane_peer::Limits;
+use overlane_peer::groups::GONE_MS;
+use overlane_relay::inbox::bounds::INBOX_MAILS;
+use overlane_relay::log::Retention;
+use overlane_storage_native::StoreKind;
+
+use super::files::{OTHERS, PRIVATE};
+use super::{HomeError, Profile};
+
+pub use extended::{Configurable, ExtendedConfig};
+pub use http::HttpConfig;
+pub use keys::{KEYS, KeySpec, Kind};
+pub use layers::{Origin, Setting, Settings, Sources};
+pub use log::LogFilter;
+pub use page::{config_page, key};
+pub use url::peer_url;
+pub(super) use write::write_peers;
+pub use write::write_value;
+
+/// The maximum number of entries in `api.hosts` and in `api.origins`.
+pub const ALLOWED_MAX: usize = 16;
+
+/// The maximum number of configured peers.
+pub const PEERS_MAX: usize = 64;
+
+/// The shortest mail lifetime: holders need some rounds to replicate a deposit.
+pub const MAIL_LIFE_MIN_MS: u64 = 600_000;
+
+const DEFAULT_NETWORK: NetworkId = NetworkId(1);
+
+/// Loopback, so that a node is not exposed until its operator chooses an address.
+const DEFAULT_LISTEN: ([u8; 4], u16) = ([127, 0, 0, 1], 7420);
+
+const DEFAULT_STORE: StoreKind = StoreKind::Journal;
+
+/// A node's configuration.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Config {
+    /// The profile that selects the defaults.
+    pub profile: Profile,
+    /// The network.
+    pub network: NetworkId,
+    /// The address on which the node accepts links.
+    pub listen: SocketAddr,
+    /// An additional address for serving metrics.
+    pub metrics: Option<SocketAddr>,
+    /// Settings of the local API over TCP.
+    pub api: ApiConfig,
+    /// The storage engine for replay records.
+    pub store: StoreKind,
+    /// URLs of nodes to stay linked to.
+    pub peers: Vec<String>,
+    /// The log filter.
+    pub log: LogFilter,
+    /// The log format.
+    pub logs: LogsConfig,
+    /// The secret that decrypts a sealed account key.
+    pub key: KeyConfig,
+    /// Link settings.
+    pub links: LinksConfig,
+    /// Link and memory limits.
+    pub limits: Limits,
+    /// The maximum number of mails held per offline account.
+    pub inbox_mails: u64,
+    /// Group retention and host failover settings.
+    pub groups: GroupsConfig,
+    /// STUN and TURN servers for NAT traversal.
+    pub ice_servers: Vec<IceServer>,
+}
+
+/// Group retention and host failover settings.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GroupsConfig {
+    /// How long a group's host may be unresponsive before failover, in milliseconds.
+    pub host_gone_ms: u64,
+    /// How long a post is kept after it is received, in milliseconds.
+    pub keep_ms: u64,
+    /// The maximum number of posts per group.
+    pub keep_posts: u64,
+    /// The maximum size of a group's posts, in bytes.
+    pub keep_max_bytes: u64,
+}
+
+impl GroupsConfig {
+    /// The retention policy for these settings.
+    pub fn retention(&self) -> Retention {
+        Retention {
+            entries: self.keep_posts,
+            bytes: self.keep_max_bytes,
+            age_ms: self.keep_ms,
+            ..Retention::GROUP
+        }
+    }
+}
+
+impl Default for GroupsConfig {
+    fn default() -> Self {
+        Self {
+            host_gone_ms: GONE_MS,
+            keep_ms: Retention::GROUP.age_ms,
+            keep_posts: Retention::GROUP.entries,
+            keep_max_bytes: Retention::GROUP.bytes,
+        }
+    }
+}
+
+/// The log format.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct LogsConfig {
+    /// Whether to write JSON instead of text.
+    pub json: bool,
+    /// Whether to log real accounts, keys, digests and addresses instead of pseudonyms.
+    pub shows_all: bool,
+}
+
+/// The secret that decrypts a sealed account key.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct KeyConfig {
+    /// The file whose first line is its passphrase.
+    pub passphrase_file: Option<PathBuf>,
+    /// The key file.
+    pub file: Option<PathBuf>,
+}
+
+/// Settings of the local API over TCP.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ApiConfig {
+    /// The TCP address, if the API listens on one.
+    pub listen: Option<SocketAddr>,
+    /// Additional allowed Host header values.
+    pub hosts: Vec<String>,
+    /// Additional allowed browser origins.
+    pub origins: Vec<String>,
+}
+
+/// Link settings.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct LinksConfig {
+    /// The local address for links. If it is unset, links use every interface.
+    pub bind: Option<IpAddr>,
+    /// Whether to refuse links through a TURN relay.
+    pub require_direct: bool,
+    /// The UDP ports that links are bound to.
+    pub ports: Ports,
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Self::of(Profile::default())
+    }
+}
+
+impl Config {
+    /// The defaults of this profile.
+    pub fn of(profile: Profile) -> Self {
+        Self {
+            profile,
+            network: DEFAULT_NETWORK,
+            listen: SocketAddr::from(DEFAULT_LISTEN),
+            metrics: None,
+            api: ApiConfig::default(),
+            store: DEFAULT_STORE,
+            peers: Vec::new(),
+            log: LogFilter::default(),
+            logs: LogsConfig::default(),
+            key: KeyConfig::default(),
+            links: LinksConfig {
+                ports: profile.ports(),
+                ..LinksConfig::default()
+            },
+            limits: profile.limits(),
+            inbox_mails: INBOX_MAILS,
+            groups: GroupsConfig::default(),
+            ice_servers: Vec::new(),
+        }
+    }
+
+    /// Merges the file at `path` with `sources`, or returns every error. A missing file counts as
+    /// empty. A file that contains a credential must be private to its owner.
+    pub(super) fn resolve(path: &Path, sources: &Sources) -> Result<Settings, Vec<HomeError>> {
+        let RawFile { text, mode } = written(path).map_err(|error| vec![error])?;
+        let settings = layers::resolve(&text, path, sources)?;
+        if mode & OTHERS != 0 && settings.file_has_credential() {
+            let path = path.to_owned();
+            return Err(vec![HomeError::ConfigMode { path, mode }]);
+        }
+        Ok(settings)
+    }
+
+    /// `links.bind`, or else the address that links prefer.
+    pub fn links_bind(&self) -> IpAddr {
+        let listen = self.listen.ip();
+        let fits = || {
+            let everywhere = listen.is_unspecified();
+            everywhere.then(facing_the_network).flatten()
+        };
+        let bind = self.links.bind.or_else(fits).unwrap_or(listen);
+        if bind.is_unspecified() {
+            return IpAddr::from([127, 0, 0, 1]);
+        }
+        bind
+    }
+}
+
+/// The raw configuration file.
+struct RawFile {
+    text: String,
+    /// The permission bits of the file that was actually read.
+    mode: u32,
+}
+
+/// Reads the file. A missing one counts as empty and private.
+fn written(path: &Path) -> Result<RawFile, HomeError> {
+    let read = || -> io::Result<RawFile> {
+        let mut file = File::open(path)?;
+        let mode = overlane_os::access(&file)?.mode;
+        let mut bytes = Vec::new();
+        file.read_to_end(&mut bytes)?;
+        let text = String::from_utf8(bytes).map_err(|error| {
+            let before = error.utf8_error().valid_up_to();
+            let before = error.as_bytes().get(..before).unwrap_or_default();
+            let line = 1 + before.iter().filter(|byte| **byte == b'\n').count();
+            io::Error::new(ErrorKind::InvalidData, NotText { line })
+        })?;
+        Ok(RawFile { text, mode })
+    };
+    let not_text = |error: &io::Error| {
+        let cause = error.get_ref()?.downcast_ref::<NotText>()?;
+        Some(HomeError::Config {
+            path: path.to_owned(),
+            line: cause.line,
+            cause: cause.to_string(),
+        })
+    };
+    match read() {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(RawFile {
+            text: String::new(),
+            mode: PRIVATE,
+        }),
+        Err(error) => Err(not_text(&error).unwrap_or_else(|| HomeError::io("read", path)(error))),
+        Ok(written) => Ok(written),
+    }
+}
+
+/// The error for a file that cannot be decoded as text.
+#[derive(Debug, thiserror::Error)]
+#[error("the file is not valid UTF-8")]
+struct NotText {
+    line: usize,
+}

@@ -1,0 +1,225 @@
+//! Whether a home keeps its data in its own directory or in PostgreSQL.
+//!
+//! A home that has used a database has a marker of its own format in `replay.marker`. Every release
+//! refuses a marker that it cannot read, so none starts such a home on new embedded stores.
+//!
+//! The small files of such a home are copies of documents in the database. They are refreshed
+//! whenever the home takes the lease, so commands that only show them need no connection.
+
+use std::fmt;
+use std::fs::File;
+use std::io::{ErrorKind, Read};
+use std::panic::RefUnwindSafe;
+use std::path::Path;
+use std::str::FromStr;
+use std::sync::Arc;
+
+use overlane_core::store::StoreError;
+use zeroize::Zeroizing;
+
+use super::{HomeDir, HomeError, StoreName, files};
+
+/// The prefix of a PostgreSQL home's marker. The version follows it.
+#[doc(hidden)]
+pub const MARKER_PREFIX: &str = "overlane postgres marker ";
+
+/// The value of `postgres.url`. `Display` and `Debug` omit the password.
+#[derive(Clone, PartialEq, Eq)]
+pub struct PostgresUrl {
+    pub(super) text: Zeroizing<String>,
+    shown: String,
+    pub(super) has_password: bool,
+}
+
+impl PostgresUrl {
+    /// The URL with its password.
+    #[doc(hidden)]
+    pub fn expose(&self) -> &str {
+        &self.text
+    }
+}
+
+impl FromStr for PostgresUrl {
+    type Err = StoreError;
+
+    #[cfg(feature = "postgres")]
+    fn from_str(text: &str) -> Result<Self, StoreError> {
+        let url: overlane_storage_postgres::DatabaseUrl = text.parse()?;
+        Ok(Self {
+            text: text.to_owned().into(),
+            shown: url.to_string(),
+            has_password: url.has_password(),
+        })
+    }
+
+    #[cfg(not(feature = "postgres"))]
+    fn from_str(text: &str) -> Result<Self, StoreError> {
+        Ok(Self {
+            text: text.to_owned().into(),
+            shown: "(hidden)".to_owned(),
+            has_password: true,
+        })
+    }
+}
+
+impl fmt::Display for PostgresUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.shown)
+    }
+}
+
+impl fmt::Debug for PostgresUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "PostgresUrl({self})")
+    }
+}
+
+/// How a request conflicts with the location of a home's data.
+#[derive(Debug, Clone, Copy)]
+#[doc(hidden)]
+pub enum Mismatch {
+    UrlMissing,
+    HomeHasData,
+    Unsupported,
+    NotEmpty,
+    NotDrained,
+}
+
+impl Mismatch {
+    fn code(&self) -> &'static str {
+        match self {
+            Self::UrlMissing => "postgres/url_missing",
+            Self::HomeHasData => "postgres/home_has_data",
+            Self::Unsupported => "postgres/unsupported",
+            Self::NotEmpty => "postgres/not_empty",
+            Self::NotDrained => "postgres/not_drained",
+        }
+    }
+
+    #[doc(hidden)]
+    pub fn error(self, message: impl fmt::Display) -> StoreError {
+        StoreError::Database {
+            code: self.code(),
+            message: message.to_string(),
+        }
+    }
+}
+
+/// Named documents in a database whose lease this process holds.
+#[doc(hidden)]
+pub trait Documents: fmt::Debug + Send + Sync + RefUnwindSafe {
+    fn get(&self, name: &str) -> Result<Option<Vec<u8>>, StoreError>;
+    fn put(&self, name: &str, value: Option<&[u8]>) -> Result<(), StoreError>;
+}
+
+#[cfg(feature = "postgres")]
+impl Documents for std::panic::AssertUnwindSafe<overlane_storage_postgres::Documents> {
+    fn get(&self, name: &str) -> Result<Option<Vec<u8>>, StoreError> {
+        self.0.get(name)
+    }
+
+    fn put(&self, name: &str, value: Option<&[u8]>) -> Result<(), StoreError> {
+        self.0.put(name, value)
+    }
+}
+
+/// Where a [`HomeDir`] commits its small files before it replaces its own copies.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Upstream(pub(super) Option<Arc<dyn Documents>>);
+
+/// Homes are equal if their directories are.
+impl PartialEq for Upstream {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for Upstream {}
+
+impl HomeDir {
+    /// Whether this home has used a PostgreSQL database, and must keep using it.
+    ///
+    /// # Errors
+    /// Its marker cannot be read.
+    pub fn is_in_postgres(&self) -> Result<bool, HomeError> {
+        let (path, mut start) = (self.marker_path(), [0; MARKER_PREFIX.len()]);
+        match File::open(&path).and_then(|mut file| file.read_exact(&mut start)) {
+            Ok(()) => Ok(start == MARKER_PREFIX.as_bytes()),
+            Err(error) => match error.kind() {
+                ErrorKind::NotFound | ErrorKind::UnexpectedEof => Ok(false),
+                _ => Err(HomeError::io("read", &path)(error)),
+            },
+        }
+    }
+
+    /// Commits the small files to `documents` from now on.
+    #[doc(hidden)]
+    pub fn commit_files_to(&mut self, documents: Arc<dyn Documents>) {
+        self.upstream = Upstream(Some(documents));
+    }
+
+    /// Refuses `what` for a home in PostgreSQL.
+    #[doc(hidden)]
+    pub fn require_embedded(&self, what: &str) -> Result<(), StoreError> {
+        // An unreadable marker is reported later, when the replay store is checked against it.
+        if !self.is_in_postgres().unwrap_or_default() {
+            return Ok(());
+        }
+        Err(Mismatch::Unsupported.error(format_args!(
+            "{what} works only on embedded stores, and {} keeps its data in PostgreSQL",
+            self.dir.display()
+        )))
+    }
+
+    #[doc(hidden)]
+    pub fn url_missing(&self) -> StoreError {
+        Mismatch::UrlMissing.error(format_args!(
+            "{} keeps its data in PostgreSQL, but postgres.url is not set",
+            self.dir.display()
+        ))
+    }
+
+    /// Whether a node has run here on embedded stores that have not been migrated.
+    #[doc(hidden)]
+    pub fn has_embedded_data(&self) -> Result<bool, HomeError> {
+        if self.is_in_postgres()? {
+            return Ok(false);
+        }
+        let stores = StoreName::ALL.iter().map(|store| store.path(self));
+        for path in stores.chain([self.marker_path()]) {
+            if files::exists(&path)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Replaces or removes one of the home's small files, atomically and durably.
+    #[doc(hidden)]
+    pub fn save_file(&self, path: &Path, bytes: Option<&[u8]>) -> Result<(), HomeError> {
+        let Some(documents) = &self.upstream.0 else {
+            self.require_embedded("changing a file without the database lease")?;
+            return save_locally(path, bytes);
+        };
+        documents.put(&document_name(path), bytes)?;
+        if let Err(error) = save_locally(path, bytes) {
+            tracing::warn!(%error, "cannot update the home's copy of a file in the database");
+        }
+        Ok(())
+    }
+}
+
+#[doc(hidden)]
+pub fn document_name(path: &Path) -> String {
+    let name = path.file_name().unwrap_or_default();
+    name.to_string_lossy().into_owned()
+}
+
+#[doc(hidden)]
+pub fn save_locally(path: &Path, bytes: Option<&[u8]>) -> Result<(), HomeError> {
+    match bytes {
+        Some(bytes) => files::replace(path, bytes, files::PRIVATE),
+        None if !files::exists(path)? => Ok(()),
+        None => std::fs::remove_file(path).map_err(HomeError::io("remove", path)),
+    }
+}

@@ -1,0 +1,498 @@
+//! The paths in a home, and the operations on its key and configuration files.
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use overlane_core::identity::{Account, AccountKey};
+use overlane_core::store::StoreError;
+use overlane_peer::membership::{Membership, MembershipError};
+use overlane_storage_native::{LogsStore, QueuesStore, RefsStore, StoreAdmin, StoreKind};
+
+use crate::{
+    Config, DelegatedKey, HomeError, HomeLock, KeyLock, Neighbour, Settings, Sources, config,
+    database, delegated, encryption, files, key, neighbours, sealed, store,
+};
+
+/// The files of a node's home: its configuration, keys and embedded stores.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HomeDir {
+    pub(crate) dir: PathBuf,
+    pub(crate) upstream: database::Upstream,
+    pub(crate) unlocked: encryption::Unlocked,
+}
+
+impl HomeDir {
+    /// Refers to the home in `dir`, without reading or creating anything.
+    pub fn at(dir: impl Into<PathBuf>) -> Self {
+        Self {
+            dir: dir.into(),
+            upstream: Default::default(),
+            unlocked: Default::default(),
+        }
+    }
+
+    /// The default home: `$XDG_DATA_HOME/overlane`, or `~/.local/share/overlane`. On Windows, the
+    /// second is `%LOCALAPPDATA%\overlane`.
+    ///
+    /// # Errors
+    /// [`HomeError::Nowhere`] when the environment names neither.
+    pub fn default_for_user() -> Result<Self, HomeError> {
+        let named = |name| std::env::var_os(name).filter(|value| !value.is_empty());
+        let data = named("XDG_DATA_HOME").map(PathBuf::from);
+        // The XDG base directory specification requires ignoring a relative path.
+        let data = data.filter(|path| path.is_absolute());
+        let data = data.or_else(|| match cfg!(windows) {
+            true => named("LOCALAPPDATA").map(PathBuf::from),
+            false => Some(PathBuf::from(named("HOME")?).join(".local/share")),
+        });
+        data.map(|data| Self::at(data.join("overlane")))
+            .ok_or(HomeError::Nowhere)
+    }
+
+    /// The directory.
+    pub fn dir(&self) -> &Path {
+        &self.dir
+    }
+
+    /// The path of the account key.
+    pub fn key_path(&self) -> PathBuf {
+        self.dir.join("account.key")
+    }
+
+    /// The path of the delegated key, used if the account key is kept elsewhere.
+    pub fn delegated_path(&self) -> PathBuf {
+        self.dir.join("delegated.key")
+    }
+
+    /// The path of the configuration file.
+    pub fn config_path(&self) -> PathBuf {
+        self.dir.join("config.toml")
+    }
+
+    /// The path of the replay store.
+    pub fn store_path(&self) -> PathBuf {
+        self.dir.join("replay")
+    }
+
+    /// The path of the reference store.
+    pub fn references_path(&self) -> PathBuf {
+        self.dir.join("references")
+    }
+
+    /// The path of the group store.
+    pub fn groups_path(&self) -> PathBuf {
+        self.dir.join("groups")
+    }
+
+    /// The path of the mail store.
+    pub fn inbox_path(&self) -> PathBuf {
+        self.dir.join("inbox")
+    }
+
+    /// The path of the store of the outbox and the receive queue.
+    pub fn queues_path(&self) -> PathBuf {
+        self.dir.join("queues")
+    }
+
+    /// The path of the copies that the daemon shares.
+    pub fn shares_path(&self) -> PathBuf {
+        self.dir.join("shares")
+    }
+
+    /// The path of the local API's socket.
+    pub fn socket_path(&self) -> PathBuf {
+        self.dir.join("overlane.sock")
+    }
+
+    /// The path of the log of a node that runs in the background.
+    pub fn log_path(&self) -> PathBuf {
+        self.dir.join("overlane.log")
+    }
+
+    /// Creates that log if it is missing, readable only by its owner.
+    #[doc(hidden)]
+    pub fn create_log(&self) -> Result<(), HomeError> {
+        let path = self.log_path();
+        files::create_empty(&path).map_err(HomeError::io("create", &path))
+    }
+
+    /// The path of the API token file.
+    pub fn token_path(&self) -> PathBuf {
+        self.dir.join("api.token")
+    }
+
+    /// The path of the page that redirects a browser to the dashboard.
+    pub fn dashboard_path(&self) -> PathBuf {
+        self.dir.join("dashboard.html")
+    }
+
+    /// Writes that page, readable only by its owner because it contains the API token.
+    ///
+    /// # Errors
+    /// [`HomeError`]
+    pub fn write_dashboard(&self, page: &str) -> Result<(), HomeError> {
+        files::replace(&self.dashboard_path(), page.as_bytes(), 0o600)
+    }
+
+    /// Writes the API token, readable only by its owner.
+    #[doc(hidden)]
+    pub fn write_token(&self, token: &str) -> Result<(), HomeError> {
+        let line = zeroize::Zeroizing::new(format!("{token}\n"));
+        files::replace(&self.token_path(), line.as_bytes(), 0o600)
+    }
+
+    /// The path of the saved neighbour addresses.
+    pub fn neighbours_path(&self) -> PathBuf {
+        self.dir.join("neighbours")
+    }
+
+    /// Loads the neighbours saved by the last run. Returns an empty list if they cannot be read.
+    pub fn neighbours(&self) -> Vec<Neighbour> {
+        neighbours::read(&self.neighbours_path())
+    }
+
+    /// Saves neighbour addresses for the next run.
+    ///
+    /// # Errors
+    /// [`HomeError`]
+    pub fn keep_neighbours(&self, neighbours: &[Neighbour]) -> Result<(), HomeError> {
+        self.save_file(
+            &self.neighbours_path(),
+            Some(&neighbours::encode(neighbours)),
+        )
+    }
+
+    /// The path of the contacts file.
+    pub fn contacts_path(&self) -> PathBuf {
+        self.dir().join("contacts.json")
+    }
+
+    /// Where the membership of a private overlay is saved.
+    pub fn membership_path(&self) -> PathBuf {
+        self.dir.join("membership")
+    }
+
+    /// Where the node saves when each member of its overlay was last seen.
+    pub fn last_seen_path(&self) -> PathBuf {
+        self.dir().join("last-seen.json")
+    }
+
+    #[doc(hidden)]
+    pub fn read_membership(&self) -> Result<Option<Membership>, MembershipError> {
+        let path = self.membership_path();
+        let cause = match std::fs::read(&path).map(|bytes| Membership::from_bytes(&bytes)) {
+            Ok(Err(MembershipError::Unreadable(cause))) => cause,
+            Ok(read) => return read.map(Some),
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            Err(error) => error.to_string(),
+        };
+        let cause = format!("{}: {cause}", path.display());
+        Err(MembershipError::Unreadable(cause))
+    }
+
+    /// The most that a copy may take in the home: half of the free space, so the stores keep room.
+    #[doc(hidden)]
+    pub fn spare_bytes(&self) -> u64 {
+        overlane_os::free_bytes(self.dir()).map_or(0, |free| free / 2)
+    }
+
+    /// The path of the lock file.
+    pub fn lock_path(&self) -> PathBuf {
+        self.dir.join("overlane.lock")
+    }
+
+    /// Creates the directory, the configuration and the key file. The key is written last, so an
+    /// interrupted call can be repeated. An existing key is never overwritten.
+    ///
+    /// # Errors
+    /// [`HomeError::AlreadyInitialised`], [`HomeError::InUse`] or an I/O error.
+    pub fn init(
+        &self,
+        account: &Account,
+        config: &Config,
+        key_lock: &KeyLock,
+    ) -> Result<(), HomeError> {
+        self.make(config, || key::write(&self.key_path(), account, key_lock))
+    }
+
+    /// Like [`init`](Self::init), for a home whose account key is kept elsewhere.
+    ///
+    /// # Errors
+    /// Those of [`init`](Self::init).
+    pub fn init_delegated(
+        &self,
+        key: &DelegatedKey,
+        config: &Config,
+        key_lock: &KeyLock,
+    ) -> Result<(), HomeError> {
+        self.make(config, || {
+            delegated::write(&self.delegated_path(), key, key_lock)
+        })
+    }
+
+    fn make(
+        &self,
+        config: &Config,
+        write_key: impl FnOnce() -> Result<(), HomeError>,
+    ) -> Result<(), HomeError> {
+        files::private_dir(&self.dir)?;
+        let _lock = self.lock()?;
+        if self.is_initialised()? {
+            return Err(HomeError::AlreadyInitialised {
+                path: self.dir.clone(),
+            });
+        }
+        if !files::exists(&self.config_path())? {
+            files::replace(
+                &self.config_path(),
+                config.to_toml().as_bytes(),
+                files::PRIVATE,
+            )?;
+        }
+        write_key()
+    }
+
+    /// Whether the home has an account.
+    ///
+    /// # Errors
+    /// [`HomeError::Io`] if the directory cannot be read.
+    pub fn is_initialised(&self) -> Result<bool, HomeError> {
+        Ok(files::exists(&self.key_path())? || self.is_delegated()?)
+    }
+
+    /// Whether the home has a delegated key instead of the account key.
+    ///
+    /// # Errors
+    /// [`HomeError::Io`] if the directory cannot be read.
+    pub fn is_delegated(&self) -> Result<bool, HomeError> {
+        Ok(!files::exists(&self.key_path())? && files::exists(&self.delegated_path())?)
+    }
+
+    /// Reads the delegated key, decrypting it with `key_lock` if it is sealed.
+    ///
+    /// # Errors
+    /// Those of [`account`](Self::account), and [`HomeError::OwnAccount`] if the home has the
+    /// account key.
+    pub fn delegated(&self, key_lock: &KeyLock) -> Result<DelegatedKey, HomeError> {
+        self.require_account()?;
+        if !self.is_delegated()? {
+            let path = self.dir.clone();
+            return Err(HomeError::OwnAccount { path });
+        }
+        delegated::read(&self.delegated_path(), key_lock)
+    }
+
+    /// Rewrites the delegated key, protected by `key_lock`.
+    ///
+    /// # Errors
+    /// Those of [`account`](Self::account), or an I/O error.
+    pub fn keep_delegated(&self, key: &DelegatedKey, key_lock: &KeyLock) -> Result<(), HomeError> {
+        self.require_account()?;
+        delegated::write(&self.delegated_path(), key, key_lock)
+    }
+
+    /// Reads the account's key pair, decrypting it with `key_lock` if it is sealed.
+    ///
+    /// # Errors
+    /// - [`HomeError::NotInitialised`] or [`HomeError::Delegated`] if the home has no account key.
+    /// - [`HomeError::KeyMode`] or [`HomeError::KeyOwner`] if other users have access to it.
+    /// - [`HomeError::KeyLocked`] or [`HomeError::KeyWrongLock`] if it cannot be decrypted.
+    pub fn account(&self, key_lock: &KeyLock) -> Result<Account, HomeError> {
+        self.require_account()?;
+        if self.is_delegated()? {
+            let path = self.dir.clone();
+            return Err(HomeError::Delegated { path });
+        }
+        key::read(&self.key_path(), key_lock)
+    }
+
+    /// Reads the account's public key and the kind of secret that protects it, without decrypting.
+    ///
+    /// # Errors
+    /// Those of [`account`](Self::account), except for decryption errors.
+    pub fn account_key(&self) -> Result<(AccountKey, &'static str), HomeError> {
+        self.require_account()?;
+        match self.is_delegated()? {
+            true => delegated::public(&self.delegated_path()),
+            false => key::public(&self.key_path()),
+        }
+    }
+
+    /// Rewrites the account key, protected by `key_lock`.
+    ///
+    /// # Errors
+    /// Those of [`account`](Self::account), or an I/O error.
+    pub fn seal_account(&self, account: &Account, key_lock: &KeyLock) -> Result<(), HomeError> {
+        self.require_account()?;
+        key::write(&self.key_path(), account, key_lock)
+    }
+
+    /// Writes a key pair to a new file that only its owner can read.
+    ///
+    /// # Errors
+    /// [`HomeError::KeyThere`] if the file exists, or [`HomeError::Io`].
+    pub fn export_account(
+        path: &Path,
+        account: &Account,
+        key_lock: &KeyLock,
+    ) -> Result<(), HomeError> {
+        if files::exists(path)? {
+            let path = path.to_owned();
+            return Err(HomeError::KeyThere { path });
+        }
+        let bytes = sealed::seal(account, key_lock).map_err(HomeError::key(path))?;
+        files::create(path, &bytes)
+    }
+
+    /// Reads a key pair from an exported file.
+    ///
+    /// # Errors
+    /// Those of [`account`](Self::account).
+    pub fn exported_account(path: &Path, key_lock: &KeyLock) -> Result<Account, HomeError> {
+        key::read(path, key_lock)
+    }
+
+    /// Reads the configuration file without overrides. A missing file gives the defaults.
+    ///
+    /// # Errors
+    /// [`HomeError::Config`] with the file and line, or [`HomeError::ConfigMode`] if other users
+    /// can read a credential in it.
+    pub fn config(&self) -> Result<Config, HomeError> {
+        self.settings(&Sources::default()).map(|it| it.config)
+    }
+
+    /// Reads the configuration file and applies `sources`.
+    ///
+    /// # Errors
+    /// The first error of [`check`](Self::check).
+    pub fn settings(&self, sources: &Sources) -> Result<Settings, HomeError> {
+        self.check(sources).map_err(|mistakes| {
+            let first = mistakes.into_iter().next();
+            first.unwrap_or(HomeError::Nowhere)
+        })
+    }
+
+    /// Like [`settings`](Self::settings), but reports every error.
+    ///
+    /// # Errors
+    /// One or more of [`HomeError::Config`] and [`HomeError::Setting`].
+    pub fn check(&self, sources: &Sources) -> Result<Settings, Vec<HomeError>> {
+        Config::resolve(&self.config_path(), sources)
+    }
+
+    /// Adds `url` to `peers`, keeping the rest of the file. Returns whether it was new.
+    ///
+    /// # Errors
+    /// Those of [`HomeDir::config`], or an I/O error.
+    pub fn add_peer(&self, url: &str) -> Result<bool, HomeError> {
+        self.edit_peers(|peers| peers.push(url.to_owned()), url, false)
+    }
+
+    /// Removes `url` from `peers`, keeping the rest of the file. Returns whether it was present.
+    ///
+    /// # Errors
+    /// Those of [`HomeDir::config`], or an I/O error.
+    pub fn drop_peer(&self, url: &str) -> Result<bool, HomeError> {
+        self.edit_peers(|peers| peers.retain(|peer| peer != url), url, true)
+    }
+
+    /// Opens the replay store, creating it if there is none.
+    ///
+    /// # Errors
+    /// [`StoreError`]. A node cannot send or admit messages without this store.
+    pub fn open_store(&self, kind: StoreKind) -> Result<Box<dyn StoreAdmin>, StoreError> {
+        store::open_checked(self, kind)
+    }
+
+    /// Opens the reference store, creating it if there is none.
+    ///
+    /// # Errors
+    /// [`StoreError`]
+    pub fn open_references(&self) -> Result<RefsStore, StoreError> {
+        RefsStore::open(&self.references_path())
+    }
+
+    /// The size of the group store on disk; zero if there is none.
+    pub fn groups_bytes(&self) -> u64 {
+        let files = std::fs::read_dir(self.groups_path()).into_iter().flatten();
+        let sizes = files.filter_map(|file| Some(file.ok()?.metadata().ok()?.len()));
+        sizes.sum()
+    }
+
+    /// Opens the group store, creating it if there is none.
+    ///
+    /// # Errors
+    /// [`StoreError`]
+    pub fn open_groups(&self) -> Result<LogsStore, StoreError> {
+        LogsStore::open(&self.groups_path())
+    }
+
+    /// Opens the mail store, creating it if there is none.
+    ///
+    /// # Errors
+    /// [`StoreError`]
+    pub fn open_inbox(&self) -> Result<LogsStore, StoreError> {
+        LogsStore::open(&self.inbox_path())
+    }
+
+    /// Opens the store of the outbox and the receive queue, creating it if there is none.
+    /// If it is encrypted, its messages need the [home's key](Self::unlocked).
+    ///
+    /// # Errors
+    /// [`StoreError`]
+    pub fn open_queues(&self) -> Result<QueuesStore, StoreError> {
+        self.open_queues_at(&self.queues_path())
+    }
+
+    /// Locks the home until the returned value is dropped.
+    ///
+    /// # Errors
+    /// [`HomeError::InUse`] if another process has the lock, [`HomeError::NotInitialised`] if the
+    /// directory does not exist, and those of [`check_folder`](Self::check_folder).
+    pub fn lock(&self) -> Result<HomeLock, HomeError> {
+        if !files::exists(&self.dir)? {
+            return Err(self.not_initialised());
+        }
+        self.check_folder()?;
+        HomeLock::take(&self.lock_path(), &self.dir)
+    }
+
+    /// Checks that other users cannot replace files in the home.
+    ///
+    /// # Errors
+    /// [`HomeError::FolderOpen`]
+    pub fn check_folder(&self) -> Result<(), HomeError> {
+        files::check_folder(&self.dir)
+    }
+
+    /// Applies `edit` if the presence of `url` in the list equals `there`. Returns whether it did.
+    fn edit_peers(
+        &self,
+        edit: impl FnOnce(&mut Vec<String>),
+        url: &str,
+        there: bool,
+    ) -> Result<bool, HomeError> {
+        let mut peers = self.config()?.peers;
+        if peers.iter().any(|peer| peer == url) != there {
+            return Ok(false);
+        }
+        edit(&mut peers);
+        config::write_peers(&self.config_path(), &peers)?;
+        Ok(true)
+    }
+
+    /// Checks that the home has an account.
+    ///
+    /// # Errors
+    /// [`HomeError::NotInitialised`]
+    pub fn require_account(&self) -> Result<(), HomeError> {
+        let there = self.is_initialised()?;
+        there.then_some(()).ok_or_else(|| self.not_initialised())
+    }
+
+    fn not_initialised(&self) -> HomeError {
+        HomeError::NotInitialised {
+            path: self.dir.clone(),
+        }
+    }
+}

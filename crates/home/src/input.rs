@@ -1,0 +1,170 @@
+//! Parsers for values as people type them, shared by flags, the configuration and the HTTP API.
+//!
+//! Each ignores surrounding whitespace, and returns a message for the user as its error.
+
+mod text;
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
+use std::time::Duration;
+
+use bytesize::ByteSize;
+#[doc(hidden)]
+pub use text::TextEncoding;
+
+/// Keeps deadlines from overflowing.
+const WAIT_MAX: Duration = Duration::from_secs(365 * 86_400);
+
+/// Parses a duration such as `500ms`, `5s` or `7d`. A bare number is seconds.
+///
+/// # Errors
+/// The text is not a duration of at most a year.
+pub fn parse_duration(text: &str) -> Result<Duration, String> {
+    let duration = parse_duration_in(text, Duration::from_secs(1)).ok();
+    duration.filter(|it| *it <= WAIT_MAX).ok_or_else(|| {
+        "expected a duration of at most a year, such as 500ms, 5s, 2m, 1h or 7d".to_owned()
+    })
+}
+
+/// Parses a duration such as `5s` or `30d`. A bare number counts in `unit`.
+///
+/// # Errors
+/// The text is not a duration.
+pub fn parse_duration_in(text: &str, unit: Duration) -> Result<Duration, String> {
+    let text = text.trim();
+    let duration = match text.parse::<f64>() {
+        Ok(count) => Duration::try_from_secs_f64(count * unit.as_secs_f64()).ok(),
+        Err(_) => humantime::parse_duration(text).ok(),
+    };
+    duration.ok_or_else(|| format!("{text:?} is not a duration; write it as 500ms, 5s, 1h or 30d"))
+}
+
+/// Parses a size such as `64MiB` or `1.5 GB`. A bare number is bytes.
+///
+/// # Errors
+/// The text is not a size.
+pub fn parse_size(text: &str) -> Result<u64, String> {
+    let text = text.trim();
+    let size = text.parse::<ByteSize>().map(|size| size.as_u64());
+    size.map_err(|_| format!("{text:?} is not a size; write it as 65536, 64KiB, 64MiB or 1GB"))
+}
+
+/// Parses an address to listen on: `IP:PORT`, `NAME:PORT`, or `:PORT` for every IPv4 interface.
+///
+/// A name other than `localhost` is resolved, which blocks.
+///
+/// # Errors
+/// The port is missing, or the name does not resolve.
+pub fn parse_listen_address(text: &str) -> Result<SocketAddr, String> {
+    parse_address(text, Ipv4Addr::UNSPECIFIED)
+}
+
+/// Like [`parse_listen_address`], but `:PORT` means loopback.
+///
+/// # Errors
+/// Those of [`parse_listen_address`].
+pub fn parse_local_address(text: &str) -> Result<SocketAddr, String> {
+    parse_address(text, Ipv4Addr::LOCALHOST)
+}
+
+fn parse_address(text: &str, omitted_host: Ipv4Addr) -> Result<SocketAddr, String> {
+    let text = text.trim();
+    let bare = text.strip_prefix("http://").unwrap_or(text);
+    let bare = bare.trim_end_matches('/');
+    if let Ok(address) = bare.parse() {
+        return Ok(address);
+    }
+    let parts = bare.split_once(':');
+    let Some((host, port)) = parts.and_then(|(host, port)| Some((host, port.parse().ok()?))) else {
+        return Err(format!(
+            "{text:?} is not a socket address; write it as 127.0.0.1:7420, localhost:7420, :7420 or [::]:7420"
+        ));
+    };
+    let ip = match host {
+        "" => omitted_host.into(),
+        _ if host.eq_ignore_ascii_case("localhost") => Ipv4Addr::LOCALHOST.into(),
+        _ => resolve(host)?,
+    };
+    Ok(SocketAddr::new(ip, port))
+}
+
+/// The first IPv4 address of `host`, or else its first IPv6 address.
+fn resolve(host: &str) -> Result<IpAddr, String> {
+    let found = (host, 0).to_socket_addrs().into_iter().flatten();
+    let first = found
+        .map(|address| address.ip())
+        .min_by_key(IpAddr::is_ipv6);
+    first.ok_or_else(|| format!("cannot resolve {host:?}; give an IP address of this machine"))
+}
+
+/// Completes `HOST:PORT` and `:PORT` to a URL. Other text is only trimmed.
+#[doc(hidden)]
+pub fn complete_url(text: &str) -> String {
+    let text = text.trim();
+    let authority = text.split('/').next().unwrap_or(text);
+    match authority.rsplit_once(':') {
+        Some((host, port)) if port.parse::<u16>().is_ok() => match host {
+            "" => format!("http://{}{text}", Ipv4Addr::LOCALHOST),
+            _ => format!("http://{text}"),
+        },
+        _ => text.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn durations_take_units_fractions_and_whitespace() {
+        for (text, ms) in [
+            ("5", 5_000),
+            ("0.5", 500),
+            (" 5s\r\n", 5_000),
+            ("1h 30m", 5_400_000),
+            ("30d", 2_592_000_000),
+        ] {
+            assert_eq!(
+                parse_duration(text),
+                Ok(Duration::from_millis(ms)),
+                "{text}"
+            );
+        }
+        for text in ["", "-1", "soon", "NaN", "inf", "1e300", "400d", "5 MiB"] {
+            assert!(parse_duration(text).is_err(), "{text}");
+        }
+        let day = Duration::from_secs(86_400);
+        assert_eq!(parse_duration_in("400", day), Ok(400 * day));
+    }
+
+    #[test]
+    fn sizes_tell_binary_from_decimal_units() {
+        for (text, bytes) in [
+            ("65536", 65_536),
+            ("64MiB\r\n", 64 << 20),
+            ("64 mib", 64 << 20),
+            ("64MB", 64_000_000),
+            ("1.5GiB", 3 << 29),
+        ] {
+            assert_eq!(parse_size(text), Ok(bytes), "{text}");
+        }
+        for text in ["", "-1", "MiB", "30d", "1,5GB"] {
+            assert!(parse_size(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn addresses_take_names_and_an_omitted_host() {
+        for (text, listen, local) in [
+            (":7420", "0.0.0.0:7420", "127.0.0.1:7420"),
+            ("LocalHost:7420", "127.0.0.1:7420", "127.0.0.1:7420"),
+            (" [::1]:1\r\n", "[::1]:1", "[::1]:1"),
+            ("http://127.0.0.2:80/", "127.0.0.2:80", "127.0.0.2:80"),
+        ] {
+            assert_eq!(parse_listen_address(text), Ok(listen.parse().unwrap()));
+            assert_eq!(parse_local_address(text), Ok(local.parse().unwrap()));
+        }
+        for text in ["", "7420", "localhost", ":70000", "::1:7420", "https://a:1"] {
+            assert!(parse_listen_address(text).is_err(), "{text}");
+        }
+    }
+}

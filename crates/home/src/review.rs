@@ -1,0 +1,101 @@
+//! Reminds the operator that a restore may have brought back access that was revoked after the backup.
+//!
+//! A home cannot know what was revoked later, so `restore-review.json` stays until the operator
+//! confirms the current state.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::path::PathBuf;
+
+use overlane_core::Did;
+use overlane_peer::Now;
+use overlane_peer::refs::{RefState, References, limits};
+use overlane_relay::refs::store::Store;
+use serde::{Deserialize, Serialize};
+
+use super::database::save_locally;
+use super::{HomeDir, HomeError, StoreName, files};
+use crate::clock::wall_ms;
+
+const VERSION: u32 = 1;
+
+/// A restore that the operator has not confirmed.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RestoreReview {
+    version: u32,
+    /// When the home was restored, in Unix milliseconds; `None` if the record is unreadable.
+    pub restored_ms: Option<u64>,
+    /// The numbers of the shares and other references that the node served then; `None` if unknown.
+    pub references: Option<Vec<u64>>,
+}
+
+impl HomeDir {
+    /// The latest restore, until [`confirm_restore`](Self::confirm_restore).
+    pub fn restore_review(&self) -> Option<RestoreReview> {
+        let bytes = match fs::read(self.review_path()) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return None,
+            read => read.unwrap_or_default(),
+        };
+        let review = serde_json::from_slice::<RestoreReview>(&bytes).ok();
+        Some(
+            review
+                .filter(|it| it.version == VERSION)
+                .unwrap_or_default(),
+        )
+    }
+
+    /// Accepts the access that the restored home grants. Returns whether a review was open. The node
+    /// may be running.
+    ///
+    /// # Errors
+    /// The home has no account, or cannot be written.
+    pub fn confirm_restore(&self) -> Result<bool, HomeError> {
+        self.require_account()?;
+        let was_open = files::exists(&self.review_path())?;
+        save_locally(&self.review_path(), None)?;
+        Ok(was_open)
+    }
+
+    /// The numbers of the references that a stopped node would serve; `None` if its store is in use,
+    /// damaged or in PostgreSQL.
+    pub fn served_references(&self) -> Option<Vec<u64>> {
+        self.require_embedded("reading references").ok()?;
+        let _lock = self.lock().ok()?;
+        self.read_served_references()
+    }
+
+    /// Like [`served_references`](Self::served_references), for a caller that holds the home's lock.
+    pub(super) fn read_served_references(&self) -> Option<Vec<u64>> {
+        self.check_present(StoreName::References).ok()?;
+        if !files::exists(&self.references_path()).ok()? {
+            return Some(Vec::new());
+        }
+        let rows = Store::rows(&mut self.open_references().ok()?).ok()?;
+        // Nothing is sent, so the node's DID does not matter. A restore has no key yet.
+        let now = Now {
+            wall_ms: wall_ms(),
+            steady_ms: 0,
+        };
+        let references = References::open(Did([0; 20]), limits(), &rows, now);
+        let references = references.ok()?;
+        let served = references.kept();
+        let served = served.filter(|it| it.own && it.state == RefState::Live);
+        Some(served.map(|it| it.id.0).collect())
+    }
+
+    #[doc(hidden)]
+    pub fn start_review(&self, references: Option<Vec<u64>>) -> Result<(), HomeError> {
+        let review = RestoreReview {
+            version: VERSION,
+            restored_ms: Some(wall_ms()),
+            references,
+        };
+        let bytes = serde_json::to_vec(&review).unwrap_or_default();
+        save_locally(&self.review_path(), Some(&bytes))
+    }
+
+    fn review_path(&self) -> PathBuf {
+        self.dir().join("restore-review.json")
+    }
+}

@@ -1,0 +1,59 @@
+//! Restores and recovers a home, together with its membership and its database.
+
+use std::fs;
+use std::path::Path;
+use std::time::UNIX_EPOCH;
+
+use overlane_home::internal::{is_backup, recover_locked};
+
+use super::{Backup, BackupError, Home, Loss, Recovered};
+use crate::runtime::Clock;
+
+/// Restores the backup at `from` into a home without an account. The node can start at once.
+///
+/// # Errors
+/// [`BackupError`]. Nothing is written if the backup is incomplete or was modified.
+pub fn restore(home: &Home, from: &Path) -> Result<Backup, BackupError> {
+    overlane_home::restore(home, from, &|| home.revoke_invitations())
+}
+
+/// Makes a stopped node's lost, rolled-back or damaged replay store safe to start with.
+///
+/// The node then refuses every transaction that it may have admitted before, including all mail
+/// that was sent earlier. Outboxes retransmit their messages. Nothing is deleted.
+///
+/// # Errors
+/// The home is in use, is a backup, or cannot be written.
+pub fn recover(home: &Home, loss: Loss) -> Result<Recovered, BackupError> {
+    home.require_account()?;
+    if is_backup(home)? {
+        return Err(BackupError::IsCopy(home.dir().to_owned()));
+    }
+    // If the clock was set back, the marker's last write is the better bound.
+    let written = fs::metadata(home.marker_path()).and_then(|it| it.modified());
+    let written = written
+        .ok()
+        .and_then(|it| it.duration_since(UNIX_EPOCH).ok());
+    let written_ms = written.and_then(|it| u64::try_from(it.as_millis()).ok());
+    let now_ms = || Clock::wall_ms().max(written_ms.unwrap_or_default());
+    #[cfg(feature = "postgres")]
+    if let Some(recovered) = home.recover_postgres(now_ms).map_err(of_node)? {
+        return Ok(recovered);
+    }
+    home.require_embedded("a recovery without PostgreSQL support")?;
+    let _lock = home.lock()?;
+    recover_locked(home, loss, now_ms(), &|| home.revoke_invitations())
+}
+
+#[cfg(feature = "postgres")]
+fn of_node(error: crate::NodeError) -> BackupError {
+    match error {
+        crate::NodeError::Home(error) => error.into(),
+        crate::NodeError::Store(error) => error.into(),
+        crate::NodeError::Backup(error) => error,
+        other => overlane_core::store::StoreError::Poisoned {
+            cause: other.to_string(),
+        }
+        .into(),
+    }
+}
