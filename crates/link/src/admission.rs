@@ -6,9 +6,9 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use overlane_core::overlay::Credential;
 use overlane_core::{Coded, Did};
-use overlane_peer::driver::link::credential::{extract, version};
-use overlane_peer::membership::Denied;
-use overlane_peer::policy::PolicyRefusal;
+use overlane_policy::PolicyRefusal;
+use overlane_policy::membership::Denied;
+use overlane_signal::credential::{extract, version};
 use tokio::time::Instant;
 
 use super::driver::lock;

@@ -8,7 +8,7 @@ use overlane_core::lane::bounds::{FIN_DEADLINE_MS, HANDSHAKE_DEADLINE_MS, NODE_Q
 
 use super::connection::ConnectionConfig;
 
-pub use overlane_peer::driver::{HANDSHAKES_DEFAULT_MAX, PEERS_DEFAULT_MAX, SIGNAL_DEADLINE_MS};
+pub use overlane_signal::{HANDSHAKES_DEFAULT_MAX, PEERS_DEFAULT_MAX, SIGNAL_DEADLINE_MS};
 
 /// The maximum number of sockets, and so file descriptors, that links use by default.
 pub const SOCKETS_DEFAULT_MAX: usize = PEERS_DEFAULT_MAX + 2 * HANDSHAKES_DEFAULT_MAX;

@@ -3,10 +3,10 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use overlane_peer::driver::link::fallback::{
+use overlane_signal::fallback::{
     WEBRTC_RETRY, fallback_delay, is_webrtc_failure, with_fallback_cause,
 };
-use overlane_peer::driver::registry::{Direction, Stage};
+use overlane_signal::registry::{Direction, Stage};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 

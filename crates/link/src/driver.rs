@@ -24,8 +24,8 @@ use overlane_core::lane::{
     CloseReason, PerLane, QuotaHint, SendError, Session, SessionEvent, SessionStatus,
 };
 use overlane_core::{Class, Did};
-use overlane_peer::LinkId;
-use overlane_peer::driver::registry::Handle;
+use overlane_signal::LinkId;
+use overlane_signal::registry::Handle;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::{Instant, Sleep};

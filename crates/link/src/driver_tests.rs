@@ -5,8 +5,8 @@ use overlane_core::NetworkId;
 use overlane_core::lane::{Phase, SessionConfig};
 use overlane_core::signal::Source;
 use overlane_core::wire::frame::PAYLOAD_MARKER;
-use overlane_peer::driver::registry::Direction;
-use overlane_peer::driver::rule::Mark;
+use overlane_signal::registry::Direction;
+use overlane_signal::rule::Mark;
 
 use super::*;
 use crate::config::LinkConfig;

@@ -11,12 +11,12 @@ use std::sync::Arc;
 use overlane_core::Did;
 use overlane_core::lane::{Session, SessionConfig, Windows};
 use overlane_core::signal::Source;
-use overlane_peer::LinkId;
-use overlane_peer::driver::link::handshake::{Signing, mark};
-use overlane_peer::driver::link::listening;
-use overlane_peer::driver::link::transport::tunnel_key;
-use overlane_peer::driver::registry::Direction;
-use overlane_peer::driver::rule::Mark;
+use overlane_signal::LinkId;
+use overlane_signal::handshake::{Signing, mark};
+use overlane_signal::listening;
+use overlane_signal::registry::Direction;
+use overlane_signal::rule::Mark;
+use overlane_signal::transport::tunnel_key;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 

@@ -14,14 +14,14 @@ mod tls;
 
 use axum::http::StatusCode;
 use overlane_core::wire::cbor::from_slice;
-use overlane_peer::driver::link::http::printable;
+use overlane_signal::http::printable;
 
 pub use client::{Client, REDIRECTS_MAX};
-pub use overlane_peer::driver::link::http::{
+pub use overlane_signal::http::{
     CONTENT_TYPE, HttpError, LINK_PATH, NAME_PATH, OFFER_PATH, REFUSAL_CODE_MAX_BYTES,
     REFUSAL_MESSAGE_MAX_BYTES, Refusal, URL_MAX_BYTES,
 };
-pub use overlane_peer::driver::link::url::{NodeUrl, URL_SEPARATOR};
+pub use overlane_signal::url::{NodeUrl, URL_SEPARATOR};
 pub use tls::Roots;
 
 /// The response to an offer.

@@ -44,7 +44,7 @@ pub mod tried;
 mod web;
 mod websocket;
 
-use overlane_peer::driver::link::{error, path};
+use overlane_signal::{error, path};
 
 #[doc(hidden)]
 pub use admission::Admission;
@@ -53,8 +53,8 @@ pub use error::{DownReason, LinkError};
 pub use forwarded::TrustedProxies;
 pub use links::{ClockWitness, LinkEvent, LinkHandle, LinkIdentity, LinkStatus, LinkUp, Links};
 pub use origin::AllowedOrigins;
-pub use overlane_peer::LinkId;
+pub use overlane_signal::LinkId;
+pub use overlane_signal::rule::CROSSING_MS;
 #[doc(inline)]
-pub use overlane_peer::driver::link::sdp;
-pub use overlane_peer::driver::rule::CROSSING_MS;
+pub use overlane_signal::sdp;
 pub use web::{WebConfig, WebSocketMode};

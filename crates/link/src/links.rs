@@ -10,9 +10,9 @@ use overlane_core::identity::{AccountKey, Signer};
 use overlane_core::lane::{CloseReason, QuotaHint, SessionStatus};
 use overlane_core::signal::OfferGuard;
 use overlane_core::{Class, Coded, Did};
-use overlane_peer::LinkId;
-use overlane_peer::driver::registry::{Registry, Stage};
-use overlane_peer::policy::{Connecting, Policies};
+use overlane_policy::{Connecting, Policies};
+use overlane_signal::LinkId;
+use overlane_signal::registry::{Registry, Stage};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout};
 

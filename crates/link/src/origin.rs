@@ -6,7 +6,7 @@
 use std::net::IpAddr;
 
 use axum::http::{HeaderMap, Version, header};
-use overlane_peer::driver::link::url::is_local;
+use overlane_signal::url::is_local;
 use url::{Host, Url};
 
 /// Allows every origin.

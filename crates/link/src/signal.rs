@@ -19,7 +19,7 @@ use overlane_core::tunnel::PROTOCOL;
 use overlane_core::wire::bounds::SIGNAL_MAX_BYTES;
 use overlane_core::wire::cbor::to_vec;
 use overlane_core::{Coded, Fault};
-use overlane_peer::policy::PolicyRefusal;
+use overlane_policy::PolicyRefusal;
 use tokio::net::TcpListener;
 
 use super::error::LinkError;

@@ -18,7 +18,7 @@ use super::ice::LinkPath;
 use super::sdp::SdpError;
 use super::socket::SharedPort;
 
-pub use overlane_peer::driver::link::transport::{Ended, TransportError};
+pub use overlane_signal::transport::{Ended, TransportError};
 
 /// The unacknowledged bytes that a channel may hold before a send waits.
 pub const SEND_BUFFER_MAX_BYTES: usize = 256 * 1024;

@@ -4,7 +4,7 @@ use super::forwarded::TrustedProxies;
 use super::http::Client;
 use super::origin::AllowedOrigins;
 
-pub use overlane_peer::driver::link::fallback::WebSocketMode;
+pub use overlane_signal::fallback::WebSocketMode;
 
 /// How a node uses HTTP. Start from [`Default`] and set the fields to change.
 #[derive(Debug, Clone, Default)]

@@ -3,7 +3,10 @@
 
 use overlane_core::identity::{CLOCK_SLACK_MS, Life};
 
-pub use overlane_signal::{LEAVES_MAX, LinkBudget, QUICK_PAUSE_MS, Redial, registry, rule};
+pub use overlane_signal::{
+    HANDSHAKES_DEFAULT_MAX, LEAVES_MAX, LinkBudget, PEERS_DEFAULT_MAX, QUICK_PAUSE_MS, Redial,
+    SIGNAL_DEADLINE_MS, registry, rule,
+};
 
 /// The parts of a link that need no I/O.
 pub mod link {
@@ -11,15 +14,6 @@ pub mod link {
         credential, error, fallback, handshake, http, listening, path, sdp, transport, url,
     };
 }
-
-/// The default maximum number of linked peers.
-pub const PEERS_DEFAULT_MAX: usize = 32;
-
-/// The default maximum number of concurrent handshakes in each direction.
-pub const HANDSHAKES_DEFAULT_MAX: usize = 16;
-
-/// How long a node may take to answer an offer.
-pub const SIGNAL_DEADLINE_MS: u64 = 10_000;
 
 /// The maximum number of frames awaiting verification. At the limit the driver stops reading link
 /// events, so flow control pauses the senders.

@@ -2,6 +2,12 @@
 
 use overlane_core::replay::LEAF_SLOTS;
 
+/// The default maximum number of linked peers.
+pub const PEERS_DEFAULT_MAX: usize = 32;
+
+/// The default maximum number of concurrent handshakes in each direction.
+pub const HANDSHAKES_DEFAULT_MAX: usize = 16;
+
 /// The highest limit on leaves. The remaining leaf slots are for links that are being replaced.
 pub const LEAVES_MAX: usize = 2_000;
 

@@ -20,6 +20,9 @@ pub mod sdp;
 pub mod transport;
 pub mod url;
 
-pub use budget::{LEAVES_MAX, LinkBudget};
+pub use budget::{HANDSHAKES_DEFAULT_MAX, LEAVES_MAX, LinkBudget, PEERS_DEFAULT_MAX};
 pub use link_id::LinkId;
 pub use redial::{QUICK_PAUSE_MS, Redial};
+
+/// How long a node may take to answer an offer.
+pub const SIGNAL_DEADLINE_MS: u64 = 10_000;

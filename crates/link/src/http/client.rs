@@ -11,7 +11,7 @@ use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use overlane_core::wire::bounds::SIGNAL_MAX_BYTES;
-use overlane_peer::driver::link::url::is_local;
+use overlane_signal::url::is_local;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::JoinSet;
 

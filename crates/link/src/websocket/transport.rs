@@ -8,7 +8,7 @@ use overlane_core::Class;
 use overlane_core::lane::bounds::{LANES, LINK_WINDOW_DEFAULT_BYTES, WINDOW_SCALE_MAX};
 use overlane_core::tunnel::{Keys, Message};
 use overlane_core::wire::bounds::FRAME_MAX_BYTES;
-use overlane_peer::driver::link::transport::tunnel_key;
+use overlane_signal::transport::tunnel_key;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use zeroize::Zeroizing;
