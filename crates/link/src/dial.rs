@@ -3,6 +3,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use overlane_signal::fallback::{
     WEBRTC_RETRY, fallback_delay, is_webrtc_failure, with_fallback_cause,
 };
@@ -29,6 +30,16 @@ impl Links {
     /// # Errors
     /// [`LinkError`].
     pub async fn dial(&self, url: &str) -> Result<LinkUp, LinkError> {
+        self.dial_boxed(url).await
+    }
+
+    /// Erases the future's type, so that callers in other crates do not compile the dialler again.
+    #[inline(never)]
+    fn dial_boxed<'a>(&'a self, url: &'a str) -> BoxFuture<'a, Result<LinkUp, LinkError>> {
+        Box::pin(self.dial_any(url))
+    }
+
+    async fn dial_any(&self, url: &str) -> Result<LinkUp, LinkError> {
         let mut untried = NodeUrl::parse_list(url)?;
         if let [only] = untried.as_slice() {
             return Box::pin(self.dial_at(url, only)).await;

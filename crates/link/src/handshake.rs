@@ -8,6 +8,7 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use overlane_core::Did;
 use overlane_core::lane::{Session, SessionConfig, Windows};
 use overlane_core::signal::Source;
@@ -90,7 +91,20 @@ impl Links {
     }
 
     /// Answers over the WebSocket that brought the offer, or else over a new connection.
-    pub(super) async fn answer_to(
+    ///
+    /// The future's type is erased, so that callers in other crates do not compile it again.
+    #[inline(never)]
+    pub(super) fn answer_to<'a>(
+        &'a self,
+        from: Option<Did>,
+        offer: &'a [u8],
+        source: Source,
+        websocket: Option<Opened>,
+    ) -> BoxFuture<'a, Result<Vec<u8>, LinkError>> {
+        Box::pin(self.verify_and_answer(from, offer, source, websocket))
+    }
+
+    async fn verify_and_answer(
         &self,
         from: Option<Did>,
         offer: &[u8],
@@ -347,9 +361,15 @@ impl Links {
         let shared = Arc::clone(&self.shared);
         let driver = Driver::new(link, shared, Arc::clone(&transport), events, opened);
         place.keep();
-        transport.beside(Box::pin(driver.run()));
+        transport.beside(run_boxed(driver));
         Ok(opens)
     }
+}
+
+/// Compiles the driver once, in this crate, although the generic [`Links::dial_peer`] reaches it.
+#[inline(never)]
+fn run_boxed(driver: Driver) -> BoxFuture<'static, ()> {
+    Box::pin(driver.run())
 }
 
 /// The target of a dial.

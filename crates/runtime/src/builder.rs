@@ -4,6 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use overlane_core::NetworkId;
 use overlane_core::identity::{Account, Signer};
 use overlane_core::seal::SealingSecret;
@@ -353,6 +354,17 @@ impl NodeBuilder {
     /// [`NodeError`] if the account is missing, there are too many peers, the port is in use, a
     /// store cannot be read, or the system provides no randomness or threads.
     pub async fn spawn(self) -> Result<Node, NodeError> {
+        self.start_boxed().await
+    }
+
+    /// An async body is compiled in each crate that polls it, at that crate's optimisation level.
+    /// Erasing its type here compiles the node's main loop once, in this crate.
+    #[inline(never)]
+    fn start_boxed(self) -> BoxFuture<'static, Result<Node, NodeError>> {
+        Box::pin(self.start())
+    }
+
+    async fn start(self) -> Result<Node, NodeError> {
         let (restore_shares, share_indexes) = (self.restore_shares, self.share_indexes.clone());
         #[cfg(feature = "postgres")]
         let (lease, sql) = (self.lease.clone(), self.sql.clone());
