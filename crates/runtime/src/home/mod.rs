@@ -32,6 +32,7 @@
 mod apps;
 mod editing;
 mod forward;
+mod log_store;
 mod membership;
 mod open;
 #[cfg(feature = "postgres")]

@@ -3,6 +3,7 @@
 use overlane_core::store::{RecordStore, StoreError};
 use overlane_storage_native::{StoreAdmin, StoreKind};
 
+use super::log_store::HomeLogs;
 use super::{Home, Stillness, StoreName};
 use crate::runtime::{HomeStores, InboxStore, Opener, opens};
 
@@ -24,10 +25,12 @@ impl Home {
                 Ok(Box::new(still.keep(home.open_references()?)) as _)
             }),
             mail: self.opener(StoreName::Mail, still, |home, still| {
-                Ok(InboxStore::new(still.keep(home.open_inbox()?)))
+                let store = Box::new(still.keep(home.open_inbox()?));
+                Ok(InboxStore::new(HomeLogs::Embedded(store)))
             }),
             groups: self.opener(StoreName::Groups, still, |home, still| {
-                Ok(opens(still.keep(home.open_groups()?)))
+                let store = Box::new(still.keep(home.open_groups()?));
+                Ok(opens(HomeLogs::Embedded(store)))
             }),
             queues: self.opener(StoreName::Queues, still, |home, still| {
                 let pause = still.checkpoints();

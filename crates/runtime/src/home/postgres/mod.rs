@@ -16,6 +16,7 @@ use overlane_storage_postgres::{
     Attempt, Database, DatabaseUrl, Holder, Lease, LogsKind, Owner, Purpose,
 };
 
+use super::log_store::HomeLogs;
 use super::{Home, HomeLock, KeyLock, OpenHome, Settings, Sources, Stillness, check_ripe};
 use crate::NodeError;
 use crate::delivery::SqlBridge;
@@ -220,6 +221,9 @@ fn stores(tenure: &Arc<Tenure>, replay: ReplayStore) -> HomeStores {
         let tenure = Arc::clone(tenure);
         Some(Opener::remote(move || open(&tenure)))
     }
+    fn logs(tenure: &Tenure, kind: LogsKind) -> Result<HomeLogs, StoreError> {
+        Ok(HomeLogs::Postgres(Box::new(tenure.lease.logs(kind)?)))
+    }
     let mut replay = Some(replay);
     HomeStores {
         records: opener(tenure, move |tenure| {
@@ -227,10 +231,10 @@ fn stores(tenure: &Arc<Tenure>, replay: ReplayStore) -> HomeStores {
             Ok(Box::new(store?) as Box<dyn RecordStore>)
         }),
         references: opener(tenure, |it| Ok(Box::new(it.lease.references()?) as _)),
-        mail: opener(tenure, |it| {
-            it.lease.logs(LogsKind::Mail).map(InboxStore::new)
+        mail: opener(tenure, |tenure| {
+            logs(tenure, LogsKind::Mail).map(InboxStore::new)
         }),
-        groups: opener(tenure, |it| it.lease.logs(LogsKind::Groups).map(opens)),
+        groups: opener(tenure, |tenure| logs(tenure, LogsKind::Groups).map(opens)),
         queues: opener(tenure, |it| Ok(Box::new(it.lease.queues()?) as _)),
     }
 }
