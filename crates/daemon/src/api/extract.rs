@@ -5,6 +5,7 @@ use axum::extract::rejection::{BytesRejection, PathRejection, QueryRejection};
 use axum::extract::{FromRequest, Query, Request};
 use axum::http::{HeaderMap, StatusCode};
 use data_encoding::HEXLOWER_PERMISSIVE;
+use futures_util::future::BoxFuture;
 use overlane_runtime::delivery::{BODY_MAX_BYTES, DeliveryError, KEY_MAX_BYTES};
 use serde::de::DeserializeOwned;
 
@@ -29,11 +30,8 @@ pub(super) type RawBody = Result<Bytes, BytesRejection>;
 impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Json<T> {
     type Rejection = ApiError;
 
-    async fn from_request(request: Request, state: &S) -> Result<Self, ApiError> {
-        let headers = request.headers().clone();
-        let body = Bytes::from_request(request, state).await;
-        let body = body.map_err(|rejection| bad_request(rejection.body_text()))?;
-        match Content::read(&headers, body)? {
+    async fn from_request(request: Request, _: &S) -> Result<Self, ApiError> {
+        match read_content(request).await? {
             Content::Json(json) => Ok(Self(axum::Json::<T>::from_bytes(&json)?.0)),
             Content::Cbor(cbor) => from_cbor(&cbor).map(Self).map_err(bad_request),
             // An HTML form cannot set this header.
@@ -42,6 +40,17 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Json<T> {
             )),
         }
     }
+}
+
+/// Reads a body. The future is boxed, so that the extractors of all request types share its code.
+#[inline(never)]
+fn read_content(request: Request) -> BoxFuture<'static, Result<Content, ApiError>> {
+    Box::pin(async move {
+        let headers = request.headers().clone();
+        let body = Bytes::from_request(request, &()).await;
+        let body = body.map_err(|rejection| bad_request(rejection.body_text()))?;
+        Content::read(&headers, body)
+    })
 }
 
 pub(super) fn bad_request(cause: impl ToString) -> ApiError {
