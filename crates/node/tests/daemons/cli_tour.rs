@@ -1,5 +1,5 @@
-//! The documents: the commands of the tutorial and the README run as printed and print what is shown;
-//! every page is in the book, and every link leads somewhere.
+//! The documents: the commands of the tutorial, the README and the guides' examples run as printed
+//! and print what is shown; every page is in the book, and every link leads somewhere.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -41,7 +41,7 @@ fn blocks(page: &str) -> Vec<Block> {
                 let of = blocks.last_mut().expect("commands before what they print");
                 of.printed = Some(printed.trim().to_owned());
             }
-            Some(("rust", _)) => {}
+            Some(("rust" | "python", _)) => {}
             other => panic!("a block of another kind: {other:?}"),
         }
     }
@@ -161,6 +161,45 @@ fn the_readme_quotes_the_hello_example() {
         let found = rest.split_once(&compact(line));
         (_, rest) = found.unwrap_or_else(|| panic!("not in hello.rs, or out of order: {line}"));
     }
+}
+
+/// The Python client's tests run the guide's copy.
+#[test]
+fn the_readme_quotes_the_python_guide() {
+    let (_, snippet) = README.split_once("```python\n").expect("a Python block");
+    let (snippet, _) = snippet.split_once("```").expect("its end");
+    assert!(snippet.contains("import overlane"), "{snippet}");
+    let is_quoted = pages().iter().any(|name| read_page(name).contains(snippet));
+    assert!(is_quoted, "no page has\n{snippet}");
+}
+
+#[test]
+fn cli_guide_examples_work_as_printed() {
+    for guide in [
+        "applications",
+        "backups",
+        "contacts",
+        "delivery",
+        "files",
+        "groups",
+        "leaves",
+        "messaging",
+        "private-overlays",
+    ] {
+        let page = read_page(&format!("guides/{guide}.md"));
+        let (_, example) = page.split_once("\n## Example\n").expect("an example");
+        let (example, _) = example.split_once("\n## ").expect("a later section");
+        let blocks = blocks(example);
+        assert!(
+            blocks.iter().any(|block| block.printed.is_some()),
+            "{guide} shows no output"
+        );
+        run(&blocks);
+    }
+}
+
+fn read_page(name: &str) -> String {
+    fs::read_to_string(workspace().join("docs").join(name)).expect("a page")
 }
 
 /// Runs the blocks in one shell, in a temporary home and on a private loopback address.
