@@ -341,6 +341,8 @@ pub struct Filter {
     pub unordered: bool,
     /// None while the consumer has leased this many and not settled them.
     pub max_unacked: Option<usize>,
+    /// Whether a final `.*` is part of a namespace instead of a wildcard.
+    pub(crate) literal: bool,
 }
 
 impl Filter {
@@ -353,7 +355,10 @@ impl Filter {
     }
 
     pub(crate) fn selects_namespace(&self, namespace: &[u8]) -> bool {
-        let is_in = |name: &String| crate::matches(name, namespace);
+        let is_in = |name: &String| match self.literal {
+            true => name.as_bytes() == namespace,
+            false => crate::matches(name, namespace),
+        };
         self.namespace.as_ref().is_none_or(is_in) && !self.except_namespaces.iter().any(is_in)
     }
 }

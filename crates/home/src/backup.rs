@@ -42,6 +42,7 @@ const COPIED: &[&str] = &[
     "delegated.key",
     "account.key",
     "config.toml",
+    crate::compatibility::MARKER,
     // Before the contacts, which have an invitation's guests once the membership drops it.
     "membership",
     "contacts.json",
@@ -491,6 +492,7 @@ pub fn restore(
         })?;
         tree::flush(&path)?;
     }
+    home.mark_upgrade()?;
     recover_locked(
         home,
         Loss::WholeHome,

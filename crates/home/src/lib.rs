@@ -5,6 +5,7 @@
 
 mod backup;
 mod clock;
+mod compatibility;
 mod config;
 pub mod contacts;
 mod daily_keys;

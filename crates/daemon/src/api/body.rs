@@ -3,10 +3,11 @@
 use std::fmt;
 use std::time::Duration;
 
-use axum::body::{Body, Bytes};
-use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE, TRANSFER_ENCODING};
+use axum::body::{Body, Bytes, HttpBody};
+use axum::extract::Request;
+use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE, EXPECT, TRANSFER_ENCODING};
 use axum::http::{HeaderMap, HeaderName};
-use futures_util::StreamExt;
+use futures_util::{StreamExt, stream};
 use overlane_runtime::input::TextEncoding;
 use serde::de::{DeserializeOwned, Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -15,6 +16,8 @@ use tokio::time::timeout;
 use super::error::ApiError;
 
 pub(super) const CBOR: &str = "application/cbor";
+
+pub(super) const MULTIPART: &str = "multipart/form-data";
 
 /// The content type of lines that are sent as they are: without a byte-order mark, and in any encoding.
 pub(super) const VERBATIM_LINES: &str = "application/x-lines";
@@ -65,9 +68,58 @@ fn charset(headers: &HeaderMap) -> Option<String> {
     })
 }
 
-/// Refuses the wrappings that no route removes.
-pub(super) fn check_wrapping(headers: &HeaderMap) -> Result<(), ApiError> {
-    for name in [CONTENT_ENCODING, TRANSFER_ENCODING] {
+/// Whether the request's body is a message, which the node passes on without reading it.
+pub(super) fn carries_one_message(request: &Request) -> bool {
+    matches!(
+        request.uri().path(),
+        "/v1/messages" | "/v1/messages/many" | "/v1/request" | "/v1/reply"
+    )
+}
+
+/// Refuses a message that lacks the compression that it declares, which its receiver would fail to undo.
+async fn check_compression(request: &mut Request) -> Result<(), ApiError> {
+    let declared = header(request.headers(), &CONTENT_ENCODING);
+    let known = COMPRESSED
+        .iter()
+        .find(|(_, name)| declared.eq_ignore_ascii_case(name));
+    let Some(&(magic, format)) = known else {
+        return Ok(());
+    };
+    // Reading the body answers this header.
+    request.headers_mut().remove(EXPECT);
+    let mut rest = std::mem::take(request.body_mut()).into_data_stream().fuse();
+    let mut start = Vec::new();
+    while start.len() < magic.len()
+        && let Some(chunk) = rest.next().await
+    {
+        let chunk = chunk.map_err(|error| ApiError::BadRequest {
+            cause: error.to_string(),
+        })?;
+        start.extend_from_slice(&chunk);
+    }
+    // A zstd stream may begin with a skippable frame.
+    let is_compressed =
+        start.starts_with(magic) || matches!(start[..], [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..]);
+    *request.body_mut() = Body::from_stream(stream::iter([Ok(Bytes::from(start))]).chain(rest));
+    match is_compressed {
+        true => Ok(()),
+        false => Err(unsupported(format!(
+            "the body is not {format}, as its Content-Encoding says: compress it, or omit the header"
+        ))),
+    }
+}
+
+/// Refuses the wrappings that no route removes. A single message keeps its compression.
+pub(super) async fn check_wrapping(request: &mut Request) -> Result<(), ApiError> {
+    let is_message = carries_one_message(request);
+    if is_message {
+        check_compression(request).await?;
+    } else if request.body().is_end_stream() {
+        return Ok(());
+    }
+    let headers = request.headers();
+    let content = (!is_message).then_some(CONTENT_ENCODING);
+    for name in content.into_iter().chain([TRANSFER_ENCODING]) {
         for value in headers.get_all(&name) {
             let value = String::from_utf8_lossy(value.as_bytes());
             let is_plain = |it: &str| {
@@ -77,13 +129,13 @@ pub(super) fn check_wrapping(headers: &HeaderMap) -> Result<(), ApiError> {
             };
             if !value.split(',').map(str::trim).all(is_plain) {
                 return Err(unsupported(format!(
-                    "the node does not decode {name} \"{value:.64}\": send the body unencoded, or omit the header if the encoded bytes are the message"
+                    "the node does not decode {name} \"{value:.64}\": send the body unencoded, or post it to /v1/messages as one message"
                 )));
             }
         }
     }
-    let start = header(headers, &CONTENT_TYPE).get(.."multipart/form-data".len());
-    match start.is_some_and(|it| it.eq_ignore_ascii_case("multipart/form-data")) {
+    let start = header(headers, &CONTENT_TYPE).get(..MULTIPART.len());
+    match start.is_some_and(|start| start.eq_ignore_ascii_case(MULTIPART)) {
         true => Err(unsupported(
             "the node does not read multipart/form-data: send the content itself as the body, as `curl --data-binary @FILE` does",
         )),

@@ -70,6 +70,7 @@ mod backup;
 mod body;
 mod caller;
 mod client;
+mod compatibility;
 mod confine;
 mod contact_names;
 mod contacts;

@@ -14,7 +14,7 @@ use axum::routing::get;
 use overlane_core::wire::bounds::MESSAGE_MAX_BYTES;
 use overlane_link::server::{ServerLimits, serve};
 use overlane_runtime::Node;
-use overlane_runtime::delivery::BODY_MAX_BYTES;
+use overlane_runtime::delivery::{BODY_MAX_BYTES, Compatibility};
 use tokio::net::TcpListener;
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinHandle;
@@ -302,14 +302,18 @@ async fn by_token(State(confiner): State<Arc<Confiner>>, request: Request, next:
 
 /// Refuses a body that no route can read, and names the contacts in the response. It is one
 /// middleware, because each costs every request several allocations.
-async fn around_route(daemon: Shared, request: Request, next: Next) -> Response {
+async fn around_route(daemon: Shared, mut request: Request, next: Next) -> Response {
+    if daemon.node.queue().compatibility() == Compatibility::V0_2 {
+        super::compatibility::translate_from_0_2(&mut request);
+    }
     let streamed = request.uri().path() == "/v1/share/copy";
-    let refused = match request.body().size_hint().lower() > UPLOAD_MAX_BYTES as u64 {
+    let is_oversized = request.body().size_hint().lower() > UPLOAD_MAX_BYTES as u64;
+    let refused = match is_oversized {
         true if !streamed => Some(ApiError::TooLarge {
             limit: BODY_MAX_BYTES,
             unit: "bytes",
         }),
-        _ => body::check_wrapping(request.headers()).err(),
+        _ => body::check_wrapping(&mut request).await.err(),
     };
     let Some(refused) = refused else {
         return contact_names::add_names(daemon, request, next).await;

@@ -13,8 +13,17 @@ use crate::{DeliveryError, NewMessage, QueueStats, Request, RequestId, Response}
 
 impl Queues {
     /// Takes a request. `id` must differ from those of all unanswered requests.
-    pub fn request(&mut self, id: RequestId, request: Request, now: Now) {
+    pub fn request(&mut self, id: RequestId, mut request: Request, now: Now) {
         self.set_time(now);
+        if let Request::Receive { filter, .. }
+        | Request::Outlook(_, filter)
+        | Request::ListQueue { filter, .. }
+        | Request::Peek(filter, _)
+        | Request::PeekParked(filter, _) = &mut request
+        {
+            filter.literal = self.cx.limits.compatibility == crate::Compatibility::V0_2
+                && self.cx.apps.declared.is_empty();
+        }
         self.round_bytes += INPUT_BYTES;
         if let Some(failure) = self.failure.clone() {
             let response = match request {

@@ -21,6 +21,7 @@ pub struct HttpConfig {
     pub(super) trusted_proxies: TrustedProxies,
     pub(super) allowed_origins: AllowedOrigins,
     pub(super) websocket: WebSocketMode,
+    pub(super) proxies_of_0_2: bool,
     roots: Roots,
 }
 
@@ -28,7 +29,10 @@ impl HttpConfig {
     /// These settings and the proxy variables of this process, as a node takes them.
     pub fn web(&self) -> WebConfig {
         let mut web = WebConfig::default();
-        web.client = Client::new(self.roots.clone());
+        web.client = match self.proxies_of_0_2 {
+            true => Client::with_proxies_of_0_2(self.roots.clone()),
+            false => Client::new(self.roots.clone()),
+        };
         web.trusted_proxies = self.trusted_proxies.clone();
         web.allowed_origins = self.allowed_origins.clone();
         web.websocket = self.websocket;

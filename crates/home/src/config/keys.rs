@@ -50,6 +50,7 @@ pub(super) enum Key {
     Store,
     Peers,
     Role,
+    Compatibility,
     Accept,
     Log,
     LogsFormat,
@@ -227,6 +228,16 @@ pub const KEYS: &[KeySpec] = &[
         unit: "",
         what: "This node's role in the overlay. A \"leaf\" sends and receives through a ring node, but forwards \
                nothing and holds no mail for others, so stopping it affects no other node.",
+    },
+    KeySpec {
+        key: Key::Compatibility,
+        name: "compatibility",
+        kind: Kind::Word(&["current", "0.2.0"]),
+        unit: "",
+        what: "The release whose behaviour applies where releases conflict. With \"0.2.0\", a nack has \
+               no backoff, `recv --no-ack` has no prefetch limit, SIGTERM ends `recv` at once, and \
+               input is read as that release read it. A home that was upgraded straight from 0.2.0 \
+               has that value unless this key is set.",
     },
     KeySpec {
         key: Key::Accept,

@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use overlane_delivery::Compatibility;
 use toml_edit::{Document, Item, TableLike, TomlError, Value};
 
 use super::keys::{ENVIRONMENT_PREFIX, KEYS, Key, KeySpec, named, nearest, nearest_of};
 use super::sections::{in_place, sections};
 use super::values::{self, InvalidValue, start};
 use super::{Config, ExtendedConfig, Profile};
-use crate::HomeError;
+use crate::{HomeDir, HomeError};
 
 /// Environment variables that have the prefix but are not configuration keys.
 const NON_KEY_VARIABLES: &[&str] = &[
@@ -144,6 +145,34 @@ impl Settings {
         let url = self.extended.postgres_url.as_ref();
         (is_in_file(Key::IceServers) && servers.any(|server| server.credentials().is_some()))
             || (is_in_file(Key::PostgresUrl) && url.is_some_and(|url| url.has_password))
+    }
+
+    /// Applies the defaults of 0.2.0, if they are selected or `home` comes from that release.
+    #[doc(hidden)]
+    pub fn inheriting(mut self, home: &HomeDir) -> Self {
+        if let Some(path) = home.evidence_of_0_2()
+            && self.claim_unset(Key::Compatibility, Origin::File { path, line: 1 })
+        {
+            self.extended.queues.compatibility = Compatibility::V0_2;
+        }
+        if self.extended.queues.compatibility == Compatibility::V0_2 {
+            let origin = self.origin(Key::Compatibility);
+            if self.claim_unset(Key::QueueRetry, origin.clone()) {
+                self.extended.queues.retry_ms = 0;
+            }
+            if self.config.profile == Profile::Server && self.claim_unset(Key::LinksPorts, origin) {
+                self.config.links.ports = Default::default();
+            }
+            self.extended.http.proxies_of_0_2 = true;
+        }
+        self
+    }
+
+    /// Gives `key` this origin unless a source has set it, and says whether it did.
+    fn claim_unset(&mut self, key: Key, origin: Origin) -> bool {
+        let is_unset = !self.origins.contains_key(&key);
+        self.origins.entry(key).or_insert(origin);
+        is_unset
     }
 
     fn origin(&self, key: Key) -> Origin {

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 
 use overlane_core::{Coded, Did};
 use overlane_delivery::{
-    App, ConsumerId, DeliveryError, Disposition, Grant, MessageId, NewMessage, QueueStats,
-    QueuedMessage, Request, RequestId, Response, SendStatus, Tally, matches,
+    App, Compatibility, ConsumerId, DeliveryError, Disposition, Grant, MessageId, NewMessage,
+    QueueStats, QueuedMessage, Request, RequestId, Response, SendStatus, Tally, matches,
 };
 use tokio::sync::{Semaphore, oneshot};
 
@@ -60,6 +60,7 @@ pub(crate) struct QueueClient(Arc<Shared>, Option<Arc<Grant>>);
 
 struct Shared {
     worker: Option<Worker<QueueInput>>,
+    compatibility: Compatibility,
     next_id: AtomicU64,
     submitted: Arc<Semaphore>,
     refused: Mutex<BTreeMap<&'static str, u64>>,
@@ -76,10 +77,11 @@ impl fmt::Debug for QueueClient {
 }
 
 impl QueueClient {
-    pub(crate) fn new(worker: Option<Worker<QueueInput>>) -> Self {
+    pub(crate) fn new(worker: Option<Worker<QueueInput>>, compatibility: Compatibility) -> Self {
         let submitted = Arc::new(Semaphore::new(SUBMITTED_MAX_BYTES as usize));
         let shared = Shared {
             worker,
+            compatibility,
             next_id: AtomicU64::new(0),
             submitted,
             refused: Mutex::default(),
@@ -92,6 +94,10 @@ impl QueueClient {
 
     pub(crate) fn with_grant(&self, grant: Option<Arc<Grant>>) -> Self {
         Self(Arc::clone(&self.0), grant)
+    }
+
+    pub(super) fn compatibility(&self) -> Compatibility {
+        self.0.compatibility
     }
 
     pub(crate) fn has_store(&self) -> bool {

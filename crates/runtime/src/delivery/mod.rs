@@ -22,6 +22,7 @@ pub(crate) use client::QueueClient;
 pub use fanout::Fanout;
 pub(crate) use handover::{AckGuard, HandOver};
 pub use outbox::{Outbox, SendHandle};
+pub use overlane_delivery::Compatibility;
 pub use overlane_delivery::{
     APP_SENDERS_MAX, APPS_MAX, App, AppCounters, AppDepth, AppStats, BATCH_MAX, BATCH_MAX_BYTES,
     BODY_MAX_BYTES, CONVERSATIONS_MAX, Carrier, Changes, DELAY_MAX_MS, DeliveryError, Depth,
@@ -50,7 +51,15 @@ impl crate::NodeBuilder {
     }
 
     /// Sets the budgets of both queues, and when a failing message is retried or parked.
-    pub fn queue_limits(mut self, limits: QueueLimits) -> Self {
+    ///
+    /// A home with [`Compatibility::V0_2`] keeps it, and keeps its retry delay in place of the default.
+    pub fn queue_limits(mut self, mut limits: QueueLimits) -> Self {
+        if self.queue_limits.compatibility == Compatibility::V0_2 {
+            limits.compatibility = Compatibility::V0_2;
+            if limits.retry_ms == QueueLimits::default().retry_ms {
+                limits.retry_ms = self.queue_limits.retry_ms;
+            }
+        }
         self.queue_limits = limits;
         self
     }

@@ -7,7 +7,7 @@ use overlane_delivery::{
     QueuedMessage, Request, SendStatus,
 };
 
-use super::QueueClient;
+use super::{Compatibility, QueueClient};
 use crate::Node;
 
 impl Node {
@@ -33,6 +33,11 @@ impl Node {
 pub struct ReceiveQueue(pub(super) QueueClient);
 
 impl ReceiveQueue {
+    /// The release whose behaviour applies where releases conflict.
+    pub fn compatibility(&self) -> Compatibility {
+        self.0.compatibility()
+    }
+
     /// Acknowledges, fails, returns or retries messages. The request is submitted at once; the future
     /// resolves when it is durable, to the ids that it did not apply to.
     pub fn settle(

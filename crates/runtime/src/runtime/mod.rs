@@ -204,7 +204,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     };
     let (posts, posted) = mpsc::unbounded_channel();
     let (taken_out, taken) = mpsc::unbounded_channel();
-    let queues = QueueClient::new(stores.queues.clone());
+    let queues = QueueClient::new(stores.queues.clone(), builder.queue_limits.compatibility);
     let messages = Messages::new(taken_out).over(HandOver::new(&queues));
     let (events, _) = broadcast::channel(EVENTS_KEPT_MAX);
     let (up_out, up) = watch::channel(LinksUp::new());

@@ -35,7 +35,7 @@ pub(in crate::cli) struct Recv {
     pub(in crate::cli) count: Option<u64>,
     /// Stop after this long without a message, such as 5s; 0 reads only what is queued
     ///
-    /// It also waits for retries that are due within 5 minutes.
+    /// It also waits for retries that are due within 5 minutes; 0 only for those of its own --exec command.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub(in crate::cli) timeout: Option<Duration>,
     #[command(flatten)]

@@ -21,7 +21,12 @@ const POLL: Duration = Duration::from_secs(3_600);
 /// A timeout is prolonged for a retry that is due within this time.
 const RETRY_WAIT_MAX: Duration = Duration::from_secs(300);
 
+/// A retry that is due within this time counts as queued.
+const RETRY_LAG: Duration = Duration::from_millis(100);
+
 pub(in crate::cli) struct Consumer {
+    /// Whether `--exec` provides the backoff, because the node has none.
+    pub(super) pauses_after_failure: bool,
     pub(super) polls: Polls,
     settlements: Connection,
     /// The node ends untimed leases when this stream closes.
@@ -34,12 +39,39 @@ pub(super) struct Polls {
     name: String,
     receive: Call,
     connection: Connection,
-    waits_for_retries: bool,
+    /// Whether any retry prolongs the timeout, or only those in `own_retry`.
+    pub(super) waits_for_retries: bool,
+    /// When the last of the messages that failed in this process is due again.
+    own_retry: Option<Instant>,
+    at_most_once: bool,
     pub(super) stop: Stop,
     pub(super) window: Option<Window>,
 }
 
 impl Polls {
+    /// Prolongs the timeout for a message that has failed in this process.
+    pub(super) fn expect_retry(&mut self, retry_in_ms: Option<u64>) {
+        let delay = retry_in_ms
+            .map(Duration::from_millis)
+            .filter(|delay| *delay <= RETRY_WAIT_MAX);
+        self.own_retry = self
+            .own_retry
+            .max(delay.map(|delay| Instant::now() + delay));
+    }
+
+    /// The longest wait for a retry, after a poll that began at `since`.
+    fn retry_wait_max(&self, since: Instant) -> Duration {
+        match self.waits_for_retries {
+            true => RETRY_WAIT_MAX,
+            false => {
+                self.own_retry
+                    .unwrap_or(since)
+                    .saturating_duration_since(since)
+                    + RETRY_LAG
+            }
+        }
+    }
+
     /// A stop ends the wait on the node. Hanging up instead could lose a response, and the message
     /// in it would count as failed.
     async fn send(&mut self, call: Call) -> Result<MessageList, ClientError> {
@@ -93,9 +125,9 @@ impl Polls {
                 return Ok(leased.messages);
             }
             if patience.is_some() && wait >= left {
-                let retry = leased.retry_in_ms.filter(|_| self.waits_for_retries);
+                let retry = leased.retry_in_ms.filter(|_| !self.at_most_once);
                 match retry.map(Duration::from_millis) {
-                    Some(retry) if retry <= RETRY_WAIT_MAX => {
+                    Some(retry) if retry <= self.retry_wait_max(since) => {
                         (since, patience) = (Instant::now(), Some(retry));
                     }
                     _ => {
@@ -122,12 +154,15 @@ impl Consumer {
         let opened: Option<ConsumerOpened> = stream.next().await.map_err(interrupted)?;
         let name = opened.ok_or_else(stopped)?.consumer;
         Ok(Self {
+            pauses_after_failure: false,
             polls: Polls {
                 client: client.clone(),
                 receive: Call::post("/v1/receive").param("consumer", &name),
                 name,
                 connection: client.connection(),
                 waits_for_retries: true,
+                own_retry: None,
+                at_most_once: false,
                 stop: Stop::default(),
                 window: None,
             },
@@ -144,7 +179,7 @@ impl Consumer {
         let mut consumer =
             Self::open(client, |call| filter(call).param("at_most_once", true)).await?;
         consumer.polls.receive = consumer.polls.receive.param("transaction", true);
-        consumer.polls.waits_for_retries = false;
+        consumer.polls.at_most_once = true;
         Ok(consumer)
     }
 

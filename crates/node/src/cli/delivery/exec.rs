@@ -3,8 +3,9 @@
 use std::io::{self, Read, Seek, Write};
 use std::process::{Command, ExitStatus};
 use std::slice;
+use std::time::Duration;
 
-use overlane_core::Fault;
+use overlane_core::{Backoff, Fault};
 use overlane_node::api::delivery::{MessageList, ReceivedMessage};
 use overlane_node::api::{Call, Client};
 use overlane_node::delivery::{BODY_MAX_BYTES, Headers};
@@ -16,6 +17,9 @@ use super::save::safe_name;
 use super::{Consumer, failed, interrupted, notice};
 use crate::cli::args::Recv;
 use crate::cli::output::{Done, Failure, Output, span};
+
+/// The pause after a failed attempt, on a node that behaves as release 0.2.0.
+const PAUSE: Backoff = Backoff::new(200, 5_000);
 
 /// The shell's exit codes for a command that is not executable or not found.
 const NOT_RUN: [Option<i32>; 2] = [Some(126), Some(127)];
@@ -43,7 +47,10 @@ pub(super) async fn consume(
                     // The command has settled it. An acknowledgement would undo its nack.
                     None => match state_of(home, id).await? {
                         Some(state) if state.parked => done = Done::No,
-                        Some(_) => continue,
+                        Some(state) => {
+                            consumer.polls.expect_retry(state.retry_in_ms);
+                            continue;
+                        }
                         None => {}
                     },
                 }
@@ -59,9 +66,15 @@ pub(super) async fn consume(
                 consumer.unread(leased).await?;
             }
             Ok(status) => {
+                if consumer.pauses_after_failure {
+                    // Holding the lease keeps other consumers from using up the attempts meanwhile.
+                    let pause_ms = PAUSE.delay_ms(attempt.saturating_sub(1));
+                    tokio::time::sleep(Duration::from_millis(pause_ms)).await;
+                }
                 consumer.fail(leased, &status.to_string()).await?;
                 let state = state_of(home, id).await?;
                 let retry = state.as_ref().and_then(|it| it.retry_in_ms);
+                consumer.polls.expect_retry(retry);
                 let retry = retry.map_or_else(String::new, |ms| format!("; retry in {}", span(ms)));
                 notice(format_args!(
                     "attempt {attempt} of {id} failed ({status}){retry}"

@@ -100,7 +100,8 @@ impl Sender<'_> {
     async fn run(&mut self) -> Result<(), Failure> {
         // An empty batch checks the node and the destination before any input is consumed.
         self.submit(Bytes::new()).await.map_err(failed)?;
-        let (mut stdin, mut limit, mut stall) = (StdinLines::start(), BATCH_MAX, None);
+        let verbatim = super::behaves_as_0_2(&mut self.connection).await;
+        let (mut stdin, mut limit, mut stall) = (StdinLines::start(verbatim), BATCH_MAX, None);
         while let Some(mut chunk) = stdin.next().await? {
             while !chunk.is_empty() {
                 let (lines, bytes) = first_lines(&chunk, limit);

@@ -42,7 +42,11 @@ pub(in crate::cli) fn recv(home: &Home, args: &Recv, output: &Output) -> Result<
         terminal: io::stdout().is_terminal(),
     };
     let client = Client::of(home);
-    let stop = Stop::catch(args.exec.is_some()).map_err(no_runtime)?;
+    let as_0_2 = ask(async { Ok(super::behaves_as_0_2(&mut client.connection()).await) })?;
+    let stop = match as_0_2 {
+        true => Stop::default(),
+        false => Stop::catch(args.exec.is_some()).map_err(no_runtime)?,
+    };
     let done = ask(async {
         let lease = args.no_ack.then(|| args.lease.unwrap_or(LEASE_DEFAULT));
         let params = |call| {
@@ -51,7 +55,9 @@ pub(in crate::cli) fn recv(home: &Home, args: &Recv, output: &Output) -> Result<
         };
         let mut consumer = Consumer::open(&client, params).await?;
         consumer.polls.stop = stop.clone();
-        if args.prefetch.is_some() || (args.count.is_none() && has_reader()) {
+        consumer.polls.waits_for_retries = !as_0_2 && args.timeout != Some(Duration::ZERO);
+        consumer.pauses_after_failure = as_0_2;
+        if args.prefetch.is_some() || (!as_0_2 && args.count.is_none() && has_reader()) {
             consumer.polls.window = lease.map(|it| Window::new(args.prefetch, it, args.timeout));
         }
         match &args.exec {

@@ -23,11 +23,12 @@ pub(super) struct StdinLines {
     reads: mpsc::Receiver<io::Result<Vec<u8>>>,
     partial: Vec<u8>,
     error: Option<io::Error>,
-    started: bool,
+    /// Whether the next lines pass without a check of their encoding.
+    verbatim: bool,
 }
 
 impl StdinLines {
-    pub(super) fn start() -> Self {
+    pub(super) fn start(verbatim: bool) -> Self {
         let (sender, reads) = mpsc::channel(READS_MAX);
         std::thread::spawn(move || {
             let mut stdin = BufReader::with_capacity(READ_BYTES, io::stdin().lock());
@@ -48,14 +49,14 @@ impl StdinLines {
             reads,
             partial: Vec::new(),
             error: None,
-            started: false,
+            verbatim,
         }
     }
 
     /// The lines that are available now, waiting only for the first. `None` at the end of the input.
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
         let chunk = self.next_chunk().await?;
-        if std::mem::replace(&mut self.started, true) {
+        if std::mem::replace(&mut self.verbatim, true) {
             return Ok(chunk);
         }
         chunk.map(|it| first_text(it, &self.partial)).transpose()

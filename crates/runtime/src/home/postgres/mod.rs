@@ -183,7 +183,8 @@ impl PostgresHome {
     fn serve(&self, lease: Lease, key_lock: &KeyLock) -> Result<OpenHome, NodeError> {
         let tenure = Tenure::begin(self, lease)?;
         let doubt = self.vouch(&tenure)?;
-        let (home, settings) = (&tenure.home, &self.0.settings);
+        let home = &tenure.home;
+        let settings = &self.0.settings.clone().inheriting(home);
         home.sync_delegation(key_lock)?;
         let (mut builder, _) = home.builder(settings, key_lock)?;
         let replay = ReplayStore::open(&tenure)?;
