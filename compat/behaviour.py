@@ -230,6 +230,24 @@ def queues(run: Script) -> None:
     ann.reach(ben)
 
 
+def workers(run: Script) -> None:
+    """The commands that came with applications and lease tokens."""
+    ann = Home(run.program, "ann")
+    for command in ("app add jobs", "app list", "app new-token jobs", "config set name ann", "contact tag ben staff"):
+        run(f"ann: {command}")
+    run("ann: send self job --namespace jobs.urgent --header trace=7 --wait 90", columns)
+    run.values["lease"] = ann("recv", "--no-ack", "--count", "1", "--namespace", "jobs.*", "--lease", "1h")["lease"]
+    run("ann: queue extend {lease} --lease 2h")
+    run("ann: nack {lease} --delay 1h --reason busy")
+    run("ann: queue show {lease}", data)
+    run("ann: recv --timeout 0 # before a retry", data)
+    run("ann: queue retry {lease}")
+    run("ann: recv --count 1 --exec 'printenv OVERLANE_HEADER_TRACE'", data)
+    run.fails("ann: nack {lease} # ended", "ann: request self text --timeout 90s", "ann: send --all text")
+    run.fails("ann: app remove nothing", "ann: config set no.such_key 1")
+    run("ann: app remove jobs")
+
+
 def stopping(run: Script) -> None:
     ann = Home(run.program, "ann")
     run.interrupted("ben: watch # until the node stops", lambda: ann("send", run.values["ben"], "text"))
@@ -242,8 +260,9 @@ def stopping(run: Script) -> None:
 
 def observe(program: Program) -> set[str]:
     run = Script(program)
-    has_queues = Home(program, "ann").run("recv", "--help").returncode == 0
-    for scene in (stopped_node, linked_nodes, messages, files, groups, *([queues] if has_queues else []), stopping):
+    optional = {queues: "recv", workers: "app"}
+    later = [scene for scene, command in optional.items() if not Home(program, "ann").run(command, "--help").returncode]
+    for scene in (stopped_node, linked_nodes, messages, files, groups, *later, stopping):
         scene(run)
     return {SEPARATOR.join((line, aspect, str(value))) for (line, aspect), value in run.facts.items()}
 

@@ -10,10 +10,12 @@ from pathlib import Path
 from typing import NamedTuple
 
 import behaviour
+import fleet
 import homes
 import interfaces
 import json_output
 import postgres
+import python_api
 import queues
 from harness import Home, Mismatch, Program, sandbox, written_at
 
@@ -116,6 +118,36 @@ def check_queues(binary: Path) -> bool:
     return keeps_fields("queues-json-output.txt", program)
 
 
+def observe_fleet(binary: Path, archive: Path) -> Program:
+    with sandbox(binary, written_at(archive), fleet.WORK_DIR, fleet.PORTS) as program:
+        fleet.verify(program, archive)
+    return program
+
+
+def record_fleet(binary: Path, release: Path, _source: Path) -> None:
+    archive = release / "fleet.tar.xz"
+    if not archive.exists():
+        with sandbox(binary, RECORDING_TIME, fleet.WORK_DIR, fleet.PORTS) as program:
+            fleet.create(program, archive)
+    runs = [observe_fleet(binary, archive) for _ in range(RECORDING_RUNS)]
+    write_list(release / "fleet-json-output.txt", json_output.stable_fields(runs))
+
+
+def check_fleet(binary: Path) -> bool:
+    for archive in recorded("fleet.tar.xz"):
+        program = observe_fleet(binary, archive)
+        report_usable(archive)
+    return keeps_fields("fleet-json-output.txt", program)
+
+
+def record_python(_binary: Path, release: Path, source: Path) -> None:
+    write_list(release / "python.txt", python_api.collect(source))
+
+
+def check_python(_binary: Path) -> bool:
+    return keeps_lines("python.txt", python_api.collect(COMPAT_DIR.parent))
+
+
 def observe_behaviour(binary: Path) -> set[str]:
     with sandbox(binary, int(time.time()), behaviour.WORK_DIR, {}) as program:
         return behaviour.observe(program)
@@ -174,6 +206,8 @@ class Part(NamedTuple):
 PARTS = {
     "homes": Part(record_homes, check_homes),
     "queues": Part(record_queues, check_queues),
+    "fleet": Part(record_fleet, check_fleet),
+    "python": Part(record_python, check_python),
     "behaviour": Part(record_behaviour, check_behaviour),
     "postgres": Part(record_postgres, check_postgres),
 }

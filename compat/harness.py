@@ -22,7 +22,7 @@ PORTS = {"journal": 17431, "files": 17432, "sealed": 17433, "delegated": 17434}
 TIMEOUT_SECONDS = 120
 PARENT_COMMANDS = {
     "config", "contact", "doctor", "group", "inbox", "key", "member", "outbox", "peer", "queue", "receipt", "ref",
-    "replay", "store",
+    "replay", "store", "app",
 }  # fmt: skip
 # What a scenario knew when it wrote an archive, such as IDs and tickets.
 EXPECTED = Path("expected.json")
@@ -155,6 +155,12 @@ class Home:
         awaited = self.lines("recv", "--count", str(count), "--timeout", "90s", *selection, exits=(0, 1))
         return awaited + self.lines("recv", "--timeout", "0", *selection)
 
+    def expect_compatibility(self, archive: Path) -> None:
+        """Only a home that comes straight from 0.2.0 behaves as that release. Earlier programs lack the key."""
+        wanted = "0.2.0" if archive.parent.name == "0.2.0" else "current"
+        settings = {entry["key"]: entry["value"] for entry in self.lines("config", "show")}
+        expect(settings.get("compatibility", "current").strip('"'), wanted, f"{self.name}: compatibility")
+
     def posts(self) -> list[str]:
         return [post["text"] for post in self.lines("group", "log", "team")]
 
@@ -162,6 +168,9 @@ class Home:
 def pack(program: Program, archive: Path, expected: dict[str, Any]) -> None:
     """Archives the sandbox with the program's time."""
     EXPECTED.write_text(json.dumps(expected))
+    # A reserve only occupies disk space, and its filler does not compress.
+    for reserve in Path().glob("*/queues/reserve"):
+        reserve.write_bytes(bytes(reserve.stat().st_size))
     with tarfile.open(archive, "w:xz", preset=9, pax_headers={"comment": str(program.now() + 2)}) as tar:
         for path in sorted(Path().iterdir()):
             if path.suffix != ".log":

@@ -24,6 +24,7 @@ DUMP = "postgres.sql"
 DATABASE = "overlane_compat"
 WORKER = "overlane_compat_worker"
 FAILURES_TO_PARK = 5
+HEADERS = {"trace": "7"}
 
 # The server runs on the real clock, so its timestamps move forward by the age of the dump.
 SHIFT_TIMESTAMPS = """
@@ -135,7 +136,7 @@ def create(program: Program, database: Database, archive: Path) -> None:
     bank("group", "post", "team", "a post")
 
     for text in ("acknowledged", "parked", "discarded", "first", "second"):
-        client("send", bank.key, text, "--namespace", "orders")
+        client("send", bank.key, text, "--namespace", "orders", "--header", f"order={text}")
     client("send", bank.key, "not for SQL")
     wait_for("the orders", lambda: database.backlog() == 5)
     expect(database.take(1), ["acknowledged"], "orders")
@@ -151,14 +152,15 @@ def create(program: Program, database: Database, archive: Path) -> None:
         database.await_state(ticket, state)
     bank.stop()
     tickets["pending"] = database.send(client.did, "pending")
-    database.call(f"SELECT overlane.send('{client.did}', 'with a name', file_name => 'reply.txt')")
+    named = f"'{client.did}', 'with a name', '{json.dumps(HEADERS)}', file_name => 'reply.txt'"
+    database.call(f"SELECT overlane.send_with_headers({named})")
 
     options = ["--inserts", "--no-owner", "--no-comments"]
     psql(database.url, f"DROP OWNED BY {WORKER}")
     dump = subprocess.run(["pg_dump", *options, database.url], capture_output=True, text=True, check=True).stdout
     # Without psql's own commands, any driver can load it.
     archive.with_name(DUMP).write_text(re.sub(r"^(\\|--( Name| Data for Name|$)).*\n+", "", dump, flags=re.MULTILINE))
-    pack(program, archive, {"tickets": tickets, "dumped_at": psql(database.url, "SELECT now()")})
+    pack(program, archive, {"tickets": tickets, "headers": HEADERS, "dumped_at": psql(database.url, "SELECT now()")})
 
 
 def verify(program: Program, database: Database, archive: Path) -> None:
@@ -167,11 +169,15 @@ def verify(program: Program, database: Database, archive: Path) -> None:
     # The role gets its rights before the upgrade, and must keep them.
     psql(database.url, archive.with_name(DUMP).read_text() + SHIFT_TIMESTAMPS + GRANT, dumped_at=expected["dumped_at"])
     start(bank)
+    bank.expect_compatibility(archive)
     expect(bank.posts(), ["a post"], "posts")
     expect(bank.drain(1), [{"text": "not for SQL", "from_name": "client"}], "receive queue")
 
     parked = database.rows("SELECT id, convert_from(body, 'UTF8') AS text, error FROM overlane.parked()")
     expect(parked, [{"text": text, "error": "no such account"} for text in ("parked", "discarded")], "parked orders")
+    if "headers" in expected:
+        headers = json.loads(database.call(f"SELECT overlane.headers('{parked[0]['id']}')"))
+        expect(headers, {"order": "parked"}, "headers of an order")
     database.call(f"SELECT overlane.retry('{parked[0]['id']}'), overlane.discard('{parked[1]['id']}')")
     expect(database.backlog(), 3, "backlog")
     expect(database.take(100), ["parked", "first", "second"], "orders")
@@ -187,6 +193,7 @@ def verify(program: Program, database: Database, archive: Path) -> None:
     replies = client.drain(5)
     expect(texts(replies), ["delivered", "queued", "pending", "with a name", "new"], "replies")
     expect(replies[3]["file_name"], "reply.txt", "file name")
+    expect(replies[3].get("headers", {}), expected.get("headers", {}), "headers of a reply")
     for ticket in (tickets["queued"], tickets["pending"], last):
         database.await_state(ticket, "delivered")
     client("send", bank.key, "new", "--namespace", "orders")

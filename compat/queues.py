@@ -20,6 +20,8 @@ PORTS = {"owner": 17441, "member": 17442, "offline": 17443, "guest": 17444, "rem
 # Four parts, which differ so that their order shows.
 LARGE_TEXT = "".join(f"part {part}\n" * 4_000 for part in range(4))
 FINAL_STATES = ("delivered", "cancelled", "expired", "rejected", "cancelled_unconfirmed", "expired_unconfirmed")
+# What `member list` knows only while the node runs.
+LIVE_FIELDS = ("online", "last_seen_ms", "version", "backlog")
 
 Json = dict[str, Any]
 
@@ -52,6 +54,9 @@ def send(sender: Home, receiver: Home, text: str, *flags: str, until: str) -> Js
 def access(home: Home) -> Json:
     overlay = home("member", "list")
     del overlay["refusal"]
+    for member in (*overlay["members"], overlay.get("owner_status") or {}):
+        for field in LIVE_FIELDS:
+            member.pop(field, None)
     return {"contacts": home.lines("contact", "list"), "overlay": overlay}
 
 
@@ -132,6 +137,11 @@ def verify(program: Program, archive: Path) -> None:
     verify_messages(program, expected)
     verify_access(program, expected["tickets"])
     member("stop")
+    member("backup", "upgraded.backup")
+    restored = Home(program, "restored")
+    restored("restore", "upgraded.backup")
+    for home in (owner, member, restored):
+        home.expect_compatibility(archive)
 
 
 def verify_backup(program: Program, archive: Path) -> None:
@@ -140,6 +150,7 @@ def verify_backup(program: Program, archive: Path) -> None:
     shutil.rmtree("member")
     Home(program, "member")("restore", "member.backup")
     verify_messages(program, expected)
+    Home(program, "member").expect_compatibility(archive)
 
 
 def verify_marker(program: Program) -> None:

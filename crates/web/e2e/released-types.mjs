@@ -2,7 +2,7 @@
 //
 // Assignability is not enough: it overlooks a removed option and a narrowed parameter of a method, and a
 // class with private fields is never assignable to its copy.
-import { readFileSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { loadTool } from "./support.mjs";
 
@@ -131,8 +131,11 @@ class Comparison {
   }
 }
 
-/** @param {string} directory */
-const entryPoints = (directory) => Object.keys(JSON.parse(readFileSync(join(directory, "package.json"), "utf8")).exports);
+/** The directory of the entry for Node.js has no manifest of its own. @param {string} directory */
+function entryPoints(directory) {
+  const manifest = join(directory, "package.json");
+  return existsSync(manifest) ? Object.keys(JSON.parse(readFileSync(manifest, "utf8")).exports) : [];
+}
 
 /**
  * Returns a function that lists how one of these packages breaks a program that was written for another.

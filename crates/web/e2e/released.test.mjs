@@ -14,7 +14,7 @@ const ARCHIVE = "browser.tar.xz";
 const TYPES = "npm";
 /** 2026-01-01. The messages have expired by the real clock, so a broken clock shift fails at once. */
 const RECORDING_MS = 1_767_225_600_000;
-/** The tab has saved this port. Other tests count upwards from the next. */
+/** The tab of 0.2.0 has saved this port. Later releases count downwards from it, and other tests upwards. */
 const PORT = 7499;
 /** Four parts, which differ so that their order shows. */
 const LARGE = [0, 1, 2, 3].map((part) => `part ${part}\n`.repeat(4_000)).join("");
@@ -25,14 +25,15 @@ const releases = readdirSync(COMPAT).filter((version) => existsSync(join(COMPAT,
  * A stopped daemon and a page without a node, whose wall clocks start at `startMs`.
  * @param {World} world
  * @param {number} startMs
+ * @param {number} port
  */
-async function pairAt(world, startMs) {
+async function pairAt(world, startMs, port) {
   const offsetSeconds = Math.ceil((startMs - Date.now()) / 1000);
   const library = readdirSync("/usr/lib").map((it) => `/usr/lib/${it}/faketime/libfaketimeMT.so.1`).find(existsSync);
   assert.ok(library, "libfaketime is missing; run this through scripts/wasm");
   const daemon = world.stoppedDaemon();
-  daemon.port = PORT;
-  daemon.url = `http://10.0.0.2:${PORT}`;
+  daemon.port = port;
+  daemon.url = `http://10.0.0.2:${port}`;
   daemon.env = { ...daemon.env, LD_PRELOAD: library, FAKETIME: String(offsetSeconds), FAKETIME_DONT_FAKE_MONOTONIC: "1", NO_FAKE_STAT: "1" };
   const tab = await world.page();
   await tab.page.evaluate((offsetMs) => {
@@ -58,7 +59,7 @@ const idsAndTexts = (messages) => messages.map(({ id, text }) => ({ id, text: te
  * @param {string} release
  */
 async function record(world, release) {
-  const { daemon, tab } = await pairAt(world, RECORDING_MS);
+  const { daemon, tab } = await pairAt(world, RECORDING_MS, PORT - releases.length);
   await daemon.init("--private");
   await tab.open("tab");
   await tab.join(await daemon.invite());
@@ -99,11 +100,14 @@ async function record(world, release) {
   await tab.page.reload();
   const databases = await tab.page.evaluate('import("./databases.js").then((it) => it.exportAll())');
   const root = dirname(daemon.home);
-  const expected = { did: tab.did, daemon: daemon.did, writtenMs, parked, waiting, delivered, pending, cancelled };
+  const expected = { did: tab.did, daemon: daemon.did, port: daemon.port, writtenMs, parked, waiting, delivered, pending, cancelled };
   writeFileSync(join(root, "expected.json"), JSON.stringify(expected));
   writeFileSync(join(root, "indexeddb.json"), JSON.stringify(databases));
+  // The reserve only occupies disk space, and its filler does not compress.
+  const reserve = join(daemon.home, "queues/reserve");
+  writeFileSync(reserve, readFileSync(reserve).fill(0));
   execFileSync("tar", ["-cJf", join(release, ARCHIVE), "-C", root, ...readdirSync(root)]);
-  for (const name of readdirSync(required("PACKAGE"))) {
+  for (const name of readdirSync(required("PACKAGE"), { recursive: true, encoding: "utf8" })) {
     if (name === "package.json" || name.endsWith(".d.ts")) cpSync(join(required("PACKAGE"), name), join(release, TYPES, name));
   }
 }
@@ -117,7 +121,7 @@ async function verify(world, release) {
   execFileSync("tar", ["--no-same-owner", "-xf", join(release, ARCHIVE), "-C", root]);
   const read = (/** @type {string} */ name) => readFileSync(join(root, name), "utf8");
   const expected = JSON.parse(read("expected.json"));
-  const { daemon, tab } = await pairAt(world, expected.writtenMs + 2_000);
+  const { daemon, tab } = await pairAt(world, expected.writtenMs + 2_000, expected.port ?? PORT);
   daemon.home = join(root, "home");
   await tab.page.evaluate(`import("./databases.js").then((it) => it.importAll(${read("indexeddb.json")}))`);
 
@@ -169,7 +173,11 @@ function verifyTypes() {
   const extended = edited(first, [["receipt?:", "priority?: number; receipt?:"], ["unread:", "uptimeMs: number; unread:"], ["| Blob", "| Blob | number"]]);
   const broken = edited(first, [["ttlMs?:", "ttl?:"], ["relayOnly?:", "region: string; relayOnly?:"], ["unread:", "unread?:"], [" | Blob", ""]]);
   const released = releases.map((version) => join(COMPAT, version, TYPES));
-  const breaks = typeComparer([required("PACKAGE"), extended, broken, ...released]);
+  const client = join(required("PACKAGE"), "daemon");
+  const releasedClients = released.map((types) => join(types, "daemon")).filter(existsSync);
+  assert.notDeepEqual(releasedClients, []);
+  const breaks = typeComparer([required("PACKAGE"), client, extended, broken, ...released, ...releasedClients]);
+  for (const types of releasedClients) assert.deepEqual(breaks(types, client), [], `changes since ${types}`);
   for (const types of released) assert.deepEqual(breaks(types, required("PACKAGE")), [], `changes since ${types}`);
 
   assert.deepEqual(breaks(first, extended), []);
