@@ -201,6 +201,11 @@ pub const ENTRIES: &[Entry] = &[
         "retry with backoff, or add consumers",
     ),
     entry(
+        "request/failed",
+        "The request's handler answered with an error, or it failed and no retry was left before the deadline.",
+        "correct the request as the reason says, or read the log of the destination's consumer",
+    ),
+    entry(
         "request/no_consumer",
         "The destination is online, but no program receives this namespace. It deleted the request.",
         "check the namespace, and run `{overlane} recv --exec CMD --reply` there",

@@ -273,6 +273,12 @@ pub enum RequestError {
     /// The message has expired, has been answered, or is not a request.
     #[error("nobody waits for a reply to {0}: it has expired, was answered, or is not a request")]
     NotWaiting(MessageId),
+    /// Its handler answered with an error, or failed and has no retry before the deadline.
+    #[error("the request failed: {reason}")]
+    Failed {
+        /// The destination's text, which may have control characters.
+        reason: String,
+    },
 }
 
 impl Coded for RequestError {
@@ -284,6 +290,7 @@ impl Coded for RequestError {
             Self::Unsupported => "request/unsupported",
             Self::Refused => crate::REFUSED,
             Self::TooLarge => "request/too_large",
+            Self::Failed { .. } => "request/failed",
             Self::Busy => "request/busy",
             Self::BadTimeout => "request/bad_timeout",
             Self::Repeated => "request/repeated",

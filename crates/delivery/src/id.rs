@@ -43,6 +43,13 @@ impl MessageId {
         }
     }
 
+    /// How a reply names this request. The top bit of the offset marks an error. Release 0.3.0 has no
+    /// call with such an id, so it discards the error instead of taking it for a result.
+    pub(crate) const fn with_failure(self, failed: bool) -> Self {
+        let offset = self.offset & (u64::MAX >> 1);
+        Self::new(self.conversation, offset | ((failed as u64) << 63))
+    }
+
     /// Whether both messages are in one conversation, and so arrive in the order of their ids.
     pub fn shares_order(self, other: Self) -> bool {
         self.conversation == other.conversation

@@ -4,7 +4,9 @@ use std::fmt;
 use std::num::NonZeroU64;
 use std::str::FromStr;
 
-use crate::{DeliveryError, MessageId};
+use bytes::Bytes;
+
+use crate::{DeliveryError, MessageId, REASON_MAX_BYTES};
 
 /// Names one attempt at a message. Its text form is the id, a dot and hexadecimal digits, and also
 /// parses as a [`MessageId`].
@@ -69,7 +71,7 @@ impl FromStr for LeaseToken {
 pub struct Nack {
     /// Retry after this time instead, and at most [`DELAY_MAX_MS`](crate::DELAY_MAX_MS).
     pub delay_ms: Option<u64>,
-    /// Why it failed. The first [`REASON_MAX_BYTES`](crate::REASON_MAX_BYTES) are kept with the message.
+    /// Why it failed. The first [`REASON_MAX_BYTES`] are kept with the message.
     pub reason: Option<String>,
     /// It was not processed: count neither the attempt nor a failure, and keep no reason.
     pub unread: bool,
@@ -90,6 +92,13 @@ impl Nack {
         self.delay_ms = Some(u64::try_from(delay.as_millis()).unwrap_or(u64::MAX));
         self
     }
+}
+
+/// The part of a failure's reason that is kept.
+pub(crate) fn reason_bytes(reason: &str) -> Bytes {
+    let mut ends = (0..=reason.len().min(REASON_MAX_BYTES)).rev();
+    let kept = ends.find_map(|end| reason.get(..end)).unwrap_or_default();
+    Bytes::copy_from_slice(kept.as_bytes())
 }
 
 /// Why a consumer may get no messages although some are queued for it.

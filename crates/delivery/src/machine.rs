@@ -231,6 +231,18 @@ impl Queues {
         self.acks.get_or_insert_default();
     }
 
+    /// From now on, a [`Receive`](crate::Request::Receive) that does not wait also gets the suspects
+    /// of a crash singly. Otherwise it takes whole batches, and a crash is blamed on the oldest message.
+    pub fn always_isolate_suspects(&mut self) {
+        self.queue.always_isolates = true;
+    }
+
+    /// The store was reopened after a failure of its own, which counts against no message that was
+    /// leased. Call it before the first [`flush`](Self::flush).
+    pub fn excuse_interruption(&mut self) {
+        self.queue.trials.excuse_interrupted(&mut self.cx);
+    }
+
     /// What the receive queue can take as of the last [`flush`](Self::flush).
     pub fn allowance(&self) -> crate::Allowance {
         let allowance = self.queue.singles.allowance.clone();

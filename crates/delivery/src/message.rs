@@ -38,6 +38,7 @@ pub struct NewMessage {
     /// [`SendStatus::headers_dropped`].
     pub headers: Headers,
     pub(crate) role: Role,
+    pub(crate) is_failure: bool,
 }
 
 impl NewMessage {
@@ -52,6 +53,16 @@ impl NewMessage {
             alone: false,
             headers: Headers::new(),
             role: Role::Message,
+            is_failure: false,
+        }
+    }
+
+    /// A reply that makes its request fail with [`RequestError::Failed`](crate::RequestError::Failed).
+    /// The first [`REASON_MAX_BYTES`](crate::REASON_MAX_BYTES) of the reason are sent.
+    pub fn failure(reason: &str) -> Self {
+        Self {
+            is_failure: true,
+            ..Self::new(crate::lease::reason_bytes(reason))
         }
     }
 }

@@ -128,6 +128,9 @@ pub enum Request {
         /// Whether to include its body.
         body: bool,
     },
+    /// List the consumers, and at most this many leased messages that the filter selects. Answered
+    /// with `Activity`.
+    Activity(Filter, usize),
     /// Stop waiting: answers that request, if it still waits, and this one with `Done`.
     Abandon(RequestId),
     /// Answered with `Stats`.
@@ -170,6 +173,8 @@ pub enum Response {
     Tally(Tally),
     /// What a consumer is waiting for.
     Outlook(Outlook),
+    /// Consumers and leased messages.
+    Activity(crate::Activity),
     /// Declarations of applications.
     Apps(Vec<crate::App>),
     /// The answer to a request.

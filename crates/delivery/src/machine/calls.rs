@@ -17,6 +17,9 @@ use crate::{
 /// The ticket of a frame that the node sent to itself.
 pub(super) const LOOPBACK: u64 = u64::MAX;
 
+/// The reason of a nack is for this node's operator, so the sender of a request gets this instead.
+const GIVEN_UP: &str = "its handler failed, and no retry is left before the deadline";
+
 /// A message that is accepted at the next flush.
 pub(super) enum Job {
     Call(Did, NewMessage),
@@ -45,7 +48,11 @@ impl Queues {
             response.map_or(Ok(()), |response| self.stage(id, response))?;
         }
         for (id, answer) in declined {
-            match self.reply((id, answer), NewMessage::new(Bytes::new())) {
+            let message = match answer {
+                Answer::Consumer => NewMessage::failure(GIVEN_UP),
+                Answer::NoConsumer | Answer::Busy => NewMessage::new(Bytes::new()),
+            };
+            match self.reply((id, answer), message) {
                 Err(DeliveryError::StoreFailed(error)) => return Err(error),
                 // Without room in the outbox, its sender times out.
                 _ => self.queue.end_request(&mut self.cx, id)?,

@@ -2,12 +2,13 @@
 
 use overlane_core::Did;
 use overlane_core::identity::CLOCK_SKEW_MS;
-use overlane_core::replay::{DELIVERY_NAMESPACE, Now};
+use overlane_core::replay::{DELIVERY_NAMESPACE, LINK_LOCAL_TAG, Now};
 
 use super::commit::ARRIVING_MS;
-use super::{INPUT_BYTES, Queues, UNTRACKED};
+use super::{INPUT_BYTES, Output, Queues, UNTRACKED};
+use crate::lineage::Lineage;
 use crate::rows::Stored;
-use crate::wire::{Ack, Bundle, Flow, Frame, Parsed, Position, Probe};
+use crate::wire::{Ack, Bundle, Flow, Frame, Parsed, Position, Probe, Record};
 use crate::{Action, Arrival, Input, Route, accounts};
 
 /// `None` if the arrival did not come from an outbox, and `Some(None)` if its frame is malformed.
@@ -50,8 +51,8 @@ impl Queues {
             Input::Refused(arrival) => {
                 self.retransmittable.push(arrival.ticket);
                 match (frame_of(&arrival), &self.failure) {
-                    (Some(Some(Parsed::Bundle(bundle, _))), None) => {
-                        self.queue.refuse_bundle(&mut self.cx, &arrival, &bundle)
+                    (Some(Some(Parsed::Bundle(bundle, lineage))), None) => {
+                        self.refuse(&arrival, bundle, lineage.as_ref())
                     }
                     _ => Ok(()),
                 }
@@ -87,6 +88,43 @@ impl Queues {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Refuses a bundle, except for the replies that this node waits for. Of a bundle with both, it
+    /// answers only the first run of either kind, and the sender retransmits the rest.
+    fn refuse(
+        &mut self,
+        arrival: &Arrival,
+        mut bundle: Bundle,
+        lineage: Option<&Lineage>,
+    ) -> Stored {
+        let (cx, from) = (&mut self.cx, arrival.source.from);
+        let next = self.queue.expected((from, bundle.epoch));
+        let passes =
+            |record: &Record| arrival.source.sealed && self.outbox.awaits(cx, from, record);
+        let new = bundle.records.iter().find(|record| record.offset >= next);
+        let is_reply = new.is_some_and(passes);
+        let differs = |record: &Record| record.offset >= next && passes(record) != is_reply;
+        let rest = bundle.records.iter().position(differs);
+        bundle.records.truncate(rest.unwrap_or(usize::MAX));
+        // A refusal covers all earlier offsets, and a reply may be among the missing ones. The queue
+        // stores nothing behind a gap, and asks for a retransmission.
+        let may_follow_reply = bundle.from > next && self.outbox.is_calling(from);
+        if !is_reply && !may_follow_reply {
+            return self.queue.refuse_bundle(cx, arrival, &bundle);
+        }
+        // A receipt would cover the whole transaction, and a link-local one gets none.
+        let mut arrival = arrival.clone();
+        if let Some(tag) = arrival.tx_id.0.first_chunk_mut() {
+            *tag = LINK_LOCAL_TAG;
+        }
+        for reply in self.queue.take_bundle(cx, &arrival, bundle, lineage)? {
+            self.outbox.handle_reply(cx, from, &reply);
+        }
+        cx.staged.retain(|output| {
+            !matches!(output, Output::Action(Action::Stored { ticket, .. }) if *ticket == arrival.ticket)
+        });
+        Ok(())
     }
 
     /// A link or a live transaction shows that another node's clock agrees with this one.

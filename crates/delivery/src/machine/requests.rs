@@ -19,6 +19,7 @@ impl Queues {
         | Request::Outlook(_, filter)
         | Request::ListQueue { filter, .. }
         | Request::Peek(filter, _)
+        | Request::Activity(filter, _)
         | Request::PeekParked(filter, _) = &mut request
         {
             filter.literal = self.cx.limits.compatibility == crate::Compatibility::V0_2
@@ -191,6 +192,9 @@ impl Queues {
             Request::PeekParked(filter, limit) => Some(Response::Messages(
                 queue.list(cx, &filter, true, limit, true)?,
             )),
+            Request::Activity(filter, limit) => {
+                Some(Response::Activity(queue.activity(cx, &filter, limit)?))
+            }
             Request::Abandon(other) => {
                 if queue.abandon(other) || outbox.abandon(other) {
                     cx.respond(other, Response::Done);

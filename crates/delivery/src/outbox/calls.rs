@@ -96,13 +96,27 @@ impl Outbox {
         id.and_then(|id| self.calls.waiting.remove(&id)).is_some()
     }
 
+    pub(crate) fn is_calling(&self, to: Did) -> bool {
+        self.calls.waiting.values().any(|call| call.to == to)
+    }
+
+    /// Whether a record belongs to the reply that a call to its sender waits for.
+    pub(crate) fn awaits(&self, cx: &Context, from: Did, record: &Record) -> bool {
+        let Role::Reply(id, _) = record.role() else {
+            return false;
+        };
+        let id = super::original_id(cx, self.to(from), id.with_failure(false));
+        let call = self.calls.waiting.get(&id);
+        call.is_some_and(|call| call.to == from)
+    }
+
     /// Takes one record of a reply.
     pub(crate) fn handle_reply(&mut self, cx: &mut Context, from: Did, record: &Record) {
         let extension = Extension::of(&record.namespace);
-        let Some((id, answer)) = extension.reply else {
+        let Some((named, answer)) = extension.reply else {
             return;
         };
-        let id = super::original_id(cx, self.to(from), id);
+        let id = super::original_id(cx, self.to(from), named.with_failure(false));
         let Some(call) = self.calls.waiting.get_mut(&id).filter(|it| it.to == from) else {
             return;
         };
@@ -117,6 +131,11 @@ impl Outbox {
             return;
         }
         match answer {
+            Answer::Consumer if named == named.with_failure(true) => {
+                call.body.truncate(crate::REASON_MAX_BYTES);
+                let reason = String::from_utf8_lossy(&call.body).into_owned();
+                cx.refuse(call.request, RequestError::Failed { reason }.into());
+            }
             Answer::Consumer => {
                 let (body, headers) = (take(&mut call.body).into(), extension.headers());
                 cx.respond(call.request, Response::Reply(Reply { id, body, headers }));

@@ -1,4 +1,4 @@
-//! Leases messages to consumers.
+//! Leases messages to consumers, and deals a backlog to all that wait.
 //!
 //! Leases live in memory, so a restart ends them all. The attempt is durable before the hand-over.
 //!
@@ -15,6 +15,7 @@ use super::leases::{Lease, Leases};
 use super::marks::Mark;
 use super::pages::{Page, Totals, add_reason, is_large};
 use super::retries::Lane;
+use super::suspects::{History, TURN_CHECK_MS};
 use crate::machine::Context;
 use crate::rows::Stored;
 use crate::wire::{Record, split_label};
@@ -36,32 +37,53 @@ pub(crate) struct Demand {
     pub(crate) wait: bool,
 }
 
+/// What a request has leased in this round.
+#[derive(Default)]
+struct Batch {
+    messages: Vec<QueuedMessage>,
+    bytes: usize,
+    /// Pages that were searched in vain.
+    scanned: usize,
+    serial: Option<NonZeroU64>,
+}
+
+/// The state of a consumer while it has leases.
+#[derive(Default, Clone, Copy)]
+struct Holding {
+    leases: usize,
+    /// The number of its message that is on trial.
+    suspect: Option<u64>,
+    /// Once a trial has kept it waiting: when it gets messages regardless.
+    isolated_until_ms: Option<u64>,
+}
+
 #[derive(Default)]
 pub(super) struct Consumers {
     pub(super) leases: Leases,
-    /// How many leases each consumer has.
-    unacked: BTreeMap<ConsumerId, usize>,
-    demands: Vec<Demand>,
+    holdings: BTreeMap<ConsumerId, Holding>,
+    pub(super) demands: Vec<Demand>,
     pub(super) cursors: Cursors,
     /// No lease ends before this.
     pub(super) expiry_ms: Option<u64>,
-    /// A search goes on in the next round.
-    searching: bool,
+    /// When a waiting request goes on with its search, or its isolation ends.
+    resume_ms: Option<u64>,
 }
 
 impl Consumers {
     pub(super) fn due_ms(&self) -> Option<u64> {
-        self.searching.then_some(0).or(self.expiry_ms)
+        self.resume_ms.into_iter().chain(self.expiry_ms).min()
     }
 
     /// The consumers that wait for a message or hold one.
     pub(super) fn active(&self) -> std::collections::BTreeSet<ConsumerId> {
         let waiting = self.demands.iter().map(|it| it.consumer);
-        waiting.chain(self.unacked.keys().copied()).collect()
+        waiting.chain(self.holdings.keys().copied()).collect()
     }
 
-    fn unacked(&self, consumer: ConsumerId) -> usize {
-        self.unacked.get(&consumer).copied().unwrap_or_default()
+    pub(super) fn unacked(&self, consumer: ConsumerId) -> usize {
+        self.holdings
+            .get(&consumer)
+            .map_or(0, |holding| holding.leases)
     }
 
     /// The lease that a token names, unless it has ended.
@@ -73,9 +95,9 @@ impl Consumers {
     /// Ends a message's lease.
     pub(super) fn end(&mut self, id: MessageId) -> Option<Lease> {
         let lease = self.leases.remove(id)?;
-        match self.unacked.get_mut(&lease.consumer) {
-            Some(count) if *count > 1 => *count -= 1,
-            _ => _ = self.unacked.remove(&lease.consumer),
+        match self.holdings.get_mut(&lease.consumer) {
+            Some(holding) if holding.leases > 1 => holding.leases -= 1,
+            _ => _ = self.holdings.remove(&lease.consumer),
         }
         Some(lease)
     }
@@ -135,8 +157,13 @@ impl ReceiveQueue {
 
     /// Whether a consumer waits and no message does, so that an arrival is handed over at once.
     pub(crate) fn awaits_arrivals(&self) -> bool {
+        !self.consumers.demands.is_empty() && self.is_exhausted()
+    }
+
+    /// Whether every message is leased or parked.
+    fn is_exhausted(&self) -> bool {
         let (totals, leased) = (&self.pages.totals, self.consumers.leases.len() as u64);
-        !self.consumers.demands.is_empty() && totals.messages <= leased + totals.parked
+        totals.messages <= leased + totals.parked
     }
 
     /// Whether the request was still waiting.
@@ -178,63 +205,92 @@ impl ReceiveQueue {
         }
     }
 
-    /// Runs the timers of leases and retries, then serves waiting requests in order.
+    /// Runs the timers of leases and retries, then serves the waiting requests round-robin.
     pub(super) fn serve(&mut self, cx: &mut Context) -> Stored {
         self.expire(cx)?;
-        let Consumers {
-            demands,
-            cursors,
-            searching,
-            ..
-        } = &mut self.consumers;
-        *searching = false;
-        cursors.evict(demands.len());
-        for demand in take(demands) {
-            let (messages, searched) = self.lease(cx, &demand)?;
-            if messages.is_empty() && (demand.wait || !searched) {
-                self.consumers.searching |= !searched;
+        self.consumers.resume_ms = None;
+        self.consumers.cursors.evict(self.consumers.demands.len());
+        if self.is_exhausted() && self.consumers.demands.iter().all(|demand| demand.wait) {
+            return Ok(());
+        }
+        let demands = take(&mut self.consumers.demands);
+        let mut batches: Vec<_> = demands.iter().map(|_| Batch::default()).collect();
+        let mut open: Vec<_> = demands.iter().zip(&mut batches).collect();
+        let mut dealt = 0_usize;
+        while !open.is_empty() {
+            // Turns grow, so that a large backlog takes few of them and shares differ by a quarter at most.
+            let turn = match open.len() {
+                1 => BATCH_MAX,
+                _ => (dealt / 4).max(1),
+            };
+            dealt += turn;
+            for (demand, batch) in take(&mut open) {
+                if !self.is_exhausted() && self.lease(cx, demand, batch, turn)? == turn {
+                    open.push((demand, batch));
+                }
+            }
+        }
+        for (demand, batch) in demands.into_iter().zip(batches) {
+            let searching = batch.scanned >= SCAN_PAGES_MAX;
+            if batch.messages.is_empty() && (demand.wait || searching) {
+                self.consumers.resume_ms = searching.then_some(0).or(self.consumers.resume_ms);
                 self.consumers.demands.push(demand);
             } else {
-                cx.respond(demand.id, Response::Messages(messages));
+                cx.respond(demand.id, Response::Messages(batch.messages));
             }
         }
         Ok(())
     }
 
-    /// How many messages a request may lease now.
-    fn limit_of(&self, demand: &Demand) -> usize {
+    /// How many more messages a request may lease now.
+    fn room_of(&self, demand: &Demand, batch: &Batch) -> usize {
         let unacked_max = demand.filter.max_unacked.unwrap_or(usize::MAX);
-        (demand.limit.clamp(1, BATCH_MAX))
+        (demand.limit.clamp(1, BATCH_MAX) - batch.messages.len())
             .min(unacked_max.saturating_sub(self.consumers.unacked(demand.consumer)))
             .min(LEASES_MAX - self.consumers.leases.len())
             .min(RETRIES_MAX.saturating_sub(self.retries.len()))
     }
 
-    /// The leased messages, and whether the search is complete.
-    fn lease(&mut self, cx: &mut Context, demand: &Demand) -> Stored<(Vec<QueuedMessage>, bool)> {
-        let (filter, limit) = (&demand.filter, self.limit_of(demand));
+    /// Adds up to `turn` messages to a batch, and returns how many.
+    fn lease(
+        &mut self,
+        cx: &mut Context,
+        demand: &Demand,
+        batch: &mut Batch,
+        turn: usize,
+    ) -> Stored<usize> {
+        let (filter, before) = (&demand.filter, batch.messages.len());
+        let limit = before + self.room_of(demand, batch).min(turn);
+        let is_full =
+            |batch: &Batch| batch.messages.len() == limit || batch.bytes >= BATCH_MAX_BYTES;
         let (restored_to, end) = (self.pages.totals.restored_to, self.pages.totals.next);
-        let cursor = cursor_of(&mut self.consumers.cursors, filter, &self.pages.totals);
-        let (leases, retries) = (&mut self.consumers.leases, &self.retries);
+        let Consumers {
+            leases,
+            holdings,
+            cursors,
+            expiry_ms,
+            resume_ms,
+            ..
+        } = &mut self.consumers;
+        let cursor = cursor_of(cursors, filter, &self.pages.totals);
+        let (retries, trials) = (&self.retries, &mut self.trials);
         let holds = retries.len() > 0 && (!filter.unordered || retries.len() >= RETRIES_MAX / 2);
         let head = |lane: &Lane| retries.head(lane).filter(|_| holds);
         let until_ms = demand.lease_ms.map(|lease_ms| cx.after(lease_ms));
-        let (mut messages, mut bytes, mut scanned) = (Vec::new(), 0, 0);
-        let mut serial = None;
-        while messages.len() < limit && bytes < BATCH_MAX_BYTES && scanned < SCAN_PAGES_MAX {
+        let isolates = (demand.wait || self.always_isolates) && !filter.at_most_once;
+        let mut holding = holdings.get(&demand.consumer).copied().unwrap_or_default();
+        let (mut stopped_at, mut postponed) = (None, None);
+        while !is_full(batch) && batch.scanned < SCAN_PAGES_MAX && stopped_at.is_none() {
             let from = cursor.first(0, &head);
             let Some(page) = self.pages.load(cx, from)? else {
                 cursor.advance(end, &head);
                 break;
             };
-            let (leased_before, mut to) = (messages.len(), page.end());
             let mut numbers = Vec::new();
             for (number, entry) in select(page, filter, from..end, restored_to) {
                 let (record, mark) = entry;
-                if mark.parked
-                    || leases.get(page.id(record)).is_some()
-                    || retries.due_ms(number).is_some()
-                {
+                let id = page.id(record);
+                if mark.parked || leases.get(id).is_some() || retries.due_ms(number).is_some() {
                     continue;
                 }
                 if let Some(lane) = holds.then(|| page.lane(number)).flatten()
@@ -243,47 +299,120 @@ impl ReceiveQueue {
                     cursor.hold(lane, number);
                     continue;
                 }
-                let body = match cx.reads_parts && is_large(record) {
-                    true => bytes::Bytes::new(),
-                    false => page.body(cx, record)?,
-                };
-                let mut message = page.message(entry, body);
-                add_reason(cx, number, &mut message)?;
-                // A restored message may have been consumed since the backup.
-                message.attempt += 1 + u32::from(number < restored_to);
-                cx.counters.redelivered += u64::from(message.attempt > 1);
-                serial = serial.or_else(|| NonZeroU64::new(cx.token()));
-                message.lease.serial = serial;
+                let trial = History::of(cx, number, mark)?
+                    .trial(mark)
+                    .filter(|_| isolates);
+                let running = holding.suspect.and_then(|suspect| trials.get(suspect));
+                match running.or(trial) {
+                    None => {}
+                    Some(trial) if holding.leases > 0 => {
+                        if holding.stays_isolated(cx, demand, batch, trial.isolation_ms) {
+                            *resume_ms = resume_ms
+                                .iter()
+                                .copied()
+                                .chain(holding.isolated_until_ms)
+                                .min();
+                            stopped_at = Some(number);
+                            break;
+                        }
+                        if let Some(suspect) = holding.suspect.take() {
+                            trials.end(cx, suspect);
+                        }
+                    }
+                    Some(trial) if trials.excludes(trial) => {
+                        postponed = page.lane(number).map(|lane| (id, number, lane));
+                        stopped_at = Some(number);
+                        break;
+                    }
+                    Some(trial) => {
+                        trials.begin(cx, id, number, trial);
+                        holding.suspect = Some(number);
+                    }
+                }
+                batch.add(cx, page, (number, entry), number < restored_to)?;
                 let lease = Lease {
                     number,
-                    serial,
+                    serial: batch.serial,
                     consumer: demand.consumer,
                     until_ms,
                     at_most_once: filter.at_most_once,
+                    isolates,
+                    since_ms: cx.now.steady_ms,
                 };
-                leases.insert(message.id, lease);
+                leases.insert(id, lease);
+                holding.leases += 1;
                 numbers.push(number);
-                bytes += message.bytes as usize;
-                messages.push(message);
-                if messages.len() == limit || bytes >= BATCH_MAX_BYTES {
-                    to = number + 1;
+                if is_full(batch) {
+                    stopped_at = Some(number + 1);
                     break;
                 }
             }
+            batch.scanned += usize::from(numbers.is_empty());
             for number in numbers {
                 if let Some(mark) = page.mark_mut(number) {
                     mark.attempts += 1;
                     mark.shown |= filter.at_most_once;
                 }
             }
-            cursor.advance(to, &head);
-            scanned += usize::from(messages.len() == leased_before);
+            cursor.advance(stopped_at.unwrap_or(page.end()), &head);
         }
-        if !messages.is_empty() {
-            let consumers = &mut self.consumers;
-            *consumers.unacked.entry(demand.consumer).or_default() += messages.len();
-            consumers.expiry_ms = [consumers.expiry_ms, until_ms].into_iter().flatten().min();
+        if holding.leases > 0 {
+            holdings.insert(demand.consumer, holding);
         }
-        Ok((messages, scanned < SCAN_PAGES_MAX))
+        if batch.messages.len() > before {
+            *expiry_ms = [*expiry_ms, until_ms].into_iter().flatten().min();
+        }
+        if let Some((id, number, lane)) = postponed {
+            let holds = !self.requests.contains(id);
+            self.retries.insert(cx, number, lane, TURN_CHECK_MS, holds);
+            // The search goes on behind it in the next round.
+            batch.scanned = SCAN_PAGES_MAX;
+        }
+        Ok(batch.messages.len() - before)
+    }
+}
+
+impl Holding {
+    /// Whether a trial keeps the next message from this consumer. It never makes a response empty,
+    /// which would look like an empty queue.
+    fn stays_isolated(
+        &mut self,
+        cx: &Context,
+        demand: &Demand,
+        batch: &Batch,
+        isolation_ms: u64,
+    ) -> bool {
+        match (batch.messages.is_empty(), demand.wait) {
+            (true, true) => _ = self.isolated_until_ms.get_or_insert(cx.after(isolation_ms)),
+            (true, false) => self.isolated_until_ms = Some(0),
+            (false, _) => {}
+        }
+        self.isolated_until_ms
+            .is_none_or(|until_ms| cx.now.steady_ms < until_ms)
+    }
+}
+
+impl Batch {
+    fn add(
+        &mut self,
+        cx: &mut Context,
+        page: &Page,
+        (number, entry): (u64, &(Record, Mark)),
+        restored: bool,
+    ) -> Stored {
+        let body = match cx.reads_parts && is_large(&entry.0) {
+            true => bytes::Bytes::new(),
+            false => page.body(cx, &entry.0)?,
+        };
+        let mut message = page.message(entry, body);
+        add_reason(cx, number, &mut message)?;
+        // A restored message may have been consumed since the backup.
+        message.attempt += 1 + u32::from(restored);
+        cx.counters.redelivered += u64::from(message.attempt > 1);
+        self.serial = self.serial.or_else(|| NonZeroU64::new(cx.token()));
+        message.lease.serial = self.serial;
+        self.bytes += message.bytes as usize;
+        self.messages.push(message);
+        Ok(())
     }
 }

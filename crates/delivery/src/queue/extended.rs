@@ -90,6 +90,11 @@ impl Intact {
 }
 
 impl ReceiveQueue {
+    /// The offset that a conversation expects.
+    pub(crate) fn expected(&self, key: Key) -> u64 {
+        self.intake.next(key)
+    }
+
     /// Stores a bundle, and returns the new records of replies, which are not stored.
     pub(crate) fn take_bundle(
         &mut self,

@@ -12,6 +12,9 @@ pub(super) struct Lease {
     pub(super) consumer: ConsumerId,
     pub(super) until_ms: Option<u64>,
     pub(super) at_most_once: bool,
+    /// Whether its request takes suspects singly.
+    pub(super) isolates: bool,
+    pub(super) since_ms: u64,
 }
 
 /// The lease of a range's first message, and the length of the range.
@@ -122,6 +125,8 @@ mod tests {
             consumer: ConsumerId(consumer),
             until_ms: None,
             at_most_once: false,
+            isolates: false,
+            since_ms: 0,
         }
     }
 

@@ -1,6 +1,7 @@
 //! The receive queue: one durable FIFO for live messages and mail. A message leaves it only when a
 //! consumer acknowledges it.
 
+mod activity;
 mod apps;
 mod consume;
 mod cursor;
@@ -18,12 +19,14 @@ mod requests;
 mod retries;
 mod settle;
 mod singles;
+mod suspects;
 
 use overlane_core::Did;
 
 use crate::machine::Context;
 use crate::rows::Stored;
 use crate::{Depth, QueueStats};
+pub use activity::{Activity, ConsumerActivity, RunningJob};
 use consume::Consumers;
 pub(crate) use consume::Demand;
 use extended::Intact;
@@ -36,6 +39,7 @@ use requests::Requests;
 use retries::Retries;
 pub use singles::Allowance;
 use singles::Singles;
+use suspects::Trials;
 
 /// Other programs can free disk space, so senders that wait for room are looked at this often.
 const RECHECK_MS: u64 = 1_000;
@@ -51,6 +55,9 @@ pub(crate) struct ReceiveQueue {
     pub(crate) requests: Requests,
     consumers: Consumers,
     retries: Retries,
+    pub(crate) trials: Trials,
+    /// Whether a request that does not wait also gets suspects singly.
+    pub(crate) always_isolates: bool,
     pub(crate) singles: Singles,
     high_water_bytes: u64,
     /// When the senders that wait for room are looked at again.
@@ -70,6 +77,8 @@ impl ReceiveQueue {
             requests: Requests::open(cx, restored)?,
             consumers: Consumers::default(),
             retries: Retries::open(cx)?,
+            trials: Trials::open(cx, restored)?,
+            always_isolates: false,
             singles: Singles::default(),
             high_water_bytes: 0,
             // A count may have been interrupted.
@@ -121,6 +130,7 @@ impl ReceiveQueue {
     pub(crate) fn due_ms(&self) -> Option<u64> {
         [
             self.consumers.due_ms(),
+            (!self.trials.interrupted.is_empty()).then_some(0),
             self.retries.next().map(|(due_ms, _)| due_ms),
             self.mailed_acks.due_ms(),
             self.recheck_ms,

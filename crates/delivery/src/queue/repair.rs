@@ -27,6 +27,8 @@ pub(crate) fn repair(rows: &mut Rows, lost: MayHaveLost<'_>) -> Stored<(Option<u
     let mut unused_marks: BTreeSet<_> = rows.keys(Table::Marks)?.into_iter().collect();
     unused_marks.extend(rows.keys(Table::Retry)?);
     unused_marks.extend(rows.keys(Table::Reason)?);
+    unused_marks.extend(rows.keys(Table::History)?);
+    unused_marks.extend(rows.keys(Table::Trial)?);
     // Everything is charged as undeclared. The next start moves it to its application again.
     let of_apps = [Table::AppTotals, Table::AppUsage];
     for table in [Table::Index, Table::Parked, Table::Usage]
@@ -68,6 +70,7 @@ pub(crate) fn repair(rows: &mut Rows, lost: MayHaveLost<'_>) -> Stored<(Option<u
         unused_marks.remove(&marks_key);
         let numbered = (0..=last).rev().zip(marks.iter().rev());
         for (number, mark) in numbered.filter(|(_, mark)| !mark.acked) {
+            unused_marks.remove(&Table::History.number(number));
             if mark.failures > 0 {
                 unused_marks.remove(&Table::Reason.number(number));
             }

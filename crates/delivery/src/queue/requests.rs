@@ -60,7 +60,7 @@ pub(crate) struct Requests {
     deadlines: BTreeSet<(u64, MessageId)>,
     /// When each request arrived that no consumer has taken.
     untaken: BTreeMap<MessageId, u64>,
-    /// Requests that the node answers in the next round.
+    /// Requests that the node answers in the next round, for itself or for a consumer that failed.
     declined: Vec<(MessageId, Answer)>,
     check_ms: Option<u64>,
     /// Recent consumers, and when each was last active.
@@ -140,6 +140,20 @@ impl Requests {
         self.consumers.insert(consumer, active);
     }
 
+    pub(super) fn filter_of(&self, consumer: ConsumerId) -> Option<&Filter> {
+        self.consumers.get(&consumer).map(|(filter, _)| filter)
+    }
+
+    /// Gives up a failed request unless it has a retry before its deadline.
+    pub(super) fn note_failure(&mut self, cx: &Context, id: MessageId, retry_in_ms: Option<u64>) {
+        if let Some(waiting) = self.waiting.get(&id)
+            && retry_in_ms.is_none_or(|delay_ms| delay_ms >= cx.clock.until_ms(waiting.deadline))
+        {
+            self.declined.push((id, Answer::Consumer));
+            self.check_ms = Some(0);
+        }
+    }
+
     /// Tells a leased message how long its sender still waits.
     pub(crate) fn hand_over(&mut self, cx: &Context, message: &mut QueuedMessage) {
         if message.is_request() {
@@ -160,7 +174,7 @@ impl Requests {
         let reply = NewMessage {
             namespace: String::from_utf8_lossy(&waiting.namespace).into_owned(),
             ttl_ms: cx.clock.until_ms(waiting.deadline) + LAG_MAX_MS,
-            role: Role::Reply(id, answer),
+            role: Role::Reply(id.with_failure(reply.is_failure), answer),
             headers: reply.headers,
             ..NewMessage::new(reply.body)
         };

@@ -1,35 +1,38 @@
 //! Ends leases: acknowledges messages, returns them for a retry, or parks them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::mem::take;
-
-use bytes::Bytes;
 
 use super::ReceiveQueue;
 use super::consume::select;
 use super::leases::Lease;
 use super::marks::Mark;
+use super::suspects::{Ending, History};
+use crate::lease::reason_bytes;
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
-use crate::{ConsumerId, DELAY_MAX_MS, Disposition, LeaseToken, MessageId, Nack, REASON_MAX_BYTES};
+use crate::{ConsumerId, DELAY_MAX_MS, Disposition, LeaseToken, MessageId, Nack};
 
 /// Retries that become available in one round, at most.
 const ROUND_RETRIES_MAX: usize = 1_024;
 
-/// How the time until the next attempt is chosen.
+/// The circumstances of a disposition.
 #[derive(Clone, Copy)]
-enum Delay {
-    Backoff,
-    /// The lease ended without an answer. One crash says little about a message, so the first
-    /// retry is immediate.
-    BackoffIfRepeated,
-    Fixed(u64),
+struct Terms<'r> {
+    ending: Ending,
+    /// The time until the next attempt, in place of the backoff.
+    delay_ms: Option<u64>,
+    reason: Option<&'r str>,
 }
 
-fn reason_bytes(reason: &str) -> Bytes {
-    let mut ends = (0..=reason.len().min(REASON_MAX_BYTES)).rev();
-    let kept = ends.find_map(|end| reason.get(..end)).unwrap_or_default();
-    Bytes::copy_from_slice(kept.as_bytes())
+impl<'r> Terms<'r> {
+    fn new(ending: Ending, reason: Option<&'r str>) -> Self {
+        Self {
+            ending,
+            delay_ms: None,
+            reason,
+        }
+    }
 }
 
 impl ReceiveQueue {
@@ -70,12 +73,15 @@ impl ReceiveQueue {
             true => Disposition::Unread,
             false => Disposition::Fail,
         };
-        let delay = nack.delay_ms.map_or(Delay::Backoff, Delay::Fixed);
+        let terms = Terms {
+            delay_ms: nack.delay_ms,
+            ..Terms::new(Ending::Answer, nack.reason.as_deref())
+        };
         let mut missed = Vec::new();
         for token in tokens {
             match self.consumers.lease_of(token).map(|lease| lease.number) {
                 Some(number) => {
-                    self.apply(cx, (token.id, number), how, delay, nack.reason.as_deref())?;
+                    self.apply(cx, (token.id, number), how, terms)?;
                 }
                 None => missed.push(token.id),
             }
@@ -91,7 +97,7 @@ impl ReceiveQueue {
         number: u64,
         how: Disposition,
     ) -> Stored<bool> {
-        self.apply(cx, (id, number), how, Delay::Backoff, None)
+        self.apply(cx, (id, number), how, Terms::new(Ending::Answer, None))
     }
 
     fn apply(
@@ -99,10 +105,11 @@ impl ReceiveQueue {
         cx: &mut Context,
         (id, number): (MessageId, u64),
         how: Disposition,
-        delay: Delay,
-        reason: Option<&str>,
+        terms: Terms<'_>,
     ) -> Stored<bool> {
-        let at_most_once = self.consumers.end(id).is_some_and(|it| it.at_most_once);
+        let lease = self.consumers.end(id);
+        let at_most_once = lease.is_some_and(|lease| lease.at_most_once);
+        self.trials.end(cx, number);
         let was_waiting = self.end_wait(cx, number);
         let Some(page) = self.pages.load(cx, number)? else {
             return Ok(false);
@@ -115,9 +122,8 @@ impl ReceiveQueue {
         match how {
             Disposition::Ack => (mark.acked, mark.failures) = (true, 0),
             Disposition::Fail => {
-                mark.failures += 1;
-                mark.parked = mark.failures >= cx.limits.failures_max;
-                if let Some(reason) = reason {
+                History::fail(cx, number, mark, terms.ending)?;
+                if let Some(reason) = terms.reason {
                     cx.rows
                         .put(Table::Reason.number(number), &reason_bytes(reason));
                 }
@@ -129,6 +135,10 @@ impl ReceiveQueue {
             Disposition::Retry if was_parked => (mark.failures, mark.shown) = (0, false),
             Disposition::Retry if was_waiting => {}
             Disposition::Retry => return Ok(false),
+        }
+        let has_history = mark.attempts > u32::from(lease.is_some());
+        if has_history && (mark.acked || was_parked) {
+            History::reset(cx, number, mark);
         }
         let Mark {
             acked,
@@ -142,13 +152,20 @@ impl ReceiveQueue {
         if had_failed && failures == 0 {
             cx.rows.delete(Table::Reason.number(number));
         }
-        let delay_ms = match delay {
-            Delay::Fixed(delay_ms) => delay_ms,
-            Delay::BackoffIfRepeated if !had_failed => 0,
+        let delay_ms = match (terms.delay_ms, terms.ending) {
+            (Some(delay_ms), _) => delay_ms,
+            // The restart was delay enough.
+            (_, Ending::NodeCrash) => 0,
+            // One crash says little about a message, so the first retry is immediate.
+            (_, Ending::Silence | Ending::SharedSilence) if !had_failed => 0,
             // An at-most-once reader never gets the message again, so it has nothing to wait for.
             _ if how != Disposition::Fail || at_most_once => 0,
             _ => cx.limits.backoff_ms(failures),
         };
+        if how == Disposition::Fail {
+            self.requests
+                .note_failure(cx, id, (!parked).then_some(delay_ms));
+        }
         let waits_in = (delay_ms > 0).then(|| page.lane(number)).flatten();
         let totals = &mut self.pages.totals;
         totals.parked = totals.parked + u64::from(parked) - u64::from(was_parked);
@@ -190,6 +207,16 @@ impl ReceiveQueue {
 
     /// Ends expired leases, and offers the retries that are due.
     pub(super) fn expire(&mut self, cx: &mut Context) -> Stored {
+        for (id, number) in take(&mut self.trials.interrupted) {
+            cx.rows.delete(Table::Trial.number(number));
+            let reason = "the node went down while it was being processed";
+            self.apply(
+                cx,
+                (id, number),
+                Disposition::Fail,
+                Terms::new(Ending::NodeCrash, Some(reason)),
+            )?;
+        }
         let now_ms = cx.now.steady_ms;
         let is_due = |at_ms: Option<u64>| at_ms.is_some_and(|at_ms| at_ms <= now_ms);
         if is_due(self.consumers.expiry_ms) {
@@ -221,13 +248,24 @@ impl ReceiveQueue {
     ) -> Stored {
         let leases = self.consumers.leases.matching(ended);
         let ended: BTreeMap<_, _> = leases
-            .map(|(id, lease)| (lease.number, (id, lease.consumer)))
+            .map(|(id, lease)| (lease.number, (id, lease)))
             .collect();
-        let mut blamed = BTreeSet::new();
-        for (number, (id, consumer)) in ended {
-            if blamed.insert(consumer) {
-                let (how, delay) = (Disposition::Fail, Delay::BackoffIfRepeated);
-                self.apply(cx, (id, number), how, delay, Some(reason))?;
+        let mut counts = BTreeMap::<_, usize>::new();
+        for (_, lease) in ended.values() {
+            *counts.entry(lease.consumer).or_default() += 1;
+        }
+        for (number, (id, lease)) in ended {
+            if let Some(count) = counts.remove(&lease.consumer) {
+                let ending = match lease.isolates && count > 1 {
+                    true => Ending::SharedSilence,
+                    false => Ending::Silence,
+                };
+                self.apply(
+                    cx,
+                    (id, number),
+                    Disposition::Fail,
+                    Terms::new(ending, Some(reason)),
+                )?;
             } else {
                 self.consumers.end(id);
                 self.offer_again(cx, number)?;

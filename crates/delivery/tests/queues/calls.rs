@@ -64,6 +64,62 @@ fn concurrent_calls_get_their_own_replies() {
 }
 
 #[test]
+fn an_error_reply_fails_the_call_with_its_reason() {
+    let mut pair = Pair::strangers();
+    let call = call(&mut pair, "job");
+    let request = deliver(&mut pair).remove(0);
+    pair.b.submit(Request::Reply(
+        request.id,
+        NewMessage::failure(&"€".repeat(400)),
+    ));
+    pair.run(1);
+    let (error, reason) = (pair.a.responses.remove(&call).unwrap(), "€".repeat(333));
+    assert_eq!(error.unwrap_err(), RequestError::Failed { reason }.into());
+    assert_empty(&mut pair);
+}
+
+#[test]
+fn a_call_fails_as_soon_as_no_retry_is_left() {
+    for (failures_max, attempts) in [(5, 2), (1, 1)] {
+        let mut pair = Pair::acquainted();
+        pair.b.limits.failures_max = failures_max;
+        pair.b.restart();
+        let call = call(&mut pair, "job");
+        for _ in 0..attempts {
+            let requests = deliver(&mut pair);
+            assert_eq!(requests.len(), 1);
+            pair.b.settle(&requests, Disposition::Fail);
+            pair.run(1);
+        }
+        assert_eq!(result(&mut pair.a, call), Err("request/failed"));
+        assert_empty(&mut pair);
+    }
+}
+
+#[test]
+fn replies_pass_a_filter_that_refuses_the_messages_around_them() {
+    let mut pair = Pair::strangers();
+    pair.a.refuses = true;
+    let calls = [(); 2].map(|()| call_to(&mut pair.a, B, "job", 60_000));
+    let requests = deliver(&mut pair);
+    let unwanted = Request::Send(A, vec![NewMessage::new("unwanted")]);
+    let mut refused = pair.b.statuses(unwanted.clone()).unwrap();
+    for (request, bytes) in requests.iter().zip([1, 100_000]) {
+        reply(&mut pair.b, request, vec![7; bytes]).unwrap();
+        refused.extend(pair.b.statuses(unwanted.clone()).unwrap());
+    }
+    pair.run(30);
+    assert_eq!(
+        calls.map(|call| result(&mut pair.a, call).unwrap().len()),
+        [1, 100_000]
+    );
+    assert!(pair.a.drain().is_empty());
+    for sent in refused {
+        assert_eq!(pair.b.status(sent.id).state, SendState::Rejected);
+    }
+}
+
+#[test]
 fn law_the_reply_and_the_ack_commit_together() {
     for commits in [false, true] {
         let mut pair = Pair::acquainted();

@@ -29,3 +29,4 @@ mod rollbacks;
 mod sending;
 mod states;
 mod withdrawals;
+mod workers;

@@ -1,0 +1,176 @@
+//! Finds the message that crashes its consumer or the whole node.
+//!
+//! A message whose lease keeps ending without an answer is a *suspect*. It gets a *trial*: it is
+//! leased to a consumer that holds nothing, and that consumer gets nothing else. Trials are stored,
+//! so the next start knows which of them a crash of the node interrupted. Those messages then have
+//! their trials one after another.
+//!
+//! Invariant: a crash of the node counts only against a message on trial.
+
+use std::collections::BTreeMap;
+
+use super::marks::Mark;
+use crate::MessageId;
+use crate::codec::record;
+use crate::machine::Context;
+use crate::rows::{Stored, Table};
+
+/// Unanswered leases in a row that make a suspect. One crash says little, and trials are slow.
+const SUSPECT_FROM: u32 = 2;
+
+/// After this many, the oldest message of a batch is parked although no trial has singled it out.
+const UNANSWERED_MAX: u32 = 10;
+
+/// The fewest interrupted trials that park a message, however few failures are allowed.
+const NODE_CRASHES_MIN: u32 = 5;
+
+/// How long a consumer is first kept waiting for the sake of a trial. It may be collecting a batch,
+/// and settle nothing until it gets more. Each further crash quadruples the time.
+const ISOLATION_MS: u64 = 5_000;
+const ISOLATION_MAX_MS: u64 = 3_600_000;
+
+/// How often a message checks whether the trial that excludes its own has ended.
+pub(super) const TURN_CHECK_MS: u64 = 2_000;
+
+record! {
+    /// What a message's mark does not say. Without a row, each failure was an answer.
+    #[derive(Clone, Copy)]
+    pub(super) struct History {
+        /// Its attempts up to the last answer of a consumer or an operator.
+        answered: u32,
+        /// Its trials since then that a crash of the node interrupted.
+        node_crashes: u32,
+    }
+}
+
+/// Why a lease ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Ending {
+    Answer,
+    /// Its consumer ended or fell silent, and this message takes the blame.
+    Silence,
+    /// The same, but a trial can still show which of the consumer's messages is to blame.
+    SharedSilence,
+    NodeCrash,
+}
+
+impl History {
+    pub(super) fn of(cx: &mut Context, number: u64, mark: &Mark) -> Stored<Self> {
+        let stored = match mark.attempts {
+            0 => None,
+            _ => cx.rows.get(&Table::History.number(number))?,
+        };
+        Ok(stored.unwrap_or(Self {
+            answered: mark.failures,
+            node_crashes: 0,
+        }))
+    }
+
+    /// Clears a message of suspicion. `mark` is its state after the answer.
+    pub(super) fn reset(cx: &mut Context, number: u64, mark: &Mark) {
+        let row = Table::History.number(number);
+        match mark.acked || mark.attempts == mark.failures {
+            true => cx.rows.delete(row),
+            false => cx.rows.put(
+                row,
+                &Self {
+                    answered: mark.attempts,
+                    node_crashes: 0,
+                },
+            ),
+        }
+    }
+
+    /// Counts a failure, and parks the message if the failures are enough and are its own.
+    pub(super) fn fail(cx: &mut Context, number: u64, mark: &mut Mark, ending: Ending) -> Stored {
+        let mut history = Self::of(cx, number, mark)?;
+        history.node_crashes += u32::from(ending == Ending::NodeCrash);
+        let is_culprit = match ending {
+            Ending::Answer | Ending::Silence => true,
+            Ending::SharedSilence => history.unanswered(mark) >= UNANSWERED_MAX,
+            Ending::NodeCrash => history.node_crashes >= NODE_CRASHES_MIN,
+        };
+        mark.failures += 1;
+        mark.parked = is_culprit && mark.failures >= cx.limits.failures_max;
+        match ending {
+            Ending::Answer => Self::reset(cx, number, mark),
+            _ => cx.rows.put(Table::History.number(number), &history),
+        }
+        Ok(())
+    }
+
+    fn unanswered(self, mark: &Mark) -> u32 {
+        mark.attempts.saturating_sub(self.answered)
+    }
+
+    /// The terms of the next lease, if the message is a suspect.
+    pub(super) fn trial(self, mark: &Mark) -> Option<Trial> {
+        let factor = 4_u64.saturating_pow(self.unanswered(mark).checked_sub(SUSPECT_FROM)?);
+        Some(Trial {
+            isolation_ms: ISOLATION_MS.saturating_mul(factor).min(ISOLATION_MAX_MS),
+            exclusive: self.node_crashes > 0,
+        })
+    }
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Trial {
+    /// How long it may keep its consumer waiting.
+    pub(super) isolation_ms: u64,
+    /// Only one such trial runs on the node at a time.
+    exclusive: bool,
+}
+
+/// A consumer has at most one trial, so the limit on leases bounds them.
+#[derive(Default)]
+pub(crate) struct Trials {
+    /// By the number of their message.
+    running: BTreeMap<u64, Trial>,
+    /// Those that ran when the node crashed. The first round counts them.
+    pub(super) interrupted: Vec<(MessageId, u64)>,
+}
+
+impl Trials {
+    pub(super) fn open(cx: &mut Context, restored: bool) -> Stored<Self> {
+        let mut trials = Self {
+            interrupted: cx.rows.all(Table::Trial)?,
+            ..Self::default()
+        };
+        if restored {
+            trials.excuse_interrupted(cx);
+        }
+        Ok(trials)
+    }
+
+    pub(super) fn get(&self, number: u64) -> Option<Trial> {
+        self.running.get(&number).copied()
+    }
+
+    pub(super) fn excludes(&self, trial: Trial) -> bool {
+        trial.exclusive && self.running.values().any(|other| other.exclusive)
+    }
+
+    pub(super) fn begin(&mut self, cx: &mut Context, id: MessageId, number: u64, trial: Trial) {
+        self.running.insert(number, trial);
+        cx.rows.put(Table::Trial.number(number), &(id, number));
+    }
+
+    pub(super) fn end(&mut self, cx: &mut Context, number: u64) {
+        if self.running.remove(&number).is_some() {
+            cx.rows.delete(Table::Trial.number(number));
+        }
+    }
+
+    /// A graceful shutdown counts against no message.
+    pub(crate) fn end_all(&mut self, cx: &mut Context) {
+        while let Some((number, _)) = self.running.pop_first() {
+            cx.rows.delete(Table::Trial.number(number));
+        }
+    }
+
+    pub(crate) fn excuse_interrupted(&mut self, cx: &mut Context) {
+        for (_, number) in self.interrupted.drain(..) {
+            cx.rows.delete(Table::Trial.number(number));
+        }
+    }
+}

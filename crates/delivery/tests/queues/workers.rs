@@ -1,0 +1,168 @@
+//! Poison messages, and how workers share a backlog.
+
+use overlane_delivery::*;
+
+use crate::node::{Node, texts};
+use crate::pair::B;
+
+fn send(node: &mut Node, namespace: &str, bodies: &[&'static str]) {
+    let messages = bodies.iter().map(|body| {
+        let mut message = NewMessage::new(*body);
+        message.namespace = namespace.to_owned();
+        message
+    });
+    node.submit(Request::Send(B, messages.collect()));
+    node.pass(100);
+}
+
+fn node_with(failures_max: u32, bodies: &[&'static str]) -> Node {
+    let mut limits = QueueLimits::default();
+    (limits.failures_max, limits.retry_ms) = (failures_max, 0);
+    let mut node = Node::new(B, limits);
+    send(&mut node, "jobs", bodies);
+    node
+}
+
+fn poll(node: &mut Node, consumer: u64, namespace: &str, limit: usize) -> RequestId {
+    let mut filter = Filter::default();
+    filter.namespace = Some(namespace.to_owned());
+    node.submit(Request::Receive {
+        consumer: ConsumerId(consumer),
+        filter,
+        limit,
+        lease_ms: None,
+        wait: true,
+    })
+}
+
+/// Nothing while the request waits.
+fn leased(node: &mut Node, poll: RequestId) -> Vec<QueuedMessage> {
+    match node.responses.remove(&poll) {
+        Some(Ok(Response::Messages(messages))) => messages,
+        None => Vec::new(),
+        other => panic!("{other:?}"),
+    }
+}
+
+fn take(node: &mut Node) -> Vec<QueuedMessage> {
+    let poll = poll(node, 1, "jobs", 1_000);
+    leased(node, poll)
+}
+
+fn parked(node: &mut Node) -> Vec<QueuedMessage> {
+    node.messages(Request::PeekParked(Filter::default(), 100))
+}
+
+fn kill_worker(node: &mut Node) {
+    node.submit(Request::Close(ConsumerId(1)));
+}
+
+#[test]
+fn law_only_the_culprit_of_a_crash_is_parked() {
+    let crashes: [fn(&mut Node); 2] = [kill_worker, Node::restart];
+    for (crash, failures_max, waits) in
+        (0..8).map(|case| (crashes[case % 2], [1, 5][case / 2 % 2], case < 4))
+    {
+        let mut node = node_with(failures_max, &["a", "b", "poison", "c"]);
+        let mut done = Vec::new();
+        for _ in 0..10 {
+            let batch = if waits {
+                take(&mut node)
+            } else {
+                node.queues.always_isolate_suspects();
+                node.lease(1, &Filter::default(), 9)
+            };
+            if texts(&batch).contains(&"poison") {
+                crash(&mut node);
+            } else {
+                node.settle(&batch, Disposition::Ack);
+                done.extend(batch);
+            }
+        }
+        assert_eq!(texts(&done), ["a", "b", "c"]);
+        let parked = parked(&mut node);
+        assert_eq!(texts(&parked), ["poison"]);
+        node.settle(&parked, Disposition::Ack);
+        assert!(
+            node.backup()
+                .rows
+                .keys()
+                .all(|key| !matches!(key[0], 95 | 96))
+        );
+    }
+}
+
+#[test]
+fn a_long_job_beside_one_that_takes_the_node_down_is_not_parked() {
+    for order in [["jobs", "slow"], ["slow", "jobs"]] {
+        let mut node = node_with(1, &["reboot"]);
+        send(&mut node, "slow", &["good"]);
+        for _ in 0..10 {
+            let polls = [0, 1].map(|at| poll(&mut node, at as u64, order[at], 1));
+            let running = polls.map(|poll| leased(&mut node, poll)).concat();
+            if !texts(&running).contains(&"reboot") {
+                node.settle(&running, Disposition::Ack);
+            }
+            node.restart();
+            node.pass(60_000);
+        }
+        assert_eq!(texts(&parked(&mut node)), ["reboot"]);
+        assert_eq!(node.stats().queue.messages, 1);
+    }
+}
+
+#[test]
+fn power_cuts_shutdowns_and_store_failures_park_nothing() {
+    let mut node = node_with(1, &["job"; 30]);
+    for _ in 0..29 {
+        let batch = take(&mut node);
+        node.settle(&batch[..1], Disposition::Ack);
+        take(&mut node);
+        node.restart();
+    }
+    for round in 0..20 {
+        assert_eq!(take(&mut node).len(), 1);
+        if round % 2 == 0 {
+            node.queues.close();
+            node.restart();
+        } else {
+            let store = Box::new(node.store.clone());
+            node.queues = Queues::open(store, B, node.limits, [round; 32], node.now).unwrap();
+            node.queues.excuse_interruption();
+        }
+    }
+    assert_eq!(node.stats().parked, 0);
+}
+
+#[test]
+fn a_consumer_that_collects_a_batch_is_isolated_only_for_a_while() {
+    let mut node = node_with(5, &["a", "b", "c"]);
+    for _ in 0..2 {
+        assert_eq!(take(&mut node).len(), 3);
+        kill_worker(&mut node);
+    }
+    assert_eq!(texts(&take(&mut node)), ["a"]);
+    let more = poll(&mut node, 1, "jobs", 9);
+    node.pass(4_999);
+    let Ok(Response::Activity(activity)) = node.ask(Request::Activity(Filter::default(), 9)) else {
+        panic!("another response")
+    };
+    let (consumer, job) = (&activity.consumers[0], &activity.running[0]);
+    assert_eq!(
+        (consumer.waiting, consumer.unacked, job.suspect, job.age_ms),
+        (true, 1, true, 4_999)
+    );
+    node.pass(1);
+    assert_eq!(texts(&leased(&mut node, more)), ["b", "c"]);
+}
+
+#[test]
+fn idle_workers_share_a_backlog_whatever_their_prefetch() {
+    let mut node = node_with(5, &["for another consumer"; 100]);
+    let polls = [1_000, 64, 2, 500].map(|limit| poll(&mut node, limit as u64, "shared", limit));
+    send(&mut node, "shared", &["job"; 32]);
+    assert_eq!(
+        polls.map(|poll| leased(&mut node, poll).len()),
+        [10, 10, 2, 10]
+    );
+}
