@@ -145,6 +145,11 @@ pub const ENTRIES: &[Entry] = &[
         "split the batch, or use `{overlane} share` for a large file",
     ),
     entry(
+        "api/too_many_waiting",
+        "The API holds as many open streams or waiting calls as it can. This call had no effect; acks, replies and calls that do not wait still pass.",
+        "retry later, run fewer consumers with a higher concurrency, or allow the node 16,384 open files",
+    ),
+    entry(
         "api/unsupported_body",
         "The request's body has a type or an encoding that the route would misread. None of it took effect.",
         "send the body uncompressed, with the Content-Type that the error names",

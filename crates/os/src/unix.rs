@@ -8,7 +8,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, fchown};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Child, Command};
 
 use rustix::fs::{
     AtFlags, CWD, FileType, Mode, OFlags, fstat, mkdirat, openat, renameat, unlinkat,
@@ -174,11 +174,37 @@ pub fn stdout_has_reader() -> bool {
     matches!(stdout_type(), Some(FileType::Fifo | FileType::Socket))
 }
 
-/// The bytes that the reader has yet to take, if the standard output is a pipe. Windows reports 0.
-pub fn unread_stdout_bytes() -> u64 {
+/// The bytes of the standard output that a reader has yet to take. It is unknown for a socket, and
+/// for a pipe outside Linux.
+pub fn unread_stdout_bytes() -> Option<u64> {
     match stdout_type() {
-        Some(FileType::Fifo) => rustix::io::ioctl_fionread(io::stdout()).unwrap_or_default(),
-        _ => 0,
+        Some(FileType::Fifo) if cfg!(target_os = "linux") => {
+            rustix::io::ioctl_fionread(io::stdout()).ok()
+        }
+        Some(FileType::Fifo | FileType::Socket) => None,
+        _ => Some(0),
+    }
+}
+
+/// This process's limit on open files, if it has one.
+pub fn open_files_max() -> Option<u64> {
+    getrlimit(Resource::Nofile).current
+}
+
+/// Starts a process that [`kill_tree`] can end. On Unix it leads a new process group.
+pub fn spawn_tree(command: &mut Command) -> io::Result<Child> {
+    command.process_group(0).spawn()
+}
+
+/// Kills a process from [`spawn_tree`] and its descendants. Succeeds if they have already exited.
+pub fn kill_tree(pid: u32) -> io::Result<()> {
+    let group = i32::try_from(pid).ok().and_then(Pid::from_raw);
+    match rustix::process::kill_process_group(
+        group.ok_or(io::ErrorKind::InvalidInput)?,
+        Signal::KILL,
+    ) {
+        Ok(()) | Err(Errno::SRCH) => Ok(()),
+        Err(errno) => Err(errno.into()),
     }
 }
 

@@ -200,7 +200,12 @@ impl Content {
 }
 
 /// Parses a body that is one CBOR item. The error is a message for the client.
-pub(super) fn from_cbor<T: DeserializeOwned>(mut body: &[u8]) -> Result<T, String> {
+pub(super) fn from_cbor<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
+    from_plain_cbor(body)
+        .or_else(|cause| from_plain_cbor(&super::cbor_tags::resolve(body)?.ok_or(cause)?))
+}
+
+fn from_plain_cbor<T: DeserializeOwned>(mut body: &[u8]) -> Result<T, String> {
     use ciborium::de::Error::{Io, RecursionLimitExceeded, Semantic, Syntax};
     let mut scratch = vec![0; body.len().clamp(16, CBOR_SCRATCH_BYTES)];
     match ciborium::de::from_reader_with_buffer(&mut body, &mut scratch) {

@@ -18,7 +18,7 @@ use super::socket::{LocalListener, client_process_id};
 /// The process that made a request. It is unknown on TCP, and in another PID namespace.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Caller {
-    pid: Option<i32>,
+    pub(super) pid: Option<i32>,
 }
 
 impl Connected<IncomingStream<'_, LocalListener>> for Caller {

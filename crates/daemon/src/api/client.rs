@@ -202,9 +202,10 @@ impl Client {
 
     /// The error to report if the node belongs to another user.
     fn not_ours(&self) -> Option<ClientError> {
-        let owner = overlane_os::access_at(&self.socket).ok()?.owner;
+        let overlane_os::Access { owner, mode, .. } = overlane_os::access_at(&self.socket).ok()?;
+        let is_for_group = mode & 0o077 == 0o060;
         let own = overlane_os::user();
-        (own != overlane_os::ROOT && owner != own).then(|| ClientError::NotOurs {
+        (own != overlane_os::ROOT && owner != own && !is_for_group).then(|| ClientError::NotOurs {
             socket: self.socket.clone(),
         })
     }

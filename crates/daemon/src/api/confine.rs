@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use axum::Router;
-use axum::extract::Request;
+use axum::extract::{ConnectInfo, Request};
 use axum::handler::Handler;
 use axum::http::Uri;
 use axum::response::Response;
@@ -16,6 +16,7 @@ use overlane_runtime::Node;
 use overlane_runtime::delivery::{DeliveryError, Grant, MessageId};
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
+use super::caller::Caller;
 use super::error::ApiError;
 use super::extract::bad_request;
 use super::state::Daemon;
@@ -140,7 +141,11 @@ impl Confiner {
         }
         *request.uri_mut() = with_namespace(request.uri(), &grant.app)?;
         // The request is routed again, which would add its path parameters twice.
+        let caller = request.extensions_mut().remove::<ConnectInfo<Caller>>();
         request.extensions_mut().clear();
+        if let Some(caller) = caller {
+            request.extensions_mut().insert(caller);
+        }
         let router = self.router(node, &grant).await?;
         Ok(Handler::<(), ()>::call(router, request, ()).await)
     }

@@ -209,6 +209,14 @@ pub enum ApiError {
         "no such consumer is open: keep the connection of GET /v1/consumer open while receiving"
     )]
     NoSuchConsumer,
+    /// Too many calls of one kind are waiting.
+    #[error("the API already holds {limit} {kind}: retry later")]
+    TooManyWaiting {
+        /// The limit for this caller.
+        limit: usize,
+        /// What it counts.
+        kind: &'static str,
+    },
 }
 
 impl Coded for ApiError {
@@ -253,6 +261,7 @@ impl Coded for ApiError {
             Self::Ticket(_) => "refs/bad_ticket",
             Self::Delivery(error) => error.code(),
             Self::TooLarge { .. } => "api/too_large",
+            Self::TooManyWaiting { .. } => "api/too_many_waiting",
             Self::NoSuchConsumer => "api/no_such_consumer",
         }
     }
@@ -295,7 +304,7 @@ impl Coded for ApiError {
             Self::TicketOfOtherNetwork { .. } => Fault::Usage,
             Self::Contact(error) => error.fault(),
             Self::Delivery(error) => error.fault(),
-            Self::TooLarge { .. } => Fault::RefusedByBound,
+            Self::TooLarge { .. } | Self::TooManyWaiting { .. } => Fault::RefusedByBound,
             Self::NoSuchConsumer => Fault::Usage,
         }
     }
@@ -400,7 +409,9 @@ fn limit_status(code: &str) -> StatusCode {
             | "not_message" | "not_watching",
         ) => StatusCode::BAD_REQUEST,
         ("request", "not_waiting") => StatusCode::NOT_FOUND,
-        ("request", "no_consumer" | "timed_out" | "unsupported") => StatusCode::FAILED_DEPENDENCY,
+        ("request", "failed" | "no_consumer" | "timed_out" | "unsupported") => {
+            StatusCode::FAILED_DEPENDENCY
+        }
         ("delivery", "refused") => StatusCode::FORBIDDEN,
         _ => StatusCode::CONFLICT,
     }

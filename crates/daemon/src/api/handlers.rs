@@ -53,6 +53,9 @@ pub(super) async fn health(State(daemon): Shared) -> Answer<FullHealthReport> {
         health.healthy = false;
         health.why = format!("the rosters of group {group} have diverged ({DIVERGED})");
     }
+    if let Some(error) = daemon.capacity.exhausted().filter(|_| health.healthy) {
+        (health.healthy, health.why) = (false, error.to_string());
+    }
     // An idle store does not notice that its files were deleted.
     let check = |store: &StoreName| daemon.home.check_present(*store).err();
     if let Some(error) = StoreName::ALL.iter().find_map(check) {
@@ -225,7 +228,7 @@ fn message<'a>(asked: &'a SendRequest, body: &'a [u8]) -> Result<Message<'a>, Ap
         Class::Storage => Message::Storage(body),
         Class::E2e => Message::E2e(body),
         Class::Application => Message::Application {
-            namespace: Namespace::new(&asked.namespace).map_err(ApiError::Namespace)?,
+            namespace: Namespace::new(asked.namespace.trim()).map_err(ApiError::Namespace)?,
             body,
         },
     })

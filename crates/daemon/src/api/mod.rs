@@ -5,9 +5,10 @@
 //! |---|---|
 //! | `GET /v1/status` | [`FullStatusReport`], which extends [`StatusReport`] |
 //! | `POST /v1/send` with [`SendRequest`] | [`SendReceipt`], once the lease is durable, the frame is in its lane and, if it is forwarded, a failure report or the destination's reply has arrived |
-//! | `/v1/messages`, `/v1/request`, `/v1/reply`, `/v1/outbox`, `/v1/receive`, `/v1/consumer`, `/v1/ack`, `/v1/nack`, `/v1/queue` | see [`delivery`] |
+//! | `/v1/messages`, `/v1/request`, `/v1/reply`, `/v1/outbox`, `/v1/receive`, `/v1/consumer`, `/v1/consumers`, `/v1/ack`, `/v1/nack`, `/v1/queue` | see [`delivery`] |
 //! | `POST /v1/sign` with [`SendRequest`] | [`SendReceipt`] of a transaction that is signed and not sent |
 //! | `POST /v1/offer_again` with [`OfferAgainRequest`] | [`SendReceipt`] of the bytes offered |
+//! | `GET /v1/attach`, `POST /v1/detach` | see [`LocalApi::unused`] |
 //! | `GET /v1/urls` | [`UrlsReport`] |
 //! | `GET /v1/apps` | [`AppsReport`] |
 //! | `GET /v1/apps/history` | each application's depths and counts over the last hour |
@@ -61,14 +62,17 @@
 //! | `POST /v1/take` with [`TakeRequest`] | [`TakenMessage`], once there is one |
 //!
 //! Any other request gets a [`Refusal`]. The socket has mode 0600, and peer credentials exclude
-//! other users' processes. If TCP is enabled, [`Gate`] controls access there.
+//! other users' processes, unless [a group is admitted](LocalListener::admit_group).
+//! If TCP is enabled, [`Gate`] controls access there.
 
 mod administration;
 mod advertised;
 mod apps;
+mod attach;
 mod backup;
 mod body;
 mod caller;
+mod cbor_tags;
 mod client;
 mod compatibility;
 mod confine;

@@ -52,6 +52,18 @@ pub fn bind(home: &Home, _held: &HomeLock) -> Result<LocalListener, HomeError> {
     bind().map_err(HomeError::io("listen on", &path))
 }
 
+impl LocalListener {
+    /// Shares the API with a Unix group.
+    ///
+    /// # Errors
+    /// Always, because Windows has no such groups.
+    pub fn admit_group(&mut self, _: &Home, _: &str) -> io::Result<()> {
+        Err(io::Error::other(
+            "Windows has no such groups; use api.listen and a token",
+        ))
+    }
+}
+
 fn publish(path: &Path, name: &str) -> io::Result<File> {
     // Overwriting needs no new block, so a node also starts on a full disk.
     overlane_os::open_private(path)?.write_all(name.as_bytes())?;

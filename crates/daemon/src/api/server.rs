@@ -5,12 +5,13 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::Router;
-use axum::body::HttpBody;
+use axum::body::{Body, HttpBody};
 use axum::extract::{DefaultBodyLimit, Request, State};
 use axum::http::header::EXPECT;
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use http_body_util::BodyExt;
 use overlane_core::wire::bounds::MESSAGE_MAX_BYTES;
 use overlane_link::server::{ServerLimits, serve};
 use overlane_runtime::Node;
@@ -32,6 +33,7 @@ use super::json::Json;
 use super::openapi::{ApiDoc, complete};
 use super::socket::LocalListener;
 use super::state::admissions::Admissions;
+use super::state::capacity::Capacity;
 use super::state::dashboard::ProblemCheck;
 use super::state::watching::Watching;
 use super::state::{Daemon, OpenedStore, Renewal, Shared, stopped};
@@ -44,6 +46,9 @@ use crate::logs::Logs;
 
 /// The size limit of an upload: the largest message and its JSON header line.
 const UPLOAD_MAX_BYTES: usize = MESSAGE_MAX_BYTES + 4 * 1024;
+
+/// Connections that wait to be accepted. After a restart, all workers connect at once.
+const BACKLOG: i32 = 4_096;
 
 /// How long responses in progress may take during shutdown.
 const STOP_WITHIN: Duration = Duration::from_secs(2);
@@ -80,6 +85,8 @@ impl LocalApi {
             stopping: stopping.clone(),
             watching: Watching::new(),
             consumers: Default::default(),
+            attachments: Default::default(),
+            capacity: Capacity::new(),
             uploads: Default::default(),
             recent_keys: Default::default(),
             dashboard: Default::default(),
@@ -152,6 +159,15 @@ impl LocalApi {
         let _ = self.daemon.renewal.set(renewal);
     }
 
+    /// Resolves when the last client of `GET /v1/attach` has detached, or when `starter_gone` resolves
+    /// while none is attached. No client can attach after that, so the caller should shut down.
+    pub fn unused<F: Future<Output = ()>>(
+        &self,
+        starter_gone: F,
+    ) -> impl Future<Output = ()> + use<F> {
+        self.daemon.attachments.unused(starter_gone)
+    }
+
     /// Lets open consumers settle their messages. Then stops accepting requests, ends streaming
     /// responses, and waits for the other responses.
     pub async fn shutdown(mut self) {
@@ -175,6 +191,8 @@ fn routes() -> OpenApiRouter<Arc<Daemon>> {
         .routes(routes!(handlers::status))
         .routes(routes!(handlers::health))
         .routes(routes!(super::standby::mode))
+        .routes(routes!(super::attach::attach))
+        .routes(routes!(super::attach::detach))
         .routes(routes!(handlers::links))
         .routes(routes!(super::urls::urls))
         .routes(routes!(handlers::streams))
@@ -300,8 +318,8 @@ async fn by_token(State(confiner): State<Arc<Confiner>>, request: Request, next:
     }
 }
 
-/// Refuses a body that no route can read, and names the contacts in the response. It is one
-/// middleware, because each costs every request several allocations.
+/// Refuses a body that no route can read, limits waiting calls, and names the contacts in the response.
+/// It is one middleware, because each costs every request several allocations.
 async fn around_route(daemon: Shared, mut request: Request, next: Next) -> Response {
     if daemon.node.queue().compatibility() == Compatibility::V0_2 {
         super::compatibility::translate_from_0_2(&mut request);
@@ -315,8 +333,22 @@ async fn around_route(daemon: Shared, mut request: Request, next: Next) -> Respo
         }),
         _ => body::check_wrapping(&mut request).await.err(),
     };
-    let Some(refused) = refused else {
-        return contact_names::add_names(daemon, request, next).await;
+    let admitted = refused.map_or_else(|| daemon.capacity.admit(request.uri()), Err);
+    let refused = match admitted {
+        Ok(permit) => {
+            let response = contact_names::add_names(daemon, request, next).await;
+            if permit.is_none() || response.body().size_hint().exact().is_some() {
+                return response;
+            }
+            // A stream owns the permit until it ends.
+            return response.map(|body| {
+                Body::new(body.map_err(move |error| {
+                    let _owned = &permit;
+                    error
+                }))
+            });
+        }
+        Err(refused) => refused,
     };
     // A client that expects 100 Continue has not sent its body.
     if !request.headers().contains_key(EXPECT) {
@@ -342,7 +374,11 @@ fn serve_tcp(daemon: &Arc<Daemon>, listener: TcpListener, gate: Gate) {
     let router = router
         .merge(pages)
         .layer(middleware::from_fn(dashboard::for_browsers));
+    if let Err(error) = socket2::SockRef::from(&listener).listen(BACKLOG) {
+        tracing::warn!(%error, "cannot raise the backlog of the API's listener");
+    }
     let limits = ServerLimits {
+        connections_max: daemon.capacity.connections_max(),
         connection_deadline: Duration::MAX,
         ..ServerLimits::default()
     };

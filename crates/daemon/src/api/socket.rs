@@ -1,10 +1,11 @@
-//! The API's Unix socket: private from its creation, replaced when stale, and limited to one user.
+//! The API's Unix socket: private from its creation, replaced when stale, and limited to one user
+//! and at most one group.
 
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, ErrorKind};
 use std::os::fd::AsRawFd;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
 use overlane_os::ROOT;
@@ -71,6 +72,7 @@ fn bind_as(first: &Path, path: &Path) -> io::Result<LocalListener> {
     Ok(LocalListener {
         listener,
         user: overlane_os::user(),
+        has_group: false,
     })
 }
 
@@ -120,16 +122,66 @@ fn remove(removed: io::Result<()>) -> io::Result<()> {
     }
 }
 
-/// The local API's Unix socket. It accepts only the node's own user and root.
+fn group_id(group: &str) -> io::Result<u32> {
+    if let Ok(id) = group.parse() {
+        return Ok(id);
+    }
+    let id_in = |line: &str| {
+        let mut fields = line.split(':');
+        fields.next().filter(|name| *name == group)?;
+        fields.nth(1)?.parse().ok()
+    };
+    let id = fs::read_to_string("/etc/group")?.lines().find_map(id_in);
+    id.ok_or_else(|| {
+        io::Error::other("/etc/group has no such group; correct the name, or give its number")
+    })
+}
+
+/// Adds permissions for a group, which inherits none from the file's former group.
+fn grant(path: &Path, group: u32, permissions: u32) -> io::Result<()> {
+    let metadata = fs::metadata(path)?;
+    let mut mode = metadata.mode();
+    if metadata.gid() != group {
+        mode &= !0o070;
+        chown(path, None, Some(group)).map_err(|cause| {
+            io::Error::other(format!(
+                "{cause}; the node's user must be a member of the group"
+            ))
+        })?;
+    } else if mode & permissions == permissions {
+        return Ok(());
+    }
+    fs::set_permissions(path, Permissions::from_mode(mode | permissions))
+}
+
+/// The local API's Unix socket. By default it accepts only the node's own user and root.
 #[derive(Debug)]
 pub struct LocalListener {
     listener: UnixListener,
     user: u32,
+    has_group: bool,
 }
 
 impl LocalListener {
+    /// Also accepts the members of a group, which is a name or a number, and lets them enter the home.
+    ///
+    /// # Errors
+    /// The group is unknown, or this user is not a member.
+    pub fn admit_group(&mut self, home: &Home, group: &str) -> io::Result<()> {
+        let id = group_id(group)?;
+        grant(&home.socket_path(), id, 0o060)?;
+        let dir = fs::metadata(home.dir())?;
+        if dir.gid() == id || dir.mode() & 0o001 == 0 {
+            grant(home.dir(), id, 0o010)?;
+        }
+        self.has_group = true;
+        Ok(())
+    }
+
     fn admits(&self, stream: &UnixStream) -> bool {
         match stream.peer_cred() {
+            // Credentials lack supplementary groups, so the socket's mode decides.
+            Ok(_) if self.has_group => true,
             // Root can become any user, so refusing it protects nothing.
             Ok(peer) if peer.uid() == self.user || peer.uid() == ROOT => true,
             Ok(peer) => {

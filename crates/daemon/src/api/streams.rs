@@ -1,5 +1,6 @@
 //! Streams events, and grants the right to take messages while the client stays connected.
 
+use std::future::ready;
 use std::sync::Arc;
 
 use axum::body::{Body, Bytes};
@@ -8,7 +9,7 @@ use axum::http::HeaderMap;
 use axum::http::header::{ACCEPT, CONTENT_TYPE};
 use axum::response::sse::{Event as SseEvent, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
-use futures_util::stream::{Stream, unfold};
+use futures_util::stream::{Stream, StreamExt, once, unfold};
 use overlane_runtime::Event;
 use serde::Serialize;
 use tokio::sync::broadcast::error::RecvError;
@@ -19,8 +20,8 @@ use super::extract::JsonRequest;
 use super::json::{Json, to_json};
 use super::object::Object;
 use super::report;
-use super::state::Daemon;
 use super::state::watching::Right;
+use super::state::{Daemon, stopped};
 use super::types::{EventLine, TakeRequest, TakenMessage};
 
 /// Streams node events and makes the client the watcher.
@@ -132,4 +133,15 @@ pub(super) fn line(value: &impl Serialize) -> Line {
 pub(super) fn lines(lines: impl Stream<Item = Line> + Send + 'static) -> Response {
     let kind = [(CONTENT_TYPE, "application/x-ndjson")];
     (kind, Body::from_stream(lines)).into_response()
+}
+
+/// A stream of one line. It owns `held` until its client hangs up or the node stops.
+pub(super) fn held_open(daemon: &Daemon, first: Line, held: impl Send + 'static) -> Response {
+    let stopping = daemon.stopping.clone();
+    let end = async move {
+        stopped(stopping).await;
+        drop(held);
+        None
+    };
+    lines(once(ready(first)).chain(once(end).filter_map(ready)))
 }

@@ -63,7 +63,7 @@ pub(super) async fn upload(
     }
     let to = daemon.destination(&asked.destination).await?;
     if Class::from(asked.class) == Class::Application {
-        Namespace::new(&asked.namespace).map_err(ApiError::Namespace)?;
+        Namespace::new(asked.namespace.trim()).map_err(ApiError::Namespace)?;
     }
     let (steps, reads) = mpsc::channel(LINES_MAX);
     tokio::spawn(async move {
@@ -94,7 +94,7 @@ pub(super) async fn upload(
             Class::Storage => Message::Storage(body),
             Class::E2e => Message::E2e(body),
             Class::Application => Message::Application {
-                namespace: Namespace::new(&asked.namespace).unwrap_or_default(),
+                namespace: Namespace::new(asked.namespace.trim()).unwrap_or_default(),
                 body,
             },
         };

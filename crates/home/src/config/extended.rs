@@ -37,6 +37,8 @@ pub struct ExtendedConfig {
     /// Namespaces whose messages go to the SQL functions in that database. `None` keeps the ones
     /// that the database already has.
     pub postgres_namespaces: Option<Vec<String>>,
+    /// The Unix group that may use the API's socket, by name or number.
+    pub api_group: Option<String>,
     /// Whether the node is a leaf.
     pub leaf: bool,
     /// The most leaves that the node serves. `None` follows the link limit.
@@ -59,6 +61,7 @@ impl Default for ExtendedConfig {
             holds_mail: true,
             postgres_url: None,
             postgres_namespaces: None,
+            api_group: None,
             leaf: false,
             leaves_max: None,
             name: None,

@@ -47,6 +47,7 @@ pub(super) enum Key {
     ApiListen,
     ApiHosts,
     ApiOrigins,
+    ApiGroup,
     Store,
     Peers,
     Role,
@@ -310,6 +311,14 @@ pub const KEYS: &[KeySpec] = &[
         unit: "",
         what: "Browser origins to accept over TCP, in addition to the API's own. They still need \
              the token, and the API sends no CORS headers.",
+    },
+    KeySpec {
+        key: Key::ApiGroup,
+        name: "api.group",
+        kind: Kind::Text("the name or number of a Unix group", "overlane"),
+        unit: "",
+        what: "Lets this group use the API's socket, which gives full control of the node. The \
+             node's user must be a member. The group may also enter the home, but not list it.",
     },
     KeySpec {
         key: Key::LinksBind,

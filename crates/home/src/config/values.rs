@@ -87,6 +87,12 @@ pub(super) fn set(
         Key::ApiListen => config.api.listen = loopback(value)?,
         Key::ApiHosts => config.api.hosts = texts(spec, value)?,
         Key::ApiOrigins => config.api.origins = texts(spec, value)?,
+        Key::ApiGroup => {
+            extended.api_group = match value.as_integer() {
+                Some(id) => Some(id.to_string()),
+                None => optional(value)?,
+            };
+        }
         Key::Store => config.store = store(value)?,
         Key::Peers => config.peers = peers(value)?,
         Key::Role => extended.leaf = word(value, "ring", "leaf")?,
@@ -193,6 +199,7 @@ pub(super) fn written(config: &Config, extended: &ExtendedConfig, key: Key) -> O
         Key::ApiListen => api.listen?.to_string().into(),
         Key::ApiHosts => api.hosts.iter().collect::<Array>().into(),
         Key::ApiOrigins => api.origins.iter().collect::<Array>().into(),
+        Key::ApiGroup => extended.api_group.as_deref()?.into(),
         Key::Store => store.name().into(),
         Key::Peers => peers.iter().collect::<Array>().into(),
         Key::Log => log.text().into(),

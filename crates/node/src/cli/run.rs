@@ -2,12 +2,16 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
+use futures_util::future::OptionFuture;
 use overlane_core::{Fault, NetworkId};
 use overlane_node::api::{
     self, Gate, Identity, LocalApi, LocalListener, ModeName, OpenedStore, counted,
 };
-use overlane_node::home::{Config, Home, HomeLock, KeyLock, OpenHome, PostgresHome, Sources};
+use overlane_node::home::{
+    Config, Home, HomeError, HomeLock, KeyLock, OpenHome, PostgresHome, Sources,
+};
 use overlane_node::logs::Logs;
 use overlane_node::{Node, NodeError};
 use overlane_storage_native::StoreSummary;
@@ -23,8 +27,11 @@ use super::service::{self, ReadyGuard};
 use super::signals::{self, Interrupt, Terminate};
 use super::{identity, keys, no_runtime, standby};
 
-/// Open files for the most leaves, each on a WebSocket. The usual limit is 1,024.
-const OPEN_FILES: u64 = 8_192;
+/// Open files for the most leaves, each on a WebSocket, and the API's waiting calls. The usual limit is 1,024.
+const OPEN_FILES: u64 = 16_384;
+
+/// How long clients have to attach again when an on-demand daemon returns from standby.
+const REATTACH_WITHIN: Duration = Duration::from_secs(30);
 
 /// The daemon's startup report.
 #[derive(Serialize)]
@@ -111,7 +118,9 @@ pub(super) fn run(home: &Home, run: Run, output: &Output) -> Result<Done, Failur
     runtime.block_on(async {
         let mut daemon = Daemon {
             // Install the handlers before starting anything that needs a graceful shutdown.
-            stop: Stop::listen()?.or_end_of_input(run.stop_on_eof)?,
+            stop: Stop::listen()?.or_end_of_input(run.stop_on_eof || run.stop_when_unused)?,
+            on_demand: run.stop_when_unused,
+            api_group: settings.extended.api_group.clone(),
             home,
             output,
             config,
@@ -152,6 +161,8 @@ pub(super) struct Daemon<'a> {
     pub(super) stop: Stop,
     /// Whether it has announced itself, as the active node or as a standby.
     pub(super) has_started: bool,
+    on_demand: bool,
+    api_group: Option<String>,
     config: Config,
     tcp: Tcp,
     logs: Logs,
@@ -177,8 +188,22 @@ pub(super) enum Ended {
 }
 
 impl Daemon<'_> {
+    pub(super) fn bind(&self, lock: &HomeLock) -> Result<LocalListener, HomeError> {
+        let mut listener = api::bind(self.home, lock)?;
+        if let Some(group) = &self.api_group {
+            let admitted = listener
+                .admit_group(self.home, group)
+                .inspect_err(|_| self.remove_socket());
+            admitted.map_err(HomeError::io(
+                "give api.group access to",
+                &self.home.socket_path(),
+            ))?;
+        }
+        Ok(listener)
+    }
+
     pub(super) async fn start(&self, opened: OpenHome) -> Result<Started, NodeError> {
-        let listener = api::bind(self.home, &opened.lock)?;
+        let listener = self.bind(&opened.lock)?;
         let node = opened.builder.spawn().await;
         let node = node.inspect_err(|_| self.remove_socket())?;
         let (home, kind) = match opened.postgres {
@@ -211,6 +236,15 @@ impl Daemon<'_> {
             started.store,
             logs,
         );
+        let unused = self.on_demand.then(|| {
+            let end_of_input = self.stop.end_of_input.take();
+            api.unused(async move {
+                match end_of_input {
+                    Some(ended) => _ = ended.await,
+                    None => tokio::time::sleep(REATTACH_WITHIN).await,
+                }
+            })
+        });
         api.renew_by(keys::renewal(home, &self.config));
         api.check_problems_by(super::doctor::problem_check(home, output));
         if let Some((listener, gate)) = self.api_listener()? {
@@ -238,6 +272,7 @@ impl Daemon<'_> {
             let manager = self.manager.get_or_insert_with(ReadyGuard::up);
             tokio::select! {
                 () = self.stop.asked() => self.manager = None,
+                Some(()) = OptionFuture::from(unused) => self.manager = None,
                 () = node.ended() => ended = Ended::ByItself,
                 () = manager.alive(node) => {}
             }
@@ -314,6 +349,7 @@ impl Run {
             log,
             leaf,
             stop_on_eof: _,
+            stop_when_unused: _,
             background: _,
             set: _,
         } = self;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use overlane_core::Coded;
 use overlane_node::NodeError;
-use overlane_node::api::{self, Cause, Client, ModeName, ModeReport, StandbyApi};
+use overlane_node::api::{Cause, Client, ModeName, ModeReport, StandbyApi};
 use overlane_node::home::{Home, KeyLock, Mode, OpenHome, PostgresHome};
 use overlane_node::overlane_storage_postgres::is_transient;
 use tokio::task::spawn_blocking;
@@ -130,7 +130,7 @@ impl Standby<'_> {
     }
 
     fn listen(&self, daemon: &Daemon<'_>, report: ModeReport) -> Result<StandbyApi, Failure> {
-        let api = StandbyApi::serve(api::bind(daemon.home, self.postgres.lock())?, report);
+        let api = StandbyApi::serve(daemon.bind(self.postgres.lock())?, report);
         if let Some((listener, gate)) = daemon.api_listener()? {
             api.serve_tcp(listener, gate);
         }

@@ -8,6 +8,7 @@ mod fanout;
 mod outbox_retry;
 mod requests;
 mod rollbacks;
+mod shared_api;
 mod workers;
 
 use std::fs::{self, File};

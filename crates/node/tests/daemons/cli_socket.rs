@@ -57,6 +57,27 @@ fn can_become_another() -> bool {
 }
 
 #[test]
+fn cli_socket_admits_the_configured_group_and_no_other() {
+    if !can_become_another() {
+        return;
+    }
+    let place = Place::with_node();
+    let unknown = place.overlane(["run", "--set", "api.group=no-such-group"]);
+    assert!(
+        unknown.code != 0 && unknown.err.contains("no such group"),
+        "{unknown:?}"
+    );
+    let mut daemon = place.start(["run", "--json", "--set", &format!("api.group={OTHER}")]);
+    assert_eq!(daemon.line()["up"], true);
+    open_to_all(place.dir.path(), 0o755);
+    let program = program_for_all(&place);
+    let codes = || [OTHER, OTHER - 1].map(|user| answered(&program, &place, user).status.code());
+    assert_eq!(codes(), [Some(0), Some(2)]);
+    open_to_all(&place.home(), 0o755);
+    assert_eq!(codes(), [Some(0), Some(2)]);
+}
+
+#[test]
 fn cli_socket_refuses_other_users() {
     if !can_become_another() {
         return;

@@ -143,6 +143,24 @@ await test("parked messages show their reason as text, and are retried", async (
   assert.equal(await focused(), "Parked messages");
 });
 
+await test("consumers and their running jobs are listed", async () => {
+  const hangUp = new AbortController();
+  const options = { headers: { authorization: `Bearer ${url.hash.slice(1)}` }, signal: hangUp.signal };
+  const response = await fetch(new URL(`/v1/consumer?namespace=telemetry&name=${encodeURIComponent("<b>ingest")}`, url), options);
+  const line = await response.body?.getReader().read();
+  const { consumer } = JSON.parse(new TextDecoder().decode(line?.value));
+  const { messages } = await post(`/v1/receive?consumer=${consumer}&max=2`, {});
+  await shows("#consumers", /<b>ingest holds 2 jobs.*telemetry, connected for \d+ s/);
+  await shows("#jobs", /\d+ s: telemetry from this node, attempt 2.*<b>ingest/);
+  await inspect("consumers");
+  await post("/v1/nack?unread=true", { ids: messages.map((/** @type {{ lease: string }} */ message) => message.lease) });
+  // A response that is collected earlier closes its connection.
+  assert.ok(response.ok);
+  hangUp.abort();
+  await shows("#consumers", /No consumer is connected/);
+  await shows("#jobs", /No job is running/);
+});
+
 await test("1,000 members are paged, searched and sorted with the keyboard", async () => {
   await press("Members");
   await shows("#member-summary", /1,000 members besides this node: 3 online, 997 offline/);

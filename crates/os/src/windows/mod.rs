@@ -14,7 +14,7 @@ use std::io;
 use std::os::windows::ffi::OsStrExt;
 use std::os::windows::io::{AsRawHandle, FromRawHandle, OwnedHandle};
 use std::os::windows::process::CommandExt;
-use std::process::Command;
+use std::process::{Child, Command};
 
 pub use files::{
     Dir, access_at, check_writable, create_private_dir, create_private_dirs, create_with_mode,
@@ -60,8 +60,23 @@ pub fn stdout_has_reader() -> bool {
     unsafe { GetFileType(io::stdout().as_raw_handle()) == FILE_TYPE_PIPE }
 }
 
-pub fn unread_stdout_bytes() -> u64 {
-    0
+pub fn unread_stdout_bytes() -> Option<u64> {
+    (!stdout_has_reader()).then_some(0)
+}
+
+pub fn open_files_max() -> Option<u64> {
+    None
+}
+
+pub fn spawn_tree(command: &mut Command) -> io::Result<Child> {
+    command.spawn()
+}
+
+pub fn kill_tree(pid: u32) -> io::Result<()> {
+    let mut kill = Command::new("taskkill");
+    kill.args(["/f", "/t", "/pid", &pid.to_string()])
+        .output()
+        .map(drop)
 }
 
 fn wide(text: impl AsRef<OsStr>) -> Vec<u16> {

@@ -46,7 +46,7 @@ macro_rules! from_response {
     )*};
 }
 
-from_response!(Apps: Vec<App>, Statuses: Vec<SendStatus>, Messages: Vec<QueuedMessage>, Ids: Vec<MessageId>, Stats: Box<QueueStats>, Tally: Tally, Fanout: overlane_delivery::FanoutStatus, Reply: overlane_delivery::Reply, Outlook: overlane_delivery::Outlook);
+from_response!(Activity: overlane_delivery::Activity, Apps: Vec<App>, Statuses: Vec<SendStatus>, Messages: Vec<QueuedMessage>, Ids: Vec<MessageId>, Stats: Box<QueueStats>, Tally: Tally, Fanout: overlane_delivery::FanoutStatus, Reply: overlane_delivery::Reply, Outlook: overlane_delivery::Outlook);
 
 impl FromResponse for () {
     fn from_response(response: Response) -> Option<Self> {

@@ -16,6 +16,7 @@ mod request;
 #[cfg(feature = "postgres")]
 mod sql;
 mod sql_status;
+mod worker;
 
 pub use apps::{APP_TOKEN_PREFIX, AppHandle, Apps};
 pub(crate) use client::QueueClient;
@@ -31,6 +32,7 @@ pub use overlane_delivery::{
     QueueStats, QueueStore, QueuedMessage, REASON_MAX_BYTES, REFUSED, REMEMBERED_MS, RETRIES_MAX,
     Row, SendState, SendStatus, Source, TTL_DEFAULT_MS, TTL_MAX_MS, Tally, Until, mark_restored,
 };
+pub use overlane_delivery::{Activity, ConsumerActivity, ConsumerId, RunningJob};
 pub use overlane_delivery::{
     Audience, CALLS_MAX, FanoutStatus, HEADERS_MAX_BYTES, Headers, RECIPIENTS_MAX,
     REQUEST_TIMEOUT_MAX_MS, REQUESTS_MAX, Reply, RequestError, check_headers,
@@ -41,6 +43,7 @@ pub use request::{REQUEST_TIMEOUT_DEFAULT, RequestBuilder};
 #[cfg(feature = "postgres")]
 pub(crate) use sql::SqlBridge;
 pub use sql_status::{SqlProblem, SqlStatus};
+pub use worker::{HandlerError, IntoReply, Worker};
 
 impl crate::NodeBuilder {
     /// Sets the store of the outbox and the receive queue. Without one, the node sends only single

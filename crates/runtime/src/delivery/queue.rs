@@ -77,6 +77,15 @@ impl ReceiveQueue {
         self.0.ask(Request::Extend(leases, lease_ms))
     }
 
+    /// The consumers, and at most `limit` of the leased messages that the filter selects.
+    pub async fn activity(
+        &self,
+        filter: Filter,
+        limit: usize,
+    ) -> Result<super::Activity, DeliveryError> {
+        self.0.ask(Request::Activity(filter, limit)).await
+    }
+
     /// An unacknowledged message in any state, with its whole body if `body` is set. Nothing is leased.
     pub async fn get(
         &self,

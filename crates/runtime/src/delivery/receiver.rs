@@ -69,7 +69,7 @@ pub struct Receiver {
     unread: Option<Unread>,
     consumer: Arc<Consumer>,
     filter: Filter,
-    prefetch: usize,
+    pub(super) prefetch: usize,
     lease_ms: Option<u64>,
     ended: bool,
 }
@@ -94,6 +94,11 @@ impl Receiver {
     pub fn filter(mut self, filter: Filter) -> Self {
         self.filter = filter;
         self
+    }
+
+    /// Names it in the queue's [activity](super::ReceiveQueue::activity).
+    pub fn id(&self) -> ConsumerId {
+        self.consumer.id
     }
 
     /// The filter of later requests.
@@ -277,6 +282,11 @@ impl Received {
     /// [`ack`](Self::ack), this is submitted at once. It fails if the sender has stopped waiting.
     pub fn reply(self, body: impl Into<Bytes>) -> BoxFuture<'static, Result<(), DeliveryError>> {
         self.reply_with(NewMessage::new(body))
+    }
+
+    /// Like [`reply`](Self::reply), but the request fails with this reason.
+    pub fn reply_error(self, reason: &str) -> BoxFuture<'static, Result<(), DeliveryError>> {
+        self.reply_with(NewMessage::failure(reason))
     }
 
     /// Like [`reply`](Self::reply), with the body and the headers of this message.

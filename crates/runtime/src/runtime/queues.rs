@@ -1,6 +1,7 @@
 //! The outbox and the receive queue on their store worker.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use overlane_core::Did;
@@ -64,6 +65,7 @@ pub(super) struct QueueSetup {
     limits: QueueLimits,
     backlog: Backlog,
     linked: Linked,
+    was_open: Arc<AtomicBool>,
 }
 
 impl QueueSetup {
@@ -74,6 +76,7 @@ impl QueueSetup {
             limits,
             backlog,
             linked: Linked::default(),
+            was_open: Arc::default(),
         }
     }
 
@@ -85,6 +88,9 @@ impl QueueSetup {
     ) -> Result<(BoxMachine<QueueInput>, Opened), NodeError> {
         let mut queues = Queues::open(store, self.own, self.limits, seed, now)?;
         let opened = Opened::Queues(queues.receiptable()?, queues.account_keys()?);
+        if self.was_open.swap(true, Ordering::Relaxed) {
+            queues.excuse_interruption();
+        }
         let mut machine = self.machine(queues, now);
         for &peer in self.linked.lock().iter() {
             machine.queues.handle(Input::Linked(peer), now);
@@ -112,6 +118,7 @@ impl QueueSetup {
     fn machine(&self, mut queues: Queues, now: Now) -> QueueMachine {
         queues.use_allowance();
         queues.let_acks_wait();
+        queues.always_isolate_suspects();
         QueueMachine {
             flusher: Flusher::default(),
             queues,

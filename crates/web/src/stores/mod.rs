@@ -119,6 +119,7 @@ impl Stores {
         });
         let mut queues = Queues::open(store, did, setup.limits, setup.queue_seed, now)?;
         queues.lease_without_large_bodies();
+        queues.always_isolate_suspects();
         queues.use_allowance();
         let receiptable = queues.receiptable()?;
         let mut mail = Keeper::open(image.mail, network, did, INBOX_MAILS, now.wall_ms)

@@ -1,5 +1,6 @@
-// The Queues view: parked messages, and the history of each application.
+// The Queues view: parked messages, consumers, and the history of each application.
 import { ask, call } from "./ask.js";
+import { refreshConsumers } from "./consumers.js";
 import { button, detail, item, messageBody, orFailure, peerText, update } from "./controls.js";
 import { byId, code, el, empty, show } from "./dom.js";
 import { applications } from "./history.js";
@@ -68,6 +69,7 @@ export async function refreshDelivery(delivery, token, signal) {
         total > listed && detail(`${number(total - listed)} more: `, code("overlane queue list --parked"))];
     }),
     orFailure(async () => (delivery ? applications(await ask("/v1/apps/history", token, signal), delivery) : empty("This node has no queue store."))),
+    refreshConsumers(delivery?.leased ?? 0, token, signal),
   ]);
   show("parked", messages);
   update("applications", [history].flat());

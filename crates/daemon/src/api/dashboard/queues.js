@@ -11,6 +11,7 @@ import { bytes, count, did, duration, number } from "./words.js";
  * @property {Depth} outbox
  * @property {Backlog[]} destinations
  * @property {Depth} queue
+ * @property {number} leased
  * @property {number} parked
  * @property {{ name: string, queue: Budget, outbox: Budget, problem: string | null, blocked_senders: string[] }[]} apps
  * @property {string[]} blocked_undeclared

@@ -81,7 +81,9 @@ impl BatchMessage {
         message
             .headers
             .extend(self.headers.into_iter().flat_map(|it| it.0));
-        message.namespace = self.namespace.unwrap_or(message.namespace);
+        message.namespace = self
+            .namespace
+            .map_or(message.namespace, |name| name.trim().to_owned());
         Ok(message)
     }
 }

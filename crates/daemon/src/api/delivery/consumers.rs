@@ -1,24 +1,24 @@
 //! Consumers whose leases last as long as a connection, so that a crash returns them at once.
 
-use std::future::ready;
 use std::sync::Arc;
 
 use axum::extract::{Query, State};
 use axum::response::Response;
-use futures_util::StreamExt;
-use futures_util::stream::once;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
 use super::input::{filter, lease_time};
 use super::types::ConsumerOpened;
+use crate::api::caller::Caller;
 use crate::api::error::{ApiError, Refused};
-use crate::api::extract::{Answer, Params, Period};
+use crate::api::extract::{Answer, Params, Period, bad_request};
 use crate::api::inbox::parse_digest;
 use crate::api::json::Json;
 use crate::api::state::Shared;
 use crate::api::state::consumers::Consumer;
-use crate::api::streams::{line, lines};
+use crate::api::streams::{held_open, line};
+
+const NAME_MAX_BYTES: usize = 128;
 
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
@@ -39,6 +39,8 @@ pub(super) struct ConsumerParams {
     /// Let each lease last this long instead, also after this connection closes.
     #[param(value_type = Option<String>)]
     lease: Option<Period>,
+    /// What `/v1/consumers` calls it, in 1 to 128 bytes.
+    name: Option<String>,
 }
 
 /// Opens a consumer for `/v1/receive`. Its leases end when this connection closes.
@@ -46,9 +48,19 @@ pub(super) struct ConsumerParams {
     responses((status = 200, description = "one line; the stream ends when the node stops", body = ConsumerOpened, content_type = "application/x-ndjson"), Refused))]
 pub(super) async fn open_consumer(
     State(daemon): Shared,
+    caller: Caller,
     params: Params<ConsumerParams>,
 ) -> Result<Response, ApiError> {
     let Query(params) = params?;
+    let name = params.name.map(|name| name.trim().to_owned());
+    if name
+        .as_ref()
+        .is_some_and(|name| !(1..=NAME_MAX_BYTES).contains(&name.len()))
+    {
+        return Err(bad_request(format!(
+            "a consumer's name must have 1 to {NAME_MAX_BYTES} bytes"
+        )));
+    }
     let mut filter = filter(&daemon, params.from.as_deref(), params.namespace)?;
     filter.mail = params.mail == Some(true);
     filter.digest = params.digest.as_deref().map(parse_digest).transpose()?;
@@ -58,16 +70,17 @@ pub(super) async fn open_consumer(
     if let Some(lease) = params.lease {
         receiver = receiver.lease(lease_time(lease)?);
     }
-    let receiver = Arc::new(Consumer::new(receiver));
+    let receiver = Arc::new(Consumer::new(
+        receiver,
+        name,
+        caller.pid.filter(|pid| *pid > 0),
+    ));
     let consumer = daemon.consumers.register(&receiver);
-    let mut stopping = daemon.stopping.clone();
-    let end = async move {
-        drop(stopping.wait_for(|stopping| *stopping).await);
-        drop(receiver);
-        None
-    };
-    let opened = once(ready(line(&ConsumerOpened { consumer })));
-    Ok(lines(opened.chain(once(end).filter_map(ready))))
+    Ok(held_open(
+        &daemon,
+        line(&ConsumerOpened { consumer }),
+        receiver,
+    ))
 }
 
 #[derive(Deserialize, IntoParams)]

@@ -115,6 +115,6 @@ pub(super) fn new_message(
 }
 
 fn checked_namespace(namespace: String) -> Result<String, ApiError> {
-    Namespace::new(&namespace).map_err(ApiError::Namespace)?;
-    Ok(namespace)
+    let namespace = Namespace::new(namespace.trim()).map_err(ApiError::Namespace)?;
+    Ok(namespace.as_str().to_owned())
 }

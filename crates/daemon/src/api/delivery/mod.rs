@@ -2,6 +2,7 @@
 //!
 //! Options are query parameters, so that the request body can be the message itself.
 
+mod activity;
 mod batch;
 mod consumers;
 mod fanout;
@@ -23,6 +24,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::state::Daemon;
+pub use activity::{ConsumerReport, ConsumersReport, JobReport};
 pub use input::parse_duration;
 pub use types::{
     BatchAccepted, ConsumerOpened, MessageList, MessageStatus, OutboxList, OutboxTally,
@@ -41,6 +43,7 @@ pub(super) fn routes() -> OpenApiRouter<Arc<Daemon>> {
         .routes(routes!(outbox::show_message, outbox::cancel_message))
         .routes(routes!(consumers::open_consumer))
         .routes(routes!(consumers::stop_consumer))
+        .routes(routes!(activity::list_consumers))
         .routes(routes!(queue::receive))
         .routes(routes!(requests::send_request))
         .routes(routes!(requests::send_reply))

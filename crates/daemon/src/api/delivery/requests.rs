@@ -6,7 +6,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue};
 use axum::response::{IntoResponse, Response};
 use data_encoding::HEXLOWER;
-use overlane_runtime::delivery::{Headers, REQUEST_TIMEOUT_DEFAULT};
+use overlane_runtime::delivery::{Headers, NewMessage, REASON_MAX_BYTES, REQUEST_TIMEOUT_DEFAULT};
 use percent_encoding::utf8_percent_encode;
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -17,7 +17,7 @@ use super::types::{MessageStatus, ReplyMessage};
 use crate::api::body::ByteString;
 use crate::api::client::ESCAPED;
 use crate::api::error::{ApiError, Refused};
-use crate::api::extract::{Period, RawBody, idempotency_key};
+use crate::api::extract::{Period, RawBody, bad_request, idempotency_key};
 use crate::api::format::Format;
 use crate::api::state::Shared;
 
@@ -38,7 +38,7 @@ pub(super) struct RequestParams {
 
 /// Sends the request body as a request, and responds with the reply.
 ///
-/// It fails with `request/offline`, `request/no_consumer` or `request/timed_out`.
+/// It fails with `request/offline`, `request/no_consumer`, `request/failed` or `request/timed_out`.
 #[utoipa::path(post, path = "/v1/request",
     params(RequestParams,
         ("header" = Option<Vec<String>>, Query, nullable = false, description = "A header of the request, as `NAME=VALUE`."),
@@ -115,6 +115,8 @@ pub(super) fn raw_headers(headers: &Headers) -> HeaderMap {
 pub(super) struct ReplyParams {
     /// The request's id or lease token.
     id: String,
+    /// The request fails with `request/failed`. The body is the reason, of which 1,000 bytes are sent.
+    error: Option<bool>,
 }
 
 /// Sends the request body as the reply to a received request, and acknowledges that in the same commit.
@@ -132,7 +134,20 @@ pub(super) async fn send_reply(
     body: RawBody,
 ) -> Result<Response, ApiError> {
     let WithHeaders(params, headers) = params?;
-    let mut reply = new_message(body?, None, None)?;
+    let mut reply = match params.error {
+        Some(true) if !headers.is_empty() => {
+            return Err(bad_request(
+                "an error has no headers: remove header or error",
+            ));
+        }
+        Some(true) => {
+            let mut reason = body?;
+            // A character that this splits lies beyond the part that is sent.
+            reason.truncate(2 * REASON_MAX_BYTES);
+            NewMessage::failure(String::from_utf8_lossy(&reason).trim())
+        }
+        _ => NewMessage::new(body?),
+    };
     (reply.headers, reply.key) = (headers, idempotency_key(&http)?);
     let status = daemon.node.queue().reply(params.id.parse()?, reply).await?;
     Ok(format.respond(&daemon.message_status(status), 0))

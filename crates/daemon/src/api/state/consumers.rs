@@ -2,9 +2,9 @@
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
-use overlane_runtime::delivery::Receiver;
+use overlane_runtime::delivery::{ConsumerId, Filter, Receiver};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -15,15 +15,37 @@ pub(in crate::api) const DRAIN_WITHIN: Duration = Duration::from_secs(5);
 
 const DRAIN_CHECK: Duration = Duration::from_millis(20);
 
+/// What the operator sees of a consumer.
+#[derive(Clone)]
+pub(in crate::api) struct Description {
+    pub(in crate::api) id: ConsumerId,
+    pub(in crate::api) name: Option<String>,
+    pub(in crate::api) pid: Option<i32>,
+    pub(in crate::api) filter: Filter,
+    pub(in crate::api) opened: Instant,
+}
+
 pub(in crate::api) struct Consumer {
+    description: Description,
     pub(in crate::api) receiver: tokio::sync::Mutex<Receiver>,
     /// Once set, it leases nothing more.
     pub(in crate::api) stopped: watch::Sender<bool>,
 }
 
 impl Consumer {
-    pub(in crate::api) fn new(receiver: Receiver) -> Self {
+    pub(in crate::api) fn new(
+        mut receiver: Receiver,
+        name: Option<String>,
+        pid: Option<i32>,
+    ) -> Self {
         Self {
+            description: Description {
+                id: receiver.id(),
+                name,
+                pid,
+                filter: receiver.filter_mut().clone(),
+                opened: Instant::now(),
+            },
             receiver: receiver.into(),
             stopped: watch::Sender::new(false),
         }
@@ -73,6 +95,13 @@ impl Consumers {
             .get(&(self.1, name.to_owned()))
             .and_then(Weak::upgrade)
             .ok_or(ApiError::NoSuchConsumer)
+    }
+
+    /// The open consumers of all callers.
+    pub(in crate::api) fn describe(&self) -> Vec<Description> {
+        let registry = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let open = registry.by_name.values().filter_map(Weak::upgrade);
+        open.map(|consumer| consumer.description.clone()).collect()
     }
 
     /// Before a shutdown, lets consumers finish the messages that they hold. Those that they do not

@@ -1,6 +1,8 @@
 //! The state that all routes share.
 
 pub(super) mod admissions;
+mod attachments;
+pub(super) mod capacity;
 pub(super) mod consumers;
 pub(super) mod dashboard;
 pub(super) mod history;
@@ -22,6 +24,8 @@ use tokio::sync::{Mutex, watch};
 use tokio::task::spawn_blocking;
 
 use self::admissions::Admissions;
+use self::attachments::Attachments;
+use self::capacity::Capacity;
 use self::consumers::Consumers;
 use self::dashboard::Dashboard;
 use self::keys::RecentKeys;
@@ -68,6 +72,8 @@ pub(super) struct Daemon {
     pub(super) stopping: watch::Receiver<bool>,
     pub(super) watching: Watching,
     pub(super) consumers: Consumers,
+    pub(super) attachments: Attachments,
+    pub(super) capacity: Capacity,
     pub(super) uploads: Uploads,
     pub(super) recent_keys: RecentKeys,
     pub(super) dashboard: Dashboard,
@@ -102,6 +108,8 @@ impl Daemon {
             stopping: self.stopping.clone(),
             watching: Watching::new(),
             consumers: self.consumers.for_another_caller(),
+            attachments: Attachments::default(),
+            capacity: self.capacity.for_app(),
             uploads: Uploads::default(),
             recent_keys: RecentKeys::default(),
             dashboard: Dashboard::default(),

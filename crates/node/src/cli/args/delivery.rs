@@ -11,11 +11,15 @@ pub(super) const RECV_HELP: &str = "\
 Example: overlane recv                            print messages until Ctrl-C
          overlane recv --json --timeout 5s        stop after 5 idle seconds
          overlane recv --exec ./handle.sh         acknowledge when the script exits 0
+         overlane recv --exec ./handle.sh --concurrency 8 --time-limit 5m
          overlane recv --save downloads           one file per message
          overlane recv --no-ack --count 1 --json  later: overlane ack ID
 
-SIGTERM lets the current message finish.
+SIGTERM lets the current messages finish.
 Exit code 1 if --timeout came before --count or --exec parked a message, 5 if the node stops.";
+
+/// Each running command takes a thread and up to three open files.
+const CONCURRENCY_MAX: u64 = 256;
 
 /// Selects messages of the receive queue.
 #[derive(Debug, Args)]
@@ -66,6 +70,18 @@ pub(in crate::cli) struct Recv {
     /// Answer each request with the command's standard output
     #[arg(long, requires = "exec")]
     pub(in crate::cli) reply: bool,
+    /// If the command exits with this code, the request fails at once, with its output as the reason
+    #[arg(long, value_name = "CODE", requires = "reply", value_parser = value_parser!(i32).range(1..=125))]
+    pub(in crate::cli) error_exit: Option<i32>,
+    /// Run up to this many commands at once; they may finish in any order [default: 1]
+    #[arg(long, value_name = "N", requires = "exec", value_parser = value_parser!(u64).range(1..=CONCURRENCY_MAX))]
+    pub(in crate::cli) concurrency: Option<u64>,
+    /// Kill a command and its children after this long, which counts as a failure
+    #[arg(long, value_name = "DURATION", requires = "exec", value_parser = time_limit)]
+    pub(in crate::cli) time_limit: Option<Duration>,
+    /// This consumer's name in `overlane queue list` and the dashboard
+    #[arg(long, value_name = "TEXT")]
+    pub(in crate::cli) name: Option<String>,
 }
 
 #[derive(Debug, Args)]
@@ -82,6 +98,14 @@ pub(in crate::cli) struct Nack {
     /// Count neither the attempt nor a failure
     #[arg(long, conflicts_with = "reason")]
     pub(in crate::cli) unread: bool,
+}
+
+fn time_limit(text: &str) -> Result<Duration, String> {
+    let limit = parse_duration(text).map_err(|error| error.to_string())?;
+    match limit.is_zero() {
+        true => Err("every command would be killed; omit the option for no limit".to_owned()),
+        false => Ok(limit),
+    }
 }
 
 fn shell_command(text: &str) -> Result<String, &'static str> {
@@ -150,6 +174,8 @@ Exit code 1 if --to left out messages that may have arrived.")]
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum Queue {
     /// List the oldest messages that wait for a consumer, without taking them
+    ///
+    /// The consumers and their running jobs follow on standard error, or in the JSON.
     #[command(after_help = "Example: overlane queue list --parked")]
     List {
         /// List the messages that were parked after repeated failures instead

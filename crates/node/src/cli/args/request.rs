@@ -10,7 +10,7 @@ pub(super) const REQUEST_HELP: &str = "\
 Example: overlane recv --namespace shout --exec 'tr a-z A-Z' --reply    on the server
          overlane request SERVER hello --namespace shout --timeout 5s
 
-Exit code 5 if the peer is offline; 3 if it has no consumer, or no reply came in time.";
+Exit code 5 if the peer is offline; 3 if it has no consumer, its handler failed, or no reply came in time.";
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Request {

@@ -4,9 +4,7 @@ use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use overlane_core::Fault;
-use overlane_node::api::delivery::{
-    ConsumerOpened, MessageList, MessageStatus, ReceivedMessage, Settled,
-};
+use overlane_node::api::delivery::{ConsumerOpened, MessageList, ReceivedMessage, Settled};
 use overlane_node::api::{Call, Client, ClientError, Connection, Lines, TakenMessage};
 use overlane_node::delivery::BATCH_MAX;
 
@@ -206,30 +204,9 @@ impl Consumer {
         settle(&mut self.settlements, Call::post("/v1/ack"), messages).await
     }
 
-    /// Answers a request, which also acknowledges it.
-    pub(super) async fn reply(
-        &mut self,
-        request: &ReceivedMessage,
-        body: Vec<u8>,
-    ) -> Result<MessageStatus, ClientError> {
-        let call = Call::post("/v1/reply").param("id", lease(request));
-        self.settlements.send(call.body(body)).await
-    }
-
-    pub(super) async fn fail(
-        &mut self,
-        messages: &[ReceivedMessage],
-        reason: &str,
-    ) -> Result<(), Failure> {
+    async fn fail(&mut self, messages: &[ReceivedMessage], reason: &str) -> Result<(), Failure> {
         let call = Call::post("/v1/nack").param("reason", reason);
         settle(&mut self.settlements, call, messages).await
-    }
-
-    /// Whether the untimed lease of a message has not ended.
-    pub(super) async fn holds(&mut self, message: &ReceivedMessage) -> Result<bool, Failure> {
-        let call = Call::post("/v1/extend").body(lease(message).to_owned());
-        let extended: Settled = self.settlements.send(call).await.map_err(interrupted)?;
-        Ok(extended.settled > 0)
     }
 
     /// Returns unprocessed messages to the queue.

@@ -1,19 +1,19 @@
-//! `recv --exec`: runs a command for one message at a time.
+//! `recv --exec`: keeps commands running, and settles each message by its command's result.
 
-use std::io::{self, Read, Seek, Write};
-use std::process::{Command, ExitStatus};
-use std::slice;
-use std::time::Duration;
+use std::pin::pin;
+use std::time::{Duration, Instant};
 
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use overlane_core::{Backoff, Fault};
-use overlane_node::api::delivery::{MessageList, ReceivedMessage};
-use overlane_node::api::{Call, Client};
-use overlane_node::delivery::{BODY_MAX_BYTES, Headers};
+use overlane_node::api::delivery::{MessageList, MessageStatus, ReceivedMessage, Settled};
+use overlane_node::api::{Call, Client, Connection};
+use overlane_node::delivery::BODY_MAX_BYTES;
 use overlane_node::home::Home;
 
+use super::command::{self, Ended};
 use super::consumer::lease;
-use super::recv::body;
-use super::save::safe_name;
+use super::stop::Stop;
 use super::{Consumer, failed, interrupted, notice};
 use crate::cli::args::Recv;
 use crate::cli::output::{Done, Failure, Output, span};
@@ -21,8 +21,18 @@ use crate::cli::output::{Done, Failure, Output, span};
 /// The pause after a failed attempt, on a node that behaves as release 0.2.0.
 const PAUSE: Backoff = Backoff::new(200, 5_000);
 
-/// The shell's exit codes for a command that is not executable or not found.
-const NOT_RUN: [Option<i32>; 2] = [Some(126), Some(127)];
+/// The shortest poll while commands run.
+const BUSY_POLL_MIN: Duration = Duration::from_millis(100);
+
+/// The first attempt at which the node may lease a message alone, as the suspect of a crash.
+const SUSPECT_ATTEMPT: u32 = 3;
+
+/// Where a message is after an attempt.
+enum Outcome {
+    Acknowledged,
+    Parked,
+    Queued { retry_in_ms: Option<u64> },
+}
 
 /// A message counts towards `--count` once it is acknowledged or parked.
 pub(super) async fn consume(
@@ -32,160 +42,213 @@ pub(super) async fn consume(
     args: &Recv,
     output: &Output,
 ) -> Result<Done, Failure> {
-    let (mut finished, mut done) = (0, Done::Yes);
-    while args.count != Some(finished) {
-        let Some(message) = consumer.next(&[], 1, args.timeout).await?.pop() else {
-            return Ok(args.count.map_or(done, |_| Done::No));
-        };
-        let (leased, id, attempt) = (slice::from_ref(&message), &message.id, message.attempt);
-        let mut reply = (args.reply && message.request).then(Vec::new);
-        match run(home, command, &message, reply.as_mut()) {
-            Ok(status) if status.success() => {
-                match reply {
-                    Some(reply) => answer(&mut consumer, &message, reply).await?,
-                    None if consumer.holds(&message).await? => consumer.ack(leased).await?,
-                    // The command has settled it. An acknowledgement would undo its nack.
-                    None => match state_of(home, id).await? {
-                        Some(state) if state.parked => done = Done::No,
-                        Some(state) => {
-                            consumer.polls.expect_retry(state.retry_in_ms);
-                            continue;
-                        }
-                        None => {}
-                    },
+    let handler = Handler {
+        home,
+        command,
+        args,
+        output,
+        stop: consumer.polls.stop.clone(),
+        pauses_after_failure: consumer.pauses_after_failure,
+    };
+    let mut jobs = FuturesUnordered::new();
+    let done = dispatch(&mut consumer, args, &mut jobs, |message| {
+        handler.handle(message)
+    })
+    .await;
+    // After an error, the other commands finish while their leases last.
+    while jobs.next().await.is_some() {}
+    done
+}
+
+async fn dispatch<F: Future<Output = Result<Outcome, Failure>>>(
+    consumer: &mut Consumer,
+    args: &Recv,
+    jobs: &mut FuturesUnordered<F>,
+    start: impl Fn(ReceivedMessage) -> F,
+) -> Result<Done, Failure> {
+    let (mut left, mut done) = (args.count.unwrap_or(u64::MAX), Done::Yes);
+    let (mut last_finish, mut runs_alone) = (Instant::now(), false);
+    while left > 0 {
+        let free = args.concurrency.unwrap_or(1).min(left) - jobs.len() as u64;
+        let (is_idle, mut outcomes) = (jobs.is_empty(), Vec::new());
+        if !is_idle && (free == 0 || runs_alone || consumer.polls.stop.is_requested()) {
+            outcomes.extend(jobs.next().await.transpose()?);
+            last_finish = Instant::now();
+        } else {
+            let timeout = args.timeout.map(|timeout| match is_idle {
+                true => timeout.saturating_sub(last_finish.elapsed()),
+                false => timeout.max(BUSY_POLL_MIN),
+            });
+            let mut poll = pin!(consumer.next(&[], free, timeout));
+            let messages = loop {
+                tokio::select! {
+                    messages = &mut poll => break messages?,
+                    Some(outcome) = jobs.next() => outcomes.push(outcome?),
                 }
-                finished += 1;
-                if output.json {
-                    output.answer(&message, |_| String::new())?;
-                }
+                last_finish = Instant::now();
+            };
+            if is_idle && messages.is_empty() {
+                return Ok(args.count.map_or(done, |_| Done::No));
             }
-            Ok(status) if consumer.polls.stop.excuses_failure().await => {
-                notice(format_args!(
-                    "{id} was interrupted ({status}) and stays in the queue"
-                ));
-                consumer.unread(leased).await?;
+            // A poll that times out would end the node's isolation of a suspect.
+            runs_alone = timeout.is_some()
+                && jobs.is_empty()
+                && matches!(messages.as_slice(), [only] if only.attempt >= SUSPECT_ATTEMPT);
+            jobs.extend(messages.into_iter().map(&start));
+        }
+        for outcome in outcomes {
+            match outcome {
+                Outcome::Acknowledged => left -= 1,
+                Outcome::Parked => (left, done) = (left - 1, Done::No),
+                Outcome::Queued { retry_in_ms } => consumer.polls.expect_retry(retry_in_ms),
             }
-            Ok(status) => {
-                if consumer.pauses_after_failure {
-                    // Holding the lease keeps other consumers from using up the attempts meanwhile.
-                    let pause_ms = PAUSE.delay_ms(attempt.saturating_sub(1));
-                    tokio::time::sleep(Duration::from_millis(pause_ms)).await;
-                }
-                consumer.fail(leased, &status.to_string()).await?;
-                let state = state_of(home, id).await?;
-                let retry = state.as_ref().and_then(|it| it.retry_in_ms);
-                consumer.polls.expect_retry(retry);
-                let retry = retry.map_or_else(String::new, |ms| format!("; retry in {}", span(ms)));
-                notice(format_args!(
-                    "attempt {attempt} of {id} failed ({status}){retry}"
-                ));
-                if state.is_some_and(|it| it.parked) {
-                    notice(format_args!(
-                        "parked {id}; to try again: {} queue retry {id}",
-                        output.overlane
-                    ));
-                    (finished, done) = (finished + 1, Done::No);
-                }
-            }
-            Err(failure) => return consumer.unread(leased).await.and(Err(failure)),
         }
     }
     Ok(done)
 }
 
-/// Sends a reply. If that is refused, the request is acknowledged all the same: its command has run.
-async fn answer(
-    consumer: &mut Consumer,
-    request: &ReceivedMessage,
-    reply: Vec<u8>,
-) -> Result<(), Failure> {
-    let cause = match reply.len() > BODY_MAX_BYTES {
-        true => format!("it has more than {BODY_MAX_BYTES} bytes"),
-        false => match consumer.reply(request, reply).await {
-            Ok(_) => return Ok(()),
-            Err(error) if error.fault() == Fault::RefusedByBound => error.to_string(),
-            Err(error) => return Err(interrupted(error)),
-        },
-    };
-    notice(format_args!(
-        "the reply to {} was not sent: {cause}",
-        request.id
-    ));
-    consumer.ack(slice::from_ref(request)).await
+struct Handler<'a> {
+    home: &'a Home,
+    command: &'a str,
+    args: &'a Recv,
+    output: &'a Output,
+    stop: Stop,
+    pauses_after_failure: bool,
 }
 
-/// Passes a message's headers to a command, in place of any that this process has inherited.
-fn set_headers(command: &mut Command, headers: &Headers) -> io::Result<()> {
-    const PREFIX: &str = "OVERLANE_HEADER_";
-    for (name, _) in std::env::vars_os() {
-        if name.as_encoded_bytes().starts_with(PREFIX.as_bytes()) {
-            command.env_remove(name);
-        }
-    }
-    for (name, value) in headers {
-        let name = name.replace(|it: char| !it.is_ascii_alphanumeric(), "_");
-        command.env(format!("{PREFIX}{}", name.to_ascii_uppercase()), value);
-    }
-    command.env("OVERLANE_HEADERS", serde_json::to_string(headers)?);
-    Ok(())
-}
-
-/// Collects the command's output in `reply`, if that is given. Fails if the command cannot run at
-/// all. Retrying would then park the whole queue.
-fn run(
-    home: &Home,
-    command: &str,
-    message: &ReceivedMessage,
-    reply: Option<&mut Vec<u8>>,
-) -> Result<ExitStatus, Failure> {
-    let body = body(message)?;
-    let tempfile = || tempfile::tempfile().or_else(|_| tempfile::tempfile_in(home.dir()));
-    let spawn = || -> io::Result<ExitStatus> {
-        // Through a pipe, the command would read a truncated body if this process were killed.
-        let mut stdin = tempfile()?;
-        stdin.write_all(&body)?;
-        stdin.rewind()?;
-        let mut shell = overlane_os::shell(command);
-        set_headers(&mut shell, &message.headers)?;
-        shell
-            .env("OVERLANE_MESSAGE_ID", &message.id)
-            .env("OVERLANE_LEASE", lease(message))
-            .env(
-                "OVERLANE_FILE_NAME",
-                safe_name(message.file_name.as_deref().unwrap_or_default()),
-            )
-            .env("OVERLANE_FROM", &message.from)
-            .env(
-                "OVERLANE_FROM_NAME",
-                message.from_name.as_deref().unwrap_or_default(),
-            )
-            .env(
-                "OVERLANE_NAMESPACE",
-                message.namespace.replace('\0', "\u{fffd}"),
-            )
-            .env("OVERLANE_ATTEMPT", message.attempt.to_string())
-            .stdin(stdin);
-        let Some(reply) = reply else {
-            return shell.status();
+impl Handler<'_> {
+    async fn handle(&self, message: ReceivedMessage) -> Result<Outcome, Failure> {
+        let mut job = Job {
+            message: &message,
+            connection: Client::of(self.home).connection(),
         };
-        // A pipe would stay open for as long as any process that the command leaves behind.
-        let mut stdout = tempfile()?;
-        let status = shell.stdout(stdout.try_clone()?).status()?;
-        stdout.rewind()?;
-        stdout.take(BODY_MAX_BYTES as u64 + 1).read_to_end(reply)?;
-        Ok(status)
-    };
-    let cause = match spawn() {
-        Ok(status) if NOT_RUN.contains(&status.code()) => status.to_string(),
-        Ok(status) => return Ok(status),
-        Err(cause) => cause.to_string(),
-    };
-    let message = format!("cannot run {command:?} ({cause}); the message stays in the queue");
-    Err(Failure::new("cli/exec", Fault::Usage, message))
+        let mut reply = (self.args.reply && message.request).then(Vec::new);
+        let unread = Call::post("/v1/nack?unread=true");
+        let status = match command::run(
+            self.home,
+            self.command,
+            &message,
+            self.args.time_limit,
+            reply.as_mut(),
+        )
+        .await
+        {
+            Ok(Ended::Exited(status)) => status,
+            Ok(Ended::Overdue(limit)) => {
+                return self
+                    .fail(job, format!("exceeded its time limit of {limit:?}"))
+                    .await;
+            }
+            Err(failure) => return job.settle(unread).await.and(Err(failure)),
+        };
+        let is_error = self
+            .args
+            .error_exit
+            .is_some_and(|code| status.code() == Some(code));
+        let outcome = match reply {
+            Some(reply) if status.success() || is_error => job.answer(reply, is_error).await?,
+            _ if status.success() => job.acknowledge().await?,
+            _ if self.stop.excuses_failure().await => {
+                notice(format_args!(
+                    "{} was interrupted ({status}) and stays in the queue",
+                    message.id
+                ));
+                job.settle(unread).await?;
+                Outcome::Queued { retry_in_ms: None }
+            }
+            _ => return self.fail(job, status.to_string()).await,
+        };
+        if self.output.json && !matches!(outcome, Outcome::Queued { .. }) {
+            self.output.answer(&message, |_| String::new())?;
+        }
+        Ok(outcome)
+    }
+
+    async fn fail(&self, mut job: Job<'_>, reason: String) -> Result<Outcome, Failure> {
+        let ReceivedMessage { id, attempt, .. } = job.message;
+        if self.pauses_after_failure {
+            // Holding the lease keeps other consumers from using up the attempts meanwhile.
+            let pause_ms = PAUSE.delay_ms(attempt.saturating_sub(1));
+            tokio::time::sleep(Duration::from_millis(pause_ms)).await;
+        }
+        job.settle(Call::post("/v1/nack").param("reason", &reason))
+            .await?;
+        let state = job.state().await?;
+        let retry_in_ms = state.as_ref().and_then(|state| state.retry_in_ms);
+        let retry = retry_in_ms.map_or_else(String::new, |ms| format!("; retry in {}", span(ms)));
+        notice(format_args!(
+            "attempt {attempt} of {id} failed ({reason}){retry}"
+        ));
+        match state {
+            Some(state) if state.parked => notice(format_args!(
+                "parked {id}; to try again: {} queue retry {id}",
+                self.output.overlane
+            )),
+            // The node ends a request instead of parking it.
+            None if job.message.request => notice(format_args!("request {id} has no retry left")),
+            _ => return Ok(Outcome::Queued { retry_in_ms }),
+        }
+        Ok(Outcome::Parked)
+    }
 }
 
-async fn state_of(home: &Home, id: &str) -> Result<Option<ReceivedMessage>, Failure> {
-    let call = Call::get("/v1/queue").param("id", id);
-    let mut listed: MessageList = Client::of(home).get(call.target()).await.map_err(failed)?;
-    Ok(listed.messages.pop())
+/// A leased message, and the connection that settles it.
+struct Job<'m> {
+    message: &'m ReceivedMessage,
+    connection: Connection,
+}
+
+impl Job<'_> {
+    /// Whether the call applied to the message.
+    async fn settle(&mut self, call: Call) -> Result<bool, Failure> {
+        let call = call.body(lease(self.message).to_owned());
+        let result: Settled = self.connection.send(call).await.map_err(interrupted)?;
+        Ok(result.settled > 0)
+    }
+
+    async fn state(&mut self) -> Result<Option<ReceivedMessage>, Failure> {
+        let call = Call::get("/v1/queue").param("id", &self.message.id);
+        let mut listed: MessageList = self.connection.send(call).await.map_err(failed)?;
+        Ok(listed.messages.pop())
+    }
+
+    async fn acknowledge(&mut self) -> Result<Outcome, Failure> {
+        if self.settle(Call::post("/v1/extend")).await? {
+            self.settle(Call::post("/v1/ack")).await?;
+            return Ok(Outcome::Acknowledged);
+        }
+        // The command has settled it. An acknowledgement would undo its nack.
+        Ok(match self.state().await? {
+            Some(state) if state.parked => Outcome::Parked,
+            Some(state) => Outcome::Queued {
+                retry_in_ms: state.retry_in_ms,
+            },
+            None => Outcome::Acknowledged,
+        })
+    }
+
+    /// Sends a reply. If that is refused, the request is acknowledged all the same: its command has run.
+    async fn answer(&mut self, reply: Vec<u8>, is_error: bool) -> Result<Outcome, Failure> {
+        let call = Call::post("/v1/reply")
+            .param("id", lease(self.message))
+            .optional("error", is_error.then_some(true));
+        let cause = match reply.len() > BODY_MAX_BYTES {
+            true => format!("it has more than {BODY_MAX_BYTES} bytes"),
+            false => match self
+                .connection
+                .send::<MessageStatus>(call.body(reply))
+                .await
+            {
+                Ok(_) => return Ok(Outcome::Acknowledged),
+                Err(error) if error.fault() == Fault::RefusedByBound => error.to_string(),
+                Err(error) => return Err(interrupted(error)),
+            },
+        };
+        notice(format_args!(
+            "the reply to {} was not sent: {cause}",
+            self.message.id
+        ));
+        self.settle(Call::post("/v1/ack")).await?;
+        Ok(Outcome::Acknowledged)
+    }
 }

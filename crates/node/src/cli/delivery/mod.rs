@@ -1,5 +1,7 @@
 //! The commands of the outbox and the receive queue.
 
+pub(super) mod activity;
+mod command;
 mod consumer;
 mod exclusion;
 mod exec;
@@ -14,6 +16,7 @@ mod save;
 mod send;
 mod stdin;
 mod stop;
+mod watchdog;
 
 use overlane_node::api::{Call, ClientError, Connection};
 use overlane_node::delivery::Compatibility;

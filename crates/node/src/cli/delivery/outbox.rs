@@ -12,9 +12,9 @@ use overlane_node::home::Home;
 
 use super::exclusion::name_exclusion;
 use super::fanout::{counts, recipient_row};
+use super::watchdog::ask_within;
 use super::{failed, notice};
 use crate::cli::args::Outbox;
-use crate::cli::ask;
 use crate::cli::output::{Done, Failure, Output, Text};
 
 const NO_ANSWER: &str = "delivery/no_answer";
@@ -22,7 +22,11 @@ const NO_ANSWER: &str = "delivery/no_answer";
 pub(in crate::cli) fn outbox(home: &Home, args: &Outbox, output: &Output) -> Result<Done, Failure> {
     let mut connection = Client::of(home).connection();
     let path = |id: &str| id.parse::<MessageId>().map(|id| format!("/v1/outbox/{id}"));
-    ask(async {
+    let wait = match args {
+        Outbox::Show { wait, .. } => *wait,
+        _ => None,
+    };
+    ask_within(home, wait, async {
         match args {
             Outbox::List {
                 failed: ended,

@@ -3,6 +3,9 @@
 //! A pipe accepts far more than a slow reader can acknowledge within the lease. The window is
 //! therefore what the reader acknowledges in a fraction of the lease. A reader that empties the pipe
 //! and acknowledges nothing is collecting a batch, so its window doubles, ever sooner.
+//!
+//! Only a Linux pipe tells how much is unread. Any other reader is taken to work on its oldest line,
+//! and to have the later ones before it.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -28,6 +31,8 @@ pub(super) struct Window {
     unacked: u64,
     /// When the reader last acknowledged something, or got more.
     progress: Instant,
+    /// When the reader could begin with its oldest line.
+    oldest_since: Instant,
     period_start: Instant,
     acked_in_period: u64,
     /// The lease tokens and sizes of the lines that may still be in the pipe.
@@ -45,6 +50,7 @@ impl Window {
             patience: PATIENCE.min(lease / 2).min(timeout.unwrap_or(PATIENCE)),
             unacked: 0,
             progress: now,
+            oldest_since: now,
             period_start: now,
             acked_in_period: 0,
             lines: VecDeque::new(),
@@ -69,6 +75,14 @@ impl Window {
     /// Takes the node's count of unacknowledged messages, which includes `leased` new ones.
     pub(super) fn update(&mut self, unacked: u64, leased: u64) {
         let acked = (self.unacked + leased).saturating_sub(unacked);
+        if acked > 0 || self.unacked == 0 {
+            // So late, the lease has probably expired. The reader may have dropped the later lines too.
+            let expired = self.oldest_since.elapsed() >= self.lease - self.lease / PERIODS;
+            if expired && unread_bytes().is_none() {
+                self.lines.clear();
+            }
+            self.oldest_since = Instant::now();
+        }
         self.unacked = unacked;
         if acked + leased > 0 {
             self.progress = Instant::now();
@@ -92,7 +106,7 @@ impl Window {
     pub(super) fn stall(&mut self, timeout: Option<Duration>) -> bool {
         let stalled = self.progress.elapsed();
         let can_grow = !self.fixed && self.size < LEASES_MAX as u64;
-        if can_grow && stalled >= self.patience && unread_bytes() == 0 {
+        if can_grow && stalled >= self.patience && matches!(unread_bytes(), None | Some(0)) {
             self.size = (self.size * 2).min(LEASES_MAX as u64);
             self.patience /= 2;
             self.progress = Instant::now();
@@ -111,14 +125,20 @@ impl Window {
             return Vec::new();
         }
         self.extended = Instant::now();
-        let mut left = unread_bytes();
-        let newest_first = self.lines.iter().rev();
-        let unread = newest_first.take_while(|(_, bytes)| {
-            let is_unread = left > 0;
-            left = left.saturating_sub(*bytes);
-            is_unread
-        });
-        let read = self.lines.len() - unread.count();
+        let unread = match unread_bytes() {
+            Some(mut left) => {
+                let newest_first = self.lines.iter().rev();
+                newest_first
+                    .take_while(|(_, bytes)| {
+                        let is_unread = left > 0;
+                        left = left.saturating_sub(*bytes);
+                        is_unread
+                    })
+                    .count()
+            }
+            None => self.unacked.saturating_sub(1) as usize,
+        };
+        let read = self.lines.len().saturating_sub(unread);
         self.lines.drain(..read);
         self.lines.iter().map(|(lease, _)| lease.clone()).collect()
     }

@@ -3,13 +3,14 @@
 use std::io::{self, IsTerminal};
 
 use overlane_core::Fault;
-use overlane_node::api::delivery::{MessageList, ReceivedMessage, Settled};
+use overlane_node::api::delivery::{ConsumersReport, MessageList, ReceivedMessage, Settled};
 use overlane_node::api::{Call, Client, Connection, counted, instant};
 use overlane_node::delivery::{BATCH_MAX, MessageId, REASON_MAX_BYTES};
 use overlane_node::home::Home;
+use serde::Serialize;
 
 use super::stdin::StdinLines;
-use super::{failed, notice};
+use super::{activity, failed, notice};
 use crate::cli::args::{Nack, Queue};
 use crate::cli::ask;
 use crate::cli::output::{Done, Failure, Output, Text, span};
@@ -18,6 +19,14 @@ const LEASE_ENDED: &str = "no longer leased";
 
 /// Characters of a body in a listing.
 const PREVIEW_CHARS: usize = 80;
+
+#[derive(Serialize)]
+struct Listing<'l> {
+    #[serde(flatten)]
+    listed: &'l MessageList,
+    #[serde(flatten)]
+    workers: Option<ConsumersReport>,
+}
 
 /// Sends ids to one route, and adds up the results.
 struct Settlement {
@@ -128,15 +137,34 @@ pub(in crate::cli) fn queue(home: &Home, args: &Queue, output: &Output) -> Resul
                     .param("text", parked)
                     .param("limit", limit);
                 let listed = list(selection.apply(call)).await?;
-                output.answer(&listed, |listed| {
-                    match (listed.messages.as_slice(), parked) {
-                        ([], true) => Text::new("no messages are parked"),
-                        ([], false) => Text::new(
-                            "no messages are waiting; `status` counts leased and parked ones",
-                        ),
-                        (messages, _) => messages.iter().map(row).collect(),
+                let call = selection.apply(Call::get("/v1/consumers").param("limit", limit));
+                let workers = match parked {
+                    true => None,
+                    // An older daemon lacks the route.
+                    false => client.get(call.target()).await.ok(),
+                };
+                let listing = Listing {
+                    listed: &listed,
+                    workers,
+                };
+                output.answer(&listing, |_| match (listed.messages.as_slice(), parked) {
+                    ([], true) => Text::new("no messages are parked"),
+                    ([], false) => {
+                        Text::new("no messages are waiting; `status` counts leased and parked ones")
                     }
+                    (messages, _) => messages.iter().map(row).collect(),
                 })?;
+                if let Some(workers) = listing
+                    .workers
+                    .filter(|workers| !output.json && workers.total_consumers > 0)
+                {
+                    // Scripts read each line of the standard output as a waiting message.
+                    let aside = Output {
+                        to_stderr: true,
+                        ..output.clone()
+                    };
+                    aside.answer(&workers, |workers| Text::from_iter(activity::rows(workers)))?;
+                }
                 if listed.messages.len() as u64 == *limit {
                     notice(format_args!(
                         "these are the oldest {limit}; `{} status` has the total",

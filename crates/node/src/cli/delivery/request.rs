@@ -1,6 +1,7 @@
 //! `request`: sends a request and prints the reply.
 
 use std::io::{self, IsTerminal, Write};
+use std::time::Duration;
 
 use overlane_core::Fault;
 use overlane_node::api::delivery::ReplyMessage;
@@ -9,10 +10,14 @@ use overlane_node::home::Home;
 
 use super::failed;
 use super::recv::escape;
+use super::watchdog::frozen;
 use crate::cli::args::Request;
 use crate::cli::ask;
 use crate::cli::output::{Done, Failure, Output};
 use crate::cli::send::body_of;
+
+/// How long after the timeout the local node may stay silent.
+const SILENCE_MAX: Duration = Duration::from_secs(2);
 
 pub(in crate::cli) fn request(
     home: &Home,
@@ -27,7 +32,12 @@ pub(in crate::cli) fn request(
         .key(args.id.as_deref())
         .body(body_of(args.body.as_deref(), args.file.as_deref())?);
     let reply: ReplyMessage = ask(async {
-        let sent = Client::of(home).connection().send(call).await;
+        let client = Client::of(home);
+        let mut connection = client.connection();
+        let sent = tokio::select! {
+            sent = connection.send(call) => sent,
+            () = frozen(&client, args.timeout, SILENCE_MAX) => return Err(timed_out()),
+        };
         sent.map_err(|error| match error {
             ClientError::Broken { .. } => stopped(),
             error if error.code() == "api/stopping" => stopped(),
@@ -54,4 +64,10 @@ pub(in crate::cli) fn request(
 fn stopped() -> Failure {
     let message = "the node stopped before the reply came; the request may have been processed";
     Failure::new("cli/node_stopped", Fault::Unreachable, message)
+}
+
+fn timed_out() -> Failure {
+    let message =
+        "the request timed out, and the local node does not answer; it may still be processed";
+    Failure::new("request/timed_out", Fault::RefusedByBound, message)
 }

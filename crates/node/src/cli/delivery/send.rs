@@ -15,10 +15,11 @@ use super::exclusion::name_exclusion;
 use super::failed;
 use super::outbox::summary;
 use super::save::FILE_NAME_MAX_BYTES;
+use super::watchdog::send_within;
 use crate::cli::args::Send;
 use crate::cli::output::{Done, Failure, Output, Text};
+use crate::cli::receipts;
 use crate::cli::send::{bar_style, body};
-use crate::cli::{ask, receipts};
 
 /// The code of a send that may or may not have been accepted.
 pub(super) const UNCERTAIN: &str = "delivery/uncertain";
@@ -87,7 +88,7 @@ pub(in crate::cli) fn send_durably(
     output: &Output,
 ) -> Result<Done, Failure> {
     let body = body(args)?;
-    let mut status = ask(async {
+    let mut status = send_within(home, args.wait, async {
         let (mut connection, bytes) = (Client::of(home).connection(), body.len() as u64);
         let call = request("/v1/messages?alone=true", args)
             .optional("file_name", file_name(args).as_ref())

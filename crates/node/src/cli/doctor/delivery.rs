@@ -22,7 +22,16 @@ const UNREAD_WARNING_MS: u64 = 3_600_000;
 const CHECK_STORE: &str = "check the queue store";
 
 pub(super) fn of_running(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
-    Ok(depths::of_running(home)?.map_or_else(Vec::new, |it| steps(&it, &output.overlane)))
+    let Some(report) = depths::of_running(home)? else {
+        return Ok(Vec::new());
+    };
+    let mut steps = steps(&report, &output.overlane);
+    steps.extend(super::consumers::check(
+        home,
+        report.leased,
+        &output.overlane,
+    ));
+    Ok(steps)
 }
 
 pub(super) fn of_stopped(home: &Home, output: &Output) -> Vec<Step> {

@@ -5,6 +5,7 @@
 //! daemon and opens nothing that the daemon holds.
 
 mod access;
+mod consumers;
 mod delivery;
 mod leaf;
 mod mail;

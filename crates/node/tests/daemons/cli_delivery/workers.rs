@@ -2,7 +2,10 @@
 
 use std::fs;
 use std::process::Command;
+use std::time::Duration;
 
+use overlane_node::Node;
+use overlane_node::delivery::{HandlerError, QueuedMessage, Worker};
 use serde_json::{Value, json};
 
 use super::delivery_http::post;
@@ -177,6 +180,121 @@ fn a_handler_can_nack_its_own_message() {
         object(&pair.there, "queue list")["messages"][0]["reason"],
         "busy"
     );
+}
+
+#[test]
+fn concurrent_jobs_are_listed_and_finish_at_sigterm() {
+    let pair = Pair::linked();
+    pair.deliver(&lines(4));
+    fs::write(pair.there.dir.path().join("hold"), "").expect("written");
+    let mut worker = pair.there.start([
+        "recv",
+        "--exec",
+        HANDLER,
+        "--concurrency=3",
+        "--name=resize\u{1b}",
+    ]);
+    eventually(|| log(&pair.there).lines().count() == 3);
+    let listed = object(&pair.there, "queue list");
+    let consumer = &listed["consumers"][0];
+    assert_eq!(
+        json!([consumer["pid"], consumer["unacked"]]),
+        json!([worker.child.id(), 3])
+    );
+    assert_eq!(listed["running"][2]["consumer"], consumer["id"]);
+    let listed = run(&pair.there, "queue list");
+    assert_eq!(
+        (
+            listed.out.lines().count(),
+            listed.err.matches(r"on resize\u{1b}").count()
+        ),
+        (1, 3),
+        "{listed:?}"
+    );
+    assert!(
+        run(&pair.there, "doctor")
+            .out
+            .contains("1 consumer, 3 running jobs")
+    );
+    worker.signal("-TERM");
+    assert_eq!(waiting(&pair.there), [json!([0, null])]);
+    release(&pair);
+    assert_eq!(worker.child.wait().expect("its end").code(), Some(0));
+    assert_eq!(pair.drain(), "3\n");
+}
+
+#[test]
+fn the_time_limit_kills_a_command_with_its_children() {
+    let pair = pair_with("queue.max_failures=1");
+    pair.deliver("job");
+    // A surviving child would keep the output open.
+    let ran = pair.there.overlane([
+        "recv",
+        "--count=1",
+        "--time-limit=200ms",
+        "--exec",
+        "sleep 900 & wait",
+    ]);
+    assert_eq!(ran.code, 1, "{ran:?}");
+    assert_eq!(
+        object(&pair.there, "queue list --parked")["messages"][0]["reason"],
+        "exceeded its time limit of 200ms"
+    );
+}
+
+#[test]
+fn a_caller_that_accepts_only_contacts_learns_why_its_request_failed() {
+    let pair = pair_with("accept=contacts");
+    let handler = "echo no such order; exit 65";
+    let _worker = pair
+        .here
+        .start(["recv", "--exec", handler, "--reply", "--error-exit=65"]);
+    eventually(|| object(&pair.here, "queue list")["total_consumers"] == 1);
+    let request = format!("request {} 17 --timeout 90s --json", pair.sender.did());
+    let error = run(&pair.there, &request).is_refused(3, "request/failed");
+    assert_eq!(error["message"], "the request failed: no such order");
+}
+
+#[tokio::test]
+async fn a_rust_worker_outlasts_every_failure_of_its_handler() {
+    let place = Place::with_node();
+    out(&place, "config set queue.retry_ms 0");
+    let node = Node::open(place.home()).await.expect("a node");
+    let handler = |message: QueuedMessage| async move {
+        match (message.text(), message.attempt) {
+            (Some("reject"), _) => Err(HandlerError::reject("no")),
+            (Some("panic"), 1) => panic!("on purpose"),
+            (Some("hang"), 1) => std::future::pending().await,
+            (_, 1) => Err(HandlerError::retry("busy")),
+            _ => Ok(message.reason.unwrap_or_default()),
+        }
+    };
+    let calls = async {
+        let call = |body: &'static str| {
+            node.outbox()
+                .request(node.did(), body)
+                .timeout(Duration::from_secs(90))
+        };
+        for (body, reason) in [
+            ("panic", "the handler panicked"),
+            ("hang", "exceeded its time limit of 50ms"),
+            ("fail", "busy"),
+        ] {
+            assert_eq!(call(body).await.expect("a reply").body, reason);
+        }
+        assert_eq!(
+            call("reject").await.expect_err("an error").to_string(),
+            "the request failed: no"
+        );
+    };
+    let worker = Worker::new(node.receiver())
+        .concurrency(2)
+        .time_limit(Duration::from_millis(50));
+    worker
+        .run_until(calls, handler)
+        .await
+        .expect("a graceful end");
+    node.shutdown().await;
 }
 
 #[test]
