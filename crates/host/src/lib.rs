@@ -5,7 +5,7 @@
 //!
 //! # Calling order
 //!
-//! 1. Open the stores, configure a [`Peer`], attach its services and pass it to [`Host::new`].
+//! 1. Open the stores, and pass the node's [`Parts`](parts::Parts) to [`Host::build`].
 //! 2. Give the host one input:
 //!    - from a link: [`link_up`](Host::link_up), [`receive`](Host::receive), [`link_down`](Host::link_down),
 //!      or [`Peer::handle_lane_room`]. Take none unless [`wants_frames`](Host::wants_frames);
@@ -18,6 +18,7 @@
 
 mod crypto;
 mod output;
+pub mod parts;
 mod services;
 
 use std::collections::VecDeque;
@@ -64,7 +65,7 @@ pub struct NewLink<'a> {
 }
 
 impl Host {
-    /// Takes a configured peer that has no links yet.
+    /// Takes a configured peer that has no links yet. Drivers use [`build`](Self::build) instead.
     pub fn new(peer: Peer) -> Self {
         Self {
             peer,

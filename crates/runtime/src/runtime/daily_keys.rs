@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use overlane_home::internal::DailyKeyFile;
+use overlane_host::parts::DailyKeyStore;
 use overlane_peer::{Now, Peer};
 use tokio::sync::mpsc;
 use tokio::task::{JoinHandle, spawn_blocking};
@@ -21,13 +22,12 @@ pub(crate) struct KeySaver {
 }
 
 impl KeySaver {
-    /// Gives `peer` its saved keys. Keys that cannot be read are replaced, as after a restore.
+    /// Also returns the saved keys. Keys that cannot be read are replaced, as after a restore.
     pub(super) async fn open(
         file: DailyKeyFile,
-        peer: &mut Peer,
         commands: mpsc::WeakSender<Command>,
         now: Now,
-    ) -> Self {
+    ) -> (Self, DailyKeyStore) {
         let file = Arc::new(file);
         let reading = Arc::clone(&file);
         let loaded = spawn_blocking(move || {
@@ -37,13 +37,13 @@ impl KeySaver {
             })
         });
         let saved = loaded.await.unwrap_or_default();
-        peer.rotate_daily_keys(saved.as_ref().map(|it| it.as_slice()), now);
-        Self {
+        let saver = Self {
             file,
             commands,
             suspends: Suspends::new(now),
             saving: None,
-        }
+        };
+        (saver, DailyKeyStore::Present(saved))
     }
 
     pub(super) fn count_suspends(&mut self, peer: &mut Peer, now: Now) {

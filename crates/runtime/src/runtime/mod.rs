@@ -33,8 +33,8 @@ use std::num::NonZeroU16;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use overlane_core::e2e::Sessions;
 use overlane_host::Host;
+use overlane_host::parts::{self, DailyKeyStore, Delegating, Keys, Policy, Randomness, Role};
 use overlane_link::sdp::Reach;
 use overlane_link::{self as link, LinkConfig, Links};
 use overlane_peer::driver::{HANDSHAKES_DEFAULT_MAX, LinkBudget};
@@ -103,6 +103,8 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     contacts.configure(identity.did(), builder.name.take(), builder.accept);
     builder.policies.set_contacts(contacts.clone());
     // Fallible steps come first, so that a failed start leaves nothing running.
+    let delegating = Delegating::new(std::mem::take(&mut builder.delegating))
+        .map_err(|namespace| NodeError::DelegatingFull { namespace })?;
     let listener = match builder.listen {
         Some(address) => Some(listen(address).await?),
         None => None,
@@ -119,7 +121,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     let mut stores = Stores::new(store_workers);
     let (group_events, _) = broadcast::channel(EVENTS_KEPT_MAX);
     let opened = stores.open(&mut builder, &identity, clock, group_events.clone());
-    let (mut peer, outages) = match opened.await {
+    let (open_stores, stored_queues, outages) = match opened.await {
         Ok(opened) => opened,
         Err(error) => {
             stores.close().await;
@@ -127,36 +129,50 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         }
     };
     let limits = builder.limits;
-    peer.set_limits(&limits);
-    peer.set_leaves_max(builder.leaves_max);
-    peer.set_quotas(builder.quotas.clone());
-    peer.set_relaying(builder.relaying, clock.now());
-    peer.open_with(identity.sealing());
-    peer.use_entropy(entropy);
     let (commands, commands_in) = mpsc::channel(COMMANDS_MAX);
-    let mut key_saver = None;
-    if let Some(file) = builder.daily_keys.take() {
-        key_saver = Some(KeySaver::open(file, &mut peer, commands.downgrade(), clock.now()).await);
+    let (key_saver, daily) = match builder.daily_keys.take() {
+        Some(file) => {
+            let (saver, daily) = KeySaver::open(file, commands.downgrade(), clock.now()).await;
+            (Some(saver), daily)
+        }
+        None => (None, DailyKeyStore::Absent),
+    };
+    let parts = parts::Parts {
+        entropy: Randomness {
+            seed: Zeroizing::new(identity.nonce()),
+            generator: Some(entropy),
+        },
+        keys: Keys {
+            signer: identity.signer(),
+            sealing: identity.sealing(),
+            daily,
+        },
+        queues: stored_queues,
+        stores: open_stores,
+        policy: Policy {
+            hooks: builder.policies.clone(),
+            role: match builder.leaf {
+                true => Role::Leaf,
+                false => Role::Ring,
+            },
+            limits,
+            leaves_max: builder.leaves_max,
+            quotas: Some(builder.quotas.clone()),
+            relaying: builder.relaying,
+            require_sealed: builder.require_sealed,
+            sessions: true,
+            delegating,
+        },
+    };
+    let mut host = Host::build(parts, clock.now());
+    for key in contacts
+        .list()
+        .iter()
+        .filter_map(|contact| contact.key.as_ref())
+    {
+        host.learn(key, clock.now());
     }
-    let sessions = Sessions::new(
-        identity.network(),
-        identity.did(),
-        identity.sealing(),
-        Zeroizing::new(identity.nonce()),
-    );
-    peer.hold_sessions(sessions, identity.nonce());
-    peer.require_sealed(builder.require_sealed);
-    peer.ask_policy(builder.policies.clone());
-    peer.name_own_messages(identity.nonce());
-    for key in contacts.list().iter().filter_map(|it| it.key.as_ref()) {
-        peer.learn(key, clock.now());
-    }
-    if builder.leaf {
-        peer.join_as_leaf(identity.nonce(), clock.now());
-    } else {
-        peer.join_ring(identity.nonce(), clock.now());
-    }
-    for (record, bad) in peer.engine().unrestorable() {
+    for (record, bad) in host.engine().unrestorable() {
         tracing::warn!(
             %record, %bad,
             "a replay record is damaged; its stream is blocked until the record is cleared"
@@ -222,9 +238,9 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     let (dropped_out, dropped) = mpsc::unbounded_channel();
     let refs = Shared::new(dropped_out, commands.downgrade());
     let groups = stores.groups.clone();
-    let (publisher, watches) = WatchPublisher::new(&peer);
+    let (publisher, watches) = WatchPublisher::new(&host);
     let mut driver = Driver {
-        host: Host::new(peer),
+        host,
         publisher,
         clock,
         identity: Arc::clone(&identity),

@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use overlane_core::replay::Batch;
 use overlane_home::StoreName;
+use overlane_host::parts::{OpenStores, StoredQueues};
 use overlane_host::{Report, StoreInput};
+use overlane_peer::Now;
 use overlane_peer::groups::{GroupEvent, Own};
 use overlane_peer::inbox::Work;
 use overlane_peer::refs::{Commit, References, limits};
-use overlane_peer::{Keeper, Now, Peer};
 use tokio::sync::broadcast;
 use zeroize::Zeroizing;
 
@@ -65,7 +66,7 @@ impl Stores {
         }
     }
 
-    /// Opens the builder's stores and restores the peer from them. Also returns the outages of the
+    /// Opens the builder's stores and returns their parts of the peer. Also returns the outages of the
     /// home's stores that did not open.
     ///
     /// # Errors
@@ -77,14 +78,14 @@ impl Stores {
         identity: &Arc<Identity>,
         clock: Clock,
         group_events: broadcast::Sender<GroupEvent>,
-    ) -> Result<(Peer, Vec<Outage>), NodeError> {
+    ) -> Result<(OpenStores, Option<StoredQueues>, Vec<Outage>), NodeError> {
         let home = std::mem::take(&mut builder.home_stores);
         let mut opening = Opening {
             workers: &mut self.workers,
             outages: Vec::new(),
         };
         let own = identity.did();
-        let mut scan = None;
+        let (mut replay, mut references, mut queues) = (None, None, None);
         if let Some(source) = Source::of(builder.store.take(), home.records) {
             let start = |store, _| records::open(store).map(|it| (it.0, Opened::Records(it.1)));
             let stand_in = |failure: &_, _| records::stand_in(failure);
@@ -93,13 +94,7 @@ impl Stores {
                 .await?;
             self.records = Some(worker);
             if let Some(Opened::Records(found)) = opened {
-                scan = Some(found);
-            }
-        }
-        let mut peer = Peer::new(identity.signer(), scan, clock.now());
-        for namespace in builder.delegating.drain(..) {
-            if !peer.delegate_replay(&namespace) {
-                return Err(NodeError::DelegatingFull { namespace });
+                replay = Some(found);
             }
         }
         if let Some(source) = Source::of(builder.refs_store.take(), home.references) {
@@ -113,11 +108,10 @@ impl Stores {
                 .spawn(StoreName::References, source, start, stand_in)
                 .await?;
             self.references = Some(worker);
-            let references = match opened {
+            references = Some(match opened {
                 Some(Opened::References(references)) => *references,
                 _ => References::open(own, limits(), &[], clock.now())?,
-            };
-            peer.carry(references, identity.nonce());
+            });
         }
         if let Some(source) = Source::of(builder.inbox_store.take(), home.mail) {
             let settings = MailSettings {
@@ -144,7 +138,6 @@ impl Stores {
             if let Some(Opened::Mail(held)) = opened {
                 opening.workers.emit(Output::Report(Report::Mail(held)));
             }
-            peer.open_inbox(identity.nonce(), clock.now());
         }
         if let Some(source) = Source::of(builder.groups.take(), home.groups) {
             let (account, settings) = (Arc::clone(identity), builder.group_settings);
@@ -165,7 +158,6 @@ impl Stores {
                 .spawn(StoreName::Groups, source, start, stand_in)
                 .await?;
             self.groups = Some(worker);
-            peer.attach_keeper(Keeper::Groups, identity.nonce());
         }
         if let Some(source) = Source::of(builder.queue_store.take(), home.queues) {
             let setup = QueueSetup::new(own, builder.queue_limits);
@@ -176,14 +168,22 @@ impl Stores {
                 .spawn(StoreName::Queues, source, start, stand_in)
                 .await?;
             self.queues = Some(worker);
-            let (stored, keys) = match opened {
+            let (receiptable, account_keys) = match opened {
                 Some(Opened::Queues(stored, keys)) => (stored, keys),
                 _ => (Vec::new(), Vec::new()),
             };
-            keys.iter().for_each(|key| peer.learn(key, clock.now()));
-            peer.attach_queues(stored, identity.nonce(), clock.now());
+            queues = Some(StoredQueues {
+                receiptable,
+                account_keys,
+            });
         }
-        Ok((peer, opening.outages))
+        let stores = OpenStores {
+            replay,
+            references,
+            mail: self.mail.is_some(),
+            groups: self.groups.is_some(),
+        };
+        Ok((stores, queues, opening.outages))
     }
 
     pub(super) fn submit(&self, input: StoreInput) {

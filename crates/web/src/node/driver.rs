@@ -14,7 +14,7 @@ use overlane_delivery::{Changes, RequestId};
 use overlane_host::{self as host, Host, Job, JobResult, Notice, StoreInput};
 use overlane_peer::groups::{self, GroupsError};
 use overlane_peer::{
-    Admission, AskId, CLOCK_CHECK_MS, Now, Peer, ReceivedReceipt, VerifyJob, VerifyTicket,
+    Admission, AskId, CLOCK_CHECK_MS, Now, ReceivedReceipt, VerifyJob, VerifyTicket,
 };
 use overlane_storage_web::now;
 
@@ -96,12 +96,12 @@ impl Node {
 
 impl Driver {
     pub(super) fn new(
-        (peer, stores): (Peer, Stores),
+        (host, stores): (Host, Stores),
         signer: Arc<Signer>,
         (batches, changes): (UnboundedSender<Batch>, UnboundedSender<Changes>),
     ) -> Self {
         Self {
-            host: Host::new(peer),
+            host,
             stores,
             signer,
             batches,

@@ -9,11 +9,15 @@ use overlane_core::identity::Signer;
 use overlane_core::store::{Scan, StoreError};
 use overlane_core::{Did, Fault, NetworkId};
 use overlane_delivery::QueueLimits;
+use overlane_host::Host;
+use overlane_host::parts::{
+    DailyKeyStore, Delegating, Keys, OpenStores, Parts, Policy, Randomness, Role, StoredQueues,
+};
 use overlane_peer::groups::Own;
 use overlane_peer::membership::{Gate, Membership};
 use overlane_peer::policy::Policies;
 use overlane_peer::refs::{self, References};
-use overlane_peer::{Keeper, Limits, Peer};
+use overlane_peer::{Limits, Relaying};
 use overlane_storage_web::{WebConfig, WebStore, WebTable, now};
 use wasm_bindgen_futures::spawn_local;
 use zeroize::Zeroizing;
@@ -163,13 +167,13 @@ fn entropy() -> Option<Zeroizing<[u8; 32]>> {
     random().ok().map(Zeroizing::new)
 }
 
-/// The state machines, wired as in the daemon.
+/// The state machines of a tab.
 fn restore(
     (scan, mut image): (Scan, Image),
     (identity, signer): (&Identity, &Arc<Signer>),
     gate: &Gate,
     limits: QueueLimits,
-) -> Result<(Peer, Stores)> {
+) -> Result<(Host, Stores)> {
     let now = now();
     let policies = Policies::default().holding_mail(false);
     let policies = policies.in_overlay(gate.clone());
@@ -189,23 +193,40 @@ fn restore(
     let (mut stores, receiptable) = Stores::open(image, setup, now)?;
     stores.use_entropy(entropy);
 
-    let mut peer = Peer::new(Arc::clone(signer), Some(scan), now);
-    peer.carry(references, random()?);
-    peer.open_inbox(random()?, now);
-    peer.attach_keeper(Keeper::Groups, random()?);
-    peer.attach_queues(receiptable, random()?, now);
-    for key in stores.account_keys()? {
-        peer.learn(&key, now);
-    }
-    peer.set_limits(&Limits {
-        chunks_max_bytes: CHUNKS_MAX_BYTES,
-        ..Limits::default()
-    });
-    peer.open_with(Arc::new(identity.sealing()?));
-    peer.use_entropy(entropy);
-    peer.rotate_daily_keys(daily_keys.as_ref().map(|it| it.as_slice()), now);
-    peer.ask_policy(policies);
-    peer.name_own_messages(random()?);
-    peer.join_as_leaf(random()?, now);
-    Ok((peer, stores))
+    let parts = Parts {
+        entropy: Randomness {
+            seed: Zeroizing::new(random()?),
+            generator: Some(entropy),
+        },
+        keys: Keys {
+            signer: Arc::clone(signer),
+            sealing: Arc::new(identity.sealing()?),
+            daily: DailyKeyStore::Present(daily_keys),
+        },
+        queues: Some(StoredQueues {
+            receiptable,
+            account_keys: stores.account_keys()?,
+        }),
+        stores: OpenStores {
+            replay: Some(scan),
+            references: Some(references),
+            mail: true,
+            groups: true,
+        },
+        policy: Policy {
+            hooks: policies,
+            role: Role::Leaf,
+            limits: Limits {
+                chunks_max_bytes: CHUNKS_MAX_BYTES,
+                ..Limits::default()
+            },
+            leaves_max: None,
+            quotas: None,
+            relaying: Relaying::default(),
+            require_sealed: false,
+            sessions: false,
+            delegating: Delegating::default(),
+        },
+    };
+    Ok((Host::build(parts, now), stores))
 }

@@ -3,8 +3,7 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
-use overlane_core::replay::Now;
-use overlane_node::peer::{DAILY_KEY_MS, Peer};
+use overlane_node::peer::DAILY_KEY_MS;
 use zeroize::Zeroizing;
 
 use super::{Mesh, NETWORK, signer_of};
@@ -16,14 +15,7 @@ pub(crate) struct KeyFile {
     pub(crate) is_disk_full: bool,
 }
 
-impl KeyFile {
-    pub(super) fn start(&self, peer: &mut Peer, now: Now) {
-        peer.use_entropy(entropy);
-        peer.rotate_daily_keys(self.saved.as_deref(), now);
-    }
-}
-
-fn entropy() -> Option<Zeroizing<[u8; 32]>> {
+pub(super) fn entropy() -> Option<Zeroizing<[u8; 32]>> {
     thread_local!(static DRAWN: Cell<u64> = const { Cell::new(0) });
     let mut seed = [7; 32];
     seed[..8].copy_from_slice(&DRAWN.replace(DRAWN.get() + 1).to_be_bytes());

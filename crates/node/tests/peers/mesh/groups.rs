@@ -9,11 +9,11 @@ use overlane_core::identity::Signer;
 use overlane_core::replay::Now;
 use overlane_core::seal::SealingSecret;
 use overlane_host::{Report, feed_groups};
+use overlane_node::peer::Heard;
 use overlane_node::peer::driver::is_rotation_due;
 use overlane_node::peer::groups::{
     Ask, AskId, Effect, GroupEvent, Groups, GroupsError, Own, Reply,
 };
-use overlane_node::peer::{Heard, Keeper, Peer};
 use overlane_relay::log::testkit::MemoryLogs;
 use zeroize::Zeroizing;
 
@@ -55,9 +55,10 @@ impl GroupWorker {
         Now { wall_ms, ..now }
     }
 
-    pub(super) fn start(&mut self, peer: &mut Peer, number: u8, now: Now) {
+    /// Returns whether the node has a group store.
+    pub(super) fn start(&mut self, number: u8, now: Now) -> bool {
         let Some(store) = self.store.take() else {
-            return;
+            return false;
         };
         self.starts += 1;
         let seed = [(number + 100 * (self.starts % 2)) ^ self.starts; 32];
@@ -69,7 +70,7 @@ impl GroupWorker {
         };
         self.machine = Some(Groups::open(store.reopened(), own, self.now(now)).unwrap());
         (self.is_dirty, self.failed) = (true, None);
-        peer.attach_keeper(Keeper::Groups, seed);
+        true
     }
 
     pub(super) fn crash(&mut self) {

@@ -13,7 +13,7 @@ use overlane_host::Report;
 use overlane_node::inbox::{
     Arrived, Effect, InboxError, Job, Keeper, MailEvent, MailStatus, Said, TakeId, Told, Work,
 };
-use overlane_node::peer::{Event, Outgoing, Peer, SealSeed, SendId};
+use overlane_node::peer::{Event, Outgoing, SealSeed, SendId};
 use overlane_relay::log::testkit::MemoryLogs;
 use overlane_relay::log::{LogId, LogStore};
 use zeroize::Zeroizing;
@@ -52,13 +52,14 @@ impl Mail {
         self.mails_max = mails_max;
     }
 
-    pub(super) fn start(&mut self, peer: &mut Peer, own: Did, seed: [u8; 32], now: Now) {
+    /// Returns whether the node has a mail store.
+    pub(super) fn start(&mut self, own: Did, now: Now) -> bool {
         let Some(store) = self.store.take() else {
-            return;
+            return false;
         };
         let keeper = Keeper::open(store.reopened(), NETWORK, own, self.mails_max, now.wall_ms);
         self.keeper = Some(keeper.unwrap());
-        peer.open_inbox(seed, now);
+        true
     }
 
     pub(super) fn crash(&mut self, loses_the_last: bool) {

@@ -15,7 +15,6 @@ mod steps;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use overlane_core::e2e::Sessions;
 use overlane_core::identity::{Account, Signer};
 use overlane_core::overlay::SignedRoster;
 use overlane_core::receipt::AdmissionSubject;
@@ -25,10 +24,13 @@ use overlane_core::store::RecordStore;
 use overlane_core::transaction::Data;
 use overlane_core::{Class, Did, NetworkId, TransactionDigest, TxId};
 use overlane_delivery::Input;
+use overlane_host::parts::{
+    DailyKeyStore, Delegating, Keys, OpenStores, Parts, Policy, Randomness, Role,
+};
 use overlane_host::{Host, Job, NewLink};
 use overlane_node::link::LinkId;
 use overlane_node::peer::{
-    Admission, Event, Outgoing, Peer, PlaceId, Receipt, SealSeed, SendError, SendId,
+    Admission, Event, Limits, Outgoing, PlaceId, Receipt, Relaying, SealSeed, SendError, SendId,
 };
 use overlane_storage_native::testkit::{MemoryStore, Seeded};
 use zeroize::Zeroizing;
@@ -241,28 +243,47 @@ impl Mesh {
         let node = &mut self.nodes[index];
         node.store.reopen();
         let scan = with_store.then(|| node.store.scan().unwrap());
-        let mut peer = Peer::new(Arc::clone(&node.signer), scan, now);
         let of_account = || SealingSecret::for_account(&node.account).unwrap();
         let secret = Arc::new(node.sealing.clone().unwrap_or_else(of_account));
-        peer.open_with(Arc::clone(&secret));
-        peer.require_sealed(node.requires_sealed);
         node.starts += 1;
         let mut seed = [node.starts; 32];
         seed[..8].copy_from_slice(&index.to_be_bytes());
-        let sessions = Sessions::new(NETWORK, node.did, secret, Zeroizing::new(seed));
-        peer.hold_sessions(sessions, seed);
-        for namespace in &node.delegating {
-            assert!(peer.delegate_replay(namespace));
-        }
         let number = u8::try_from(index).unwrap();
-        node.refs.start(&mut peer, node.did, seed, now);
-        node.groups.start(&mut peer, number, now);
-        node.mail.start(&mut peer, node.did, seed, now);
-        node.queues.start(&mut peer, node.did, seed, now);
-        if let Some(file) = &node.daily_keys {
-            file.start(&mut peer, now);
-        }
-        node.host = Some(Host::new(peer));
+        let key_file = node.daily_keys.as_ref();
+        let delegating = node.delegating.iter().map(ToString::to_string).collect();
+        let parts = Parts {
+            entropy: Randomness {
+                seed: Zeroizing::new(seed),
+                generator: key_file.and(Some(daily_keys::entropy as overlane_core::Entropy)),
+            },
+            keys: Keys {
+                signer: Arc::clone(&node.signer),
+                sealing: secret,
+                daily: key_file.map_or(DailyKeyStore::Absent, |file| {
+                    DailyKeyStore::Present(file.saved.clone().map(Zeroizing::new))
+                }),
+            },
+            queues: node.queues.start(node.did, seed, now),
+            stores: OpenStores {
+                replay: scan,
+                references: node.refs.start(node.did, now),
+                mail: node.mail.start(node.did, now),
+                groups: node.groups.start(number, now),
+            },
+            policy: Policy {
+                hooks: Default::default(),
+                // Each test decides when its nodes join.
+                role: Role::Unrouted,
+                limits: Limits::default(),
+                leaves_max: None,
+                quotas: None,
+                relaying: Relaying::default(),
+                require_sealed: node.requires_sealed,
+                sessions: true,
+                delegating: Delegating::new(delegating).unwrap(),
+            },
+        };
+        node.host = Some(Host::build(parts, now));
         self.run_queues(index);
     }
 

@@ -12,7 +12,7 @@ use overlane_delivery::{
     Queues, Request, RequestId, Response, Row,
 };
 use overlane_host::Report;
-use overlane_node::peer::Peer;
+use overlane_host::parts::StoredQueues;
 
 use super::{Mesh, Taken};
 
@@ -60,19 +60,20 @@ pub(super) struct QueueWorker {
 }
 
 impl QueueWorker {
-    pub(super) fn start(&mut self, peer: &mut Peer, own: Did, seed: [u8; 32], now: Now) {
+    pub(super) fn start(&mut self, own: Did, seed: [u8; 32], now: Now) -> Option<StoredQueues> {
         if !HAS_QUEUES.get() {
-            return;
+            return None;
         }
         let store = Box::new(self.rows.clone());
         let mut queues = Queues::open(store, own, QueueLimits::default(), seed, now).unwrap();
         queues.use_allowance();
-        for key in queues.account_keys().unwrap() {
-            peer.learn(&key, now);
-        }
-        peer.attach_queues(queues.receiptable().unwrap(), seed, now);
+        let stored = StoredQueues {
+            receiptable: queues.receiptable().unwrap(),
+            account_keys: queues.account_keys().unwrap(),
+        };
         self.queues = Some(queues);
         self.receive(now);
+        Some(stored)
     }
 
     pub(super) fn crash(&mut self) {

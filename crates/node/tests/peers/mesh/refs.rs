@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use overlane_core::Did;
 use overlane_core::replay::Now;
 use overlane_host::Report;
-use overlane_node::peer::Peer;
 use overlane_node::peer::refs::{
     self, Ask, AskId, Call, CallId, Commit, Effect, Handle, ReferenceError, References, Reply,
 };
@@ -37,11 +36,9 @@ pub(crate) struct RefsWorker {
 }
 
 impl RefsWorker {
-    pub(super) fn start(&mut self, peer: &mut Peer, own: Did, seed: [u8; 32], now: Now) {
-        if let Some(limits) = self.limits {
-            let rows = Vec::from_iter(self.rows.clone());
-            peer.carry(References::open(own, limits, &rows, now).unwrap(), seed);
-        }
+    pub(super) fn start(&self, own: Did, now: Now) -> Option<References> {
+        let rows = Vec::from_iter(self.rows.clone());
+        Some(References::open(own, self.limits?, &rows, now).unwrap())
     }
 
     pub(super) fn crash(&mut self, commit_lands: bool) {
