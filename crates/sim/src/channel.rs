@@ -10,7 +10,7 @@ use super::check::Observation;
 use super::link::End;
 use super::names::{Broken, Fault};
 use super::net::Transmission;
-use super::node::EndId;
+use super::node::{EndId, has_queues};
 use super::report::Phase;
 use super::world::{Event, World};
 
@@ -351,17 +351,22 @@ impl World<'_> {
             .note(self.now_ms, &[b"up", &number, &peer.0], || {
                 format!("node {node} is linked to {peer}")
             });
+        let quotas = far.and_then(|far| self.quotas_of(far));
+        let account = far.and_then(|far| Some(self.nodes.get(far)?.key()));
         if let Some(running) = self.running(node) {
             let new = NewLink {
                 link: id,
                 remote: peer,
-                account: None,
+                account: account.as_ref(),
                 witness_ms,
-                quota: None,
+                quota: quotas.map(|quotas| quotas.direct.direct_hint()),
                 is_pinned: dialled,
                 is_leaving: leaving,
             };
             running.host.link_up(&new, now);
+            if has_queues(node) && far.is_some_and(has_queues) {
+                running.host.handle_fast_path(id);
+            }
             self.dirty_nodes.insert(node);
         }
     }

@@ -373,7 +373,7 @@ impl World<'_> {
         let old = self.delivery.config.broken == Some(BrokenDelivery::OldCredit);
         let mutant = old.then_some(LaneMutant::AmbiguousEarlySignal);
         let mut config = SessionConfig::new(NETWORK).with_mutant(mutant);
-        let quota = self.limits_of(node).quota;
+        let quota = self.quotas_of(node).map(|quotas| quotas.direct);
         config.quota = quota.map_or(config.quota, Quota::direct_hint);
         config.jitter_seed = jitter_seed;
         config

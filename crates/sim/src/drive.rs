@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use overlane_core::replay::Batch;
 use overlane_core::ring::WhyUnreachable;
+use overlane_core::seal::SealError;
 use overlane_core::transaction::{Payload, RelayFields};
 use overlane_core::{Class, Coded, TxId};
 use overlane_host::{Job, JobResult, LinkCommand, Notice, Output, Report, StoreInput};
@@ -52,6 +53,7 @@ impl World<'_> {
                     Output::Store(StoreInput::Mail(work)) => self.queue_mail_job(node, work),
                     Output::Store(StoreInput::Groups(heard)) => self.queue_group_input(node, heard),
                     Output::Store(StoreInput::Queues(input)) => self.feed_queues(node, input),
+                    Output::DailyKeys(keys) => self.save_daily_keys(node, keys),
                     Output::Notice(notice) => self.notify(node, notice),
                     _ => self.unexpected(node),
                 }
@@ -231,7 +233,9 @@ impl World<'_> {
                 node,
                 relay,
             });
-            self.dirty_ends.insert(at);
+        }
+        if answer == LaneAnswer::Placed {
+            self.dirty_ends.extend(at);
         }
         if let Some(running) = self.running(node) {
             running.host.handle_lane(link, class, answer, now);
@@ -383,9 +387,12 @@ impl World<'_> {
                     .note(self.now_ms, &[b"refused", &number, code.as_bytes()], || {
                         format!("node {node} refused a frame of {peer}: {refusal}")
                     });
-                if !self.involves_hostile(node, peer, &refusal)
+                // `check_daily_keys` judges these.
+                let is_unopened = matches!(refusal, Refusal::Seal(SealError::DoesNotOpen));
+                if !is_unopened
+                    && !self.involves_hostile(node, peer, &refusal)
                     && !self.is_caused_by_tiny_table(node, &refusal)
-                    && !self.is_caused_by_access(node, &refusal)
+                    && !self.is_caused_by_access(&refusal)
                 {
                     let state = self.nodes.get(node);
                     let ring = state.and_then(|it| it.running.as_ref()?.host.ring());

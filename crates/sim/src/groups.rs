@@ -8,7 +8,7 @@ use overlane_core::group::GroupId;
 use overlane_core::transaction::Data;
 use overlane_host::{Report, feed_groups};
 use overlane_peer::groups::{Ask, AskId, Effect, GroupTicket, Groups, Own, Said};
-use overlane_peer::{Heard, Keeper, Now};
+use overlane_peer::{Heard, Now};
 use overlane_relay::log::{EnvelopeId, Frame, LogId, Turn};
 use overlane_storage_native::LogsStore;
 
@@ -238,7 +238,7 @@ impl World<'_> {
         let deaf = deaf || self.ignores_rosters(number);
         let retention = self.limits_of(number).retention;
         let forgets = self.breaks_retention(BrokenRetention::EvictedReturn);
-        let (seed, names) = (seed_of(&mut self.rng), *seed_of(&mut self.rng));
+        let seed = seed_of(&mut self.rng);
         let now = self.now_at(number);
         let Some(node) = self.nodes.get_mut(number) else {
             return Ok(());
@@ -260,7 +260,7 @@ impl World<'_> {
         if forgets {
             groups.logs().rules().forget_evictions();
         }
-        running.host.attach_keeper(Keeper::Groups, names);
+        groups.use_entropy(crate::entropy::draw);
         running.groups = Some(GroupWorker {
             groups,
             inputs: VecDeque::new(),

@@ -16,9 +16,11 @@ mod channel;
 mod check;
 mod clock;
 mod config;
+mod daily_keys;
 mod delivery;
 mod dial;
 mod drive;
+mod entropy;
 mod fault_schedule;
 mod forged;
 mod group_workload;
@@ -108,7 +110,7 @@ impl<'t> Sim<'t> {
         self
     }
 
-    /// Adds an outbox and a receive queue to most nodes, and programs that use them.
+    /// Adds programs that send through the outboxes, and gives the queues small budgets.
     ///
     /// # Errors
     /// The workload cannot be run on this network.
@@ -140,12 +142,18 @@ impl<'t> Sim<'t> {
         self.run_with_delivery_counts(minute).0
     }
 
+    /// Like [`run`](Self::run), but stops as soon as all of these invariants have been violated.
+    pub fn run_until_violated(mut self, laws: &[&str]) -> Report {
+        self.world.run(&mut |_| (), laws);
+        self.world.report()
+    }
+
     /// Like [`run`](Self::run), and also returns what the delivery workload did.
     pub fn run_with_delivery_counts(
         mut self,
         mut minute: impl FnMut(&Minute),
     ) -> (Report, DeliveryCounts) {
-        self.world.run(&mut |world| minute(&world.minute()));
+        self.world.run(&mut |world| minute(&world.minute()), &[]);
         let counts = std::mem::take(&mut self.world.delivery.counts);
         (self.world.report(), counts)
     }

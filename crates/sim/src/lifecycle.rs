@@ -1,8 +1,18 @@
 //! The lifecycle of a node: start, graceful shutdown, kill and power cut.
 
+use std::sync::Arc;
+
+use overlane_core::Entropy;
+use overlane_host::Host;
+use overlane_host::parts::{
+    DailyKeyStore, Delegating, Keys, OpenStores, Parts, Policy, Randomness, Role, StoredQueues,
+};
+use overlane_peer::{Limits, Relaying};
+
+use super::entropy;
 use super::fault_schedule::FaultEvent;
-use super::names::{Broken, Fault};
-use super::node::Running;
+use super::names::{Broken, Fault, Topology};
+use super::node::{Running, has_queues, seed_of};
 use super::report::Phase;
 use super::world::{Event, Incarnation, World};
 
@@ -68,13 +78,19 @@ impl World<'_> {
         };
         let kept = node.last_scan.replace(scan.clone());
         let scan = kept.filter(|_| old_lease).unwrap_or(scan);
-        if node.start(scan, now_ms, &mut self.rng).is_none() {
+        node.clock.started_ms = now_ms;
+        let (refs_store, references) = references.unzip();
+        let stores = OpenStores {
+            replay: Some(scan),
+            references,
+            mail: mail.is_some(),
+            groups: groups.is_some(),
+        };
+        let (queues, stored_queues) = self.open_queues(number).unzip();
+        let Some(running) = self.start_process(number, stores, stored_queues) else {
             return self.record_violation("a node starts", format!("node {number} does not"));
-        }
-        let unrestorable = node
-            .running
-            .as_ref()
-            .map_or(0, |it| it.host.engine().unrestorable().len());
+        };
+        let unrestorable = running.host.engine().unrestorable().len();
         self.counts.starts += 1;
         let bytes = number.to_be_bytes();
         self.trace.note(now_ms, &[b"start", &bytes], || {
@@ -87,19 +103,69 @@ impl World<'_> {
         self.dirty_nodes.insert(number);
         self.limit_replay(number);
         self.begin_mail(number, mail);
-        self.begin_access(number);
-        self.begin_references(number, references);
+        self.begin_references(number, refs_store);
         if let Err(error) = self.start_group_worker(number, groups) {
             let node = self.nodes.get_mut(number);
             if !node.is_some_and(|it| it.group_disk.heal()) {
                 let words = format!("node {number}: what it has of groups does not open: {error}");
                 self.record_violation("a store opens after any crash", words);
             }
+            self.report_store(number, overlane_host::Report::GroupsEnded);
             self.restart_later(self.incarnation(number));
         }
-        self.begin_queues(number);
+        self.begin_queues(number, queues);
         self.join(number);
         self.dial_all(number);
+    }
+
+    /// Builds the node's host. `None` if it has no valid keys.
+    fn start_process(
+        &mut self,
+        number: usize,
+        stores: OpenStores,
+        queues: Option<StoredQueues>,
+    ) -> Option<&mut Running> {
+        let (now, node) = (self.now_at(number), self.nodes.get(number)?);
+        let signer = Arc::new(node.signer(now.wall_ms, &mut self.rng)?);
+        let (generator, daily) = match has_queues(number) {
+            true => (
+                Some(entropy::draw as Entropy),
+                DailyKeyStore::Present(node.key_file.saved.clone()),
+            ),
+            false => (None, DailyKeyStore::Absent),
+        };
+        let parts = Parts {
+            entropy: Randomness {
+                seed: seed_of(&mut self.rng),
+                generator,
+            },
+            keys: Keys {
+                signer: Arc::clone(&signer),
+                sealing: Arc::new(node.sealing()?),
+                daily,
+            },
+            queues,
+            stores,
+            policy: Policy {
+                hooks: self.policies_of(number, crate::BrokenAccess::OpenGate),
+                role: match self.config.topology {
+                    Topology::Ring => Role::Ring,
+                    Topology::Mesh => Role::Unrouted,
+                },
+                limits: Limits::default(),
+                leaves_max: None,
+                quotas: self.quotas_of(number),
+                relaying: Relaying::default(),
+                require_sealed: false,
+                // The workload uses the class of sessions for opaque messages.
+                sessions: false,
+                delegating: Delegating::default(),
+            },
+        };
+        self.nodes
+            .get_mut(number)?
+            .start(Host::build(parts, now), signer);
+        self.running(number)
     }
 
     /// Retries the start after repairing a faulty disk. A healthy one must open.
@@ -148,6 +214,8 @@ impl World<'_> {
         if !running.links.is_empty() || !running.host.is_idle() {
             return self.after(100, Event::Stop(incarnation));
         }
+        let unsaved_keys = running.host.unsaved_daily_keys();
+        self.check_daily_keys(incarnation.node);
         self.counts.stops += 1;
         let now_ms = self.now_ms;
         self.mail_ended(incarnation.node, true);
@@ -155,6 +223,7 @@ impl World<'_> {
             let running = node.running.take();
             node.down_since_ms = Some(now_ms);
             node.store.close();
+            node.key_file.saved = unsaved_keys.or(node.key_file.saved.take());
             let workers = running.map(|it| (it.mail, it.groups, it.refs));
             let workers = workers.unwrap_or_default();
             if let Some(mail) = workers.0 {
@@ -250,6 +319,7 @@ impl World<'_> {
 
     /// Removes the process. The other ends of its links find out by timeout.
     fn end_process(&mut self, number: usize) -> Option<Running> {
+        self.check_daily_keys(number);
         let now_ms = self.now_ms;
         let node = self.nodes.get_mut(number)?;
         let running = node.running.take()?;

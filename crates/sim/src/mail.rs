@@ -1,8 +1,6 @@
 //! The mail workload: sending to offline nodes, each node's storage worker, and taking mail. Simulates
 //! `runtime::mailroom`.
 
-use std::sync::Arc;
-
 use overlane_core::replay::Refusal;
 use overlane_core::{Class, Coded, Did, TransactionDigest, TxId};
 use overlane_host::Report;
@@ -18,7 +16,7 @@ use super::check::{Inspection, Observation, Signed, Start, StoreSnapshot};
 use super::load::data;
 use super::mailbox::MailWorker;
 use super::names::Broken;
-use super::node::{PendingSend, seed_of};
+use super::node::{PendingSend, has_queues, seed_of};
 use super::report::Phase;
 use super::world::{Event, Incarnation, World};
 
@@ -46,19 +44,15 @@ impl World<'_> {
 
     /// Attaches the mail worker to a node that has just started.
     pub(super) fn begin_mail(&mut self, number: usize, keeper: Option<Keeper<LogsStore>>) {
-        let Some(keeper) = keeper else {
+        let Some(mut keeper) = keeper else {
             return;
         };
-        let (seed, now) = (*seed_of(&mut self.rng), self.now_at(number));
+        keeper.ask_policy(self.policies_of(number, crate::BrokenAccess::ServingHolder));
+        let now = self.now_at(number);
         let Some(node) = self.nodes.get_mut(number) else {
             return;
         };
-        let secret = node.sealing();
         if let Some(running) = &mut node.running {
-            if let Some(secret) = secret {
-                running.host.open_with(Arc::new(secret));
-            }
-            running.host.open_inbox(seed, now);
             running.mail = Some(MailWorker::new(keeper));
         }
         let (did, incarnation) = (node.did, self.incarnation(number));
@@ -195,11 +189,11 @@ impl World<'_> {
         }
         // A mailed bundle is on no link before it is fetched.
         if let Job::Deposit { payload, by, .. } = &work.job
-            && self.delivery.config.per_minute > 0
             && let Some(signed) = super::drive::signed(payload)
             && signed.stream.origin == by.account
         {
             self.check(&Observation::Presigned(signed));
+            self.note_deposit(payload);
         }
         let Some(worker) = self.running(node).and_then(|it| it.mail.as_mut()) else {
             return self.record_violation("one keeper of mail", format!("node {node} has none"));
@@ -380,7 +374,10 @@ impl World<'_> {
     pub(super) fn handle_mail_event(&mut self, node: usize, event: MailEvent) {
         match event {
             // The receive queue has taken it already.
-            MailEvent::Waits { .. } if self.delivery.has_queues(node) => {}
+            MailEvent::Waits { .. } if has_queues(node) => {
+                self.counts.mail.waited += 1;
+                self.counts.mail.taken += 1;
+            }
             MailEvent::Waits { digest, .. } => self.waits(node, digest),
             // A restored node cannot tell whether it has admitted this mail before.
             MailEvent::Lost {

@@ -239,6 +239,8 @@ named! {
         BlindDisk = "blind-disk",
         /// Links take an early acknowledgement for a promise of early credit, as version 0.2.0 did.
         OldCredit = "old-credit",
+/// Nodes erase a daily key within seconds of replacing it.
+EarlyErasure = "early-erasure",
     }
 }
 

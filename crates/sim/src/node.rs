@@ -21,11 +21,12 @@ use overlane_peer::driver::Redial;
 use overlane_peer::driver::registry::EndReason;
 use overlane_peer::driver::registry::{Handle, Registry};
 use overlane_peer::driver::{HANDSHAKES_DEFAULT_MAX, PEERS_DEFAULT_MAX};
-use overlane_peer::{AskId, Peer, PlaceId, SendId, VerifyJob, VerifyTicket};
+use overlane_peer::{AskId, PlaceId, SendId, VerifyJob, VerifyTicket};
 use overlane_storage_native::disk::Seeded;
 use zeroize::Zeroizing;
 
 use super::clock::{Clock, SLOWEST};
+use super::daily_keys::KeyFile;
 use super::delivery::Worker;
 use super::groups::GroupWorker;
 use super::mailbox::{LogsDisk, MailWorker};
@@ -35,6 +36,14 @@ use super::store::SimStore;
 
 /// The network of every simulation.
 pub(super) const NETWORK: NetworkId = NetworkId(7);
+
+/// One node in this many runs like an older release.
+const LEGACY_ONE_IN: usize = 5;
+
+/// Whether a node has queues, and with them the daily keys, quotas and fast path of a daemon.
+pub(super) fn has_queues(node: usize) -> bool {
+    !(node + 1).is_multiple_of(LEGACY_ONE_IN)
+}
 
 /// The state that survives a restart.
 #[derive(Debug)]
@@ -47,6 +56,7 @@ pub(super) struct SimNode {
     signatures: SignatureCache,
     pub(super) clock: Clock,
     pub(super) store: SimStore,
+    pub(super) key_file: KeyFile,
     pub(super) mail: LogsDisk,
     pub(super) group_disk: LogsDisk,
     pub(super) refs_disk: LogsDisk,
@@ -92,6 +102,8 @@ pub(super) struct Wanted {
 pub(super) struct Running {
     pub(super) host: Host,
     pub(super) signer: Arc<Signer>,
+    /// How many messages had not opened at the last check.
+    pub(super) unopened: u64,
     pub(super) registry: Registry<SimHandle>,
     pub(super) guard: OfferGuard,
     /// The simulated link end behind each of its links.
@@ -196,6 +208,7 @@ impl SimNode {
                 wrong_by_ms: 0,
             },
             store: SimStore::new(forgetful),
+            key_file: KeyFile::default(),
             mail: LogsDisk::default(),
             group_disk: LogsDisk::default(),
             refs_disk: LogsDisk::default(),
@@ -216,12 +229,8 @@ impl SimNode {
         })
     }
 
-    /// Starts the process from a scan of its replay store.
-    pub(super) fn start(&mut self, scan: Scan, at_ms: u64, rng: &mut Seeded) -> Option<()> {
-        self.clock.started_ms = at_ms;
-        let now = self.clock.now(at_ms);
-        let signer = Arc::new(self.signer(now.wall_ms, rng)?);
-        let peer = Peer::new(Arc::clone(&signer), Some(scan), now);
+    /// Starts the process.
+    pub(super) fn start(&mut self, host: Host, signer: Arc<Signer>) {
         self.incarnation += 1;
         self.store_failed = false;
         self.doomed = false;
@@ -229,7 +238,8 @@ impl SimNode {
             *wanted = Wanted::default();
         }
         self.running = Some(Running {
-            host: Host::new(peer),
+            host,
+            unopened: 0,
             signer,
             registry: Registry::new(PEERS_DEFAULT_MAX, HANDSHAKES_DEFAULT_MAX),
             guard: OfferGuard::new(),
@@ -253,7 +263,6 @@ impl SimNode {
             withheld: Vec::new(),
             ended: Rc::default(),
         });
-        Some(())
     }
 
     /// Its account's decryption key.

@@ -112,23 +112,10 @@ impl World<'_> {
     }
 
     /// Enables references on a node that has just started, and reattaches its shared objects.
-    pub(super) fn begin_references(
-        &mut self,
-        number: usize,
-        opened: Option<(RefsStore, References)>,
-    ) {
-        let Some((store, references)) = opened else {
+    pub(super) fn begin_references(&mut self, number: usize, store: Option<RefsStore>) {
+        let Some((store, running)) = store.zip(self.running(number)) else {
             return;
         };
-        let seed = *seed_of(&mut self.rng);
-        let secret = self.nodes.get(number).and_then(|node| node.sealing());
-        let Some(running) = self.running(number) else {
-            return;
-        };
-        if let Some(secret) = secret {
-            running.host.open_with(secret.into());
-        }
-        running.host.carry(references, seed);
         running.refs = Some(RefsWorker {
             store,
             writing: None,

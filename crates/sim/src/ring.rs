@@ -34,7 +34,7 @@ const DISTURBED_FOR_MS: u64 = 180_000;
 const FORGOTTEN_WITHIN_MS: u64 = 2 * (LINK_DEAD_WITHIN_MS + REQUEST_MS * NEIGHBOUR_TRIES as u64);
 
 impl World<'_> {
-    /// Joins a node that has just started to the ring.
+    /// Tells the ring checker that a node has started, and gives its ring any deliberate defect.
     pub(super) fn join(&mut self, number: usize) {
         if self.config.topology != Topology::Ring {
             return;
@@ -48,7 +48,9 @@ impl World<'_> {
             .broken
             .and_then(crate::Broken::ring_mutant)
             .or_else(RingMutant::scoped);
-        if let Some(running) = self.running(number) {
+        if mutant.is_some()
+            && let Some(running) = self.running(number)
+        {
             running
                 .host
                 .join_ring_with(seed, now, |ring| ring.with_mutant(mutant));

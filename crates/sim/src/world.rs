@@ -25,6 +25,7 @@ use super::check::{
 };
 use super::clock::START_MS;
 use super::config::SimConfig;
+use super::daily_keys::SavedKeys;
 use super::delivery::{Change, Step, Workload};
 use super::fault_schedule::FaultEvent;
 use super::groups::{GroupWorker, SimGroup};
@@ -70,6 +71,8 @@ pub(super) enum Event {
     Verified(Incarnation, VerifyTicket),
     /// A write to the record store completes.
     Written(Incarnation),
+    /// A save of the daily keys completes.
+    DailyKeysSaved(Incarnation, SavedKeys),
     /// The application takes a message.
     Take(Incarnation, Class),
     /// A node starts.
@@ -270,10 +273,15 @@ impl<'t> World<'t> {
         }
     }
 
-    /// Runs events to the end, calling `minute` after each simulated minute.
-    pub(super) fn run(&mut self, minute: &mut dyn FnMut(&Self)) {
+    /// Runs events to the end or until all `laws` are violated, calling `minute` after each simulated minute.
+    pub(super) fn run(&mut self, minute: &mut dyn FnMut(&Self), laws: &[&str]) {
         self.begin();
+        let mut events = 0;
         while self.phase != Phase::Over {
+            let violated = self.checks.by_law();
+            if !laws.is_empty() && laws.iter().all(|law| violated.contains_key(*law)) {
+                return;
+            }
             let Some((at_ms, event)) = self.queue.pop() else {
                 break;
             };
@@ -283,13 +291,15 @@ impl<'t> World<'t> {
                 minute(self);
                 continue;
             }
+            events += 1;
+            crate::entropy::begin_event(self.config.seed, events);
             self.happen(event);
             self.settle();
         }
         self.checks.end(self.now_ms);
     }
 
-    pub(super) fn begin(&mut self) {
+    fn begin(&mut self) {
         for number in 0..self.nodes.len() {
             let at_ms = self.rng.below(2_000);
             self.queue.push(at_ms, Event::Start(number));
@@ -306,7 +316,7 @@ impl<'t> World<'t> {
         self.after(CHECK_EVERY_MS, Event::PeriodicCheck);
     }
 
-    pub(super) fn happen(&mut self, event: Event) {
+    fn happen(&mut self, event: Event) {
         match event {
             Event::Arrive(link, from, class) => self.arrive(link, from, class),
             Event::OpenChannel(end, class) => self.open_channel(end, class),
@@ -319,6 +329,9 @@ impl<'t> World<'t> {
             }
             Event::Verified(incarnation, ticket) => self.verified(incarnation, ticket),
             Event::Written(incarnation) => self.written(incarnation),
+            Event::DailyKeysSaved(incarnation, keys) => {
+                _ = self.daily_keys_saved(incarnation, keys)
+            }
             Event::Take(incarnation, class) => self.take(incarnation, class),
             Event::Start(node) => self.start(node),
             Event::Stop(incarnation) => self.stop(incarnation),
@@ -474,6 +487,9 @@ impl<'t> World<'t> {
         }
         for words in found {
             self.record_violation("bounds", words);
+        }
+        for node in 0..self.nodes.len() {
+            self.check_daily_keys(node);
         }
         self.rotate();
         self.check_ring();

@@ -7,8 +7,6 @@ mod ending;
 mod group;
 mod overlay;
 mod script;
-#[cfg(test)]
-mod tests;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -26,6 +24,8 @@ pub const ACCESS_NODES_MIN: usize = 10;
 const OWNER: usize = 0;
 /// The group's second host.
 const HOST: usize = 1;
+/// The overlay's administrator.
+const ADMIN: usize = HOST;
 /// A member of the group that is never removed.
 const MEMBER: usize = 2;
 /// The group's members before the first backup. The last two may be removed.

@@ -13,7 +13,7 @@ use overlane_peer::membership::{Gate, Membership};
 use overlane_peer::policy::{Decision, Policies, Policy};
 use overlane_peer::{Receipt, Refusal};
 
-use super::{DELEGATED, OWNER};
+use super::{ADMIN, OWNER};
 use crate::BrokenAccess;
 use crate::check::Signed;
 use crate::clock::DAY_MS;
@@ -86,22 +86,19 @@ impl World<'_> {
         Some(Membership::clone(&current))
     }
 
-    /// Gives a node that has just started its membership and contacts.
-    pub(crate) fn begin_access(&mut self, node: usize) -> Option<()> {
-        let (home, mut policies) = (self.home(node)?, Policies::default());
+    /// A node's membership and contacts. The defect `unguarded` omits the membership.
+    pub(crate) fn policies_of(&self, node: usize, unguarded: BrokenAccess) -> Policies {
+        let mut policies = Policies::default();
+        let Some(home) = self.home(node) else {
+            return policies;
+        };
         if !self.breaks_access(BrokenAccess::IgnoredBlock) {
             policies.set_contacts(home.contacts.clone());
         }
-        let guarded = policies.clone().in_overlay(home.gate.clone());
-        let (of_peer, of_holder) = match self.access.as_ref()?.broken {
-            Some(BrokenAccess::OpenGate) => (policies, guarded),
-            Some(BrokenAccess::ServingHolder) => (guarded, policies),
-            _ => (guarded.clone(), guarded),
-        };
-        let running = self.running(node)?;
-        running.host.ask_policy(of_peer);
-        running.mail.as_mut()?.keeper.ask_policy(of_holder);
-        Some(())
+        match self.breaks_access(unguarded) {
+            true => policies,
+            false => policies.in_overlay(home.gate.clone()),
+        }
     }
 
     /// Exchanges the credentials of a handshake. Both ends judge them when the offer arrives.
@@ -148,12 +145,22 @@ impl World<'_> {
     }
 
     /// `None` if the owner is down.
-    pub(super) fn remove_from_overlay(&mut self, outcast: usize) -> Option<()> {
-        let (mut membership, account) = (self.membership(OWNER)?, self.account_of(outcast)?);
+    pub(super) fn appoint_admin(&mut self) -> Option<()> {
+        let (mut membership, account) = (self.membership(OWNER)?, self.account_of(ADMIN)?);
         let now_ms = self.now_at(OWNER).wall_ms;
         let signer = &self.running(OWNER)?.signer;
-        membership.remove(account, signer, now_ms).ok()?;
+        membership.appoint(account, signer, now_ms).ok()?;
         self.publish(OWNER, membership);
+        Some(())
+    }
+
+    /// `None` if the remover is down, or does not know of its appointment yet.
+    pub(super) fn remove_from_overlay(&mut self, remover: usize, outcast: usize) -> Option<()> {
+        let (mut membership, account) = (self.membership(remover)?, self.account_of(outcast)?);
+        let now_ms = self.now_at(remover).wall_ms;
+        let signer = &self.running(remover)?.signer;
+        membership.remove(account, signer, now_ms).ok()?;
+        self.publish(remover, membership);
         Some(())
     }
 
@@ -179,14 +186,8 @@ impl World<'_> {
     }
 
     /// Whether the scenario accounts for a refusal.
-    pub(crate) fn is_caused_by_access(&self, node: usize, refusal: &Refusal) -> bool {
-        self.access.is_some()
-            && match refusal {
-                Refusal::Policy(_) => true,
-                // It was sealed to the lost disk. The end of the run checks that senders recover.
-                Refusal::Seal(_) => node == DELEGATED,
-                _ => false,
-            }
+    pub(crate) fn is_caused_by_access(&self, refusal: &Refusal) -> bool {
+        self.access.is_some() && matches!(refusal, Refusal::Policy(_))
     }
 
     // What the checker sees.

@@ -6,8 +6,9 @@ use overlane_core::Did;
 use overlane_peer::membership::Membership;
 use overlane_storage_native::disk::Image;
 
-use super::{DELEGATED, FOUNDERS, HOST, MEMBER, NEWCOMERS, OWNER};
+use super::{ADMIN, DELEGATED, FOUNDERS, HOST, MEMBER, NEWCOMERS, OWNER};
 use crate::check::access::Knowledge;
+use crate::delivery::Rows;
 use crate::world::{Event, World};
 use crate::{BrokenAccess, Phase};
 
@@ -19,7 +20,9 @@ pub(super) enum Action {
     FoundGroup,
     Invite(usize),
     RemoveFromGroup(usize),
-    RemoveFromOverlay(usize),
+    Appoint,
+    /// The first node removes the second.
+    RemoveFromOverlay(usize, usize),
     /// The first node blocks the second, which then sends to it.
     Block(usize, usize),
     Mail(usize, usize),
@@ -39,6 +42,7 @@ pub(super) struct Backup {
     replay: Image,
     mail: Image,
     groups: Image,
+    queues: Rows,
     membership: Membership,
     blocked: BTreeSet<Did>,
     knowledge: Knowledge,
@@ -62,10 +66,17 @@ impl World<'_> {
             Mail(first, recipient),
             Wait(10_000),
         ]);
+        // The restore may make the owner forget the appointment.
+        script.insert(1 + self.any_of(script.len()), Appoint);
+        let removers = match self.rng.below(4) {
+            0 => (ADMIN, OWNER),
+            1 => (OWNER, ADMIN),
+            _ => (OWNER, OWNER),
+        };
         let host_misses = self.perhaps_stop(HOST);
         script.extend(host_misses);
         script.extend(self.shuffled(vec![
-            RemoveFromOverlay(first),
+            RemoveFromOverlay(removers.0, first),
             RemoveFromGroup(FOUNDERS.end - 1),
             Invite(NEWCOMERS.start),
         ]));
@@ -77,7 +88,10 @@ impl World<'_> {
             script.push_back(Isolate(self.between(20_000, 60_000)));
         }
         script.push_back(Restore(OWNER));
-        let mut later = vec![RemoveFromOverlay(second), Invite(NEWCOMERS.end - 1)];
+        let mut later = vec![
+            RemoveFromOverlay(removers.1, second),
+            Invite(NEWCOMERS.end - 1),
+        ];
         for action in [
             Invite(NEWCOMERS.start),
             RemoveFromGroup(FOUNDERS.end - 2),
@@ -133,6 +147,9 @@ impl World<'_> {
         if done || (scenario.attempts >= ATTEMPTS_MAX && action != Action::FoundGroup) {
             scenario.script.pop_front();
             scenario.attempts = 0;
+            if scenario.script.is_empty() {
+                self.note_fault("access", || "the script has ended".to_owned());
+            }
         }
         Some(())
     }
@@ -146,8 +163,10 @@ impl World<'_> {
             Action::RemoveFromGroup(node) => {
                 owner_can_sign.and_then(|()| self.remove_from_group(node))?;
             }
-            Action::RemoveFromOverlay(node) => {
-                owner_can_sign.and_then(|()| self.remove_from_overlay(node))?;
+            Action::Appoint => owner_can_sign.and_then(|()| self.appoint_admin())?,
+            Action::RemoveFromOverlay(remover, node) => {
+                let can_sign = self.is_dated_right(remover).then_some(());
+                can_sign.and_then(|()| self.remove_from_overlay(remover, node))?;
             }
             Action::Block(node, sender) => {
                 let account = self.account_of(sender)?;
@@ -180,13 +199,15 @@ impl World<'_> {
             .nodes
             .get(number)
             .filter(|it| !it.store_failed && it.clock.wrong_by_ms <= 0)?;
+        let blocked = self.home(number)?.contacts.blocked().clone();
         let backup = Backup {
             replay: node.store.image(),
             mail: node.mail.image(),
             groups: node.group_disk.image(),
             membership: self.membership(number)?,
-            blocked: self.home(number)?.contacts.blocked().clone(),
+            blocked,
             knowledge: self.access.as_ref()?.checker.knowledge(number),
+            queues: self.back_up_queues(number)?,
         };
         self.access.as_mut()?.backups.insert(number, backup);
         Some(())
@@ -195,7 +216,11 @@ impl World<'_> {
     /// Restores every store and file of a home, as `overlane restore` does.
     fn restore_home(&mut self, number: usize) -> Option<()> {
         let backup = self.access.as_mut()?.backups.remove(&number)?;
-        self.replace_stores(number, [&backup.replay, &backup.mail, &backup.groups]);
+        self.replace_stores(
+            number,
+            [&backup.replay, &backup.mail, &backup.groups],
+            backup.queues.clone(),
+        );
         let (home, mut membership) = (self.home(number)?, backup.membership.clone());
         membership.revoke_all();
         home.gate.publish(membership);
@@ -211,8 +236,11 @@ impl World<'_> {
     }
 
     /// Kills a node, gives it these disks, fences its replay store and starts it again.
-    fn replace_stores(&mut self, number: usize, [replay, mail, groups]: [&Image; 3]) {
+    fn replace_stores(&mut self, number: usize, [replay, mail, groups]: [&Image; 3], queues: Rows) {
         self.kill(number);
+        self.restore_queues(number, queues);
+        // The same backup may be restored again.
+        self.begin_undo_log(number);
         // The manual tells the operator to check the clock first.
         self.set_clock(number, 0);
         let now_ms = self.now_at(number).wall_ms;
@@ -230,6 +258,7 @@ impl World<'_> {
 
     /// Makes one node sign under a fixed delegation, and decrypt with a key that is on its disk.
     pub(super) fn delegate(&mut self) -> Option<()> {
+        self.begin_undo_log(DELEGATED);
         let (now_ms, node) = (self.true_ms(), self.nodes.get_mut(DELEGATED)?);
         self.by_did.remove(&node.did);
         node.use_offline_account(&mut self.rng)?;
@@ -239,7 +268,7 @@ impl World<'_> {
 
     /// The delegated node starts on an empty disk, with a new key and a newer delegation.
     pub(super) fn replace_delegated(&mut self) -> Option<()> {
-        self.replace_stores(DELEGATED, [&Image::default(); 3]);
+        self.replace_stores(DELEGATED, [&Image::default(); 3], Rows::new());
         let is_newer = !self.breaks_access(BrokenAccess::StaleDelegation);
         let issued_ms = is_newer.then(|| self.true_ms());
         let node = self.nodes.get_mut(DELEGATED)?;

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use overlane_core::TransactionDigest;
 use overlane_delivery::mark_restored;
 use overlane_storage_native::disk::Image;
 
@@ -14,24 +13,19 @@ use crate::{BrokenDelivery, Condition};
 pub(super) struct Backup {
     replay: Image,
     queues: Rows,
-    /// The transactions that have arrived since.
-    pub(super) arrived: BTreeSet<TransactionDigest>,
 }
 
 impl World<'_> {
     /// `None` if the node is stopped or is writing, or already has a backup.
     pub(super) fn back_up(&mut self, node: usize) -> Option<()> {
-        if !self.worker(node)?.is_at_rest() || self.delivery.backups.contains_key(&node) {
+        if self.delivery.backups.contains_key(&node) {
             return None;
         }
         let backup = Backup {
+            queues: self.back_up_queues(node)?,
             replay: self.nodes.get(node)?.store.image(),
-            queues: self.disk_of(node).lock().rows(),
-            arrived: BTreeSet::new(),
         };
         self.delivery.backups.insert(node, backup);
-        self.delivery.checks.back_up(node);
-        self.note_delivery(node, "backed up");
         // The backup then holds messages that the destination skips.
         let pending = self.delivery.checks.sent.iter();
         let pending = pending.filter(|(_, it)| it.from == node && it.is_pending());
@@ -51,21 +45,46 @@ impl World<'_> {
         // The manual tells the operator to check the clock first.
         self.set_clock(node, 0);
         self.count_condition(Condition::Restores, &format!("node {node} is restored"));
-        let (now_ms, mut disk) = (self.now_at(node).wall_ms, self.disk_of(node));
-        disk.lock().replace(backup.queues);
-        let marked = match self.delivery.is_broken(BrokenDelivery::UnmarkedRestore) {
-            true => Ok(()),
-            false => mark_restored(&mut disk),
-        };
-        disk.lock().sync();
+        self.restore_queues(node, backup.queues);
+        let now_ms = self.now_at(node).wall_ms;
         let fenced = self.nodes.get_mut(node).map_or(Ok(()), |state| {
             state.restored = true;
             state.store.restore(&backup.replay, now_ms)
         });
-        if let Err(error) = marked.and(fenced) {
+        if let Err(error) = fenced {
             self.record_violation("a backup restores", format!("node {node}: {error}"));
         }
-        self.delivery.rolled_back.extend(backup.arrived);
+    }
+
+    /// `None` if the node is stopped or is writing.
+    pub(crate) fn back_up_queues(&mut self, node: usize) -> Option<Rows> {
+        self.worker(node).filter(|worker| worker.is_at_rest())?;
+        self.begin_undo_log(node);
+        self.note_delivery(node, "backed up");
+        Some(self.disk_of(node).lock().rows())
+    }
+
+    /// From now on the checkers record the events that a restore of this node would undo.
+    pub(crate) fn begin_undo_log(&mut self, node: usize) {
+        self.delivery.arrived.insert(node, BTreeSet::new());
+        self.delivery.checks.back_up(node);
+    }
+
+    /// Restores the queues of a stopped node. A backup has no daily keys.
+    pub(crate) fn restore_queues(&mut self, node: usize, rows: Rows) {
+        let mut disk = self.disk_of(node);
+        disk.lock().replace(rows);
+        if !self.delivery.is_broken(BrokenDelivery::UnmarkedRestore)
+            && let Err(error) = mark_restored(&mut disk)
+        {
+            self.record_violation("a backup restores", format!("node {node}: {error}"));
+        }
+        disk.lock().sync();
+        self.replace_key_file(node, None);
+        let arrived = self.delivery.arrived.remove(&node);
+        self.delivery
+            .rolled_back
+            .extend(arrived.unwrap_or_default());
         // The keys of these requests may be forgotten, so a retry would be unsafe.
         self.delivery.unanswered.retain(|pair, _| pair.0 != node);
         self.delivery.checks.restore(node);

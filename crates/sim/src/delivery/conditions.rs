@@ -3,6 +3,7 @@
 use super::Budgets;
 use crate::check::queues::Sent;
 use crate::clock::{DAY_MS, START_MS};
+use crate::node::has_queues;
 use crate::world::{Event, Incarnation, World};
 use crate::{Condition, Phase};
 
@@ -53,7 +54,7 @@ impl World<'_> {
     /// Two different nodes with queues.
     pub(super) fn any_pair(&mut self) -> (usize, usize) {
         let mut nodes: Vec<_> = (0..self.nodes.len())
-            .filter(|&node| self.delivery.has_queues(node))
+            .filter(|&node| has_queues(node))
             .collect();
         let one = nodes.swap_remove(self.any_of(nodes.len()));
         (one, nodes.swap_remove(self.any_of(nodes.len())))

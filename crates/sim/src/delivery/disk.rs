@@ -12,7 +12,7 @@ use crate::check::queues::{Serial, serials_in};
 /// The free space that a volume has for other rows than messages.
 const RESERVE_BYTES: u64 = 256 * 1024;
 
-pub(super) type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
+pub(crate) type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Disk(Arc<Mutex<Contents>>);

@@ -107,7 +107,7 @@ impl World<'_> {
     /// Advances the stages, and says whether the run must go on.
     pub(crate) fn delivery_continues(&mut self) -> bool {
         let stage = self.delivery.ending.stage;
-        if self.delivery.config.per_minute == 0 || stage == Stage::Done {
+        if stage == Stage::Done {
             return false;
         }
         let elapsed_ms = self.now_ms - *self.delivery.ending.since_ms.get_or_insert(self.now_ms);
@@ -125,6 +125,12 @@ impl World<'_> {
                     stage,
                 )
             }
+            Stage::Drain if self.delivery.config.per_minute == 0 => (
+                PROGRESS,
+                self.unconsumed()
+                    .or_else(|| self.delivery.checks.unacknowledged()),
+                Stage::Done,
+            ),
             // Leftover mail would share the slow line.
             Stage::Drain
                 if elapsed_ms < DELIVER_WITHIN_MS

@@ -1,6 +1,7 @@
 //! The delivery workload: nodes run the outbox and the receive queue beside their peer.
 //!
-//! Without [`Deliveries`], nothing here draws a random number or schedules an event.
+//! Without [`Deliveries`], there are no producers, and the queues only receive the messages of the
+//! other workloads.
 
 mod backup;
 mod conditions;
@@ -8,8 +9,6 @@ mod consumer;
 mod disk;
 mod ending;
 mod producer;
-#[cfg(test)]
-mod tests;
 mod transport;
 mod turns;
 mod watch;
@@ -23,6 +22,7 @@ use crate::check::queues::{Observed, QueueChecks, Serial};
 use crate::world::{Incarnation, World};
 use crate::{BrokenDelivery, Condition, Conditions, SimConfig, Topology};
 pub(crate) use conditions::Change;
+pub(crate) use disk::Rows;
 pub(crate) use worker::Worker;
 
 /// The most send requests of one node in a simulated minute.
@@ -30,9 +30,6 @@ pub const DELIVERIES_PER_MINUTE_MAX: u64 = 6_000;
 
 /// The test of a full queue needs a receiver and two senders.
 const NODES_MIN: usize = 3;
-
-/// Every fifth node has no queues, like a node of an older release.
-const PLAIN_ONE_IN: usize = 5;
 
 /// The budgets of every node. They are small, so that both queues fill up.
 #[derive(Debug, Clone, Copy)]
@@ -190,6 +187,8 @@ pub(crate) struct Workload {
     /// When the last effect of a fault ends.
     faults_end_ms: u64,
     backups: BTreeMap<usize, backup::Backup>,
+    /// The transactions that have arrived at each node since its backup.
+    arrived: BTreeMap<usize, BTreeSet<TransactionDigest>>,
     /// Transactions that arrived between a backup and its restore.
     rolled_back: BTreeSet<TransactionDigest>,
     turns: turns::Turns,
@@ -207,10 +206,6 @@ impl Workload {
         for sent in self.checks.sent.values_mut() {
             (sent.outlived, sent.keyed) = (true, false);
         }
-    }
-
-    pub(crate) fn has_queues(&self, node: usize) -> bool {
-        self.config.per_minute > 0 && !(node + 1).is_multiple_of(PLAIN_ONE_IN)
     }
 
     fn is_broken(&self, broken: BrokenDelivery) -> bool {

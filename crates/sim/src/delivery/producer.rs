@@ -8,6 +8,7 @@ use overlane_delivery::{
 use super::Step;
 use super::worker::Purpose;
 use crate::check::queues::{Observed, Sent, Serial, body, never_arrives};
+use crate::node::has_queues;
 use crate::world::World;
 use crate::{BrokenDelivery, Phase};
 
@@ -61,7 +62,7 @@ impl World<'_> {
     }
 
     pub(super) fn produce(&mut self, node: usize) {
-        if self.phase != Phase::Faults {
+        if self.phase != Phase::Faults || self.delivery.config.per_minute == 0 {
             return;
         }
         // Half of the requests follow closely on another, so that they share commits.
@@ -76,7 +77,7 @@ impl World<'_> {
         if self.are_strangers(node, to) {
             return;
         }
-        let queued = self.delivery.has_queues(to);
+        let queued = has_queues(to);
         let count = if queued && self.permille(300) {
             self.between(2, 12)
         } else {

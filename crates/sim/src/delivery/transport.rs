@@ -10,7 +10,7 @@ use overlane_host::Report;
 use super::worker::Work;
 use crate::check::queues::{Observed, serials_in};
 use crate::check::{Observation, Signed};
-use crate::node::NETWORK;
+use crate::node::{NETWORK, has_queues};
 use crate::world::World;
 use crate::{APPLICATIONS_NAMESPACE, BrokenDelivery};
 
@@ -94,8 +94,8 @@ impl World<'_> {
             sequence,
             digest,
         };
-        if let Some(backup) = self.delivery.backups.get_mut(&node) {
-            backup.arrived.insert(digest);
+        if let Some(arrived) = self.delivery.arrived.get_mut(&node) {
+            arrived.insert(digest);
         }
         let (from, frame) = (self.number_of(source.from), describe(&arrival.body));
         self.note_delivery(node, &format!("from node {from} (mail: {mail}): {frame}"));
@@ -107,6 +107,7 @@ impl World<'_> {
             if let Some(mails) = &mut self.checks.mail {
                 mails.asked(digest);
             }
+            self.note_access_dispatched(node, signed);
         } else {
             if source.sealed && matches!(Frame::decode(&arrival.body), Ok(Frame::Ack(_))) {
                 // It was signed first and offered afterwards, so later frames may overtake it.
@@ -192,7 +193,7 @@ impl World<'_> {
             worker.awaited.extend(token.map(|token| (token, now_ms)));
             let (to, token) = (self.number_of(to), token.unwrap_or_default());
             self.note_delivery(node, &format!("to node {to} ({token}): {text}"));
-            if self.delivery.has_queues(to) {
+            if has_queues(to) {
                 self.delivery.transmitted_ms = now_ms;
             }
         }
@@ -203,7 +204,7 @@ impl World<'_> {
     /// A transaction reached the application, which matters here if its node has no queues.
     pub(crate) fn single_dispatched(&mut self, node: usize, digest: TransactionDigest) {
         if let Some(&serial) = self.delivery.singles.get(&digest)
-            && !self.delivery.has_queues(node)
+            && !has_queues(node)
         {
             self.observe(&Observed::Dispatched(serial));
         }
@@ -213,10 +214,8 @@ impl World<'_> {
     pub(crate) fn single_confirmed(&mut self, node: usize, digest: Option<TransactionDigest>) {
         if let Some(signed) = digest.and_then(|digest| self.mails.get(&digest))
             && !self.delivery.rolled_back.contains(&signed.digest)
-            && self.delivery.has_queues(node)
-            && self
-                .delivery
-                .has_queues(self.number_of(signed.stream.destination))
+            && has_queues(node)
+            && has_queues(self.number_of(signed.stream.destination))
         {
             let to = self.number_of(signed.stream.destination);
             self.observe(&Observed::Confirmed(

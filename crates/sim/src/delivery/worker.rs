@@ -1,7 +1,6 @@
 //! The store worker of a node's queues: it gathers input while a commit is in progress.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
 
 use overlane_core::store::StoreError;
 use overlane_delivery::{
@@ -9,10 +8,11 @@ use overlane_delivery::{
     Response,
 };
 use overlane_host::Report;
+use overlane_host::parts::StoredQueues;
 
 use super::Step;
 use crate::check::queues::{FULL_MEANS_WAIT, Observed, PROGRESS, Serial};
-use crate::node::seed_of;
+use crate::node::{has_queues, seed_of};
 use crate::world::World;
 use crate::{BrokenDelivery, Fault, Phase};
 
@@ -77,16 +77,9 @@ impl World<'_> {
         self.running(node)?.queues.as_mut()
     }
 
-    /// Recovers the store of a node that has just started, and attaches its queues.
-    pub(crate) fn begin_queues(&mut self, node: usize) -> Option<()> {
-        if self.delivery.config.per_minute == 0 {
-            return None;
-        }
-        let (did, secret) = self.nodes.get(node).map(|it| (it.did, it.sealing()))?;
-        self.running(node)?.host.open_with(Arc::new(secret?));
-        if !self.delivery.has_queues(node) {
-            return None;
-        }
+    /// Recovers the queue store of a starting node, if it has one.
+    pub(crate) fn open_queues(&mut self, node: usize) -> Option<(Queues, StoredQueues)> {
+        let did = self.nodes.get(node).filter(|_| has_queues(node))?.did;
         let disk = self.disk_of(node);
         disk.lock().failing = false;
         disk.lock().blind = self.delivery.is_broken(BrokenDelivery::BlindDisk);
@@ -97,13 +90,15 @@ impl World<'_> {
         disk.lock().roll_back();
         let mut limits = QueueLimits::default();
         (limits.outbox_bytes, limits.failures_max) = (self.delivery.budgets.outbox_bytes, 2);
-        if !self.delivery.is_broken(BrokenDelivery::UnboundedQueue) {
+        if self.delivery.config.per_minute > 0
+            && !self.delivery.is_broken(BrokenDelivery::UnboundedQueue)
+        {
             limits.queue_bytes = self.delivery.budgets.queue_bytes;
         }
         let now = self.now_at(node);
         let opened = Queues::open(Box::new(disk), did, limits, *seed_of(&mut self.rng), now)
             .and_then(|mut queues| Ok((queues.receiptable()?, queues.account_keys()?, queues)));
-        let (stored, keys, mut queues) = opened
+        let (receiptable, account_keys, mut queues) = opened
             .map_err(|error| {
                 self.record_violation(
                     "a store opens after any crash",
@@ -112,11 +107,19 @@ impl World<'_> {
             })
             .ok()?;
         queues.use_allowance();
-        let (seed, now_ms) = (*seed_of(&mut self.rng), self.now_ms);
-        let running = self.running(node)?;
-        running.host.attach_queues(stored, seed, now);
-        keys.iter().for_each(|key| running.host.learn(key, now));
-        running.queues = Some(Worker {
+        Some((
+            queues,
+            StoredQueues {
+                receiptable,
+                account_keys,
+            },
+        ))
+    }
+
+    /// Starts the worker and the programs of a node that has just started.
+    pub(crate) fn begin_queues(&mut self, node: usize, queues: Option<Queues>) -> Option<()> {
+        let (queues, now_ms) = (queues?, self.now_ms);
+        self.running(node)?.queues = Some(Worker {
             queues,
             work: VecDeque::new(),
             requests: BTreeMap::new(),

@@ -3,8 +3,6 @@
 //! Without [`TinyLimits`], nothing here draws a random number or schedules an event.
 
 mod invariants;
-#[cfg(test)]
-mod tests;
 
 use overlane_core::replay;
 use overlane_peer::refs;
@@ -144,16 +142,21 @@ impl World<'_> {
 
     /// Applies the replay limits to a node that has just started.
     pub(crate) fn limit_replay(&mut self, node: usize) {
-        let NodeLimits { quota, streams, .. } = self.limits_of(node);
+        let streams = self.limits_of(node).streams;
         let streams = streams.filter(|_| self.phase == Phase::Faults);
         if let Some((streams, running)) = streams.zip(self.running(node)) {
             running.host.limit_streams(streams);
         }
-        if let Some((quota, running)) = quota.zip(self.running(node)) {
-            let mut quotas = Quotas::default();
-            (quotas.direct, quotas.relayed) = (quota, quota);
-            running.host.set_quotas(quotas);
-        }
+    }
+
+    /// `None` for a node that has the fixed quota of an older release.
+    pub(crate) fn quotas_of(&self, node: usize) -> Option<Quotas> {
+        let mut quotas = Quotas::default();
+        let Some(quota) = self.limits_of(node).quota else {
+            return crate::node::has_queues(node).then_some(quotas);
+        };
+        (quotas.direct, quotas.relayed) = (quota, quota);
+        Some(quotas)
     }
 
     /// Whether a node refuses a stream only because its replay table was made tiny.

@@ -250,6 +250,12 @@ impl QueueChecks {
         self.sent.values_mut().filter(move |it| it.from == node)
     }
 
+    /// Describes a message that [`Observed::End`] would find in progress.
+    pub(crate) fn unacknowledged(&mut self) -> Option<String> {
+        let mut invariants = self.invariants.iter_mut();
+        invariants.find_map(|(_, invariant)| invariant.check(&Observed::End, None))
+    }
+
     pub(crate) fn back_up(&mut self, node: usize) {
         self.undone.insert(node, Undone::default());
     }

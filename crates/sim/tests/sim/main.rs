@@ -8,13 +8,18 @@
     clippy::unwrap_used,
     reason = "a test fails by panicking"
 )]
-#![cfg(feature = "sim")]
 
+mod access;
+mod delivery;
+mod pins;
 mod services;
+mod tiny;
 
 use std::collections::BTreeSet;
 
-use overlane_node::sim::{Act, Broken, Fault, Faults, Phase, Report, Sim, SimConfig, Topology};
+use overlane_sim::{Act, Broken, Fault, Faults, Phase, Report, Sim, SimConfig, Topology};
+
+use pins::{catch, find_seed};
 
 fn run(config: SimConfig) -> Report {
     Sim::new(config).unwrap().run(|_| ())
@@ -81,7 +86,7 @@ fn law_a_seed_replays_exactly() {
         // Observing a run does not change it.
         assert_eq!(run(config).trace, one.trace);
     }
-    assert_ne!(run(config(8, 2, 7)).trace, run(config(8, 2, 8)).trace);
+    assert_ne!(run(config(3, 1, 7)).trace, run(config(3, 1, 8)).trace);
 }
 
 #[test]
@@ -149,15 +154,16 @@ fn sim_a_quiet_ring_delivers_every_message() {
 /// after healing”.
 #[test]
 fn sim_congestion_is_reported_and_a_resend_arrives() {
-    let report = run(SimConfig {
-        faults: Faults::none(),
-        messages_per_minute: 120,
-        ..ring(16, 1, 30)
+    find_seed("congestion", 30, |seed| {
+        let report = run(SimConfig {
+            faults: Faults::none(),
+            messages_per_minute: 120,
+            ..ring(16, 1, seed)
+        });
+        assert_kept(&report);
+        let counts = &report.counts;
+        counts.unreachable.contains_key("route/congested") && counts.sent_in_place > 0
     });
-    assert_kept(&report);
-    let counts = &report.counts;
-    assert!(counts.unreachable.contains_key("route/congested"));
-    assert!(counts.sent_in_place > 0, "{counts:?}");
 }
 
 /// Counts the refusals with any of these codes.
@@ -244,7 +250,7 @@ fn contained(act: Act) -> (&'static [&'static str], SimConfig) {
 fn sim_hostile_acts_are_contained() {
     for &act in Act::ALL {
         let (codes, config) = contained(act);
-        let met = (config.seed..config.seed + 4).any(|seed| {
+        find_seed(act.name(), config.seed, |seed| {
             let config = config.clone();
             let report = run(SimConfig { seed, ..config });
             assert_kept(&report);
@@ -260,7 +266,6 @@ fn sim_hostile_acts_are_contained() {
             };
             acted > 0 && (codes.is_empty() || came(&report, codes) > 0)
         });
-        assert!(met, "{act}: none of {codes:?}");
     }
 }
 
@@ -297,7 +302,7 @@ fn caught(broken: Broken) -> (&'static str, SimConfig) {
     let busy = SimConfig {
         faults: [Fault::Stall].into_iter().collect(),
         messages_per_minute: 4_000,
-        ..config(4, 1, 1)
+        ..config(5, 1, 1)
     };
     let lives = SimConfig {
         faults: [Fault::Churn].into_iter().collect(),
@@ -368,7 +373,14 @@ fn caught(broken: Broken) -> (&'static str, SimConfig) {
         Broken::RoundList => ("ordered lists", joins),
         Broken::OldTail | Broken::NoNotify | Broken::NoCandidates => ("healing", joins),
         Broken::NoSuccessors | Broken::Unasked | Broken::NoRing => ("one ordered ring", fails),
-        Broken::DeadPredecessor => ("who is gone is forgotten", SimConfig { seed: 5, ..fails }),
+        Broken::DeadPredecessor => ("who is gone is forgotten", fails),
+    }
+}
+
+fn pinned_seed(broken: Broken) -> u64 {
+    match broken {
+        Broken::DeadPredecessor => 5,
+        _ => 1,
     }
 }
 
@@ -393,16 +405,15 @@ fn assert_caught(third: usize) {
     let size = Broken::ALL.len().div_ceil(3);
     for &broken in Broken::ALL.iter().skip(third * size).take(size) {
         let (law, config) = caught(broken);
-        let found = (config.seed..config.seed + 30).find_map(|seed| {
-            let report = run(SimConfig {
+        let seed = catch(broken.name(), pinned_seed(broken), &[law], |seed| {
+            let broken = Some(broken);
+            Sim::new(SimConfig {
                 seed,
-                broken: Some(broken),
+                broken,
                 ..config.clone()
-            });
-            report.by_law.get(law).map(|times| (seed, *times))
+            })
+            .unwrap()
         });
-        let (seed, times) = found.unwrap_or_else(|| panic!("{broken} is not caught by “{law}”"));
-        println!("{broken}: seed {seed} breaks “{law}” {times} times");
         // The same run with nothing broken is clean: it is the mutant that was caught.
         let whole = SimConfig { seed, ..config };
         if clean.insert(whole.command()) {

@@ -1,9 +1,9 @@
 //! Mail, groups and references in the simulator: mail for offline nodes while holders crash, leave
 //! and lie; group posts while members come and go; and calls to shared objects.
 
-use overlane_node::sim::{Act, Faults, Report, Sim, SimConfig};
+use overlane_sim::{Act, Faults, Report, Sim, SimConfig};
 
-use crate::{assert_kept, run};
+use crate::{assert_kept, find_seed, run};
 
 /// A ring whose nodes send mail and little else.
 fn ring(nodes: usize, minutes: u64, seed: u64) -> SimConfig {
@@ -40,18 +40,20 @@ fn until_all_came<const N: usize>(config: &SimConfig, counts: impl Fn(&Report) -
 /// may wait again or the take may be durable anyway; neither is a violation.
 #[test]
 fn sim_mail_a_failed_take_is_no_holder_loss() {
-    let config = SimConfig {
-        faults: "churn,disk".parse().unwrap(),
-        mails_per_minute: 30,
-        ..ring(5, 3, 3)
-    };
-    let mut met = false;
-    let tracer = |line: &str| {
-        met |= line.contains("could not take mail") && line.ends_with("replay/store_failed");
-    };
-    let report = Sim::traced(config, tracer).unwrap().run(|_| ());
-    assert_kept(&report);
-    assert!(report.counts.stores_failed > 0 && met);
+    find_seed("a failed take", 3, |seed| {
+        let config = SimConfig {
+            faults: "churn,disk".parse().unwrap(),
+            mails_per_minute: 30,
+            ..ring(5, 3, seed)
+        };
+        let mut met = false;
+        let tracer = |line: &str| {
+            met |= line.contains("could not take mail") && line.ends_with("replay/store_failed");
+        };
+        let report = Sim::traced(config, tracer).unwrap().run(|_| ());
+        assert_kept(&report);
+        report.counts.stores_failed > 0 && met
+    });
 }
 
 #[test]

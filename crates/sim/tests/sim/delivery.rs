@@ -1,5 +1,13 @@
-use super::*;
-use crate::{Phase, Sim};
+//! The outbox and the receive queue, under faults and operating conditions.
+
+use std::collections::BTreeSet;
+
+use overlane_sim::{
+    BrokenDelivery, Condition, Conditions, DELIVERIES_PER_MINUTE_MAX, Deliveries, DeliveriesError,
+    DeliveryCounts, Sim, SimConfig, Topology,
+};
+
+use crate::{catch, find_seed};
 
 const RATE: u64 = 30;
 
@@ -15,43 +23,54 @@ fn config(seed: u64) -> SimConfig {
     }
 }
 
+fn deliveries(rate: u64, broken: Option<BrokenDelivery>) -> Deliveries {
+    let mut deliveries = Deliveries::new(rate);
+    deliveries.broken = broken;
+    deliveries
+}
+
 fn sim(config: SimConfig, broken: Option<BrokenDelivery>) -> Sim<'static> {
     Sim::new(config)
         .unwrap()
-        .with_deliveries(Deliveries {
-            broken,
-            ..Deliveries::new(RATE)
-        })
+        .with_deliveries(deliveries(RATE, broken))
         .unwrap()
 }
 
 #[test]
 fn the_invariants_hold_under_every_fault_and_a_seed_repeats() {
-    let runs = [2, 26, 2].map(|seed| sim(config(seed), None).run_with_delivery_counts(|_| ()));
-    for (report, _) in &runs {
+    let run = |seed| sim(config(seed), None).run_with_delivery_counts(|_| ());
+    let mut runs = Vec::new();
+    let seed = find_seed("every final state", 2, |seed| {
+        let (report, counts) = run(seed);
         assert_eq!(
             report.first,
             [],
             "{}",
             Deliveries::new(RATE).command(&report.config)
         );
-    }
-    assert_eq!(runs[0], runs[2]);
-    let occurs =
-        |test: &dyn Fn(&DeliveryCounts) -> bool| runs.iter().any(|(_, counts)| test(counts));
-    for state in [
-        "delivered",
-        "cancelled",
-        "expired",
-        "cancelled_unconfirmed",
-        "expired_unconfirmed",
-    ] {
-        assert!(occurs(&|it| it.ended.contains_key(state)), "{state}");
-    }
-    assert!(occurs(&|it| it.interrupted_commits > 0));
-    assert!(occurs(&|it| it.mailed > 0
-        && it.redelivered > 0
-        && it.deduplicated > 0));
+        runs.push((report, counts));
+        let occurs =
+            |test: &dyn Fn(&DeliveryCounts) -> bool| runs.iter().any(|(_, counts)| test(counts));
+        let states = [
+            "delivered",
+            "cancelled",
+            "expired",
+            "cancelled_unconfirmed",
+            "expired_unconfirmed",
+        ];
+        states
+            .iter()
+            .all(|state| occurs(&|counts| counts.ended.contains_key(state)))
+            && occurs(&|counts| counts.interrupted_commits > 0)
+            && occurs(&|counts| {
+                counts
+                    .mailed
+                    .min(counts.redelivered)
+                    .min(counts.deduplicated)
+                    > 0
+            })
+    });
+    assert_eq!(runs.last(), Some(&run(seed)));
 }
 
 /// In this run a clock steps back just before a message to a node without queues is signed.
@@ -72,18 +91,6 @@ fn a_future_delegation_signs_nothing_permanent() {
     assert_eq!(report.first, []);
 }
 
-/// Runs until the invariant is violated, or to the end.
-fn violates(Sim { mut world }: Sim<'_>, invariant: &str) -> bool {
-    world.begin();
-    while world.phase != Phase::Over && !world.checks.by_law().contains_key(invariant) {
-        let (at_ms, event) = world.queue.pop().unwrap();
-        world.now_ms = world.now_ms.max(at_ms);
-        world.happen(event);
-        world.settle();
-    }
-    world.checks.by_law().contains_key(invariant)
-}
-
 #[test]
 fn each_broken_variant_is_caught_by_its_checker() {
     for &broken in BrokenDelivery::ALL {
@@ -97,17 +104,16 @@ fn each_broken_variant_is_caught_by_its_checker() {
             BrokenDelivery::UnboundedQueue | BrokenDelivery::FullBlocksAll => "full means wait",
             BrokenDelivery::LostResult => "queues drain and fall silent",
             BrokenDelivery::EarlyExpiry | BrokenDelivery::NoExpiry => "expiry follows real time",
+            BrokenDelivery::EarlyErasure => "a sealed message opens",
             // These need conditions.
             BrokenDelivery::UnmarkedRestore
             | BrokenDelivery::BlindDisk
             | BrokenDelivery::OldCredit => continue,
+            _ => panic!("{broken} has no test"),
         };
-        assert!(
-            [2, 26]
-                .into_iter()
-                .any(|seed| violates(sim(config(seed), Some(broken)), invariant)),
-            "{broken}"
-        );
+        catch(broken.name(), 2, &[invariant], |seed| {
+            sim(config(seed), Some(broken))
+        });
     }
 }
 
@@ -124,10 +130,7 @@ fn sim_with_conditions(
         faults: faults.parse().unwrap(),
         ..config(seed)
     };
-    let deliveries = Deliveries {
-        broken,
-        ..Deliveries::new(12).with_conditions(&conditions.parse().unwrap())
-    };
+    let deliveries = deliveries(12, broken).with_conditions(&conditions.parse().unwrap());
     Sim::new(config)
         .unwrap()
         .with_deliveries(deliveries)
@@ -148,11 +151,11 @@ fn sim_the_invariants_hold_under_every_condition() {
 }
 
 /// Asserts that a seed violates an invariant with the broken variant, and none without it.
-fn assert_caught(broken: BrokenDelivery, conditions: &str, invariant: &str) {
+fn assert_caught(broken: BrokenDelivery, pinned: u64, conditions: &str, invariant: &str) {
     let sim = |seed, broken| sim_with_conditions(seed, "none", conditions, broken);
-    let seed = (1..=20).find(|&seed| violates(sim(seed, Some(broken)), invariant));
-    let seed = seed.unwrap_or_else(|| panic!("{broken} does not violate \"{invariant}\""));
-    println!("{broken}: seed {seed}");
+    let seed = catch(broken.name(), pinned, &[invariant], |seed| {
+        sim(seed, Some(broken))
+    });
     assert_eq!(sim(seed, None).run(|_| ()).first, [], "seed {seed}");
 }
 
@@ -160,6 +163,7 @@ fn assert_caught(broken: BrokenDelivery, conditions: &str, invariant: &str) {
 fn sim_the_old_credit_rule_makes_a_flow_stand_still() {
     assert_caught(
         BrokenDelivery::OldCredit,
+        1,
         "round-trips,bulk",
         "no flow stands still",
     );
@@ -169,6 +173,7 @@ fn sim_the_old_credit_rule_makes_a_flow_stand_still() {
 fn sim_a_store_that_ignores_its_volume_is_caught() {
     assert_caught(
         BrokenDelivery::BlindDisk,
+        1,
         "bulk,small-disks",
         "full means wait",
     );
@@ -178,6 +183,7 @@ fn sim_a_store_that_ignores_its_volume_is_caught() {
 fn sim_an_outbox_unaware_of_a_restore_is_caught() {
     assert_caught(
         BrokenDelivery::UnmarkedRestore,
+        1,
         "restores",
         "accepted is durable",
     );
@@ -185,22 +191,25 @@ fn sim_an_outbox_unaware_of_a_restore_is_caught() {
 
 #[test]
 fn a_workload_that_cannot_run_is_refused() {
+    let check = |deliveries, config: &SimConfig| {
+        Sim::new(config.clone())
+            .unwrap()
+            .with_deliveries(deliveries)
+            .map(drop)
+    };
     let (rate, broken) = (DELIVERIES_PER_MINUTE_MAX + 1, BrokenDelivery::AckOnRead);
     assert_eq!(
-        Deliveries::new(rate).check(&config(1)),
+        check(Deliveries::new(rate), &config(1)),
         Err(DeliveriesError::Rate(rate))
     );
     let idle = Deliveries::default().with_conditions(&Conditions::all());
     assert_eq!(
-        idle.check(&config(1)),
+        check(idle, &config(1)),
         Err(DeliveriesError::ConditionsWithoutWorkload)
     );
-    let off = Deliveries {
-        broken: Some(broken),
-        ..Deliveries::default()
-    };
+    let off = deliveries(0, Some(broken));
     assert_eq!(
-        off.check(&config(1)),
+        check(off, &config(1)),
         Err(DeliveriesError::NoWorkload(broken))
     );
     for config in [
@@ -214,9 +223,9 @@ fn a_workload_that_cannot_run_is_refused() {
         },
     ] {
         assert_eq!(
-            Deliveries::new(1).check(&config),
+            check(Deliveries::new(1), &config),
             Err(DeliveriesError::Network)
         );
-        assert_eq!(Deliveries::default().check(&config), Ok(()));
+        assert_eq!(check(Deliveries::default(), &config), Ok(()));
     }
 }
