@@ -412,8 +412,12 @@ impl World<'_> {
                     };
                     self.checks.check(self.now_ms, &seen);
                 }
-                if let (Refusal::QueueFull, Some(state)) = (&refusal, self.nodes.get(node)) {
-                    self.checks.record_queue_full(state.did);
+                let running = self
+                    .nodes
+                    .get(node)
+                    .and_then(|state| state.running.as_ref());
+                if let (Refusal::QueueFull, Some(running)) = (&refusal, running) {
+                    self.checks.record_queue_full(&running.host);
                 }
                 self.maybe_open_window(node, &refusal);
             }

@@ -118,7 +118,7 @@ impl World<'_> {
         let Some((who, ticket)) = who.map(|it| it.did).zip(group.ticket.clone()) else {
             return;
         };
-        self.group_checker.removes(number, who, &group.wrote);
+        self.group_checker.removes(number, who);
         if self.config.broken == Some(Broken::ForgottenRemoval) {
             group.removed_at = Some(u64::MAX);
             return;
@@ -287,9 +287,6 @@ impl World<'_> {
                     self.group_checker.posted(number, did, post.id, written);
                     if let Some(group) = self.groups.get_mut(number) {
                         group.posted_ms.insert(post.id, now_ms);
-                        if group.members.last() == Some(&node) {
-                            group.wrote.insert(post.id);
-                        }
                     }
                 }
             }
@@ -301,6 +298,7 @@ impl World<'_> {
                 for view in views {
                     if let Some(number) = self.group_of(view.group) {
                         self.joined(node, number, view.revision);
+                        self.group_checker.waiting(number, did, view.waiting);
                         self.read_from(node, number, view.group, 0, view.follows);
                     }
                 }
@@ -408,6 +406,13 @@ impl World<'_> {
                     && let Err((law, words)) = self.group_checker.kept(number, did, id)
                 {
                     self.record_violation(law, words);
+                }
+                if let Some(number) = number
+                    && let Some(group) = self.groups.get(number)
+                    && (group.host == node || group.members.first() == Some(&node))
+                    && !self.hostile.contains(&node)
+                {
+                    self.group_checker.hosted(number, id);
                 }
                 let posted = number.and_then(|it| self.groups.get(it)?.posted_ms.get(&id).copied());
                 if did != Some(author) {

@@ -36,8 +36,6 @@ pub(super) struct SimGroup {
     pub(super) joined: BTreeSet<usize>,
     /// The roster revision that removed the last member.
     pub(super) removed_at: Option<u64>,
-    /// The last member's posts.
-    pub(super) wrote: BTreeSet<EnvelopeId>,
     /// When each post was written, in simulated time.
     pub(super) posted_ms: BTreeMap<EnvelopeId, u64>,
     pub(super) posts: u64,
@@ -205,7 +203,6 @@ impl World<'_> {
                 invited: BTreeSet::new(),
                 joined: BTreeSet::new(),
                 removed_at: None,
-                wrote: BTreeSet::new(),
                 posted_ms: BTreeMap::new(),
                 posts: 0,
             });

@@ -17,8 +17,6 @@ pub(super) struct Delivery {
     due: BTreeMap<TransactionDigest, Signed>,
     /// Messages that were dispatched before their sender reported them as signed.
     early: BTreeSet<TransactionDigest>,
-    /// How many transactions each destination has refused since healing because its queue was full.
-    queue_full_refusals: BTreeMap<Did, usize>,
 }
 
 impl Delivery {
@@ -31,23 +29,18 @@ impl Delivery {
         self.due.remove(&digest).is_some()
     }
 
-    pub(super) fn record_queue_full(&mut self, by: Did) {
-        *self.queue_full_refusals.entry(by).or_default() += usize::from(self.healed_ms.is_some());
-    }
-
-    /// The messages that are due, less one for each refusal by their destination.
-    fn missing(&self) -> impl Iterator<Item = &Signed> {
-        let mut refusals = self.queue_full_refusals.clone();
-        self.due.values().filter(move |it| {
-            let left = refusals.entry(it.stream.destination).or_default();
-            let unexplained = *left == 0;
-            *left = left.saturating_sub(1);
-            unexplained
-        })
+    /// Excuses the messages to `by` that it has itself recorded as refused.
+    pub(super) fn excuse_refused(
+        &mut self,
+        by: Did,
+        is_refused: impl Fn(TransactionDigest) -> bool,
+    ) {
+        self.due
+            .retain(|&digest, signed| signed.stream.destination != by || !is_refused(digest));
     }
 
     pub(super) fn undelivered(&self) -> usize {
-        self.missing().count()
+        self.due.len()
     }
 }
 
@@ -83,7 +76,7 @@ impl Checker for Delivery {
     }
 
     fn end(&mut self) -> Result<(), String> {
-        let Some(first) = self.missing().next() else {
+        let Some(first) = self.due.values().next() else {
             return Ok(());
         };
         let (count, stream, sequence) = (self.undelivered(), first.stream, first.sequence);

@@ -9,6 +9,9 @@
 //! **A post is its author's**: every readable post was written by the application of its named author. A
 //! hostile host may forward posts by non-members in past epochs, but nobody can read those.
 //!
+//! A removed member's post counts like any other once an honest host has it. A post that reached none
+//! before the removal must still be with its author, or be reported as refused.
+//!
 //! A wrong clock can date a post in the future. Its author must always have it; other members need it
 //! only from that date on.
 
@@ -73,8 +76,32 @@ struct Group {
     written: BTreeMap<Vec<u8>, Did>,
     /// Posts that each node reported as stored and has not since reported as refused.
     kept: BTreeSet<(Did, EnvelopeId)>,
+    /// The posts that an honest host has stored.
+    hosted: BTreeSet<EnvelopeId>,
+    /// How many of its posts each node last listed as waiting for a host.
+    waiting: BTreeMap<Did, usize>,
     /// Whether the host is hostile, and so may have forwarded posts that it does not store.
     liar: bool,
+}
+
+impl Group {
+    /// Whether a post must reach the members.
+    fn is_due(&self, id: &EnvelopeId) -> bool {
+        self.posted
+            .get(id)
+            .is_some_and(|post| self.removed != Some(post.by) || self.hosted.contains(id))
+    }
+
+    /// How many posts the removed member has lost without a report.
+    fn lost_by_removed(&self) -> Option<usize> {
+        let author = self.removed?;
+        let read = &self.readers.get(&author)?.posts;
+        let unsent = self
+            .posted
+            .keys()
+            .filter(|id| !self.is_due(id) && read.iter().all(|post| post.id != **id));
+        unsent.count().checked_sub(*self.waiting.get(&author)?)
+    }
 }
 
 /// The checker of all groups, indexed in creation order.
@@ -84,8 +111,7 @@ pub(crate) struct GroupChecker {
 }
 
 impl GroupChecker {
-    /// Records a post as durable at `written_ms` on its author's clock. Posts by the removed member are
-    /// ignored, because every node may refuse them.
+    /// Records a post as durable at `written_ms` on its author's clock.
     pub(crate) fn posted(
         &mut self,
         group: usize,
@@ -94,15 +120,15 @@ impl GroupChecker {
         (body, written_ms): (&[u8], u64),
     ) {
         let group = self.groups.entry(group).or_default();
-        if group.removed != Some(by) {
-            let body = body.to_vec();
-            let durable = Durable {
+        let body = body.to_vec();
+        group.posted.insert(
+            id,
+            Durable {
                 by,
                 body,
                 written_ms,
-            };
-            group.posted.insert(id, durable);
-        }
+            },
+        );
     }
 
     /// Records a post whose author knows of the removal.
@@ -186,11 +212,22 @@ impl GroupChecker {
         Ok(())
     }
 
-    /// Records a removal. Posts that the removed member wrote may be lost from now on.
-    pub(crate) fn removes(&mut self, group: usize, who: Did, wrote: &BTreeSet<EnvelopeId>) {
-        let group = self.groups.entry(group).or_default();
-        group.removed = Some(who);
-        group.posted.retain(|id, _| !wrote.contains(id));
+    pub(crate) fn removes(&mut self, group: usize, who: Did) {
+        self.groups.entry(group).or_default().removed = Some(who);
+    }
+
+    /// Records that an honest host has stored a post.
+    pub(crate) fn hosted(&mut self, group: usize, id: EnvelopeId) {
+        self.groups.entry(group).or_default().hosted.insert(id);
+    }
+
+    /// Records how many of a node's posts wait for a host.
+    pub(crate) fn waiting(&mut self, group: usize, by: Did, posts: usize) {
+        self.groups
+            .entry(group)
+            .or_default()
+            .waiting
+            .insert(by, posts);
     }
 
     /// Records all posts that an application read from a group.
@@ -245,7 +282,7 @@ impl GroupChecker {
                 let posts = reader.posts.iter();
                 posts.map(|post| (post.id, post.body.is_some())).collect()
             };
-            for (id, durable) in &group.posted {
+            for (id, durable) in group.posted.iter().filter(|(id, _)| group.is_due(id)) {
                 let lack = match posts.get(id) {
                     Some(true) => continue,
                     Some(false) => "cannot read",
@@ -256,9 +293,8 @@ impl GroupChecker {
             }
             let host = reader.follows.and_then(|host| group.readers.get(&host));
             // A hostile host may not store everything that it forwarded.
-            let counts = |it: &&Read| {
-                (!group.liar || group.posted.contains_key(&it.id)) && !is_ahead(it.written_ms)
-            };
+            let counts =
+                |it: &&Read| (!group.liar || group.is_due(&it.id)) && !is_ahead(it.written_ms);
             let numbered = |it: &Reader| -> Vec<(u64, EnvelopeId)> {
                 let posts = it.posts.iter().filter(counts);
                 posts.map(|post| (post.seq, post.id)).collect()
@@ -268,7 +304,10 @@ impl GroupChecker {
                 return Some(words);
             }
         }
-        None
+        let lost = group.lost_by_removed().filter(|&lost| lost > 0)?;
+        Some(format!(
+            "the removed member of group {number} has lost {lost} posts without a report"
+        ))
     }
 
     /// The posts of a group that were not refused and are not dated ahead of `wall_ms`.
@@ -277,7 +316,7 @@ impl GroupChecker {
             .groups
             .get(&number)
             .into_iter()
-            .flat_map(|it| &it.posted);
+            .flat_map(|group| group.posted.iter().filter(|(id, _)| group.is_due(id)));
         let due = posted.filter(|(_, it)| it.written_ms <= wall_ms.saturating_add(CLOCK_SKEW_MS));
         due.map(|(id, _)| *id).collect()
     }
@@ -322,6 +361,26 @@ mod tests {
             watch.read(0, who, posts.collect(), follows).unwrap();
         }
         watch.lacks(0, &[author, other], WALL_MS)
+    }
+
+    #[test]
+    fn a_removed_members_post_is_delivered_or_still_waits() {
+        let (author, member, post) = (Did([1; 20]), Did([2; 20]), read(1, 1, WALL_MS));
+        let lacks = |checker: &GroupChecker| checker.lacks(0, &[member], WALL_MS).is_some();
+        let mut checker = GroupChecker::default();
+        checker.posted(0, author, post.id, (&[1], WALL_MS));
+        checker.removes(0, author);
+        for reader in [author, member] {
+            checker.read(0, reader, Vec::new(), None).unwrap();
+        }
+        checker.waiting(0, author, 0);
+        assert!(lacks(&checker), "its author has lost it");
+        checker.waiting(0, author, 1);
+        assert!(!lacks(&checker));
+        checker.hosted(0, post.id);
+        assert!(lacks(&checker), "a host has accepted it");
+        checker.read(0, member, vec![post], None).unwrap();
+        assert!(!lacks(&checker));
     }
 
     #[test]

@@ -22,8 +22,8 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use foldhash::fast::FixedState;
 use overlane_core::transaction::RelayFields;
-use overlane_core::{Class, Did, StreamKey, TransactionDigest, TxId};
-use overlane_peer::Refusal;
+use overlane_core::{Class, Coded, Did, StreamKey, TransactionDigest, TxId};
+use overlane_peer::{Peer, Refusal, Step, StoryOf};
 
 pub(super) use bounds::{
     check_group_bounds, check_node_bounds, check_round_bound, check_session_bounds,
@@ -185,8 +185,13 @@ impl Checks {
     }
 
     /// A node refused one transaction because its receive queue is full.
-    pub(super) fn record_queue_full(&mut self, by: Did) {
-        self.delivery.record_queue_full(by);
+    pub(super) fn record_queue_full(&mut self, by: &Peer) {
+        let full = Refusal::QueueFull.code();
+        self.delivery.excuse_refused(by.did(), |digest| {
+            let traces = by.stories(StoryOf::Digest(digest));
+            let mut steps = traces.iter().flat_map(|trace| &trace.steps);
+            steps.any(|(_, step)| matches!(step, Step::Refused { code } if *code == full))
+        });
     }
 
     /// The number of messages signed after healing and not yet dispatched.

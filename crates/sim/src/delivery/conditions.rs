@@ -71,6 +71,10 @@ impl World<'_> {
         if self.has_condition(Condition::Bulk) && self.tiny.is_none() {
             self.delivery.set_budgets(BULK_BUDGETS);
         }
+        if self.has_condition(Condition::ClockSteps) && self.permille(400) {
+            // A clock is wrong from its node's first start.
+            self.strike_condition(Condition::ClockSteps);
+        }
         if self.has_condition(Condition::SmallDisks) {
             self.draw_small_disks();
         }
@@ -199,14 +203,13 @@ impl World<'_> {
         if self.permille(400) {
             self.kill(node);
         }
-        // A clock that is behind from a node's first start, and corrected while it is stopped, gives
-        // it the same inputs as a real downtime, after which messages must expire.
-        let is_new = self.nodes.get(node).is_some_and(|it| it.incarnation == 0);
-        let wrong_by_ms = if is_new {
-            wrong_by_ms.max(0)
-        } else {
-            wrong_by_ms
-        };
+        let is_new = self
+            .nodes
+            .get(node)
+            .is_some_and(|state| state.incarnation == 0);
+        if is_new && wrong_by_ms < 0 {
+            self.delivery.always_behind.insert(node);
+        }
         self.counts.clocks_set += u64::from(wrong_by_ms != 0);
         let text = format!("the clock of node {node} is {wrong_by_ms} ms ahead");
         self.count_condition(Condition::ClockSteps, &text);

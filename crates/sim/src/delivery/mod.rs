@@ -192,6 +192,8 @@ pub(crate) struct Workload {
     /// Transactions that arrived between a backup and its restore.
     rolled_back: BTreeSet<TransactionDigest>,
     turns: turns::Turns,
+    /// The nodes that have only ever run with a clock that is behind.
+    always_behind: BTreeSet<usize>,
 }
 
 impl Workload {

@@ -17,6 +17,11 @@ impl World<'_> {
         let working: Vec<_> = (0..self.nodes.len())
             .map(|node| self.working_since_ms(node))
             .collect();
+        self.delivery.always_behind.retain(|&node| {
+            self.nodes
+                .get(node)
+                .is_some_and(|state| state.running.is_none() || state.clock.wrong_by_ms < 0)
+        });
         let mut sent = self.delivery.checks.sent.iter();
         let overdue = sent.find(|(_, it)| {
             let since_ms = working.get(it.from).copied().flatten();
@@ -90,7 +95,10 @@ impl World<'_> {
         if step_ms > 0 {
             self.after(CLOCK_CHECK_MS, Event::ReadClock(node));
         }
-        if wrong_by_ms > before_ms && step_ms <= DOWNTIME_TRUSTED_MS {
+        // A node that never saw the right time gets the same inputs as after a real downtime.
+        let is_like_downtime =
+            step_ms <= DOWNTIME_TRUSTED_MS || self.delivery.always_behind.contains(&node);
+        if wrong_by_ms > before_ms && is_like_downtime {
             for sent in self.delivery.checks.sent_by(node) {
                 sent.stepped_ms += step_ms;
             }

@@ -69,13 +69,17 @@ impl Invariant for Durable {
     }
 }
 
-/// A delivered message is already on the destination's disk, and reaches a consumer.
+/// The body of a delivered message is already on the destination's disk, and reaches a consumer.
 #[derive(Debug, Default)]
 struct Stored {
     on_disk: BTreeSet<Serial>,
     /// The messages that a restore took from their destination's disk.
     lost: BTreeSet<Serial>,
-    delivered: BTreeMap<MessageId, Option<Serial>>,
+    delivered: BTreeSet<Serial>,
+    /// The bodies that consumers got.
+    consumed: BTreeSet<Serial>,
+    /// The delivered single transactions. Their ids are hashes of their content.
+    confirmed: BTreeSet<MessageId>,
     leased: BTreeSet<MessageId>,
 }
 
@@ -88,23 +92,27 @@ impl Invariant for Stored {
             }
             Observed::Restored(_, undone) => {
                 self.lost.extend(&undone.stored);
-                self.delivered
-                    .retain(|id, _| !undone.confirmed.contains(id));
+                self.confirmed.retain(|id| !undone.confirmed.contains(id));
                 true
             }
             Observed::State(serial, SendState::Delivered) if sent?.1.queued => {
                 if !self.on_disk.contains(&serial) {
                     return Some("delivered, but not on the destination's disk".into());
                 }
-                self.delivered.insert(sent?.1.id?, Some(serial)).is_none()
+                self.delivered.insert(serial)
             }
-            Observed::Confirmed(_, id) => self.delivered.insert(id, None).is_none(),
-            Observed::Leased(_, message) => self.leased.insert(message.id),
+            Observed::Confirmed(_, id) => self.confirmed.insert(id),
+            Observed::Leased(_, message) => {
+                self.consumed.extend(sent.map(|(serial, _)| serial));
+                self.leased.insert(message.id)
+            }
             Observed::End => {
-                let (id, _) = self.delivered.iter().find(|(id, serial)| {
-                    !self.leased.contains(id) && !serial.is_some_and(|it| self.lost.contains(&it))
-                })?;
-                return Some(format!("{id} was delivered, but no consumer got it"));
+                let mut unconsumed = self.delivered.difference(&self.consumed);
+                let name = match unconsumed.find(|serial| !self.lost.contains(serial)) {
+                    Some(serial) => format!("message {serial}"),
+                    None => self.confirmed.difference(&self.leased).next()?.to_string(),
+                };
+                return Some(format!("{name} was delivered, but no consumer got it"));
             }
             _ => false,
         };
@@ -112,12 +120,15 @@ impl Invariant for Stored {
     }
 }
 
+/// A send request, and a message within it unless a retry may have moved that.
+type Position = (u64, Option<Serial>);
+
 /// A message arrives intact, under one id, in its sender's order, and never after its acknowledgement.
 #[derive(Debug, Default)]
 struct Ordered {
     ids: BTreeMap<Serial, MessageId>,
-    /// The latest request and message that arrived, by sender and destination.
-    latest: BTreeMap<(usize, usize), (u64, Option<Serial>)>,
+    /// The requests and messages that have arrived, by sender and destination.
+    arrived: BTreeMap<(usize, usize), BTreeSet<Position>>,
     acked: BTreeSet<MessageId>,
     dispatched: BTreeMap<Serial, u32>,
 }
@@ -154,22 +165,21 @@ impl Invariant for Ordered {
                     return (id != message.id)
                         .then(|| format!("queued as {id} and as {}", message.id));
                 }
-                // A restored sender cannot make new messages wait for mail that it has forgotten.
-                if sent.forgotten {
-                    return None;
-                }
-                let latest = self.latest.entry((sent.from, node)).or_default();
-                if *latest > (sent.request, Some(serial))
-                    && (latest.0 > sent.request || !sent.may_be_replaced)
-                {
-                    return Some(format!(
-                        "it arrived after request {}, message {:?}",
-                        latest.0, latest.1
-                    ));
-                }
-                let place = (sent.request, (!sent.may_be_replaced).then_some(serial));
-                *latest = place.max(*latest);
-                None
+                let arrived = self.arrived.entry((sent.from, node)).or_default();
+                let last_of_request = if sent.may_be_replaced {
+                    Serial::MAX
+                } else {
+                    serial
+                };
+                // A sender cannot make new messages wait for one that it has forgotten.
+                let overtaker = arrived
+                    .range((sent.request, Some(last_of_request))..)
+                    .find(|(request, _)| !sent.unaware.iter().any(|range| range.contains(request)))
+                    .copied();
+                arrived.insert((sent.request, (!sent.may_be_replaced).then_some(serial)));
+                overtaker.map(|(request, message)| {
+                    format!("it arrived after request {request}, message {message:?}")
+                })
             }
             _ => None,
         }

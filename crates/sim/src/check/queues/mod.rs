@@ -5,6 +5,7 @@ mod timing;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
+use std::ops::Range;
 
 use overlane_delivery::{DeliveryError, MessageId, QueuedMessage, Response, SendState};
 
@@ -70,6 +71,8 @@ pub(crate) struct Sent {
     pub(crate) outlived: bool,
     /// Whether its sender was restored from a backup that is older.
     pub(crate) forgotten: bool,
+    /// The send requests that were made while its sender had forgotten it.
+    pub(crate) unaware: Vec<Range<u64>>,
     /// How often its sender was restored from a backup in which it is pending.
     pub(crate) restores: u32,
     /// Whether it has ended in a state in which the outbox keeps its body for a retry.
@@ -84,7 +87,7 @@ pub(crate) struct Sent {
     pub(crate) accepted_ms: u64,
     /// Whether its sender has restarted since the submission.
     pub(crate) restarted: bool,
-    /// The sum of the small forward steps of its sender's clock since the submission.
+    /// The sum of the forward steps since the submission that its sender can mistake for downtime.
     pub(crate) stepped_ms: u64,
     /// Whether it has been on the destination's disk.
     pub(crate) stored: bool,
@@ -267,7 +270,8 @@ impl QueueChecks {
             invariant.check(&Observed::Restored(node, &undone), None);
         }
         for (serial, sent) in self.sent.iter_mut().filter(|(_, it)| it.from == node) {
-            if sent.id.is_none() || undone.accepted.contains(serial) {
+            if !sent.forgotten && (sent.id.is_none() || undone.accepted.contains(serial)) {
+                sent.unaware.push(self.requests + 1..u64::MAX);
                 (sent.forgotten, sent.keyed) = (true, false);
             }
             sent.ended.take_if(|_| undone.ended.contains(serial));
