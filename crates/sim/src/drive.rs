@@ -390,6 +390,7 @@ impl World<'_> {
                 // `check_daily_keys` judges these.
                 let is_unopened = matches!(refusal, Refusal::Seal(SealError::DoesNotOpen));
                 if !is_unopened
+                    && !self.checks.sequences.explains(&refusal)
                     && !self.involves_hostile(node, peer, &refusal)
                     && !self.is_caused_by_tiny_table(node, &refusal)
                     && !self.is_caused_by_access(&refusal)

@@ -109,6 +109,14 @@ named! {
         SmallDisks = "small-disks",
         /// Two nodes are never online together.
         Turns = "turns",
+/// A home is reverted to a snapshot, and nobody tells its node.
+Rollbacks = "rollbacks",
+/// Two copies of one home are used in turns.
+Clones = "clones",
+/// A queue store loses its latest commits, although they were durable.
+LostTails = "lost-tails",
+/// A node wakes hundreds of times, for a moment each.
+ShortWakes = "short-wakes",
     }
 }
 

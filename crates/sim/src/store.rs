@@ -102,6 +102,12 @@ impl SimStore {
         })
     }
 
+    /// Gives a stopped node another disk without a fence, and returns its own.
+    pub(super) fn swap(&mut self, image: &Image) -> Image {
+        self.journal = None;
+        std::mem::replace(&mut self.disk, Disk::from_image(image)).image()
+    }
+
     /// Closes the store gracefully.
     pub(super) fn close(&mut self) {
         if let Some(mut journal) = self.journal.take() {

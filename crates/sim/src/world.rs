@@ -471,7 +471,13 @@ impl<'t> World<'t> {
             if let Some(Err(words)) = running.groups.as_ref().map(GroupWorker::check_bounds) {
                 found.push(format!("node {}: {words}", node.number));
             }
-            if running.host.engine().forks().next().is_some() {
+            let mut forks = running.host.engine().forks();
+            if forks.any(|fork| {
+                !self
+                    .checks
+                    .sequences
+                    .is_forgotten(fork.stream, fork.sequence)
+            }) {
                 let number = node.number;
                 self.checks
                     .check(self.now_ms, &Observation::Evidence { node: number });

@@ -227,6 +227,7 @@ impl Checker for Honest {
                     refusal.code()
                 ));
             }
+            Observation::Reverted { .. } => {}
             Observation::PeerBlamed { node, words } => {
                 return Err(format!("node {node} blamed an honest peer: {words}"));
             }

@@ -98,6 +98,8 @@ pub(super) enum Observation<'a> {
     PeerBlamed { node: usize, words: &'a str },
     /// A node signed evidence that an origin signed one sequence twice.
     Evidence { node: usize },
+    /// A node's replay store went back to this time, without a fence.
+    Reverted { node: usize, did: Did, to_ms: u64 },
 }
 
 /// The checker of one invariant.
@@ -128,6 +130,7 @@ pub(super) struct Checks {
     by_law: BTreeMap<&'static str, u64>,
     healed_ms: Option<u64>,
     delivery: delivery::Delivery,
+    pub(super) sequences: sequence::Sequence,
     /// Present if the run has mail.
     pub(super) mail: Option<MailChecker>,
     pub(super) references: ReferenceChecker,
@@ -142,7 +145,6 @@ impl Checks {
                 Box::new(once::Once::default()),
                 Box::new(order::Order::default()),
                 Box::new(honest::Honest::new(routes, storage_workers)),
-                Box::new(sequence::Sequence::default()),
                 Box::new(route::Routes::default()),
             ],
             violations: 0,
@@ -150,6 +152,7 @@ impl Checks {
             by_law: BTreeMap::new(),
             healed_ms: None,
             delivery: delivery::Delivery::default(),
+            sequences: sequence::Sequence::default(),
             mail: mail.then(MailChecker::default),
             references: ReferenceChecker::default(),
         }
@@ -164,6 +167,9 @@ impl Checks {
         }
         if let Err(words) = self.delivery.check(at_ms, observation) {
             found.push((self.delivery.law(), words));
+        }
+        if let Err(words) = self.sequences.check(at_ms, observation) {
+            found.push((self.sequences.law(), words));
         }
         if let Some(mail) = &mut self.mail {
             mail.check(observation);

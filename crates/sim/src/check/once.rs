@@ -3,12 +3,13 @@
 
 use overlane_core::TransactionDigest;
 
-use super::{Checker, Observation, Set};
+use super::{Checker, Map, Observation, Set};
 
 #[derive(Default)]
 pub(super) struct Once {
     signed: Set<TransactionDigest>,
-    dispatched: Set<(usize, TransactionDigest)>,
+    /// When each node dispatched each message.
+    dispatched: Map<(usize, TransactionDigest), u64>,
 }
 
 impl Checker for Once {
@@ -16,7 +17,7 @@ impl Checker for Once {
         "at most once"
     }
 
-    fn check(&mut self, _: u64, observation: &Observation<'_>) -> Result<(), String> {
+    fn check(&mut self, at_ms: u64, observation: &Observation<'_>) -> Result<(), String> {
         match *observation {
             // Mail that its sender holds is on no link until it is fetched.
             Observation::OnTheWire { signed, .. }
@@ -32,11 +33,20 @@ impl Checker for Once {
                         "node {node} was handed sequence {sequence} of {stream}, which nobody sent"
                     ));
                 }
-                if !self.dispatched.insert((node, signed.digest)) {
+                if self
+                    .dispatched
+                    .insert((node, signed.digest), at_ms)
+                    .is_some()
+                {
                     return Err(format!(
                         "node {node} was handed sequence {sequence} of {stream} twice"
                     ));
                 }
+                Ok(())
+            }
+            Observation::Reverted { node, to_ms, .. } => {
+                self.dispatched
+                    .retain(|(by, _), dispatched_ms| *by != node || *dispatched_ms < to_ms);
                 Ok(())
             }
             _ => Ok(()),

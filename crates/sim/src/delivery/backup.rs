@@ -6,6 +6,7 @@ use overlane_delivery::mark_restored;
 use overlane_storage_native::disk::Image;
 
 use super::disk::Rows;
+use crate::check::queues::Undone;
 use crate::world::World;
 use crate::{BrokenDelivery, Condition};
 
@@ -18,7 +19,7 @@ pub(super) struct Backup {
 impl World<'_> {
     /// `None` if the node is stopped or is writing, or already has a backup.
     pub(super) fn back_up(&mut self, node: usize) -> Option<()> {
-        if self.delivery.backups.contains_key(&node) {
+        if self.has_copy(node) {
             return None;
         }
         let backup = Backup {
@@ -81,12 +82,17 @@ impl World<'_> {
         }
         disk.lock().sync();
         self.replace_key_file(node, None);
+        self.undo_queues(node);
+    }
+
+    /// Takes the events since [`begin_undo_log`](Self::begin_undo_log) back from the checkers.
+    pub(super) fn undo_queues(&mut self, node: usize) -> Undone {
         let arrived = self.delivery.arrived.remove(&node);
         self.delivery
             .rolled_back
             .extend(arrived.unwrap_or_default());
         // The keys of these requests may be forgotten, so a retry would be unsafe.
         self.delivery.unanswered.retain(|pair, _| pair.0 != node);
-        self.delivery.checks.restore(node);
+        self.delivery.checks.restore(node)
     }
 }

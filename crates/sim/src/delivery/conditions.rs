@@ -30,6 +30,12 @@ pub(crate) enum Change {
     /// A node's wall clock is set right.
     CorrectClock(usize),
     Restore(usize),
+    /// A node's home is swapped with its snapshot.
+    Revert(usize),
+    /// A node restarts, and then this many times more.
+    Wake(usize, u64),
+    /// The same while all other nodes are off.
+    WakeAlone(u64),
     /// Another program frees the space that it took on a node's volume.
     FreeSpace(usize),
     /// A node that takes turns with another stops.
@@ -88,6 +94,7 @@ impl World<'_> {
     pub(crate) fn change_conditions(&mut self, change: Change) {
         match change {
             Change::Exchange(one, other, rounds) => self.exchange(one, other, rounds),
+            Change::WakeAlone(left) => _ = self.wake_alone(left),
             // Healing has undone the others.
             _ if self.phase != Phase::Faults => {}
             Change::Strike(condition) => {
@@ -97,6 +104,8 @@ impl World<'_> {
             Change::SpeedUp(one, other) => self.speed_up(one, other),
             Change::CorrectClock(node) => self.step_clock(node, 0),
             Change::Restore(node) => self.restore(node),
+            Change::Revert(node) => _ = self.revert(node),
+            Change::Wake(node, left) => self.wake_briefly(node, left),
             Change::FreeSpace(node) => self.disk_of(node).lock().foreign_bytes = 0,
             Change::EndTurn(incarnation) if self.process_of(incarnation).is_some() => {
                 self.leave(incarnation.node)
@@ -130,6 +139,10 @@ impl World<'_> {
                 self.count_condition(condition, &format!("the volume of node {node} is full"));
                 self.change_after(for_ms, Change::FreeSpace(node));
             }
+            Condition::Rollbacks | Condition::Clones | Condition::LostTails => {
+                _ = self.take_snapshot(node, condition)
+            }
+            Condition::ShortWakes => self.wake_briefly(node, for_ms / 5_000),
             Condition::RoundTrips | Condition::Turns => {}
         }
     }

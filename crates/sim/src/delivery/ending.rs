@@ -5,7 +5,7 @@ use overlane_delivery::{Request, Until};
 
 use super::worker::Purpose;
 use crate::Condition;
-use crate::check::queues::{FULL_MEANS_WAIT, Observed, PROGRESS, STALL, Sent, Serial};
+use crate::check::queues::{EXPIRY, FULL_MEANS_WAIT, Observed, PROGRESS, STALL, Sent, Serial};
 use crate::fault_schedule::DELIVER_WITHIN_MS;
 use crate::world::World;
 
@@ -54,6 +54,8 @@ enum Stage {
     Rest,
     /// Every message is queried once more.
     Audit,
+    /// A node wakes hundreds of times alone. Its messages then arrive or expire, by their real age.
+    Wakes,
     Done,
 }
 
@@ -92,7 +94,7 @@ impl Ending {
 
     /// Whether the stage itself keeps a flow from moving, and judges it by a rule of its own.
     pub(super) fn holds_up(&self, from: usize, to: usize) -> bool {
-        self.stage == Stage::Turns
+        matches!(self.stage, Stage::Turns | Stage::Wakes)
             || self.crawl.is_some_and(|it| (it.from, it.to) == (from, to))
             || (from == FLOODER && self.pauses(to))
     }
@@ -154,6 +156,15 @@ impl World<'_> {
             Stage::Flood => (FULL_MEANS_WAIT, self.unreported_flood(), Stage::Bypass),
             Stage::Bypass => (FULL_MEANS_WAIT, self.pending(|_| false), Stage::Rest),
             Stage::Rest => (PROGRESS, self.unrest(), Stage::Audit),
+            Stage::Audit if self.has_condition(Condition::ShortWakes) => {
+                (PROGRESS, None, Stage::Wakes)
+            }
+            Stage::Wakes => (
+                EXPIRY,
+                self.unsettled_reading()
+                    .or_else(|| self.delivery.checks.unacknowledged()),
+                Stage::Done,
+            ),
             Stage::Audit | Stage::Done => (PROGRESS, None, Stage::Done),
         };
         match obstacle {
@@ -223,6 +234,7 @@ impl World<'_> {
                 }
             }
             Stage::Audit => nodes.for_each(|node| self.query_all(node, Until::Now)),
+            Stage::Wakes => self.begin_lonely_wakes(),
             Stage::Done => self.observe(&Observed::End),
         }
     }

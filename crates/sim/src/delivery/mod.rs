@@ -9,8 +9,10 @@ mod consumer;
 mod disk;
 mod ending;
 mod producer;
+mod rollback;
 mod transport;
 mod turns;
+mod wakes;
 mod watch;
 mod worker;
 
@@ -191,7 +193,9 @@ pub(crate) struct Workload {
     arrived: BTreeMap<usize, BTreeSet<TransactionDigest>>,
     /// Transactions that arrived between a backup and its restore.
     rolled_back: BTreeSet<TransactionDigest>,
+    snapshots: BTreeMap<usize, rollback::Snapshot>,
     turns: turns::Turns,
+    wakes: wakes::Wakes,
     /// The nodes that have only ever run with a clock that is behind.
     always_behind: BTreeSet<usize>,
 }

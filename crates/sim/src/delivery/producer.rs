@@ -73,6 +73,10 @@ impl World<'_> {
         if self.permille(400) {
             self.revisit(node);
         }
+        self.send_random_batch(node);
+    }
+
+    pub(super) fn send_random_batch(&mut self, node: usize) {
         let to = (node + 1 + self.any_of(self.nodes.len() - 1)) % self.nodes.len();
         if self.are_strangers(node, to) {
             return;
@@ -136,9 +140,7 @@ impl World<'_> {
     fn resend(&mut self, serial: Serial) -> Option<()> {
         let &Sent { from, to, .. } = self.delivery.checks.sent.get(&serial)?;
         // A restore would send the original as well.
-        if self.delivery.unanswered.contains_key(&(from, to))
-            || self.delivery.backups.contains_key(&from)
-        {
+        if self.delivery.unanswered.contains_key(&(from, to)) || self.has_copy(from) {
             return None;
         }
         let true_ms = self.true_ms();

@@ -84,6 +84,9 @@ impl World<'_> {
 
     /// Whether a node must stay offline for now.
     pub(crate) fn waits_for_turn(&self, node: usize) -> bool {
+        if self.is_out_of_reach(node) {
+            return true;
+        }
         let Turns { pair, script, .. } = &self.delivery.turns;
         let visitor = match script.last() {
             None | Some(Visit::Both) => {

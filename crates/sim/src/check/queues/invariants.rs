@@ -33,6 +33,9 @@ struct Durable {
 
 impl Invariant for Durable {
     fn check(&mut self, observed: &Observed<'_>, sent: Option<(Serial, &Sent)>) -> Option<String> {
+        if let Observed::Unnamed(id) = observed {
+            self.ids.remove(id);
+        }
         let (serial, sent) = sent?;
         match *observed {
             Observed::OnDisk(node, _) if node == sent.from => {
@@ -261,14 +264,17 @@ impl Invariant for Final {
     fn check(&mut self, observed: &Observed<'_>, sent: Option<(Serial, &Sent)>) -> Option<String> {
         if let Observed::Restored(_, undone) = observed {
             // The backup has these as pending, so they are sent after all.
-            let revived = |it: &Serial| undone.ended.contains(it) && !undone.accepted.contains(it);
+            let revived =
+                |it: &Serial| undone.ended.contains_key(it) && !undone.accepted.contains(it);
             self.refused.retain(|it| !revived(it));
         }
         if let Observed::Resent(serial) = observed {
             self.refused.remove(serial);
         }
-        let (serial, _) = sent?;
+        let (serial, sent) = sent?;
         let both = match observed {
+            // The first report of this state was judged.
+            Observed::State(..) if sent.ended.is_some() => false,
             Observed::Refused(_)
             | Observed::State(_, SendState::Cancelled | SendState::Expired | SendState::Rejected) => {
                 self.refused.insert(serial) && self.arrived.contains(&serial)

@@ -92,6 +92,8 @@ pub(crate) struct Sent {
     /// Whether it has been on the destination's disk.
     pub(crate) stored: bool,
     pub(crate) id: Option<MessageId>,
+    /// Its id while its sender runs on a copy that never accepted it.
+    pub(crate) id_in_other_copy: Option<MessageId>,
     /// The first final state that was reported.
     pub(crate) ended: Option<SendState>,
 }
@@ -145,6 +147,8 @@ pub(crate) enum Observed<'a> {
     Resent(Serial),
     /// This node was restored from a backup.
     Restored(usize, &'a Undone),
+    /// A sender cannot know that it has given out this id.
+    Unnamed(MessageId),
     /// All queues are empty and the run ends.
     End,
 }
@@ -155,7 +159,7 @@ pub(crate) struct Undone {
     /// The messages that it accepted.
     accepted: BTreeSet<Serial>,
     /// Its outgoing messages that ended.
-    ended: BTreeSet<Serial>,
+    ended: BTreeMap<Serial, SendState>,
     /// The messages that it stored.
     stored: BTreeSet<Serial>,
     /// The single transactions that it confirmed.
@@ -263,8 +267,8 @@ impl QueueChecks {
         self.undone.insert(node, Undone::default());
     }
 
-    /// Rolls back exactly the events at a node since its backup.
-    pub(crate) fn restore(&mut self, node: usize) {
+    /// Rolls back exactly the events at a node since its backup, and returns them.
+    pub(crate) fn restore(&mut self, node: usize) -> Undone {
         let undone = self.undone.remove(&node).unwrap_or_default();
         for (_, invariant) in &mut self.invariants {
             invariant.check(&Observed::Restored(node, &undone), None);
@@ -274,9 +278,32 @@ impl QueueChecks {
                 sent.unaware.push(self.requests + 1..u64::MAX);
                 (sent.forgotten, sent.keyed) = (true, false);
             }
-            sent.ended.take_if(|_| undone.ended.contains(serial));
+            sent.ended.take_if(|_| undone.ended.contains_key(serial));
             sent.restores += u32::from(sent.ended.is_none());
         }
+        undone
+    }
+
+    /// A node unknowingly leaves one copy of its home for another, in which `history` has happened.
+    pub(crate) fn resume(&mut self, node: usize, left: &Undone, history: Undone) {
+        for (serial, sent) in &mut self.sent {
+            if left.accepted.contains(serial)
+                && let Some(id) = sent.id.take()
+            {
+                sent.id_in_other_copy = Some(id);
+                for (_, invariant) in &mut self.invariants {
+                    invariant.check(&Observed::Unnamed(id), None);
+                }
+            }
+            if history.accepted.contains(serial)
+                && let Some(requests) = sent.unaware.last_mut()
+            {
+                (sent.forgotten, requests.end) = (false, self.requests + 1);
+                sent.id = sent.id_in_other_copy.take();
+            }
+            sent.ended = history.ended.get(serial).copied().or(sent.ended);
+        }
+        self.undone.insert(node, history);
     }
 
     /// Records the events that a restore would roll back.
@@ -286,9 +313,12 @@ impl QueueChecks {
             Observed::Accepted(serial, _) => {
                 self.undone.get_mut(&sent?.from)?.accepted.insert(serial)
             }
-            Observed::State(serial, state) if state.is_final() && sent?.ended.is_none() => {
-                self.undone.get_mut(&sent?.from)?.ended.insert(serial)
-            }
+            Observed::State(serial, state) if state.is_final() && sent?.ended.is_none() => self
+                .undone
+                .get_mut(&sent?.from)?
+                .ended
+                .insert(serial, state)
+                .is_none(),
             Observed::OnDisk(node, serial) if node == sent?.to => {
                 self.undone.get_mut(&node)?.stored.insert(serial)
             }
