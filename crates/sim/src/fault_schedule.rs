@@ -248,7 +248,7 @@ impl World<'_> {
             _ => self.between(8_000_000, 200_000_000),
         };
         let by_ms = i64::try_from(by_ms).unwrap_or_default();
-        let is_ahead = self.permille(500) && !self.must_not_run_ahead(node);
+        let is_ahead = self.permille(500);
         let by_ms = if is_ahead { by_ms } else { -by_ms };
         self.note_fault("clock", || {
             format!("the clock of node {node} is {by_ms} ms ahead")

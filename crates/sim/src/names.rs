@@ -249,6 +249,8 @@ named! {
         OldCredit = "old-credit",
 /// Nodes erase a daily key within seconds of replacing it.
 EarlyErasure = "early-erasure",
+        /// An acknowledgement confirms a position instead of content, as version 0.3.0 did.
+        PositionalAcks = "positional-acks",
     }
 }
 

@@ -117,13 +117,6 @@ impl World<'_> {
         node == OWNER && restored && self.breaks_access(BrokenAccess::DeafOwner)
     }
 
-    /// Whether a node may lose what it writes now. Sequence numbers follow the clock, so its peers
-    /// would then refuse it until it has caught up with those that it signed while its clock was ahead.
-    pub(crate) fn must_not_run_ahead(&self, node: usize) -> bool {
-        let scenario = self.access.as_ref();
-        scenario.is_some_and(|it| node == DELEGATED || it.backups.contains_key(&node))
-    }
-
     pub(crate) fn is_kept_offline(&self, node: usize) -> bool {
         self.offline_until_ms(node) > self.now_ms
     }

@@ -195,10 +195,7 @@ impl World<'_> {
     }
 
     fn back_up_home(&mut self, number: usize) -> Option<()> {
-        let node = self
-            .nodes
-            .get(number)
-            .filter(|it| !it.store_failed && it.clock.wrong_by_ms <= 0)?;
+        let node = self.nodes.get(number).filter(|node| !node.store_failed)?;
         let blocked = self.home(number)?.contacts.blocked().clone();
         let backup = Backup {
             replay: node.store.image(),
@@ -248,6 +245,7 @@ impl World<'_> {
             return;
         };
         node.restored = true;
+        self.checks.sequences.forget(node.did);
         node.mail.restore(mail, now_ms);
         node.group_disk.restore(groups, now_ms);
         if let Err(error) = node.store.restore(replay, now_ms) {

@@ -122,6 +122,8 @@ pub(crate) struct MailChecker {
     ever_stored: BTreeSet<TransactionDigest>,
     /// Mail that some holder deleted through expiry or eviction.
     over: BTreeSet<TransactionDigest>,
+    /// Mail that a sender has withdrawn from its own store.
+    withdrawn: BTreeSet<(Did, TransactionDigest)>,
     /// Keyed by observing node and inbox owner.
     chains: BTreeMap<(Did, Did), Views>,
     /// The number of inspections of each node's store.
@@ -198,6 +200,12 @@ impl MailChecker {
     /// Records a request to take a mail. The application may have it from now on.
     pub(crate) fn asked(&mut self, digest: TransactionDigest) {
         self.gone.insert(digest);
+    }
+
+    /// Records that a sender's outbox withdraws the copies in its own store.
+    pub(crate) fn withdrawn(&mut self, sender: Did, mails: &[TransactionDigest]) {
+        self.withdrawn
+            .extend(mails.iter().map(|&digest| (sender, digest)));
     }
 
     /// Records that the request to take a mail failed.
@@ -278,7 +286,10 @@ impl MailChecker {
             let full = u64::try_from(full).is_ok_and(|mails| mails >= capacity);
             if self.gone.contains(&digest) {
                 inspection.let_go += 1;
-            } else if mail.may_expire(stored.true_ms) || full {
+            } else if mail.may_expire(stored.true_ms)
+                || full
+                || self.withdrawn.contains(&(*node, digest))
+            {
                 self.over.insert(digest);
             } else {
                 match self.handed_on(digest, mail, &stored) {

@@ -99,7 +99,7 @@ pub(super) enum Observation<'a> {
     /// A node signed evidence that an origin signed one sequence twice.
     Evidence { node: usize },
     /// A node's replay store went back to this time, without a fence.
-    Reverted { node: usize, did: Did, to_ms: u64 },
+    Reverted { node: usize, to_ms: u64 },
 }
 
 /// The checker of one invariant.

@@ -44,7 +44,7 @@ impl Checker for Once {
                 }
                 Ok(())
             }
-            Observation::Reverted { node, to_ms, .. } => {
+            Observation::Reverted { node, to_ms } => {
                 self.dispatched
                     .retain(|(by, _), dispatched_ms| *by != node || *dispatched_ms < to_ms);
                 Ok(())

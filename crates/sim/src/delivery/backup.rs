@@ -50,6 +50,7 @@ impl World<'_> {
         let now_ms = self.now_at(node).wall_ms;
         let fenced = self.nodes.get_mut(node).map_or(Ok(()), |state| {
             state.restored = true;
+            self.checks.sequences.forget(state.did);
             state.store.restore(&backup.replay, now_ms)
         });
         if let Err(error) = fenced {

@@ -185,6 +185,8 @@ pub(crate) struct Workload {
     singles: BTreeMap<TransactionDigest, Serial>,
     /// When a node last transmitted to a node with queues.
     transmitted_ms: u64,
+    /// The feature bits that a broken variant has taken out of probes.
+    hidden_features: u64,
     ending: ending::Ending,
     /// When the last effect of a fault ends.
     faults_end_ms: u64,

@@ -79,9 +79,9 @@ impl World<'_> {
             let (did, current_keys) = (state.did, state.key_file.saved.clone());
             copy.replay = state.store.swap(&copy.replay);
             self.replace_key_file(node, std::mem::replace(&mut copy.daily_keys, current_keys));
+            self.checks.sequences.forget(did);
             self.check(&Observation::Reverted {
                 node,
-                did,
                 to_ms: copy.parted_ms,
             });
         }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use overlane_core::replay::DELIVERY_NAMESPACE;
 use overlane_core::{Did, StreamKey, TransactionDigest};
-use overlane_delivery::wire::Frame;
+use overlane_delivery::wire::{Frame, Withdrawal};
 use overlane_delivery::{Action, Arrival, Carrier, Input, MessageId, Outcome, Route};
 use overlane_host::Report;
 
@@ -13,6 +13,9 @@ use crate::check::{Observation, Signed};
 use crate::node::{NETWORK, has_queues};
 use crate::world::World;
 use crate::{APPLICATIONS_NAMESPACE, BrokenDelivery};
+
+/// The bits of a probe's nonce that announce its sender's features.
+const FEATURE_BITS: u64 = u64::MAX << 48;
 
 /// A frame without its bodies, for the trace.
 fn describe(frame: &Bytes) -> String {
@@ -40,6 +43,10 @@ impl World<'_> {
             Input::Arrival(arrival) => self.watch_arrival(node, arrival),
             Input::Result(to, token, outcome) => self.watch_result(node, *to, *token, outcome),
             Input::Key(_) => {}
+            Input::LinkProof(_, from, frame) => {
+                let text = format!("from node {}: {}", self.number_of(*from), describe(frame));
+                self.note_delivery(node, &text);
+            }
             other => self.note_delivery(node, &format!("{other:?}")),
         }
         self.give_work(node, Work::Input(input));
@@ -148,8 +155,41 @@ impl World<'_> {
         }
     }
 
+    /// Rewrites an outgoing frame so that its recipient takes this node for one without terms.
+    fn strip_terms(&mut self, encoded: &mut Bytes) {
+        let Ok(mut frame) = Frame::decode(encoded) else {
+            return;
+        };
+        let hidden = &mut self.delivery.hidden_features;
+        match &mut frame {
+            Frame::Probe(probe) => {
+                *hidden = probe.nonce & FEATURE_BITS;
+                probe.nonce &= !FEATURE_BITS;
+            }
+            Frame::Ack(ack) => {
+                ack.echo = ack
+                    .echo
+                    .filter(|&echo| echo != 0)
+                    .map(|echo| echo | *hidden)
+            }
+            Frame::Bundle(_) => {}
+        }
+        *encoded = frame.encode();
+    }
+
     /// Gives an action of the queues to their peer.
-    pub(super) fn perform(&mut self, node: usize, action: Action) {
+    pub(super) fn perform(&mut self, node: usize, mut action: Action) {
+        if let Action::Send { frame, .. } = &mut action {
+            if self.delivery.is_broken(BrokenDelivery::PositionalAcks) {
+                self.strip_terms(frame);
+            }
+            if let Some(withdrawal) = Withdrawal::decode(frame)
+                && let Some(checker) = &mut self.checks.mail
+                && let Some(sender) = self.nodes.get(node)
+            {
+                checker.withdrawn(sender.did, &withdrawal.mails);
+            }
+        }
         let now_ms = self.now_ms;
         let Some(worker) = self.worker(node) else {
             return;

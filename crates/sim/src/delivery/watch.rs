@@ -90,6 +90,9 @@ impl World<'_> {
             return;
         };
         let before_ms = std::mem::replace(&mut state.clock.wrong_by_ms, wrong_by_ms);
+        if wrong_by_ms != 0 {
+            self.checks.sequences.misdated.insert(state.did);
+        }
         self.clocks_wrong |= wrong_by_ms != 0;
         let step_ms = wrong_by_ms.abs_diff(before_ms);
         if step_ms > 0 {

@@ -107,6 +107,7 @@ fn each_broken_variant_is_caught_by_its_checker() {
             BrokenDelivery::EarlyErasure => "a sealed message opens",
             // These need conditions.
             BrokenDelivery::UnmarkedRestore
+            | BrokenDelivery::PositionalAcks
             | BrokenDelivery::BlindDisk
             | BrokenDelivery::OldCredit => continue,
             _ => panic!("{broken} has no test"),
@@ -141,13 +142,15 @@ fn sim_with_conditions(
 fn sim_the_invariants_hold_under_every_condition() {
     let deliveries = Deliveries::new(12).with_conditions(&Conditions::all());
     let mut met = BTreeSet::new();
-    for seed in [2, 5] {
+    find_seed("every condition", 2, |seed| {
         let sim = Sim::new(config(seed)).unwrap().with_deliveries(deliveries);
         let (report, counts) = sim.unwrap().run_with_delivery_counts(|_| ());
         assert_eq!(report.first, [], "{}", deliveries.command(&report.config));
         met.extend(counts.conditions.into_keys());
-    }
-    assert_eq!(met, Condition::ALL.iter().map(|it| it.name()).collect());
+        Condition::ALL
+            .iter()
+            .all(|condition| met.contains(condition.name()))
+    });
 }
 
 /// Asserts that a seed violates an invariant with the broken variant, and none without it.
@@ -186,6 +189,16 @@ fn sim_an_outbox_unaware_of_a_restore_is_caught() {
         1,
         "restores",
         "accepted is durable",
+    );
+}
+
+#[test]
+fn sim_an_acknowledgement_of_a_position_is_caught() {
+    assert_caught(
+        BrokenDelivery::PositionalAcks,
+        1,
+        "rollbacks,clones,lost-tails",
+        "delivered is stored",
     );
 }
 

@@ -379,7 +379,13 @@ fn caught(broken: Broken) -> (&'static str, SimConfig) {
 
 fn pinned_seed(broken: Broken) -> u64 {
     match broken {
-        Broken::DeadPredecessor => 5,
+        Broken::EarlyRelease
+        | Broken::EarlyRemoval
+        | Broken::EarlyTake
+        | Broken::DeafKeeper
+        | Broken::Unasked => 2,
+        Broken::AnyPost | Broken::ForgetfulInbox => 6,
+        Broken::DeadPredecessor => 7,
         _ => 1,
     }
 }
