@@ -21,7 +21,7 @@ struct Attached {
 }
 
 /// Keeps a daemon that runs with `--stop-when-unused` running while this connection is open.
-#[utoipa::path(get, path = "/v1/attach",
+#[utoipa::path(post, path = "/v1/attach",
     responses((status = 200, description = "one line; the stream ends when the node stops", body = Attached, content_type = "application/x-ndjson"), Refused))]
 pub(super) async fn attach(State(daemon): Shared) -> Result<Response, ApiError> {
     let attachment = daemon.attachments.attach().ok_or(ApiError::Stopping)?;

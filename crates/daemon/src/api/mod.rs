@@ -8,7 +8,7 @@
 //! | `/v1/messages`, `/v1/request`, `/v1/reply`, `/v1/outbox`, `/v1/receive`, `/v1/consumer`, `/v1/consumers`, `/v1/ack`, `/v1/nack`, `/v1/queue` | see [`delivery`] |
 //! | `POST /v1/sign` with [`SendRequest`] | [`SendReceipt`] of a transaction that is signed and not sent |
 //! | `POST /v1/offer_again` with [`OfferAgainRequest`] | [`SendReceipt`] of the bytes offered |
-//! | `GET /v1/attach`, `POST /v1/detach` | see [`LocalApi::unused`] |
+//! | `POST /v1/attach`, `POST /v1/detach` | see [`LocalApi::unused`] |
 //! | `GET /v1/urls` | [`UrlsReport`] |
 //! | `GET /v1/apps` | [`AppsReport`] |
 //! | `GET /v1/apps/history` | each application's depths and counts over the last hour |

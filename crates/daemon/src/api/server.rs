@@ -159,7 +159,7 @@ impl LocalApi {
         let _ = self.daemon.renewal.set(renewal);
     }
 
-    /// Resolves when the last client of `GET /v1/attach` has detached, or when `starter_gone` resolves
+    /// Resolves when the last client of `POST /v1/attach` has detached, or when `starter_gone` resolves
     /// while none is attached. No client can attach after that, so the caller should shut down.
     pub fn unused<F: Future<Output = ()>>(
         &self,

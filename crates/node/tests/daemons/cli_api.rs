@@ -428,8 +428,7 @@ fn cli_api_matches_its_openapi_document() {
     let id = sent["id"].as_str().expect("a message id");
     // Operations without a body respond as the document says.
     for (path, operations) in paths {
-        let streams =
-            ["/v1/attach", "/v1/consumer", "/v1/events", "/v1/watch"].contains(&path.as_str());
+        let streams = ["/v1/consumer", "/v1/events", "/v1/watch"].contains(&path.as_str());
         let path = path.replace("{file}", "style.css").replace("{id}", id);
         if operations.get("get").is_some() && !streams {
             let answer = ask(&address, &format!("GET {path}"), &headers, "");

@@ -26,7 +26,7 @@ pub(in crate::cli) struct Run {
     /// Stop when standard input ends, as it does when a parent process exits
     #[arg(long)]
     pub(in crate::cli) stop_on_eof: bool,
-    /// Stop when the last client of GET /v1/attach leaves, or when standard input ends before the first
+    /// Stop when the last client of POST /v1/attach leaves, or when standard input ends before the first
     #[arg(long, conflicts_with = "stop_on_eof")]
     pub(in crate::cli) stop_when_unused: bool,
     #[command(flatten)]

@@ -86,7 +86,7 @@ fn an_on_demand_daemon_stays_until_its_last_client_leaves() {
         let mut daemon = Running::of(command);
         assert_eq!(daemon.line()["up"], true);
         let mut streams: Vec<_> = (0..clients)
-            .map(|_| open(&place, "GET /v1/attach"))
+            .map(|_| open(&place, "POST /v1/attach"))
             .collect();
         let names: Vec<_> = streams.iter().map(first_object).collect();
         drop(daemon.child.stdin.take());
