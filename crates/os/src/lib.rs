@@ -21,7 +21,7 @@ pub use system::{
     create_with_mode, detach, file_id, file_id_at, flush, flush_file_system, free_bytes, kill_tree,
     open_files_max, open_input, open_no_follow, open_own_file, open_private, path_from_bytes,
     raise_open_files, request_stop, shell, spawn_tree, stdout_has_reader, try_lock,
-    unread_stdout_bytes, user, write_behind,
+    unread_stdout_bytes, uptime, user, write_behind,
 };
 #[cfg(all(windows, feature = "pipe"))]
 pub use windows::pipe;

@@ -9,15 +9,13 @@ const JUMP_MIN_MS: i128 = 1_000;
 pub(super) struct Suspends {
     /// How far the wall clock and the uptime are ahead of the monotonic clock.
     wall_lead_ms: i128,
-    uptime_lead_ms: Option<i128>,
-    uptime_ms: fn() -> Option<u64>,
+    uptime_lead_ms: i128,
+    uptime_ms: fn() -> u64,
 }
 
-/// The time since the boot, suspends included. Only Linux has it; elsewhere no suspend is counted.
-fn uptime_ms() -> Option<u64> {
-    let text = std::fs::read_to_string("/proc/uptime").ok()?;
-    let seconds: f64 = text.split_whitespace().next()?.parse().ok()?;
-    Some((seconds * 1e3) as u64)
+/// The time since the boot, suspends included.
+fn uptime_ms() -> u64 {
+    u64::try_from(overlane_os::uptime().as_millis()).unwrap_or(u64::MAX)
 }
 
 fn lead_ms(ms: u64, now: Now) -> i128 {
@@ -29,10 +27,10 @@ impl Suspends {
         Self::with_uptime(uptime_ms, now)
     }
 
-    fn with_uptime(uptime_ms: fn() -> Option<u64>, now: Now) -> Self {
+    fn with_uptime(uptime_ms: fn() -> u64, now: Now) -> Self {
         Self {
             wall_lead_ms: lead_ms(now.wall_ms, now),
-            uptime_lead_ms: uptime_ms().map(|it| lead_ms(it, now)),
+            uptime_lead_ms: lead_ms(uptime_ms(), now),
             uptime_ms,
         }
     }
@@ -44,8 +42,7 @@ impl Suspends {
             return 0;
         }
         let before = std::mem::replace(self, Self::with_uptime(self.uptime_ms, now));
-        let leads = self.uptime_lead_ms.zip(before.uptime_lead_ms);
-        let slept_ms = leads.map_or(0, |(after, before)| jump_ms.min(after - before));
+        let slept_ms = jump_ms.min(self.uptime_lead_ms - before.uptime_lead_ms);
         u64::try_from(slept_ms).unwrap_or(0)
     }
 }
@@ -63,13 +60,13 @@ mod tests {
     #[test]
     fn a_suspend_counts_and_a_step_does_not() {
         let at = |wall_ms, steady_ms| Now { wall_ms, steady_ms };
-        let mut suspends = Suspends::with_uptime(|| Some(UPTIME_MS.get()), at(1_000_000, 0));
+        let mut suspends = Suspends::with_uptime(|| UPTIME_MS.get(), at(1_000_000, 0));
         UPTIME_MS.set(600);
         assert_eq!(suspends.take_ms(at(9_000_100, 100)), 0);
         UPTIME_MS.set(60_700);
         assert_eq!(suspends.take_ms(at(9_060_200, 200)), 60_000);
         assert_eq!(suspends.take_ms(at(9_060_200, 200)), 0);
         assert_eq!(suspends.take_ms(at(200, 200)), 0);
-        assert_eq!(uptime_ms().is_some(), cfg!(target_os = "linux"));
+        assert!(uptime_ms() > 0);
     }
 }
