@@ -163,6 +163,7 @@ pub enum Action {
     Delivered(Carrier),
     /// For tracing: consumers acknowledged all of this many messages of a transaction.
     Consumed(Carrier, u64),
-    /// An arrival is dealt with. Until then it holds its sender back.
+    /// An arrival is dealt with. Until then it holds its sender back. A single transaction that is
+    /// released without [`Stored`](Self::Stored) was refused by its application.
     Release(u64),
 }

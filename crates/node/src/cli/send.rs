@@ -1,6 +1,7 @@
 //! `send`: chooses between the outbox and a single transaction, and sends the latter.
 
 use std::path::Path;
+use std::time::Duration;
 
 use axum::http::Method;
 use indicatif::{ProgressBar, ProgressStyle};
@@ -11,8 +12,8 @@ use overlane_core::wire::bounds::{
     DATA_MAX_BYTES, FRAME_MAX_BYTES, MESSAGE_MAX_BYTES, NAMESPACE_MAX_BYTES,
 };
 use overlane_node::api::{
-    ArrivedReport, ClassName, Client, ClientError, OfferAgainRequest, SendOutcome, SendReceipt,
-    SendRequest, UploadLine, UploadRequest, counted, instant,
+    ArrivedReport, ClassName, Client, ClientError, DestinationRequest, OfferAgainRequest,
+    PingReport, SendOutcome, SendReceipt, SendRequest, UploadLine, UploadRequest, counted, instant,
 };
 use overlane_node::home::Home;
 use serde::Serialize;
@@ -44,6 +45,9 @@ struct Sent {
 
 /// The most that message framing and sealing add to a body.
 const BODY_HEAD_MAX_BYTES: usize = NAMESPACE_MAX_BYTES + 16 + SEALED_OVERHEAD_BYTES;
+
+/// How long the recipient of a held transaction has to show that it is online.
+const PING_WAIT: Duration = Duration::from_secs(1);
 
 /// Runs `send`.
 pub(super) fn send(home: &Home, send: Send, output: &Output) -> Result<Done, Failure> {
@@ -121,7 +125,7 @@ fn dispatch(home: &Home, send: Send, output: &Output) -> Result<Done, Failure> {
     output.answer(&sent, |sent| {
         let mut text = match (&signed, &sent.arrived) {
             (Some(_), _) => Text::new("delivered"),
-            (None, Some(arrived)) => arrived_in_words(arrived),
+            (None, Some(arrived)) => arrived_in_words(arrived, || answers_ping(home, &send)),
             (None, None) => Text::new(unconfirmed_in_words(sent)),
         };
         if let Some(receipt) = &signed {
@@ -196,17 +200,32 @@ fn warn_of_plaintext(send: &Send) {
     }
 }
 
+/// Whether the recipient is online. A transaction is also held after a refusal, as by a full queue.
+fn answers_ping(home: &Home, send: &Send) -> bool {
+    let Some(destination) = send.did.clone() else {
+        return false;
+    };
+    let (client, request) = (Client::of(home), DestinationRequest { destination });
+    let pong = ask(async {
+        Ok(tokio::time::timeout(PING_WAIT, client.call(Method::POST, "/v1/ping", &request)).await)
+    });
+    matches!(pong, Ok(Ok(Ok(PingReport { .. }))))
+}
+
 /// Describes where the message is now.
-fn arrived_in_words(arrived: &ArrivedReport) -> Text {
+fn arrived_in_words(arrived: &ArrivedReport, is_online: impl Fn() -> bool) -> Text {
     match arrived {
         ArrivedReport::Delivered => Text::new("delivered"),
         ArrivedReport::Held { by } => {
-            let mut text = Text::new(match by.iter().all(|hold| hold.here) {
-                true => {
-                    "held: the recipient is offline and only this node has a copy; keep it running"
-                }
-                false => "held: the recipient is offline",
-            });
+            let cause = match is_online() {
+                true => "is online but has not taken it",
+                false => "is offline",
+            };
+            let risk = match by.iter().all(|hold| hold.here) {
+                true => " and only this node has a copy; keep it running",
+                false => "",
+            };
+            let mut text = Text::new(format_args!("held: the recipient {cause}{risk}"));
             for hold in by {
                 let holder = if hold.here { "this node" } else { &hold.did };
                 text.line(format_args!(

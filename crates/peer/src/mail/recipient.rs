@@ -55,6 +55,8 @@ pub(super) struct Recipient {
     pub(super) admitting: BTreeMap<TransactionDigest, HoldProof>,
     custody: BTreeMap<TransactionDigest, InCustody>,
     taking: BTreeSet<TransactionDigest>,
+    /// Mails that leave custody because the receive queue refused them.
+    refused: BTreeSet<TransactionDigest>,
     came: u64,
     /// Some mail did not fit, so the holders are asked again once there is room.
     left_some: bool,
@@ -153,6 +155,11 @@ impl MailContext<'_> {
         Ok(())
     }
 
+    /// Keeps the holders from reporting a mail as taken when its custody ends.
+    pub(crate) fn leave_with_holders(&mut self, digest: TransactionDigest) {
+        self.state().recipient.refused.insert(digest);
+    }
+
     /// Handles the engine's outcome for taking a mail.
     pub(crate) fn taken_mail(
         &mut self,
@@ -161,7 +168,12 @@ impl MailContext<'_> {
         outcome: Released,
     ) {
         self.state().recipient.taking.remove(&digest);
+        let refused = self.state().recipient.refused.remove(&digest);
         let result = match outcome {
+            Outcome::Admitted(admitted) if refused => {
+                self.submit_mail_job(Job::Lost(digest), false);
+                Ok(Box::new(admitted))
+            }
             Outcome::Admitted(admitted) => {
                 self.state().counters.taken += 1;
                 if id.is_some() {

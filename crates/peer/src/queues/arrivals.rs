@@ -7,7 +7,8 @@ use overlane_core::replay::{Custodial, DELIVERY_NAMESPACE, LINK_LOCAL_TAG, Verdi
 use overlane_core::seal::SealError;
 use overlane_core::transaction::{Message, Payload};
 use overlane_core::{Class, Coded, Did, TransactionDigest};
-use overlane_delivery::{Arrival, Carrier, Input, MailInfo, Route, Source};
+use overlane_delivery::wire::Position;
+use overlane_delivery::{Arrival, Carrier, Input, MailInfo, REFUSED, Route, Source};
 
 use super::{DeliveryContext, QueuePort};
 use crate::counters::count;
@@ -24,6 +25,8 @@ pub(super) struct Ticket {
     verdict: Verdict,
     link_local: bool,
     holds: Holds,
+    /// Whether it is a single transaction that the queue has not stored. Releasing it then refuses it.
+    undecided: bool,
 }
 
 /// [`Input::Arrival`] or [`Input::Refused`].
@@ -72,6 +75,7 @@ impl DeliveryContext<'_> {
                 verdict,
                 link_local,
                 holds: Holds::Slot(lane, bytes),
+                undecided: false,
             },
         );
     }
@@ -131,6 +135,7 @@ impl DeliveryContext<'_> {
                 verdict,
                 link_local: false,
                 holds,
+                undecided: false,
             },
         );
         // The acknowledgement may have to be mailed after a restart.
@@ -169,24 +174,22 @@ impl DeliveryContext<'_> {
         }
     }
 
-    fn enqueue(&mut self, input: AsInput, arrival: Arrival, ticket: Ticket) {
+    fn enqueue(&mut self, input: AsInput, arrival: Arrival, mut ticket: Ticket) {
         let port = self.state();
         port.next_ticket += 1;
         port.mails += usize::from(matches!(ticket.holds, Holds::Custody(_)));
+        let positioned = arrival.source.sealed && Position::of(arrival.tx_id).is_some();
+        ticket.undecided = !positioned && arrival.namespace != DELIVERY_NAMESPACE;
         port.tickets.insert(arrival.ticket, ticket);
         port.report(input(Box::new(arrival)));
     }
 
     pub(super) fn confirm_stored(&mut self, ticket: u64, mail: bool) {
-        let Some(&Ticket {
-            of,
-            verdict,
-            link_local,
-            ..
-        }) = self.state().tickets.get(&ticket)
-        else {
+        let Some(ticket) = self.state().tickets.get_mut(&ticket) else {
             return;
         };
+        ticket.undecided = false;
+        let (of, verdict, link_local) = (ticket.of, ticket.verdict, ticket.link_local);
         let (origin, digest) = (of.stream.origin, of.digest);
         self.note_later(digest, Step::HandedOver);
         if !link_local {
@@ -201,13 +204,20 @@ impl DeliveryContext<'_> {
         if let Some(from) = self.state().link_acks.remove(&ticket) {
             return self.release((from, Class::Control));
         }
-        match self.state().tickets.remove(&ticket).map(|it| it.holds) {
-            Some(Holds::Slot(lane, bytes)) => self.release_bytes(lane, bytes),
-            Some(Holds::Custody(mail)) => {
+        let Some(ticket) = self.state().tickets.remove(&ticket) else {
+            return;
+        };
+        if ticket.undecided {
+            count(&mut self.counters().refused, REFUSED);
+            self.note_later(ticket.of.digest, Step::Refused { code: REFUSED });
+            self.refuse_single(ticket.of, matches!(ticket.holds, Holds::Custody(_)));
+        }
+        match ticket.holds {
+            Holds::Slot(lane, bytes) => self.release_bytes(lane, bytes),
+            Holds::Custody(mail) => {
                 self.state().mails -= 1;
                 self.end_custody(*mail);
             }
-            None => {}
         }
     }
 }

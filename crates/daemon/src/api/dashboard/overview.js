@@ -11,7 +11,7 @@ import { bytes, clock, count, did, isOwn, label, nameOf, number, short } from ".
  * @typedef {{ did: string, links: { peer: string, up: boolean }[], delivery: import("./queues.js").Delivery | null }} Status
  * @typedef {{ severity: string, summary: string, explanation: string | null, remedy: string | null }} Problem
  * @typedef {{ id: string, from: string, namespace: string, bytes: number, received_ms: number, sealed: boolean, text: string | null }} Received
- * @typedef {{ id: string, to: string, state: string, problem: string | null, pending: { bytes: number, accepted_ms: number } | null }} Sent
+ * @typedef {{ id: string, to: string, state: string, problem: string | null, held_by?: { here: boolean }[], pending: { bytes: number, accepted_ms: number } | null }} Sent
  * @typedef {{ group: string, name: string, owned: boolean, member: boolean, members: string[], posts: number, waiting: number, courses: { error: string | null }[] }} Group
  * @typedef {{ number: number, kind: string, state: string, reason: { text: string } | null, holders: string[], file: { name: string, size: number } | null }} Share
  */
@@ -33,15 +33,17 @@ const STATES = {
 
 /** @type {Record<string, string>} */
 const PROBLEMS = {
-  "delivery/refused": "was rejected; ask the recipient to add you as a contact",
+  "delivery/refused": "was rejected; ask the recipient to add you as a contact or an allowed sender",
   "delivery/offline": "is waiting, because the recipient is offline",
   "delivery/receiver_full": "is waiting, because the recipient's queue is full",
   "seal/no_key": "is waiting, because no node knows the recipient's key; check the DID",
 };
 
 /** @param {Sent} sent */
-export function describe({ state, problem }) {
-  if (problem === null || state === "held") return STATES[state] ?? state;
+export function describe({ state, problem, held_by: holders }) {
+  const offline = state === "held" && !/^(delivery\/(receiver_|no_answer)|overlay\/)/.test(problem ?? "");
+  if (offline && holders?.every((holder) => holder.here)) return `${STATES.held}; only this node has a copy`;
+  if (problem === null || offline) return STATES[state] ?? state;
   return PROBLEMS[problem] ?? `is waiting (${problem})`;
 }
 

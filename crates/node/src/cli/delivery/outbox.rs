@@ -159,7 +159,9 @@ fn reason(status: &MessageStatus) -> Option<String> {
         "held" | "queued" if code.starts_with("overlay/") => {
             format!("{}: {code}; it stays in the outbox", problem(code))
         }
-        "held" if code == NO_ANSWER => format!("{}; it stays in the outbox", problem(code)),
+        "held" if code == NO_ANSWER || code.starts_with("delivery/receiver_") => {
+            format!("{}; it stays in the outbox", problem(code))
+        }
         "held" if others == 0 => {
             "the destination is offline and only this node has a copy: keep it running".to_owned()
         }
@@ -181,7 +183,7 @@ fn reason(status: &MessageStatus) -> Option<String> {
         "unconfirmed" => "this node cannot tell whether it arrived".to_owned(),
         "rejected" if status.problem.as_deref() == Some(REFUSED) => {
             format!(
-                "{}; ask its operator to add you as a contact",
+                "{}; ask its operator to add you as a contact or an allowed sender",
                 problem(REFUSED)
             )
         }

@@ -175,6 +175,13 @@ fn a_restore_keeps_an_application_and_its_allowed_senders() {
     let pair = Pair::of(sender, new);
     let to = pair.receiver.did();
     run(&pair.here, &format!("send {to} no --namespace billing"));
+    let single = run(
+        &pair.here,
+        &format!("send {to} no --namespace billing --class application --json"),
+    );
+    single.is_refused(3, "delivery/refused");
+    let durable = format!("send {to} no --namespace billing --wait 90");
+    assert!(run(&pair.here, &durable).out.contains("allowed sender"));
     pair.await_delivery(&pair.send(&["yes"])["id"]);
     assert_eq!(pair.drain(), "yes\n");
     let failed = object(&pair.here, "outbox list --failed");

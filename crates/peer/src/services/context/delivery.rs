@@ -127,6 +127,15 @@ impl DeliveryContext<'_> {
         self.peer.mail_service(self.now).stage_take(None, mail);
     }
 
+    /// Notifies the sender of a single transaction that its application does not allow.
+    pub(crate) fn refuse_single(&mut self, of: Admission, in_custody: bool) {
+        let mut mail = self.peer.mail_service(self.now);
+        mail.notify_refused(of.stream.origin, of.digest);
+        if in_custody {
+            mail.leave_with_holders(of.digest);
+        }
+    }
+
     /// Lets mail and receipts confirm a transaction whose body is stored.
     pub(crate) fn confirm(&mut self, of: Admission, verdict: Verdict) {
         self.peer
