@@ -613,9 +613,10 @@ pub const ENTRIES: &[Entry] = &[
     ),
     entry(
         "replay/stale",
-        "The sequence number is below the replay window of 32, so the transaction is a duplicate \
-         or arrived too late.",
-        "no action needed; the sender's outbox retransmits a message that is missing",
+        "The sequence number is below the replay window of 32, so the transaction is a duplicate, \
+         arrived too late, or comes from a home that went back in time.",
+        "the sender's outbox retransmits a missing message, and a sender that is behind skips \
+         ahead; if the refusals continue, upgrade both nodes to 0.4.0 or later",
     ),
     entry(
         "replay/storage_unavailable",

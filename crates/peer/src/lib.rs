@@ -32,6 +32,7 @@ mod limits;
 mod links;
 mod mail;
 mod outbound;
+mod positions;
 mod queues;
 mod quota;
 mod receipts;
@@ -121,6 +122,7 @@ pub struct Peer {
     signer: Arc<Signer>,
     engine: Engine<Verified<Payload>>,
     clock: clock::ClockWatch,
+    positions: positions::Positions,
     gather: Gather,
     has_store: bool,
     links: LinkTable,
@@ -171,6 +173,7 @@ impl Peer {
             network,
             did,
             signer,
+            positions: positions::Positions::new(&engine),
             engine,
             clock: clock::ClockWatch::new(now),
             gather: Gather::default(),

@@ -41,6 +41,7 @@ use super::clock::{Now, Probation, Witness};
 use super::counters::{Counters, add, bump};
 use super::fence::{CLOCK_READINGS_MAX, Fence};
 use super::forks::{FORK_LOG_CAPACITY, HeaderRing};
+use super::lease::Lease;
 use super::outcome::{Candidate, Custodial, Outcome, Staged, Ticket};
 use super::quota::{Quota, QuotaLimits, RelayedLimits};
 use super::record::{EVIDENCE_MAX_BYTES, Table};
@@ -318,6 +319,19 @@ impl<T: Candidate> Engine<T> {
             },
             Err(refusal) => refuse(refusal),
         })
+    }
+
+    /// Makes a retained sender stream continue at `sequence` or above, and returns whether it was
+    /// below. The stream gives up its lease, so its next reservation writes the new position.
+    pub fn skip_to(&mut self, stream: StreamKey, sequence: u64, now: Now) -> bool {
+        let sender = self.state.tables.senders.get(&stream);
+        let behind = sender.filter(|sender| self.is_open() && sender.lease.next() < sequence);
+        let Some(end) = behind.map(|sender| sender.lease.end().max(sequence)) else {
+            return false;
+        };
+        self.state.set_lease(stream, Lease::resume(end), None, now);
+        self.settle();
+        true
     }
 
     /// Stages fork evidence for the fork log, which keeps only the first for each stream.

@@ -387,6 +387,7 @@ impl Peer {
                     self.keep_evidence(forked, offered, now);
                 }
                 if let Some(offered) = &item {
+                    self.exchange_positions(&refusal, offered, now);
                     self.whole_refused(&refusal, offered);
                     let code = refusal.code();
                     self.note_step(trace_key(offered), Step::Refused { code }, now);

@@ -178,6 +178,7 @@ impl Peer {
                 destination: stream.0,
                 class: stream.1,
             };
+            self.skip_lost_history(key, now);
             let ticket = self.engine.stage_reservation(key, 1, now);
             let staged = Staged::Reservation(stream, id, Box::new(outgoing));
             self.staged.insert(ticket, staged);

@@ -34,7 +34,7 @@ pub(super) struct Challenges {
 
 /// When each origin last got a message, on the monotonic clock.
 #[derive(Debug, Default)]
-struct RateLimit(BTreeMap<Did, u64>);
+pub(crate) struct RateLimit(BTreeMap<Did, u64>);
 
 impl Challenges {
     /// `seed` must be random.
@@ -54,7 +54,7 @@ impl Challenges {
 }
 
 impl RateLimit {
-    fn may_send(&mut self, origin: Did, steady_ms: u64) -> bool {
+    pub(crate) fn may_send(&mut self, origin: Did, steady_ms: u64) -> bool {
         self.0
             .retain(|_, at_ms| steady_ms.saturating_sub(*at_ms) < SPACING_MS);
         let free = self.0.len() < CHALLENGES_MAX && !self.0.contains_key(&origin);

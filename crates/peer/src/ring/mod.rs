@@ -27,6 +27,7 @@ use overlane_core::ring::{RequestId, Ring, RingConfig, Route, route};
 
 use crate::driver::LinkBudget;
 use crate::{NeighbourStatus, Now, Peer, Role};
+pub(crate) use challenge::RateLimit;
 
 pub use control::OWN_SENDS_MAX;
 pub(crate) use control::is_own;

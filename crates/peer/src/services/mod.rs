@@ -23,6 +23,7 @@ use overlane_core::{Did, TransactionDigest, TxId};
 use crate::clock::ClockSubsystem;
 use crate::inbound::reorder::InboundLane;
 use crate::mail::{MailState, is_mail_protocol};
+use crate::positions::PositionSubsystem;
 use crate::queues::QueuePort;
 use crate::quota::QuotaSubsystem;
 use crate::receipts::Receipts;
@@ -48,6 +49,7 @@ pub(crate) const SUBSYSTEMS: &[&dyn Subsystem] = &[
     attach::<RosterService>(),
     &RelaySubsystem,
     &ClockSubsystem,
+    &PositionSubsystem,
 ];
 
 /// The state of all services.

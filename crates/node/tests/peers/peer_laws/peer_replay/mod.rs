@@ -2,6 +2,7 @@
 //! own replay protection, and closed links.
 
 mod fence;
+mod positions;
 
 use overlane_core::identity::{Life, Signer};
 use overlane_core::replay::{RIPE_MS, WITNESS_LIFE_MS};
