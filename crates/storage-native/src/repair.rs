@@ -107,6 +107,11 @@ impl Salvaged {
         self.damage.outdated
     }
 
+    /// The keys whose latest value was in a lost frame of the queues' log, in order.
+    pub fn lost_keys(&self) -> &[Vec<u8>] {
+        &self.damage.lost_keys
+    }
+
     /// Whether a row with a key in `from..=to` may be among the lost ones.
     pub fn may_have_lost(&self, from: &[u8], to: &[u8]) -> bool {
         self.damage.gaps.iter().any(|gap| gap.overlaps(from, to))
@@ -124,6 +129,21 @@ pub fn salvage(
     from: &Path,
     to: &Path,
     kind: DatabaseKind,
+) -> Result<Salvaged, StoreError> {
+    salvage_with_older(vfs, from, to, kind, |_| false)
+}
+
+/// Like [`salvage`], but those of the [lost keys](Salvaged::lost_keys) that `keeps_older` selects
+/// keep their previous value.
+///
+/// # Errors
+/// As [`salvage`].
+pub fn salvage_with_older(
+    vfs: Arc<dyn Vfs>,
+    from: &Path,
+    to: &Path,
+    kind: DatabaseKind,
+    keeps_older: fn(&[u8]) -> bool,
 ) -> Result<Salvaged, StoreError> {
     refuse_later_format(vfs.as_ref(), from, kind.form_in(vfs.as_ref(), from))?;
     let mut copy = Database::open(Arc::clone(&vfs), to, kind.form())?;
@@ -160,7 +180,14 @@ pub fn salvage(
         copy.write(logs::rebuild_indexes)?;
     } else if kind == DatabaseKind::Queues {
         let position = log_position.as_deref();
-        rows = queues::salvage_log(vfs.as_ref(), from, position, &mut copy, &mut damage)?;
+        rows = queues::salvage_log(
+            vfs.as_ref(),
+            from,
+            position,
+            keeps_older,
+            &mut copy,
+            &mut damage,
+        )?;
     }
     Ok(Salvaged { rows, damage })
 }

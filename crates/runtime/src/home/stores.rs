@@ -35,7 +35,7 @@ impl Home {
             queues: self.opener(StoreName::Queues, still, |home, still| {
                 let pause = still.checkpoints();
                 let store = home.start_queues()?.with_background_checkpoints(pause);
-                Ok(Box::new(still.keep(store)) as _)
+                Ok(Box::new(still.keep(store.with_prompt_watermark())) as _)
             }),
         }
     }

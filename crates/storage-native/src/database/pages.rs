@@ -71,6 +71,8 @@ pub(crate) struct Damage {
     pub(crate) gaps: Vec<Gap>,
     /// Rows in the gaps of known tables.
     pub(crate) lost_rows: u64,
+    /// The keys of those of them that a log names.
+    pub(crate) lost_keys: Vec<Vec<u8>>,
     /// Pages with one flipped bit, which were read correctly.
     pub(crate) corrected_pages: u64,
     /// Whether whole commits of a log are lost, so that older values may have come back.

@@ -19,7 +19,7 @@ const CHECKED_AT: usize = 24;
 /// Zeros, where an encrypted frame would have its nonce.
 const NONCE_BYTES: usize = 24;
 
-const HEADER_BYTES: usize = CHECKED_AT + 16 + 8 + 3 * 4 + NONCE_BYTES;
+pub(super) const HEADER_BYTES: usize = CHECKED_AT + 16 + 8 + 3 * 4 + NONCE_BYTES;
 
 /// Stands for the length of a deleted row's value.
 const DELETED: u32 = u32::MAX;

@@ -18,6 +18,7 @@ use overlane_core::store::queue::{Changes, Flush};
 use super::SEGMENT_BYTES;
 use super::drafts::{self, DraftBytes, Drafts};
 use super::frame::{Encoder, Frame, LogId};
+use super::watermark::{self, Watermark};
 use crate::folder::Folder;
 use crate::journal::fields::FieldReader;
 use crate::journal::segment::{SegmentBytes, Segments, file_name, read_segment};
@@ -115,6 +116,7 @@ fn file_names() -> impl Iterator<Item = String> {
 
 /// Removes the files of a log that has ended.
 pub(super) fn remove(folder: &Folder) -> Result<(), StoreError> {
+    folder.remove_if_there(watermark::FILE_NAME)?;
     file_names().try_for_each(|name| folder.remove_if_there(&name))
 }
 
@@ -123,6 +125,7 @@ pub(super) struct Log {
     segments: Segments,
     encoder: Encoder,
     pub(super) drafts: Drafts,
+    pub(super) watermark: Watermark,
     /// The size of the frames since the last large one.
     small_run_bytes: usize,
     /// The number of the latest frame.
@@ -157,6 +160,7 @@ impl Log {
             segments: Segments::open_growing(folder, SEGMENTS, segment_bytes / DIRECT_BYTES)?,
             encoder: Encoder::default(),
             drafts: Drafts::open(folder)?,
+            watermark: Watermark::new(folder),
             small_run_bytes: 0,
             last: covered,
             covered,
@@ -202,7 +206,8 @@ impl Log {
             return Err(failed("read", &folder.path)(error));
         }
         let has_successor = drafts.latest(log.id, log.last + 2).is_some();
-        if log.last < highest.max(position.reached) || has_successor {
+        let marked = watermark::read(folder.vfs.as_ref(), &folder.path, log.id);
+        if log.last < highest.max(position.reached).max(marked) || has_successor {
             let number = log.last + 1;
             return Err(damaged(format!("frame {number} of its log is unreadable")));
         }
@@ -211,6 +216,7 @@ impl Log {
             log.segments.resume(found.segment, found.block, log.last);
             let frame = log.encoder.repeat(&found.frame);
             log.segments.append(frame, log.last)?;
+            log.watermark.pending = Some((log.id, log.last));
         }
         if let Some(draft) = drafts.latest(log.id, log.last + 1) {
             log.drafts.resume(&draft)?;
@@ -251,6 +257,9 @@ impl Log {
             .encode((self.id, number), changes, padded_bytes);
         segments.append_padded(bytes, blocks, number)?;
         self.last = number;
+        if !changes.is_empty() {
+            self.watermark.pending = Some((self.id, number));
+        }
         Ok(true)
     }
 

@@ -18,6 +18,7 @@ mod log;
 mod overlay;
 mod salvage;
 mod table;
+mod watermark;
 
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -131,6 +132,8 @@ pub struct QueuesStore {
     /// Set if checkpoints run on a thread of their own.
     pause: Option<Arc<Mutex<()>>>,
     cipher: Option<Box<dyn RowCipher>>,
+    /// Whether every commit saves the watermark. Otherwise background work does.
+    marks_commits: bool,
     segment_bytes: usize,
     /// How much may still bypass the log.
     bypass_bytes: usize,
@@ -198,6 +201,14 @@ impl QueuesStore {
         self
     }
 
+    /// Makes the loss of a commit detectable at once, instead of after the next step of background
+    /// work. That adds a small write to each commit, but no flush.
+    #[must_use]
+    pub fn with_prompt_watermark(mut self) -> Self {
+        self.marks_commits = true;
+        self
+    }
+
     /// Passes every row that is committed or read through `cipher`.
     #[must_use]
     pub fn with_cipher(mut self, cipher: impl RowCipher + 'static) -> Self {
@@ -228,6 +239,7 @@ impl QueuesStore {
             reserve: None,
             pause: None,
             cipher: None,
+            marks_commits: false,
             segment_bytes,
             bypass_bytes: 0,
             ample: Cell::new(None),
@@ -341,6 +353,9 @@ impl QueuesStore {
                 && log.append(changes, !short)?
             {
                 log.drafts.supersede();
+                if self.marks_commits {
+                    log.watermark.save();
+                }
                 break (log.last, log.must_cover());
             }
             if !self.end_checkpoint(true)? {
@@ -458,6 +473,7 @@ impl QueuesStore {
             self.period.step = 0;
             return Ok(false);
         };
+        log.watermark.save();
         if idle {
             log.seal()?;
         }

@@ -1,6 +1,6 @@
 //! Applies what is left of a log to the salvaged copy of its database.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use overlane_core::store::StoreError;
@@ -10,6 +10,7 @@ use super::drafts::DraftBytes;
 use super::frame::{self, Frame, LogId};
 use super::log::{self, Position, SEGMENTS};
 use super::table::{self, ROWS, ROWS_TABLE};
+use super::watermark;
 use crate::database::Database;
 use crate::database::pages::{CORRECTION_MAX_BYTES, Damage, Gap, correct};
 use crate::journal::segment::SegmentBytes;
@@ -21,6 +22,7 @@ pub(crate) fn salvage_log(
     vfs: &dyn Vfs,
     folder: &Path,
     position: Option<&[u8]>,
+    keeps_older: fn(&[u8]) -> bool,
     copy: &mut Database,
     damage: &mut Damage,
 ) -> Result<u64, StoreError> {
@@ -35,10 +37,13 @@ pub(crate) fn salvage_log(
         if guessed.is_some() || (position.is_some() && segments.len() < SEGMENTS) {
             lose_commits(damage);
         }
-        if let Some(position) = stored.or(guessed) {
+        if let Some(mut position) = stored.or(guessed) {
+            position.reached = position
+                .reached
+                .max(watermark::read(vfs, folder, position.id));
             damage.corrected_pages += correct_frames(&mut segments, position.id);
             let drafts = DraftBytes::read(vfs, folder)?;
-            replay((&segments, &drafts), position, copy, damage)?;
+            replay((&segments, &drafts), position, keeps_older, copy, damage)?;
         }
     }
     copy.read(|transaction| Ok(transaction.open_table(ROWS)?.len()?))
@@ -87,11 +92,12 @@ fn correct_frames(segments: &mut [SegmentBytes], id: LogId) -> u64 {
 fn replay(
     (segments, drafts): (&[SegmentBytes], &DraftBytes),
     position: Position,
+    keeps_older: fn(&[u8]) -> bool,
     copy: &mut Database,
     damage: &mut Damage,
 ) -> Result<(), StoreError> {
-    // Each key's last value, and whether that is lost.
-    let mut rows = BTreeMap::<&[u8], (Option<&[u8]>, bool)>::new();
+    // Each key's last known value, and the keys whose latest value is lost.
+    let (mut rows, mut lost) = (BTreeMap::<&[u8], Option<&[u8]>>::new(), BTreeSet::new());
     let mut last = position.covered;
     for (number, found) in log::scan(segments, position.id) {
         if number <= last {
@@ -101,12 +107,22 @@ fn replay(
             lose_commits(damage);
         }
         if number - last > 1 {
-            // The older values of these rows must not come back.
-            let lost = frame::entries(found.frame.previous_keys);
-            rows.extend(lost.map(|(key, bytes)| (key, (None, bytes.is_some()))));
+            for (key, bytes) in frame::entries(found.frame.previous_keys) {
+                match bytes {
+                    Some(_) => lost.insert(key),
+                    None => lost.remove(key),
+                };
+                if bytes.is_none() || !keeps_older(key) {
+                    rows.insert(key, None);
+                }
+            }
         }
-        let changes = found.frame.changes();
-        rows.extend(changes.map(|(key, value)| (key, (value, false))));
+        rows.extend(
+            found
+                .frame
+                .changes()
+                .inspect(|(key, _)| _ = lost.remove(key)),
+        );
         last = number;
     }
     let has_successor = drafts.latest(position.id, last + 2).is_some();
@@ -114,12 +130,12 @@ fn replay(
         lose_commits(damage);
     }
     if let Some(draft) = drafts.latest(position.id, last + 1) {
-        rows.extend(draft.changes().map(|(key, value)| (key, (value, false))));
+        rows.extend(draft.changes().inspect(|(key, _)| _ = lost.remove(key)));
     }
-    for (key, _) in rows.iter().filter(|(_, (_, lost))| *lost) {
+    for key in lost {
+        damage.lost_keys.push(key.to_vec());
         damage.gaps.push(Gap::of_key(ROWS_TABLE, key));
         damage.lost_rows += 1;
     }
-    let changes = rows.into_iter().map(|(key, (value, _))| (key, value));
-    table::write(copy, changes, None)
+    table::write(copy, rows.into_iter(), None)
 }

@@ -500,3 +500,42 @@ fn a_repair_reports_commits_whose_keys_are_lost() {
         assert!(salvaged.may_be_outdated() && salvaged.lost_rows().is_none());
     }
 }
+
+#[test]
+fn law_a_truncated_or_zeroed_queue_log_is_reported() {
+    for from in [1, BLOCK, BLOCK + 50, 2 * BLOCK] {
+        let truncated = repaired("segment-0", |bytes| bytes.truncate(from)).0;
+        let zeroed = repaired("segment-0", |bytes| bytes[from..].fill(0)).0;
+        assert!(truncated.may_be_outdated() && zeroed.may_be_outdated());
+    }
+}
+
+#[test]
+fn a_prompt_watermark_covers_the_newest_commit_and_may_itself_be_lost() {
+    let disk = Disk::new();
+    let mut store = open(&disk).with_prompt_watermark();
+    store.commit(&put(1, b"logged")).unwrap();
+    for (emptied, opens) in [("segment-0", false), ("watermark", true)] {
+        let mut image = disk.image();
+        image.put(&file(emptied), Vec::new());
+        let opened = QueuesStore::open_on(Disk::from_image(&image).vfs(), Path::new(FOLDER));
+        assert_eq!(opened.is_ok(), opens);
+    }
+}
+
+#[test]
+fn a_salvage_can_keep_an_older_value_but_never_a_deleted_row() {
+    let mut image = killed().0;
+    let mut bytes = image.take(&file("segment-0")).unwrap();
+    bytes[BLOCK..2 * BLOCK].fill(0);
+    image.put(&file("segment-0"), bytes);
+    let (disk, from, to) = (
+        Disk::from_image(&image),
+        Path::new(FOLDER),
+        Path::new("/copy"),
+    );
+    let salvaged = repair::salvage_with_older(disk.vfs(), from, to, DatabaseKind::Queues, |_| true);
+    assert_eq!(salvaged.unwrap().lost_keys(), [key(2)]);
+    let rows = rows(&mut QueuesStore::open_on(disk.vfs(), to).unwrap()).unwrap();
+    assert!(rows[&key(2)] == b"old" && !rows.contains_key(&key(3)));
+}
