@@ -4,6 +4,9 @@
 //! the node was switched off, and that clock may be wrong. So a long downtime counts only once a peer
 //! has confirmed the clock, and only for what was stored before it. To tell the two apart, each long
 //! downtime begins a new *era*, and a *stamp* is an era's number followed by its reading.
+//!
+//! A new era starts at the reading that the last one reaches if its downtime is confirmed. The two
+//! then agree and share one entry, so the state stays small however often the node starts.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +26,7 @@ const DOWNTIME_MAX_MS: u64 = 5 * 365 * 24 * 3_600_000;
 /// The wall clock has stepped if it moves this far against the monotonic clock.
 const STEP_MIN_MS: u64 = 1_000;
 
-/// Eras at once. At the limit, further downtimes do not count.
+/// Entries for earlier eras. At the limit, two neighbours share one, which reads like the slower.
 const ERAS_MAX: usize = 256;
 
 /// The low bits of a stamp are the reading, which is enough for 557 years.
@@ -39,7 +42,13 @@ pub(crate) const fn start_of(era: u64) -> u64 {
     era.saturating_mul(1 << READING_BITS)
 }
 
+/// A stamp without its era.
+const fn reading_of(stamp: u64) -> u64 {
+    stamp % start_of(1)
+}
+
 record! {
+    /// An era that has ended, and those that follow it without an entry of their own.
     struct Era {
         /// The present, as a stamp of this era.
         now: u64,
@@ -55,6 +64,20 @@ impl Era {
     fn downtime_ms(&self, wall_ms: u64) -> u64 {
         let downtime_ms = self.wall_ms.map(|it| wall_ms.saturating_sub(it));
         downtime_ms.filter(|it| *it < DOWNTIME_MAX_MS).unwrap_or(0)
+    }
+
+    /// Takes in the next entry. No stamp of either becomes older, now or at the confirmation.
+    fn absorb(&mut self, next: &Self) {
+        let reading = reading_of(self.now).min(reading_of(next.now));
+        let rewound = |era: &Self| Some(era.wall_ms?.saturating_sub(reading_of(era.now) - reading));
+        let wall_ms = rewound(self)
+            .zip(rewound(next))
+            .map(|(own, next)| own.max(next));
+        *self = Self {
+            now: start_of(era_of(self.now)) + reading,
+            ended_ms: next.ended_ms,
+            wall_ms,
+        };
     }
 
     fn pass(&mut self, ms: u64) {
@@ -105,9 +128,8 @@ impl Clock {
             saved_ms,
         };
         clock.count_downtime(now.wall_ms);
-        let in_use = |era: &Era| timers.contains_key(&era_of(era.now));
-        let earlier = &mut clock.state.earlier;
-        earlier.retain(|era| era.ended_ms <= CONVERSATION_IDLE_MS || in_use(era));
+        clock.state.forget_eras(timers.keys().next().copied());
+        clock.state.limit_eras();
         Ok(clock)
     }
 
@@ -116,13 +138,17 @@ impl Clock {
         let next = start_of(era_of(self.state.now) + 1);
         if wall_ms.abs_diff(stopped_ms) <= TRUSTED_DOWNTIME_MS {
             self.pass(wall_ms.saturating_sub(stopped_ms));
-        } else if !was_behind && self.state.earlier.len() < ERAS_MAX && next < start_of(1 << 19) {
+        } else if !was_behind && next < start_of(1 << 19) {
             let state = &mut self.state;
-            state.earlier.push(Era {
-                now: std::mem::replace(&mut state.now, next),
+            let ended = Era {
+                now: state.now,
                 ended_ms: 0,
-                wall_ms: None,
-            });
+                wall_ms: Some(stopped_ms),
+            };
+            // Wrong clocks must not use up the readings.
+            let reading = reading_of(ended.now) + ended.downtime_ms(wall_ms);
+            state.now = next + reading % (start_of(1) / 2);
+            state.earlier.push(ended);
             for era in &mut state.earlier {
                 era.wall_ms.get_or_insert(stopped_ms);
             }
@@ -172,6 +198,13 @@ impl Clock {
             era.pass(era.downtime_ms(state.wall_ms));
             settled |= era.wall_ms.take().is_some();
         }
+        state.earlier.dedup_by(|next, era| {
+            let agrees = reading_of(next.now) == reading_of(era.now);
+            if agrees {
+                era.absorb(next);
+            }
+            agrees
+        });
         // The later time was wrong if no peer ever agreed with it. Otherwise two nodes can be behind
         // together, so a smaller lead is left to be outlived.
         let reach_ms = state.wall_ms.saturating_add(TRUSTED_DOWNTIME_MS);
@@ -212,9 +245,11 @@ impl Clock {
         if era_of(stamp) == era_of(self.state.now) {
             return Some((self.state.now, 0));
         }
-        let mut earlier = self.state.earlier.iter();
-        let era = earlier.find(|era| era_of(era.now) == era_of(stamp))?;
-        Some((era.now, era.downtime_ms(self.state.wall_ms)))
+        let (earlier, number) = (&self.state.earlier, era_of(stamp));
+        let after = earlier.partition_point(|era| era_of(era.now) <= number);
+        let era = earlier.get(after.checked_sub(1)?)?;
+        let now = start_of(number) + reading_of(era.now);
+        (number < era_of(self.state.now)).then(|| (now, era.downtime_ms(self.state.wall_ms)))
     }
 
     /// The time until a deadline; zero once it has certainly passed.
@@ -262,6 +297,60 @@ impl Clock {
 }
 
 impl State {
+    /// Drops the entries that are older than every lifetime and precede the first era with a timer.
+    fn forget_eras(&mut self, first_used: Option<u64>) {
+        let ends = self
+            .earlier
+            .iter()
+            .skip(1)
+            .map(|next| next.now)
+            .chain([self.now]);
+        let unused = self.earlier.iter().zip(ends).take_while(|(era, end)| {
+            era.ended_ms > CONVERSATION_IDLE_MS
+                && first_used.is_none_or(|used| used >= era_of(*end))
+        });
+        let count = unused.count();
+        self.earlier.drain(..count);
+    }
+
+    /// Enforces [`ERAS_MAX`]. Merging costs nothing if the wall clock was right at each start. If it
+    /// was not, stamps age late by up to the time that the entry spans, so this merges the two
+    /// entries whose span is the smallest part of their age.
+    fn limit_eras(&mut self) {
+        if self.earlier.len() <= ERAS_MAX {
+            return;
+        }
+        // The wall clock may not be set yet, so ages are taken at the last stop.
+        let stopped_ms = self
+            .earlier
+            .last()
+            .and_then(|era| era.wall_ms)
+            .unwrap_or(self.wall_ms);
+        let age_ms = |era: &Era| era.ended_ms.saturating_add(era.downtime_ms(stopped_ms));
+        let reading = |era: &Era| reading_of(era.now) + era.downtime_ms(stopped_ms);
+        let costs = self
+            .earlier
+            .windows(3)
+            .zip(1_usize..)
+            .filter_map(|(window, index)| {
+                let [before, era, next] = window else {
+                    return None;
+                };
+                let span_ms = age_ms(before).abs_diff(age_ms(next));
+                let error_ms = span_ms.max(reading(era).abs_diff(reading(next)));
+                Some((
+                    error_ms.saturating_mul(1 << 16) / age_ms(next).max(1),
+                    index,
+                ))
+            });
+        if let Some((_, index)) = costs.min() {
+            let next = self.earlier.remove(index + 1);
+            if let Some(era) = self.earlier.get_mut(index) {
+                era.absorb(&next);
+            }
+        }
+    }
+
     /// Dates each era by its latest known past, so that nothing expires early.
     fn guess(timers: &BTreeMap<u64, u64>, accepted: &[u64], wall_ms: u64) -> Self {
         let mut eras = BTreeMap::new();
