@@ -57,6 +57,6 @@ pub use outbox::HEADERS_DROPPED;
 pub use overlane_core::store::queue::{Changes, Flush, QueueStore, Row};
 pub use port::{Action, Arrival, Input, Outcome, Route};
 pub use queue::{Activity, Allowance, ConsumerActivity, RunningJob};
-pub use repair::{QueueLosses, repair};
+pub use repair::{QueueLosses, QueueRepair, repair};
 pub use request::{ConsumerId, Disposition, Request, RequestId, Response, Tally, Until};
 pub use stats::{Depth, DestinationStats, QueueCounters, QueueStats};

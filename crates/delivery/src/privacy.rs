@@ -18,10 +18,11 @@ const _: () = assert!(HASH_BYTES < size_of::<Did>());
 
 /// The tables that hold no part of a message and no secret. The depths of the queues can be read
 /// from these alone.
-const BOOKKEEPING: [Table; 14] = [
+const BOOKKEEPING: [Table; 15] = [
     Table::Version,
     Table::Restored,
     Table::Outgoing,
+    Table::Anchor,
     Table::Totals,
     Table::Usage,
     Table::Timer,

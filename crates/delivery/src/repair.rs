@@ -5,7 +5,7 @@ use overlane_core::replay::Now;
 use overlane_core::store::StoreError;
 
 use crate::rows::{Rows, Table};
-use crate::{QueueStore, outbox, queue};
+use crate::{MessageId, QueueStore, outbox, queue};
 
 /// Says whether a row with a key in `from..=to` may have been lost.
 pub(crate) type MayHaveLost<'a> = &'a dyn Fn(&[u8], &[u8]) -> bool;
@@ -76,26 +76,90 @@ pub fn repair(
     lost: &dyn Fn(&[u8], &[u8]) -> bool,
     now: Now,
 ) -> Result<QueueLosses, StoreError> {
-    let mut rows = Rows::new(store);
-    let (received, parked) = queue::repair(&mut rows, lost)?;
-    let outgoing = outbox::repair(&mut rows, own, lost, now)?;
-    let last_app = Table::LastApp.key(&[]);
-    let may_lack_apps = lost_in(Table::App, &[], lost)
-        && (rows.get::<u64>(&last_app)?.is_some() || lost(&last_app, &last_app));
-    // A key counts only while its fan-out exists.
-    let may_lack_fanouts =
-        lost_in(Table::Fanout, &[], lost) && rows.first_key(Table::Key)?.is_some();
-    rows.commit()?;
-    Ok(QueueLosses {
-        received,
-        parked,
-        outgoing,
-        may_lack_apps,
-        may_duplicate: may_lack_fanouts
-            || [Table::Incoming, Table::Key, Table::Term, Table::Routing]
-                .iter()
-                .any(|it| lost_in(*it, &[], lost)),
-    })
+    QueueRepair::run(store, own, lost, &[], now).map(|repaired| repaired.losses)
+}
+
+/// Messages that a repair found missing.
+#[derive(Debug)]
+pub(crate) enum Missing {
+    /// The pending messages to a destination, from one id to another.
+    Outgoing(Did, MessageId, MessageId),
+    /// One received message.
+    Received(MessageId),
+    /// The received messages of the page that ended with this one.
+    ReceivedPage(MessageId),
+}
+
+/// The result of a repair that also lists what it lost.
+#[derive(Debug)]
+pub struct QueueRepair {
+    /// The totals.
+    pub losses: QueueLosses,
+    missing: Vec<Missing>,
+}
+
+impl QueueRepair {
+    /// Whether [`run`](Self::run) can use the previous value of a row whose latest is lost.
+    pub fn uses_older(key: &[u8]) -> bool {
+        let tables = [
+            Table::Outgoing,
+            Table::OutboxPage,
+            Table::QueuePage,
+            Table::Clock,
+        ];
+        tables.iter().any(|table| table.owns(key))
+    }
+
+    /// Like [`repair`]. `lost_keys` lists, in order, the rows whose latest value is known to be lost.
+    ///
+    /// # Errors
+    /// The store fails, or a row does not decode.
+    pub fn run(
+        store: Box<dyn QueueStore>,
+        own: Did,
+        lost: &dyn Fn(&[u8], &[u8]) -> bool,
+        lost_keys: &[Vec<u8>],
+        now: Now,
+    ) -> Result<Self, StoreError> {
+        let (mut rows, mut missing) = (Rows::new(store), Vec::new());
+        let (received, parked) = queue::repair(&mut rows, lost, lost_keys, &mut missing)?;
+        let outgoing = outbox::repair(&mut rows, own, (lost, lost_keys), &mut missing, now)?;
+        let last_app = Table::LastApp.key(&[]);
+        let may_lack_apps = lost_in(Table::App, &[], lost)
+            && (rows.get::<u64>(&last_app)?.is_some() || lost(&last_app, &last_app));
+        // A key counts only while its fan-out exists.
+        let may_lack_fanouts =
+            lost_in(Table::Fanout, &[], lost) && rows.first_key(Table::Key)?.is_some();
+        rows.commit()?;
+        let losses = QueueLosses {
+            received,
+            parked,
+            outgoing,
+            may_lack_apps,
+            may_duplicate: may_lack_fanouts
+                || [Table::Incoming, Table::Key, Table::Term, Table::Routing]
+                    .iter()
+                    .any(|table| lost_in(*table, &[], lost)),
+        };
+        Ok(Self { losses, missing })
+    }
+
+    /// The losses in sentences for an operator, with every id that has left a trace.
+    pub fn describe(&self) -> Vec<String> {
+        let listed = self.missing.iter().map(|missing| match missing {
+            Missing::Outgoing(to, first, last) if first == last => {
+                format!("Lost from the outbox: {first} to {to}.")
+            }
+            Missing::Outgoing(to, first, last) => {
+                format!("Lost from the outbox: {first} through {last} to {to}.")
+            }
+            Missing::Received(id) => format!("Lost from the receive queue: {id}."),
+            Missing::ReceivedPage(id) => format!(
+                "Lost from the receive queue: {id} and any earlier messages that arrived with it."
+            ),
+        });
+        self.losses.describe().into_iter().chain(listed).collect()
+    }
 }
 
 /// Whether a row of this table and scope may have been lost.

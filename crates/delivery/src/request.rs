@@ -58,6 +58,9 @@ pub enum Request {
     Decline(MessageId),
     /// Query a sent message. Answered with `Statuses`.
     Status(MessageId, Until),
+    /// Query a batch. Answered with `Statuses`, which has its last queued message, or else the last
+    /// held one, or else the first that failed, or else the last.
+    Summary(Vec<MessageId>),
     /// Stop retransmitting a message. Answered with `Statuses`.
     Cancel(MessageId),
     /// Cancel every pending message to a destination. Answered with `Tally`.

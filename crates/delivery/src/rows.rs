@@ -69,6 +69,7 @@ pub(crate) enum Table {
     SharedBody = 70,
     SharedPart = 71,
     Fanout = 72,
+    Anchor = 90,
 }
 
 impl Table {

@@ -29,6 +29,8 @@ pub struct DestinationStats {
     pub messages: u64,
     /// The age of the oldest.
     pub oldest_age_ms: u64,
+    /// How long the destination has been linked without taking any of one application's messages.
+    pub stalled_ms: u64,
     /// Why they are waiting, as an error code.
     pub problem: Option<&'static str>,
 }

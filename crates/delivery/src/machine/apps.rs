@@ -161,6 +161,11 @@ impl Queues {
                     return Err(crate::RequestError::NotWaiting(*to).into());
                 }
             }
+            Request::Summary(messages) => {
+                if let Some(other) = messages.iter().find(|id| self.outbox.app_of(**id) != app) {
+                    return Err(DeliveryError::Unknown(*other));
+                }
+            }
             Request::Status(message, _) | Request::Cancel(message) | Request::Retry(message) => {
                 if self.outbox.app_of(*message) != app {
                     return Err(DeliveryError::Unknown(*message));

@@ -111,6 +111,7 @@ impl Queues {
                 None
             }
             Request::Status(message, until) => outbox.status(cx, id, message, until)?.map(one),
+            Request::Summary(messages) => Some(Response::Statuses(outbox.summary(cx, &messages)?)),
             Request::Cancel(message) => Some(one(outbox.cancel(cx, message)?)),
             Request::CancelAll(to) => {
                 outbox.begin_bulk(id, to, None, Operation::Cancel);

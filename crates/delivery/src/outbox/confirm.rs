@@ -199,6 +199,7 @@ impl Conversation {
             self.forget_deposits();
             self.copies.condemn(&(0..u64::MAX), true);
             self.tx.reset(&self.head.progress);
+            self.stall = Default::default();
         }
         Standing::Parted
     }

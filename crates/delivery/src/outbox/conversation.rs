@@ -14,6 +14,7 @@ use super::order::Scope;
 use super::page::{Page, stubs};
 use super::shared::{self, BodyId};
 use super::singles::Stranger;
+use super::stall::Stall;
 use super::terms::Terms;
 use super::transmit::{NO_ANSWER, OFFLINE, RETRANSMITTING, Transmitter};
 use crate::codec::record;
@@ -113,6 +114,9 @@ pub(super) struct Conversation {
     pub(super) terms: Terms,
     pub(super) copies: Copies,
     pub(super) stranger: Stranger,
+    pub(super) stall: Stall,
+    /// Whether this process has made sure of its [anchor](super::anchor).
+    pub(super) anchored: bool,
     /// Whether the destination has a link to this node.
     pub(super) linked: bool,
     /// Whether the destination is this node.
@@ -144,6 +148,8 @@ impl Conversation {
             terms: Terms::default(),
             copies: Copies::default(),
             stranger: Stranger::default(),
+            stall: Stall::default(),
+            anchored: false,
             linked: false,
             in_doubt: false,
             tail: None,
@@ -384,6 +390,7 @@ impl Conversation {
             }
             let app = self.scope.app.as_deref();
             cx.apps.count(app, |it| it.delivered += messages);
+            self.stall.reset();
             if alone && let Some(carrier) = cx.rows.get(&Table::Carrier.at(&self.id, first))? {
                 cx.act(Action::Delivered(carrier));
             }

@@ -2,6 +2,7 @@
 //! expired.
 
 mod accept;
+mod anchor;
 mod budget;
 mod bulk;
 mod bundles;
@@ -19,6 +20,8 @@ mod page;
 mod repair;
 mod shared;
 mod singles;
+mod stall;
+mod summary;
 mod terms;
 mod transmit;
 
@@ -194,6 +197,7 @@ impl Outbox {
                 cx.rows.delete(Table::Scope.key(id));
                 cx.rows.delete(Table::Copies.key(id));
                 it.delete_terms(cx);
+                cx.rows.delete(Table::Anchor.key(id));
             }
             stays
         });
@@ -538,6 +542,8 @@ impl Outbox {
             let Some(conversation) = self.conversations.get_mut(id) else {
                 continue;
             };
+            let waits = conversation.linked && active.contains(id);
+            (conversation.stall).observe(waits, conversation.tx.expected, cx.now.steady_ms);
             if active.contains(id) {
                 conversation.tx.waiting_destinations = waiting;
                 conversation.tx.skips.clone_from(&skips);
@@ -556,6 +562,9 @@ impl Outbox {
             self.recalled |= conversation.withdraw(cx);
             due_ms = due_ms.into_iter().chain(conversation.copies.due_ms()).min();
             conversation.save_copies(cx);
+            if !std::mem::replace(&mut conversation.anchored, true) {
+                anchor::ensure(&mut cx.rows, *id, &conversation.head)?;
+            }
             conversation.save_stranger(cx);
             conversation.answer_settled(cx)?;
             for request in conversation.answered.drain(..) {
@@ -588,10 +597,12 @@ impl Outbox {
         let pending = self.destinations.keys().filter_map(|&to| {
             let pending = || self.to(to).filter(|it| it.progress().messages > 0);
             let ages = pending().map(|it| cx.clock.since_ms(it.progress().since));
+            let stalls = pending().map(|pending| pending.stall.duration_ms(cx.now.steady_ms));
             Some(DestinationStats {
                 to,
                 messages: self.to(to).map(|it| it.progress().messages).sum(),
                 oldest_age_ms: ages.max()?,
+                stalled_ms: stalls.max()?,
                 problem: pending().find_map(Conversation::problem),
             })
         });

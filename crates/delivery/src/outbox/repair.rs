@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use overlane_core::Did;
 use overlane_core::replay::Now;
 
+use super::anchor;
 use super::conversation::{Ended, Head};
 use super::expired::ExpiredPage;
 use super::order::Scope;
@@ -12,19 +13,32 @@ use super::page::Page;
 use super::shared::Census;
 use crate::clock::Clock;
 use crate::id::{ConversationId, conversation_id};
-use crate::repair::{MayHaveLost, lost_in};
+use crate::repair::{MayHaveLost, Missing, lost_in};
 use crate::rows::{Rows, Stored, Table, position};
-use crate::{REMEMBERED_MS, SendState, TTL_MAX_MS};
+use crate::{MessageId, REMEMBERED_MS, SendState, TTL_MAX_MS};
 
 /// Returns how many pending messages are lost, if that is known.
 pub(crate) fn repair(
     rows: &mut Rows,
     own: Did,
-    lost: MayHaveLost<'_>,
+    (lost, lost_keys): (MayHaveLost<'_>, &[Vec<u8>]),
+    missing: &mut Vec<Missing>,
     now: Now,
 ) -> Stored<Option<u64>> {
     let (mut known, mut messages) = (BTreeSet::new(), 0);
-    let heads = rows.all::<Head>(Table::Outgoing)?;
+    let mut heads = rows.all::<Head>(Table::Outgoing)?;
+    for mut head in anchor::lost_heads(rows, own)? {
+        let id = conversation_id(own, head.to, head.epoch);
+        let page = rows.seek::<Page>(Table::OutboxPage, &id, 0)?;
+        let progress = &mut head.progress;
+        if let Some((_, page)) = page {
+            progress.low = page.records.first().map_or(0, |record| record.start());
+            progress.since = page.accepted;
+        }
+        (progress.next, progress.known_from) = (progress.low, progress.low);
+        progress.sent = u64::MAX;
+        heads.push(head);
+    }
     let mut clock = super::open_clock(rows, &heads, now)?;
     clock.save(rows);
     let mut census = Census::begin(rows)?;
@@ -35,13 +49,18 @@ pub(crate) fn repair(
             // Without its row, a message that failed would count as delivered.
             head.progress.known_from = head.progress.known_from.max(head.progress.low);
         }
-        repair_conversation(rows, id, &mut head, &clock, &mut census)?;
+        if lost_keys.binary_search(&Table::Outgoing.key(&id)).is_ok() {
+            // This is an older head, as in a backup, so the destination may have later offsets.
+            head.progress.sent = u64::MAX;
+        }
+        trim_older_pages(rows, id, &mut head, lost_keys)?;
+        repair_conversation(rows, id, &mut head, &clock, &mut census, missing)?;
         rows.delete(Table::Stranger.key(&id));
         messages += before.saturating_sub(head.progress.messages);
         rows.put(Table::Outgoing.key(&id), &head);
         known.insert(id);
     }
-    // Only the head names the destination.
+    // Only the head and the anchor name the destination.
     for table in [Table::OutboxPage, Table::Signed, Table::Expired] {
         let keys = rows.keys(table)?.into_iter();
         let orphans = keys.filter(|key| position(key).is_none_or(|it| !known.contains(&it.0)));
@@ -70,12 +89,43 @@ pub(crate) fn repair(
     Ok((!lost_in(Table::Outgoing, &[], lost)).then_some(messages))
 }
 
+/// A page whose latest value is lost may have an older one. Removes the messages from it that had
+/// ended, and makes the head cover the lost pages.
+fn trim_older_pages(
+    rows: &mut Rows,
+    id: ConversationId,
+    head: &mut Head,
+    lost_keys: &[Vec<u8>],
+) -> Stored {
+    let lost_of = |table: Table| {
+        let scope = table.key(&id);
+        let keys = lost_keys.iter().filter(move |key| key.starts_with(&scope));
+        keys.filter_map(|key| Some(position(key)?.1))
+    };
+    for last in lost_of(Table::OutboxPage) {
+        head.progress.next = head.progress.next.max(last + 1);
+        let key = Table::OutboxPage.at(&id, last);
+        if let Some(mut page) = rows.get::<Page>(&key)? {
+            let ended = lost_of(Table::Ended).filter(|ended| *ended <= last).max();
+            page.records.retain(|record| {
+                record.start() >= head.progress.low && Some(record.start()) > ended
+            });
+            match page.records.is_empty() {
+                true => rows.delete(key),
+                false => rows.put(key, &page),
+            }
+        }
+    }
+    Ok(())
+}
+
 fn repair_conversation(
     rows: &mut Rows,
     id: ConversationId,
     head: &mut Head,
     clock: &Clock,
     census: &mut Census,
+    missing: &mut Vec<Missing>,
 ) -> Stored {
     // The surviving records of each message, and the offset after it.
     let mut survivors = BTreeMap::<u64, (u64, u64)>::new();
@@ -133,6 +183,7 @@ fn repair_conversation(
     from = 0;
     while let Some((last, ended)) = rows.seek::<Ended>(Table::Ended, &id, from)? {
         from = last + 1;
+        progress.ended_to = progress.ended_to.max(from);
         let first = ended.offsets.first().copied().unwrap_or(last);
         for offset in first..=last {
             unaccounted.remove(&offset);
@@ -142,6 +193,8 @@ fn repair_conversation(
     let unaccounted: Vec<u64> = unaccounted.into_iter().collect();
     for run in unaccounted.chunk_by(|one, next| one + 1 == *next) {
         let last = run.last().copied().unwrap_or_default();
+        let first = MessageId::new(id, run.first().copied().unwrap_or(last));
+        missing.push(Missing::Outgoing(head.to, first, MessageId::new(id, last)));
         let ended = Ended {
             state: SendState::Unconfirmed,
             offsets: run.to_vec(),

@@ -47,7 +47,11 @@ impl Page {
     pub(super) fn shares(&self, apps: &Apps) -> Shares {
         let single = MessageId::of_transaction(self.source.carrier.digest).conversation;
         let (mut shares, mut extra) = (BTreeMap::<u64, (u64, u64)>::new(), overhead(&self.source));
-        for (record, mark) in &self.entries {
+        for (record, mark) in self
+            .entries
+            .iter()
+            .filter(|(record, _)| !record.is_tombstone())
+        {
             if let Some(app) = counted_for(apps, self, record) {
                 let (bytes, messages) = shares.entry(app).or_default();
                 if self.conversation != single {

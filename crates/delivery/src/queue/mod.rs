@@ -13,6 +13,7 @@ mod list;
 mod mailed_acks;
 mod marks;
 mod pages;
+mod reclaim;
 mod refusals;
 mod repair;
 mod requests;
@@ -105,6 +106,9 @@ impl ReceiveQueue {
     pub(crate) fn advance(&mut self, cx: &mut Context) -> Stored {
         self.high_water_bytes = self.high_water_bytes.max(self.pages.totals.bytes);
         let counting = self.count_backlog(cx)?;
+        if self.intake.held_back() > 0 {
+            self.pages.reclaim_older(cx)?;
+        }
         self.store_waiting(cx)?;
         self.serve(cx)?;
         self.pages.write(cx)?;

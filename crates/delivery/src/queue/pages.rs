@@ -1,7 +1,8 @@
 //! The stored messages of the receive queue, numbered in order of arrival.
 //!
 //! The messages of one transaction share a page, which is written once and deleted when all of them
-//! are acknowledged. Attempts and acknowledgements go in a small row of marks beside it.
+//! are acknowledged. Attempts and acknowledgements go in a small row of marks beside it. If some
+//! messages stay, the room of the others is [reclaimed](super::reclaim).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,6 +12,7 @@ use overlane_core::Did;
 
 use super::apps::Move;
 use super::marks::{Mark, Run, from_runs, to_runs};
+use super::reclaim::expand;
 use super::retries::Lane;
 use crate::codec::record;
 use crate::id::ConversationId;
@@ -67,7 +69,10 @@ pub(super) struct Page {
 
 impl Page {
     fn new(last: u64, row: PageRow, marks: Vec<Run>) -> Self {
-        let entries: Vec<_> = row.records.into_iter().zip(from_runs(marks)).collect();
+        let entries: Vec<_> = expand(row.records)
+            .into_iter()
+            .zip(from_runs(marks))
+            .collect();
         Self {
             first: (last + 1).saturating_sub(entries.len() as u64),
             conversation: row.conversation,
@@ -169,6 +174,8 @@ pub(super) struct Pages {
     cache: BTreeMap<u64, Page>,
     /// Whether space was freed since senders that wait for it were looked at.
     pub(super) freed: bool,
+    /// The pages below this number were examined for room to reclaim.
+    examined_to: u64,
     /// The bytes charged to each sender that holds many.
     large_senders: BTreeMap<Did, u64>,
     /// The same, ordered by the bytes.
@@ -318,9 +325,19 @@ impl Pages {
         }))
     }
 
+    /// The next page that has marks and was not examined yet.
+    pub(super) fn next_marked(&mut self, cx: &mut Context) -> Stored<Option<u64>> {
+        let marks = cx
+            .rows
+            .seek::<Vec<Run>>(Table::Marks, &[], self.examined_to)?;
+        let last = marks.map(|(last, _)| last);
+        self.examined_to = last.map_or(u64::MAX, |last| last.saturating_add(1));
+        Ok(last)
+    }
+
     /// Writes changed marks, and deletes the pages that are fully acknowledged.
     pub(super) fn write(&mut self, cx: &mut Context) -> Stored {
-        let mut done = Vec::new();
+        let (mut done, mut sparse) = (Vec::new(), Vec::new());
         for (&last, page) in self.cache.iter_mut().filter(|(_, page)| page.changed) {
             page.changed = false;
             let marks = page.entries.iter().map(|(_, mark)| mark);
@@ -334,7 +351,11 @@ impl Pages {
                 done.push(last);
             } else {
                 cx.rows.put(Table::Marks.number(last), &to_runs(marks));
+                sparse.extend(page.is_worth_reclaiming(cx).then_some(last));
             }
+        }
+        for last in sparse {
+            self.reclaim(cx, last)?;
         }
         for last in done {
             self.delete(cx, last)?;
@@ -366,7 +387,7 @@ impl Pages {
             page.source.carrier,
             page.entries.len() as u64,
         ));
-        let cost = overhead(&page.source) + records.map(Record::message_cost).sum::<u64>();
+        let cost = overhead(&page.source) + records.map(Record::queued_cost).sum::<u64>();
         self.charge(cx, page.source.from, 0, cost)
     }
 }

@@ -7,12 +7,19 @@ use overlane_core::Did;
 use super::intake::Incoming;
 use super::marks::{Run, from_runs, to_runs};
 use super::pages::{PageRow, Totals, is_large, overhead};
-use crate::repair::MayHaveLost;
-use crate::rows::{Rows, Stored, Table};
+use super::reclaim::expand;
+use crate::MessageId;
+use crate::repair::{MayHaveLost, Missing};
+use crate::rows::{Rows, Stored, Table, position};
 use crate::wire::Record;
 
 /// Returns how many messages are lost, if that is known, and how many were parked as a precaution.
-pub(crate) fn repair(rows: &mut Rows, lost: MayHaveLost<'_>) -> Stored<(Option<u64>, u64)> {
+pub(crate) fn repair(
+    rows: &mut Rows,
+    lost: MayHaveLost<'_>,
+    lost_keys: &[Vec<u8>],
+    missing: &mut Vec<Missing>,
+) -> Stored<(Option<u64>, u64)> {
     let totals_key = Table::Totals.key(&[]);
     let before: Option<Totals> = rows.get(&totals_key)?;
     let known = before.is_some() || !lost(&totals_key, &totals_key);
@@ -29,6 +36,13 @@ pub(crate) fn repair(rows: &mut Rows, lost: MayHaveLost<'_>) -> Stored<(Option<u
     unused_marks.extend(rows.keys(Table::Reason)?);
     unused_marks.extend(rows.keys(Table::History)?);
     unused_marks.extend(rows.keys(Table::Trial)?);
+    let mut unused_index: BTreeSet<_> = rows.keys(Table::Index)?.into_iter().collect();
+    unused_index.extend(
+        lost_keys
+            .iter()
+            .filter(|key| Table::Index.owns(key))
+            .cloned(),
+    );
     // Everything is charged as undeclared. The next start moves it to its application again.
     let of_apps = [Table::AppTotals, Table::AppUsage];
     for table in [Table::Index, Table::Parked, Table::Usage]
@@ -40,8 +54,12 @@ pub(crate) fn repair(rows: &mut Rows, lost: MayHaveLost<'_>) -> Stored<(Option<u
             .for_each(|key| rows.delete(key));
     }
     let (mut usage, mut parked, mut from) = (BTreeMap::<Did, u64>::new(), 0, 0);
-    while let Some((last, page)) = rows.seek::<PageRow>(Table::QueuePage, &[], from)? {
+    while let Some((last, mut page)) = rows.seek::<PageRow>(Table::QueuePage, &[], from)? {
         from = last + 1;
+        page.records = expand(page.records);
+        if let Some(newest) = page.records.last() {
+            unused_index.remove(&Table::Index.at(&page.conversation, newest.offset));
+        }
         totals.next = totals.next.max(from);
         let marks_key = Table::Marks.number(last);
         let packed: Option<Vec<Run>> = rows.get(&marks_key)?;
@@ -54,7 +72,14 @@ pub(crate) fn repair(rows: &mut Rows, lost: MayHaveLost<'_>) -> Stored<(Option<u
         };
         let mut marks = Vec::new();
         for (record, mut mark) in page.records.iter().zip(packed) {
-            mark.acked |= !parts(record).iter().all(|key| unused_parts.contains(key));
+            mark.acked |= record.is_tombstone();
+            if !mark.acked && !parts(record).iter().all(|key| unused_parts.contains(key)) {
+                missing.push(Missing::Received(MessageId::new(
+                    page.conversation,
+                    record.offset,
+                )));
+                mark.acked = true;
+            }
             mark.parked = !mark.acked && (mark.parked || uncertain);
             mark.shown |= uncertain;
             marks.push(mark);
@@ -85,7 +110,7 @@ pub(crate) fn repair(rows: &mut Rows, lost: MayHaveLost<'_>) -> Stored<(Option<u
             rows.put(Table::Parked.number(last), &true);
         }
         let bytes =
-            overhead(&page.source) + page.records.iter().map(Record::message_cost).sum::<u64>();
+            overhead(&page.source) + page.records.iter().map(Record::queued_cost).sum::<u64>();
         *usage.entry(page.source.from).or_default() += bytes;
         totals.bytes += bytes;
         totals.messages += pending;
@@ -93,6 +118,8 @@ pub(crate) fn repair(rows: &mut Rows, lost: MayHaveLost<'_>) -> Stored<(Option<u
         totals.parked += parked_here;
         parked += u64::from(uncertain) * pending;
     }
+    let lost_pages = unused_index.iter().filter_map(|key| position(key));
+    missing.extend(lost_pages.map(|(id, last)| Missing::ReceivedPage(MessageId::new(id, last))));
     // An incomplete message is not delivered yet, so its sender transmits it again.
     for key in rows.keys(Table::Incoming)? {
         if let Some(mut incoming) = rows.get::<Incoming>(&key)? {

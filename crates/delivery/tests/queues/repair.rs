@@ -93,6 +93,8 @@ fn law_outbox_repair_reports_no_false_delivery() {
             };
             pair.run(10);
             let arrived: BTreeSet<_> = pair.b.drain().iter().map(|it| it.id).collect();
+            // A row holds at most one of these messages.
+            assert!(arrived.len() + count >= 8, "row {first}");
             if let Some(lost) = losses.outgoing {
                 assert_eq!(arrived.len() as u64 + lost, 8, "row {first}");
                 lost_some |= lost > 0;
@@ -107,4 +109,58 @@ fn law_outbox_repair_reports_no_false_delivery() {
         }
     }
     assert!(lost_some);
+}
+
+/// Loses the values that were written since `before`, as with a damaged log frame.
+fn lose_commit(node: &mut Node, before: &crate::node::Contents) -> String {
+    let mut keys = Vec::new();
+    node.store.0.lock().unwrap().rows.retain(|key, value| {
+        let older = before.rows.get(key);
+        if older == Some(value) {
+            return true;
+        }
+        keys.push(key.clone());
+        *value = older.cloned().unwrap_or_default();
+        older.is_some() && QueueRepair::uses_older(key)
+    });
+    let lost = |from: &[u8], to: &[u8]| keys.iter().any(|key| (from..=to).contains(&&key[..]));
+    let repaired = QueueRepair::run(
+        Box::new(node.store.clone()),
+        node.did,
+        &lost,
+        &keys,
+        node.now,
+    );
+    node.restart();
+    repaired.unwrap().describe().concat()
+}
+
+#[test]
+fn law_a_lost_commit_costs_only_its_own_messages_and_names_them() {
+    for cancels in [false, true] {
+        let mut pair = Pair::acquainted();
+        let mut ids = pair.send(bodies());
+        let before = pair.a.backup();
+        let gone = if cancels {
+            ids.remove(0)
+        } else {
+            pair.send(["last"])[0]
+        };
+        if cancels {
+            pair.a.statuses(Request::Cancel(gone)).unwrap();
+        }
+        let report = lose_commit(&mut pair.a, &before);
+        assert!(report.contains(&format!("outbox: {gone} to")), "{report}");
+        assert_eq!(pair.a.status(gone).state, SendState::Unconfirmed);
+        ids.extend(pair.send(["later"]));
+        pair.run(20);
+
+        let before = pair.b.backup();
+        let gone = pair.send(["unlucky"])[0];
+        pair.run(2);
+        let report = lose_commit(&mut pair.b, &before);
+        assert!(report.contains(&format!("queue: {gone} ")), "{report}");
+        let arrived: Vec<_> = pair.b.drain().iter().map(|message| message.id).collect();
+        assert_eq!(arrived, ids);
+    }
 }

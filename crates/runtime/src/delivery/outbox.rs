@@ -70,6 +70,16 @@ impl Outbox {
         only(self.0.ask(Request::Status(id, until)).await?)
     }
 
+    /// The message that stands for a batch: a pending one if there is any, or else the first that
+    /// failed. It is delivered only if all are. `None` for an empty batch.
+    ///
+    /// # Errors
+    /// A message is unknown.
+    pub async fn summary(&self, ids: Vec<MessageId>) -> Result<Option<SendStatus>, DeliveryError> {
+        let mut statuses: Vec<SendStatus> = self.0.ask(Request::Summary(ids)).await?;
+        Ok(statuses.pop())
+    }
+
     /// Stops retransmitting a message. The state says whether a copy may still arrive.
     ///
     /// # Errors

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use overlane_core::Did;
 use overlane_core::store::StoreError;
-use overlane_delivery::{QueueLimits, Queues};
+use overlane_delivery::{QueueLimits, QueueRepair, Queues};
 use overlane_home::files;
 use overlane_home::internal::{KnownStore, is_backup};
 use overlane_peer::refs::{References, limits};
@@ -138,7 +138,13 @@ impl Databases {
 
     fn rebuild(&self, store: StoreName, scratch: &Path) -> Result<Repair, NodeError> {
         let path = store.path(&self.home);
-        let salvaged = repair::salvage(self.vfs(), &path, scratch, kind_of(store)?)?;
+        let salvaged = repair::salvage_with_older(
+            self.vfs(),
+            &path,
+            scratch,
+            kind_of(store)?,
+            QueueRepair::uses_older,
+        )?;
         let consequences = match salvaged.is_complete() && self.load(store, scratch).is_ok() {
             true => Vec::new(),
             false => self.make_consistent(store, scratch, &salvaged)?,
@@ -206,7 +212,9 @@ impl Databases {
             KnownStore::Queues => {
                 let queues = Box::new(self.home.open_queues_at(path)?);
                 let lost = |from: &[u8], to: &[u8]| salvaged.may_have_lost(from, to);
-                notes.extend(overlane_delivery::repair(queues, self.own, &lost, now)?.describe());
+                let repaired =
+                    QueueRepair::run(queues, self.own, &lost, salvaged.lost_keys(), now)?;
+                notes.extend(repaired.describe());
                 if salvaged.may_be_outdated() {
                     overlane_delivery::mark_restored(&mut self.home.open_queues_at(path)?)?;
                     notes.push(

@@ -1,0 +1,63 @@
+//! A second record of each conversation's destination, so that its pages survive the loss of its head.
+//!
+//! It is written once and sorts far from the heads, so one damaged block seldom takes both.
+
+use overlane_core::Did;
+
+use super::conversation::{Head, Progress};
+use crate::codec::record;
+use crate::id::{ConversationId, conversation_id};
+use crate::rows::{Rows, Stored, Table};
+
+record! {
+    struct Anchor {
+        to: Did,
+        epoch: u64,
+        generation: u64,
+    }
+}
+
+/// Adds a conversation's anchor to the next commit, unless it has one.
+pub(super) fn ensure(rows: &mut Rows, id: ConversationId, head: &Head) -> Stored {
+    let key = Table::Anchor.key(&id);
+    if rows.get::<Anchor>(&key)?.is_none() {
+        let (to, epoch, generation) = (head.to, head.epoch, head.generation);
+        rows.lazily(|rows| {
+            rows.put(
+                key,
+                &Anchor {
+                    to,
+                    epoch,
+                    generation,
+                },
+            )
+        });
+    }
+    Ok(())
+}
+
+/// Blank heads for the conversations that have lost theirs.
+pub(super) fn lost_heads(rows: &mut Rows, own: Did) -> Stored<Vec<Head>> {
+    let mut heads = Vec::new();
+    for Anchor {
+        to,
+        epoch,
+        generation,
+    } in rows.all(Table::Anchor)?
+    {
+        let id = conversation_id(own, to, epoch);
+        if rows.get::<Head>(&Table::Outgoing.key(&id))?.is_none() {
+            let progress = Progress {
+                capable: to == own || rows.get::<u64>(&Table::Features.key(&id))?.is_some(),
+                ..Progress::default()
+            };
+            heads.push(Head {
+                to,
+                epoch,
+                generation,
+                progress,
+            });
+        }
+    }
+    Ok(heads)
+}

@@ -1,0 +1,68 @@
+//! Devices that start hundreds of times.
+
+use overlane_delivery::*;
+
+use crate::node::Node;
+use crate::pair::{A, B, DAY_MS, HOLDER};
+
+const SLEEP_MS: u64 = 7_200_000;
+const WAKES: u64 = 600;
+
+/// Without a battery, the clock starts at zero and is set while the node runs.
+fn wake(node: &mut Node, slept_ms: u64, battery: bool) {
+    node.queues.close();
+    let wall_ms = node.now.wall_ms + slept_ms;
+    node.now.wall_ms = if battery { wall_ms } else { 0 };
+    node.restart();
+    node.now.wall_ms = wall_ms;
+    node.flush();
+}
+
+fn confirm(node: &mut Node) {
+    node.input(Input::Linked(HOLDER));
+    node.pass(0);
+}
+
+#[test]
+fn law_confirmed_downtime_counts_after_any_number_of_starts() {
+    for (battery, link_every) in [(true, 1), (true, WAKES), (false, 1), (false, WAKES)] {
+        let mut node = Node::new(A, QueueLimits::default());
+        let mut sent = Vec::new();
+        for count in 1..=WAKES {
+            let mut message = NewMessage::new("reading");
+            message.ttl_ms = [TTL_MAX_MS, DAY_MS][count as usize % 2];
+            let (accepted_ms, ttl_ms) = (node.now.wall_ms, message.ttl_ms);
+            let id = node.statuses(Request::Send(B, vec![message])).unwrap()[0].id;
+            sent.push((id, accepted_ms, ttl_ms));
+            wake(&mut node, SLEEP_MS, battery);
+            if count % link_every == 0 {
+                confirm(&mut node);
+            }
+        }
+        for (id, accepted_ms, ttl_ms) in sent {
+            let status = node.statuses(Request::Status(id, Until::Now));
+            let pending = status.is_ok_and(|status| !status[0].state.is_final());
+            let (age_ms, slack_ms) = (
+                node.now.wall_ms - accepted_ms,
+                if battery { 0 } else { ttl_ms / 20 },
+            );
+            let right = if pending {
+                age_ms < ttl_ms + slack_ms
+            } else {
+                age_ms >= ttl_ms
+            };
+            assert!(
+                right,
+                "{id} at {age_ms} ms, battery {battery}, link every {link_every}"
+            );
+        }
+        let clock_bytes = node.backup().rows[&[19][..]].len();
+        assert!(
+            clock_bytes < if battery { 100 } else { 8_000 },
+            "{clock_bytes}"
+        );
+        wake(&mut node, 60 * DAY_MS, battery);
+        confirm(&mut node);
+        assert_eq!(node.stats().outbox.messages, 0);
+    }
+}
