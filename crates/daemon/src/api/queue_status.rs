@@ -169,6 +169,9 @@ pub struct BacklogReport {
     pub messages: u64,
     /// The age of the oldest.
     pub oldest_age_ms: u64,
+    /// How long the destination has been linked without taking any of one application's messages.
+    #[serde(default)]
+    pub stalled_ms: u64,
     /// Why they are waiting, as an error code.
     pub problem: Option<String>,
 }
@@ -177,6 +180,20 @@ pub struct BacklogReport {
 const SILENCE_MAX_MS: u64 = 60_000;
 
 impl BacklogReport {
+    /// Whether a linked destination has taken nothing for a minute, whatever the cause.
+    pub fn is_stalled(&self) -> bool {
+        self.stalled_ms >= SILENCE_MAX_MS
+    }
+
+    /// The warning about a stalled backlog.
+    pub(super) fn stall_warning(&self) -> Option<String> {
+        self.is_stalled().then(|| {
+            let (to, seconds) = (&self.to, self.stalled_ms / 1_000);
+            let cause = self.problem.as_deref().unwrap_or("delivery/no_answer");
+            format!("{to} is linked but has taken nothing for {seconds} s ({cause})")
+        })
+    }
+
     /// Whether it waits for something other than an offline or full destination, which is ordinary.
     pub(super) fn is_stuck(&self) -> bool {
         match self.problem.as_deref() {
@@ -216,6 +233,7 @@ impl From<QueueStats> for DeliveryReport {
             to: it.to.to_string(),
             messages: it.messages,
             oldest_age_ms: it.oldest_age_ms,
+            stalled_ms: it.stalled_ms,
             problem: it.problem.map(str::to_owned),
         });
         let texts = |dids: &[Did]| dids.iter().map(Did::to_string).collect();
@@ -276,12 +294,32 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_minute_without_progress_is_a_warning_and_no_failure() {
+        for problem in [
+            None,
+            Some("delivery/receiver_full"),
+            Some("delivery/receiver_failed"),
+        ] {
+            let backlog = |stalled_ms| BacklogReport {
+                to: String::new(),
+                messages: 1,
+                oldest_age_ms: u64::MAX,
+                stalled_ms,
+                problem: problem.map(str::to_owned),
+            };
+            assert_eq!(backlog(59_999).stall_warning(), None);
+            assert!(backlog(60_000).stall_warning().is_some() && !backlog(60_000).is_stuck());
+        }
+    }
+
+    #[test]
     fn only_a_long_silence_or_a_divergence_is_stuck() {
         let is_stuck = |problem: &str, oldest_age_ms| {
             let backlog = BacklogReport {
                 to: String::new(),
                 messages: 1,
                 oldest_age_ms,
+                stalled_ms: 0,
                 problem: Some(problem.to_owned()),
             };
             backlog.is_stuck()

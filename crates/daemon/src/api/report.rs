@@ -165,6 +165,22 @@ fn refusing(full: &FullStatusReport) -> String {
     })
 }
 
+/// Warns of linked destinations that take nothing. The node stays healthy, because the cause may be theirs.
+fn stalled(full: &FullStatusReport) -> String {
+    let backlogs = full
+        .delivery
+        .iter()
+        .flat_map(|delivery| &delivery.destinations);
+    let mut warnings = backlogs.filter_map(|backlog| backlog.stall_warning());
+    match (warnings.next(), warnings.count()) {
+        (None, _) => String::new(),
+        (Some(first), 0) => format!("; warning: {first}: run `overlane doctor`"),
+        (Some(first), more) => {
+            format!("; warning: {first}, like {more} more: run `overlane doctor`")
+        }
+    }
+}
+
 /// Says that a leaf is offline. It stays healthy, because that is ordinary for a device.
 fn without_gateway(full: &FullStatusReport) -> &'static str {
     match &full.role.leaf {
@@ -233,6 +249,7 @@ pub(super) fn health(full: &FullStatusReport) -> HealthReport {
         (None, None) => HealthReport {
             healthy: true,
             why: counted(up, "link")
+                + &stalled(full)
                 + &full_apps(full)
                 + &stuck_keys(full)
                 + &refusing(full)

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
 
 use super::headers::{HeaderObject, WithHeaders};
-use super::input::{Batch, Goal, batch_of, cbor, json, new_message};
+use super::input::{Batch, batch_of, cbor, json, new_message};
 use super::lines::{check_lines, lines};
 use super::types::{BatchAccepted, ID_BYTES, id_text};
 use crate::api::body::{ByteString, Content};
@@ -139,36 +139,18 @@ pub(super) async fn send_batch(
         return Ok(format.respond(&BatchAccepted::default(), 0));
     }
     let statuses = daemon.node.outbox().send(to, messages).await?;
-    // Each conversation is in order, so its newest message is its last to arrive.
-    let (mut newest, all_repeated) = (
-        Vec::<SendStatus>::new(),
-        statuses.iter().all(|it| it.duplicate),
-    );
-    for status in statuses.iter().rev() {
-        if (all_repeated || !status.duplicate)
-            && !newest.iter().any(|it| it.id.shares_order(status.id))
-        {
-            newest.push(status.clone());
-        }
-    }
     let ended_unconfirmed =
         |it: &&SendStatus| it.state.is_final() && it.state != SendState::Delivered;
     let wait = params.wait.unwrap_or_default().0;
-    let followed = newest
-        .into_iter()
-        .map(|it| daemon.follow(it, Goal::Final, wait));
-    let followed = futures_util::future::join_all(followed).await;
-    let newest = followed
-        .into_iter()
-        .min_by_key(|it| it.state == SendState::Delivered.name());
-    let newest = newest.ok_or(ApiError::Stopping)?;
+    let summary = daemon.follow_batch(&statuses, wait).await;
+    let summary = summary.ok_or(ApiError::Stopping)?;
     let accepted = BatchAccepted {
         accepted: statuses.len() as u64,
         duplicates: statuses.iter().filter(|it| it.duplicate).count() as u64,
         unconfirmed: statuses.iter().filter(ended_unconfirmed).count() as u64,
         ids: statuses.into_iter().map(|it| id_text(it.id)).collect(),
-        state: Some(newest.state),
-        headers_dropped: newest.headers_dropped,
+        state: Some(summary.state.name().to_owned()),
+        headers_dropped: summary.headers_dropped,
     };
     Ok(format.respond(&accepted, accepted.ids.len() * ID_BYTES))
 }

@@ -128,6 +128,7 @@ impl Daemon {
             to_name: contacts.name(it.to).map(str::to_owned),
             state: it.state.name().to_owned(),
             problem: self.problem_of(it),
+            only_here: matches!(&it.held_by[..], [hold] if hold.by == self.node.did()),
             headers_dropped: it.headers_dropped,
         });
         MessageStatus {

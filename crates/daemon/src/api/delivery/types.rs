@@ -41,7 +41,7 @@ pub struct MessageStatus {
     /// Why a pending message is waiting, as an error code; `delivery/refused` for a message that
     /// was rejected because the destination does not accept this sender.
     pub problem: Option<String>,
-    /// The mail holders that have a copy.
+    /// The mail holders that have a copy. This node may be the only one.
     pub held_by: Vec<HoldReport>,
     /// The replay stream to the destination.
     pub stream: String,
@@ -92,6 +92,9 @@ pub struct RecipientStatus {
     pub state: String,
     /// Why the message waits or was rejected, as an error code.
     pub problem: Option<String>,
+    /// Whether the message is `held` by this node alone, which must then keep running.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub only_here: bool,
     /// Whether it gets the body without the headers, as a node older than 0.3.0 does.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub headers_dropped: bool,
@@ -163,9 +166,9 @@ pub struct BatchAccepted {
     pub unconfirmed: u64,
     /// The message ids, in the order of the request.
     pub ids: Vec<String>,
-    /// The state of the last new message, or of the last message if all are duplicates.
+    /// Pending while any message is, `delivered` if all are, and otherwise the state of the first that failed.
     pub state: Option<String>,
-    /// Whether the destination is known to get that message without its headers.
+    /// Whether the destination is known to get the message with that state without its headers.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub headers_dropped: bool,
 }

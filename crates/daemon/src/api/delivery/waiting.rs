@@ -121,6 +121,43 @@ impl Daemon {
         }
     }
 
+    /// The message that stands for a batch once all have ended or the time is up. It is delivered
+    /// only if all are. `None` for an empty batch.
+    pub(super) async fn follow_batch(
+        &self,
+        accepted: &[SendStatus],
+        wait: Duration,
+    ) -> Option<SendStatus> {
+        let undelivered = || {
+            accepted
+                .iter()
+                .filter(|status| status.state != SendState::Delivered)
+        };
+        let pending = accepted.iter().rfind(|status| !status.state.is_final());
+        let mut summary = pending
+            .or(undelivered().next())
+            .or(accepted.last())?
+            .clone();
+        if wait.is_zero() {
+            return Some(summary);
+        }
+        let outbox = self.node.outbox();
+        let ids: Vec<_> = undelivered().map(|status| status.id).collect();
+        let ended = self.within(wait, async {
+            while !summary.state.is_final() {
+                outbox.status(summary.id, Until::Final).await.ok()?;
+                summary = outbox.summary(ids.clone()).await.ok()??;
+            }
+            Some(())
+        });
+        if ended.await.is_none()
+            && let Ok(Some(latest)) = outbox.summary(ids).await
+        {
+            summary = latest;
+        }
+        Some(summary)
+    }
+
     async fn signed_receipt(&self, status: &SendStatus, wait: Duration) -> Option<String> {
         let carrier = status
             .carrier

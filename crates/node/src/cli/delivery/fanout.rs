@@ -106,7 +106,14 @@ pub(super) fn counts(status: &MessageStatus) -> String {
     }
     let counts = counts.iter().map(|(state, n)| format!("{n} {state}"));
     let cause = status.problem.as_deref().map(|it| problem(it).to_owned());
-    let parts: Vec<_> = counts.chain(cause).collect();
+    let only_here = status
+        .recipients
+        .iter()
+        .filter(|recipient| recipient.only_here)
+        .count();
+    let risk = (only_here > 0)
+        .then(|| format!("only this node has a copy for {only_here}: keep it running"));
+    let parts: Vec<_> = counts.chain(risk).chain(cause).collect();
     let recipients = counted(status.recipients.len(), "recipient");
     format!("{recipients}: {}", parts.join(", "))
 }
@@ -116,6 +123,9 @@ pub(super) fn recipient_row(recipient: &RecipientStatus) -> String {
     let mut row = format!("  {id}  {state:9}  to {to}");
     let problems = recipient.problem.iter();
     row.extend(problems.map(|code| format!("  {}", problem(code))));
+    if recipient.only_here {
+        row += "  only this node has a copy";
+    }
     if recipient.headers_dropped {
         row += "  headers dropped";
     }

@@ -135,7 +135,8 @@ fn outbox(outbox: &DepthReport, overlane: &str) -> Step {
 fn problems(destinations: &[BacklogReport], overlane: &str) -> Vec<Step> {
     let mut by_code = BTreeMap::<_, Vec<_>>::new();
     for destination in destinations {
-        if let Some(code) = destination.problem.as_deref() {
+        let silence = destination.is_stalled().then_some("delivery/no_answer");
+        if let Some(code) = destination.problem.as_deref().or(silence) {
             by_code.entry(code).or_default().push(destination);
         }
     }

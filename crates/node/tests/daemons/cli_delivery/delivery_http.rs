@@ -107,6 +107,20 @@ fn a_raw_body_is_sent_once_leased_and_acknowledged() {
 }
 
 #[test]
+fn a_batch_with_a_rejected_message_is_not_delivered() {
+    let place = Place::with_node();
+    let _daemon = super::daemon_with(&place, "queue.max_bytes=64KiB");
+    let lines = format!("one\n{}\nthree\n", "x".repeat(100_000));
+    // The repeat sends only the rejected line again.
+    for duplicates in [0, 2] {
+        let target = "/v1/messages/batch?to=self&wait=90s";
+        let batch = post(&place, target, &["Idempotency-Key: k"], lines.clone()).json();
+        assert_eq!(batch["state"], "rejected");
+        assert_eq!(batch["duplicates"], duplicates);
+    }
+}
+
+#[test]
 fn a_batch_is_accepted_whole_or_not_at_all() {
     let pair = Pair::linked();
     let target = format!("/v1/messages/batch?to={}&wait=90s", pair.receiver.did());
