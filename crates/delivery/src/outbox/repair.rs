@@ -34,6 +34,10 @@ pub(crate) fn repair(
         if let Some((_, page)) = page {
             progress.low = page.records.first().map_or(0, |record| record.start());
             progress.since = page.accepted;
+        } else {
+            while let Some((last, _)) = rows.seek::<Ended>(Table::Ended, &id, progress.low)? {
+                progress.low = last + 1;
+            }
         }
         (progress.next, progress.known_from) = (progress.low, progress.low);
         progress.sent = u64::MAX;
