@@ -53,7 +53,7 @@ pub(crate) enum Table {
     Scope = 39,
     Retry = 30,
     Reason = 31,
-    History = 95,
+    Suspicion = 95,
     Trial = 96,
     Features = 40,
     Stripped = 41,

@@ -34,7 +34,7 @@ pub(crate) fn repair(
     let mut unused_marks: BTreeSet<_> = rows.keys(Table::Marks)?.into_iter().collect();
     unused_marks.extend(rows.keys(Table::Retry)?);
     unused_marks.extend(rows.keys(Table::Reason)?);
-    unused_marks.extend(rows.keys(Table::History)?);
+    unused_marks.extend(rows.keys(Table::Suspicion)?);
     unused_marks.extend(rows.keys(Table::Trial)?);
     let mut unused_index: BTreeSet<_> = rows.keys(Table::Index)?.into_iter().collect();
     unused_index.extend(
@@ -95,7 +95,7 @@ pub(crate) fn repair(
         unused_marks.remove(&marks_key);
         let numbered = (0..=last).rev().zip(marks.iter().rev());
         for (number, mark) in numbered.filter(|(_, mark)| !mark.acked) {
-            unused_marks.remove(&Table::History.number(number));
+            unused_marks.remove(&Table::Suspicion.number(number));
             if mark.failures > 0 {
                 unused_marks.remove(&Table::Reason.number(number));
             }

@@ -58,7 +58,7 @@ impl History {
     pub(super) fn of(cx: &mut Context, number: u64, mark: &Mark) -> Stored<Self> {
         let stored = match mark.attempts {
             0 => None,
-            _ => cx.rows.get(&Table::History.number(number))?,
+            _ => cx.rows.get(&Table::Suspicion.number(number))?,
         };
         Ok(stored.unwrap_or(Self {
             answered: mark.failures,
@@ -68,7 +68,7 @@ impl History {
 
     /// Clears a message of suspicion. `mark` is its state after the answer.
     pub(super) fn reset(cx: &mut Context, number: u64, mark: &Mark) {
-        let row = Table::History.number(number);
+        let row = Table::Suspicion.number(number);
         match mark.acked || mark.attempts == mark.failures {
             true => cx.rows.delete(row),
             false => cx.rows.put(
@@ -94,7 +94,7 @@ impl History {
         mark.parked = is_culprit && mark.failures >= cx.limits.failures_max;
         match ending {
             Ending::Answer => Self::reset(cx, number, mark),
-            _ => cx.rows.put(Table::History.number(number), &history),
+            _ => cx.rows.put(Table::Suspicion.number(number), &history),
         }
         Ok(())
     }
