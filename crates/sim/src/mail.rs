@@ -15,7 +15,7 @@ use overlane_storage_native::LogsStore;
 use super::check::{Inspection, Observation, Signed, Start, StoreSnapshot};
 use super::load::data;
 use super::mailbox::MailWorker;
-use super::names::Broken;
+use super::names::{Broken, Fault};
 use super::node::{PendingSend, has_queues, seed_of};
 use super::report::Phase;
 use super::world::{Event, Incarnation, World};
@@ -452,6 +452,14 @@ impl World<'_> {
         let wait_ms = self.app_idle_ms(incarnation.node);
         if wait_ms > 0 {
             return self.after(wait_ms, Event::TakeMail(incarnation, digest));
+        }
+        // Few nodes take mail themselves, so a scheduled disk fault would rarely meet a take.
+        let may_fail = self.phase == Phase::Faults && self.config.faults.has(Fault::Disk);
+        if may_fail
+            && self.permille(100)
+            && let Some(node) = self.nodes.get_mut(incarnation.node)
+        {
+            node.store.fail(&mut self.rng);
         }
         let now = self.now_at(incarnation.node);
         let Some(running) = self.process_of(incarnation) else {

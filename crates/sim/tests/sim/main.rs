@@ -154,7 +154,7 @@ fn sim_a_quiet_ring_delivers_every_message() {
 /// after healing”.
 #[test]
 fn sim_congestion_is_reported_and_a_resend_arrives() {
-    find_seed("congestion", 30, |seed| {
+    find_seed("congestion", 2, |seed| {
         let report = run(SimConfig {
             faults: Faults::none(),
             messages_per_minute: 120,
