@@ -426,8 +426,8 @@ pub(super) struct Sim {
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     pub(super) deliveries: u64,
     /// What else the outboxes meet: all, none, or a comma-separated list of round-trips, slow-lines,
-    /// bulk, clock-steps, restores, small-disks and turns [default: all with --deliveries, unless
-    /// --faults is limited]
+    /// bulk, clock-steps, restores, small-disks, turns, rollbacks, clones, lost-tails and short-wakes
+    /// [default: all with --deliveries, unless --faults is limited]
     #[arg(long, value_name = "CONDITIONS")]
     pub(super) conditions: Option<overlane_node::sim::Conditions>,
     /// Draw tiny limits for every store from the seed, and skip months ahead
