@@ -105,6 +105,7 @@ impl World<'_> {
                 self.end_glance(node, serial);
             }
         }
+        self.observe(&Observed::BatchEnded);
         if self.delivery.is_broken(BrokenDelivery::AckOnRead) {
             let ids = messages.iter().map(|it| it.id).collect();
             self.request(

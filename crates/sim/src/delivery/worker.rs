@@ -81,7 +81,7 @@ impl World<'_> {
     pub(crate) fn open_queues(&mut self, node: usize) -> Option<(Queues, StoredQueues)> {
         let did = self.nodes.get(node).filter(|_| has_queues(node))?.did;
         let disk = self.disk_of(node);
-        disk.lock().failing = false;
+        let had_failed = std::mem::take(&mut disk.lock().failing);
         disk.lock().blind = self.delivery.is_broken(BrokenDelivery::BlindDisk);
         self.delivery.counts.interrupted_commits += u64::from(disk.lock().is_dirty());
         if self.permille(500) {
@@ -107,6 +107,10 @@ impl World<'_> {
             })
             .ok()?;
         queues.use_allowance();
+        queues.always_isolate_suspects();
+        if had_failed {
+            queues.excuse_interruption();
+        }
         Some((
             queues,
             StoredQueues {
@@ -193,7 +197,7 @@ impl World<'_> {
                 Work::Request(id, request) => worker.queues.request(id, request, now),
             }
         }
-        disk.lock().failing = fails;
+        disk.lock().failing = fails || worker.failed;
         worker.queues.flush(now);
         let overdue = worker
             .queues
@@ -274,6 +278,7 @@ impl World<'_> {
                 Output::Response(id, response) => self.respond(node, id, response),
             }
         }
+        self.observe(&Observed::CommitEnded);
         self.schedule_worker(node);
     }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use overlane_delivery::{DeliveryError, MessageId, Response, SendState};
 
-use super::{FULL_MEANS_WAIT, Invariant, Observed, Sent, Serial, body};
+use super::{FULL_MEANS_WAIT, Flow, Invariant, Observed, Sent, Serial, body};
 
 pub(super) fn all(budget: u64) -> [(&'static str, Box<dyn Invariant>); 7] {
     [
@@ -131,7 +131,11 @@ type Position = (u64, Option<Serial>);
 struct Ordered {
     ids: BTreeMap<Serial, MessageId>,
     /// The requests and messages that have arrived, by sender and destination.
-    arrived: BTreeMap<(usize, usize), BTreeSet<Position>>,
+    arrived: BTreeMap<Flow, BTreeSet<Position>>,
+    /// Those of the current batch.
+    batch: Vec<(Flow, Position)>,
+    /// Those of the other batches of this commit, which have not arrived before the current one.
+    simultaneous: Vec<(Flow, Position)>,
     acked: BTreeSet<MessageId>,
     dispatched: BTreeMap<Serial, u32>,
 }
@@ -139,6 +143,19 @@ struct Ordered {
 impl Invariant for Ordered {
     fn check(&mut self, observed: &Observed<'_>, sent: Option<(Serial, &Sent)>) -> Option<String> {
         match *observed {
+            Observed::BatchEnded => {
+                for (flow, position) in &self.batch {
+                    self.arrived.entry(*flow).or_default().remove(position);
+                }
+                self.simultaneous.append(&mut self.batch);
+                None
+            }
+            Observed::CommitEnded => {
+                for (flow, position) in self.simultaneous.drain(..) {
+                    self.arrived.entry(flow).or_default().insert(position);
+                }
+                None
+            }
             Observed::Acked { id, .. } => {
                 self.acked.insert(id);
                 None
@@ -179,7 +196,10 @@ impl Invariant for Ordered {
                     .range((sent.request, Some(last_of_request))..)
                     .find(|(request, _)| !sent.unaware.iter().any(|range| range.contains(request)))
                     .copied();
-                arrived.insert((sent.request, (!sent.may_be_replaced).then_some(serial)));
+                let position = (sent.request, (!sent.may_be_replaced).then_some(serial));
+                if arrived.insert(position) {
+                    self.batch.push(((sent.from, node), position));
+                }
                 overtaker.map(|(request, message)| {
                     format!("it arrived after request {request}, message {message:?}")
                 })

@@ -132,6 +132,10 @@ pub(crate) enum Observed<'a> {
     OnDisk(usize, Serial),
     /// A consumer at this node got a message.
     Leased(usize, &'a QueuedMessage),
+    /// That was the last message of one consumer's batch.
+    BatchEnded,
+    /// That was the last batch of one commit. Its batches reach their consumers at the same instant.
+    CommitEnded,
     /// The application of a node without queues got a message.
     Dispatched(Serial),
     /// A consumer gives a message back without counting the attempt.
