@@ -112,9 +112,11 @@ def merge_programs(texts: dict[str, str]) -> str:
         name = file.removesuffix(".rs")
         root.append(f'#[path = "{file}"] mod {name};')
         for child in MODULE.findall(text):
-            own = f"use crate::{child};" if child in shared else f"pub(crate) mod {child};"
-            texts[file] = texts[file].replace(f"mod {child};", own)
-            root += [] if child in shared else [f"use {name}::{child};"]
+            if child in shared:
+                texts[file] = texts[file].replace(f"mod {child};", f"use crate::{child};")
+                continue
+            for below in [path for path in texts if path.startswith(f"{child}/")]:
+                texts[below] = texts[below].replace("crate::", f"crate::{name}::")
     return "\n".join(root)
 
 
