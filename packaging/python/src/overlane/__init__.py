@@ -1,7 +1,8 @@
 """A client of the Overlane daemon: `Node` blocks, and `AsyncNode` has the same methods for asyncio."""
 
 from ._blocking import Consumer, Node
-from ._consumer import AsyncConsumer, Retry
+from ._consumer import AsyncConsumer, ErrorReply, Retry
+from ._handlers import TimeLimitExceeded
 from ._node import AsyncNode
 from ._records import (
     Batch,
@@ -12,10 +13,12 @@ from ._records import (
     Message,
     Outgoing,
     OverlaneError,
+    QueuedMessage,
     Recipient,
     Reply,
     SendState,
     SendStatus,
+    Tally,
 )
 
 __all__ = [
@@ -25,15 +28,19 @@ __all__ = [
     "Body",
     "Consumer",
     "Contact",
+    "ErrorReply",
     "Fault",
     "Member",
     "Message",
     "Node",
     "Outgoing",
     "OverlaneError",
+    "QueuedMessage",
     "Recipient",
     "Reply",
     "Retry",
     "SendState",
     "SendStatus",
+    "Tally",
+    "TimeLimitExceeded",
 ]

@@ -1,8 +1,11 @@
 """Calls the daemon's HTTP API, and reports every failure as an `OverlaneError`."""
 
+import asyncio
 import json
+import logging
+import math
 import sys
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from typing import Any
@@ -11,10 +14,29 @@ from urllib.parse import quote
 import aiohttp
 import cbor2
 
+from . import _fork
 from ._pipe import PipeConnector
 from ._records import OverlaneError
 
+log = logging.getLogger("overlane")
+
 CBOR = "application/cbor"
+RECONNECT_SECONDS = 0.2
+# How long the daemon may take for a call that has no wait of its own, and beyond the wait of one that has.
+RESPONSE_SECONDS = 30
+GRACE_SECONDS = 5
+# A large body gets the time that a slow disk needs to store it.
+SLOW_DISK_BYTES_PER_SECOND = 1_000_000
+# The errors that a consumer waits out.
+DAEMON_GONE = {
+    "api/broken",
+    "api/no_such_consumer",
+    "api/not_running",
+    "api/standby",
+    "api/stopping",
+    "api/too_many_waiting",
+    "node/closed",
+}
 
 
 @dataclass(frozen=True)
@@ -30,20 +52,79 @@ def duration(seconds: float | None) -> str | None:
     return None if seconds is None else f"{round(seconds * 1000)}ms"
 
 
+@asynccontextmanager
+async def _time_limit(seconds: float) -> AsyncIterator[Callable[[], None]]:
+    """Yields a function that lifts the limit.
+
+    The last second has its own timer, so that a blocked event loop still reads a response that came in time.
+    """
+    if seconds == math.inf:
+        yield lambda: None
+        return
+    loop, last = asyncio.get_running_loop(), min(1, seconds)
+    async with asyncio.timeout(None) as timeout:
+        timer = loop.call_later(seconds - last, lambda: timeout.reschedule(loop.time() + last))
+
+        def lift() -> None:
+            timer.cancel()
+            if not timeout.expired():
+                timeout.reschedule(None)
+
+        try:
+            yield lift
+        finally:
+            timer.cancel()
+
+
+def _descriptor(protocol: Any) -> int:
+    transport = protocol.transport
+    return transport.get_extra_info("socket").fileno() if transport and not transport.is_closing() else -1
+
+
+class PrivateConnector(aiohttp.BaseConnector):
+    """Makes connections that no forked child inherits."""
+
+    async def _create_connection(self, *args: Any, **options: Any) -> Any:
+        while True:
+            generation = _fork.generation
+            protocol = await super()._create_connection(*args, **options)
+            _fork.keep_private(protocol, _descriptor)
+            if generation == _fork.generation:
+                return protocol
+            # A child may have got the socket before it was registered.
+            protocol.close()
+
+
+class UnixConnector(PrivateConnector, aiohttp.UnixConnector):
+    pass
+
+
+class TcpConnector(PrivateConnector, aiohttp.TCPConnector):
+    pass
+
+
 class Api:
     """A pool of connections, for use on the event loop that creates it."""
 
-    def __init__(self, address: Address) -> None:
-        self._address = address
+    def __init__(self, address: Address, response_timeout: float | None, restarts: Callable[[], bool] = bool) -> None:
+        """While `restarts` returns true, a call waits for a daemon that is not running."""
+        self._address, self.response_timeout, self._restarts = address, response_timeout, restarts
         headers = {"Accept": CBOR} | ({"Authorization": f"Bearer {address.token}"} if address.token else {})
-        local = PipeConnector if sys.platform == "win32" else aiohttp.UnixConnector
+        local = PipeConnector if sys.platform == "win32" else UnixConnector
         # With a limit, calls that wait could hold up the calls that they wait for.
-        connector = local(address.socket, limit=0) if address.socket else aiohttp.TCPConnector(limit=0)
-        # The daemon bounds each wait.
+        connector = local(address.socket, limit=0) if address.socket else TcpConnector(limit=0)
         self._session = aiohttp.ClientSession(connector=connector, headers=headers, timeout=aiohttp.ClientTimeout())
 
     async def close(self) -> None:
         await self._session.close()
+
+    def unanswered(self, seconds: float) -> OverlaneError:
+        cause = f"the node on {self._address.name} has not answered in {seconds:.3g} s"
+        return OverlaneError("api/broken", "unreachable", f"{cause}; the call may or may not have taken effect")
+
+    def _limit(self, wait: float | None, size: int) -> float:
+        patience = self.response_timeout or (GRACE_SECONDS if wait else RESPONSE_SECONDS)
+        return (wait or 0) + patience + size / SLOW_DISK_BYTES_PER_SECOND
 
     @asynccontextmanager
     async def stream(
@@ -55,13 +136,18 @@ class Api:
         *,
         key: str | None = None,
         headers: Mapping[str, str] | None = None,
+        wait: float | None = None,
+        limit: float | None = None,
+        endless: bool = True,
     ) -> AsyncIterator[aiohttp.ClientResponse]:
-        """Sends `body` unchanged if it is bytes, and otherwise as CBOR. `headers` are a message's."""
-        if self._session.closed:
-            raise closed()
+        """Sends `body` unchanged if it is bytes, and otherwise as CBOR. `headers` are a message's.
+
+        The daemon waits for up to `wait`. `limit` replaces the time limit that follows from that, which covers only
+        the start of an `endless` response.
+        """
         params = [
             (name, str(value).lower() if isinstance(value, bool) else str(value))
-            for name, value in (query or {}).items()
+            for name, value in {"wait": duration(wait), **(query or {})}.items()
             if value is not None
         ]
         for name, value in (headers or {}).items():
@@ -72,11 +158,17 @@ class Api:
         if body is not None and not isinstance(body, bytes):
             body, http["Content-Type"] = cbor2.dumps(body), CBOR
         url, name = self._address.url + path, self._address.name
+        limit = limit or self._limit(wait, len(body) if isinstance(body, bytes) else 0)
         try:
-            async with self._session.request(method, url, params=params, data=body, headers=http) as response:
-                if not response.ok:
-                    raise await refusal(response)
-                yield response
+            async with _time_limit(limit) as lift:
+                async with await self._request(method, url, params=params, data=body, headers=http) as response:
+                    if not response.ok:
+                        raise await refusal(response)
+                    if endless:
+                        lift()
+                    yield response
+        except TimeoutError as error:
+            raise self.unanswered(limit) from error
         except aiohttp.ClientConnectorError as error:
             if isinstance(error.os_error, PermissionError):
                 raise OverlaneError("api/not_ours", "usage", f"the node on {name} runs as another user") from error
@@ -88,12 +180,28 @@ class Api:
             message = f"the connection to {name} broke ({error}); the call may or may not have taken effect"
             raise OverlaneError("api/broken", "unreachable", message) from error
 
+    async def _request(self, method: str, url: str, **options: Any) -> aiohttp.ClientResponse:
+        while not self._session.closed:
+            try:
+                return await self._session.request(method, url, **options)
+            except aiohttp.ClientConnectorError:
+                if not self._restarts():
+                    raise
+            await asyncio.sleep(RECONNECT_SECONDS)
+        raise closed()
+
     async def call(
         self, method: str, path: str, query: Mapping[str, object] | None = None, body: object = None, **options: Any
     ) -> Any:
-        async with self.stream(method, path, query, body, **options) as response:
+        async with self.stream(method, path, query, body, endless=False, **options) as response:
             content = await response.read()
             return cbor2.loads(content) if response.content_type == CBOR else json.loads(content)
+
+
+async def first_line(response: aiohttp.ClientResponse) -> bytes:
+    if line := await response.content.readline():
+        return line
+    raise OverlaneError("api/stopping", "unreachable", "the node is stopping")
 
 
 def closed() -> OverlaneError:

@@ -3,34 +3,19 @@
 import asyncio
 import functools
 import os
-import threading
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
 from typing import Any, Concatenate, ParamSpec, Self, TypeVar, Unpack
 
+from . import _fork
 from ._api import closed
-from ._consumer import AsyncConsumer, ConsumeOptions, Handler
-from ._node import AsyncNode, NodeOptions
-from ._records import OverlaneError
+from ._consumer import AsyncConsumer, ConsumeOptions, running
+from ._handlers import Handler
+from ._node import AsyncNode
+from ._session import NodeOptions, run_on_thread
 
 P = ParamSpec("P")
 T = TypeVar("T")
-
-
-def _run_on_thread(work: Coroutine[Any, Any, None]) -> Future[None]:
-    """Runs a coroutine on a new event loop, whose thread does not keep the process alive."""
-    done: Future[None] = Future()
-
-    def run() -> None:
-        try:
-            asyncio.run(work)
-        except BaseException as error:
-            done.set_exception(error)
-        else:
-            done.set_result(None)
-
-    threading.Thread(target=run, name="overlane", daemon=True).start()
-    return done
 
 
 def _blocking(
@@ -44,16 +29,24 @@ def _blocking(
 
 
 class Node:
-    """Attaches to a home's daemon, or starts one that ends with `close` or with this process.
+    """Attaches to a home's daemon, or starts one that runs until its last client has closed or exited.
 
-    Any thread may use it; a forked process needs its own. A peer is a contact's name, a DID or `self`.
-    Durations are seconds.
+    Any thread may use it. A forked process makes its own connections at its first call, and inherits no consumer.
+    A peer is a contact's name, a DID or `self`. Durations are seconds.
     """
 
     def __init__(self, home: str | os.PathLike[str] | None = None, **options: Unpack[NodeOptions]) -> None:
         self._node = AsyncNode(home, **options)
-        self._process, self._closed, self._finish = os.getpid(), False, asyncio.Event()
-        self._lock = threading.Lock()
+        self._closed = False
+        self._start_loop()
+        try:
+            self._run(self._node.open())
+        except BaseException:
+            self.close()
+            raise
+
+    def _start_loop(self) -> None:
+        self._process, self._finish = os.getpid(), asyncio.Event()
         loop: Future[asyncio.AbstractEventLoop] = Future()
 
         async def serve() -> None:
@@ -62,22 +55,17 @@ class Node:
             # Closing has failed every call in progress. Their callers get that error rather than a cancellation.
             await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()}, return_exceptions=True)
 
-        self._served = _run_on_thread(serve())
+        self._served = run_on_thread(serve())
         self._loop = loop.result()
-        try:
-            self._run(self._node.open())
-        except BaseException:
-            self.close()
-            raise
 
     def _run(self, work: Coroutine[Any, Any, T]) -> T:
-        if self._process != os.getpid():
-            work.close()
-            raise OverlaneError("node/closed", "usage", "a forked process must create its own Node")
-        with self._lock:
+        with _fork.lock:
             if self._closed:
                 work.close()
                 raise closed()
+            if self._process != os.getpid():
+                _fork.inherited.append((self._loop, self._finish))
+                self._start_loop()
             result = asyncio.run_coroutine_threadsafe(work, self._loop)
         try:
             return result.result()
@@ -86,13 +74,13 @@ class Node:
             result.cancel()
 
     def close(self) -> None:
-        """Stops the consumers, and the daemon if this object started it."""
+        """Stops the consumers. A daemon that a client started stops too, unless another client keeps it running."""
         if self._closed or self._process != os.getpid():
             return
         try:
             self._run(self._node.close())
         finally:
-            with self._lock:
+            with _fork.lock:
                 if not self._closed:
                     self._closed = True
                     self._loop.call_soon_threadsafe(self._finish.set)
@@ -110,7 +98,7 @@ class Node:
         return self._node.did
 
     def consume(self, handler: Handler, **options: Unpack[ConsumeOptions]) -> "Consumer":
-        """Starts a thread that calls `handler` with one message at a time.
+        """Starts a thread that calls `handler` with each message.
 
         A return acknowledges the message, and the value is the reply if it is a request. An exception is logged,
         and the message is retried with backoff until it is parked. The thread outlasts restarts of the daemon.
@@ -118,10 +106,10 @@ class Node:
         done: list[Future[None]] = []
 
         def spawn(work: Coroutine[Any, Any, None]) -> asyncio.Future[None]:
-            done.append(_run_on_thread(work))
+            done.append(run_on_thread(work))
             return asyncio.wrap_future(done[0])
 
-        return Consumer(self, self._run(self._node._consume(spawn, handler, **options)), done[0])
+        return Consumer(self._run(self._node._consume(spawn, handler, **options)), done[0])
 
     status = _blocking(AsyncNode.status)
     send = _blocking(AsyncNode.send)
@@ -130,12 +118,20 @@ class Node:
     send_status = _blocking(AsyncNode.send_status)
     cancel = _blocking(AsyncNode.cancel)
     resend = _blocking(AsyncNode.resend)
+    outbox = _blocking(AsyncNode.outbox)
+    cancel_all = _blocking(AsyncNode.cancel_all)
+    resend_all = _blocking(AsyncNode.resend_all)
     request = _blocking(AsyncNode.request)
     receive = _blocking(AsyncNode.receive)
     ack = _blocking(AsyncNode.ack)
     nack = _blocking(AsyncNode.nack)
     extend = _blocking(AsyncNode.extend)
     reply = _blocking(AsyncNode.reply)
+    reply_error = _blocking(AsyncNode.reply_error)
+    queue = _blocking(AsyncNode.queue)
+    inspect = _blocking(AsyncNode.inspect)
+    retry = _blocking(AsyncNode.retry)
+    retry_parked = _blocking(AsyncNode.retry_parked)
     contacts = _blocking(AsyncNode.contacts)
     add_contact = _blocking(AsyncNode.add_contact)
     remove_contact = _blocking(AsyncNode.remove_contact)
@@ -151,19 +147,19 @@ class Node:
 class Consumer:
     """A running consumer. Leaving its `with` block stops it."""
 
-    def __init__(self, node: Node, consumer: AsyncConsumer, done: Future[None]) -> None:
-        self._node, self._consumer, self._done = node, consumer, done
+    def __init__(self, consumer: AsyncConsumer, done: Future[None]) -> None:
+        self._consumer, self._done = consumer, done
 
     def wait(self) -> None:
         """Waits until the consumer has stopped, and raises the error that stopped it, if any."""
-        self._done.result()
+        if self._consumer._worker.process == os.getpid():
+            self._done.result()
 
     def stop(self) -> None:
-        """Lets the handler finish its message, and returns the prefetched ones. The handler may call this too."""
-        if self._done.done():
+        """Lets the running handlers finish, and returns the prefetched messages. A handler may call this too."""
+        self._consumer._worker.stop()
+        if running.get(None) is not self._consumer._worker:
             self.wait()
-        else:
-            self._node._run(self._consumer.stop())
 
     def __enter__(self) -> Self:
         return self

@@ -1,4 +1,4 @@
-"""Runs the `overlane` program on a home: single commands, and a daemon that ends with this process."""
+"""Runs the `overlane` program on a home: single commands, and a daemon that ends with its last client."""
 
 import importlib.metadata
 import json
@@ -7,13 +7,19 @@ import shutil
 import socket
 import subprocess
 import sys
+import threading
+import time
 from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from . import _fork
 from ._records import Fault, OverlaneError
 
 SOCKET_PATH_MAX_BYTES = 107
+EXIT_WAIT_SECONDS = 30
+EXIT_POLL_SECONDS = 0.02
 EXIT_FAULTS: dict[int, Fault] = {1: "peer_misbehaved", 2: "usage", 3: "refused_by_bound", 4: "store_failed_closed"}
 
 
@@ -55,6 +61,8 @@ class Home:
         self.path = (default_home() if path is None else Path(path)).expanduser().absolute()
         self._program = program
         self._daemon: subprocess.Popen[bytes] | None = None
+        self._is_shared = False
+        self._starting = threading.Lock()
         self._directory: int | None = None
 
     def socket(self) -> str:
@@ -63,7 +71,7 @@ class Home:
             return str(path)
         # Linux reaches a deep directory through its descriptor.
         if self._directory is None:
-            self._directory = os.open(self.path, os.O_RDONLY)
+            self._directory = os.open(self.path, os.O_PATH)
         return f"/proc/self/fd/{self._directory}/{path.name}"
 
     def _command(self, *arguments: str) -> list[str]:
@@ -75,39 +83,75 @@ class Home:
     def run(self, *arguments: str, stdin: str = "") -> Any:
         return result(subprocess.run(self._command(*arguments), input=stdin.encode(), stdout=subprocess.PIPE).stdout)
 
-    def start(self, listen: str | None, private: bool, settings: Mapping[str, str]) -> None:
-        """Creates the account if need be, and returns when the daemon serves its API."""
-        # The port is saved, so that tickets outlive a restart.
+    def create(self, listen: str | None, private: bool) -> None:
+        """Creates the account if there is none. The port is saved, so that tickets outlive a restart."""
         self.run("init", "--if-missing", f"--listen={listen or free_address()}", *["--private"] * private)
+
+    def start(self, listen: str | None, settings: Mapping[str, str]) -> None:
+        """Returns when the daemon serves its API."""
         options = [f"--set={key}={value}" for key, value in settings.items()] + [f"--listen={listen}"] * bool(listen)
+        with self._starting:
+            self._release_daemon(False)
+            # A program older than 0.4.0 refuses this option, and its daemon ends with this process.
+            probe = subprocess.run(self._command("run", "--stop-when-unused", "--help"), capture_output=True)
+            self._is_shared = probe.returncode == 0
+            self._spawn("--stop-when-unused" if self._is_shared else "--stop-on-eof", *options)
+
+    def _spawn(self, *options: str) -> None:
         # The system closes the daemon's input even if this process is killed.
-        command, pipe = self._command("run", "--stop-on-eof", *options), subprocess.PIPE
+        command, pipe = self._command("run", *options), subprocess.PIPE
         # In its own session or group, the daemon outlives a Ctrl-C for as long as this process needs it.
         group = getattr(subprocess, "CREATE_NEW_PROCESS_GROUP", 0)
         daemon = subprocess.Popen(command, stdin=pipe, stdout=pipe, start_new_session=True, creationflags=group)
         self._daemon = daemon
-        assert daemon.stdout
+        assert daemon.stdin and daemon.stdout
+        _fork.keep_private(daemon.stdin, lambda stdin: -1 if stdin.closed else stdin.fileno())
         try:
             result(daemon.stdout.readline())
         except BaseException:
-            self._stop_daemon()
+            self._release_daemon(True)
             raise
 
     def daemon_exited(self) -> bool:
-        """Whether the daemon that `start` ran has exited. Nothing restarts it."""
-        return self._daemon is not None and self._daemon.poll() is not None
+        """Whether the daemon that `start` ran has exited."""
+        daemon = self._daemon
+        return daemon is not None and daemon.poll() is not None
 
-    def _stop_daemon(self) -> None:
+    def forget_exited_daemon(self) -> None:
+        if self.daemon_exited():
+            self._release_daemon(True)
+
+    def _release_daemon(self, stopping: bool) -> None:
         daemon, self._daemon = self._daemon, None
-        if daemon:
-            # A forked process may hold the daemon's input open. Windows has no fork, and would kill the daemon.
-            if sys.platform != "win32":
-                daemon.terminate()
-            # This first closes the daemon's input.
-            daemon.communicate()
+        if not daemon:
+            return
+        # A process that C code forked may hold the daemon's input open. Windows has no fork, and would kill the daemon.
+        if not self._is_shared and sys.platform != "win32":
+            daemon.terminate()
+        assert daemon.stdin and daemon.stdout
+        daemon.stdin.close()
+        try:
+            daemon.wait(EXIT_WAIT_SECONDS if stopping or not self._is_shared else 0)
+        except subprocess.TimeoutExpired:
+            # An exiting interpreter starts no thread, and leaves the reaping to the system.
+            with suppress(RuntimeError):
+                threading.Thread(target=daemon.wait, name="overlane-reaper", daemon=True).start()
+        daemon.stdout.close()
 
-    def close(self) -> None:
-        self._stop_daemon()
+    def close(self, stopping: bool) -> None:
+        """Waits for the exit of a daemon that is `stopping`, or that only this process keeps running."""
+        with self._starting:
+            if stopping and not self._daemon:
+                self._await_socket_removal()
+            self._release_daemon(stopping)
         directory, self._directory = self._directory, None
         if directory is not None:
             os.close(directory)
+
+    def _await_socket_removal(self) -> None:
+        """Another process's daemon removes its socket last. A successor's socket has another time."""
+        path, deadline = self.path / "overlane.sock", time.monotonic() + EXIT_WAIT_SECONDS
+        with suppress(OSError):
+            created = path.stat().st_mtime_ns
+            while path.stat().st_mtime_ns == created and time.monotonic() < deadline:
+                time.sleep(EXIT_POLL_SECONDS)

@@ -2,15 +2,17 @@
 
 import asyncio
 import os
-import time
 from collections.abc import Callable, Coroutine, Iterable, Mapping
-from typing import Any, Self, TypedDict, Unpack
+from typing import Any, Self, Unpack
 from urllib.parse import quote
 
-from ._api import Address, Api, closed, duration
-from ._consumer import AsyncConsumer, ConsumeOptions, Handler, Worker
+from . import _fork
+from ._api import Api, closed, duration
+from ._consumer import AsyncConsumer, ConsumeOptions, Worker
+from ._handlers import Handler
 from ._home import Home
 from ._records import (
+    BATCH_MAX,
     Batch,
     Body,
     Contact,
@@ -18,36 +20,25 @@ from ._records import (
     Message,
     Outgoing,
     OverlaneError,
+    QueuedMessage,
     Reply,
     SendStatus,
+    Tally,
     encode,
     parse,
     parse_messages,
+    parse_queued,
     parse_status,
+    reason_text,
 )
+from ._session import NodeOptions, Session
 
-HOME_IN_USE_WAIT_SECONDS = 30
-
-
-class NodeOptions(TypedDict, total=False):
-    start: bool
-    """Whether to start a daemon if the home has none, which is the default."""
-    listen: str
-    """`HOST:PORT` of a started daemon. A new home gets a free loopback port by default."""
-    private: bool
-    """Makes a new home the owner of a private overlay."""
-    settings: Mapping[str, str]
-    """Configuration keys of a started daemon, as for `overlane run --set`."""
-    program: str | os.PathLike[str]
-    """Another `overlane` than the wheel's."""
-    url: str
-    """The daemon's `api.listen` as `http://HOST:PORT`, in place of a home. It needs `token`."""
-    token: str
-    """The daemon's or an application's API token."""
+# The daemon's own error for a request says more, so it gets this long to arrive.
+REQUEST_GRACE_SECONDS = 1
 
 
 class AsyncNode:
-    """Attaches to a home's daemon, or starts one that ends with `close` or with this process.
+    """Attaches to a home's daemon, or starts one that runs until its last client has closed or exited.
 
     Use it in `async with`, or call `open` and `close`. A peer is a contact's name, a DID or `self`.
     Durations are seconds.
@@ -58,65 +49,31 @@ class AsyncNode:
             raise TypeError(f"a node has no option {', '.join(unknown)}")
         if home is not None and "url" in options:
             raise TypeError("pass either a home or `url`")
-        self._home, self._options = Home(home, options.get("program")), options
-        self._connection: Api | None = None
+        self._path, self._options = Home(home, None).path, options
+        self._opened: Session | None = None
         self._did: str | OverlaneError = closed()
         self._consumers: set[AsyncConsumer] = set()
 
     async def open(self) -> Self:
-        deadline, may_start = time.monotonic() + HOME_IN_USE_WAIT_SECONDS, self._options.get("start", True)
+        """Connects to the daemon, after starting it if need be."""
+        self._opened = self._opened or Session(Home(self._path, self._options.get("program")), self._options)
         try:
-            while True:
-                try:
-                    return await self._attach()
-                except OverlaneError as error:
-                    absent = error.code in ("api/not_running", "api/stopping", "api/broken")
-                    if not (absent and may_start) or "url" in self._options:
-                        raise
-                may_start = not await self._start(deadline)
+            self._did = await self._session.open()
         except BaseException:
             await self.close()
             raise
-
-    async def _attach(self) -> Self:
-        if self._connection:
-            await self._connection.close()
-        self._connection = Api(self._address())
-        try:
-            self._did = (await self.status())["did"]
-        except OverlaneError as error:
-            if error.code != "app/forbidden":
-                raise
-            self._did = error
         return self
 
-    async def _start(self, deadline: float) -> bool:
-        """Returns false if another process has the home, such as a daemon that is starting or stopping."""
-        options = self._options
-        arguments = options.get("listen"), options.get("private", False), options.get("settings", {})
-        try:
-            await asyncio.to_thread(self._home.start, *arguments)
-        except OverlaneError as error:
-            if error.code not in ("home/in_use", "home/already_initialised") or time.monotonic() > deadline:
-                raise
-            await asyncio.sleep(0.1)
-            return False
-        return True
-
-    def _address(self) -> Address:
-        url, token = self._options.get("url"), self._options.get("token")
-        if url:
-            return Address(url, None, url.rstrip("/"), token)
-        return Address(str(self._home.path), self._home.socket(), "http://overlane", token)
-
     async def close(self) -> None:
-        """Stops the consumers, and the daemon if this object started it."""
+        """Stops the consumers. A daemon that a client started stops too, unless another client keeps it running."""
+        session = self._opened
+        if not session or session.process != os.getpid():
+            return
         try:
-            await asyncio.gather(*(it.stop() for it in self._consumers), return_exceptions=True)
-            if self._connection:
-                await self._connection.close()
+            await asyncio.gather(*(consumer.stop() for consumer in self._consumers), return_exceptions=True)
         finally:
-            await asyncio.to_thread(self._home.close)
+            self._opened = None
+            await session.close()
 
     async def __aenter__(self) -> Self:
         return await self.open()
@@ -125,10 +82,17 @@ class AsyncNode:
         await self.close()
 
     @property
-    def _api(self) -> Api:
-        if not self._connection:
+    def _session(self) -> Session:
+        if not self._opened:
             raise closed()
-        return self._connection
+        if self._opened.process != os.getpid():
+            _fork.inherited.append((self._opened, self._consumers))
+            self._opened, self._consumers = self._opened.for_child(), set()
+        return self._opened
+
+    @property
+    def _api(self) -> Api:
+        return self._session.api
 
     @property
     def did(self) -> str:
@@ -148,17 +112,20 @@ class AsyncNode:
         *,
         namespace: str | None = None,
         key: str | None = None,
+        id: str | None = None,
         headers: Mapping[str, str] | None = None,
         ttl: float | None = None,
         wait: float | None = None,
+        file_name: str | None = None,
     ) -> SendStatus:
         """Returns when the message is durable in the outbox or, with `wait`, when it is delivered or the time is up.
 
-        For 7 days, a repeat with the same `key` returns the first message.
+        For 7 days, a repeat with the same `key` returns the first message. `id` is the command line's name for `key`.
+        The node keeps trying for `ttl`, 7 days by default. `file_name` is a name for `recv --save`.
         """
-        query = {"to": to, "namespace": namespace, "ttl": duration(ttl), "wait": duration(wait)}
-        status = await self._api.call("POST", "/v1/messages", query, encode(body), key=key, headers=headers)
-        return parse_status(status)
+        query = {"to": to, "namespace": namespace, "ttl": duration(ttl), "file_name": file_name}
+        options = {"key": _key(key, id), "headers": headers, "wait": wait}
+        return parse_status(await self._api.call("POST", "/v1/messages", query, encode(body), **options))
 
     async def send_many(
         self,
@@ -168,17 +135,19 @@ class AsyncNode:
         tag: str | None = None,
         namespace: str | None = None,
         key: str | None = None,
+        id: str | None = None,
         headers: Mapping[str, str] | None = None,
         ttl: float | None = None,
         wait: float | None = None,
+        file_name: str | None = None,
     ) -> SendStatus:
         """Like `send`, to `all` other members of the private overlay or to the contacts with `tag`.
 
         A repeat with the same `key` adds nothing, even if the recipients have changed.
         """
-        query = {"all": all, "tag": tag, "namespace": namespace, "ttl": duration(ttl), "wait": duration(wait)}
-        status = await self._api.call("POST", "/v1/messages/many", query, encode(body), key=key, headers=headers)
-        return parse_status(status)
+        query = {"all": all, "tag": tag, "namespace": namespace, "ttl": duration(ttl), "file_name": file_name}
+        options = {"key": _key(key, id), "headers": headers, "wait": wait}
+        return parse_status(await self._api.call("POST", "/v1/messages/many", query, encode(body), **options))
 
     async def send_batch(
         self,
@@ -187,6 +156,7 @@ class AsyncNode:
         *,
         namespace: str | None = None,
         key: str | None = None,
+        id: str | None = None,
         headers: Mapping[str, str] | None = None,
         ttl: float | None = None,
         wait: float | None = None,
@@ -195,13 +165,13 @@ class AsyncNode:
         if isinstance(messages, Body):
             raise TypeError("send_batch takes a list of bodies; use send for one")
         batch = [_entry(it) if isinstance(it, Outgoing) else {"body": encode(it)} for it in messages]
-        query = {"to": to, "namespace": namespace, "ttl": duration(ttl), "wait": duration(wait)}
-        path = "/v1/messages/batch"
-        return parse(Batch, await self._api.call("POST", path, query, {"messages": batch}, key=key, headers=headers))
+        query = {"to": to, "namespace": namespace, "ttl": duration(ttl)}
+        options = {"key": _key(key, id), "headers": headers, "wait": wait}
+        return parse(Batch, await self._api.call("POST", "/v1/messages/batch", query, {"messages": batch}, **options))
 
     async def send_status(self, id: str, *, wait: float | None = None) -> SendStatus:
         """A sent message's state. `wait` waits for a final one."""
-        return parse_status(await self._api.call("GET", _outbox_path(id), {"wait": duration(wait)}))
+        return parse_status(await self._api.call("GET", _outbox_path(id), wait=wait))
 
     async def cancel(self, id: str) -> SendStatus:
         """Stops retransmitting a message. If it had been transmitted, its state is `cancelled_unconfirmed`."""
@@ -211,6 +181,21 @@ class AsyncNode:
         """Sends an expired or unconfirmed message again, as a new one."""
         return parse_status(await self._api.call("POST", f"{_outbox_path(id)}/retry"))
 
+    async def outbox(
+        self, *, to: str | None = None, failed: bool = False, after: str | None = None, limit: int = 100
+    ) -> list[SendStatus]:
+        """Lists pending messages or, with `failed`, those that ended undelivered. `after` takes a page's last id."""
+        page = await self._api.call("GET", "/v1/outbox", {"to": to, "failed": failed, "after": after, "limit": limit})
+        return [parse_status(status) for status in page["messages"]]
+
+    async def cancel_all(self, to: str) -> Tally:
+        """Cancels every pending message to a peer."""
+        return parse(Tally, await self._api.call("DELETE", "/v1/outbox", {"to": to}))
+
+    async def resend_all(self, to: str, *, unconfirmed: bool = False) -> Tally:
+        """Sends the expired messages to a peer again, in order. Those that may have arrived need `unconfirmed`."""
+        return parse(Tally, await self._api.call("POST", "/v1/outbox/retry", {"to": to, "unconfirmed": unconfirmed}))
+
     async def request(
         self,
         to: str,
@@ -218,34 +203,46 @@ class AsyncNode:
         *,
         namespace: str | None = None,
         key: str | None = None,
+        id: str | None = None,
         headers: Mapping[str, str] | None = None,
         timeout: float = 5,
     ) -> Reply:
-        """Returns the reply, or raises `request/offline`, `request/no_consumer` or `request/timed_out`."""
+        """Sends a request and returns its reply.
+
+        Raises `request/failed`, `request/offline`, `request/no_consumer` or `request/timed_out`.
+        """
         query = {"to": to, "namespace": namespace, "timeout": duration(timeout)}
-        return parse(Reply, await self._api.call("POST", "/v1/request", query, encode(body), key=key, headers=headers))
+        limit = None if timeout is None else timeout + REQUEST_GRACE_SECONDS
+        options = {"key": _key(key, id), "headers": headers, "limit": limit}
+        try:
+            return parse(Reply, await self._api.call("POST", "/v1/request", query, encode(body), **options))
+        except OverlaneError as error:
+            if isinstance(error.__cause__, TimeoutError):
+                raise OverlaneError("request/timed_out", "refused_by_bound", error.message) from None
+            raise
 
     async def consume(self, handler: Handler, **options: Unpack[ConsumeOptions]) -> AsyncConsumer:
-        """Starts a task that calls `handler`, which may be a coroutine function, with one message at a time.
+        """Starts a task that calls `handler`, which may be a coroutine function, with each message.
 
         A return acknowledges the message, and the value is the reply if it is a request. An exception is logged,
         and the message is retried with backoff until it is parked. The task outlasts restarts of the daemon.
         """
-        return await self._consume(asyncio.create_task, handler, **options)
+        return await self._consume(None, handler, **options)
 
     async def _consume(
         self,
-        spawn: Callable[[Coroutine[Any, Any, None]], asyncio.Future[None]],
+        spawn: Callable[[Coroutine[Any, Any, None]], asyncio.Future[None]] | None,
         handler: Handler,
         **options: Unpack[ConsumeOptions],
     ) -> AsyncConsumer:
-        api, loop = self._api, asyncio.get_running_loop()
-        worker = Worker(self._address(), self._home.daemon_exited, handler, **options)
+        worker, loop = Worker(self._session, handler, **options), asyncio.get_running_loop()
         opened: asyncio.Future[None] = loop.create_future()
-        task = spawn(worker.run(lambda: loop.call_soon_threadsafe(opened.set_result, None)))
-        consumer = AsyncConsumer(api, worker, task)
+        task = (spawn or worker.spawn)(worker.run(lambda: loop.call_soon_threadsafe(opened.set_result, None)))
+        consumer = AsyncConsumer(worker, task)
         self._consumers.add(consumer)
         task.add_done_callback(lambda _: self._consumers.discard(consumer))
+        # The worker logs its error, so asyncio need not.
+        task.add_done_callback(lambda _: task.cancelled() or task.exception())
         await asyncio.wait([opened, task], return_when=asyncio.FIRST_COMPLETED)
         if task.done():
             task.result()
@@ -263,17 +260,23 @@ class AsyncNode:
     ) -> list[Message]:
         """Waits for up to `limit` messages. Each is redelivered unless it is acknowledged within `lease`."""
         query = {"namespace": namespace, "from": sender, "unordered": unordered, "max": limit}
-        times = {"wait": duration(wait), "lease": duration(lease)}
-        return parse_messages(await self._api.call("POST", "/v1/receive", query | times))
+        response = await self._api.call("POST", "/v1/receive", query | {"lease": duration(lease)}, wait=wait)
+        return parse_messages(response)
 
-    async def ack(self, *messages: Message) -> None:
-        """Deletes messages from the receive queue, and returns when that is durable."""
+    async def ack(self, *messages: Message | QueuedMessage | str) -> None:
+        """Deletes messages from the receive queue, parked or not, and returns when that is durable."""
         if messages:
-            await self._api.call("POST", "/v1/ack", None, {"ids": [it.id for it in messages]})
+            await self._api.call("POST", "/v1/ack", None, {"ids": _ids(messages)})
 
-    async def nack(self, message: Message, *, delay: float | None = None, reason: str | None = None) -> None:
-        """Counts a failure, and retries the message after `delay` or with backoff. The fifth failure parks it."""
-        await self._api.call("POST", "/v1/nack", {"delay": duration(delay), "reason": reason}, {"ids": [message.lease]})
+    async def nack(
+        self, message: Message, *, delay: float | None = None, reason: str | None = None, unread: bool = False
+    ) -> None:
+        """Counts a failure, and retries the message after `delay` or with backoff. The fifth failure parks it.
+
+        With `unread`, neither the attempt nor a failure counts.
+        """
+        query = {"delay": duration(delay), "reason": reason and reason_text(reason), "unread": unread}
+        await self._api.call("POST", "/v1/nack", query, {"ids": [message.lease]})
 
     async def extend(self, message: Message, lease: float) -> bool:
         """Lets a lease end this long from now. Returns false if it had already ended."""
@@ -284,7 +287,40 @@ class AsyncNode:
         """Answers a request, and acknowledges it in the same commit."""
         await self._api.call("POST", "/v1/reply", {"id": request.lease}, encode(body), headers=headers)
 
+    async def reply_error(self, request: Message, reason: str) -> None:
+        """Like `reply`, but the caller gets the error `request/failed` with this reason."""
+        await self._api.call("POST", "/v1/reply", {"id": request.lease, "error": True}, reason_text(reason).encode())
+
+    async def queue(
+        self, *, parked: bool = False, namespace: str | None = None, sender: str | None = None, limit: int = 100
+    ) -> list[QueuedMessage]:
+        """Lists the oldest waiting messages, or the `parked` ones. The first 136 of those have bodies up to 30 KiB."""
+        query = {"parked": parked, "text": parked, "namespace": namespace, "from": sender, "limit": limit}
+        return [parse_queued(report) for report in (await self._api.call("GET", "/v1/queue", query))["messages"]]
+
+    async def inspect(self, id: str) -> QueuedMessage | None:
+        """Reads a received message with its whole body, without leasing it. Returns None if it is not in the queue."""
+        found = (await self._api.call("GET", "/v1/queue", {"id": id, "text": True}))["messages"]
+        return parse_queued(found[0]) if found else None
+
+    async def retry(self, *messages: Message | QueuedMessage | str) -> int:
+        """Returns parked messages to the queue, or ends their wait for a retry. The result counts them."""
+        if not messages:
+            return 0
+        return int((await self._api.call("POST", "/v1/queue/retry", None, {"ids": _ids(messages)}))["settled"])
+
+    async def retry_parked(self, *, namespace: str | None = None, sender: str | None = None) -> int:
+        """Returns all parked messages to the queue, each once. The result counts them."""
+        retried: set[str] = set()
+        while True:
+            parked = await self.queue(parked=True, namespace=namespace, sender=sender, limit=BATCH_MAX)
+            if not (ids := [message.id for message in parked if message.id not in retried]):
+                return len(retried)
+            await self.retry(*ids)
+            retried.update(ids)
+
     async def contacts(self) -> list[Contact]:
+        """Lists the named and the blocked accounts."""
         return [parse(Contact, it) for it in (await self._api.call("GET", "/v1/contacts"))["contacts"]]
 
     async def add_contact(self, name: str, peer: str) -> Contact:
@@ -292,12 +328,15 @@ class AsyncNode:
         return await self._change_contact("POST", "", {"name": name, "peer": peer})
 
     async def remove_contact(self, peer: str) -> Contact:
+        """Removes a contact."""
         return await self._change_contact("DELETE", "", {"peer": peer})
 
     async def block(self, peer: str) -> Contact:
+        """Refuses the account's messages from now on."""
         return await self._change_contact("POST", "/block", {"peer": peer})
 
     async def unblock(self, peer: str) -> Contact:
+        """Accepts the account's messages again."""
         return await self._change_contact("POST", "/unblock", {"peer": peer})
 
     async def tag(self, peer: str, *tags: str) -> Contact:
@@ -305,6 +344,7 @@ class AsyncNode:
         return await self._change_contact("POST", "/tag", {"peer": peer, "tags": list(tags)})
 
     async def untag(self, peer: str, *tags: str) -> Contact:
+        """Removes tags."""
         return await self._change_contact("POST", "/untag", {"peer": peer, "tags": list(tags)})
 
     async def _change_contact(self, method: str, path: str, body: Mapping[str, object]) -> Contact:
@@ -349,7 +389,17 @@ class AsyncNode:
             raise OverlaneError("api/bad_request", "usage", f"{arguments[0]} needs the node's home instead of `url`")
         # The program would work on the home even without its daemon, or beyond a token's rights.
         await self.status()
-        return await asyncio.to_thread(self._home.run, *arguments, stdin=stdin)
+        return await asyncio.to_thread(self._session.home.run, *arguments, stdin=stdin)
+
+
+def _key(key: str | None, id: str | None) -> str | None:
+    if None not in (key, id) and key != id:
+        raise TypeError("`id` is another name for `key`; pass only one")
+    return id if key is None else key
+
+
+def _ids(messages: Iterable[Message | QueuedMessage | str]) -> list[str]:
+    return [message if isinstance(message, str) else message.id for message in messages]
 
 
 def _entry(message: Outgoing) -> dict[str, object]:

@@ -4,6 +4,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, fields
 from typing import Any, Literal, TypeVar
 
+BATCH_MAX = 8192
+REASON_MAX_CHARS = 1000
+
 Body = bytes | bytearray | memoryview | str
 """A string is sent as UTF-8."""
 
@@ -57,6 +60,8 @@ class Recipient:
 
 @dataclass(slots=True)
 class SendStatus:
+    """The state of a sent message."""
+
     id: str
     to: str
     state: SendState
@@ -73,6 +78,8 @@ class SendStatus:
 
 @dataclass(slots=True)
 class Batch:
+    """The result of `send_batch`."""
+
     ids: list[str]
     duplicates: int
     unconfirmed: int = 0
@@ -84,6 +91,8 @@ class Batch:
 
 @dataclass(slots=True)
 class Contact:
+    """An account that this node has named, tagged or blocked."""
+
     did: str
     blocked: bool
     name: str | None = None
@@ -92,6 +101,8 @@ class Contact:
 
 @dataclass(slots=True)
 class Member:
+    """An account in the private overlay."""
+
     did: str
     state: Literal["member", "removed"]
     name: str | None = None
@@ -107,16 +118,21 @@ class Member:
 
 @dataclass(slots=True)
 class Reply:
+    """The answer to a request. A handler returns one to set headers."""
+
     body: bytes
     headers: dict[str, str] = field(default_factory=dict)
 
     @property
     def text(self) -> str:
+        """The body, decoded as UTF-8."""
         return self.body.decode()
 
 
 @dataclass(slots=True)
 class Message:
+    """A received message that is leased to this process."""
+
     id: str
     """The same in every redelivery."""
     lease: str
@@ -130,16 +146,69 @@ class Message:
     file_name: str | None
     """Chosen by the sender, so treat it as untrusted text."""
     attempt: int
+    """1 for the first delivery to a consumer."""
     failures: int
+    """How many attempts have failed."""
     reason: str | None
     """Why the last attempt failed."""
     is_request: bool
+    """Whether its sender waits for a reply."""
     timeout: float | None
     """How much longer a request's sender would wait when it was leased."""
 
     @property
     def text(self) -> str:
+        """The body, decoded as UTF-8."""
         return self.body.decode()
+
+
+@dataclass(slots=True)
+class QueuedMessage:
+    """A message in a listing of the receive queue. Listing does not lease it."""
+
+    id: str
+    body: bytes | None
+    """None if the listing leaves it out. `inspect` returns any body."""
+    size: int
+    """The size of the body in bytes."""
+    sender: str
+    sender_name: str | None
+    namespace: str
+    headers: dict[str, str]
+    file_name: str | None
+    failures: int
+    reason: str | None
+    """Why the last attempt failed."""
+    parked: bool
+    retry_in: float | None
+    """The time until its retry, if it waits for one."""
+
+
+@dataclass(slots=True)
+class Tally:
+    """The result of `cancel_all` and `resend_all`."""
+
+    messages: int
+    unconfirmed: int
+    """How many messages may have arrived."""
+
+
+def parse_queued(report: Any) -> QueuedMessage:
+    text, digits = report.get("text"), report.get("hex")
+    return QueuedMessage(
+        id=report["id"],
+        body=text.encode() if text is not None else None if digits is None else bytes.fromhex(digits),
+        size=report["bytes"],
+        sender=report["from"],
+        sender_name=report.get("from_name"),
+        namespace=report["namespace"],
+        headers=report.get("headers", {}),
+        file_name=report.get("file_name"),
+        failures=report.get("failures", 0),
+        reason=report.get("reason"),
+        parked=report.get("parked", False),
+        retry_in=report["retry_in_ms"] / 1000 if "retry_in_ms" in report else None,
+    )
 
 
 def parse_messages(response: Any) -> list[Message]:
@@ -163,7 +232,7 @@ def parse_messages(response: Any) -> list[Message]:
     ]
 
 
-Record = TypeVar("Record", SendStatus, Recipient, Batch, Contact, Member, Reply)
+Record = TypeVar("Record", SendStatus, Recipient, Batch, Contact, Member, Reply, Tally)
 
 
 def parse(record: type[Record], response: Any) -> Record:
@@ -183,3 +252,10 @@ def encode(body: object) -> bytes:
     if isinstance(body, str):
         return body.encode()
     raise TypeError(f"a body must be bytes or str, not {type(body).__name__}; use json.dumps for objects")
+
+
+def reason_text(reason: object) -> str:
+    try:
+        return str(reason)[:REASON_MAX_CHARS].encode(errors="replace").decode()
+    except Exception:
+        return object.__repr__(reason)

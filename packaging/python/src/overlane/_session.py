@@ -1,0 +1,217 @@
+"""One process's connection to a daemon, which it starts and keeps running if its options allow that."""
+
+import asyncio
+import json
+import os
+import threading
+import time
+from collections.abc import Coroutine, Mapping
+from concurrent.futures import Future
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any, TypedDict
+
+from ._api import DAEMON_GONE, GRACE_SECONDS, RECONNECT_SECONDS, Address, Api, first_line, log
+from ._home import Home
+from ._records import OverlaneError
+
+HOME_IN_USE_WAIT_SECONDS = 30
+FAILED_START_RETRY_SECONDS = 5
+HOME_IN_USE = ("home/in_use", "home/already_initialised")
+ABSENT = ("api/not_running", "api/stopping", "api/broken")
+
+
+class NodeOptions(TypedDict, total=False):
+    """The keyword arguments of `Node` and `AsyncNode`."""
+
+    start: bool
+    """Whether to start a daemon if the home has none, which is the default."""
+    listen: str
+    """`HOST:PORT` of a started daemon. A new home gets a free loopback port by default."""
+    private: bool
+    """Makes a new home the owner of a private overlay."""
+    settings: Mapping[str, str]
+    """Configuration keys of a started daemon, as for `overlane run --set`."""
+    program: str | os.PathLike[str]
+    """Another `overlane` than the wheel's."""
+    url: str
+    """The daemon's `api.listen` as `http://HOST:PORT`, in place of a home. It needs `token`."""
+    token: str
+    """The daemon's or an application's API token."""
+    response_timeout: float
+    """How long the daemon may take beyond a call's own `wait`: by default 5 s, or 30 s for a call that has none."""
+
+
+def run_on_thread(work: Coroutine[Any, Any, None]) -> Future[None]:
+    """Runs a coroutine on a new event loop, whose thread does not keep the process alive."""
+    done: Future[None] = Future()
+
+    def run() -> None:
+        try:
+            asyncio.run(work)
+        except BaseException as error:
+            done.set_exception(error)
+        else:
+            done.set_result(None)
+
+    threading.Thread(target=run, name="overlane", daemon=True).start()
+    return done
+
+
+class Session:
+    """It belongs to one event loop, but any thread may call `connect` and `gone_for_good`."""
+
+    def __init__(self, home: Home, options: NodeOptions) -> None:
+        self.home, self._options, self.process = home, options, os.getpid()
+        self._may_start = options.get("start", True) and "url" not in options
+        # Whether clients have started the daemon, and nobody has stopped it on purpose.
+        self._on_demand = False
+        self._start_failed = False
+        self._attachment: str | None = None
+        self._supervisor: Future[None] | None = None
+        self._closing: Future[None] = Future()
+        # A running future ignores the cancellation of those that wait for it.
+        self._closing.set_running_or_notify_cancel()
+        self.api = self.connect()
+
+    def _address(self) -> Address:
+        url, token = self._options.get("url"), self._options.get("token")
+        if url:
+            return Address(url, None, url.rstrip("/"), token)
+        return Address(str(self.home.path), self.home.socket(), "http://overlane", token)
+
+    def connect(self) -> Api:
+        """Returns a new pool of connections for the running event loop."""
+        return Api(self._address(), self._options.get("response_timeout"), self._restarts)
+
+    def _connect_control(self) -> Api:
+        # The daemon's lifetime is the business of the home's user, whichever application's token the calls have.
+        return Api(replace(self._address(), token=None), self._options.get("response_timeout"))
+
+    def _restarts(self) -> bool:
+        return self._on_demand and not self._start_failed
+
+    def gone_for_good(self) -> bool:
+        """Whether the daemon that this session started has exited, and nothing will restart it."""
+        return not self._on_demand and self.home.daemon_exited()
+
+    def for_child(self) -> "Session":
+        """Returns the session of a forked process, which attaches in the background."""
+        child = Session(Home(self.home.path, self._options.get("program")), self._options)
+        child._on_demand = self._on_demand
+        if self._supervisor:
+            child._supervisor = run_on_thread(child._supervise(None))
+        return child
+
+    async def open(self) -> str | OverlaneError:
+        """Returns the node's DID, or the error that an application's token gets for it."""
+        deadline = time.monotonic() + HOME_IN_USE_WAIT_SECONDS
+        while True:
+            try:
+                did = await self._identify()
+                if self._may_start and (not self._supervisor or self._supervisor.done()):
+                    attached: Future[None] = Future()
+                    self._supervisor = run_on_thread(self._supervise(attached))
+                    try:
+                        await asyncio.shield(asyncio.wrap_future(attached))
+                    except OverlaneError:
+                        self._supervisor = None
+                        raise
+                return did
+            except OverlaneError as error:
+                if error.code not in ABSENT or not self._may_start or isinstance(error.__cause__, TimeoutError):
+                    raise
+                if time.monotonic() > deadline + HOME_IN_USE_WAIT_SECONDS:
+                    raise
+            try:
+                options = self._options
+                await asyncio.to_thread(self.home.create, options.get("listen"), options.get("private", False))
+                await asyncio.to_thread(self._start)
+            except OverlaneError as error:
+                # Another process has the home, such as a daemon that is starting or stopping.
+                if error.code not in HOME_IN_USE or time.monotonic() > deadline:
+                    raise
+                await asyncio.sleep(RECONNECT_SECONDS)
+            # A deep home has an address only once it exists.
+            await self.api.close()
+            self.api = self.connect()
+
+    async def _identify(self) -> str | OverlaneError:
+        try:
+            return str((await self.api.call("GET", "/v1/status"))["did"])
+        except OverlaneError as error:
+            if error.code != "app/forbidden":
+                raise
+            return error
+
+    def _start(self) -> None:
+        self.home.start(self._options.get("listen"), self._options.get("settings", {}))
+
+    async def _supervise(self, attached: Future[None] | None) -> None:
+        """Runs on its own thread, so that the daemon stays when the application cancels its tasks."""
+        control = self._connect_control()
+        task = asyncio.create_task(self._stay_attached(control, attached))
+        closing = asyncio.wrap_future(self._closing)
+        await asyncio.wait([task, closing], return_when=asyncio.FIRST_COMPLETED)
+        task.cancel()
+        closing.cancel()
+        await control.close()
+
+    async def _stay_attached(self, control: Api, attached: Future[None] | None) -> None:
+        """Stays attached to the home's daemon, and restarts an on-demand one that has crashed."""
+        while True:
+            try:
+                async with control.stream("POST", "/v1/attach") as response:
+                    report = json.loads(await first_line(response))
+                    self._attachment, self._on_demand = report["attachment"], report["on_demand"]
+                    self._start_failed = False
+                    self.home.forget_exited_daemon()
+                    if attached and not attached.done():
+                        attached.set_result(None)
+                    await response.read()
+                    # Only a daemon that was asked to stop completes the response.
+                    self._on_demand = False
+            except OverlaneError as error:
+                if attached and not attached.done():
+                    if error.code in ABSENT:
+                        return attached.set_exception(error)
+                    attached.set_result(None)
+                if error.code not in DAEMON_GONE:
+                    # A daemon older than 0.4.0 has no attachments.
+                    self._on_demand = False
+                    return
+                if self._on_demand and error.code == "api/not_running":
+                    await self._restart()
+            self._attachment = None
+            await asyncio.sleep(RECONNECT_SECONDS)
+
+    async def _restart(self) -> None:
+        try:
+            self._start()
+            log.warning("restarted the daemon on %s", self.home.path)
+        except (OverlaneError, OSError) as error:
+            if not (isinstance(error, OverlaneError) and error.code in HOME_IN_USE):
+                log.error("cannot restart the daemon on %s: %s", self.home.path, error)
+                self._start_failed = True
+                await asyncio.sleep(FAILED_START_RETRY_SECONDS)
+
+    async def close(self) -> None:
+        """Detaches, and waits for the daemon's exit if this was its last client."""
+        self._on_demand, stopping, control = False, False, self._connect_control()
+        try:
+            await self.api.close()
+            if self._attachment:
+                query, self._attachment = {"attachment": self._attachment}, None
+                with suppress(OverlaneError):
+                    stopping = (await control.call("POST", "/v1/detach", query, limit=GRACE_SECONDS))["stopping"]
+        finally:
+            if not self._closing.done():
+                self._closing.set_result(None)
+            await control.close()
+            if self._supervisor:
+                await asyncio.shield(asyncio.wrap_future(self._supervisor))
+            try:
+                await asyncio.to_thread(self.home.close, stopping)
+            except RuntimeError:
+                # Executors have shut down by the time that `atexit` handlers run.
+                self.home.close(stopping)
