@@ -1,5 +1,6 @@
 import { request } from "node:http";
 import { json } from "node:stream/consumers";
+import { setTimeout as sleep } from "node:timers/promises";
 import { OverlaneError } from "../errors.js";
 
 /** @import { Fault } from "../records.js" */
@@ -12,12 +13,56 @@ import { OverlaneError } from "../errors.js";
  * @property {string} [key]
  * @property {Record<string, string>} [headers] A message's headers.
  * @property {AbortSignal} [signal]
+ * @property {number} [waitMs] How long the daemon may wait.
+ * @property {number} [limitMs] Replaces the time limit that follows from `waitMs`.
+ * @property {Promise<unknown>} [after] The call starts after this, which counts towards its time limit.
  */
 
-const DAEMON_GONE = ["api/not_running", "api/broken", "api/stopping", "api/standby", "api/no_such_consumer", "node/closed"];
+export const BATCH_MAX = 8192;
+export const RECONNECT_MS = 200;
+/** A longer timer would fire at once. */
+export const TIMER_MAX_MS = 2 ** 31 - 1;
+/** How long the daemon may take beyond a call's own wait. */
+export const GRACE_MS = 5000;
+/** How long it may take for a call that has no wait. */
+const RESPONSE_MS = 30_000;
+/** A large body gets the time that a slow disk needs to store it. */
+const SLOW_DISK_BYTES_PER_MS = 1000;
+const DAEMON_GONE = ["api/not_running", "api/broken", "api/stopping", "api/standby", "api/no_such_consumer", "api/too_many_waiting", "node/closed"];
 
-/** @param {unknown} error */
-export const isGone = (error) => error instanceof OverlaneError && DAEMON_GONE.includes(error.code);
+class Unanswered extends OverlaneError {}
+
+/**
+ * @param {unknown} error
+ * @param {string[]} codes
+ */
+export const hasCode = (error, ...codes) => error instanceof OverlaneError && codes.includes(error.code);
+
+/**
+ * Whether a consumer waits the error out.
+ * @param {unknown} error
+ */
+export const isGone = (error) => hasCode(error, ...DAEMON_GONE);
+
+/**
+ * @param {unknown} error
+ * @returns {boolean}
+ */
+export const isUnanswered = (error) => error instanceof Unanswered;
+
+/**
+ * Rejects when the signal aborts, while the work goes on.
+ * @template T
+ * @param {Promise<T>} work
+ * @param {AbortSignal | undefined} signal
+ * @returns {Promise<T>}
+ */
+export const unlessAborted = (work, signal) => new Promise((resolve, reject) => {
+  const abort = () => reject(signal?.reason);
+  if (signal?.aborted) abort();
+  signal?.addEventListener("abort", abort);
+  void work.then(resolve, reject).then(() => signal?.removeEventListener("abort", abort));
+});
 
 /** @param {number | undefined} ms */
 export const duration = (ms) => (ms === undefined ? undefined : `${Math.round(ms)}ms`);
@@ -27,6 +72,7 @@ export class Api {
   #name;
   #address;
   #token;
+  #restarts;
   #closed = false;
   /** @type {Set<{ destroy(): void }>} */
   #requests = new Set();
@@ -34,26 +80,64 @@ export class Api {
   /**
    * @param {string} name The home or the URL, for error messages.
    * @param {{ socket?: () => string, url?: string }} address
-   * @param {string | undefined} token
+   * @param {{ token?: string, responseTimeoutMs?: number, restarts?: () => boolean }} options While `restarts` returns
+   * true, a call waits for a daemon that is not running.
    */
-  constructor(name, address, token) {
+  constructor(name, address, { token, responseTimeoutMs, restarts }) {
     this.#name = name;
     this.#address = address;
     this.#token = token;
+    this.#restarts = restarts;
+    this.responseTimeoutMs = responseTimeoutMs;
   }
 
   /**
-   * Resolves to a successful response, whose body is unread.
+   * @param {number} ms
+   * @returns {OverlaneError}
+   */
+  unanswered(ms) {
+    const cause = `the node on ${this.#name} has not answered in ${Math.round(ms)} ms`;
+    return new Unanswered("api/broken", "unreachable", `${cause}; the call may or may not have taken effect`);
+  }
+
+  /**
    * @param {string} method
    * @param {string} path
    * @param {Call} [call]
-   * @returns {Promise<AsyncIterable<Uint8Array> & { destroy(): void }>}
+   * @returns {Promise<any>}
    */
-  async stream(method, path, { query = {}, body = "", json: document, key, headers = {}, signal } = {}) {
+  call(method, path, call = {}) {
+    return this.#exchange(method, path, call, json);
+  }
+
+  /**
+   * Reads the first line of a response that stays open. `ended` says whether the daemon completed the response.
+   * @param {string} method
+   * @param {string} path
+   * @param {Call} [call]
+   * @returns {Promise<{ report: any, ended: Promise<boolean>, close(): void, unref(): void }>}
+   */
+  subscribe(method, path, call = {}) {
+    return this.#exchange(method, path, call, (response) => new Promise((resolve, reject) => {
+      const ended = new Promise((resolve) => response.on("close", () => resolve(response.complete)));
+      let text = "";
+      response.setEncoding("utf8").on("error", reject).on("data", (chunk) => (text += chunk).includes("\n") && resolve({ text, ended }));
+      void ended.then(() => reject(new OverlaneError("api/stopping", "unreachable", "the node is stopping")));
+    }).then(({ text, ended }) => ({ report: JSON.parse(text), ended, close: () => response.destroy(), unref: () => response.socket?.unref() })));
+  }
+
+  /**
+   * Sends a request and reads its response, within the call's time limit.
+   * @template T
+   * @param {string} method
+   * @param {string} path
+   * @param {Call} call
+   * @param {(response: import("node:http").IncomingMessage) => Promise<T>} read
+   */
+  async #exchange(method, path, { query = {}, body = "", json: document, key, headers = {}, signal, waitMs, limitMs, after }, read) {
     signal?.throwIfAborted();
-    if (this.#closed) throw this.#failure(undefined);
     const url = new URL(path, this.#address.url ?? "http://overlane");
-    for (const [name, value] of Object.entries(query)) if (value !== undefined) url.searchParams.set(name, String(value));
+    for (const [name, value] of Object.entries({ ...query, wait: duration(waitMs) })) if (value !== undefined) url.searchParams.set(name, String(value));
     for (const [name, value] of Object.entries(headers)) {
       if (name.includes("=")) throw new OverlaneError("delivery/bad_header", "usage", `the header name ${name} contains "="`);
       url.searchParams.append("header", `${name}=${value}`);
@@ -65,35 +149,48 @@ export class Api {
       ...(this.#token && { authorization: `Bearer ${this.#token}` }),
       ...(key !== undefined && { "idempotency-key": `%"${encodeURIComponent(key)}"` }),
     };
-    let socketPath;
+    const patienceMs = this.responseTimeoutMs ?? (waitMs ? GRACE_MS : RESPONSE_MS);
+    const totalMs = limitMs ?? Number(waitMs ?? 0) + patienceMs + content.length / SLOW_DISK_BYTES_PER_MS;
+    const limit = new AbortController(), abort = () => limit.abort(signal?.reason), lastMs = Math.min(1000, totalMs);
+    // The last second has its own timer, so that a blocked event loop still reads a response that came in time.
+    const startLast = () => void (timer = setTimeout(() => limit.abort(this.unanswered(totalMs)), lastMs));
+    /** @type {NodeJS.Timeout | undefined} */
+    let timer = totalMs <= TIMER_MAX_MS ? setTimeout(startLast, totalMs - lastMs) : undefined;
+    signal?.addEventListener("abort", abort);
     try {
-      socketPath = this.#address.socket?.();
-    } catch (error) {
-      throw this.#failure(error, signal);
-    }
-    const outgoing = request(url, { method, socketPath, headers: http, signal });
-    this.#requests.add(outgoing);
-    outgoing.on("close", () => this.#requests.delete(outgoing));
-    try {
-      /** @type {import("node:http").IncomingMessage} */
-      const response = await new Promise((resolve, reject) => outgoing.on("response", resolve).on("error", reject).end(content));
-      if (response.statusCode === 200) return response;
-      const { error, fault, message } = /** @type {{ error?: string, fault: Fault, message: string }} */ (await json(response));
-      throw error ? new OverlaneError(error, fault, message) : new Error(`HTTP status ${response.statusCode}`);
-    } catch (error) {
-      throw this.#failure(error, signal);
+      if (after) await unlessAborted(after, limit.signal);
+      for (;;) {
+        try {
+          return await read(await this.#send(url, { method, headers: http, signal: limit.signal }, content));
+        } catch (cause) {
+          const error = this.#failure(cause, limit.signal);
+          if (!hasCode(error, "api/not_running") || !this.#restarts?.()) throw error;
+        }
+        await sleep(RECONNECT_MS);
+      }
+    } finally {
+      clearTimeout(timer);
+      signal?.removeEventListener("abort", abort);
     }
   }
 
   /**
-   * @param {string} method
-   * @param {string} path
-   * @param {Call} [call]
-   * @returns {Promise<any>}
+   * Resolves to a successful response, whose body is unread.
+   * @param {URL} url
+   * @param {import("node:http").RequestOptions} options
+   * @param {string | Uint8Array} content
    */
-  async call(method, path, call) {
-    const response = await this.stream(method, path, call);
-    return json(response).catch((error) => Promise.reject(this.#failure(error, call?.signal)));
+  async #send(url, options, content) {
+    options.signal?.throwIfAborted();
+    if (this.#closed) throw this.#failure(undefined);
+    const outgoing = request(url, { ...options, socketPath: this.#address.socket?.() });
+    this.#requests.add(outgoing);
+    outgoing.on("close", () => this.#requests.delete(outgoing));
+    /** @type {import("node:http").IncomingMessage} */
+    const response = await new Promise((resolve, reject) => outgoing.on("response", resolve).on("error", reject).end(content));
+    if (response.statusCode === 200) return response;
+    const { error, fault, message } = /** @type {{ error?: string, fault: Fault, message: string }} */ (await json(response));
+    throw error ? new OverlaneError(error, fault, message) : new Error(`HTTP status ${response.statusCode}`);
   }
 
   /**

@@ -1,14 +1,18 @@
-import { OverlaneError } from "../errors.js";
-import { duration } from "./api.js";
+import { GRACE_MS, duration, hasCode, unlessAborted } from "./api.js";
 
-/** @import { ReceiveOptions } from "../records.js" */
-/** @import { Api } from "./api.js" */
+/** @import { Api, Call } from "./api.js" */
+/** @import { ReceiveOptions } from "./records.js" */
+
+const POLL_MS = 3_600_000;
+const ADAPTIVE_BATCH_MAX = 64;
+/** Batches grow while they are handled within this time. A slow reader thus leaves the backlog to other consumers. */
+const BATCH_MS = 100;
 
 /** A consumer on the daemon. Its untimed leases last until `close`. */
 export class Consumer {
   #api;
+  #abandon;
   #name = "";
-  #hangUp = () => {};
   #closed = false;
   /** @type {Promise<unknown> | undefined} */
   #polling;
@@ -16,67 +20,83 @@ export class Consumer {
   #returning;
   /** @type {any[]} Leased messages that the application has not seen. */
   #unread = [];
+  #leased = 0;
   #leasedAt = 0;
+  hangUp = () => {};
+  /** @type {Promise<unknown>} Resolves when the leases have ended. */
+  ended = Promise.resolve();
 
-  /** @param {Api} api */
-  constructor(api) {
+  /**
+   * @param {Api} api
+   * @param {AbortController} [abandon] Ends every call to a daemon that does not answer.
+   */
+  constructor(api, abandon = new AbortController()) {
     this.#api = api;
+    this.#abandon = abandon;
   }
 
   /** @param {ReceiveOptions} options */
-  async open({ from, namespace, unordered, leaseMs }) {
+  async open({ from, namespace, unordered, leaseMs, name, signal }) {
     const query = { from, namespace, unordered, lease: duration(leaseMs) };
-    const response = await this.#api.stream("GET", "/v1/consumer", { query });
-    this.#hangUp = () => response.destroy();
-    // A `for await` would close the response when it ends.
-    const chunks = response[Symbol.asyncIterator]();
-    const read = () => chunks.next().then((it) => it.value, () => undefined);
-    let line = "";
-    while (!line.endsWith("\n")) {
-      const chunk = await read();
-      if (!chunk) throw new OverlaneError("api/stopping", "unreachable", "the node is stopping");
-      line += chunk;
-    }
-    this.#name = JSON.parse(line).consumer;
+    const subscribe = (/** @type {string | undefined} */ name) => this.#api.subscribe("GET", "/v1/consumer", { query: { ...query, name }, signal: this.#abandon.signal });
+    // A daemon older than 0.4.0 has no names.
+    const opening = subscribe(name).catch((error) => (
+      hasCode(error, "api/bad_request") && error.message.includes("parameter `name`") ? subscribe(undefined) : Promise.reject(error)
+    ));
+    const { report, ended, close } = await unlessAborted(opening, signal);
+    [this.#name, this.hangUp, this.ended] = [report.consumer, close, ended];
     // The response ends when the daemon stops, and so do the leases.
-    void read().then(() => this.giveBack());
+    void ended.then(() => this.giveBack());
   }
 
   /**
    * Resolves to the next message as the daemon describes it, or to undefined after `close`.
-   * @param {{ max: number, max_unacked?: number }} limits
-   * @param {AbortSignal | undefined} signal
+   * @param {{ max?: number, max_unacked?: number }} limits Without `max`, batches follow the reader's speed.
+   * @param {AbortSignal | undefined} signal After it has aborted, the consumer must be closed.
    * @returns {Promise<any>}
    */
   async next(limits, signal) {
-    const stop = () => this.#stop();
-    signal?.addEventListener("abort", stop);
-    try {
-      for (;;) {
-        signal?.throwIfAborted();
-        if (this.#closed) return undefined;
-        const message = this.#unread.shift();
-        if (!message) await (this.#polling = this.#poll(limits));
-        else if (message.timeout_ms === undefined) return message;
-        // The node deletes a request that has expired while it waited here.
-        else if ((message.timeout_ms -= performance.now() - this.#leasedAt) > 0) return message;
-      }
-    } finally {
-      signal?.removeEventListener("abort", stop);
+    for (;;) {
+      signal?.throwIfAborted();
+      if (this.#closed) return undefined;
+      const message = this.take();
+      if (message) return message;
+      const fitting = Math.floor((this.#leased * BATCH_MS) / (performance.now() - this.#leasedAt + 1));
+      const max = limits.max ?? Math.max(1, Math.min(fitting, 2 * this.#leased, ADAPTIVE_BATCH_MAX));
+      await unlessAborted((this.#polling = this.poll({ ...limits, max })), signal);
     }
   }
 
-  /** @param {{ max: number, max_unacked?: number }} limits */
-  async #poll(limits) {
+  /** @returns {any} The next prefetched message, if there is one. */
+  take() {
+    for (let message; (message = this.#unread.shift());) {
+      // The node deletes a request that has expired while it waited here.
+      if (message.timeout_ms === undefined || (message.timeout_ms -= performance.now() - this.#leasedAt) > 0) return message;
+    }
+  }
+
+  /**
+   * @param {{ max: number, max_unacked?: number }} limits
+   * @returns {Promise<{ leased: number, retryInMs?: number }>}
+   */
+  async poll(limits, waitMs = POLL_MS) {
     await this.#returning;
-    const query = { consumer: this.#name, wait: "1h", ...limits };
-    this.#unread = (await this.#api.call("POST", "/v1/receive", { query })).messages;
-    this.#leasedAt = performance.now();
+    const { messages, retry_in_ms } = await this.#post("/v1/receive", { query: { consumer: this.#name, ...limits }, waitMs });
+    [this.#unread, this.#leased, this.#leasedAt] = [messages, messages.length, performance.now()];
+    return { leased: this.#leased, retryInMs: retry_in_ms };
+  }
+
+  /**
+   * @param {string} path
+   * @param {Call} call
+   */
+  #post(path, call) {
+    return this.#api.call("POST", path, { ...call, limitMs: Infinity, signal: this.#abandon.signal });
   }
 
   /** Ends the wait on the daemon. Hanging up could lose a response, whose messages would count as failed. */
-  #stop() {
-    return this.#api.call("POST", "/v1/consumer/stop", { query: { consumer: this.#name } }).catch(() => {});
+  async stop() {
+    if (this.#name) await this.#post("/v1/consumer/stop", { query: { consumer: this.#name } }).catch(() => {});
   }
 
   /**
@@ -85,16 +105,21 @@ export class Consumer {
    * @returns {Promise<unknown>}
    */
   giveBack(after) {
-    const ids = this.#unread.splice(0).map((it) => it.lease);
-    const nack = () => ids.length > 0 && this.#api.call("POST", "/v1/nack", { query: { unread: true }, json: { ids } });
+    const ids = this.#unread.splice(0).map((message) => message.lease);
+    const nack = () => ids.length > 0 && this.#post("/v1/nack", { query: { unread: true }, json: { ids } });
     // This fails only if the daemon has stopped, which returns the messages too.
     return (this.#returning = Promise.allSettled([this.#returning, after]).then(nack).catch(() => {}));
   }
 
   async close() {
     this.#closed = true;
-    await Promise.allSettled([this.#stop(), this.#polling]);
+    const limitMs = this.#api.responseTimeoutMs ?? GRACE_MS;
+    const abandon = () => this.#abandon.abort(this.#api.unanswered(limitMs)), timer = setTimeout(abandon, limitMs);
+    await Promise.allSettled([this.stop(), this.#polling]);
     await this.giveBack();
-    this.#hangUp();
+    clearTimeout(timer);
+    this.hangUp();
+    // It may still be opening.
+    if (!this.#name) abandon();
   }
 }

@@ -1,16 +1,21 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { closeSync, existsSync, openSync, readFileSync } from "node:fs";
+import { closeSync, existsSync, openSync, readFileSync, statSync } from "node:fs";
 import { createServer } from "node:net";
 import { homedir } from "node:os";
 import { join, resolve } from "node:path";
 import { createInterface } from "node:readline";
+import { setTimeout as sleep } from "node:timers/promises";
 import { OverlaneError } from "../errors.js";
 
 /** @import { Fault } from "../records.js" */
 /** @import { OpenOptions } from "./records.js" */
 
 const SOCKET_PATH_MAX_BYTES = 107;
+const EXIT_WAIT_MS = 30_000;
+const EXIT_POLL_MS = 20;
+/** Linux opens a directory with this flag even if it may only be traversed. */
+const O_PATH = 0o10000000;
 /** @type {Record<number, Fault>} */
 const EXIT_FAULTS = { 1: "peer_misbehaved", 2: "usage", 3: "refused_by_bound", 4: "store_failed_closed" };
 
@@ -51,17 +56,18 @@ async function result(output) {
   throw new OverlaneError("api/not_running", "unreachable", "overlane ended without a result; see standard error");
 }
 
-/** Runs the `overlane` program on a home: single commands, and a daemon that ends with this process. */
+/** Runs the `overlane` program on a home: single commands, and a daemon that ends with its last client. */
 export class Home {
   #program;
   /** @type {import("node:child_process").ChildProcess | undefined} */
   #daemon;
   /** @type {number | undefined} */
   #directory;
-  /** Whether `start` created the account. */
+  #isShared = false;
+  /** Whether `create` made a new account. */
   created = false;
-  /** @type {Promise<unknown> | undefined} Resolves when the daemon that `start` ran has exited. */
-  exited;
+  /** Whether the daemon that `start` ran has exited. */
+  daemonExited = false;
 
   /**
    * @param {string | undefined} path
@@ -81,7 +87,7 @@ export class Home {
     if (process.platform === "win32") return pipeName(path);
     if (Buffer.byteLength(path) <= SOCKET_PATH_MAX_BYTES || process.platform !== "linux" || !existsSync(this.path)) return path;
     // Linux reaches a deep directory through its descriptor.
-    return `/proc/self/fd/${(this.#directory ??= openSync(this.path, "r"))}/overlane.sock`;
+    return `/proc/self/fd/${(this.#directory ??= openSync(this.path, O_PATH))}/overlane.sock`;
   }
 
   /**
@@ -104,17 +110,28 @@ export class Home {
   }
 
   /**
-   * Creates the account if need be, and resolves when the daemon serves its API.
+   * Creates the account if there is none.
    * @param {OpenOptions} options
    */
-  async start({ listen, private: isPrivate, settings = {} }) {
+  async create({ listen, private: isPrivate }) {
     const isNew = !existsSync(join(this.path, "config.toml"));
     // The port is saved, so that tickets outlive a restart.
     await this.run(["init", "--if-missing", `--listen=${listen ?? (await freeAddress())}`, ...(isPrivate ? ["--private"] : [])]);
     this.created ||= isNew;
+  }
+
+  /**
+   * Resolves when the daemon serves its API.
+   * @param {OpenOptions} options
+   * @param {() => void} onExit
+   */
+  async start({ listen, settings = {} }, onExit) {
+    // A program older than 0.4.0 refuses this option, and its daemon ends with this process.
+    const [status] = await once(spawn(this.#program, ["run", "--stop-when-unused", "--help"], { stdio: "ignore" }), "exit");
+    this.#isShared = status === 0;
     const options = Object.entries(settings).map(([key, value]) => `--set=${key}=${value}`).concat(listen ? `--listen=${listen}` : []);
     // The system closes the daemon's input even if this process is killed.
-    const command = [`--home=${this.path}`, "--json", "run", "--stop-on-eof", ...options];
+    const command = [`--home=${this.path}`, "--json", "run", this.#isShared ? "--stop-when-unused" : "--stop-on-eof", ...options];
     // In its own session, the daemon outlives a Ctrl-C for as long as this process needs it.
     const daemon = spawn(this.#program, command, { stdio: ["pipe", "pipe", "inherit"], detached: true });
     const exited = once(daemon, "exit");
@@ -124,14 +141,25 @@ export class Home {
       throw error;
     });
     for (const handle of [daemon, daemon.stdin, daemon.stdout]) /** @type {{ unref(): void }} */ (handle).unref();
-    this.#daemon = daemon;
-    this.exited = exited;
+    [this.#daemon, this.daemonExited] = [daemon, false];
+    void exited.then(() => {
+      if (this.#daemon !== daemon) return;
+      [this.#daemon, this.daemonExited] = [undefined, true];
+      onExit();
+    });
   }
 
-  async close() {
-    this.#daemon?.ref();
+  /**
+   * Waits for the exit of a daemon that is stopping, or that only this process keeps running.
+   * @param {boolean} stopping
+   */
+  async close(stopping) {
+    // Another process's daemon removes its socket last. A successor's socket has another time.
+    const socketTime = () => statSync(join(this.path, "overlane.sock"), { throwIfNoEntry: false })?.mtimeMs;
+    const created = stopping && !this.#daemon ? socketTime() : undefined, deadline = performance.now() + EXIT_WAIT_MS;
+    const isAwaited = () => (created === undefined ? this.#daemon && (stopping || !this.#isShared) : socketTime() === created);
     this.#daemon?.stdin?.destroy();
-    await this.exited;
+    while (isAwaited() && performance.now() < deadline) await sleep(EXIT_POLL_MS);
     if (this.#directory !== undefined) closeSync(this.#directory);
     this.#directory = undefined;
   }

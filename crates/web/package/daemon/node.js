@@ -1,17 +1,22 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { BodyReader, decodeText } from "../bodies.js";
 import { OverlaneError } from "../errors.js";
-import { duration, isGone } from "./api.js";
+import { BATCH_MAX, RECONNECT_MS, duration, isGone, isUnanswered } from "./api.js";
 import { Consumer } from "./consumer.js";
+import { leasedMessage } from "./message.js";
+import { keyOf, warnOfUnknown } from "./options.js";
 import * as reports from "./reports.js";
+import { Worker } from "./worker.js";
 
-/** @import { Abortable, Body, CodedError, ReceiveOptions, Reply, RequestOptions, Selection, SendOptions, SendStatus, Usage } from "../records.js" */
-/** @import { Api, Call } from "./api.js" */
-/** @import { Home } from "./home.js" */
-/** @import { BatchMessage, Contact, InviteOptions, Message, MessageInfo } from "./records.js" */
+/** @import { Abortable, Body, CodedError, Reply, Selection, SendStatus, Usage } from "../records.js" */
+/** @import { Call } from "./api.js" */
+/** @import { BatchMessage, ConsumeOptions, Contact, Handler, InviteOptions, Message, MessageInfo, ReceiveOptions, RequestOptions, SendOptions } from "./records.js" */
+/** @import { Session } from "./session.js" */
 
-const PREFETCH_DEFAULT = 64;
-const RECONNECT_MS = 200;
+const REQUEST_TIMEOUT_DEFAULT_MS = 5000;
+/** The daemon's own error for a request says more, so it gets this long to arrive. */
+const REQUEST_GRACE_MS = 1000;
+const OUTCOME_POLL_MS = 3_600_000;
 
 /** @param {string} message */
 const badRequest = (message) => new OverlaneError("api/bad_request", "usage", message);
@@ -23,10 +28,11 @@ function outboxPath(id) {
   return `/v1/outbox/${encodeURIComponent(id)}`;
 }
 
-/** A client of a local daemon, with the methods of a tab's node. A peer argument is a contact's name, a DID or `self`. */
+/** A client of a local daemon, which `open` returns. A peer argument is a contact's name, a DID or `self`. */
 export class OverlaneNode {
   #api;
   #home;
+  #session;
   #bodies = new BodyReader();
   /** @type {Promise<unknown>} Settles when every earlier send has. */
   #sends = Promise.resolve();
@@ -36,17 +42,17 @@ export class OverlaneNode {
   #holders = new Map();
   /** @type {Promise<void> | undefined} */
   #closing;
-  /** @type {OverlaneError | undefined} */
-  #failure;
+  /** @type {Set<Worker>} */
+  #workers = new Set();
   /** @type {(failure: CodedError | undefined) => void} */
   #resolveClosed = () => {};
 
   /**
-   * @param {Api} api
-   * @param {Home | undefined} home
+   * @param {Session} session
    * @param {{ did: string, did_key: string, network: number }} identity
    */
-  constructor(api, home, identity) {
+  constructor(session, identity) {
+    const { api, home } = (this.#session = session);
     this.#api = api;
     this.#home = home;
     /** @readonly This node's address. It is empty with an application's token, which cannot read it. */
@@ -58,16 +64,12 @@ export class OverlaneNode {
     /** @readonly Whether `open` created the identity. */
     this.created = home?.created ?? false;
     /**
-     * Resolves to undefined after `close`, or to an error if the daemon that `open` started has exited.
+     * Resolves to undefined after `close`, or to an error if the daemon that `open` started has exited and is not restarted.
      * @readonly
      * @type {Promise<CodedError | undefined>}
      */
     this.closed = new Promise((resolve) => (this.#resolveClosed = resolve));
-    void home?.exited?.then(() => {
-      if (this.#closing) return;
-      this.#failure = new OverlaneError("api/not_running", "unreachable", `the daemon on ${home.path} has exited`);
-      this.#resolveClosed(this.#failure);
-    });
+    session.onFailure = this.#resolveClosed;
   }
 
   /**
@@ -75,9 +77,10 @@ export class OverlaneNode {
    * @param {InviteOptions} [options]
    * @returns {Promise<string>}
    */
-  async invite({ name, tags = [], urls = [], uses, expiresMs } = {}) {
+  async invite({ name, tags = [], urls = [], uses, expiresMs, shared, ...unknown } = {}) {
+    warnOfUnknown("invite", unknown);
     const options = [...urls.map((url) => ["url", url]), ...tags.map((tag) => ["tag", tag]), ["uses", uses], ["expires", duration(expiresMs)]];
-    const flags = options.flatMap(([flag, value]) => (value === undefined ? [] : `--${flag}=${value}`));
+    const flags = options.flatMap(([flag, value]) => (value === undefined ? [] : `--${flag}=${value}`)).concat(shared ? "--shared" : []);
     return (await this.#command(["invite", ...flags, "--", ...(name === undefined ? [] : [name])])).ticket;
   }
 
@@ -88,7 +91,8 @@ export class OverlaneNode {
    * @param {Abortable} [options]
    * @returns {Promise<string>}
    */
-  async join(ticket, { signal } = {}) {
+  async join(ticket, { signal, ...unknown } = {}) {
+    warnOfUnknown("join", unknown);
     const { did, changed, failure } = await this.#command(["join", "-"], { input: ticket, signal });
     if (failure && (changed || failure.error !== "link/unreachable")) throw new OverlaneError(failure.error, "unreachable", failure.message);
     return did;
@@ -105,7 +109,10 @@ export class OverlaneNode {
     return this.#home.run(command, options);
   }
 
-  /** @returns {Promise<Contact[]>} */
+  /**
+   * Lists the named and the blocked accounts.
+   * @returns {Promise<Contact[]>}
+   */
   async contacts() {
     return (await this.#api.call("GET", "/v1/contacts")).contacts.map(reports.contact);
   }
@@ -119,7 +126,10 @@ export class OverlaneNode {
     return reports.contact((await this.#api.call("POST", "/v1/contacts", { json: { name, peer } })).contact);
   }
 
-  /** @param {string} peer */
+  /**
+   * Removes a contact.
+   * @param {string} peer
+   */
   async removeContact(peer) {
     await this.#api.call("DELETE", "/v1/contacts", { json: { peer } });
   }
@@ -140,16 +150,31 @@ export class OverlaneNode {
   }
 
   /**
+   * @param {string} path
+   * @param {Body} body
+   * @param {Call} call
+   * @param {number | undefined} waitMs A second call does the waiting, so that later sends are not held up.
+   */
+  async #send(path, body, call, waitMs) {
+    const sent = reports.sendStatus(await this.#postInOrder(path, [body], ([body]) => ({ ...call, body: Buffer.from(body) })));
+    if (!waitMs || sent.final) return sent;
+    // The message is accepted, so an error here would only provoke a second one.
+    const later = await this.#api.call("GET", outboxPath(sent.id), { waitMs }).catch(() => undefined);
+    return later ? reports.sendStatus({ ...later, duplicate: sent.duplicate }) : sent;
+  }
+
+  /**
    * Resolves when the message is durable in the outbox. Calls keep their order without being awaited.
    * Each waits for its own commit, so use `sendBatch` for throughput.
    * @param {string} to
    * @param {Body} body
    * @param {SendOptions} [options]
    */
-  async send(to, body, { key, namespace, fileName, ttlMs, receipt, headers } = {}) {
+  async send(to, body, { key, id, namespace, fileName, ttlMs, waitMs, receipt, headers, ...unknown } = {}) {
+    warnOfUnknown("send", unknown);
     fileName ??= body instanceof File ? body.name : undefined;
     const query = { to, namespace, file_name: fileName, ttl: duration(ttlMs), alone: receipt };
-    return reports.sendStatus(await this.#postInOrder("/v1/messages", [body], ([body]) => ({ query, key, headers, body: Buffer.from(body) })));
+    return this.#send("/v1/messages", body, { query, key: keyOf(key, id), headers }, waitMs);
   }
 
   /**
@@ -158,10 +183,11 @@ export class OverlaneNode {
    * @param {Body} body
    * @param {Omit<SendOptions, "receipt">} [options]
    */
-  async sendMany(to, body, { key, namespace, fileName, ttlMs, headers } = {}) {
+  async sendMany(to, body, { key, id, namespace, fileName, ttlMs, waitMs, headers, ...unknown } = {}) {
+    warnOfUnknown("sendMany", unknown);
     fileName ??= body instanceof File ? body.name : undefined;
     const query = { ...to, namespace, file_name: fileName, ttl: duration(ttlMs) };
-    return reports.sendStatus(await this.#postInOrder("/v1/messages/many", [body], ([body]) => ({ query, key, headers, body: Buffer.from(body) })));
+    return this.#send("/v1/messages/many", body, { query, key: keyOf(key, id), headers }, waitMs);
   }
 
   /**
@@ -174,7 +200,10 @@ export class OverlaneNode {
     const ttlMs = messages[0]?.ttlMs;
     const needsSend = (/** @type {SendOptions} */ it) => it.ttlMs !== ttlMs || it.fileName || it.receipt;
     if (messages.some(needsSend)) throw badRequest("a batch has one ttlMs, and no fileName or receipt; use send for those");
-    const options = messages.map(({ key, namespace, headers }) => ({ key, namespace, headers }));
+    const options = messages.map(({ key, id, namespace, headers, ...others }) => {
+      warnOfUnknown("sendBatch", { ...others, body: undefined, ttlMs: undefined });
+      return { key: keyOf(key, id), namespace, headers };
+    });
     const encode = (/** @type {string | Uint8Array} */ it) => (typeof it === "string" ? { text: it } : { hex: Buffer.from(it).toString("hex") });
     const { ids } = await this.#postInOrder("/v1/messages/batch", messages.map(({ body }) => body), (bodies) => (
       { query: { to, ttl: duration(ttlMs) }, json: { messages: bodies.map((body, n) => ({ ...options[n], ...encode(body) })) } }
@@ -183,23 +212,26 @@ export class OverlaneNode {
   }
 
   /**
-   * Sends a request and resolves to its reply. Rejects with `request/offline`, `request/no_consumer` or `request/timed_out`.
+   * Sends a request and resolves to its reply. Rejects with `request/failed`, `request/offline`, `request/no_consumer` or `request/timed_out`.
    * @param {string} to
    * @param {Body} body
    * @param {RequestOptions} [options]
    * @returns {Promise<Reply>}
    */
-  async request(to, body, { namespace, headers, timeoutMs, signal } = {}) {
-    const reply = await this.#bodies.submit([body], async ([body]) => {
-      const call = { query: { to, namespace, timeout: duration(timeoutMs) }, body: Buffer.from(body), headers, signal };
-      await this.#sends;
-      return this.#api.call("POST", "/v1/request", call);
-    });
+  async request(to, body, { key, id, namespace, headers, timeoutMs = REQUEST_TIMEOUT_DEFAULT_MS, signal, ...unknown } = {}) {
+    warnOfUnknown("request", unknown);
+    const query = { to, namespace, timeout: duration(timeoutMs) }, limitMs = Number(timeoutMs) + REQUEST_GRACE_MS;
+    const reply = await this.#bodies.submit([body], ([body]) => (
+      this.#api.call("POST", "/v1/request", { query, key: keyOf(key, id), body: Buffer.from(body), headers, signal, limitMs, after: this.#sends })
+    )).catch((error) => Promise.reject(isUnanswered(error) ? new OverlaneError("request/timed_out", "refused_by_bound", error.message) : error));
     const bytes = reports.body(reply);
     return { id: reply.id, body: bytes, ...(reply.headers && { headers: reply.headers }), text: () => decodeText(bytes) };
   }
 
-  /** @param {string} id */
+  /**
+   * Resolves to a sent message's state.
+   * @param {string} id
+   */
   async sendStatus(id) {
     return reports.sendStatus(await this.#api.call("GET", outboxPath(id)));
   }
@@ -209,9 +241,10 @@ export class OverlaneNode {
    * @param {string} id
    * @param {Abortable} [options]
    */
-  async outcome(id, { signal } = {}) {
+  async outcome(id, { signal, ...unknown } = {}) {
+    warnOfUnknown("outcome", unknown);
     for (;;) {
-      const status = reports.sendStatus(await this.#persist(() => this.#api.call("GET", outboxPath(id), { query: { wait: "1h" }, signal }), signal));
+      const status = reports.sendStatus(await this.#persist(() => this.#api.call("GET", outboxPath(id), { waitMs: OUTCOME_POLL_MS, signal }), signal));
       if (status.final) return status;
       await sleep(RECONNECT_MS);
     }
@@ -248,7 +281,8 @@ export class OverlaneNode {
    * @param {{ unconfirmed?: boolean }} [options]
    * @returns {Promise<{ messages: number, unconfirmed: number }>}
    */
-  retryAll(to, { unconfirmed } = {}) {
+  retryAll(to, { unconfirmed, ...unknown } = {}) {
+    warnOfUnknown("retryAll", unknown);
     return this.#api.call("POST", "/v1/outbox/retry", { query: { to, unconfirmed } });
   }
 
@@ -262,30 +296,20 @@ export class OverlaneNode {
   }
 
   /**
-   * Repeats an operation while the daemon is down, unless `open` started it: nothing restarts that one.
    * @template T
    * @param {() => Promise<T>} operation
    * @param {AbortSignal} [signal]
    * @returns {Promise<T>}
    */
-  async #persist(operation, signal) {
-    for (;;) {
-      signal?.throwIfAborted();
-      try {
-        return await operation();
-      } catch (error) {
-        if (!isGone(error) || this.#closing) throw error;
-        if (this.#failure) throw this.#failure;
-      }
-      await sleep(RECONNECT_MS);
-    }
+  #persist(operation, signal) {
+    return this.#session.persist(operation, () => this.#closing, signal);
   }
 
   /**
    * Waits for a message from a consumer, which it opens if there is none or the daemon has restarted.
    * @param {Consumer | undefined} consumer
    * @param {ReceiveOptions} options
-   * @param {{ max: number, max_unacked?: number }} limits
+   * @param {{ max?: number, max_unacked?: number }} limits
    * @returns {Promise<[Consumer, any] | undefined>} Undefined if the node is closed.
    */
   async #next(consumer, options, limits) {
@@ -324,7 +348,9 @@ export class OverlaneNode {
    * @param {ReceiveOptions} [options]
    * @returns {Promise<Message>}
    */
-  async receive(options = {}) {
+  async receive({ from, namespace, unordered, leaseMs, name, signal, ...unknown } = {}) {
+    warnOfUnknown("receive", unknown);
+    const options = { from, namespace, unordered, leaseMs, name, signal };
     const next = await this.#next(undefined, options, { max: 1 });
     if (!next) throw new OverlaneError("node/closed", "usage", "this client is closed");
     const [consumer, received] = next;
@@ -336,13 +362,16 @@ export class OverlaneNode {
 
   /**
    * Yields messages until the node is closed, also across restarts of the daemon. Unacknowledged messages return to
-   * the queue when the loop ends. `prefetch` bounds how many are unacknowledged at once.
+   * the queue when the loop ends. `prefetch` bounds how many are unacknowledged at once. Without it, the loop leases as
+   * many as it handles in 100 ms, and at most 64.
    * @param {ReceiveOptions & { prefetch?: number | undefined }} [options]
    * @returns {AsyncGenerator<Message, void, void>}
    */
-  async *messages(options = {}) {
+  async *messages({ from, namespace, unordered, leaseMs, name, signal, prefetch, ...unknown } = {}) {
+    warnOfUnknown("messages", unknown);
+    const options = { from, namespace, unordered, leaseMs, name, signal };
     // A timed lease must not run while its message waits here.
-    const limits = { max: options.prefetch ?? (options.leaseMs === undefined ? PREFETCH_DEFAULT : 1), max_unacked: options.prefetch };
+    const limits = { max: prefetch ?? (leaseMs === undefined ? undefined : 1), max_unacked: prefetch };
     /** @type {Consumer | undefined} */
     let consumer;
     try {
@@ -361,25 +390,31 @@ export class OverlaneNode {
    * @returns {Message}
    */
   #message(received, ordered) {
-    const { id, lease } = received, message = reports.message(received);
     const settle = async (/** @type {string} */ path, /** @type {Call} */ call) => {
       await this.#persist(() => this.#api.call("POST", path, call));
-      await this.#releaseHolder(id);
+      await this.#releaseHolder(received.id);
     };
-    return {
-      ...message,
-      lease,
-      text: () => decodeText(message.body),
-      ack: () => settle("/v1/ack", { body: id }),
-      reply: (body, { headers } = {}) => (
-        this.#bodies.submit([body], ([body]) => settle("/v1/reply", { query: { id: lease }, body: Buffer.from(body), headers }))
-      ),
-      nack: async ({ delayMs, reason } = {}) => {
-        const failed = settle("/v1/nack", { json: { ids: [lease], delay: duration(delayMs), reason } });
-        await Promise.all([failed, ordered?.giveBack(failed)]);
-      },
-      extend: async (leaseMs) => (await this.#api.call("POST", "/v1/extend", { query: { lease: duration(leaseMs) }, body: lease })).settled > 0,
-    };
+    return leasedMessage(received, { api: this.#api, bodies: this.#bodies, settle, ordered });
+  }
+
+  /**
+   * Calls `handler` with each message, also across restarts of the daemon. A return acknowledges the message, unless the
+   * handler has settled it. An exception is logged, and the message is retried with backoff until it is parked.
+   * @param {Handler} handler
+   * @param {ConsumeOptions} [options]
+   * @returns {Promise<import("./records.js").Consumer>}
+   */
+  async consume(handler, { from, namespace, unordered, name, signal, concurrency, timeLimitMs, prefetch, count, idleTimeoutMs, ...unknown } = {}) {
+    warnOfUnknown("consume", unknown);
+    if (this.#closing) throw new OverlaneError("node/closed", "usage", "this client is closed");
+    const options = { from, namespace, unordered, name, signal, concurrency, timeLimitMs, prefetch, count, idleTimeoutMs };
+    return new Promise((resolve, reject) => {
+      const opened = () => resolve({ wait: () => worker.done, stop: () => worker.stop() });
+      /** @type {Worker} */
+      const worker = new Worker(this.#session, handler, options, opened);
+      this.#workers.add(worker);
+      void worker.done.then(opened, reject).then(() => this.#workers.delete(worker));
+    });
   }
 
   /**
@@ -418,6 +453,21 @@ export class OverlaneNode {
   }
 
   /**
+   * Returns all parked messages to the receive queue, each once, and resolves to their number.
+   * @param {Selection} [selection]
+   * @returns {Promise<number>}
+   */
+  async retryParked(selection = {}) {
+    for (const retried = new Set(); ;) {
+      const parked = await this.queue({ ...selection, parked: true, limit: BATCH_MAX });
+      const ids = parked.map(({ id }) => id).filter((id) => !retried.has(id));
+      if (ids.length === 0) return retried.size;
+      await this.retry(ids);
+      for (const id of ids) retried.add(id);
+    }
+  }
+
+  /**
    * Resolves to the report of `GET /v1/status`.
    * @returns {Promise<Record<string, any>>}
    */
@@ -435,16 +485,20 @@ export class OverlaneNode {
   }
 
   /**
-   * Completes pending sends and ends the consumers. Stops the daemon if `open` started it.
+   * Lets running handlers finish, completes pending sends and ends the consumers. A daemon that a client started stops
+   * too, unless another client keeps it running.
    * @returns {Promise<void>}
    */
   close() {
-    return (this.#closing ??= (async () => {
+    const workers = [...this.#workers];
+    this.#closing ??= (async () => {
+      await Promise.allSettled(workers.flatMap((worker) => [worker.stop(), worker.done]));
       await this.#bodies.drained();
       await Promise.all([this.#sends, ...[...this.#consumers].map((it) => it.close())]);
-      this.#api.close();
-      await this.#home?.close();
+      await this.#session.close();
       this.#resolveClosed(undefined);
-    })());
+    })();
+    // Closing waits for the handlers, so they must not wait for it.
+    return workers.some((worker) => worker.isCaller) ? Promise.resolve() : this.#closing;
   }
 }
