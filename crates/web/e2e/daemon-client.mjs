@@ -158,3 +158,68 @@ test("a started daemon ends with its process", LIMIT, async () => {
     await assert.rejects(open(join(root, "owned"), { start: false }), { code: "api/not_running" });
   }
 });
+
+test("the guide's shop runs", LIMIT, async (t) => {
+  const guide = readFileSync("docs/guides/node.md", "utf8");
+  for (const [, name, source] of guide.matchAll(/```js\n\/\/ (\S+)\n(.*?)```/gs)) writeFileSync(join(root, name), source);
+  const start = async (/** @type {string} */ name) => {
+    const child = spawn(process.execPath, [name], { cwd: root, env: { ...process.env, PORT: "0" }, stdio: ["ignore", "pipe", "inherit"] });
+    t.after(() => child.kill("SIGKILL"));
+    const [line] = await once(child.stdout, "data");
+    return { line: String(line).trim(), stop: async () => assert.deepEqual(await (child.kill(), once(child, "exit")), [0, null]) };
+  };
+  const web = await start("web.mjs"), node = await open(join(root, "shop"), { start: false });
+  const order = async () => (await fetch(web.line, { method: "POST", body: "tea", headers: { "idempotency-key": "7" } })).text();
+  const id = await order();
+  assert.equal(await order(), id);
+  for (let failures = 0; failures < 5; failures++) await (await node.receive()).nack({ delayMs: 0, reason: "bad" });
+  await node.close();
+  assert.equal(await run(process.execPath, "parked.mjs"), `${id} bad\n1 retried\n`);
+  const worker = await start("worker.mjs");
+  const get = (/** @type {string} */ id) => fetch(`${web.line}/${id}`).then(async (response) => `${response.status} ${await response.text()}`);
+  while ((await get(id)) !== "200 tea");
+  while ((await get("unknown")) !== "404 request/failed");
+  await web.stop();
+  await worker.stop();
+  await assert.rejects(open(join(root, "shop"), { start: false }), { code: "api/not_running" });
+});
+
+test("options follow the command line, and a slow loop leaves the backlog to others", LIMIT, async (t) => {
+  const node = await open(join(root, "options")), warning = once(process, "warning");
+  t.after(() => node.close());
+  const sent = await node.send("self", "pay", /** @type {object} */ ({ id: "k", ttl: 5 }));
+  assert.match((await warning)[0].message, /^send\(\) ignores the unknown option "ttl"/);
+  assert.equal((await node.sendBatch("self", [{ body: "pay", id: "k" }, { body: "next" }]))[0].id, sent.id);
+  assert.equal((await node.send("ab".repeat(20), "never", { waitMs: 10 })).final, false);
+  await assert.rejects(node.consume(() => {}, { concurrency: 0 }), RangeError);
+  await assert.rejects(node.consume(() => {}, { from: "nobody" }), { code: "api/bad_destination" });
+  const first = await next(node.messages());
+  await assert.rejects(first.reply("not a request"), { code: "request/not_waiting" });
+  await (await node.receive()).nack({ unread: true });
+  assert.deepEqual((await node.queue()).map(({ failures }) => failures), [0]);
+});
+
+test("a handler settles its own message, and closes its node", LIMIT, async (t) => {
+  const node = await open(join(root, "closing"));
+  await node.send("self", "job");
+  let attempts = 0;
+  await node.consume((message) => (++attempts === 1 ? message.nack({ delayMs: 0 }) : node.close()));
+  await node.closed;
+  const reopened = await open(join(root, "closing"));
+  t.after(() => reopened.close());
+  assert.deepEqual([attempts, await reopened.queue()], [2, []]);
+});
+
+test("calls to a frozen daemon end", LIMIT, async (t) => {
+  const home = join(root, "frozen"), signal = await daemon(home), node = await open(home, { responseTimeoutMs: 3000 });
+  t.after(() => signal("SIGKILL").then(() => node.close()));
+  const waiting = new AbortController(), received = node.receive({ signal: waiting.signal });
+  await node.status();
+  void signal("SIGSTOP");
+  waiting.abort();
+  await Promise.all([
+    assert.rejects(received, { name: "AbortError" }),
+    assert.rejects(node.send("self", ""), { code: "api/broken" }),
+    assert.rejects(node.request("self", "", { timeoutMs: 100 }), { code: "request/timed_out" }),
+  ]);
+});
