@@ -305,8 +305,8 @@ impl Rows {
         self.timers.values().map(|it| clock.until_ms(*it)).min()
     }
 
-    /// Removes a timer that is due, and returns the keys of its rows.
-    pub(crate) fn pop_timer(&mut self, clock: &Clock) -> Stored<Option<Vec<Bytes>>> {
+    /// Removes a timer that is due, and returns its stamp and the keys of its rows.
+    pub(crate) fn pop_timer(&mut self, clock: &Clock) -> Stored<Option<(u64, Vec<Bytes>)>> {
         while let Some(&from) = self.timers.values().find(|it| clock.until_ms(**it) == 0) {
             let timer = self.first_timer(from)?;
             let Some((stamp, (key, keys))) = timer.filter(|it| era_of(it.0) == era_of(from)) else {
@@ -316,7 +316,8 @@ impl Rows {
             self.timers.insert(era_of(stamp), stamp);
             if clock.until_ms(stamp) == 0 {
                 self.delete(key);
-                return Field::from_bytes(&keys.into()).map(Some).map_err(corrupt);
+                let keys = Field::from_bytes(&keys.into()).map_err(corrupt)?;
+                return Ok(Some((stamp, keys)));
             }
         }
         Ok(None)

@@ -110,10 +110,10 @@ impl Queues {
             self.commit_at_ms = Some(0);
         }
         for _ in 0..ROUND_TIMERS_MAX {
-            let Some(keys) = self.cx.rows.pop_timer(&self.cx.clock)? else {
+            let Some((due, keys)) = self.cx.rows.pop_timer(&self.cx.clock)? else {
                 break;
             };
-            self.outbox.expire(&mut self.cx, keys)?;
+            self.outbox.expire(&mut self.cx, due, keys)?;
             // Each round's expiries are committed, which bounds the changes in memory.
             self.commit_at_ms = Some(0);
         }

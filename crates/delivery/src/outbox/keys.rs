@@ -110,7 +110,7 @@ impl Outbox {
     }
 
     /// A key's timer has fired. Returns whether the key needs another.
-    pub(super) fn expire_key(&mut self, cx: &mut Context, row: &[u8]) -> Stored<bool> {
+    pub(super) fn expire_key(&mut self, cx: &mut Context, due: u64, row: &[u8]) -> Stored<bool> {
         let Some(keyed) = cx.rows.get::<Keyed>(row)? else {
             return Ok(false);
         };
@@ -124,6 +124,8 @@ impl Outbox {
         let earlier = keyed.renewal.filter(|_| id == keyed.id);
         let (count, mut state) =
             earlier.map_or((0, None), |renewal| (renewal.count, renewal.state));
+        // The renewals that fell into a downtime are used up too.
+        let count = count.saturating_add(cx.clock.since_ms(due) / REMEMBERED_MS);
         let needed = match self.conversations.get(&id.conversation) {
             Some(own) => {
                 state = own

@@ -438,12 +438,12 @@ impl Outbox {
         Ok(())
     }
 
-    /// The timer of these rows fired.
-    pub(crate) fn expire(&mut self, cx: &mut Context, keys: Vec<Bytes>) -> Stored {
+    /// The timer of these rows fired. It was due at this stamp.
+    pub(crate) fn expire(&mut self, cx: &mut Context, due: u64, keys: Vec<Bytes>) -> Stored {
         let mut kept = Vec::new();
         for key in keys {
             if Table::Key.owns(&key) {
-                kept.extend(self.expire_key(cx, &key)?.then_some(key));
+                kept.extend(self.expire_key(cx, due, &key)?.then_some(key));
             } else if self.expire_row(cx, &key)? {
                 cx.rows.delete(key.into());
             } else if Table::OutboxPage.owns(&key) {

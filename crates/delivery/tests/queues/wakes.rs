@@ -3,7 +3,7 @@
 use overlane_delivery::*;
 
 use crate::node::Node;
-use crate::pair::{A, B, DAY_MS, HOLDER};
+use crate::pair::{A, B, DAY_MS, HOLDER, Pair};
 
 const SLEEP_MS: u64 = 7_200_000;
 const WAKES: u64 = 600;
@@ -64,5 +64,20 @@ fn law_confirmed_downtime_counts_after_any_number_of_starts() {
         wake(&mut node, 60 * DAY_MS, battery);
         confirm(&mut node);
         assert_eq!(node.stats().outbox.messages, 0);
+    }
+}
+
+#[test]
+fn downtime_uses_up_the_renewals_of_a_key() {
+    for (days, remembered) in [(20, true), (60, false)] {
+        let (mut pair, mut report) = (Pair::acquainted(), NewMessage::new("report"));
+        report.key = Some("monthly".into());
+        let send = Request::Send(B, vec![report]);
+        pair.a.statuses(send.clone()).unwrap();
+        pair.run(2);
+        pair.send(["expires"]);
+        wake(&mut pair.a, days * DAY_MS, true);
+        confirm(&mut pair.a);
+        assert_eq!(pair.a.statuses(send).unwrap()[0].duplicate, remembered);
     }
 }
