@@ -180,6 +180,9 @@ fn warn_of_text_after_receipt(send: &Send) {
 
 /// The failure of a transaction that may have left this node.
 fn unconfirmed(failure: Failure, send: &Send) -> Failure {
+    if failure.code() == overlane_node::delivery::REFUSED {
+        return failure;
+    }
     let failure = failure.and("the message may still arrive, so a new send could duplicate it");
     match send.keep.as_ref().or(send.signed.as_ref()) {
         Some(file) => failure.and(format_args!("`send --signed {}` is safe", file.display())),
