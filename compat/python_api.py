@@ -50,7 +50,8 @@ def members(name: str, of: type) -> Iterator[str]:
 
 def collect(source: Path) -> set[str]:
     # Reading signatures needs none of the package's dependencies.
-    sys.modules.update(aiohttp=MagicMock(), cbor2=MagicMock())
+    bases = {name: type(name, (), {}) for name in ("BaseConnector", "TCPConnector", "UnixConnector")}
+    sys.modules.update(aiohttp=MagicMock(**bases), cbor2=MagicMock())
     sys.path.insert(0, str(source / "packaging/python/src"))
     package = importlib.import_module("overlane")
     lines = set(package.__all__)
