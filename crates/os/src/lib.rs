@@ -20,8 +20,8 @@ pub use system::{
     Dir, access, access_at, check_writable, create_private_dir, create_private_dirs,
     create_with_mode, detach, file_id, file_id_at, flush, flush_file_system, free_bytes, kill_tree,
     open_files_max, open_input, open_no_follow, open_own_file, open_private, path_from_bytes,
-    raise_open_files, request_stop, shell, spawn_tree, stdout_has_reader, try_lock,
-    unread_stdout_bytes, uptime, user, write_behind,
+    raise_open_files, request_stop, shell, spawn_tree, stdout_backlog_bytes, stdout_has_reader,
+    try_lock, uptime, user, write_behind,
 };
 #[cfg(all(windows, feature = "pipe"))]
 pub use windows::pipe;
@@ -30,6 +30,11 @@ pub use windows::service;
 
 /// The user who can access every file. Windows never reports it.
 pub const ROOT: u32 = 0;
+
+/// Like [`stdout_backlog_bytes`], but 0 if that is unknown.
+pub fn unread_stdout_bytes() -> u64 {
+    stdout_backlog_bytes().unwrap_or(0)
+}
 
 /// The environment variable that names the user's home directory.
 pub const HOME_VARIABLE: &str = if cfg!(windows) { "USERPROFILE" } else { "HOME" };

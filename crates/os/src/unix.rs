@@ -188,7 +188,7 @@ pub fn stdout_has_reader() -> bool {
 
 /// The bytes of the standard output that a reader has yet to take. It is unknown for a socket, and
 /// for a pipe outside Linux.
-pub fn unread_stdout_bytes() -> Option<u64> {
+pub fn stdout_backlog_bytes() -> Option<u64> {
     match stdout_type() {
         Some(FileType::Fifo) if cfg!(target_os = "linux") => {
             rustix::io::ioctl_fionread(io::stdout()).ok()

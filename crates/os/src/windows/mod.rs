@@ -67,7 +67,7 @@ pub fn stdout_has_reader() -> bool {
     unsafe { GetFileType(io::stdout().as_raw_handle()) == FILE_TYPE_PIPE }
 }
 
-pub fn unread_stdout_bytes() -> Option<u64> {
+pub fn stdout_backlog_bytes() -> Option<u64> {
     (!stdout_has_reader()).then_some(0)
 }
 

@@ -11,8 +11,8 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use overlane_node::delivery::LEASES_MAX;
+use overlane_os::stdout_backlog_bytes as unread_bytes;
 pub(super) use overlane_os::stdout_has_reader as has_reader;
-use overlane_os::unread_stdout_bytes as unread_bytes;
 
 /// The lease is divided into this many periods.
 const PERIODS: u32 = 8;
