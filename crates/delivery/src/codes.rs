@@ -64,11 +64,9 @@ pub const ENTRIES: &[Entry] = &[
     ),
     entry(
         "delivery/diverged",
-        "The destination acknowledged messages that this outbox has no record of sending. Either \
-         this home was rolled back without `restore`, or the destination is faulty. The affected \
-         messages are no longer retransmitted; new messages are sent normally.",
-        "find them with `{overlane} outbox list`, ask the receiver which arrived, cancel them, \
-         and resend only the missing ones with new keys",
+        "A node older than 0.4.0 has stopped sending these messages, because its home was reverted or \
+         copied. Later releases recover from that by themselves.",
+        "upgrade that node, and then see `{overlane} outbox list --failed`",
     ),
     entry(
         "delivery/headers_dropped",
