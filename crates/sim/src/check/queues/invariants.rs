@@ -132,6 +132,8 @@ struct Ordered {
     ids: BTreeMap<Serial, MessageId>,
     /// The requests and messages that have arrived, by sender and destination.
     arrived: BTreeMap<Flow, BTreeSet<Position>>,
+    /// The entry of each message there.
+    positions: BTreeMap<Serial, (Flow, Position)>,
     /// Those of the current batch.
     batch: Vec<(Flow, Position)>,
     /// Those of the other batches of this commit, which have not arrived before the current one.
@@ -162,6 +164,13 @@ impl Invariant for Ordered {
             }
             Observed::Restored(_, undone) => {
                 self.acked.retain(|id| !undone.handled.contains(id));
+                for (flow, position) in undone
+                    .stored
+                    .iter()
+                    .filter_map(|serial| self.positions.get(serial))
+                {
+                    self.arrived.entry(*flow).or_default().remove(position);
+                }
                 None
             }
             Observed::Dispatched(serial) => {
@@ -198,6 +207,7 @@ impl Invariant for Ordered {
                     .copied();
                 let position = (sent.request, (!sent.may_be_replaced).then_some(serial));
                 if arrived.insert(position) {
+                    self.positions.insert(serial, ((sent.from, node), position));
                     self.batch.push(((sent.from, node), position));
                 }
                 overtaker.map(|(request, message)| {
