@@ -76,8 +76,14 @@ impl World<'_> {
         let Some(node) = self.nodes.get_mut(number) else {
             return;
         };
-        let kept = node.last_scan.replace(scan.clone());
-        let scan = kept.filter(|_| old_lease).unwrap_or(scan);
+        let scan = match old_lease && node.incarnation > 0 {
+            true => {
+                // With a correct clock, the node would skip the sequences that it has lost.
+                node.clock.ahead_ms = -(now_ms + 60_000).cast_signed();
+                node.old_scan.get_or_insert(scan).clone()
+            }
+            false => scan,
+        };
         node.clock.started_ms = now_ms;
         let (refs_store, references) = references.unzip();
         let stores = OpenStores {

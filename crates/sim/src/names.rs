@@ -160,7 +160,7 @@ named! {
         EarlyRelease = "early-release",
         /// A store failure is reported as a success.
         SwallowedFailure = "swallowed-failure",
-        /// A node restarts from an earlier incarnation's store, and so reuses its sequence leases.
+        /// A node restarts from an earlier incarnation's store and time, and so reuses its sequence leases.
         OldLease = "old-lease",
         /// A node dispatches what its receiver window refused as a replay.
         OpenWindow = "open-window",

@@ -70,8 +70,8 @@ pub(super) struct SimNode {
     pub(super) down_since_ms: Option<u64>,
     /// The nodes it keeps a link to.
     pub(super) wanted: BTreeMap<usize, Wanted>,
-    /// The contents of its replay store at the last start.
-    pub(super) last_scan: Option<Scan>,
+    /// The contents of its replay store that a broken variant always restarts from.
+    pub(super) old_scan: Option<Scan>,
     /// Its application takes no messages until this time.
     pub(super) idle_until_ms: u64,
     /// Its workers, disk and application are stalled until this time.
@@ -217,7 +217,7 @@ impl SimNode {
             running: None,
             down_since_ms: None,
             wanted: BTreeMap::new(),
-            last_scan: None,
+            old_scan: None,
             idle_until_ms: 0,
             stalled_until_ms: 0,
             doomed: false,

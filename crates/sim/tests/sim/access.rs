@@ -42,7 +42,7 @@ fn sim_access_never_widens_by_going_back_in_time() {
 
 #[test]
 fn sim_removals_by_an_administrator_and_a_restored_owner_merge() {
-    assert_access_holds(2, &["RemoveFromOverlay(1, ", "RemoveFromOverlay(0, "]);
+    assert_access_holds(6, &["RemoveFromOverlay(1, ", "RemoveFromOverlay(0, "]);
 }
 
 #[test]

@@ -166,7 +166,7 @@ fn assert_caught(broken: BrokenDelivery, pinned: u64, conditions: &str, invarian
 fn sim_the_old_credit_rule_makes_a_flow_stand_still() {
     assert_caught(
         BrokenDelivery::OldCredit,
-        1,
+        3,
         "round-trips,bulk",
         "no flow stands still",
     );
@@ -176,7 +176,7 @@ fn sim_the_old_credit_rule_makes_a_flow_stand_still() {
 fn sim_a_store_that_ignores_its_volume_is_caught() {
     assert_caught(
         BrokenDelivery::BlindDisk,
-        1,
+        7,
         "bulk,small-disks",
         "full means wait",
     );
@@ -196,7 +196,7 @@ fn sim_an_outbox_unaware_of_a_restore_is_caught() {
 fn sim_an_acknowledgement_of_a_position_is_caught() {
     assert_caught(
         BrokenDelivery::PositionalAcks,
-        1,
+        30,
         "rollbacks,clones,lost-tails",
         "delivered is stored",
     );

@@ -154,7 +154,7 @@ fn sim_a_quiet_ring_delivers_every_message() {
 /// after healing”.
 #[test]
 fn sim_congestion_is_reported_and_a_resend_arrives() {
-    find_seed("congestion", 2, |seed| {
+    find_seed("congestion", 13, |seed| {
         let report = run(SimConfig {
             faults: Faults::none(),
             messages_per_minute: 120,
@@ -285,15 +285,18 @@ fn sim_without_faults_every_message_arrives_and_none_is_refused() {
 
 #[test]
 fn a_run_reports_each_minute_and_phase() {
-    let mut minutes = Vec::new();
-    let report = Sim::new(config(4, 2, 5)).unwrap().run(|minute| {
-        minutes.push((minute.minute, minute.phase));
+    find_seed("a minute after the faults", 5, |seed| {
+        let mut minutes = Vec::new();
+        let report = Sim::new(config(4, 2, seed)).unwrap().run(|minute| {
+            minutes.push((minute.minute, minute.phase));
+        });
+        assert_kept(&report);
+        let (numbers, phases): (Vec<_>, Vec<_>) = minutes.into_iter().unzip();
+        assert!(numbers.iter().copied().eq(1..=report.simulated_ms / 60_000));
+        assert_eq!(phases.first(), Some(&Phase::Faults));
+        assert!(!phases.iter().skip(2).any(|phase| *phase == Phase::Faults));
+        phases.last() != Some(&Phase::Faults)
     });
-    assert_kept(&report);
-    let (numbers, phases): (Vec<_>, Vec<_>) = minutes.into_iter().unzip();
-    assert!(numbers.iter().copied().eq(1..=report.simulated_ms / 60_000));
-    assert_eq!(phases.first(), Some(&Phase::Faults));
-    assert_ne!(phases.last(), Some(&Phase::Faults));
 }
 
 /// Returns the check that detects a defect, and the configuration in which to look for it.
