@@ -28,6 +28,9 @@ const RETRY: Backoff = Backoff::new(500, 900_000);
 /// After this many, messages end without waiting for it, as unconfirmed.
 const TRIES_MAX: u32 = 4;
 
+/// How long a recall waits for a deposit. A slower one counts as involving other nodes.
+const DEPOSIT_WAIT_MS: u64 = 1_000;
+
 /// The starts and ends of disjoint ranges of offsets, in increasing order.
 type Ranges = Vec<(u64, u64)>;
 
@@ -94,6 +97,8 @@ pub(super) struct Copies {
     vouched: bool,
     /// Whether a cancellation or an expiry waits for the mail store. Nothing is mailed meanwhile.
     pub(super) recalling: bool,
+    /// When the recall stops waiting for a deposit in flight.
+    deposit_due_ms: Option<u64>,
     attempt: Option<Attempt>,
 }
 
@@ -215,7 +220,8 @@ impl Copies {
     }
 
     pub(super) fn due_ms(&self) -> Option<u64> {
-        self.attempt.as_ref().map(|attempt| attempt.due_ms)
+        let retry_ms = self.attempt.as_ref().map(|attempt| attempt.due_ms);
+        retry_ms.into_iter().chain(self.deposit_due_ms).min()
     }
 }
 
@@ -313,6 +319,18 @@ impl Conversation {
         let mails: Vec<_> = condemned.map(|mail| mail.digest).collect();
         let copies = &mut self.copies;
         let asks = copies.recalling && !copies.flights.values().any(|flight| flight.mail);
+        let due_ms = copies
+            .deposit_due_ms
+            .take()
+            .unwrap_or(cx.after(DEPOSIT_WAIT_MS));
+        if copies.recalling && !asks {
+            if due_ms <= cx.now.steady_ms {
+                copies.state.local.clear();
+                copies.recalling = false;
+                return true;
+            }
+            copies.deposit_due_ms = Some(due_ms);
+        }
         if copies.attempt.is_none() && (asks || !mails.is_empty()) {
             copies.attempt = Some(Attempt {
                 token: cx.token(),
