@@ -59,10 +59,10 @@ fn expired_messages_arrive_once_by_retry_or_reimport() {
 
 #[test]
 fn uncertain_lines_are_not_repeated_or_called_sent() {
-    let mut pair = Pair::linked();
+    let pair = Pair::linked();
     pair.deliver("first\n");
-    assert_eq!(pair.receiver.running.terminate(), Some(0));
-    pair.send(&["offline by now"]);
+    // A frozen receiver keeps the link, so the line leaves its sender.
+    pair.receiver.running.signal("-STOP");
     expire(&pair, "maybe\n", "import");
     let repeated = pair.send_lines("maybe\n", &["--id", "import"]);
     assert_eq!(
