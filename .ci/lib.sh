@@ -9,7 +9,13 @@ export NEXTEST_TEST_THREADS=$((2 * $(nproc)))
 
 log=$(mktemp -d)
 declare -A lanes
-trap 'for group in "${lanes[@]}"; do kill -- "-$group" 2>/dev/null || true; done; rm -rf "$log"' EXIT
+
+clean_up() {
+  local group
+  for group in "${lanes[@]}"; do kill -- "-$group" 2>/dev/null || true; done
+  rm -rf "$log"
+}
+trap clean_up EXIT
 
 # Compiled dependencies and tools outlive the checkout. Root's home is closed to the users that some tests become.
 open_cache() {
