@@ -162,6 +162,14 @@ impl Copies {
                 flight.map(|flight| flight.stayed = true).is_some()
             }
             Input::Result(_, token, outcome) => {
+                // Only a failed mail store gives a withdrawal a result, and nothing waits for that store.
+                if let Some(attempt) = &mut self.attempt
+                    && attempt.token == *token
+                    && attempt.tries <= TRIES_MAX
+                {
+                    (attempt.tries, attempt.due_ms) = (TRIES_MAX, 0);
+                    return true;
+                }
                 let flight = self.flights.remove(token);
                 flight
                     .map(|flight| self.land(cx, &flight, outcome))

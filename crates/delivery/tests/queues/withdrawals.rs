@@ -77,6 +77,24 @@ fn a_silent_mail_store_leaves_a_cancellation_unconfirmed_and_is_asked_again() {
 }
 
 #[test]
+fn a_failed_mail_store_does_not_delay_a_cancellation() {
+    let mut pair = isolated(Pair::acquainted());
+    let id = pair.send(["command"])[0];
+    pair.run(2);
+    pair.a.submit(Request::Cancel(id));
+    let Some(Action::Send { token, .. }) = pair.a.actions.pop() else {
+        panic!("no withdrawal")
+    };
+    pair.a.input(Input::Result(
+        B,
+        token,
+        Outcome::Failed("inbox/store_failed"),
+    ));
+    pair.a.pass(0);
+    assert_eq!(pair.a.status(id).state, SendState::CancelledUnconfirmed);
+}
+
+#[test]
 fn a_destination_drops_mail_only_once_it_has_certainly_expired() {
     for (waited_ms, expected) in [(200_000, &["stale", "fresh"][..]), (400_000, &["fresh"])] {
         let mut pair = Pair::acquainted();

@@ -490,8 +490,18 @@ impl MailContext<'_> {
         }
     }
 
+    /// Asks the mail store to delete this node's own mail.
+    pub(crate) fn recall(&mut self, recall: &Recall) {
+        if self.view().failure.is_some() {
+            let failed = overlane_delivery::Outcome::Failed(STORE_FAILED);
+            let result = overlane_delivery::Input::Result(recall.owner, recall.token, failed);
+            return self.queues_mut().report(result);
+        }
+        self.submit_own_frame(recall.to_bytes());
+    }
+
     /// Gives the mail store a frame from this node.
-    pub(crate) fn submit_own_frame(&mut self, frame: Vec<u8>) {
+    fn submit_own_frame(&mut self, frame: Vec<u8>) {
         let by = self.own_log_peer();
         self.submit_mail_job(Job::Frame { by, frame }, false);
     }

@@ -112,9 +112,7 @@ impl DeliveryContext<'_> {
     }
 
     pub(crate) fn recall_mail(&mut self, recall: &Recall) {
-        self.peer
-            .mail_service(self.now)
-            .submit_own_frame(recall.to_bytes());
+        self.peer.mail_service(self.now).recall(recall);
     }
 
     pub(crate) fn note_delivered(&mut self, digest: TransactionDigest) {
