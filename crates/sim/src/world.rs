@@ -299,7 +299,7 @@ impl<'t> World<'t> {
         self.checks.end(self.now_ms);
     }
 
-    fn begin(&mut self) {
+    pub(crate) fn begin(&mut self) {
         for number in 0..self.nodes.len() {
             let at_ms = self.rng.below(2_000);
             self.queue.push(at_ms, Event::Start(number));
@@ -316,7 +316,7 @@ impl<'t> World<'t> {
         self.after(CHECK_EVERY_MS, Event::PeriodicCheck);
     }
 
-    fn happen(&mut self, event: Event) {
+    pub(crate) fn happen(&mut self, event: Event) {
         match event {
             Event::Arrive(link, from, class) => self.arrive(link, from, class),
             Event::OpenChannel(end, class) => self.open_channel(end, class),
