@@ -74,9 +74,10 @@ fn in_sources() -> BTreeSet<String> {
             codes_in(&line.replace('\'', "\""), &mut codes);
         }
     }
-    // The codes of retention are constants.
+    // The codes of retention, and those that `doctor` takes from older nodes, are constants.
     for file in [
         "groups/src/refused.rs",
+        "node/src/cli/doctor/delivery.rs",
         "relay/src/log/evicted.rs",
         "relay/src/log/refusal.rs",
     ] {

@@ -21,6 +21,9 @@ const UNREAD_WARNING_MS: u64 = 3_600_000;
 
 const CHECK_STORE: &str = "check the queue store";
 
+/// Only a running node that is older than 0.4.0 reports this.
+const DIVERGED: &str = "delivery/diverged";
+
 pub(super) fn of_running(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
     let Some(report) = depths::of_running(home)? else {
         return Ok(Vec::new());
@@ -142,7 +145,7 @@ fn problems(destinations: &[BacklogReport], overlane: &str) -> Vec<Step> {
     }
     let step = |(code, waiting): (&str, Vec<&BacklogReport>)| {
         // Every other problem can end without this node's operator.
-        let finding = if code == "delivery/diverged" {
+        let finding = if code == DIVERGED {
             Finding::Bad
         } else {
             Finding::Warning
