@@ -4,6 +4,8 @@
 
 mkdir -p /run/netns
 mount -t tmpfs netns /run/netns
+# libfaketime names a semaphore after its process id, and ids repeat across PID namespaces.
+mount -t tmpfs shm /dev/shm
 ip link set lo up
 unset http_proxy https_proxy all_proxy no_proxy HTTP_PROXY HTTPS_PROXY ALL_PROXY NO_PROXY
 declare -A PID=()
