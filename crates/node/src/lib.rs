@@ -78,7 +78,9 @@
 //! | `daemon` | The local HTTP API (`api`) and log setup (`logs`) |
 //! | `cli` | The `overlane` program; implies `daemon` |
 //! | `postgres` | Stores in PostgreSQL, selected by `postgres.url` |
-//! | `sim` | The deterministic simulator (`sim`, `testkit`) |
+//! | `sim` | The deterministic simulator (`testkit`, and the command `overlane sim`) |
+
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 #[cfg(feature = "daemon")]
 pub use overlane_daemon::{api, logs};
