@@ -1,15 +1,53 @@
-"""Tags the wheel for the platform of its program, which is this one by default, and for any Python."""
+"""Puts the `overlane` program into the wheel, and tags the wheel for that program's platform and for any Python.
 
+Cargo compiles the program with the profile OVERLANE_WHEEL_PROFILE, `release` by default. `scripts/dist` supplies a
+finished program instead, with OVERLANE_WHEEL_PROGRAM, OVERLANE_WHEEL_PLATFORM and OVERLANE_WHEEL_VERSION.
+"""
+
+import json
 import os
+import platform
 import re
+import shutil
+import subprocess
 import sysconfig
+import tomllib
+from pathlib import Path
 from typing import Any
 
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
+ROOT = Path(__file__).parents[2]
+WORKSPACE = tomllib.loads((ROOT / "Cargo.toml").read_text(encoding="utf-8"))["workspace"]["package"]
 
-class PlatformTag(BuildHookInterface):  # type: ignore[type-arg]
+
+def package_version() -> str:
+    return os.environ.get("OVERLANE_WHEEL_VERSION") or str(WORKSPACE["version"])
+
+
+def compile_program() -> str:
+    remedy = f"install Rust {WORKSPACE['rust-version']} or newer and a C compiler, or install a prebuilt wheel"
+    if not (cargo := shutil.which("cargo")):
+        raise SystemExit(f"overlane: cargo is not on the path; {remedy}")
+    profile = os.environ.get("OVERLANE_WHEEL_PROFILE") or "release"
+    options = ["--locked", "--bin=overlane", f"--profile={profile}", "--message-format=json-render-diagnostics"]
+    built = subprocess.run([cargo, "build", *options], cwd=ROOT, stdout=subprocess.PIPE)
+    if built.returncode:
+        raise SystemExit(f"overlane: cargo failed for the reason above; if a tool is missing or too old, {remedy}")
+    reports = (json.loads(line) for line in built.stdout.splitlines() if line.startswith(b"{"))
+    return next(str(report["executable"]) for report in reports if report.get("executable"))
+
+
+def own_platform() -> str:
+    # Python's own tag on macOS may promise two architectures.
+    if platform.system() == "Darwin":
+        return f"macosx_11_0_{platform.machine()}"
+    return re.sub(r"[-.]", "_", sysconfig.get_platform())
+
+
+class Program(BuildHookInterface):  # type: ignore[type-arg]
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
+        program = os.environ.get("OVERLANE_WHEEL_PROGRAM") or compile_program()
+        build_data["shared_scripts"] = {program: "overlane.exe" if program.endswith(".exe") else "overlane"}
         build_data["pure_python"] = False
-        platform = os.environ.get("OVERLANE_PLATFORM") or re.sub(r"[-.]", "_", sysconfig.get_platform())
-        build_data["tag"] = f"py3-none-{platform}"
+        build_data["tag"] = f"py3-none-{os.environ.get('OVERLANE_WHEEL_PLATFORM') or own_platform()}"
