@@ -1,9 +1,11 @@
 //! TLS with the meanings that libpq gives to `sslmode` and `sslrootcert`.
 
 mod certificates;
+mod path;
+mod revocations;
 
 use std::fmt::Display;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use tokio_postgres::config::SslMode as Negotiation;
@@ -11,23 +13,21 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 use tokio_rustls::rustls::client::danger::{
     HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
 };
-use tokio_rustls::rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use tokio_rustls::rustls::crypto::{self, WebPkiSupportedAlgorithms};
+use tokio_rustls::rustls::crypto::{self, CryptoProvider, WebPkiSupportedAlgorithms};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{
     CertificateDer, CertificateRevocationListDer, PrivateKeyDer, ServerName,
     SubjectPublicKeyInfoDer, UnixTime,
 };
-use tokio_rustls::rustls::server::ParsedCertificate;
+use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio_rustls::rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
-    version,
+    CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme, version,
 };
-use x509_cert::Certificate;
-use x509_cert::der::Encode;
 
 use crate::url::{SslMode, TlsSettings};
-use certificates::{Revocations, check_validity, is_version_1, parse};
+use certificates::Certificate;
+use path::TrustPath;
+use revocations::Revocations;
 
 impl TlsSettings {
     /// How to connect to a TCP host. The second way is tried if the server refuses the first.
@@ -49,7 +49,7 @@ impl TlsSettings {
                 Some(_) => self.revocations()?,
                 None => Vec::new(),
             },
-            trusted,
+            trusted: trusted.as_deref().map(parse_all),
             checks_name: self.mode() == SslMode::VerifyFull,
             algorithms: provider.signature_verification_algorithms,
         };
@@ -65,12 +65,9 @@ impl TlsSettings {
         let own = self.certificate.as_ref().zip(self.key.as_ref());
         let mut config = match own.filter(|_| !self.omits_certificate) {
             None => builder.with_no_client_auth(),
-            Some((chain, path)) => {
-                let key = PrivateKeyDer::from_pem_file(path).map_err(|it| {
-                    unreadable(path)(format!("{it}; it must be an unencrypted PEM key"))
-                })?;
-                let config = builder.with_client_auth_cert(pem_file(chain)?, key);
-                config.map_err(unreadable(path))?
+            Some((chain, key)) => {
+                let identity = client_identity(chain, key, builder.crypto_provider())?;
+                builder.with_client_cert_resolver(Arc::new(identity))
             }
         };
         config.enable_sni = !self.omits_name;
@@ -85,8 +82,7 @@ impl TlsSettings {
         if self.uses_system_roots() {
             return Ok(Some(rustls_native_certs::load_native_certs().certs));
         }
-        let default = std::env::home_dir().map(|home| home.join(".postgresql/root.crt"));
-        match self.roots.clone().or(default.filter(|it| it.exists())) {
+        match self.roots.clone().or_else(|| default_file("root.crt")) {
             Some(path) => pem_file(&path).map(Some),
             None if self.mode() < SslMode::VerifyCa => Ok(None),
             None => Err("this sslmode needs sslrootcert=FILE or sslrootcert=system".into()),
@@ -112,6 +108,9 @@ impl TlsSettings {
                 ));
             }
         }
+        if paths.is_empty() && !self.uses_system_roots() {
+            paths.extend(default_file("root.crl"));
+        }
         let mut lists = Vec::new();
         for path in &paths {
             for list in pem_file::<CertificateRevocationListDer<'static>>(path)? {
@@ -120,6 +119,43 @@ impl TlsSettings {
         }
         Ok(lists)
     }
+}
+
+/// A file of libpq's own directory, if it exists.
+fn default_file(name: &str) -> Option<PathBuf> {
+    let roaming = std::env::var_os("APPDATA").filter(|_| cfg!(windows));
+    let roaming = roaming.map(|dir| Path::new(&dir).join("postgresql"));
+    let home = std::env::home_dir().map(|home| home.join(".postgresql"));
+    let mut paths = roaming.iter().chain(&home).map(|dir| dir.join(name));
+    paths.find(|path| path.exists())
+}
+
+/// Compares the keys itself, because rustls cannot read a version 1 certificate.
+fn client_identity(
+    chain_file: &Path,
+    key_file: &Path,
+    provider: &CryptoProvider,
+) -> Result<SingleCertAndKey, String> {
+    let key = PrivateKeyDer::from_pem_file(key_file)
+        .map_err(|cause| format!("{cause}; it must be an unencrypted PEM key"))
+        .map_err(unreadable(key_file))?;
+    let key = (provider.key_provider.load_private_key(key))
+        .map_err(|_| "use a key of RSA with 2,048 to 4,096 bits, P-256, P-384 or Ed25519")
+        .map_err(unreadable(key_file))?;
+    let identity = CertifiedKey::new(pem_file(chain_file)?, key);
+    let certified = (identity.end_entity_cert())
+        .and_then(|der| Certificate::parse(der)?.public_key())
+        .map_err(unreadable(chain_file))?;
+    if identity
+        .key
+        .public_key()
+        .is_some_and(|key| *key != *certified)
+    {
+        return Err(unreadable(key_file)(
+            "it must be the key of the first certificate in sslcert",
+        ));
+    }
+    Ok(identity.into())
 }
 
 fn pem_file<T: PemObject>(path: &Path) -> Result<Vec<T>, String> {
@@ -136,21 +172,11 @@ fn unreadable<E: Display>(path: &Path) -> impl FnOnce(E) -> String {
 }
 
 /// The cause and remedy of a failure that rustls names only by its variant.
-pub(crate) fn explain(error: &Error) -> Option<&'static str> {
-    use CertificateError as Bad;
+pub(crate) fn explain(error: &Error) -> Option<&str> {
     Some(match error {
-        Error::InvalidCertificate(Bad::Expired) => {
-            "the server's certificate or its authority has expired; renew it"
-        }
-        Error::InvalidCertificate(Bad::NotValidYet) => {
-            "the server's certificate or its authority is not valid yet; check the clock"
-        }
-        Error::InvalidCertificate(Bad::UnknownIssuer) => {
-            "no authority in sslrootcert has signed the server's certificate"
-        }
-        Error::InvalidCertificate(Bad::Revoked) => "the server's certificate has been revoked",
-        Error::InvalidCertificate(Bad::UnknownRevocationStatus) => {
-            "sslcrl has no current revocation list of the server's authority"
+        Error::General(refusal) => refusal,
+        Error::InvalidCertificate(CertificateError::BadEncoding) => {
+            "a certificate or revocation list of the server's chain does not follow RFC 5280; reissue it"
         }
         Error::AlertReceived(tokio_rustls::rustls::AlertDescription::HandshakeFailure) => {
             "the server has no TLS algorithm in common with the node, which supports keys of RSA, \
@@ -162,49 +188,20 @@ pub(crate) fn explain(error: &Error) -> Option<&'static str> {
 
 #[derive(Debug)]
 struct Verifier {
-    trusted: Option<Vec<CertificateDer<'static>>>,
+    trusted: Option<Vec<Certificate>>,
     revocations: Vec<Revocations>,
     checks_name: bool,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-fn parse_all<'a, 'b: 'a>(
-    all: impl IntoIterator<Item = &'a CertificateDer<'b>>,
-) -> Vec<Certificate> {
-    all.into_iter().filter_map(|it| parse(it).ok()).collect()
+fn parse_all(all: &[CertificateDer<'_>]) -> Vec<Certificate> {
+    all.iter().flat_map(Certificate::parse).collect()
 }
 
-/// The Web PKI rules refuse version 1, which the recipe in PostgreSQL's manual gives with OpenSSL 3.0.
-fn version_1(certificate: &CertificateDer<'_>) -> Option<Certificate> {
-    parse(certificate).ok().filter(is_version_1)
-}
-
-impl Verifier {
-    fn check_chain(
-        &self,
-        (leaf, intermediates): (&CertificateDer<'_>, &[CertificateDer<'_>]),
-        roots: &[&CertificateDer<'static>],
-        now: UnixTime,
-    ) -> Result<(), Error> {
-        // A self-signed certificate is usually marked as a CA, which no chain may end in.
-        if roots.iter().any(|it| it.as_ref() == leaf.as_ref()) {
-            return Ok(());
-        }
-        let all = self.algorithms.all;
-        if let Some(leaf) = version_1(leaf) {
-            let (intermediates, roots) =
-                (parse_all(intermediates), parse_all(roots.iter().copied()));
-            return Ok(certificates::check_chain(
-                &leaf,
-                (&intermediates, &roots),
-                now,
-                all,
-            )?);
-        }
-        let (leaf, mut store) = (ParsedCertificate::try_from(leaf)?, RootCertStore::empty());
-        store.add_parsable_certificates(roots.iter().map(|it| (*it).clone()));
-        verify_server_cert_signed_by_trust_anchor(&leaf, &store, intermediates, now, all)
-    }
+fn version_1(der: &CertificateDer<'_>) -> Option<Certificate> {
+    Certificate::parse(der)
+        .ok()
+        .filter(Certificate::is_version_1)
 }
 
 impl ServerCertVerifier for Verifier {
@@ -216,36 +213,11 @@ impl ServerCertVerifier for Verifier {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let Some(trusted) = &self.trusted else {
-            return Ok(ServerCertVerified::assertion());
-        };
-        let chain = (leaf, intermediates);
-        let validity = |root: &[u8]| parse(root).map_or(Ok(()), |it| check_validity(&it, now));
-        let (current, outdated): (Vec<_>, Vec<_>) =
-            trusted.iter().partition(|it| validity(it).is_ok());
-        if let Err(error) = self.check_chain(chain, &current, now) {
-            let mut outdated = outdated.into_iter();
-            let root = outdated.find(|it| self.check_chain(chain, &[*it], now).is_ok());
-            return Err(root
-                .and_then(|it| validity(it).err())
-                .map_or(error, Error::from));
-        }
-        if !self.revocations.is_empty() {
-            for certificate in std::iter::once(leaf).chain(intermediates) {
-                Revocations::check(&self.revocations, &parse(certificate)?, now)?;
-            }
-        }
-        // The chain's check applies name constraints to alternative names only.
-        let mut authorities = intermediates.iter().chain(current);
-        let by_common_name = self.checks_name
-            && parse(leaf).is_ok_and(|it| certificates::has_common_name(&it, name))
-            && authorities.all(|it| parse(it).is_ok_and(|it| !certificates::constrains_names(&it)));
-        if self.checks_name && !by_common_name {
-            let parsed = ParsedCertificate::try_from(leaf);
-            verify_server_name(
-                &parsed.map_err(|_| CertificateError::NotValidForName)?,
-                name,
-            )?;
+        if let Some(trusted) = &self.trusted {
+            let (server, sent) = (Certificate::parse(leaf)?, parse_all(intermediates));
+            let path = TrustPath::find(&server, &sent, trusted, now)?;
+            let host = self.checks_name.then_some(name);
+            path.verify(host, &self.revocations, self.algorithms.all)?;
         }
         Ok(ServerCertVerified::assertion())
     }
@@ -264,10 +236,10 @@ impl ServerCertVerifier for Verifier {
                 &self.algorithms,
             );
         };
-        let signed = (message, signature.signature());
-        let is_signed = self.algorithms.mapping.iter().any(|(scheme, algorithms)| {
-            *scheme == signature.scheme && certificates::has_signed(&signer, signed, algorithms)
-        });
+        let algorithms = (self.algorithms.mapping.iter())
+            .filter(|(scheme, _)| *scheme == signature.scheme)
+            .flat_map(|(_, algorithms)| algorithms.iter().copied());
+        let is_signed = signer.has_signed(message, signature.signature(), algorithms) == Some(true);
         let valid = is_signed.then(HandshakeSignatureValid::assertion);
         Ok(valid.ok_or(CertificateError::BadSignature)?)
     }
@@ -286,8 +258,7 @@ impl ServerCertVerifier for Verifier {
                 &self.algorithms,
             );
         };
-        let key = signer.tbs_certificate.subject_public_key_info.to_der();
-        let key = SubjectPublicKeyInfoDer::from(key.map_err(|_| CertificateError::BadEncoding)?);
+        let key = SubjectPublicKeyInfoDer::from(signer.public_key()?);
         crypto::verify_tls13_signature_with_raw_key(message, &key, signature, &self.algorithms)
     }
 

@@ -1,192 +1,175 @@
-//! Certificate handling in which libpq differs from the Web PKI rules: version 1, common names, the
-//! validity of trusted certificates, and revocation lists in local files.
+//! Reads the certificates that libpq accepts, which include version 1, and matches host names as it does.
 
+use std::fmt::Display;
 use std::net::IpAddr;
 
-use tokio_rustls::rustls::CertificateError;
-use tokio_rustls::rustls::pki_types::{ServerName, SignatureVerificationAlgorithm, UnixTime};
-use x509_cert::crl::RevokedCert;
-use x509_cert::der::oid::AssociatedOid;
+use tokio_rustls::rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, UnixTime};
+use tokio_rustls::rustls::{CertificateError, Error};
+use x509_cert::der::asn1::BitStringRef;
 use x509_cert::der::oid::db::rfc4519::COMMON_NAME;
-use x509_cert::der::{self, AnyRef, Decode, Encode, Tag, Tagged};
+use x509_cert::der::oid::{AssociatedOid, ObjectIdentifier};
+use x509_cert::der::{self, AnyRef, Decode, Encode};
+use x509_cert::ext::Extension;
 use x509_cert::ext::pkix::name::GeneralName;
-use x509_cert::ext::pkix::{
-    BasicConstraints, ExtendedKeyUsage, KeyUsage, NameConstraints, SubjectAltName,
-};
-use x509_cert::name::Name;
-use x509_cert::spki::AlgorithmIdentifierOwned;
+use x509_cert::ext::pkix::{AuthorityKeyIdentifier, SubjectAltName, SubjectKeyIdentifier};
 use x509_cert::time::Time;
-use x509_cert::{Certificate, Version};
+use x509_cert::{TbsCertificate, Version};
 
-type Checked<T = ()> = Result<T, CertificateError>;
-type Algorithms<'a> = &'a [&'a dyn SignatureVerificationAlgorithm];
+pub(super) type Checked<T = ()> = Result<T, Error>;
+pub(super) type Algorithms<'a> = &'a [&'a dyn SignatureVerificationAlgorithm];
 
-/// Intermediate authorities above a version 1 certificate.
-const INTERMEDIATES_MAX: u8 = 6;
-
-pub(super) fn parse(der: &[u8]) -> Checked<Certificate> {
-    Certificate::from_der(der).map_err(bad)
+pub(super) fn malformed(_: der::Error) -> Error {
+    CertificateError::BadEncoding.into()
 }
 
-fn bad(_: der::Error) -> CertificateError {
-    CertificateError::BadEncoding
-}
-
-pub(super) fn is_version_1(certificate: &Certificate) -> bool {
-    certificate.tbs_certificate.version == Version::V1
-}
-
-fn seconds(time: Time) -> u64 {
+pub(super) fn seconds(time: Time) -> u64 {
     time.to_unix_duration().as_secs()
 }
 
-pub(super) fn check_validity(certificate: &Certificate, now: UnixTime) -> Checked {
-    let validity = certificate.tbs_certificate.validity;
-    match now.as_secs() {
-        now if now < seconds(validity.not_before) => Err(CertificateError::NotValidYet),
-        now if now > seconds(validity.not_after) => Err(CertificateError::Expired),
-        _ => Ok(()),
-    }
-}
-
-/// Whether `id` is `content`, which lacks the outer tag and length.
-fn is(id: &AlgorithmIdentifierOwned, content: &[u8]) -> bool {
-    let der = id.to_der().unwrap_or_default();
-    AnyRef::from_der(&der).is_ok_and(|it| it.value() == content)
-}
-
-/// Whether the key of `signer` made `signature` with one of the algorithms.
-pub(super) fn has_signed(
-    signer: &Certificate,
-    (message, signature): (&[u8], &[u8]),
-    algorithms: Algorithms<'_>,
-) -> bool {
-    let info = &signer.tbs_certificate.subject_public_key_info;
-    let key = info.subject_public_key.raw_bytes();
-    algorithms.iter().any(|it| {
-        is(&info.algorithm, &it.public_key_alg_id())
-            && it.verify_signature(key, message, signature).is_ok()
-    })
-}
-
-fn has_issued(issuer: &Certificate, issued: &Certificate, algorithms: Algorithms<'_>) -> bool {
-    let named = algorithms.iter().copied();
-    let named: Vec<_> = named
-        .filter(|it| is(&issued.signature_algorithm, &it.signature_alg_id()))
-        .collect();
-    let signature = issued.signature.raw_bytes();
-    issuer.tbs_certificate.subject == issued.tbs_certificate.issuer
-        && (issued.tbs_certificate.to_der())
-            .is_ok_and(|signed| has_signed(issuer, (&signed, signature), &named))
-}
-
-/// Whether it may sign a chain with `below` intermediates. Constraints that are not checked here forbid it.
-fn may_issue(issuer: &Certificate, below: u8) -> bool {
-    let fields = &issuer.tbs_certificate;
-    let is_authority = matches!(
-        fields.get::<BasicConstraints>(),
-        Ok(Some((_, it))) if it.ca && it.path_len_constraint.is_none_or(|most| below <= most)
-    );
-    let signs = fields.get::<KeyUsage>();
-    let signs = signs.is_ok_and(|it| it.is_none_or(|(_, usage)| usage.key_cert_sign()));
-    let is_understood = fields.extensions.iter().flatten().all(|it| {
-        ![NameConstraints::OID, ExtendedKeyUsage::OID].contains(&it.extn_id)
-            && (!it.critical || [BasicConstraints::OID, KeyUsage::OID].contains(&it.extn_id))
-    });
-    is_authority && signs && is_understood
-}
-
-/// Follows the issuers of a version 1 certificate to one of the roots.
-pub(super) fn check_chain(
-    leaf: &Certificate,
-    (intermediates, roots): (&[Certificate], &[Certificate]),
-    now: UnixTime,
-    algorithms: Algorithms<'_>,
-) -> Checked {
-    let mut current = leaf;
-    for below in 0..=INTERMEDIATES_MAX {
-        check_validity(current, now)?;
-        let issued = |issuer: &Certificate| has_issued(issuer, current, algorithms);
-        let is_anchor = |it: &Certificate| is_version_1(it) || may_issue(it, below);
-        if roots.iter().any(|it| is_anchor(it) && issued(it)) {
-            return Ok(());
-        }
-        let mut issuers = intermediates.iter();
-        let issuer = issuers.find(|it| may_issue(it, below) && issued(it));
-        current = issuer.ok_or(CertificateError::UnknownIssuer)?;
-    }
-    Err(CertificateError::UnknownIssuer)
-}
-
-pub(super) fn constrains_names(authority: &Certificate) -> bool {
-    let mut extensions = authority.tbs_certificate.extensions.iter().flatten();
-    extensions.any(|it| it.extn_id == NameConstraints::OID)
-}
-
-/// libpq's rule: the common name counts if no alternative name has the host's type.
-pub(super) fn has_common_name(certificate: &Certificate, host: &ServerName<'_>) -> bool {
-    let (fields, host) = (&certificate.tbs_certificate, host.to_str());
-    let is_address = host.parse::<IpAddr>().is_ok();
-    let overrides = |name: &GeneralName| match name {
-        GeneralName::IpAddress(_) => is_address,
-        GeneralName::DnsName(_) => !is_address,
-        _ => false,
-    };
-    let alternatives = fields.get::<SubjectAltName>();
-    if !alternatives.is_ok_and(|it| it.is_none_or(|(_, names)| !names.0.iter().any(overrides))) {
-        return false;
-    }
-    let mut attributes = fields.subject.0.iter().flat_map(|it| it.0.iter());
-    let name = attributes.find(|it| it.oid == COMMON_NAME);
-    name.is_some_and(|name| {
-        let name = name.value.value();
-        match (name.strip_prefix(b"*."), host.split_once('.')) {
-            (Some(domain), Some((_, rest))) if !is_address => {
-                domain.eq_ignore_ascii_case(rest.as_bytes())
-            }
-            _ => name.eq_ignore_ascii_case(host.as_bytes()),
-        }
-    })
-}
-
-/// A revocation list. It is trusted as the root certificates are, so its signature is not checked.
 #[derive(Debug)]
-pub(super) struct Revocations {
-    issuer: Name,
-    next_update: Option<Time>,
-    revoked: Vec<RevokedCert>,
+pub(super) struct Certificate {
+    pub(super) der: CertificateDer<'static>,
+    pub(super) fields: TbsCertificate,
 }
 
-impl Revocations {
-    /// Reads the fields one by one, because the library's type refuses version 1 lists.
-    pub(super) fn parse(der: &[u8]) -> der::Result<Self> {
-        let missing = || Tag::Sequence.value_error();
-        let outer = Vec::<AnyRef<'_>>::from_der(der)?;
-        let fields: Vec<AnyRef<'_>> = outer.first().ok_or_else(missing)?.decode_as()?;
-        // The algorithm, the issuer and the revoked certificates; this update and the next.
-        let mut sequences = fields.iter().filter(|it| it.tag() == Tag::Sequence).skip(1);
-        let is_time = |it: &&AnyRef<'_>| matches!(it.tag(), Tag::UtcTime | Tag::GeneralizedTime);
-        let next_update = fields.iter().filter(is_time).nth(1);
+impl Certificate {
+    pub(super) fn parse(der: &CertificateDer<'_>) -> Checked<Self> {
+        let parsed = x509_cert::Certificate::from_der(der).map_err(malformed)?;
+        if parsed.signature_algorithm != parsed.tbs_certificate.signature {
+            return Err(CertificateError::BadEncoding.into());
+        }
         Ok(Self {
-            issuer: Name::from_der(&sequences.next().ok_or_else(missing)?.to_der()?)?,
-            next_update: (next_update.map(|it| Time::from_der(&it.to_der()?))).transpose()?,
-            revoked: sequences
-                .next()
-                .map_or(Ok(Vec::new()), |it| it.decode_as())?,
+            der: der.clone().into_owned(),
+            fields: parsed.tbs_certificate,
         })
     }
 
-    /// A certificate needs a current list of its issuer, and must be on none.
-    pub(super) fn check(lists: &[Self], certificate: &Certificate, now: UnixTime) -> Checked {
-        let fields = &certificate.tbs_certificate;
-        let lists = || lists.iter().filter(|it| it.issuer == fields.issuer);
-        let mut revoked = lists().flat_map(|it| &it.revoked);
-        if revoked.any(|it| it.serial_number == fields.serial_number) {
-            return Err(CertificateError::Revoked);
+    /// An error that names this certificate. `problem` completes the sentence and gives the remedy.
+    pub(super) fn refusal(&self, problem: impl Display) -> Error {
+        let subject = self.fields.subject.to_string();
+        Error::General(format!("the certificate {subject:?} {problem}"))
+    }
+
+    pub(super) fn require(&self, holds: bool, problem: &str) -> Checked {
+        holds.then_some(()).ok_or_else(|| self.refusal(problem))
+    }
+
+    /// The recipe in PostgreSQL's manual gives this version with OpenSSL 3.0. rustls cannot read it.
+    pub(super) fn is_version_1(&self) -> bool {
+        self.fields.version == Version::V1
+    }
+
+    pub(super) fn extensions(&self) -> impl Iterator<Item = &Extension> {
+        self.fields.extensions.iter().flatten()
+    }
+
+    pub(super) fn extension<'a, T: Decode<'a> + AssociatedOid>(&'a self) -> Checked<Option<T>> {
+        let found = self.fields.get::<T>().map_err(malformed)?;
+        Ok(found.map(|(_critical, value)| value))
+    }
+
+    pub(super) fn attributes(&self, kind: ObjectIdentifier) -> impl Iterator<Item = &[u8]> {
+        let all = self.fields.subject.0.iter().flat_map(|set| set.0.iter());
+        all.filter(move |attribute| attribute.oid == kind)
+            .map(|attribute| attribute.value.value())
+    }
+
+    pub(super) fn alternative_names(&self) -> Checked<Vec<GeneralName>> {
+        Ok(self.extension::<SubjectAltName>()?.unwrap_or_default().0)
+    }
+
+    pub(super) fn public_key(&self) -> Checked<Vec<u8>> {
+        let key = &self.fields.subject_public_key_info;
+        key.to_der().map_err(malformed)
+    }
+
+    pub(super) fn check_validity(&self, now: UnixTime) -> Checked {
+        let (validity, now) = (self.fields.validity, now.as_secs());
+        let has_begun = now >= seconds(validity.not_before);
+        self.require(has_begun, "is not valid yet; check the clock")?;
+        self.require(now < seconds(validity.not_after), "has expired; renew it")
+    }
+
+    /// Whether this certificate names that issuer. It says nothing about the signature.
+    pub(super) fn names_issuer(&self, issuer: &Self) -> bool {
+        let identifiers = || -> Checked<bool> {
+            let wanted = self
+                .extension::<AuthorityKeyIdentifier>()?
+                .unwrap_or_default();
+            let keys = wanted
+                .key_identifier
+                .zip(issuer.extension::<SubjectKeyIdentifier>()?);
+            let above = GeneralName::DirectoryName(issuer.fields.issuer.clone());
+            let serial = wanted.authority_cert_serial_number;
+            Ok(keys.is_none_or(|(wanted, key)| wanted == key.0)
+                && serial.is_none_or(|serial| serial == issuer.fields.serial_number)
+                && wanted
+                    .authority_cert_issuer
+                    .is_none_or(|names| names.contains(&above)))
+        };
+        self.fields.issuer == issuer.fields.subject && identifiers().unwrap_or(false)
+    }
+
+    /// Whether its key made the signature. `None` if none of the algorithms suits the key.
+    pub(super) fn has_signed<'a>(
+        &self,
+        message: &[u8],
+        signature: &[u8],
+        algorithms: impl IntoIterator<Item = &'a dyn SignatureVerificationAlgorithm>,
+    ) -> Option<bool> {
+        let info = &self.fields.subject_public_key_info;
+        let (kind, key) = (
+            info.algorithm.to_der().ok()?,
+            info.subject_public_key.raw_bytes(),
+        );
+        let kind = AnyRef::from_der(&kind).ok()?.value();
+        (algorithms.into_iter())
+            .filter(|algorithm| *algorithm.public_key_alg_id() == *kind)
+            .map(|algorithm| algorithm.verify_signature(key, message, signature).is_ok())
+            .max()
+    }
+
+    /// Whether its key signed a certificate or a revocation list.
+    pub(super) fn has_issued(&self, der: &[u8], algorithms: Algorithms<'_>) -> Checked<bool> {
+        let [content, named, signature] = <[AnyRef<'_>; 3]>::from_der(der).map_err(malformed)?;
+        let signature: BitStringRef<'_> = signature.decode_as().map_err(malformed)?;
+        let algorithms = (algorithms.iter().copied())
+            .filter(|algorithm| *algorithm.signature_alg_id() == *named.value());
+        let content = content.to_der().map_err(malformed)?;
+        let verdict = self.has_signed(&content, signature.raw_bytes(), algorithms);
+        verdict.ok_or_else(|| {
+            self.refusal(
+                "signs with an unsupported algorithm; let it sign with SHA-256 or SHA-384 and a key \
+                 of RSA, P-256 or P-384, or with Ed25519",
+            )
+        })
+    }
+
+    /// libpq's rule: the common name counts only if no alternative name has the host's type.
+    pub(super) fn is_for_host(&self, host: &str) -> Checked<bool> {
+        let address = host.parse().ok().map(|address| match address {
+            IpAddr::V4(address) => address.octets().to_vec(),
+            IpAddr::V6(address) => address.octets().to_vec(),
+        });
+        let matches = |name: &[u8]| match (name.strip_prefix(b"*."), host.split_once('.')) {
+            (Some(domain), Some((_, rest))) if address.is_none() && !domain.is_empty() => {
+                domain.eq_ignore_ascii_case(rest.as_bytes())
+            }
+            _ => name.eq_ignore_ascii_case(host.as_bytes()),
+        };
+        let mut common_name = self.attributes(COMMON_NAME).next();
+        for name in self.alternative_names()? {
+            match (name, &address) {
+                (GeneralName::DnsName(name), _) if matches(name.as_bytes()) => return Ok(true),
+                (GeneralName::IpAddress(named), Some(address)) if named.as_bytes() == address => {
+                    return Ok(true);
+                }
+                (GeneralName::DnsName(_), None) | (GeneralName::IpAddress(_), Some(_)) => {
+                    common_name = None
+                }
+                _ => {}
+            }
         }
-        match lists().any(|it| it.next_update.is_none_or(|at| now.as_secs() <= seconds(at))) {
-            true => Ok(()),
-            false => Err(CertificateError::UnknownRevocationStatus),
-        }
+        Ok(common_name.is_some_and(matches))
     }
 }
