@@ -35,6 +35,8 @@ pub(super) struct BatchParams {
     wait: Option<Period>,
     /// The number of the first message in its idempotency key. The default is 1.
     first: Option<u64>,
+    /// Also report each message's status at the time that it was accepted.
+    statuses: Option<bool>,
 }
 
 /// A batch in JSON or CBOR.
@@ -148,9 +150,16 @@ pub(super) async fn send_batch(
         accepted: statuses.len() as u64,
         duplicates: statuses.iter().filter(|it| it.duplicate).count() as u64,
         unconfirmed: statuses.iter().filter(ended_unconfirmed).count() as u64,
-        ids: statuses.into_iter().map(|it| id_text(it.id)).collect(),
+        ids: statuses.iter().map(|status| id_text(status.id)).collect(),
         state: Some(summary.state.name().to_owned()),
         headers_dropped: summary.headers_dropped,
+        statuses: match params.statuses {
+            Some(true) => statuses
+                .into_iter()
+                .map(|status| daemon.message_status(status))
+                .collect(),
+            _ => Vec::new(),
+        },
     };
     Ok(format.respond(&accepted, accepted.ids.len() * ID_BYTES))
 }

@@ -171,6 +171,9 @@ pub struct BatchAccepted {
     /// Whether the destination is known to get the message with that state without its headers.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub headers_dropped: bool,
+    /// With `statuses=true`, what a single send of each message would have returned without waiting.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub statuses: Vec<MessageStatus>,
 }
 
 /// A message in the receive queue.
