@@ -1,12 +1,15 @@
 // The packed entry `overlane/node` against real daemons. `scripts/wasm node` runs this.
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { once } from "node:events";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { promisify } from "node:util";
+import { Sends } from "../package/daemon/sends.js";
+import { OverlaneError } from "../package/errors.js";
 
 /** @import { Message, OverlaneNode } from "../package/daemon/index.js" */
 /** @import { OverlaneNode as TabNode } from "../package/index.js" */
@@ -222,4 +225,43 @@ test("calls to a frozen daemon end", LIMIT, async (t) => {
     assert.rejects(node.send("self", ""), { code: "api/broken" }),
     assert.rejects(node.request("self", "", { timeoutMs: 100 }), { code: "request/timed_out" }),
   ]);
+});
+
+test("concurrent sends share calls, and each has its own result", LIMIT, async (t) => {
+  const node = await open(join(root, "merged"));
+  t.after(() => node.close());
+  const started = t.mock.fn();
+  subscribe("http.client.request.start", started);
+  const sent = await Promise.all(Array.from({ length: 300 }, (_, n) => node.send("self", `${n}`, n === 297 ? { fileName: "f" } : {})));
+  unsubscribe("http.client.request.start", started);
+  assert.deepEqual(started.mock.calls.map((call) => call.arguments[0].request.path.includes("/batch")), [true, true, false, true]);
+  await node.outcome(sent[299].id);
+  assert.deepEqual((await node.queue({ limit: 400 })).map(({ id }) => id), sent.map(({ id }) => id));
+
+  const options = { key: AWKWARD, namespace: "keyed", headers: { note: AWKWARD } };
+  const [first, repeat, , , last, elsewhere] = await Promise.all([
+    node.send("self", BINARY, options),
+    node.send("self", BINARY, options),
+    assert.rejects(node.send("self", "other", options), { code: "delivery/key_reused" }),
+    assert.rejects(node.send("self", "", { headers: { "a b": "" } }), { code: "delivery/bad_header" }),
+    node.send("self", "", { waitMs: 60_000 }),
+    node.send("ab".repeat(20), ""),
+  ]);
+  assert.deepEqual([first.duplicate, repeat.duplicate, repeat.id, last.state, elsewhere.to], [false, true, first.id, "delivered", "ab".repeat(20)]);
+  const { body, headers } = await node.receive({ namespace: "keyed" });
+  assert.deepEqual([body, headers, (await node.send("self", BINARY, options)).id], [BINARY, options.headers, first.id]);
+});
+
+test("a refused batch is sent singly, unless it may have arrived", async () => {
+  const attempt = async (/** @type {OverlaneError} */ refusal) => {
+    /** @type {string[]} */
+    const calls = [];
+    /** @type {any} */
+    const api = { call: async (/** @type {any[]} */ ...[, , { body }]) => (calls.push(body ?? "batch"), body ?? Promise.reject(refusal)) };
+    const sends = new Sends(api);
+    const results = await Promise.all([..."abcd"].map((body) => sends.post("/v1/messages", { body }).catch(() => "!")));
+    return [calls.join(), results.join("")];
+  };
+  assert.deepEqual(await attempt(new OverlaneError("api/bad_request", "usage", "unknown field `statuses`")), ["batch,a,b,c,d", "abcd"]);
+  assert.deepEqual(await attempt(new OverlaneError("api/broken", "unreachable", "")), ["batch", "!!!!"]);
 });

@@ -6,6 +6,7 @@ import { Consumer } from "./consumer.js";
 import { leasedMessage } from "./message.js";
 import { keyOf, warnOfUnknown } from "./options.js";
 import * as reports from "./reports.js";
+import { Sends } from "./sends.js";
 import { Worker } from "./worker.js";
 
 /** @import { Abortable, Body, CodedError, Reply, Selection, SendStatus, Usage } from "../records.js" */
@@ -34,8 +35,7 @@ export class OverlaneNode {
   #home;
   #session;
   #bodies = new BodyReader();
-  /** @type {Promise<unknown>} Settles when every earlier send has. */
-  #sends = Promise.resolve();
+  #sends;
   /** @type {Set<Consumer>} */
   #consumers = new Set();
   /** @type {Map<string, Consumer>} The consumers that hold the messages of `receive`, by message id. */
@@ -54,6 +54,7 @@ export class OverlaneNode {
   constructor(session, identity) {
     const { api, home } = (this.#session = session);
     this.#api = api;
+    this.#sends = new Sends(api);
     this.#home = home;
     /** @readonly This node's address. It is empty with an application's token, which cannot read it. */
     this.did = identity.did;
@@ -135,18 +136,12 @@ export class OverlaneNode {
   }
 
   /**
-   * Posts after every earlier send has its response, since separate connections could overtake each other.
    * @param {string} path
    * @param {Body[]} bodies
    * @param {(bodies: (string | Uint8Array)[]) => Call} describe Must copy the bytes, which the caller may reuse.
    */
   #postInOrder(path, bodies, describe) {
-    return this.#bodies.submit(bodies, (bodies) => {
-      const call = describe(bodies);
-      const sent = this.#sends.then(() => this.#api.call("POST", path, call));
-      this.#sends = sent.catch(() => {});
-      return sent;
-    });
+    return this.#bodies.submit(bodies, (bodies) => this.#sends.post(path, describe(bodies)));
   }
 
   /**
@@ -165,7 +160,7 @@ export class OverlaneNode {
 
   /**
    * Resolves when the message is durable in the outbox. Calls keep their order without being awaited.
-   * Each waits for its own commit, so use `sendBatch` for throughput.
+   * Consecutive ones to one peer share a call to the daemon, and each has its own result.
    * @param {string} to
    * @param {Body} body
    * @param {SendOptions} [options]
@@ -222,7 +217,7 @@ export class OverlaneNode {
     warnOfUnknown("request", unknown);
     const query = { to, namespace, timeout: duration(timeoutMs) }, limitMs = Number(timeoutMs) + REQUEST_GRACE_MS;
     const reply = await this.#bodies.submit([body], ([body]) => (
-      this.#api.call("POST", "/v1/request", { query, key: keyOf(key, id), body: Buffer.from(body), headers, signal, limitMs, after: this.#sends })
+      this.#api.call("POST", "/v1/request", { query, key: keyOf(key, id), body: Buffer.from(body), headers, signal, limitMs, after: this.#sends.settled })
     )).catch((error) => Promise.reject(isUnanswered(error) ? new OverlaneError("request/timed_out", "refused_by_bound", error.message) : error));
     const bytes = reports.body(reply);
     return { id: reply.id, body: bytes, ...(reply.headers && { headers: reply.headers }), text: () => decodeText(bytes) };
@@ -494,7 +489,7 @@ export class OverlaneNode {
     this.#closing ??= (async () => {
       await Promise.allSettled(workers.flatMap((worker) => [worker.stop(), worker.done]));
       await this.#bodies.drained();
-      await Promise.all([this.#sends, ...[...this.#consumers].map((it) => it.close())]);
+      await Promise.all([this.#sends.settled, ...[...this.#consumers].map((it) => it.close())]);
       await this.#session.close();
       this.#resolveClosed(undefined);
     })();

@@ -127,6 +127,16 @@ class Api:
         return (wait or 0) + patience + size / SLOW_DISK_BYTES_PER_SECOND
 
     @asynccontextmanager
+    async def time_limit(self, wait: float | None, size: int) -> AsyncIterator[None]:
+        """Gives several steps the time limit of one call."""
+        limit = self._limit(wait, size)
+        try:
+            async with _time_limit(limit):
+                yield
+        except TimeoutError as error:
+            raise self.unanswered(limit) from error
+
+    @asynccontextmanager
     async def stream(
         self,
         method: str,

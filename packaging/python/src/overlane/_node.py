@@ -31,6 +31,7 @@ from ._records import (
     parse_status,
     reason_text,
 )
+from ._sends import Send
 from ._session import NodeOptions, Session
 
 # The daemon's own error for a request says more, so it gets this long to arrive.
@@ -122,10 +123,11 @@ class AsyncNode:
 
         For 7 days, a repeat with the same `key` returns the first message. `id` is the command line's name for `key`.
         The node keeps trying for `ttl`, 7 days by default. `file_name` is a name for `recv --save`.
+        Concurrent sends to one peer share a call to the daemon, and each has its own result.
         """
         query = {"to": to, "namespace": namespace, "ttl": duration(ttl), "file_name": file_name}
-        options = {"key": _key(key, id), "headers": headers, "wait": wait}
-        return parse_status(await self._api.call("POST", "/v1/messages", query, encode(body), **options))
+        send = Send(query, encode(body), _key(key, id), dict(headers or {}), wait, asyncio.Future())
+        return parse_status(await self._session.sends.submit(send))
 
     async def send_many(
         self,

@@ -14,6 +14,7 @@ from typing import Any, TypedDict
 from ._api import DAEMON_GONE, GRACE_SECONDS, RECONNECT_SECONDS, Address, Api, first_line, log
 from ._home import Home
 from ._records import OverlaneError
+from ._sends import Sends
 
 HOME_IN_USE_WAIT_SECONDS = 30
 FAILED_START_RETRY_SECONDS = 5
@@ -73,6 +74,7 @@ class Session:
         # A running future ignores the cancellation of those that wait for it.
         self._closing.set_running_or_notify_cancel()
         self.api = self.connect()
+        self.sends = Sends(self.api)
 
     def _address(self) -> Address:
         url, token = self._options.get("url"), self._options.get("token")
@@ -135,6 +137,7 @@ class Session:
             # A deep home has an address only once it exists.
             await self.api.close()
             self.api = self.connect()
+            self.sends = Sends(self.api)
 
     async def _identify(self) -> str | OverlaneError:
         try:
