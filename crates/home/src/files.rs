@@ -109,7 +109,7 @@ fn folder_of(path: &Path) -> &Path {
 /// Durably writes a new private file. Unlike [`replace`], it uses no other name in the directory.
 pub fn create(path: &Path, bytes: &[u8]) -> Result<(), HomeError> {
     let mut file = os::create_private(path).map_err(HomeError::io("write", path))?;
-    if let Err(error) = file.write_all(bytes).and_then(|()| file.sync_all()) {
+    if let Err(error) = file.write_all(bytes).and_then(|()| os::flush_file(&file)) {
         let _ = fs::remove_file(path);
         return Err(HomeError::io("write", path)(error));
     }
@@ -129,7 +129,7 @@ pub fn replace(path: &Path, bytes: &[u8], mode: u32) -> Result<(), HomeError> {
     let write = || -> std::io::Result<()> {
         let mut file = os::create_with_mode(&temporary, mode)?;
         file.write_all(bytes)?;
-        file.sync_all()?;
+        os::flush_file(&file)?;
         fs::rename(&temporary, path)?;
         os::flush(folder_of(path))
     };

@@ -7,6 +7,7 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 
+mod shell;
 #[cfg(unix)]
 mod unix;
 #[cfg(unix)]
@@ -16,6 +17,7 @@ mod windows;
 #[cfg(windows)]
 use windows as system;
 
+pub use shell::could_not_run;
 pub use system::{
     Dir, access, access_at, check_writable, create_private_dir, create_private_dirs,
     create_with_mode, detach, file_id, file_id_at, flush, flush_file_system, free_bytes, kill_tree,
@@ -66,6 +68,14 @@ pub type FileId = (u64, u64);
 /// Creates a file that only its owner can access. Fails if it exists.
 pub fn create_private(path: &Path) -> io::Result<File> {
     create_with_mode(path, 0o600)
+}
+
+/// Flushes an open file to the device, or as far as its file system can.
+pub fn flush_file(file: &File) -> io::Result<()> {
+    let flushed = file.sync_all();
+    #[cfg(unix)]
+    let flushed = unix::or_plain_fsync(flushed, file);
+    flushed
 }
 
 fn require_unlinked(file: File, links: u64) -> io::Result<File> {

@@ -3,6 +3,16 @@ use std::io::{ErrorKind, Write};
 
 use super::*;
 
+#[cfg(unix)]
+#[test]
+fn only_an_unsupported_flush_falls_back_to_fsync() {
+    use rustix::io::Errno;
+    let file = tempfile::tempfile().unwrap();
+    let after = |errno: Errno| unix::or_plain_fsync(Err(errno.into()), &file);
+    assert!(after(Errno::NOTSUP).is_ok());
+    assert!(after(Errno::IO).is_err() && after(Errno::NOSPC).is_err());
+}
+
 #[test]
 fn new_files_and_directories_are_private() {
     let root = tempfile::tempdir().unwrap();

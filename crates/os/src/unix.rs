@@ -121,7 +121,17 @@ pub fn file_id_at(_path: &Path, metadata: &Metadata) -> FileId {
 
 /// Flushes a file, or the entries of a directory, to the device.
 pub fn flush(path: &Path) -> io::Result<()> {
-    File::open(path)?.sync_all()
+    crate::flush_file(&File::open(path)?)
+}
+
+/// On macOS, SMB and some other file systems refuse `F_FULLFSYNC`. No other failure is retried,
+/// because a second flush can succeed although the data is lost.
+pub(crate) fn or_plain_fsync(flushed: io::Result<()>, file: &File) -> io::Result<()> {
+    let unsupported = [Errno::NOTSUP, Errno::OPNOTSUPP, Errno::NOTTY, Errno::INVAL];
+    match flushed.as_ref().err().and_then(Errno::from_io_error) {
+        Some(errno) if unsupported.contains(&errno) => Ok(rustix::fs::fsync(file)?),
+        _ => flushed,
+    }
 }
 
 /// Flushes the whole file system that holds `path`. Only Linux can, and others return `None`.
@@ -272,7 +282,7 @@ impl Dir {
 
     /// Flushes a file or subdirectory.
     pub fn flush(&self, name: &[u8]) -> io::Result<()> {
-        open_at(&self.0, name, OFlags::RDONLY, 0)?.sync_all()
+        crate::flush_file(&open_at(&self.0, name, OFlags::RDONLY, 0)?)
     }
 
     /// Moves a subdirectory to `target`. Fails if that exists.

@@ -77,7 +77,7 @@ impl<'a> Keep<'a> {
         let written = bytes.and_then(|bytes| {
             self.file.set_len(0)?;
             self.file.write_all(&bytes)?;
-            self.file.sync_all()?;
+            overlane_os::flush_file(&self.file)?;
             sync_parent(self.path)
         });
         written.map_err(|cause| unwritable(self.path, &cause))

@@ -180,7 +180,7 @@ pub(super) fn lock(file: &File) -> io::Result<()> {
 }
 
 fn move_file(file: &File, from: &Path, to: &Path) -> io::Result<()> {
-    file.sync_all()?;
+    overlane_os::flush_file(file)?;
     // Unlike a rename, a link never replaces its target.
     match fs::hard_link(from, to) {
         Ok(()) => fs::remove_file(from),

@@ -140,7 +140,7 @@ impl Indexes {
         files::private_dir(dir).map_err(io::Error::other)?;
         let mut file = File::create(dir.join(file_name(about, *modified_ns)))?;
         file.write_all(index)?;
-        file.sync_all()
+        overlane_os::flush_file(&file)
     }
 }
 

@@ -236,7 +236,14 @@ mod platform {
 
     #[cfg(target_vendor = "apple")]
     pub(super) fn flush(file: &File) -> io::Result<()> {
-        Ok(rustix::fs::fcntl_fullfsync(file)?)
+        use rustix::io::Errno;
+        Ok(match rustix::fs::fcntl_fullfsync(file) {
+            // SMB and some other file systems do not have this call.
+            Err(Errno::NOTSUP | Errno::OPNOTSUPP | Errno::NOTTY | Errno::INVAL) => {
+                rustix::fs::fsync(file)
+            }
+            flushed => flushed,
+        }?)
     }
 
     #[cfg(target_vendor = "apple")]

@@ -14,9 +14,6 @@ use super::recv::body;
 use super::save::safe_name;
 use crate::cli::output::Failure;
 
-/// The shell's exit codes for a command that is not executable or not found.
-const NOT_RUN: [Option<i32>; 2] = [Some(126), Some(127)];
-
 pub(super) enum Ended {
     Exited(ExitStatus),
     /// It was killed at this time limit.
@@ -87,7 +84,9 @@ pub(super) async fn run(
         Ok(ended)
     };
     let cause = match spawn.await {
-        Ok(Ended::Exited(status)) if NOT_RUN.contains(&status.code()) => status.to_string(),
+        Ok(Ended::Exited(status)) if overlane_os::could_not_run(command, status) => {
+            status.to_string()
+        }
         Ok(ended) => return Ok(ended),
         Err(cause) => cause.to_string(),
     };

@@ -44,7 +44,7 @@ impl SaveDir {
         let path = self.path(name);
         let written = self.temporary().and_then(|mut file| {
             file.write_all(body)?;
-            file.as_file().sync_all()?;
+            overlane_os::flush_file(file.as_file())?;
             file.persist(&path)?;
             sync_parent(&path)
         });
@@ -63,7 +63,7 @@ impl SaveDir {
         let write = || {
             let mut file = self.temporary()?;
             file.write_all(body)?;
-            file.as_file().sync_all()?;
+            overlane_os::flush_file(file.as_file())?;
             let file = file.into_temp_path();
             let mut failure = io::Error::from(io::ErrorKind::AlreadyExists);
             // File systems refuse a name with many different errors, so any error leads to a plainer one.
