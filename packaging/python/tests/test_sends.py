@@ -73,7 +73,7 @@ def test_each_send_has_its_own_options_result_and_error(home: Path) -> None:
 
 
 def test_an_older_daemon_is_asked_once(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    calls = Calls(monkeypatch, OverlaneError("api/bad_request", "usage", "statuses: unknown field `statuses`"))
+    calls = Calls(monkeypatch, OverlaneError("api/bad_request", "usage", "unknown query parameter `statuses`"))
     sent, messages = exchange(home, *[{"body": ""}] * 4)
     assert sorted(status.id for status in sent) == sorted(message.id for message in messages)
     assert calls.sizes == [4, 1, 1, 1, 1, 1]

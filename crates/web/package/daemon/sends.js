@@ -76,7 +76,7 @@ export class Sends {
     } catch (error) {
       if (!queuedNothing(error)) return batch.forEach((send) => send.reject(error));
       // A daemon older than 0.4.0 refuses the parameter.
-      if (String(error).includes("unknown field `statuses`")) this.#daemonMerges = false;
+      if (String(error).includes("unknown query parameter `statuses`")) this.#daemonMerges = false;
       // Halving finds the sends that are at fault, and keeps the order of the others.
       await this.#post(path, batch.slice(0, batch.length >> 1));
       await this.#post(path, batch.slice(batch.length >> 1));

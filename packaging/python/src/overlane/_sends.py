@@ -97,7 +97,7 @@ class Sends:
         except Exception as error:
             if len(batch) > 1 and _queued_nothing(error):
                 # A daemon older than 0.4.0 refuses the parameter.
-                self._daemon_merges &= "unknown field `statuses`" not in str(error)
+                self._daemon_merges &= "unknown query parameter `statuses`" not in str(error)
                 # Halving finds the sends that are at fault, and keeps the order of the others.
                 await self._post(batch[: len(batch) // 2])
                 await self._post(batch[len(batch) // 2 :])
