@@ -7,6 +7,8 @@
 //! Invariant (liveness): a probe is due after [`PROBE_IDLE_MS`] without an answer. If it is
 //! unanswered [`GONE_MS`] after it was due, the link ends, whether or not the transport sent it.
 //!
+//! Over a transport with keepalives of its own, a driver may set longer [`ProbeIntervals`].
+//!
 //! On a slow path a probe and its answer queue behind payload. The wait therefore starts again
 //! whenever the transport reports that it moved a backlog, but lasts no longer than that payload
 //! needs at [`BACKLOG_RATE_MIN_BYTES_PER_S`].
@@ -14,10 +16,30 @@
 use super::bounds::{BACKLOG_RATE_MIN_BYTES_PER_S, GONE_MS, PROBE_IDLE_MS};
 use crate::wire::bounds::FRAME_MAX_BYTES;
 
+/// How long after the last answer a probe is due.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ProbeIntervals {
+    /// If payload was sent since that answer.
+    pub(super) active_ms: u64,
+    pub(super) idle_ms: u64,
+}
+
+impl Default for ProbeIntervals {
+    fn default() -> Self {
+        Self {
+            active_ms: PROBE_IDLE_MS,
+            idle_ms: PROBE_IDLE_MS,
+        }
+    }
+}
+
 /// The liveness state of one link.
 #[derive(Debug, Default)]
 pub(super) struct Liveness {
+    pub(super) intervals: ProbeIntervals,
     answered_ms: u64,
+    /// Whether payload was sent since the last answer.
+    is_active: bool,
     probe: Option<Probe>,
     /// When the transport last reported progress.
     progress_ms: Option<u64>,
@@ -43,7 +65,19 @@ impl Liveness {
     /// The other side answered something.
     pub(super) fn answered(&mut self, now_ms: u64) {
         self.answered_ms = now_ms;
+        self.is_active = false;
         self.probe = None;
+    }
+
+    pub(super) fn payload_sent(&mut self) {
+        self.is_active = true;
+    }
+
+    fn next_probe_ms(&self) -> u64 {
+        self.answered_ms.saturating_add(match self.is_active {
+            true => self.intervals.active_ms,
+            false => self.intervals.idle_ms,
+        })
     }
 
     /// The transport made progress at this time.
@@ -90,8 +124,7 @@ impl Liveness {
 
     /// Makes a probe due when it is time.
     pub(super) fn handle_timeout(&mut self, now_ms: u64) {
-        let due_ms = self.answered_ms.saturating_add(PROBE_IDLE_MS);
-        if self.probe.is_none() && now_ms >= due_ms {
+        if self.probe.is_none() && now_ms >= self.next_probe_ms() {
             let due_ms = now_ms;
             self.probe = Some(Probe { due_ms, sent: None });
         }
@@ -118,7 +151,7 @@ impl Liveness {
     /// The next deadline, given the payload bytes that are sent but not yet credited.
     pub(super) fn timeout_ms(&self, undrained_bytes: u64) -> u64 {
         let Some(Probe { due_ms, .. }) = self.probe else {
-            return self.answered_ms.saturating_add(PROBE_IDLE_MS);
+            return self.next_probe_ms();
         };
         // One more frame may be arriving ahead of the answer.
         let backlog_bytes = undrained_bytes.saturating_add(FRAME_MAX_BYTES as u64);

@@ -20,7 +20,7 @@ use super::channel::{Channel, Fin, Kind};
 use super::control::{Hello, QuotaHint, Windows};
 use super::credit::{Incoming, Outgoing};
 use super::delegations::{DelegationCache, SentDelegations};
-use super::liveness::Liveness;
+use super::liveness::{Liveness, ProbeIntervals};
 use super::numbers::Numbers;
 use super::per_lane::PerLane;
 use super::queue::Outbound;
@@ -193,6 +193,12 @@ impl Session {
             counters: Counters::default(),
             config,
         }
+    }
+
+    /// Probes less often, for a transport that detects a dead path itself. A probe is due `active_ms`
+    /// after the last answer if payload was sent since, and otherwise after `idle_ms`.
+    pub fn set_probe_intervals(&mut self, active_ms: u64, idle_ms: u64) {
+        self.liveness.intervals = ProbeIntervals { active_ms, idle_ms };
     }
 
     // Inputs from the driver.

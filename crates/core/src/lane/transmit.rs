@@ -29,6 +29,7 @@ impl Session {
         }
         if let Some((class, ReadyMessage { message, frames })) = self.payload() {
             self.outgoing.sent(class, message.len(), frames);
+            self.liveness.payload_sent();
             self.counters.batches_sent += u64::from(frames > 1);
             return Some(self.hand_out(class, Kind::Payload, message));
         }

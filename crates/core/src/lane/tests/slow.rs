@@ -90,3 +90,22 @@ fn a_slow_handshake_gets_twice_its_deadline() -> Result<(), Broken> {
     assert!(end.session.status().counters.hellos_sent <= 4 * 15);
     Ok(())
 }
+
+#[test]
+fn law_rare_probes_do_not_delay_the_end_of_a_link_in_use() -> Result<(), Broken> {
+    let mut pair = Pair::opened(1, Net::default(), HONEST)?;
+    for end in &mut pair.ends {
+        end.session.set_probe_intervals(PROBE_IDLE_MS, 3_600_000);
+    }
+    pair.run_for(1_000)?;
+    let probes = |pair: &Pair| pair.ends[0].session.status().counters.probes_sent;
+    let before = probes(&pair);
+    pair.run_for(600_000)?;
+    assert_eq!(probes(&pair), before);
+    (0..2).for_each(|side| pair.cut(side));
+    fill(&mut pair, 0, Class::Application, 1, 100);
+    pair.run_for(PROBE_IDLE_MS + GONE_MS)?;
+    let closed = &pair.ends[0].closed;
+    assert!(matches!(closed, Some((_, CloseReason::Gone { .. }))));
+    Ok(())
+}
