@@ -84,10 +84,96 @@ impl<'a> Decode<'a> for LeafMessage {
     }
 }
 
+/// The leaf messages by which a gateway renews the registrations of its leaves.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RenewalMessage {
+    /// From a leaf to its gateway: keep me registered with these nodes.
+    Maintain(Vec<Did>),
+    /// From a gateway to a registrar: these leaves are still linked to me.
+    Renew(Vec<Did>),
+    /// The reply to Renew: the leaves whose registration was not renewed.
+    Stale(Vec<Did>),
+    /// From a gateway to a leaf: I no longer keep you registered.
+    Refresh,
+}
+
+impl RenewalMessage {
+    /// The most leaves in one message.
+    pub const LEAVES_MAX: usize = 256;
+
+    /// A leaf has a registrar on each side.
+    const REGISTRARS_MAX: usize = 2;
+
+    /// The bytes for an Offer or Answer.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let mut writer = Writer::append(MARKER.to_vec());
+        self.encode(&mut writer);
+        writer.into_bytes()
+    }
+
+    /// Decodes the bytes of an Offer or Answer.
+    ///
+    /// # Errors
+    /// They are not the canonical encoding of such a message of this version.
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, CborError> {
+        match bytes.strip_prefix(&MARKER) {
+            Some(message) => from_slice(message),
+            None => Err(Reader::invalid(0, "leaf marker")),
+        }
+    }
+}
+
+impl Encode for RenewalMessage {
+    fn encode(&self, writer: &mut Writer) {
+        match self {
+            Self::Maintain(registrars) => writer.array(3).value(&VERSION).uint(4).list(registrars),
+            Self::Renew(leaves) => writer.array(3).value(&VERSION).uint(5).list(leaves),
+            Self::Stale(leaves) => writer.array(3).value(&VERSION).uint(6).list(leaves),
+            Self::Refresh => writer.array(2).value(&VERSION).uint(7),
+        };
+    }
+}
+
+impl<'a> Decode<'a> for RenewalMessage {
+    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
+        let at = reader.at();
+        Ok(match (reader.array()?, reader.u8()?, reader.u8()?) {
+            (3, VERSION, 4) => Self::Maintain(reader.list(Self::REGISTRARS_MAX)?),
+            (3, VERSION, 5) => Self::Renew(reader.list(Self::LEAVES_MAX)?),
+            (3, VERSION, 6) => Self::Stale(reader.list(Self::LEAVES_MAX)?),
+            (2, VERSION, 7) => Self::Refresh,
+            _ => return Err(Reader::invalid(at, "kind of renewal message")),
+        })
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::signal::Offer;
+
+    #[test]
+    fn golden_renewal_messages_are_bounded_and_unknown_to_older_nodes() {
+        use RenewalMessage::{Maintain, Refresh, Renew, Stale};
+        let dids = |count| vec![Did([7; 20]); count];
+        let listing = |kind| [&[0x83, 1, kind, 0x81, 0x54][..], &[7; 20]].concat();
+        for (message, cbor) in [
+            (Maintain(dids(1)), listing(4)),
+            (Renew(dids(1)), listing(5)),
+            (Stale(dids(1)), listing(6)),
+            (Refresh, vec![0x82, 1, 7]),
+        ] {
+            let bytes = [b"OvLf", cbor.as_slice()].concat();
+            assert_eq!(message.to_bytes(), bytes);
+            assert_eq!(RenewalMessage::from_bytes(&bytes), Ok(message));
+            assert!(LeafMessage::from_bytes(&bytes).is_err());
+        }
+        let excess = dids(RenewalMessage::LEAVES_MAX + 1);
+        for message in [Maintain(dids(3)), Renew(excess.clone()), Stale(excess)] {
+            assert!(RenewalMessage::from_bytes(&message.to_bytes()).is_err());
+        }
+    }
 
     #[test]
     fn golden_leaf_messages_decode_and_are_never_an_offer() {

@@ -35,7 +35,7 @@ mod wants;
 pub use chain::CHAIN_NAMED;
 pub use error::{RingError, RingRefusal};
 pub use fingers::Fingers;
-pub use leaf_message::LeafMessage;
+pub use leaf_message::{LeafMessage, RenewalMessage};
 pub use machine::{Counters, Ring, RingAction, RingConfig};
 pub use members::Members;
 pub use message::{RING_MARKER, RequestId, RingMessage, WhyUnreachable};

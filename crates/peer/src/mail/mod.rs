@@ -17,6 +17,7 @@ mod commands;
 mod fixture;
 mod handoff;
 mod holders;
+mod polling;
 mod recipient;
 mod refused;
 mod send_queue;
@@ -424,11 +425,7 @@ impl MailContext<'_> {
         mail.ticks = mail.ticks.wrapping_add(1);
         self.submit_mail_job(Job::Maintain, false);
         if self.state().ticks % ROUND_TICKS == 1 {
-            self.look_up_held(false);
-            self.fetch_mail();
-            self.sign_removals();
-            self.request_outcomes();
-            self.seek_new_holders();
+            self.run_round();
         }
     }
 

@@ -411,3 +411,77 @@ fn a_node_changes_its_role_across_restarts() {
     );
     assert_reach(&mut mesh, &both_ways(4..5, &ring));
 }
+
+fn join_metered(mesh: &mut Mesh, leaf: usize, gateway: usize) {
+    mesh.join_leaf(leaf);
+    mesh.peer(leaf).set_metered(true);
+    mesh.link(leaf, gateway);
+}
+
+/// The leaf neither sends nor receives a frame.
+#[track_caller]
+fn assert_silent(mesh: &mut Mesh, leaf: usize, minutes: u64) {
+    mesh.overheard = Some((leaf, Vec::new()));
+    mesh.run_for(minutes * MINUTE_MS);
+    assert_eq!(mesh.overheard.take().unwrap().1.len(), 0);
+}
+
+#[test]
+fn law_an_idle_leaf_of_a_single_node_is_silent() {
+    let mut mesh = overlay(1, 2, 11);
+    join_metered(&mut mesh, 1, 0);
+    join(&mut mesh, 2, 0);
+    mesh.run_for(100);
+    assert_reach(&mut mesh, &both_ways(1..2, &[0, 2]));
+    mesh.run_for(MINUTE_MS);
+    assert_eq!(mesh.peer(1).links().count(), 1);
+    assert_silent(&mut mesh, 1, 30);
+    assert_silent(&mut mesh, 2, 30);
+}
+
+#[test]
+fn law_a_silent_leaf_stays_reachable_while_the_ring_changes() {
+    let (mut mesh, leaf) = (overlay(0, 7, 12), 6);
+    let order = after(&mesh, leaf, 0..6);
+    let mut ring = vec![order[2]];
+    mesh.join_one(order[2]);
+    join_metered(&mut mesh, leaf, order[2]);
+    mesh.run_for(MINUTE_MS);
+    // Each pair displaces both registrars.
+    for pair in [[order[1], order[4]], [order[0], order[5]]] {
+        for node in pair {
+            mesh.join_one(node);
+            mesh.link(node, order[2]);
+            ring.push(node);
+        }
+        mesh.run_for(2 * MINUTE_MS);
+        assert_silent(&mut mesh, leaf, 2);
+        let registrars = mesh.peer(leaf).leaf_status().unwrap().registrars;
+        let expected = pair.map(|node| mesh.nodes[node].did);
+        assert_eq!(BTreeSet::from_iter(registrars), expected.into());
+        assert_reach(&mut mesh, &both_ways(leaf..leaf + 1, &ring));
+    }
+    for node in ring.split_off(3) {
+        mesh.crash(node, true);
+    }
+    mesh.run_for(MINUTE_MS);
+    assert_reach(&mut mesh, &both_ways(leaf..leaf + 1, &ring));
+    assert_eq!(mesh.peer(leaf).links().count(), 1);
+}
+
+#[test]
+fn a_silent_leaf_gets_mail_that_is_deposited_while_it_is_linked() {
+    let mut mesh = overlay(1, 2, 13);
+    join_metered(&mut mesh, 1, 0);
+    // Without a link the sender only signs the message, and keeps it.
+    mesh.join_leaf(2);
+    let id = mesh.mail(2, 1, b"late");
+    mesh.run_for(MINUTE_MS);
+    let signed = mesh.nodes[2].sent[&id].clone().unwrap().signed.to_vec();
+    mesh.link(2, 0);
+    mesh.say_of_mail(2, mesh.nodes[0].did, &Said::Deposit(signed));
+    mesh.run_for(MINUTE_MS + 1_000);
+    assert_eq!(mesh.take_all(1), [b"late"]);
+    mesh.run_for(2 * MINUTE_MS);
+    assert_silent(&mut mesh, 1, 5);
+}

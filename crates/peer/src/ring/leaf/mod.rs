@@ -4,6 +4,7 @@
 //!   **gateway** and carries its traffic.
 //! - Every route to a DID visits the ring nodes directly before and after it. The leaf registers
 //!   its gateway with these two **registrars** (`registration`), which redirect its messages there.
+//! - Once they are stable, the gateway renews these registrations for the leaf (`renewal`).
 //! - A ring node keeps its leaves and their registrations apart from the ring (`serving`).
 //!
 //! Invariant: once a link is known to lead to a leaf, it is no next hop for another destination and
@@ -11,11 +12,12 @@
 
 mod links;
 mod registration;
+mod renewal;
 mod serving;
 
 use std::collections::BTreeMap;
 
-use overlane_core::ring::{LeafMessage, RequestId, Ring, RingAnswer, RingError};
+use overlane_core::ring::{LeafMessage, RenewalMessage, RequestId, Ring, RingAnswer, RingError};
 use overlane_core::{Backoff, Coded, Did, Fault};
 
 use super::RingState;
@@ -98,6 +100,7 @@ enum Request {
     Attach(Did, LinkId),
     Lookup,
     Register(Did),
+    Maintain,
 }
 
 /// The state of a node that is a leaf.
@@ -110,6 +113,7 @@ pub(super) struct Leaf {
     refusals: BTreeMap<Did, (LeafRefusal, u64, u32)>,
     /// Differs between leaves, so that those refused together do not return together.
     jitter: u64,
+    is_metered: bool,
 }
 
 impl Leaf {
@@ -176,6 +180,16 @@ impl RingState {
         self.gateway_of(destination)
     }
 
+    /// Whether this is a leaf whose gateway keeps it registered. Its registrars then announce its mail.
+    pub(crate) fn is_maintained(&self) -> bool {
+        let leaf = self.leaf.as_ref();
+        leaf.is_some_and(|leaf| leaf.registration.is_maintained())
+    }
+
+    pub(crate) fn is_metered(&self) -> bool {
+        self.leaf.as_ref().is_some_and(|leaf| leaf.is_metered)
+    }
+
     /// The ring nodes that hold this node's mail, nearest first, and possibly more.
     pub(crate) fn own_holders(&self) -> &[Did] {
         match (&self.leaf, &self.ring) {
@@ -198,6 +212,14 @@ impl Peer {
             self.ring_links_changed(peer, now);
         }
         self.settle(now);
+    }
+
+    /// Keeps a leaf to one link: it opens no standby link and none to other leaves, and declines offers.
+    /// Call it after [`join_as_leaf`](Self::join_as_leaf). It does nothing on a ring node.
+    pub fn set_metered(&mut self, is_metered: bool) {
+        if let Some(leaf) = &mut self.ring.leaf {
+            leaf.is_metered = is_metered;
+        }
     }
 
     /// Whether this node is a leaf.
@@ -274,10 +296,13 @@ impl Peer {
             }
             _ => Err(LeafRefusal::Unsupported),
         };
+        let reply = match RenewalMessage::from_bytes(bytes) {
+            Ok(request) => self.take_renewal_request(from, request, now),
+            Err(_) => reply.map(|message| message.to_bytes()),
+        };
         if let Err(refusal) = reply {
             crate::counters::count(&mut self.counters.offers_declined, refusal.code());
         }
-        let reply = reply.map(|it| it.to_bytes());
         if let Some(ring) = &mut self.ring.ring {
             ring.answer(from, via, id, reply.map_err(|it| it.code().to_owned()));
         }
@@ -295,7 +320,8 @@ impl Peer {
             Some(Request::Attach(peer, link)) => self.attach_answered(peer, link, result, now),
             Some(Request::Lookup) => self.lookup_answered(result, now),
             Some(Request::Register(node)) => self.register_answered(node, result, now),
-            None => return false,
+            Some(Request::Maintain) => self.maintain_answered(result),
+            None => return self.renewal_answered(id, result, now),
         }
         true
     }
@@ -316,6 +342,7 @@ impl Peer {
             self.refresh_registration(now);
         } else {
             self.serving_timeout(now);
+            self.renewals_timeout(now);
         }
     }
 

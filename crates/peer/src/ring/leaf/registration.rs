@@ -2,24 +2,32 @@
 //!
 //! Each round looks the DID up and registers the gateway with both nodes. Either one is enough, so
 //! the leaf stays reachable while the other leaves, is superseded or does not support leaves.
+//!
+//! Once the result is stable, the leaf asks its gateway to maintain it, and the rounds pause.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use overlane_core::ring::bounds::{CONNECT_AGAIN_MAX_MS, CONNECT_MS, REQUEST_MS};
-use overlane_core::ring::{LeafMessage, RingAnswer, RingError};
+use overlane_core::ring::{LeafMessage, RenewalMessage, RingAnswer, RingError};
 use overlane_core::{Backoff, Did};
 
 use super::{LEAF_LEASE_MS, LeafRefusal, Request, reply_of};
 use crate::{Effect, Now, Peer};
 
 /// The time between rounds in a stable ring.
-const RENEW_MS: u64 = 15_000;
+pub(super) const RENEW_MS: u64 = 15_000;
 
 /// Rounds slow down while nothing changes.
 const ROUNDS: Backoff = Backoff::new(1_000, RENEW_MS);
 
 /// The rounds while the gateway is the only ring node, and so redirects nothing.
 const ROUNDS_ALONE: Backoff = Backoff::new(RENEW_MS, 60_000);
+
+/// Rounds without a change after which the gateway is asked to maintain the registrations.
+const STABLE_ROUNDS: u32 = 3;
+
+/// The backoff between such requests, which keep failing if a registrar is of an older release.
+const MAINTAIN_RETRY: Backoff = Backoff::new(RENEW_MS, 3_600_000);
 
 /// The backoff between attempts to open a standby link.
 const STANDBY_DIALS: Backoff = Backoff::new(CONNECT_MS, CONNECT_AGAIN_MAX_MS);
@@ -46,6 +54,10 @@ pub(super) struct Registration {
     waiting: BTreeSet<Did>,
     standby_dials: u32,
     standby_ms: u64,
+    is_maintained: bool,
+    maintain_tries: u32,
+    /// When the gateway may next be asked to maintain the registrations.
+    maintain_ms: u64,
 }
 
 impl Registration {
@@ -61,11 +73,23 @@ impl Registration {
         self.next_ms
     }
 
+    pub(super) fn is_maintained(&self) -> bool {
+        self.is_maintained
+    }
+
+    /// Whether the gateway is the only ring node.
+    fn is_alone(&self) -> bool {
+        self.chain == self.gateway.as_slice() && self.registrars() == self.chain
+    }
+
     fn end_round(&mut self, now: Now) {
         self.registrars.retain(|_, end_ms| *end_ms > now.steady_ms);
         self.holders.clone_from(&self.chain);
-        let is_alone = self.chain == self.gateway.as_slice() && self.registrars() == self.chain;
-        let rounds = if is_alone { ROUNDS_ALONE } else { ROUNDS };
+        let rounds = if self.is_alone() {
+            ROUNDS_ALONE
+        } else {
+            ROUNDS
+        };
         let pause_ms = rounds.next_ms(&mut self.quiet_rounds);
         self.next_ms = Some(now.steady_ms.saturating_add(pause_ms));
     }
@@ -79,6 +103,52 @@ impl Peer {
         {
             leaf.registration.gateway = None;
             self.refresh_registration(now);
+        }
+    }
+
+    /// Starts a round now if `remote` is the gateway, which no longer maintains the registrations.
+    pub(super) fn resume_rounds(&mut self, remote: Did, now: Now) {
+        let leaf = self.ring.leaf.as_mut();
+        let Some(leaf) = leaf.filter(|leaf| leaf.registration.gateway == Some(remote)) else {
+            return;
+        };
+        leaf.requests
+            .retain(|_, request| !matches!(request, Request::Maintain));
+        let state = &mut leaf.registration;
+        if std::mem::take(&mut state.is_maintained) {
+            if now.steady_ms > state.maintain_ms.saturating_add(LEAF_LEASE_MS) {
+                state.maintain_tries = 0;
+            }
+            state.next_ms = state.next_ms.map(|_| now.steady_ms);
+        }
+    }
+
+    /// Asks the gateway to take over, if a round has ended with a stable result.
+    fn request_maintenance(&mut self, now: Now) {
+        let (Some(leaf), Some(ring)) = (&mut self.ring.leaf, &mut self.ring.ring) else {
+            return;
+        };
+        let state = &mut leaf.registration;
+        let is_stable = state.registrars.len() > 1 && state.quiet_rounds >= STABLE_ROUNDS;
+        let request = RenewalMessage::Maintain(state.registrars()).to_bytes();
+        if (is_stable || state.is_alone())
+            && state.maintain_ms <= now.steady_ms
+            && let Some(gateway) = state.gateway
+            && let Ok(id) = ring.offer(gateway, request, now.steady_ms)
+        {
+            let pause_ms = MAINTAIN_RETRY.next_ms(&mut state.maintain_tries);
+            state.maintain_ms = now.steady_ms.saturating_add(pause_ms);
+            leaf.requests.insert(id, Request::Maintain);
+        }
+    }
+
+    pub(super) fn maintain_answered(&mut self, result: &Result<RingAnswer, RingError>) {
+        let Some(state) = self.ring.leaf.as_mut().map(|leaf| &mut leaf.registration) else {
+            return;
+        };
+        state.is_maintained = reply_of(result) == Some(LeafMessage::Accepted);
+        if result.is_err() && LeafRefusal::of(result) == LeafRefusal::Unsupported {
+            state.maintain_ms = u64::MAX;
         }
     }
 
@@ -103,6 +173,14 @@ impl Peer {
             return;
         }
         leaf.refusals.retain(|_, it| it.1 > now.steady_ms);
+        let state = &mut leaf.registration;
+        if state.is_maintained {
+            for end_ms in state.registrars.values_mut() {
+                *end_ms = now.steady_ms.saturating_add(LEAF_LEASE_MS);
+            }
+            state.end_round(now);
+            return self.dial_standby(now);
+        }
         match ring.chain(self.did, now.steady_ms) {
             Ok(id) => drop(leaf.requests.insert(id, Request::Lookup)),
             Err(_) => leaf.registration.end_round(now),
@@ -146,6 +224,7 @@ impl Peer {
         }
         if leaf.registration.waiting.is_empty() {
             leaf.registration.end_round(now);
+            self.request_maintenance(now);
         }
     }
 
@@ -170,7 +249,8 @@ impl Peer {
             state.quiet_rounds = 0;
         }
         state.waiting.remove(&node);
-        if state.waiting.is_empty() {
+        let has_ended = state.waiting.is_empty();
+        if has_ended {
             state.end_round(now);
         }
         if let Err(RingError::Declined { .. }) = result {
@@ -179,6 +259,9 @@ impl Peer {
                 LeafRefusal::NotResponsible => {}
                 refusal => leaf.note_refusal(node, refusal, now),
             }
+        }
+        if has_ended {
+            self.request_maintenance(now);
         }
         self.dial_standby(now);
     }

@@ -12,6 +12,7 @@ use overlane_core::replay::Bound;
 use overlane_core::ring::{LeafMessage, RequestId, RingMessage, is_owned};
 use overlane_core::transaction::{HOP_BUDGET_MAX, Message, Payload, RelayFields};
 
+use super::renewal::Renewals;
 use super::{LeafRefusal, RingState};
 use crate::driver::LinkBudget;
 use crate::{LinkId, Now, Peer};
@@ -52,6 +53,7 @@ pub(in crate::ring) struct Serving {
     routes: BTreeMap<Did, (Did, u64)>,
     /// New links beyond the ring's slots whose role is unknown, and when the wait for it ends.
     pub(in crate::ring) undecided: BTreeMap<Did, u64>,
+    pub(super) renewals: Renewals,
     sweep_ms: Option<u64>,
     high_water: usize,
     /// How many leaves without a gateway were refused, and when the last was.
@@ -82,6 +84,7 @@ impl Serving {
             return;
         }
         self.leaves.remove(&peer);
+        self.renewals.forget(peer);
         if self.departed.len() < LEAF_ROUTES_MAX {
             let until_ms = now.steady_ms.saturating_add(LEAF_LEASE_MS);
             self.departed.insert(peer, until_ms);
@@ -90,7 +93,7 @@ impl Serving {
     }
 
     pub(super) fn due_ms(&self) -> Option<u64> {
-        self.sweep_ms
+        self.sweep_ms.into_iter().chain(self.renewals.next_ms).min()
     }
 
     fn accepted(&self) -> usize {
@@ -105,9 +108,11 @@ impl Serving {
 }
 
 impl RingState {
-    /// The limit on linked leaves. On a leaf it is half of the link limit.
+    /// The limit on linked leaves. On a leaf it is half of the link limit, and a metered leaf has
+    /// only the slot for its gateway.
     pub(in crate::ring) fn leaves_max(&self) -> usize {
-        match self.leaf {
+        match &self.leaf {
+            Some(leaf) if leaf.is_metered => 1,
             Some(_) => self.budget.links_max / 2,
             None => self.budget.leaves_max(),
         }
@@ -131,7 +136,7 @@ impl RingState {
     }
 
     /// Whether `did` lies between this node and one of its neighbours, as far as it knows them.
-    fn is_next_to(&self, did: Did) -> bool {
+    pub(super) fn is_next_to(&self, did: Did) -> bool {
         let Some(members) = self.ring.as_ref().map(|ring| ring.members()) else {
             return false;
         };
@@ -157,6 +162,18 @@ impl RingState {
         routes.insert(leaf, (gateway, now.steady_ms.saturating_add(LEAF_LEASE_MS)));
         self.serving.sweep_later(now);
         Ok(LeafMessage::Accepted)
+    }
+
+    /// Extends the lease of `leaf` if it registered `gateway`. Returns whether it did.
+    pub(super) fn renew_leaf(&mut self, leaf: Did, gateway: Did, now: Now) -> bool {
+        let route = self.serving.routes.get(&leaf);
+        route.is_some_and(|route| route.0 == gateway)
+            && self.register_leaf(leaf, gateway, now).is_ok()
+    }
+
+    /// Whether `leaf` is linked or registered here.
+    pub(crate) fn serves(&self, leaf: Did) -> bool {
+        self.serving.has_leaf(leaf) || self.gateway_of(leaf).is_some()
     }
 
     /// The gateway to which this node redirects messages for `destination`.
@@ -367,6 +384,8 @@ mod tests {
         assert_eq!(refused, Err(LeafRefusal::Full));
         assert!(part.register_leaf(did(0), did(1), NOW).is_ok());
         assert_eq!(part.gateway_of(did(0)), Some(did(1)));
+        assert!(part.renew_leaf(did(0), did(1), NOW));
+        assert!(!part.renew_leaf(did(0), gateway, NOW), "a former gateway");
     }
 
     #[test]

@@ -22,6 +22,20 @@ impl MailContext<'_> {
         self.peer.is_leaf()
     }
 
+    /// Whether this is a leaf whose registrars announce its mail.
+    pub(crate) fn is_maintained(&self) -> bool {
+        self.peer.ring.is_maintained()
+    }
+
+    pub(crate) fn is_metered(&self) -> bool {
+        self.peer.ring.is_metered()
+    }
+
+    /// Whether `leaf` is linked or registered here.
+    pub(crate) fn serves(&self, leaf: Did) -> bool {
+        self.peer.ring.serves(leaf)
+    }
+
     pub(crate) fn predecessor(&self) -> Option<Did> {
         self.peer.ring.ring.as_ref()?.members().predecessor()
     }
