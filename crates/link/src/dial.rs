@@ -64,6 +64,9 @@ impl Links {
 
     /// Dials `at`, one of the URLs in `dialled`.
     async fn dial_at(&self, dialled: &str, at: &NodeUrl) -> Result<LinkUp, LinkError> {
+        if self.is_metered() {
+            return self.dial_websocket(dialled, at).await;
+        }
         self.ice_servers().network().dialing(&at.to_string());
         match self.web().websocket {
             WebSocketMode::Always => self.dial_websocket(dialled, at).await,
@@ -126,18 +129,19 @@ impl Links {
         let link = place.id;
         let (opened, pump) = websocket::open(&self.shared)?;
         let carry = move |offer: Vec<u8>| async move {
-            let request = websocket::send_offer(&self.web().client, at, offer.into());
+            let request = websocket::send_offer(self.web(), at, offer.into());
             let reply = within(at, self.config().signal_deadline(), request).await?;
             let signalled = reply.map_err(|refusal| refusal.into_error(&at.to_string()))?;
             let answer = signalled.answer.clone();
-            let retries = self.web().websocket == WebSocketMode::Fallback;
+            let retries = self.web().websocket == WebSocketMode::Fallback && !self.is_metered();
             let retry = Box::pin(
                 self.clone()
                     .retry_webrtc(link, dialled.to_owned(), at.clone()),
             );
+            let run = Box::pin(pump.run_dialled(signalled, self.clone(), at.clone()));
             tokio::spawn(async move {
                 tokio::select! {
-                    () = pump.run(signalled) => {}
+                    () = run => {}
                     () = retry, if retries => {}
                 }
             });

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use overlane_core::Did;
+use overlane_core::lane::bounds::PROBE_IDLE_MS;
 use overlane_core::lane::{Session, SessionConfig, Windows};
 use overlane_core::signal::Source;
 use overlane_signal::LinkId;
@@ -26,6 +27,13 @@ use super::error::{DownReason, LinkError};
 use super::links::{ClockWitness, LinkUp, Links, Shared, Stopping};
 use super::transport::Transport;
 use super::transport::{Opened, TransportError};
+
+/// The time between lane probes on an idle link between daemons, whose transport has keepalives. A tab gets
+/// the usual probes, because its browser answers keepalives while the page is frozen.
+const PROBE_RESTING_MS: u64 = 120_000;
+
+/// The time between lane probes on a metered link.
+const PROBE_METERED_MS: u64 = 3_600_000;
 
 impl Links {
     /// Like [`dial`](Self::dial), but to the node of an account. `carry` delivers the offer and
@@ -336,7 +344,12 @@ impl Links {
             session.send_hello_once();
         }
         let now_ms = u64::try_from(self.shared.epoch.elapsed().as_millis()).unwrap_or(u64::MAX);
-        let session = Session::new(session, now_ms);
+        let mut session = Session::new(session, now_ms);
+        if transport.is_metered() {
+            session.set_probe_intervals(PROBE_METERED_MS, PROBE_METERED_MS);
+        } else if transport.has_fast_path() {
+            session.set_probe_intervals(PROBE_IDLE_MS, PROBE_RESTING_MS);
+        }
         let epoch = self.shared.epoch;
         let queued = Arc::clone(&self.shared.queued);
         let mut link = Link::new(place.id, asked, byte_window, session, queued, epoch);

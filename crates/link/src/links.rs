@@ -27,6 +27,7 @@ use super::queued::Queued;
 use super::socket::SharedPort;
 use super::transport::Connector;
 use super::web::{WebConfig, WebSocketMode};
+use super::websocket::nat::NatState;
 
 /// This node's identity, clock and source of randomness.
 pub trait LinkIdentity: fmt::Debug + Send + Sync + 'static {
@@ -170,7 +171,8 @@ pub(super) struct Shared {
     pub(super) policies: OnceLock<Policies>,
     /// Judges the credentials in offers and answers; set once, before the first link.
     pub(super) admission: OnceLock<Arc<dyn Admission>>,
-    web: WebConfig,
+    pub(super) web: WebConfig,
+    pub(super) nat: Arc<NatState>,
 }
 
 /// The stage of a shutdown.
@@ -310,6 +312,7 @@ impl Links {
         let registry = Registry::new(config.peers_max, config.handshakes_max);
         let queued = Queued::new(config.queued_max_bytes);
         let shared = Shared {
+            nat: Arc::new(NatState::new(config.peers_max)),
             config,
             registry: Mutex::new(registry),
             events,
@@ -404,6 +407,11 @@ impl Links {
 
     pub(super) fn web(&self) -> &WebConfig {
         &self.shared.web
+    }
+
+    /// Whether this node has [`WebConfig::metered`] set.
+    pub fn is_metered(&self) -> bool {
+        self.web().metered
     }
 
     /// Whether the link runs over a WebSocket. Such a link has no [`LinkStatus::path`].

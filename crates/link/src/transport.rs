@@ -110,6 +110,11 @@ pub trait Transport: fmt::Debug + Send + Sync + 'static {
         false
     }
 
+    /// Whether both ends agreed to save traffic. The transport then notices an unanswered frame itself.
+    fn is_metered(&self) -> bool {
+        false
+    }
+
     /// When it last moved part of a backlog, in either direction. Timeouts count from then, because
     /// requests and their answers wait behind that data. Keepalives are no progress.
     fn progress_at(&self) -> Option<Instant> {

@@ -18,4 +18,6 @@ pub struct WebConfig {
     pub allowed_origins: AllowedOrigins,
     /// When links use a WebSocket.
     pub websocket: WebSocketMode,
+    /// Whether this node pays for its traffic. It then dials every URL over a WebSocket with few keepalives.
+    pub metered: bool,
 }

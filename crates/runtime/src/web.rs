@@ -17,6 +17,17 @@ impl NodeBuilder {
         self.web = Some(web);
         self
     }
+
+    /// Makes a [leaf](Self::leaf) save traffic, as on a SIM card: it keeps one WebSocket link with few
+    /// keepalives, and redials less often. A ring node ignores it.
+    ///
+    /// This sets [`WebConfig::metered`], so call it after [`web`](Self::web).
+    pub fn metered(mut self, metered: bool) -> Self {
+        if metered || self.web.is_some() {
+            self.web.get_or_insert_default().metered = metered;
+        }
+        self
+    }
 }
 
 impl Node {

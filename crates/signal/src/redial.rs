@@ -5,6 +5,9 @@
 //!
 //! A leaf is cut off until its gateway is back, and a thousand others may wait with it. Its pause
 //! therefore stops at 8 s, and jitter adds up to 100 %.
+//!
+//! A metered leaf pays for each try, so its pause grows with the length of the outage. A leaf that an
+//! overlay turns away doubles its pause, because each refusal takes a whole signed offer.
 
 use std::time::Duration;
 
@@ -24,11 +27,28 @@ const JITTER_PART: u64 = 5;
 /// A leaf's longest pause, before jitter.
 const LEAF_PAUSE_MAX_MS: u64 = 8_000;
 
+/// A metered leaf pauses for the time that it has already waited, divided by this.
+const METERED_OUTAGE_PART: u64 = 16;
+
+/// A metered leaf's longest pause while its peer is unreachable, before jitter.
+const METERED_PAUSE_MAX_MS: u64 = 150_000;
+
+/// A leaf's pause after refusals in a row, before jitter.
+const LEAF_REFUSED: Backoff = Backoff::new(1_000, 150_000);
+
+/// The same for a metered leaf.
+const METERED_REFUSED: Backoff = Backoff::new(QUICK_PAUSE_MS, 1_800_000);
+
 /// Counts the tries since the peer was last linked.
 #[derive(Debug, Default)]
 pub struct Redial {
     tries: u32,
     is_leaf: bool,
+    is_metered: bool,
+    /// The sum of the pauses.
+    waited_ms: u64,
+    /// How many of the latest tries were refused.
+    refusals: u32,
 }
 
 impl Redial {
@@ -37,6 +57,17 @@ impl Redial {
         Self {
             tries: 0,
             is_leaf: true,
+            is_metered: false,
+            waited_ms: 0,
+            refusals: 0,
+        }
+    }
+
+    /// The backoff of a leaf on a metered line.
+    pub const fn for_metered_leaf() -> Self {
+        Self {
+            is_metered: true,
+            ..Self::for_leaf()
         }
     }
 
@@ -47,27 +78,44 @@ impl Redial {
             true => (LEAF_PAUSE_MAX_MS, 1),
             false => (PAUSE_MAX_MS, JITTER_PART),
         };
-        let base_ms = Backoff::new(QUICK_PAUSE_MS, max_ms).delay_ms(doublings);
+        let usual_ms = Backoff::new(QUICK_PAUSE_MS, max_ms).delay_ms(doublings);
+        let base_ms = match (self.is_metered, self.is_leaf) {
+            (true, _) => (self.waited_ms / METERED_OUTAGE_PART)
+                .min(METERED_PAUSE_MAX_MS)
+                .max(METERED_REFUSED.delay_ms(self.refusals)),
+            (false, true) => usual_ms.max(LEAF_REFUSED.delay_ms(self.refusals)),
+            (false, false) => usual_ms,
+        };
         self.tries = self.tries.saturating_add(1);
-        Duration::from_millis(base_ms + random % (base_ms / jitter_part + 1))
+        let pause_ms = base_ms + random % (base_ms / jitter_part + 1);
+        self.waited_ms = self.waited_ms.saturating_add(pause_ms);
+        Duration::from_millis(pause_ms)
     }
 
     /// A dial failed. If the two clocks disagree, the tries stay quick, because nothing announces that the peer's was
-    /// corrected.
+    /// corrected. A metered leaf cannot afford that.
     pub fn failed(&mut self, error: &LinkError) {
         let code = match error {
             LinkError::RefusedByPeer { code, .. } => code.as_str(),
             error => error.code(),
         };
-        let code = code.split_once('/');
-        if let Some(("signal" | "delegation", "expired" | "from_the_future")) = code {
-            self.reset();
+        match code.split_once('/') {
+            Some(("signal" | "delegation", "expired" | "from_the_future")) if !self.is_metered => {
+                self.reset();
+            }
+            Some(("overlay", reason)) if reason != "unavailable" => self.refused(),
+            _ => self.refusals = 0,
         }
+    }
+
+    /// The peer was reached, and turned this node away.
+    pub fn refused(&mut self) {
+        self.refusals = self.refusals.saturating_add(1);
     }
 
     /// The peer is linked: the next loss starts with quick tries again.
     pub fn reset(&mut self) {
-        self.tries = 0;
+        (self.tries, self.waited_ms, self.refusals) = (0, 0, 0);
     }
 }
 
@@ -81,10 +129,41 @@ mod tests {
             let (url, message, code) = (String::new(), String::new(), code.to_owned());
             let mut backoff = Redial {
                 tries: 20,
-                is_leaf: false,
+                ..Redial::default()
             };
             backoff.failed(&LinkError::RefusedByPeer { url, code, message });
             assert_eq!(backoff.pause(0).as_secs(), seconds);
+        }
+    }
+
+    /// The tries within `seconds` if each fails with `code`, and the last pause in seconds.
+    fn tries(mut backoff: Redial, code: &str, seconds: u64) -> (u32, u64) {
+        let (url, message, code) = (String::new(), String::new(), code.to_owned());
+        let error = LinkError::RefusedByPeer { url, code, message };
+        let mut pause = Duration::ZERO;
+        while backoff.waited_ms < seconds * 1_000 {
+            backoff.failed(&error);
+            pause = backoff.pause(0);
+        }
+        (backoff.tries, pause.as_secs())
+    }
+
+    #[test]
+    fn law_a_leaf_that_cannot_link_backs_off() {
+        let (metered, day) = (Redial::for_metered_leaf, 86_400);
+        assert_eq!(tries(metered(), "overlay/unavailable", 30), (15, 2));
+        for (backoff, code, tries_max, pause) in [
+            (metered(), "overlay/unavailable", 700, 150),
+            (metered(), "signal/expired", 700, 150),
+            (metered(), "overlay/removed", 60, 1_800),
+            (Redial::for_leaf(), "overlay/removed", 600, 150),
+            (Redial::default(), "overlay/removed", 1_500, 60),
+        ] {
+            let found = tries(backoff, code, day);
+            assert!(
+                found.0 <= tries_max && found.1 == pause,
+                "{code}: {found:?}"
+            );
         }
     }
 

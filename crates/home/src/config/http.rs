@@ -21,6 +21,7 @@ pub struct HttpConfig {
     pub(super) trusted_proxies: TrustedProxies,
     pub(super) allowed_origins: AllowedOrigins,
     pub(super) websocket: WebSocketMode,
+    pub(super) metered: bool,
     pub(super) proxies_of_0_2: bool,
     roots: Roots,
 }
@@ -36,7 +37,13 @@ impl HttpConfig {
         web.trusted_proxies = self.trusted_proxies.clone();
         web.allowed_origins = self.allowed_origins.clone();
         web.websocket = self.websocket;
+        web.metered = self.metered;
         web
+    }
+
+    /// Whether `links.metered` asks for the WebSocket that `links.websocket` forbids.
+    pub(super) fn is_contradictory(&self) -> bool {
+        self.metered && self.websocket == WebSocketMode::Off
     }
 
     /// Reads the CA file, after all layers of the configuration have been applied.

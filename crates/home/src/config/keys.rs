@@ -64,6 +64,7 @@ pub(super) enum Key {
     LinksMax,
     LinksPorts,
     LinksWebSocket,
+    LinksMetered,
     LeavesMax,
     HttpCaFile,
     HttpTrustedProxies,
@@ -138,6 +139,7 @@ impl KeySpec {
     /// The name of the value's type.
     pub fn type_name(&self) -> &'static str {
         match self.kind {
+            kind if kind == BOOLEAN => "boolean",
             Kind::Text(..) | Kind::Word(_) => "text",
             Kind::Number(..) => "number",
             Kind::List(..) => "list of texts",
@@ -148,6 +150,7 @@ impl KeySpec {
     /// A description of the allowed values.
     pub fn bounds(&self) -> String {
         match self.kind {
+            kind if kind == BOOLEAN => "true or false".to_owned(),
             Kind::Text(form, _) => form.to_owned(),
             Kind::Word(words) => {
                 let words: Vec<_> = words.iter().map(|word| format!("\"{word}\"")).collect();
@@ -159,6 +162,9 @@ impl KeySpec {
         }
     }
 }
+
+/// A TOML boolean, or its name as a string.
+pub(super) const BOOLEAN: Kind = Kind::Word(&["false", "true"]);
 
 /// The range of both queues' budgets: 1 KiB to 16 TiB.
 const QUEUE_BUDGET: Kind = Kind::Number(1 << 10, 1 << 44);
@@ -369,6 +375,15 @@ pub const KEYS: &[KeySpec] = &[
         what: "When to use a WebSocket for a peer that is dialled by URL. \"fallback\": if WebRTC \
              fails, for example because UDP is blocked. \"always\": without trying WebRTC. \
              \"off\": never, and incoming WebSocket links are refused.",
+    },
+    KeySpec {
+        key: Key::LinksMetered,
+        name: "links.metered",
+        kind: BOOLEAN,
+        unit: "",
+        what: "Whether this leaf saves traffic, as on a SIM card. It then keeps one WebSocket link \
+             with few keepalives, and redials less often. Its gateway needs no setting, and a ring \
+             node ignores this one.",
     },
     KeySpec {
         key: Key::LeavesMax,

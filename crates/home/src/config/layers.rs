@@ -245,6 +245,11 @@ pub(super) fn resolve(
         strays,
         origins,
     };
+    if settings.extended.leaf && settings.extended.http.is_contradictory() {
+        let origin = settings.origin(Key::LinksMetered);
+        let cause = "a metered link is a WebSocket; remove links.websocket = \"off\"".to_owned();
+        reader.record_invalid("links.metered", &origin, InvalidValue { at: None, cause });
+    }
     if let Err(cause) = settings.extended.http.load_ca_file() {
         let origin = settings.origin(Key::HttpCaFile);
         reader.record_invalid("http.ca_file", &origin, InvalidValue { at: None, cause });

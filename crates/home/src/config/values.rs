@@ -17,7 +17,7 @@ use overlane_storage_native::StoreKind;
 use toml_edit::{Array, InlineTable, Value};
 
 use super::http::{read_origins, read_proxies};
-use super::keys::{Key, KeySpec, Kind, nearest_of};
+use super::keys::{BOOLEAN, Key, KeySpec, Kind, nearest_of};
 use super::url::peer_url;
 use super::{Config, ExtendedConfig, quota};
 
@@ -113,6 +113,7 @@ pub(super) fn set(
                 None => parsed(value)?,
             };
         }
+        Key::LinksMetered => extended.http.metered = boolean(value)?,
         Key::LinksWebSocket => extended.http.websocket = parsed(value)?,
         Key::HttpCaFile => extended.http.ca_file = optional(value)?,
         Key::HttpTrustedProxies => extended.http.trusted_proxies = read_proxies(value)?,
@@ -220,6 +221,7 @@ pub(super) fn written(config: &Config, extended: &ExtendedConfig, key: Key) -> O
         Key::LinksPorts => links.ports.to_string().into(),
         Key::Role => if extended.leaf { "leaf" } else { "ring" }.into(),
         Key::Accept => extended.accept.name().into(),
+        Key::LinksMetered => extended.http.metered.into(),
         Key::LinksWebSocket => extended.http.websocket.name().into(),
         Key::HttpCaFile => extended.http.ca_file.as_ref()?.display().to_string().into(),
         Key::HttpTrustedProxies => Array::from_iter(extended.http.trusted_proxies.ranges()).into(),
@@ -277,6 +279,7 @@ pub(super) fn shown(config: &Config, extended: &ExtendedConfig, key: Key) -> Opt
 pub(super) fn from_text(spec: &KeySpec, text: &str) -> Result<Value, InvalidValue> {
     let none = |cause: String| InvalidValue { at: None, cause };
     match spec.kind {
+        kind if kind == BOOLEAN => boolean(&text.trim().into()).map(Value::from),
         Kind::Text(..) | Kind::Word(_) | Kind::Number(..) => Ok(text.trim().into()),
         Kind::List(..) if !text.trim_start().starts_with('[') => {
             let items = text.split(',').map(str::trim).filter(|it| !it.is_empty());
@@ -397,6 +400,11 @@ fn word(value: &Value, one: &str, other: &str) -> Result<bool, InvalidValue> {
             format!("\"{word}\" is neither \"{one}\" nor \"{other}\""),
         )),
     }
+}
+
+fn boolean(value: &Value) -> Result<bool, InvalidValue> {
+    let found = value.as_bool().or_else(|| value.as_str()?.parse().ok());
+    found.ok_or_else(|| wrong(value, "expected true or false"))
 }
 
 fn direct(value: &Value) -> Result<bool, InvalidValue> {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
+use futures_util::future::select_all;
 use overlane_core::lane::CloseReason;
 use overlane_core::wire::bounds::FRAME_MAX_BYTES;
 use overlane_core::{Class, Coded, NetworkId};
@@ -14,8 +15,10 @@ use super::must;
 use super::node::{Identity, Node, Pair, frame};
 use crate::connection::{ConnectionConfig, WebRtc};
 use crate::count::Held;
+use crate::http::NodeUrl;
 use crate::sdp::SdpError;
 use crate::transport::{Connector, Ended, Opened, TransportError};
+use crate::websocket::nat::trial;
 use crate::{DownReason, LinkConfig, LinkError, LinkEvent, Links, WebConfig, WebSocketMode};
 
 async fn node(seed: u8, websocket: WebSocketMode) -> Node {
@@ -78,6 +81,21 @@ async fn refusals_reach_the_dialler_and_leave_nothing_open() {
     }
     assert_eq!(a.links.dial(&a.url).await, Err(LinkError::Itself));
     must("the release", a.links.held().all_released()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_listener_holds_a_bounded_number_of_bounded_trials() {
+    let config = LinkConfig {
+        peers_max: 8,
+        ..LinkConfig::default()
+    };
+    let listener = Node::with(Identity::of(2, NetworkId(8)), config).await;
+    let (dialler, url) = (Node::new(1).await, NodeUrl::parse(&listener.url).unwrap());
+    let run = |silence_s| Box::pin(trial(&dialler.links, &url, silence_s));
+    assert_eq!(run(0).await, Some(true));
+    assert_eq!(run(u8::MAX).await, None);
+    let (first, ..) = must("a refusal", select_all([run(70), run(70)])).await;
+    assert_eq!(first, None);
 }
 
 /// WebRTC that has no socket until `works` is set.

@@ -13,6 +13,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Instant;
 
+use super::keepalive::Keepalive;
 use crate::driver::lock;
 use crate::http::client::Stream;
 
@@ -34,6 +35,8 @@ pub(super) struct Activity {
     slow_at: Option<Instant>,
     /// When part of a slow record last arrived.
     trickled_at: Option<Instant>,
+    /// Set on a metered link, which has no regular pings.
+    pub(super) keepalive: Option<Keepalive>,
 }
 
 impl Activity {
@@ -45,12 +48,14 @@ impl Activity {
             pong_at: now,
             slow_at: None,
             trickled_at: None,
+            keepalive: None,
         }
     }
 
-    /// The tunnel is established.
-    pub(super) fn start(&mut self, now: Instant) {
+    /// The tunnel is established. A metered one has a keepalive interval.
+    pub(super) fn start(&mut self, interval: Option<Duration>, now: Instant) {
         *self = Self::new(self.ping_interval, now);
+        self.keepalive = interval.map(|interval| Keepalive::new(interval, now));
     }
 
     fn on_bytes(&mut self, now: Instant) {
@@ -74,6 +79,9 @@ impl Activity {
 
     pub(super) fn on_pong(&mut self, now: Instant) {
         self.pong_at = now;
+        if let Some(keepalive) = &mut self.keepalive {
+            keepalive.on_pong();
+        }
     }
 
     /// The peer's last sign of life.
@@ -108,7 +116,10 @@ impl Activity {
     }
 
     fn is_pong_late(&self, now: Instant) -> bool {
-        now > self.pong_at + self.ping_interval + SLOW
+        match &self.keepalive {
+            Some(keepalive) => keepalive.pinged_at.is_some_and(|at| now > at + SLOW),
+            None => now > self.pong_at + self.ping_interval + SLOW,
+        }
     }
 }
 
@@ -124,9 +135,14 @@ impl AsyncRead for MonitoredStream {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        let before = buffer.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
         if let Some(activity) = &self.activity {
-            lock(activity).on_bytes(Instant::now());
+            let (mut activity, now) = (lock(activity), Instant::now());
+            activity.on_bytes(now);
+            if let Some(keepalive) = &mut activity.keepalive {
+                keepalive.on_bytes(buffer.filled().len().saturating_sub(before), now);
+            }
         }
         Poll::Ready(Ok(()))
     }

@@ -4,6 +4,8 @@
 //! as those of `POST /v1/offer`. [`overlane_core::tunnel`] defines the rest of the stream.
 
 mod activity;
+mod keepalive;
+pub(crate) mod nat;
 mod pump;
 mod transport;
 
@@ -21,17 +23,18 @@ use overlane_core::Coded;
 use overlane_core::tunnel::{PROTOCOL, RECORD_MAX_BYTES, REPLY_ANSWER, REPLY_REFUSAL};
 use overlane_core::wire::bounds::SIGNAL_MAX_BYTES;
 use overlane_core::wire::cbor::{from_slice, to_vec};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::handshake::{client, derive_accept_key, server};
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Error, Message};
 
 use crate::forwarded::Permit;
-use crate::http::client::{Call, Client, Stream};
+use crate::http::client::{Call, Stream};
 use crate::http::{Failure, LINK_PATH, NodeUrl, Posted, Refusal};
 use crate::links::{Links, Stopping};
 use crate::transport::Ended;
+use crate::web::WebConfig;
 use activity::MonitoredStream;
 use pump::Pump;
 pub(crate) use transport::open;
@@ -41,6 +44,12 @@ const MESSAGE_MAX_BYTES: usize = 1 + SIGNAL_MAX_BYTES;
 
 /// The size of each socket's read buffer and write buffer.
 const BUFFER_BYTES: usize = 32 * 1024;
+
+/// The same for a metered link, of which a node may have thousands.
+const METERED_BUFFER_BYTES: usize = 2 * 1024;
+
+/// The request header by which a metered dialler asks for those buffers, ahead of its offer.
+const SAVE_DATA: &str = "save-data";
 
 const _: () = assert!(RECORD_MAX_BYTES <= MESSAGE_MAX_BYTES);
 
@@ -56,12 +65,11 @@ pub(crate) struct Signalled {
     local: Option<IpAddr>,
 }
 
-/// Opens a WebSocket to `url` and sends the offer. The answer is not verified here.
-pub(crate) async fn send_offer(
-    client: &Client,
+/// Opens a WebSocket to `url`. Returns it with this machine's address on it.
+async fn connect(
+    web: &WebConfig,
     url: &NodeUrl,
-    offer: Bytes,
-) -> Result<Result<Signalled, Refusal>, Failure> {
+) -> Result<Result<(Socket, IpAddr), Refusal>, Failure> {
     let key = client::generate_key();
     let mut call = Call::new(Method::GET, LINK_PATH);
     for (name, value) in [
@@ -74,7 +82,11 @@ pub(crate) async fn send_offer(
         call.headers
             .insert(name, value.parse().map_err(Failure::unreachable)?);
     }
-    let reply = client.send(url, &call).await?;
+    if web.metered {
+        call.headers
+            .insert(SAVE_DATA, HeaderValue::from_static("on"));
+    }
+    let reply = web.client.send(url, &call).await?;
     let status = reply.response.status();
     if status != StatusCode::SWITCHING_PROTOCOLS {
         return match reply.read().await {
@@ -88,8 +100,22 @@ pub(crate) async fn send_offer(
     if accept.is_none_or(|it| *it != derive_accept_key(key.as_bytes())) {
         return Err(Failure::Status(status));
     }
-    let (role, local) = (Role::Client, Some(reply.local));
-    let mut socket = socket(reply.upgrade().await?, role).await;
+    let local = reply.local;
+    let socket = socket(reply.upgrade().await?, Role::Client, web.metered).await;
+    Ok(Ok((socket, local)))
+}
+
+/// Opens a WebSocket to `url` and sends the offer. The answer is not verified here.
+pub(crate) async fn send_offer(
+    web: &WebConfig,
+    url: &NodeUrl,
+    offer: Bytes,
+) -> Result<Result<Signalled, Refusal>, Failure> {
+    let (mut socket, local) = match connect(web, url).await? {
+        Ok((socket, local)) => (socket, Some(local)),
+        Err(refusal) => return Ok(Err(refusal)),
+    };
+    let (role, status) = (Role::Client, StatusCode::SWITCHING_PROTOCOLS);
     send(&mut socket, offer.clone())
         .await
         .map_err(Failure::unreachable)?;
@@ -123,27 +149,50 @@ pub(crate) fn accept(links: Links, permit: Permit, mut request: Request) -> Opti
         HeaderValue::from_static(PROTOCOL),
     );
     let upgrade = hyper::upgrade::on(&mut request);
+    let is_metered = request.headers().contains_key(SAVE_DATA);
     tokio::spawn(async move {
-        let deadline = links.config().signal_deadline();
         let answered = tokio::select! {
-            answered = timeout(deadline, answer_offer(&links, permit, upgrade)) => answered,
+            answered = Box::pin(serve(&links, permit, upgrade, is_metered)) => answered,
             () = links.shared.stopping(Stopping::InOrder) => return,
         };
-        if let Ok(Some((pump, signalled))) = answered {
-            pump.run(signalled).await;
+        if let Some((pump, signalled)) = answered {
+            tokio::spawn(pump.run(signalled));
         }
     });
     Some(response)
 }
 
-async fn answer_offer(
+/// Serves the first message of a socket: an offer, or the request for a trial.
+async fn serve(
     links: &Links,
     permit: Permit,
     upgrade: OnUpgrade,
+    is_metered: bool,
+) -> Option<(Pump, Signalled)> {
+    let deadline = Instant::now() + links.config().signal_deadline();
+    let stream = TokioIo::new(timeout_at(deadline, upgrade).await.ok()?.ok()?);
+    let mut socket = socket(Box::new(stream), Role::Server, is_metered).await;
+    let first = timeout_at(deadline, receive(&mut socket))
+        .await
+        .ok()?
+        .ok()?;
+    if let [nat::TRIAL_VERSION, silence_s] = *first {
+        drop(permit);
+        links.shared.nat.serve(socket, silence_s).await;
+        return None;
+    }
+    // A slice would keep the read buffer for the life of the link.
+    let answered = answer_offer(links, permit, socket, Bytes::copy_from_slice(&first));
+    timeout_at(deadline, answered).await.ok()?
+}
+
+async fn answer_offer(
+    links: &Links,
+    permit: Permit,
+    mut socket: Socket,
+    offer: Bytes,
 ) -> Option<(Pump, Signalled)> {
     let role = Role::Server;
-    let mut socket = socket(Box::new(TokioIo::new(upgrade.await.ok()?)), role).await;
-    let offer = receive(&mut socket).await.ok()?;
     let (opened, pump) = open(&links.shared).ok()?;
     match links
         .answer_to(None, &offer, permit.source, Some(opened))
@@ -177,10 +226,14 @@ async fn answer_offer(
     }
 }
 
-async fn socket(stream: Stream, role: Role) -> Socket {
+async fn socket(stream: Stream, role: Role, is_metered: bool) -> Socket {
+    let buffer_bytes = match is_metered {
+        true => METERED_BUFFER_BYTES,
+        false => BUFFER_BYTES,
+    };
     let config = WebSocketConfig::default()
-        .read_buffer_size(BUFFER_BYTES)
-        .write_buffer_size(BUFFER_BYTES)
+        .read_buffer_size(buffer_bytes)
+        .write_buffer_size(buffer_bytes)
         // Bounds the pongs queued for a peer that pings and never reads.
         .max_write_buffer_size(4 * BUFFER_BYTES)
         .max_message_size(Some(MESSAGE_MAX_BYTES))

@@ -1,9 +1,12 @@
 //! Drives a tunnel over a WebSocket: the Noise handshake, then records in both directions.
 
 use std::convert::Infallible;
+use std::future::{pending, poll_fn};
 use std::io::ErrorKind;
 use std::net::{IpAddr, UdpSocket};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,10 +19,14 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
 use tokio_tungstenite::tungstenite::{self, protocol::Role};
 
 use super::activity::Activity;
+use super::keepalive::{Due, LISTENER_INTERVAL};
+use super::nat::{self, NatState};
 use super::{Signalled, Socket, binary, broken, receive, send};
 use crate::connection::ConnectionConfig;
 use crate::count::Counted;
 use crate::driver::lock;
+use crate::http::NodeUrl;
+use crate::links::Links;
 use crate::transport::{Ended, TransportEvent};
 
 /// How long a closed transport may take to flush its queue and exchange close frames.
@@ -33,8 +40,15 @@ const SLOW_PATIENCE: u32 = 2;
 pub(super) enum State {
     Signalling,
     /// The peer's signature over this key was verified.
-    Verified(PeerKey),
+    Verified(PeerKey, Features),
     Closed,
+}
+
+/// What both ends announced in their descriptions.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Features {
+    pub(super) has_fast_path: bool,
+    pub(super) is_metered: bool,
 }
 
 /// The same timeouts as those of a WebRTC connection.
@@ -84,10 +98,25 @@ pub(crate) struct Pump {
     pub(super) events: mpsc::Sender<TransportEvent>,
     pub(super) state: watch::Receiver<State>,
     pub(super) liveness: Liveness,
+    pub(super) nat: Arc<NatState>,
     pub(super) _socket: Counted,
 }
 
 impl Pump {
+    /// As [`run`](Self::run), for a link that was dialled at `url`.
+    pub(crate) async fn run_dialled(self, signalled: Signalled, links: Links, url: NodeUrl) {
+        let (activity, state) = (Arc::clone(&self.activity), Arc::clone(&self.nat));
+        tokio::select! {
+            () = self.run(signalled) => {}
+            () = nat::adapt(&links, &url, &activity), if links.is_metered() => {}
+        }
+        if let Some(keepalive) = &lock(&activity).keepalive {
+            state
+                .is_hasty
+                .store(keepalive.is_first_pending, Ordering::Relaxed);
+        }
+    }
+
     /// Runs until the socket fails or the transport is closed or dropped.
     pub(crate) async fn run(mut self, mut signalled: Signalled) {
         let state = self
@@ -95,20 +124,26 @@ impl Pump {
             .wait_for(|it| *it != State::Signalling)
             .await
             .map(|it| *it);
-        let Ok(State::Verified(peer)) = state else {
+        let Ok(State::Verified(peer, features)) = state else {
             return;
         };
         let carry = async {
             let open = Open {
                 tunnel: Mutex::new(handshake(self.keys, peer, &mut signalled).await?),
                 pong_due: Notify::new(),
+                ping_due: Notify::new(),
+                is_metered: features.is_metered,
                 activity: &self.activity,
                 events: &self.events,
                 state: &self.state,
                 liveness: self.liveness,
                 local: signalled.local,
             };
-            lock(&self.activity).start(Instant::now());
+            let interval = features.is_metered.then(|| match signalled.role {
+                Role::Client => self.nat.initial_interval(),
+                Role::Server => LISTENER_INTERVAL,
+            });
+            lock(&self.activity).start(interval, Instant::now());
             signalled.socket.get_mut().activity = Some(Arc::clone(&self.activity));
             let (sink, stream) = signalled.socket.split();
             // Reading never waits for writing: two peers with full buffers would deadlock. After
@@ -118,9 +153,16 @@ impl Pump {
                 sleep(CLOSE_DEADLINE).await;
                 Err(result.err().unwrap_or(Ended::Closed))
             };
+            let transfer = async {
+                tokio::select! {
+                    ended = open.read(stream) => ended,
+                    ended = write => ended,
+                }
+            };
             tokio::select! {
-                ended = open.read(stream) => ended,
-                ended = write => ended,
+                biased;
+                ended = transfer => ended,
+                ended = open.keep_alive() => ended,
             }
         };
         let report = async {
@@ -176,6 +218,8 @@ fn rejected(error: TunnelError) -> Ended {
 struct Open<'a> {
     tunnel: Mutex<Tunnel>,
     pong_due: Notify,
+    ping_due: Notify,
+    is_metered: bool,
     activity: &'a Mutex<Activity>,
     events: &'a mpsc::Sender<TransportEvent>,
     state: &'a watch::Receiver<State>,
@@ -207,20 +251,72 @@ impl Open<'_> {
         }
     }
 
+    fn patience(&self) -> u32 {
+        match lock(self.activity).is_slow() {
+            true => SLOW_PATIENCE,
+            false => 1,
+        }
+    }
+
+    /// Runs the timers of a metered link. Reads and writes move the deadline, so this must be polled after
+    /// them, on the same task.
+    async fn keep_alive(&self) -> Result<Infallible, Ended> {
+        if !self.is_metered {
+            return pending().await;
+        }
+        let mut timer = std::pin::pin!(sleep(Duration::ZERO));
+        loop {
+            let next = poll_fn(|cx| {
+                let patience = self.patience();
+                let mut activity = lock(self.activity);
+                let heard_at = activity.last_activity();
+                let Some(keepalive) = &mut activity.keepalive else {
+                    return Poll::Pending;
+                };
+                let (at, due) = keepalive.next(heard_at, patience);
+                if timer.deadline() != at {
+                    timer.as_mut().reset(at);
+                }
+                let passed = timer.as_mut().poll(cx);
+                passed.map(|()| (due, keepalive.on_due(due, heard_at, Instant::now())))
+            });
+            let (due, message) = next.await;
+            if due == Due::Lost || self.local.is_some_and(is_unassigned) {
+                return Err(Ended::Lost);
+            }
+            match message {
+                Some(Message::Ping) => self.ping_due.notify_one(),
+                Some(_) => self.pong_due.notify_one(),
+                None => {
+                    self.emit(TransportEvent::Disturbed(due == Due::Disturbed))
+                        .await?
+                }
+            }
+        }
+    }
+
+    fn note_sent(&self, message: &Message) {
+        let mut activity = lock(self.activity);
+        let heard_at = activity.last_activity();
+        if let Some(keepalive) = &mut activity.keepalive {
+            keepalive.on_send(message, heard_at, Instant::now());
+        }
+    }
+
     /// Waits for a record for as long as parts of one keep arriving.
     async fn next_record(&self, stream: &mut SplitStream<Socket>) -> Result<Bytes, Ended> {
         let (mut last_activity, mut disturbed_at) = (Instant::now(), None);
         loop {
-            let patience = if lock(self.activity).is_slow() {
-                SLOW_PATIENCE
-            } else {
-                1
-            };
+            let patience = self.patience();
             let due = match disturbed_at {
                 Some(at) => at + self.liveness.lost_after * patience,
                 None => last_activity + self.liveness.disturbed_after * patience,
             };
-            let record = match timeout_at(due, stream.next()).await {
+            let received = match self.is_metered {
+                true => Ok(stream.next().await),
+                false => timeout_at(due, stream.next()).await,
+            };
+            let record = match received {
                 Ok(received) => {
                     let Some(record) = binary(received)? else {
                         lock(self.activity).on_control_frame();
@@ -261,10 +357,12 @@ impl Open<'_> {
             let message = tokio::select! {
                 biased;
                 () = self.pong_due.notified() => Message::Pong,
-                _ = pings.tick() => Message::Ping,
+                () = self.ping_due.notified() => Message::Ping,
+                _ = pings.tick(), if !self.is_metered => Message::Ping,
                 Some(message) = outgoing.next() => message,
                 () = &mut closed => return sink.close().await.map_err(broken),
             };
+            self.note_sent(&message);
             let records = lock(&self.tunnel).encrypt(&message).map_err(rejected)?;
             for record in records {
                 sink.feed(tungstenite::Message::binary(record))

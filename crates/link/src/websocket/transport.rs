@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use zeroize::Zeroizing;
 
 use super::activity::Activity;
-use super::pump::{Liveness, Outgoing, Pump, State};
+use super::pump::{Features, Liveness, Outgoing, Pump, State};
 use crate::driver::lock;
 use crate::links::Shared;
 use crate::transport::{EVENTS_MAX, Opened, Transport, TransportError, unless_stalled};
@@ -22,6 +22,12 @@ use crate::transport::{EVENTS_MAX, Opened, Transport, TransportError, unless_sta
 /// Frames in each queue for the socket. Each lane sends one at a time and the queue is fair, so lanes
 /// take turns when it is full.
 const QUEUED_FRAMES_MAX: usize = 2 * LANES;
+
+/// Announces the fast path.
+const FAST_PATH: &str = "a=x-overlane-fast:1";
+
+/// In an offer it asks for a metered link, and in the answer it agrees.
+const METERED: &str = "a=x-overlane-metered:1";
 
 /// A transport with fresh keys, and the pump to run once the offer is answered.
 pub(crate) fn open(shared: &Shared) -> Result<(Opened, Pump), TransportError> {
@@ -34,7 +40,8 @@ pub(crate) fn open(shared: &Shared) -> Result<(Opened, Pump), TransportError> {
     let (events_tx, events) = mpsc::channel(EVENTS_MAX);
     let (state, state_rx) = watch::channel(State::Signalling);
     let transport = Arc::new(WebSocketTransport {
-        description: keys.description(),
+        description: format!("{}{FAST_PATH}\r\n", keys.description()),
+        asks_metered: shared.web.metered,
         control,
         data,
         activity: Arc::clone(&activity),
@@ -50,6 +57,7 @@ pub(crate) fn open(shared: &Shared) -> Result<(Opened, Pump), TransportError> {
         events: events_tx,
         state: state_rx,
         liveness,
+        nat: Arc::clone(&shared.nat),
         _socket: shared.held.sockets.one(),
     };
     Ok((Opened { transport, events }, pump))
@@ -65,27 +73,68 @@ fn secret() -> Result<Zeroizing<[u8; 32]>, TransportError> {
 #[derive(Debug)]
 struct WebSocketTransport {
     description: String,
+    asks_metered: bool,
     control: mpsc::Sender<Message>,
     data: mpsc::Sender<Message>,
     activity: Arc<Mutex<Activity>>,
     state: watch::Sender<State>,
 }
 
+impl WebSocketTransport {
+    fn describe(&self, is_metered: bool) -> String {
+        match is_metered {
+            true => format!("{}{METERED}\r\n", self.description),
+            false => self.description.clone(),
+        }
+    }
+
+    /// Takes the peer's verified description.
+    fn accept(&self, description: &str, may_meter: bool) -> Result<(), TransportError> {
+        let has = |attribute| description.lines().any(|line| line == attribute);
+        let features = Features {
+            has_fast_path: has(FAST_PATH),
+            is_metered: may_meter && has(METERED),
+        };
+        self.state
+            .send_replace(State::Verified(tunnel_key(description)?, features));
+        Ok(())
+    }
+
+    fn features(&self) -> Features {
+        match *self.state.borrow() {
+            State::Verified(_, features) => features,
+            _ => Features::default(),
+        }
+    }
+}
+
 #[async_trait]
 impl Transport for WebSocketTransport {
     async fn offer(&self) -> Result<String, TransportError> {
-        Ok(self.description.clone())
+        Ok(self.describe(self.asks_metered))
     }
 
     async fn answer(&self, offer: &str) -> Result<String, TransportError> {
-        self.state.send_replace(State::Verified(tunnel_key(offer)?));
-        Ok(self.description.clone())
+        self.accept(offer, true)?;
+        Ok(self.describe(self.is_metered()))
     }
 
     async fn conclude(&self, answer: &str) -> Result<(), TransportError> {
-        self.state
-            .send_replace(State::Verified(tunnel_key(answer)?));
+        self.accept(answer, self.asks_metered)?;
+        if self.asks_metered && !self.is_metered() {
+            tracing::warn!(
+                "the peer is too old for links.metered, so this link saves no traffic; upgrade the peer"
+            );
+        }
         Ok(())
+    }
+
+    fn has_fast_path(&self) -> bool {
+        self.features().has_fast_path
+    }
+
+    fn is_metered(&self) -> bool {
+        self.features().is_metered
     }
 
     fn is_websocket(&self) -> bool {

@@ -75,6 +75,10 @@ impl Node {
     /// Dials the ticket's address, then signals through the ring. The address's error is the one
     /// reported, as the user can act on it.
     async fn dial_owner(&self, owner: Did, url: Option<&str>) -> Result<(), RedeemError> {
+        // A second link would outlast the transfer, and its keepalives are paid for.
+        if self.parts().links.is_metered() && self.ping(owner).await.is_ok() {
+            return Err(ReferenceError::Unreachable { peer: owner }.into());
+        }
         let error = match url {
             Some(url) => match self.connect(url).await {
                 Ok(found) if found == owner => return Ok(()),

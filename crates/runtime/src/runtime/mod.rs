@@ -165,6 +165,10 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         },
     };
     let mut host = Host::build(parts, clock.now());
+    if let Some(web) = &mut builder.web {
+        web.metered &= builder.leaf;
+        host.set_metered(web.metered);
+    }
     for key in contacts
         .list()
         .iter()

@@ -3,14 +3,16 @@
 //! These peers bootstrap the ring. An offline one is redialled with a backoff of at most a
 //! minute. When the node loses its last link or gains its first, the network has probably changed, so it
 //! redials all of them after the shortest backoff.
+//!
+//! A metered leaf keeps one link. It dials its peers one at a time, and only while it has no link into the ring.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use overlane_core::{Coded, Did};
 use overlane_link::{LinkId, Links};
-use overlane_peer::driver::QUICK_PAUSE_MS;
-use tokio::sync::watch;
+use overlane_peer::driver::{QUICK_PAUSE_MS, Redial};
+use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tokio::task::AbortHandle;
 use tokio::time::{Duration, Instant, sleep, timeout};
 
@@ -24,6 +26,9 @@ pub use overlane_home::PEERS_MAX;
 /// How long to wait for the driver to report the link of a successful dial.
 const UP_WITHIN: Duration = Duration::from_secs(5);
 
+/// On a metered leaf, a link that ends sooner than this counts as a failed dial.
+const STABLE_AFTER: Duration = Duration::from_secs(10);
+
 /// The admitted links, as last published by the driver.
 pub(crate) type LinksUp = BTreeMap<LinkId, Did>;
 
@@ -36,6 +41,8 @@ pub(crate) struct Supervisor {
     peers: Arc<Mutex<BTreeMap<String, Entry>>>,
     neighbours: Neighbours,
     seeking: Arc<OnceLock<AbortHandle>>,
+    /// The one dial that a metered leaf makes at a time.
+    turn: Arc<Semaphore>,
     observer: Observer,
 }
 
@@ -60,6 +67,7 @@ impl Supervisor {
             peers: Arc::default(),
             neighbours,
             seeking: Arc::default(),
+            turn: Arc::new(Semaphore::new(1)),
             observer,
         }
     }
@@ -164,9 +172,28 @@ impl Supervisor {
         }
     }
 
+    fn redial(&self) -> Redial {
+        match self.links.is_metered() {
+            true => Redial::for_metered_leaf(),
+            false => self.roles.borrow().redial(),
+        }
+    }
+
+    /// On a metered leaf, waits until it has no link into the ring and no other dial is in progress.
+    async fn take_turn(&self, url: &str) -> Option<SemaphorePermit<'_>> {
+        if !self.links.is_metered() {
+            return None;
+        }
+        self.note(url, |status| status.state = PeerState::Waiting);
+        let turn = self.turn.acquire().await.ok();
+        let mut roles = self.roles.clone();
+        let _ = roles.wait_for(|roles| !roles.has_ring_link).await;
+        turn
+    }
+
     async fn keep(self, url: String, mut did: Option<Did>) {
         let mut up = self.up.clone();
-        let mut backoff = self.roles.borrow().redial();
+        let mut backoff = self.redial();
         loop {
             // The peer may have dialled this node meanwhile; one link to it is enough.
             let linked = |links: &LinksUp| links.values().any(|peer| Some(*peer) == did);
@@ -176,9 +203,15 @@ impl Supervisor {
                     status.dials = 0;
                     status.last_error = None;
                 });
-                backoff.reset();
+                let since = Instant::now();
                 if up.wait_for(|links| !linked(links)).await.is_err() {
                     return;
+                }
+                if self.links.is_metered() && since.elapsed() < STABLE_AFTER {
+                    self.note(&url, |status| status.state = PeerState::Waiting);
+                    sleep(backoff.pause(super::random_u64())).await;
+                } else {
+                    backoff.reset();
                 }
             }
             if let Some(holdoff) = did.and_then(|did| self.observer.holdoff(did)) {
@@ -194,6 +227,12 @@ impl Supervisor {
                     continue;
                 }
             }
+            let relinked = async { up.wait_for(linked).await.is_ok() };
+            let turn = tokio::select! {
+                biased;
+                turn = self.take_turn(&url) => turn,
+                true = relinked => continue,
+            };
             self.note(&url, |status| {
                 status.state = PeerState::Dialing;
                 status.dials = status.dials.saturating_add(1);
@@ -217,7 +256,13 @@ impl Supervisor {
                     match outcome {
                         Ok(true) => continue,
                         Ok(false) => {}
-                        Err(refused) => {
+                        Err(mut refused) => {
+                            drop(turn);
+                            if self.links.is_metered() {
+                                backoff.refused();
+                                let pause = backoff.pause(super::random_u64());
+                                refused.retry = refused.retry.max(Instant::now() + pause);
+                            }
                             self.wait_out(&url, refused).await;
                             continue;
                         }
@@ -230,6 +275,7 @@ impl Supervisor {
                     });
                 }
             }
+            drop(turn);
             self.note(&url, |status| status.state = PeerState::Waiting);
             let pause = backoff.pause(super::random_u64());
             self.note_next(&url, Instant::now().checked_add(pause));
@@ -291,7 +337,7 @@ async fn seek(supervisor: Supervisor) {
         observer,
         ..
     } = supervisor.clone();
-    let mut backoff = roles.borrow().redial();
+    let mut backoff = supervisor.redial();
     let mut clock_steps = 0;
     loop {
         if roles.borrow().has_ring_link {

@@ -128,3 +128,29 @@ fn cli_leaf_reports_a_full_gateway() {
         second.ok(&["status"])["leaf"]["gateway"] == *gateway.did
     });
 }
+
+#[test]
+fn cli_metered_leaf_keeps_one_link_and_changes_its_gateway() {
+    let (mut gateway, spare) = ring_of_two();
+    let mut leaf = leaf_of(&gateway, &["--set", "links.metered=true"]);
+    spare.tells(&leaf, "a command");
+    fs::write(spare.place.dir.path().join("firmware"), "new").expect("a file");
+    leaf.ok(&["fetch", &text(&spare.ok(&["share", "firmware"])["ticket"])]);
+    let paths = |leaf: &Host| -> Vec<String> {
+        let status = leaf.ok(&["status"]);
+        let links = status["links"].as_array().expect("links");
+        links.iter().map(|link| text(&link["path"])).collect()
+    };
+    assert_eq!(paths(&leaf), ["WebSocket"]);
+
+    leaf.stop();
+    leaf.ok(&["config", "set", "links.metered", "true"]);
+    let urls = [&gateway, &spare].map(|host| text(&host.ok(&["status"])["url"]));
+    leaf.start(&["--leaf", "--set", &format!("peers={}", urls.join(","))]);
+    leaf.tells(&spare, "through either");
+    assert_eq!(paths(&leaf), ["WebSocket"]);
+    gateway.stop();
+    until("the other gateway", || {
+        leaf.ok(&["status"])["leaf"]["gateway"] == *spare.did
+    });
+}
