@@ -88,6 +88,9 @@ struct Options {
     /// The size of the fleet, which is compared with one of a tenth of that
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u16).range(10..))]
     leaves: u16,
+    /// Set `links.metered` on the fleet's leaves
+    #[arg(long)]
+    metered: bool,
     /// The fleet's local address. Except on loopback, the collector limits it as it does a NAT's
     #[arg(long, default_value_t = Ipv4Addr::LOCALHOST)]
     host: Ipv4Addr,

@@ -67,12 +67,13 @@ impl QueueStore for MemoryQueues {
     }
 }
 
-/// It has a mail store, so that it polls the collector for mail as a daemon does.
-async fn start_leaf(index: usize) -> Result<Node> {
+/// It has a mail store, so that it fetches its mail from the collector as a daemon does.
+async fn start_leaf(index: usize, metered: bool) -> Result<Node> {
     let seed = blake3::derive_key("fleet bench leaf", &index.to_le_bytes());
     let builder = Node::builder()
         .account(Account::ed25519(Zeroizing::new(seed))?)
         .leaf(true)
+        .metered(metered)
         .no_listen()
         .store(Box::new(Discard))
         .membership_store(Discard)
@@ -91,12 +92,12 @@ pub(super) struct Leaves {
 }
 
 impl Leaves {
-    pub(super) fn start(count: usize, collector: Did) -> Result<Self> {
+    pub(super) fn start(count: usize, collector: Did, metered: bool) -> Result<Self> {
         let mut files = getrlimit(Resource::Nofile);
         files.current = files.maximum;
         setrlimit(Resource::Nofile, files)?;
         let runtime = Runtime::new()?;
-        let nodes = (0..count).map(|index| runtime.block_on(start_leaf(index)));
+        let nodes = (0..count).map(|index| runtime.block_on(start_leaf(index, metered)));
         Ok(Self {
             nodes: nodes.collect::<Result<_>>()?,
             collector,

@@ -50,7 +50,7 @@ impl<'a> Fleet<'a> {
         let collector = Daemon::new(&options.program, options.host, &init, &[])?;
         Ok(Self {
             options,
-            leaves: Leaves::start(size, collector.did.parse()?)?,
+            leaves: Leaves::start(size, collector.did.parse()?, options.metered)?,
             tally: Tally::new(&collector, size)?,
             collector,
             costs: Run::new(),
