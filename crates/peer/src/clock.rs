@@ -64,6 +64,9 @@ impl Peer {
             true => tracing::warn!(seconds, "the clock jumped forward, or the machine slept"),
             false => tracing::warn!(seconds, "the clock jumped back"),
         }
+        if now.wall_ms > expected_ms {
+            self.follow_clock();
+        }
         self.services.mail.restart_round(now);
         for remote in BTreeSet::from_iter(self.links.iter().map(|(_, remote)| remote)) {
             if let Some(notice) = notice() {

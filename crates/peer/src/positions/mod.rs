@@ -3,7 +3,9 @@
 //!
 //! A stream cannot outrun the clock, so after a start each stored stream skips to the clock. That
 //! needs no peer. If the clock was ahead in the lost history, the destination refuses a transaction
-//! and answers with its positions, and the streams skip past those.
+//! and answers with its positions, and the streams skip past those. It also sends them on a new link.
+//! A skip that the clock does not determine has a random length, so that two histories of a home
+//! do not sign the same sequence.
 //!
 //! Invariant: only an origin's own sequences move, and only forwards. No window changes, so nothing
 //! is admitted twice.
@@ -12,11 +14,11 @@ mod notice;
 
 use std::collections::BTreeSet;
 
-use overlane_core::identity::Verified;
+use overlane_core::identity::{CLOCK_SKEW_MS, Verified};
 use overlane_core::replay::{Engine, Lease, Refusal};
 use overlane_core::transaction::{Data, Message, Namespace, Payload};
 use overlane_core::wire::cbor::{from_slice, to_vec};
-use overlane_core::{Class, StreamKey};
+use overlane_core::{Class, Did, StreamKey};
 
 use crate::counters::count;
 use crate::ring::RateLimit;
@@ -32,6 +34,16 @@ const LEAD_MAX_MS: u64 = 100 * 365 * 24 * 3_600_000;
 
 /// Skipped beyond a reported position, for lost transactions that have not arrived yet.
 const MARGIN_SEQUENCES: u64 = 1 << 24;
+
+/// A random skip is shorter than this, which the clock covers in about four seconds.
+const JITTER_SEQUENCES: u64 = 1 << 32;
+
+/// A recovery moves sequences ahead of the clock. Until it has caught up, they advance this many
+/// times slower than it does.
+const CATCH_UP_RATIO: u64 = 16;
+
+/// A linking peer gets its positions if one is this far ahead of the clock.
+const LEAD_MIN_MS: u64 = 1_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct Positions {
@@ -58,9 +70,64 @@ fn sequence_at(wall_ms: u64) -> u64 {
 impl Peer {
     /// Precedes every reservation.
     pub(crate) fn skip_lost_history(&mut self, stream: StreamKey, now: Now) {
-        if self.positions.unused.remove(&stream) {
-            self.engine.skip_to(stream, sequence_at(now.wall_ms), now);
+        let (start, floor) = (self.start_sequence(now), self.engine.floor().sender_end);
+        let is_unused = self.positions.unused.remove(&stream);
+        let is_ahead = floor >= start || start > sequence_at(now.wall_ms);
+        if !is_unused && !is_ahead {
+            return;
         }
+        let stored = self.engine.next_sequence(&stream);
+        if is_unused || stored.is_none() {
+            let next = match stored.unwrap_or(floor) {
+                stored if stored < start => start,
+                stored => stored.saturating_add(self.jitter()),
+            };
+            self.skip_stream(stream, next, now);
+        }
+    }
+
+    /// The clock was set forward. A device without a hardware clock may have signed before that, at
+    /// the same date as in its last start from this image.
+    pub(crate) fn follow_clock(&mut self) {
+        if self.links.iter().next().is_none() {
+            self.positions.unused = Positions::new(&self.engine).unused;
+        }
+    }
+
+    /// A sequence that no history of this home has reached, if its clock has always been right.
+    fn start_sequence(&self, now: Now) -> u64 {
+        let fence_ms = self.engine.fence().latest_ms();
+        let since_ms = now
+            .wall_ms
+            .saturating_sub(fence_ms.saturating_sub(CLOCK_SKEW_MS));
+        let recovered =
+            sequence_at(fence_ms).saturating_add(sequence_at(since_ms) / CATCH_UP_RATIO);
+        recovered.max(sequence_at(now.wall_ms))
+    }
+
+    fn jitter(&mut self) -> u64 {
+        let (_, random) = self.next_own_send();
+        u128::from_be_bytes(random.0) as u64 % JITTER_SEQUENCES
+    }
+
+    /// Returns whether the stream was below `sequence`.
+    fn skip_stream(&mut self, stream: StreamKey, sequence: u64, now: Now) -> bool {
+        if self.engine.next_sequence(&stream).is_none() {
+            // This creates the stream. The reserved sequence is never signed.
+            _ = self.engine.stage_reservation(stream, 1, now);
+        }
+        self.engine.skip_to(stream, sequence, now)
+    }
+
+    /// The highest sequence that this node has admitted from an origin in a class, or zero.
+    fn position_of(&self, origin: Did, class: Class) -> u64 {
+        let record = self.engine.receiver(&StreamKey {
+            network: self.network,
+            origin,
+            destination: self.did,
+            class,
+        });
+        record.map_or(0, |record| record.window.high())
     }
 
     /// Notifies the origin of a refused transaction if its sequences may be behind.
@@ -74,29 +141,29 @@ impl Peer {
         if PositionSubsystem.claims(self, &refused.message()) {
             self.take_positions(refused, now);
         }
-        let (stream, via) = (refused.stream(), refused.relay().reply_via);
-        let highest = |class| {
-            let record = self.engine.receiver(&StreamKey { class, ..stream });
-            record.map_or(0, |record| record.window.high())
-        };
-        let is_behind = matches!(refusal, Refusal::Stale { .. } | Refusal::Fork(_))
-            && refused.sequence() < highest(stream.class);
-        if !is_behind
-            || self.check_send(stream.origin, now).is_err()
-            || !self
+        if matches!(refusal, Refusal::Stale { .. } | Refusal::Fork(_))
+            && refused.sequence() < self.position_of(refused.origin(), refused.class())
+            && self
                 .positions
                 .notified
-                .may_send(stream.origin, now.steady_ms)
+                .may_send(refused.origin(), now.steady_ms)
         {
+            self.send_positions(refused.origin(), refused.relay().reply_via, now);
+        }
+    }
+
+    fn send_positions(&mut self, origin: Did, via: Option<Did>, now: Now) {
+        if self.check_send(origin, now).is_err() {
             return;
         }
+        let positions = Class::ALL.map(|class| self.position_of(origin, class));
         let message = Message::Application {
             namespace: Namespace::new(POSITION_NAMESPACE).unwrap_or_default(),
-            body: &to_vec(&PositionNotice(Class::ALL.map(highest))),
+            body: &to_vec(&PositionNotice(positions)),
         };
         if let Ok(data) = Data::parse(to_vec(&message)) {
             let (id, tx_id) = self.next_own_send();
-            let mut outgoing = Outgoing::new(stream.origin, data, tx_id);
+            let mut outgoing = Outgoing::new(origin, data, tx_id);
             // An origin that is still joining the ring has no other route.
             outgoing.via = via;
             self.submit_own(&PositionSubsystem, id, outgoing, now);
@@ -120,12 +187,14 @@ impl Peer {
                 destination: peer,
                 class,
             };
-            let next = self.engine.next_sequence(&stream);
-            if next.is_some_and(|next| (next..limit).contains(&highest)) {
-                let unused = highest.saturating_add(MARGIN_SEQUENCES);
-                skipped |= self
-                    .engine
-                    .skip_to(stream, unused.max(sequence_at(now.wall_ms)), now);
+            let (stored, start) = (self.engine.next_sequence(&stream), self.start_sequence(now));
+            let next = stored.unwrap_or(start.max(self.engine.floor().sender_end));
+            if (next..limit).contains(&highest) {
+                let unused = match highest.saturating_add(MARGIN_SEQUENCES) {
+                    unused if unused < start => start,
+                    unused => unused.saturating_add(self.jitter()),
+                };
+                skipped |= self.skip_stream(stream, unused, now);
             }
         }
         if skipped && self.positions.warned.may_send(peer, now.steady_ms) {
@@ -146,6 +215,16 @@ impl Subsystem for PositionSubsystem {
 
     fn claims(&self, _: &Peer, message: &Message<'_>) -> bool {
         namespace_of(message) == Some(POSITION_NAMESPACE)
+    }
+
+    fn link_up(&self, peer: &mut Peer, remote: Did, now: Now) {
+        let clock = sequence_at(now.wall_ms.saturating_add(LEAD_MIN_MS));
+        if Class::ALL
+            .iter()
+            .any(|class| peer.position_of(remote, *class) > clock)
+        {
+            peer.send_positions(remote, None, now);
+        }
     }
 
     fn receive(&self, peer: &mut Peer, inbound: Inbound, now: Now) {
