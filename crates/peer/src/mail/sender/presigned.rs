@@ -27,7 +27,11 @@ impl MailContext<'_> {
             .cannot_hold()
             .or(twice.then_some(InboxError::TooManySends))
         {
-            self.offer_again(id, &signed);
+            match receipt.filter(|_| !live) {
+                // On a link, it would follow transactions that were signed after it.
+                Some(receipt) => self.sent(id, Ok(receipt)),
+                None => self.offer_again(id, &signed),
+            }
             return self.arrived(id, Err(refused));
         }
         self.state().sender.asked.insert(id);
