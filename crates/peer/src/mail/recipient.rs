@@ -435,14 +435,9 @@ impl MailContext<'_> {
             | replay::Refusal::Fenced { .. }
             | replay::Refusal::SpentMail { .. } => {
                 self.submit_mail_job(Job::Lost(digest), false);
-                count(&mut self.state().counters.lost, code);
-                if let Some(item) = item {
-                    let origin = Candidate::stream(&item).origin;
-                    self.notify(Event::Mail(MailEvent::Lost {
-                        origin,
-                        digest,
-                        code,
-                    }));
+                match item {
+                    Some(item) => self.report_lost(item.origin(), digest, code),
+                    None => count(&mut self.state().counters.lost, code),
                 }
             }
             _ => {

@@ -1,16 +1,40 @@
-//! Mail and notices of senders that this node does not accept.
+//! Mail and notices of senders that this node does not accept, and mail that it cannot use.
 
 use overlane_core::mail::Mail;
+use overlane_core::seal::SealError;
 use overlane_core::transaction::Data;
-use overlane_core::{Did, TransactionDigest};
+use overlane_core::{Coded, Did, TransactionDigest};
 use overlane_delivery::REFUSED;
 
-use super::{Job, MailContext, Said};
+use super::{Job, MailContext, MailEvent, Said};
+use crate::Event;
+use crate::counters::count;
 
 impl MailContext<'_> {
     /// Tells a sender that waits for a confirmation that none will come. Older releases ignore it.
     pub(crate) fn notify_refused(&mut self, sender: Did, digest: TransactionDigest) {
         self.send_mail_message(sender, &Said::Refused(digest, REFUSED.to_owned()));
+    }
+
+    /// Tells a sender that waits for a confirmation that its message was sealed to a lost key.
+    pub(crate) fn notify_unopened(&mut self, sender: Did, digest: TransactionDigest) {
+        let code = SealError::DoesNotOpen.code().to_owned();
+        self.send_mail_message(sender, &Said::Refused(digest, code));
+    }
+
+    /// Reports a mail that can never reach the application.
+    pub(crate) fn report_lost(
+        &mut self,
+        origin: Did,
+        digest: TransactionDigest,
+        code: &'static str,
+    ) {
+        count(&mut self.state().counters.lost, code);
+        self.notify(Event::Mail(MailEvent::Lost {
+            origin,
+            digest,
+            code,
+        }));
     }
 
     /// Drops a fetched mail of a refused sender, unless the receive queue must answer it.

@@ -16,7 +16,6 @@ use overlane_core::lane::bounds::BACKLOG_WAIT_MAX_MS;
 use overlane_core::mail::{HoldProof, MAIL_DATA_MAX_BYTES, check_holdable};
 use overlane_core::transaction::Payload;
 use overlane_core::{Class, Coded, Did, TransactionDigest};
-use overlane_delivery::REFUSED;
 use overlane_relay::inbox::{Outcome, OutcomeKind};
 
 use super::types::{Arrived, Effect, InboxError, MailEvent};
@@ -203,13 +202,20 @@ impl MailContext<'_> {
         digest: TransactionDigest,
         code: &str,
     ) -> bool {
+        let errors = [
+            InboxError::Refused { destination: from },
+            InboxError::KeyLost { destination: from },
+        ];
+        let Some(error) = errors.into_iter().find(|error| error.code() == code) else {
+            return false;
+        };
         let sending = &mut self.state().sender.sending;
-        let its = |it: &Sending| code == REFUSED && it.receipt.stream.destination == from;
+        let its = |sending: &Sending| sending.receipt.stream.destination == from;
         if sending.get(&digest).is_some_and(its)
             && let Some(refused) = sending.remove(&digest)
         {
-            self.note_later(digest, Step::Refused { code: REFUSED });
-            self.arrived(refused.id, Err(InboxError::Refused { destination: from }));
+            self.note_later(digest, Step::Refused { code: error.code() });
+            self.arrived(refused.id, Err(error));
             return true;
         }
         false

@@ -85,6 +85,12 @@ pub enum InboxError {
         /// The destination.
         destination: Did,
     },
+    /// The destination has lost the key that the message was sealed to. It never arrives.
+    #[error("{destination} has lost the key that this message was encrypted for: send it again")]
+    KeyLost {
+        /// The destination.
+        destination: Did,
+    },
     /// The node has no mail store.
     #[error("mail is disabled: this node has no mail store")]
     NoStore,
@@ -155,6 +161,7 @@ impl Coded for InboxError {
     fn code(&self) -> &'static str {
         match self {
             Self::Refused { .. } => "delivery/refused",
+            Self::KeyLost { .. } => "seal/does_not_open",
             Self::NoStore => "inbox/no_store",
             Self::StoreFailed { .. } => "inbox/store_failed",
             Self::CustodyFull => "inbox/custody_full",
@@ -174,7 +181,9 @@ impl Coded for InboxError {
             Self::NoStore | Self::StoreFailed { .. } => Fault::StoreFailedClosed,
             Self::NotHoldable { error, .. } => error.fault(),
             Self::TooManySends | Self::CustodyFull | Self::Refused { .. } => Fault::RefusedByBound,
-            Self::NoHolder { .. } | Self::NotHeld { .. } => Fault::Unreachable,
+            Self::KeyLost { .. } | Self::NoHolder { .. } | Self::NotHeld { .. } => {
+                Fault::Unreachable
+            }
             Self::Empty | Self::NotWaiting { .. } | Self::Closed => Fault::Usage,
             Self::Replay(refusal) => refusal.fault(),
         }

@@ -87,6 +87,7 @@ impl DeliveryContext<'_> {
         let code = SealError::DoesNotOpen.code();
         count(&mut self.counters().refused, code);
         self.note_later(digest, Step::Refused { code });
+        self.lose_mail(origin, digest, code);
         if let Some(frame) = self.card_frame_for(origin) {
             self.send_frame(origin, 0, &frame, Route::Mail);
         }

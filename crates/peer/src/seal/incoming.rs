@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use overlane_core::{Class, Did};
+use overlane_core::{Class, Did, TransactionDigest};
 
 use super::job::SealTicket;
 use crate::inbound::reorder::InboundLane;
@@ -27,7 +27,8 @@ pub(super) struct Arrived {
 #[derive(Debug, Default)]
 pub(super) struct OpenQueues {
     queues: BTreeMap<Origin, VecDeque<Entry>>,
-    working: BTreeMap<SealTicket, Origin>,
+    /// Each with its digest if its sender may wait for a confirmation.
+    working: BTreeMap<SealTicket, (Origin, Option<TransactionDigest>)>,
 }
 
 #[derive(Debug)]
@@ -60,8 +61,9 @@ impl OpenQueues {
         origin: Origin,
         (link, lane, bytes): (LinkId, InboundLane, u64),
         ticket: SealTicket,
+        awaited: Option<TransactionDigest>,
     ) {
-        self.working.insert(ticket, origin);
+        self.working.insert(ticket, (origin, awaited));
         let state = State::Working(ticket);
         self.push(
             origin,
@@ -99,12 +101,12 @@ impl OpenQueues {
         &mut self,
         ticket: SealTicket,
         opened: Result<Box<Delivery>, Refusal>,
-    ) -> Option<Origin> {
-        let origin = self.working.remove(&ticket)?;
+    ) -> Option<(Origin, Option<TransactionDigest>)> {
+        let (origin, awaited) = self.working.remove(&ticket)?;
         let queue = self.queues.get_mut(&origin)?;
         let is_it = |entry: &&mut Entry| matches!(entry.state, State::Working(it) if it == ticket);
         queue.iter_mut().find(is_it)?.state = State::Ready(opened);
-        Some(origin)
+        Some((origin, awaited))
     }
 
     /// Removes the queue's first message, unless a worker still has it.

@@ -23,9 +23,11 @@ use overlane_core::identity::{AccountKey, Delegation, Verified};
 use overlane_core::seal::{ContextKey, SealContext, SealError, SealingKey, SealingSecret, open};
 use overlane_core::transaction::{Data, Message, Payload};
 use overlane_core::{Class, Coded, Did, Entropy};
+use overlane_delivery::wire::Position;
 
 use crate::inbound::reorder::InboundLane;
 use crate::outbound::OutKey;
+use crate::queues::is_link_local;
 use crate::trace::{Step, trace_key};
 use crate::{
     Delivery, Effect, LinkId, Now, Outgoing, Peer, Refusal, SendError, SendId, is_reserved,
@@ -332,10 +334,15 @@ impl Peer {
         {
             let key = self.links.opening_key(payload.origin());
             let key = key.filter(|it| it.opens(&payload.seal_context(), payload.message().body()));
+            let is_retransmitted =
+                is_link_local(payload) || Position::of(payload.transaction().tx_id()).is_some();
+            let awaited = (!is_retransmitted).then(|| payload.digest());
             let job = SealJob(Work::Open(secrets, key, Box::new(message)));
             let ticket = self.sealing.ticket();
             let place = (link, lane, bytes);
-            self.sealing.opening.push_working(origin, place, ticket);
+            self.sealing
+                .opening
+                .push_working(origin, place, ticket, awaited);
             return self.effects.push_back(Effect::Seal { ticket, job });
         }
         let arrived = Arrived {
@@ -352,11 +359,14 @@ impl Peer {
 
     fn opened(&mut self, ticket: SealTicket, opened: Result<Box<Delivery>, Refusal>, now: Now) {
         let is_unknown_key = matches!(opened, Err(Refusal::Seal(SealError::DoesNotOpen)));
-        let Some(origin) = self.sealing.opening.finish(ticket, opened) else {
+        let Some((origin, awaited)) = self.sealing.opening.finish(ticket, opened) else {
             return;
         };
         if is_unknown_key {
             self.correct_sender(origin.0, now);
+            if let Some(digest) = awaited.filter(|_| self.has_daily_keys()) {
+                self.mail_service(now).notify_unopened(origin.0, digest);
+            }
         }
         while let Some(arrived) = self.sealing.opening.pop(origin) {
             self.hand_over_opened(arrived, now);

@@ -23,6 +23,7 @@ pub(super) fn steps(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> 
         holders(&report, &client),
         custody(&report, output),
     ];
+    steps.extend(lost(home, output));
     let tried = !report.holders.is_empty() && report.has_store && report.failed.is_none();
     // With custody full, a probe would fail whatever the state of the holders.
     if tried && report.custody < report.custody_max && !is_full(&report) {
@@ -37,8 +38,25 @@ pub(super) fn in_short(home: &Home, output: &Output) -> Result<Vec<Step>, Failur
     let report = ask(async { only_if_running(client.get::<InboxReport>("/v1/inbox").await) })?;
     let report = report.filter(|it| it.has_store && it.failed.is_none());
     Ok(report.map_or_else(Vec::new, |report| {
-        vec![holders(&report, &client), custody(&report, output)]
+        let steps = [holders(&report, &client), custody(&report, output)];
+        steps.into_iter().chain(lost(home, output)).collect()
     }))
+}
+
+fn lost(home: &Home, output: &Output) -> Option<Step> {
+    let status = super::running_status(home).ok()??;
+    let mails = status.mail.get("lost").filter(|mails| **mails > 0)?;
+    let found = format!(
+        "{} could not be admitted or decrypted",
+        counted(*mails, "mail")
+    );
+    let meaning = "this follows a restore, a crash or a wrong clock; outboxes send their messages \
+                   again, but a single transaction is lost";
+    let next = format!(
+        "if the number keeps growing, stop the node and run `{} replay floor`",
+        output.overlane
+    );
+    Some(Step::good("lost", "count unusable mail", found).but(Finding::Warning, meaning, next))
 }
 
 fn store(report: &InboxReport, output: &Output) -> Step {

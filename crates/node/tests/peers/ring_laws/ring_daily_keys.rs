@@ -1,6 +1,7 @@
 //! Forward secrecy between whole peers: what recorded traffic gives a thief, and what a lost key
 //! costs a sender.
 
+use overlane_core::Coded;
 use overlane_core::identity::Account;
 use overlane_core::seal::{SealContext, SealingSecret, open};
 use overlane_core::wire::cbor::Reader;
@@ -9,7 +10,7 @@ use overlane_relay::inbox::bounds::INBOX_MAILS;
 use zeroize::Zeroizing;
 
 use crate::mesh::daily_keys::KeyFile;
-use crate::mesh::{Mesh, NETWORK, account};
+use crate::mesh::{Mesh, NETWORK, account, data_in};
 
 const RELAY: usize = 0;
 const SENDER: usize = 1;
@@ -161,6 +162,41 @@ fn law_a_sender_seals_again_for_a_node_that_lost_its_keys() {
     assert!(mesh.refusals(RECIPIENT).contains_key("seal/does_not_open"));
     assert_eq!(received(&mesh), ["before", "later"]);
     assert!(!reveals(&mesh, &long_term(), "later"));
+}
+
+#[test]
+fn law_a_single_transaction_to_a_lost_key_is_reported_and_never_called_taken() {
+    for mailed in [false, true] {
+        let mut mesh = rotating();
+        let recipient = mesh.nodes[RECIPIENT].did;
+        let single = |mesh: &mut Mesh| {
+            let id = mesh.mail_to_seal(SENDER, recipient, data_in("chat", b"single"));
+            run(mesh);
+            mesh.nodes[SENDER].mail.arrived[&id]
+                .as_ref()
+                .err()
+                .map(Coded::code)
+        };
+        send(&mut mesh, "before");
+        stop(&mut mesh, RECIPIENT);
+        assert!(!mailed || single(&mut mesh).is_none());
+        lose_keys(&mut mesh, RECIPIENT);
+        mesh.start(RECIPIENT, true);
+        mesh.link(RECIPIENT, RELAY);
+        mesh.join_one(RECIPIENT);
+        run(&mut mesh);
+        if mailed {
+            assert_eq!(
+                mesh.mail_of(RECIPIENT).counters.lost["seal/does_not_open"],
+                1
+            );
+            assert_eq!(mesh.held(RELAY, RECIPIENT), 1);
+        } else {
+            assert_eq!(single(&mut mesh), Some("seal/does_not_open"));
+        }
+        assert_eq!(single(&mut mesh), None);
+        assert_eq!(received(&mesh), ["before", "single"]);
+    }
 }
 
 /// The holder passes on no card, and the first message is a single transaction.

@@ -134,6 +134,13 @@ impl DeliveryContext<'_> {
         }
     }
 
+    /// Reports a mail in custody as lost, and keeps its holders from reporting it as taken.
+    pub(crate) fn lose_mail(&mut self, origin: Did, digest: TransactionDigest, code: &'static str) {
+        let mut mail = self.peer.mail_service(self.now);
+        mail.report_lost(origin, digest, code);
+        mail.leave_with_holders(digest);
+    }
+
     /// Lets mail and receipts confirm a transaction whose body is stored.
     pub(crate) fn confirm(&mut self, of: Admission, verdict: Verdict) {
         self.peer
