@@ -5,6 +5,9 @@
 //! has confirmed the clock, and only for what was stored before it. To tell the two apart, each long
 //! downtime begins a new *era*, and a *stamp* is an era's number followed by its reading.
 //!
+//! A device without a hardware clock starts at the time at which it stopped, and only a later step
+//! reveals its downtime. So a start also begins an era if the clock was set during the last run.
+//!
 //! A new era starts at the reading that the last one reaches if its downtime is confirmed. The two
 //! then agree and share one entry, so the state stays small however often the node starts.
 
@@ -28,6 +31,12 @@ const STEP_MIN_MS: u64 = 1_000;
 
 /// Entries for earlier eras. At the limit, two neighbours share one, which reads like the slower.
 const ERAS_MAX: usize = 256;
+
+/// Eras in the life of a store. The second half is reserved for long downtimes.
+const ERA_NUMBERS: u64 = 1 << 19;
+
+/// Every round looks at each era with a timer. Beyond this many, only a long downtime begins another.
+const TIMED_ERAS_MAX: usize = 1_024;
 
 /// The low bits of a stamp are the reading, which is enough for 557 years.
 const READING_BITS: u32 = 44;
@@ -113,6 +122,12 @@ pub(crate) struct Clock {
     steady_ms: u64,
     /// The wall clock in the stored state.
     saved_ms: u64,
+    /// Whether the stored state lacks the current era or a step.
+    changed: bool,
+    /// Whether a step in this run has added to a downtime that awaits confirmation.
+    stepped: bool,
+    /// The eras below this one ended before any peer had confirmed the clock.
+    undated_to: u64,
 }
 
 impl Clock {
@@ -126,32 +141,33 @@ impl Clock {
             state: saved.unwrap_or_else(|| State::guess(&timers, accepted, now.wall_ms)),
             steady_ms: now.steady_ms,
             saved_ms,
+            changed: false,
+            stepped: false,
+            undated_to: rows.get(&Table::Undated.key(&[]))?.unwrap_or(0),
         };
-        clock.count_downtime(now.wall_ms);
+        clock.count_downtime(now.wall_ms, timers.len());
         clock.state.forget_eras(timers.keys().next().copied());
         clock.state.limit_eras();
         Ok(clock)
     }
 
-    fn count_downtime(&mut self, wall_ms: u64) {
+    fn count_downtime(&mut self, wall_ms: u64, timed_eras: usize) {
         let (stopped_ms, was_behind) = (self.state.wall_ms, self.is_behind());
-        let next = start_of(era_of(self.state.now) + 1);
-        if wall_ms.abs_diff(stopped_ms) <= TRUSTED_DOWNTIME_MS {
-            self.pass(wall_ms.saturating_sub(stopped_ms));
-        } else if !was_behind && next < start_of(1 << 19) {
-            let state = &mut self.state;
-            let ended = Era {
-                now: state.now,
-                ended_ms: 0,
-                wall_ms: Some(stopped_ms),
-            };
-            // Wrong clocks must not use up the readings.
-            let reading = reading_of(ended.now) + ended.downtime_ms(wall_ms);
-            state.now = next + reading % (start_of(1) / 2);
-            state.earlier.push(ended);
-            for era in &mut state.earlier {
+        let number = era_of(self.state.now) + 1;
+        let is_short = wall_ms.abs_diff(stopped_ms) <= TRUSTED_DOWNTIME_MS;
+        if !was_behind && (!is_short || self.state.was_clock_set()) {
+            if !is_short && number < ERA_NUMBERS {
+                self.state.begin_era(wall_ms);
+            } else if number < ERA_NUMBERS / 2 && timed_eras < TIMED_ERAS_MAX {
+                self.state.begin_era(stopped_ms);
+            }
+            for era in &mut self.state.earlier {
                 era.wall_ms.get_or_insert(stopped_ms);
             }
+            self.changed = true;
+        }
+        if is_short {
+            self.pass(wall_ms.saturating_sub(stopped_ms));
         }
         self.set_wall(wall_ms);
     }
@@ -177,11 +193,16 @@ impl Clock {
         if step_ms < STEP_MIN_MS {
             return None;
         }
+        self.changed = true;
         let forward = now.wall_ms > self.state.wall_ms;
-        // A clock that was behind has only now revealed the downtime. Any other step is not downtime.
+        // The step may reveal a downtime, unless the clock can have been wrong from the first start.
         if forward && !self.is_behind() {
-            for era in &mut self.state.earlier {
-                era.wall_ms = era.wall_ms.map(|it| it.saturating_add(step_ms));
+            if self.state.confirmed_ms.is_some() {
+                self.stepped |= step_ms > CLOCK_SKEW_MS && self.is_unsettled();
+            } else {
+                for era in &mut self.state.earlier {
+                    era.wall_ms = era.wall_ms.map(|wall_ms| wall_ms.saturating_add(step_ms));
+                }
             }
         }
         self.set_wall(now.wall_ms);
@@ -191,8 +212,13 @@ impl Clock {
         })
     }
 
-    /// A peer's clock agrees with the wall clock. Returns whether that settles a downtime.
-    pub(crate) fn confirm(&mut self) -> bool {
+    /// A peer's clock agrees with the wall clock. Returns whether that settles a downtime, or is the
+    /// first confirmation.
+    pub(crate) fn confirm(&mut self, rows: &mut Rows) -> bool {
+        if self.state.confirmed_ms.is_none() && self.is_unsettled() {
+            self.undated_to = era_of(self.state.now);
+            rows.lazily(|rows| rows.put(Table::Undated.key(&[]), &self.undated_to));
+        }
         let (state, mut settled) = (&mut self.state, false);
         for era in &mut state.earlier {
             era.pass(era.downtime_ms(state.wall_ms));
@@ -208,20 +234,39 @@ impl Clock {
         // The later time was wrong if no peer ever agreed with it. Otherwise two nodes can be behind
         // together, so a smaller lead is left to be outlived.
         let reach_ms = state.wall_ms.saturating_add(TRUSTED_DOWNTIME_MS);
-        if state.confirmed_ms.is_some_and(|it| it <= reach_ms)
+        if state
+            .confirmed_ms
+            .is_none_or(|confirmed_ms| confirmed_ms <= reach_ms)
             || state.latest_ms.saturating_sub(state.wall_ms) > TTL_MAX_MS
         {
             state.latest_ms = state.wall_ms;
         }
         if state.latest_ms <= reach_ms {
-            state.confirmed_ms = Some(state.wall_ms);
+            settled |= state.confirmed_ms.replace(state.wall_ms).is_none();
         }
+        self.stepped = false;
         settled
+    }
+
+    /// Whether only a peer's message from after the last step can confirm the clock. The handshake
+    /// of a new link may have preceded that step.
+    pub(crate) fn needs_fresh_proof(&self) -> bool {
+        self.stepped
+    }
+
+    /// Whether a stamp may have aged by the correction of a clock that was wrong from the first start.
+    pub(crate) fn is_undated(&self, stamp: u64) -> bool {
+        era_of(stamp) < self.undated_to
     }
 
     /// Whether a downtime awaits confirmation.
     pub(crate) fn is_unsettled(&self) -> bool {
         self.state.earlier.iter().any(|era| era.wall_ms.is_some())
+    }
+
+    /// Whether a confirmation would make any time count.
+    pub(crate) fn has_downtime(&self) -> bool {
+        (self.state.earlier.iter()).any(|era| era.downtime_ms(self.state.wall_ms) > 0)
     }
 
     /// Whether the wall clock has shown a later time before.
@@ -284,19 +329,40 @@ impl Clock {
     }
 
     pub(crate) fn save(&mut self, rows: &mut Rows) {
-        self.saved_ms = self.state.wall_ms;
+        (self.saved_ms, self.changed) = (self.state.wall_ms, false);
         rows.put(Table::Clock.key(&[]), &self.state);
     }
 
     /// Adds the state to a commit, unless the stored one is recent.
     pub(crate) fn save_with_commit(&mut self, rows: &mut Rows) {
-        if rows.is_urgent() && self.state.wall_ms.abs_diff(self.saved_ms) >= STEP_MIN_MS {
+        let is_old = self.state.wall_ms.abs_diff(self.saved_ms) >= STEP_MIN_MS;
+        if rows.is_urgent() && (is_old || self.changed) {
             self.save(rows);
         }
     }
 }
 
 impl State {
+    /// Whether the wall clock was confirmed or has gained time since the current era began.
+    /// Otherwise it may lack earlier downtimes, which must not age this era's stamps.
+    fn was_clock_set(&self) -> bool {
+        let unset_ms = self.earlier.last().and_then(|era| era.wall_ms);
+        self.confirmed_ms.is_some() && unset_ms.is_none_or(|unset_ms| unset_ms < self.wall_ms)
+    }
+
+    /// Ends the current era at the last stop, and begins the next at `wall_ms`.
+    fn begin_era(&mut self, wall_ms: u64) {
+        let ended = Era {
+            now: self.now,
+            ended_ms: 0,
+            wall_ms: Some(self.wall_ms),
+        };
+        // Wrong clocks must not use up the readings.
+        let reading = reading_of(ended.now) + ended.downtime_ms(wall_ms);
+        self.now = start_of(era_of(ended.now) + 1) + reading % (start_of(1) / 2);
+        self.earlier.push(ended);
+    }
+
     /// Drops the entries that are older than every lifetime and precede the first era with a timer.
     fn forget_eras(&mut self, first_used: Option<u64>) {
         let ends = self

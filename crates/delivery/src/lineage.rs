@@ -7,6 +7,9 @@
 //!
 //! Both travel as the *annex* of a frame, which only a node with
 //! [`LINEAGE`](crate::features::LINEAGE) is sent.
+//!
+//! Until its destination has answered, a sender cannot know that, and sends no terms. The destination
+//! keeps a [`fingerprint`] of each record of such a *first contact*, and confirms it by that.
 
 use overlane_core::identity::CLOCK_SKEW_MS;
 
@@ -38,6 +41,13 @@ pub(crate) const LINEAGE_BYTES: usize = 48 + (LEADING_TERMS_MAX + 1) * ENTRY_BYT
 
 /// Extents in one proof, which fits in a mail.
 pub(crate) const EXTENTS_MAX: usize = 512;
+
+/// The records of a first contact have fingerprints up to this offset. Each costs a row.
+pub(crate) const FINGERPRINTS_MAX: u64 = 256;
+
+/// Marks a sum of fingerprints in [`Ack::rejected`](crate::wire::Ack::rejected). No offset is this
+/// large, so older nodes ignore it.
+pub(crate) const CHECKSUM_BIT: u64 = 1 << 63;
 
 record! {
     /// The history that a bundle continues.
@@ -82,9 +92,9 @@ impl Lineage {
     }
 
     /// Whether a message's time to live has passed, however the clocks differ within their bound.
-    /// Requests have their own deadline.
+    /// Requests have their own deadline. A live bundle that looks late only shows that the clocks differ more.
     pub(crate) fn has_expired(&self, record: &Record, source: &Source) -> bool {
-        let held_ms = source.mail.map_or(0, |mail| mail.held_ms);
+        let held_ms = source.mail.map_or(source.received_ms, |mail| mail.held_ms);
         let age_ms = source.received_ms.saturating_sub(self.sent_ms.max(held_ms));
         let is_over = |left_ms| left_ms < age_ms - CLOCK_SKEW_MS;
         age_ms > CLOCK_SKEW_MS
@@ -103,6 +113,9 @@ numbered! {
         Expired = 2,
         /// It has no record of that.
         Unknown = 3,
+        /// It stored this one record of a first contact. The digest is its fingerprint; in a proof,
+        /// that is [blinded](blind) with the extent's term.
+        Fingerprinted = 4,
     }
 }
 
@@ -121,6 +134,26 @@ record! {
 }
 
 impl Extent {
+    pub(crate) fn fingerprint(&self) -> Option<u64> {
+        self.digest.filter(|_| self.fate == Fate::Fingerprinted)
+    }
+
+    /// The form that a proof may carry.
+    pub(crate) fn blinded(self, term: u64) -> Self {
+        match self
+            .fingerprint()
+            .map(|fingerprint| blind(term, fingerprint))
+        {
+            None => self,
+            Some(None) => Self::without_term(self.first, self.end, Fate::Stored),
+            Some(digest) => Self {
+                term: name(term),
+                digest,
+                ..self
+            },
+        }
+    }
+
     pub(crate) fn without_term(first: u64, end: u64, fate: Fate) -> Self {
         Self {
             first,
@@ -176,6 +209,16 @@ pub(crate) fn name(term: u64) -> u64 {
 /// accept them. Without the term, nobody can test a guess of the body against it.
 pub(crate) fn digest(term: u64, body: &[u8]) -> Option<u64> {
     (term > LEGACY).then(|| derive(1, term, body))
+}
+
+/// Identifies a record that came without a term.
+pub(crate) fn fingerprint(offset: u64, body: &[u8]) -> u64 {
+    derive(4, offset, body)
+}
+
+/// Hides a fingerprint from relays, which could test a guess of the body against it.
+pub(crate) fn blind(term: u64, fingerprint: u64) -> Option<u64> {
+    digest(term, &fingerprint.to_be_bytes())
 }
 
 /// The epoch that a history moves to when it parts from the destination's at this term. Every copy

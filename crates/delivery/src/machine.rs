@@ -237,6 +237,12 @@ impl Queues {
         self.queue.always_isolates = true;
     }
 
+    /// Gives consumers in other processes a moment to [resume](crate::Request::Resume) their leases.
+    /// Only requests that wait are delayed. Call it before the first request.
+    pub fn await_returning_consumers(&mut self) {
+        self.queue.begin_grace(&self.cx);
+    }
+
     /// The store was reopened after a failure of its own, which counts against no message that was
     /// leased. Call it before the first [`flush`](Self::flush).
     pub fn excuse_interruption(&mut self) {

@@ -33,6 +33,10 @@ impl Peers {
         };
     }
 
+    pub(crate) fn has_witness(&self) -> bool {
+        !self.witnesses.is_empty()
+    }
+
     pub(crate) fn is_witness(&self, node: Did) -> bool {
         self.witnesses.contains(&node)
     }

@@ -18,7 +18,7 @@ const _: () = assert!(HASH_BYTES < size_of::<Did>());
 
 /// The tables that hold no part of a message and no secret. The depths of the queues can be read
 /// from these alone.
-const BOOKKEEPING: [Table; 15] = [
+const BOOKKEEPING: [Table; 16] = [
     Table::Version,
     Table::Restored,
     Table::Outgoing,
@@ -27,6 +27,7 @@ const BOOKKEEPING: [Table; 15] = [
     Table::Usage,
     Table::Timer,
     Table::Clock,
+    Table::Undated,
     Table::ExpiredBytes,
     Table::App,
     Table::LastApp,

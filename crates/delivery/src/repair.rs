@@ -29,13 +29,27 @@ pub struct QueueLosses {
 impl QueueLosses {
     /// The losses in sentences for an operator.
     pub fn describe(&self) -> Vec<String> {
-        let count =
-            |it: Option<u64>| it.map_or("an unknown number".to_owned(), |it| it.to_string());
+        self.describe_with((0, 0))
+    }
+
+    /// `traced` counts the received and the outgoing messages that are known to be lost.
+    fn describe_with(&self, traced: (usize, usize)) -> Vec<String> {
+        let count = |exact: Option<u64>, traced| match (exact, traced) {
+            (Some(exact), _) => exact.to_string(),
+            (None, 0) => "none found".to_owned(),
+            (None, traced) => format!("at least {traced}"),
+        };
         let mut notes = vec![format!(
             "Received messages lost: {}. Outgoing messages lost: {}.",
-            count(self.received),
-            count(self.outgoing),
+            count(self.received, traced.0),
+            count(self.outgoing, traced.1),
         )];
+        if self.received.is_none() || self.outgoing.is_none() {
+            notes.push(
+                "The totals are damaged too, so further messages may be lost without a trace."
+                    .to_owned(),
+            );
+        }
         if self.outgoing != Some(0) {
             notes.push(
                 "A lost outgoing message is reported as unconfirmed or unknown, never as delivered."
@@ -137,9 +151,15 @@ impl QueueRepair {
             outgoing,
             may_lack_apps,
             may_duplicate: may_lack_fanouts
-                || [Table::Incoming, Table::Key, Table::Term, Table::Routing]
-                    .iter()
-                    .any(|table| lost_in(*table, &[], lost)),
+                || [
+                    Table::Incoming,
+                    Table::Key,
+                    Table::Term,
+                    Table::Routing,
+                    Table::Dormant,
+                ]
+                .iter()
+                .any(|table| lost_in(*table, &[], lost)),
         };
         Ok(Self { losses, missing })
     }
@@ -158,7 +178,12 @@ impl QueueRepair {
                 "Lost from the receive queue: {id} and any earlier messages that arrived with it."
             ),
         });
-        self.losses.describe().into_iter().chain(listed).collect()
+        let is_outgoing = |missing: &&Missing| matches!(missing, Missing::Outgoing(..));
+        let outgoing = self.missing.iter().filter(is_outgoing).count();
+        let totals = self
+            .losses
+            .describe_with((self.missing.len() - outgoing, outgoing));
+        totals.into_iter().chain(listed).collect()
     }
 }
 

@@ -106,6 +106,9 @@ pub enum Request {
     Nack(Vec<LeaseToken>, Nack),
     /// Let timed leases end this many milliseconds from now. Answered like `Nack`.
     Extend(Vec<LeaseToken>, u64),
+    /// Like `Extend`, and takes back the leases that a restart has ended, unless another consumer
+    /// has their message by now.
+    Resume(Vec<LeaseToken>, u64),
     /// Ask what a consumer with this filter is waiting for. Answered with `Outlook`.
     Outlook(ConsumerId, Filter),
     /// End a consumer's leases. Its oldest message counts as failed. Answered with `Done`.

@@ -177,7 +177,7 @@ impl Queues {
             | Request::PeekParked(filter, _)
             | Request::Peek(filter, _) => grant.narrow(filter)?,
             Request::Settle(ids, ..) => foreign = self.take_foreign(&grant, ids)?,
-            Request::Nack(tokens, _) | Request::Extend(tokens, _) => {
+            Request::Nack(tokens, _) | Request::Extend(tokens, _) | Request::Resume(tokens, _) => {
                 foreign = self.take_foreign(&grant, tokens)?;
             }
             Request::Inspect { id, .. } => {

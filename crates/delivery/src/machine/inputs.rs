@@ -31,7 +31,10 @@ impl Queues {
         match &input {
             // A link that is reported again after a step proves nothing about the new time.
             Input::Linked(peer) if !self.cx.linked.contains(peer) => {
-                self.confirm_clock();
+                match self.cx.clock.needs_fresh_proof() {
+                    true => self.cx.act(Action::Ping(*peer)),
+                    false => self.confirm_clock(),
+                }
                 self.queue.mailed_acks.hurry();
                 if self.cx.linked.is_empty() {
                     self.linked_ms = now.steady_ms;
@@ -40,10 +43,14 @@ impl Queues {
             Input::Arrival(it) if it.source.mail.is_none() => {
                 // One that was admitted before a step proves nothing about the new time.
                 let recent = it.source.received_ms.abs_diff(now.wall_ms) <= CLOCK_SKEW_MS;
-                if self.cx.clock.is_unsettled() || (recent && self.cx.clock.is_behind()) {
+                let clock = &self.cx.clock;
+                if (clock.is_unsettled() && (recent || !clock.needs_fresh_proof()))
+                    || (recent && clock.is_behind())
+                {
                     self.confirm_clock();
                 }
             }
+            Input::Online(_) if self.cx.clock.needs_fresh_proof() => self.confirm_clock(),
             _ => {}
         }
         let handled = match input {
@@ -99,6 +106,7 @@ impl Queues {
         lineage: Option<&Lineage>,
     ) -> Stored {
         let (cx, from) = (&mut self.cx, arrival.source.from);
+        self.queue.revive(cx, (from, bundle.epoch))?;
         let next = self.queue.expected((from, bundle.epoch));
         let passes =
             |record: &Record| arrival.source.sealed && self.outbox.awaits(cx, from, record);
@@ -129,7 +137,7 @@ impl Queues {
 
     /// A link or a live transaction shows that another node's clock agrees with this one.
     fn confirm_clock(&mut self) {
-        if self.cx.clock.confirm() {
+        if self.cx.clock.confirm(&mut self.cx.rows) {
             self.outbox.wake();
             self.save_clock();
         } else if self.cx.clock.is_stale() {
@@ -172,7 +180,7 @@ impl Queues {
                     self.outbox.handle_reply(cx, from, &reply);
                 }
             }
-            Some(Parsed::Probe(probe)) => self.queue.handle_probe(&arrival, probe),
+            Some(Parsed::Probe(probe)) => self.queue.handle_probe(cx, &arrival, probe)?,
             Some(Parsed::Ack(ack, report, proof)) => {
                 self.outbox.learn(cx, &arrival.source, &ack, report)?;
                 let by_mail = arrival.source.mail.is_some();

@@ -170,6 +170,9 @@ impl Queues {
             Request::Extend(tokens, lease_ms) => {
                 Some(Response::Ids(queue.extend(cx, tokens, lease_ms)))
             }
+            Request::Resume(tokens, lease_ms) => {
+                Some(Response::Ids(queue.resume(cx, tokens, lease_ms)?))
+            }
             Request::Outlook(consumer, filter) => {
                 Some(Response::Outlook(queue.outlook(cx, consumer, &filter)))
             }
@@ -222,7 +225,8 @@ impl Queues {
         Ok(stats)
     }
 
-    fn stats(&self) -> Box<QueueStats> {
+    /// Like [`read_stats`](Self::read_stats), without the figures that need the store.
+    pub fn stats(&self) -> Box<QueueStats> {
         let mut stats = QueueStats {
             counters: self.cx.counters,
             failure: self.failure.clone(),

@@ -4,15 +4,17 @@
 //! destination has stored its last offset under its term. Where the two histories part, the pending
 //! messages move to another epoch, and keep their order.
 
+use std::ops::Range;
+
 use overlane_core::identity::CLOCK_SKEW_MS;
 
-use super::conversation::Conversation;
+use super::conversation::{Conversation, Ended};
 use super::shared;
-use crate::SendState;
 use crate::lineage::{Extent, Fate, Proof, UNKNOWN, digest, name};
 use crate::machine::Context;
-use crate::rows::Stored;
+use crate::rows::{Stored, Table};
 use crate::wire::Ack;
+use crate::{MessageId, SendState};
 
 /// What is left of an acknowledgement once its proof is applied.
 #[derive(PartialEq, Eq)]
@@ -50,15 +52,14 @@ impl Conversation {
         ack: &Ack,
         proof: Option<Proof>,
     ) -> Stored<Standing> {
-        // An older destination gives only a position, and so does the answer to a first contact.
-        let by_position =
-            !self.terms.are_sent() || (ack.next <= self.plain_to() && !self.is_restored());
-        let proof = proof.unwrap_or_else(|| Proof {
+        let by_position = proof.is_none() && self.trusts_position(cx, ack)?;
+        let mut proof = proof.unwrap_or_else(|| Proof {
             extents: Vec::from_iter(
                 by_position.then(|| Extent::without_term(0, ack.next, Fate::Unknown)),
             ),
             ..Proof::default()
         });
+        self.resolve_fingerprints(cx, &mut proof)?;
         if proof.rolled_back {
             cx.peers.note_rolled_back(self.head.to);
         }
@@ -75,6 +76,13 @@ impl Conversation {
                 let named = extent.term != UNKNOWN && term != UNKNOWN;
                 if named && extent.term != name(term) {
                     return Ok(self.part(cx, term));
+                }
+                if named
+                    && extent.fate == Fate::Stored
+                    && at < self.progress().ended_to
+                    && !self.terms.is_own(at)
+                {
+                    self.report_arrivals(cx, &proof, at..end)?;
                 }
                 if end > self.progress().low {
                     let verdict = match named {
@@ -104,6 +112,32 @@ impl Conversation {
             return Ok(self.part(cx, self.terms.at(low).0));
         }
         Ok(Standing::Proved)
+    }
+
+    /// Reports the messages at these stored offsets that this history has ended as never sent.
+    fn report_arrivals(&self, cx: &mut Context, proof: &Proof, mut stored: Range<u64>) -> Stored {
+        // The first parts of a large message are stored before its others can expire.
+        if proof
+            .extents
+            .iter()
+            .any(|extent| extent.fate == Fate::Expired)
+        {
+            return Ok(());
+        }
+        while !stored.is_empty()
+            && let Some((last, Ended { state, offsets })) =
+                cx.rows.seek(Table::Ended, &self.id, stored.start)?
+        {
+            if matches!(state, SendState::Cancelled | SendState::Expired)
+                && let Some(&offset) = offsets.iter().find(|offset| stored.contains(offset))
+            {
+                let id = MessageId::new(self.id, offset);
+                tracing::warn!(%id, %state, "a message has arrived all the same, because this home has forgotten sending it");
+                self.note_rollback(cx);
+            }
+            stored.start = last + 1;
+        }
+        Ok(())
     }
 
     /// Judges the messages from offset `at` by an extent of their own term.
@@ -153,6 +187,10 @@ impl Conversation {
             self.terms.is_own(at),
             at < self.plain_to(),
         );
+        let has_later_message = |later: &Extent| {
+            let term = name(self.terms.at(later.first).0);
+            later.first > at && later.fate == Fate::Stored && later.term == term
+        };
         let verdict = match extent.fate {
             Fate::Stored if self.is_restored() || (plain && extent.end <= sent) => DELIVERED,
             Fate::Unknown if ack.next <= sent => {
@@ -161,6 +199,9 @@ impl Conversation {
                 return Ok(if trusted { DELIVERED } else { UNCONFIRMED });
             }
             Fate::Unknown if self.was_accepted_after(cx, at, proof.evicted_ms)? => Verdict::Parted,
+            // Moving this message would send a later one twice.
+            _ if proof.extents.iter().any(has_later_message) => UNCONFIRMED,
+            Fate::Fingerprinted => Verdict::Parted,
             _ if own => Verdict::Parted,
             _ => UNCONFIRMED,
         };

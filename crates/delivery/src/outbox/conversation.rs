@@ -297,6 +297,9 @@ impl Conversation {
         sent: SendState,
     ) -> Stored {
         self.copies.condemn(&starts, self.head.progress.capable);
+        // A history that this home has forgotten may have sent them.
+        let is_doubtful = cx.peers.has_witness() && !self.local && !self.terms.is_own(starts.start);
+        let unsent = if is_doubtful { sent } else { unsent };
         for (first, end) in self.unsent(&starts) {
             self.finish(cx, starts.start, sent, |record| record.start() < first)?;
             self.finish(cx, starts.start, unsent, |record| record.start() < end)?;
@@ -398,6 +401,9 @@ impl Conversation {
             cx.counters.undelivered += messages;
             let id = MessageId::new(self.id, first);
             tracing::warn!(to = %self.head.to, first = %id, messages, %state, "messages ended without confirmed delivery");
+        }
+        if !delivered && !state.never_arrives() {
+            self.note_unconfirmed(cx, page)?;
         }
         self.forget_signed(cx, first..last + 1)?;
         let waiting = self

@@ -67,6 +67,8 @@ record! {
         /// The first own mail with any of them. The mail store knows whether it has given out mail
         /// for this destination since.
         first_mail: Option<TransactionDigest>,
+        /// No own mail since then has had a later offset.
+        mailed_to: u64,
         mails: Vec<OwnMail>,
     }
 }
@@ -100,6 +102,8 @@ pub(super) struct Copies {
     /// When the recall stops waiting for a deposit in flight.
     deposit_due_ms: Option<u64>,
     attempt: Option<Attempt>,
+    /// Whether its own mail was searched for overdue messages since the start or the last clock step.
+    pub(super) reviewed: bool,
 }
 
 impl Copies {
@@ -206,6 +210,7 @@ impl Copies {
                 self.state.local.clear();
             }
             self.state.first_mail.get_or_insert(carrier.digest);
+            self.state.mailed_to = self.state.mailed_to.max(flight.offsets.1);
             self.state.mails.push(OwnMail {
                 offsets: flight.offsets,
                 digest: carrier.digest,
@@ -223,7 +228,11 @@ impl Copies {
         (self.state.mails).retain(|mail| !withdrawal.mails.contains(&mail.digest));
         (self.vouched, self.recalling) = (withdrawal.since == self.state.first_mail, false);
         if shared && self.vouched && withdrawal.since.is_some() {
-            self.state.local.clear();
+            let mailing = self.flights.values().map(|flight| flight.offsets.1);
+            self.leave((0, mailing.fold(self.state.mailed_to, u64::max)));
+        } else if self.vouched && self.state.mails.is_empty() && self.flights.is_empty() {
+            // Later mail may be given out without any of the earlier offsets.
+            (self.state.first_mail, self.state.mailed_to) = (None, 0);
         }
     }
 
@@ -253,10 +262,13 @@ impl Conversation {
         let State {
             local,
             first_mail,
+            mailed_to,
             mails,
         } = &mut copies.state;
         local.drain(..local.len().saturating_sub(RANGES_MAX));
-        first_mail.take_if(|_| local.is_empty());
+        if local.is_empty() {
+            (*first_mail, *mailed_to) = (None, 0);
+        }
         mails.retain(|mail| mail.condemned || mail.offsets.1 > low);
         let row = State {
             local: copies.grounded(),
@@ -305,6 +317,30 @@ impl Conversation {
         let waits = local && !silent && !copies.is_settled(starts);
         copies.recalling |= waits;
         !waits
+    }
+
+    /// Withdraws the own mail with messages that have expired if the wall clock is right. The link
+    /// that confirms the clock could fetch them first.
+    pub(super) fn withdraw_overdue(&mut self, cx: &mut Context) -> Stored {
+        if std::mem::replace(&mut self.copies.reviewed, true) || !cx.clock.has_downtime() {
+            return Ok(());
+        }
+        let ends = self.copies.state.mails.iter().map(|mail| mail.offsets.1);
+        let (mut from, end) = (
+            self.progress().low,
+            ends.fold(self.copies.state.mailed_to, u64::max),
+        );
+        while from < end
+            && let Some((last, page)) = self.page(cx, from)?
+        {
+            if cx.clock.seems_past(page.expires) {
+                // Bundles can be mailed again, and the store vouches only for a whole inbox.
+                let first = if self.progress().capable { 0 } else { from };
+                self.recall(&(first..last + 1));
+            }
+            from = last + 1;
+        }
+        Ok(())
     }
 
     /// Forgets the deposits that are being withdrawn, so that their other messages are mailed again.

@@ -8,6 +8,7 @@ mod bulk;
 mod bundles;
 mod calls;
 mod confirm;
+mod contact;
 mod conversation;
 mod copies;
 mod expired;
@@ -376,6 +377,11 @@ impl Outbox {
         // The process may have resumed from a memory snapshot.
         for conversation in self.conversations.values_mut() {
             conversation.terms.open = false;
+            conversation.copies.reviewed = false;
+            if step == Step::Forward && conversation.progress().capable {
+                // Its date would make the destination drop its messages as expired.
+                conversation.copies.condemn(&(0..u64::MAX), true);
+            }
         }
         if step == Step::Backward {
             let conversations = self.conversations.values_mut();
@@ -442,7 +448,10 @@ impl Outbox {
     pub(crate) fn expire(&mut self, cx: &mut Context, due: u64, keys: Vec<Bytes>) -> Stored {
         let mut kept = Vec::new();
         for key in keys {
-            if Table::Key.owns(&key) {
+            if cx.clock.is_undated(due) && !Table::OutboxPage.owns(&key) {
+                // A late message does harm, but a key or a state that is kept too long does not.
+                kept.push(key);
+            } else if Table::Key.owns(&key) {
                 kept.extend(self.expire_key(cx, due, &key)?.then_some(key));
             } else if self.expire_row(cx, &key)? {
                 cx.rows.delete(key.into());
@@ -462,6 +471,9 @@ impl Outbox {
         if Table::Fanout.owns(key) {
             let body = key.last_chunk().copied().unwrap_or_default();
             return Ok(shared::find(cx, body)?.is_none());
+        }
+        if Table::Dormant.owns(key) {
+            return crate::queue::dormant::expire(cx, key);
         }
         if Table::Expired.owns(key) {
             return expired::evict(cx, key).map(|()| true);

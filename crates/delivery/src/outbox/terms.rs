@@ -1,12 +1,13 @@
 //! The [terms](crate::lineage) of an outgoing conversation, and the epoch that it is sent in.
 
+use super::contact::EndedContact;
 use super::conversation::Conversation;
 use super::transmit::Mode;
 use crate::MessageId;
 use crate::codec::record;
 use crate::id::conversation_id;
 use crate::lineage::{
-    LEADING_TERMS_MAX, LEGACY, Lineage, UNKNOWN, branch_epoch, entry_at, new_term,
+    LEADING_TERMS_MAX, LEGACY, Lineage, UNKNOWN, branch_epoch, entry_at, name, new_term,
 };
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
@@ -26,6 +27,7 @@ record! {
         plain_to: Option<u64>,
         /// The lowest pending offset at each move to another epoch, and that epoch.
         branches: Vec<(u64, u64)>,
+        ended: EndedContact,
     }
 }
 
@@ -59,6 +61,18 @@ impl Terms {
     /// Whether this run accepted the message at an offset, so that no copy of the home has sent it.
     pub(super) fn is_own(&self, offset: u64) -> bool {
         self.own_from.is_some_and(|from| from <= offset)
+    }
+
+    /// The term that a proof names.
+    pub(super) fn named(&self, hash: u64) -> Option<u64> {
+        self.starts
+            .iter()
+            .map(|start| start.1)
+            .find(|term| name(*term) == hash)
+    }
+
+    pub(super) fn ended(&self) -> &EndedContact {
+        &self.routing.ended
     }
 
     /// Whether bundles carry their lineage.
@@ -159,6 +173,16 @@ impl Conversation {
     /// No record from this offset on was sent without a lineage.
     pub(super) fn plain_to(&self) -> u64 {
         self.terms.routing.plain_to.unwrap_or(self.progress().sent)
+    }
+
+    pub(super) fn update_ended(
+        &mut self,
+        cx: &mut Context,
+        change: impl FnOnce(&mut EndedContact),
+    ) {
+        change(&mut self.terms.routing.ended);
+        cx.rows
+            .put(Table::Routing.key(&self.id), &self.terms.routing);
     }
 
     /// The epoch that its pending messages are sent in.

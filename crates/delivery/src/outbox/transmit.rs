@@ -13,7 +13,7 @@ use super::confirm::Standing;
 use super::conversation::{Conversation, Deposit, Progress};
 use super::pace::Window;
 use super::singles::Singles;
-use crate::lineage::Proof;
+use crate::lineage::{CHECKSUM_BIT, Proof};
 use crate::machine::{Context, UNTRACKED};
 use crate::rows::{Stored, Table};
 use crate::skip::Skip;
@@ -236,6 +236,7 @@ impl Conversation {
         while self.drop_deposit(|deposit| deposit.until_ms() <= now.wall_ms) {}
         self.in_doubt = cx.clock.is_unsettled()
             && (self.page(cx, 0)?).is_some_and(|(_, page)| cx.clock.seems_past(page.expires));
+        self.withdraw_overdue(cx)?;
         if !self.progress().capable {
             return self.transmit_singles(cx, due);
         }
@@ -394,7 +395,8 @@ impl Conversation {
             Standing::Unproved | Standing::Proved => {}
         }
         let advanced = ack.next > self.tx.expected;
-        let rejected = ack.rejected.filter(|&offset| offset >= self.progress().low);
+        let rejected =
+            (ack.rejected).filter(|offset| (self.progress().low..CHECKSUM_BIT).contains(offset));
         if let Some(offset) = rejected.filter(|_| !refused) {
             self.finish_one(cx, offset, SendState::Rejected)?;
         }

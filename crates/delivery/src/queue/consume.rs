@@ -92,6 +92,13 @@ impl Consumers {
         (token.serial.is_none() || token.serial == lease.serial).then_some(lease)
     }
 
+    /// Leases a message that has no lease.
+    pub(super) fn begin(&mut self, id: MessageId, lease: Lease) {
+        self.leases.insert(id, lease);
+        self.holdings.entry(lease.consumer).or_default().leases += 1;
+        self.expiry_ms = self.expiry_ms.into_iter().chain(lease.until_ms).min();
+    }
+
     /// Ends a message's lease.
     pub(super) fn end(&mut self, id: MessageId) -> Option<Lease> {
         let lease = self.leases.remove(id)?;
@@ -298,6 +305,13 @@ impl ReceiveQueue {
                 {
                     cursor.hold(lane, number);
                     continue;
+                }
+                if demand.wait
+                    && let Some(until_ms) = self.grace.withholds(number, mark, cx.now.steady_ms)
+                {
+                    *resume_ms = Some(resume_ms.map_or(until_ms, |at_ms| at_ms.min(until_ms)));
+                    stopped_at = Some(number);
+                    break;
                 }
                 let trial = History::of(cx, number, mark)?
                     .trial(mark)

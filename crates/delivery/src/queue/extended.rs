@@ -42,6 +42,10 @@ impl Intact {
         Ok(intact)
     }
 
+    pub(super) fn forget(&mut self, cx: &mut Context, key: Key) {
+        self.update(cx, key, u64::MAX, None);
+    }
+
     fn update(&mut self, cx: &mut Context, key: Key, acked: u64, added: Option<(u64, u64)>) {
         let mut ranges = self.0.remove(&key).unwrap_or_default();
         let before = ranges.clone();
@@ -104,6 +108,7 @@ impl ReceiveQueue {
         lineage: Option<&Lineage>,
     ) -> Stored<Vec<Record>> {
         let (key, acked) = ((arrival.source.from, bundle.epoch), bundle.acked);
+        self.prepare(cx, key, arrival.via)?;
         let first = self.intake.next(key);
         let is_new = |it: &&Record| it.offset >= first && it.is_extended();
         let mut new: Vec<_> = bundle.records.iter().filter(is_new).cloned().collect();

@@ -1,7 +1,8 @@
 //! What became of each offset of an incoming conversation, and under which term.
 //!
 //! Invariant: a bundle is appended only if its [lineage](crate::lineage) agrees with the history
-//! where the two meet. A conversation has a history from its first bundle with a lineage on.
+//! where the two meet. A conversation has a history from its first contact, or else from its first
+//! bundle with a lineage.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +11,10 @@ use overlane_core::Did;
 use crate::Source;
 use crate::codec::record;
 use crate::id::{ConversationId, conversation_id};
-use crate::lineage::{EXTENTS_MAX, Extent, Fate, Lineage, Proof, UNKNOWN, digest, name};
+use crate::lineage::{
+    CHECKSUM_BIT, EXTENTS_MAX, Extent, FINGERPRINTS_MAX, Fate, Lineage, Proof, UNKNOWN, digest,
+    fingerprint, name,
+};
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
 use crate::wire::{Bundle, Record};
@@ -28,8 +32,11 @@ type Key = (Did, u64);
 /// An earlier extent, and the wall clock when the next one began. Its key is its last offset.
 type Row = (Extent, u64);
 
+/// A history with its latest rows, as a dormant conversation keeps it.
+pub(super) type Packed = (History, Vec<Row>);
+
 record! {
-    struct History {
+    pub(super) struct History {
         key: Key,
         id: ConversationId,
         /// The offset that proofs start at. `None` while the sender cannot read them.
@@ -41,6 +48,20 @@ record! {
         rows: u64,
         evicted_ms: Option<u64>,
         closed: bool,
+        contact: Contact,
+    }
+}
+
+record! {
+    /// What a history knows of its first contact.
+    #[derive(Default, Clone, Copy, PartialEq)]
+    struct Contact {
+        /// The exclusive or of its fingerprints.
+        checksum: u64,
+        /// Whether another history of its sender has used the same offsets.
+        contested: bool,
+        /// A recent term of its sender, which blinds the fingerprints in proofs.
+        blinding: u64,
     }
 }
 
@@ -69,7 +90,9 @@ impl History {
         if extent.end <= tip.end {
             return;
         }
-        if (tip.term, tip.fate) == (extent.term, extent.fate) {
+        let fingerprint = extent.fingerprint();
+        self.contact.checksum ^= fingerprint.unwrap_or(0);
+        if (tip.term, tip.fate) == (extent.term, extent.fate) && fingerprint.is_none() {
             extent.first = tip.first;
         } else if tip.first < tip.end {
             let key = Table::Extent.at(&self.id, tip.end - 1);
@@ -86,6 +109,7 @@ impl History {
             && let Some((last, (extent, _))) = cx.rows.seek::<Row>(Table::Extent, &self.id, next)?
         {
             self.delete_row(cx, last);
+            self.contact.checksum ^= extent.fingerprint().unwrap_or(0);
             if extent.first < next {
                 let (end, digest) = (next, None);
                 let kept = Extent {
@@ -101,6 +125,7 @@ impl History {
             }
         }
         if next < self.tip.end {
+            self.contact.checksum ^= self.tip.fingerprint().unwrap_or(0);
             (self.tip.first, self.tip.end, self.tip.digest) =
                 (self.tip.first.min(next), next, None);
         }
@@ -123,8 +148,29 @@ impl History {
         Ok(())
     }
 
+    /// Whether a record of a bundle differs from the one that the first contact brought.
+    fn is_contested_by(&mut self, cx: &mut Context, bundle: &Bundle) -> Stored<bool> {
+        let end = self.tip.end.min(FINGERPRINTS_MAX);
+        for record in bundle
+            .records
+            .iter()
+            .take_while(|record| record.offset < end)
+        {
+            let stored = self.at(cx, record.offset)?.fingerprint();
+            if stored.is_some_and(|stored| stored != fingerprint(record.offset, &record.body)) {
+                self.contact.contested = true;
+                cx.peers.note_rolled_back(self.key.0);
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Whether a bundle belongs to this history.
     fn agrees(&mut self, cx: &mut Context, bundle: &Bundle, lineage: &Lineage) -> Stored<bool> {
+        if self.is_contested_by(cx, bundle)? {
+            return Ok(false);
+        }
         let end = bundle.records.last().map_or(0, |last| last.offset + 1);
         let seams = [bundle.from, end.min(self.tip.end)];
         for offset in seams.into_iter().filter_map(|seam| seam.checked_sub(1)) {
@@ -135,7 +181,7 @@ impl History {
             let extent = self.at(cx, offset)?;
             if extent.term == UNKNOWN {
                 // Its sender must first decide about pending records that it cannot have sent so.
-                if offset >= lineage.low.max(lineage.plain_to) {
+                if offset >= lineage.low && (offset >= lineage.plain_to || self.contact.contested) {
                     return Ok(false);
                 }
                 continue;
@@ -191,6 +237,34 @@ pub(super) fn extents_of(
     named.collect()
 }
 
+/// Whether a bundle without a lineage can be from a sender that has had no answer yet.
+pub(super) fn is_first_contact(bundle: &Bundle) -> bool {
+    bundle.acked == 0
+        && bundle
+            .records
+            .first()
+            .is_some_and(|first| first.offset < FINGERPRINTS_MAX)
+}
+
+/// Like [`extents_of`], for a first contact.
+pub(super) fn fingerprints_of(records: &[Record], mut next: u64) -> Vec<Extent> {
+    let mut extents = Vec::new();
+    for record in records
+        .iter()
+        .take_while(|record| record.offset < FINGERPRINTS_MAX)
+    {
+        if next <= record.offset {
+            extents.push(Extent::without_term(next, record.offset, Fate::Skipped));
+            next = record.offset + 1;
+            extents.push(Extent {
+                digest: Some(fingerprint(record.offset, &record.body)),
+                ..Extent::without_term(record.offset, next, Fate::Fingerprinted)
+            });
+        }
+    }
+    extents
+}
+
 /// The histories of all incoming conversations. Where a method takes a `position`, that is the
 /// conversation's next offset and the end of its last skip.
 #[derive(Default)]
@@ -222,8 +296,15 @@ impl Histories {
         let Some(history) = self.all.get_mut(&key) else {
             return Ok(None);
         };
-        let state =
-            |history: &History| (history.rows, history.tip.end, history.base, history.closed);
+        let state = |history: &History| {
+            (
+                history.rows,
+                history.tip.end,
+                history.base,
+                history.closed,
+                history.contact,
+            )
+        };
         let before = state(history);
         history.align(cx, position)?;
         let result = change(cx, history)?;
@@ -251,21 +332,59 @@ impl Histories {
         if lineage.rolled_back {
             cx.peers.note_rolled_back(key.0);
         }
+        self.begin(cx, key);
+        let agrees = self.with(cx, (key, position), |cx, history| {
+            if history.base.replace(lineage.base).is_none() {
+                history.plain_to = lineage.plain_to;
+            }
+            history.contact.blinding = match lineage.terms.last() {
+                Some(&(_, term)) if lineage.base < FINGERPRINTS_MAX => term,
+                _ => UNKNOWN,
+            };
+            history.agrees(cx, bundle, lineage)
+        })?;
+        Ok(agrees == Some(true))
+    }
+
+    fn begin(&mut self, cx: &Context, key: Key) {
         self.all.entry(key).or_insert_with(|| History {
             key,
             id: conversation_id(key.0, cx.own, key.1),
             base: None,
-            plain_to: lineage.plain_to,
+            plain_to: 0,
             tip: Extent::without_term(0, 0, Fate::Unknown),
             rows: 0,
             evicted_ms: None,
             closed: false,
+            contact: Contact::default(),
         });
-        let agrees = self.with(cx, (key, position), |cx, history| {
-            history.base = Some(lineage.base);
-            history.agrees(cx, bundle, lineage)
+    }
+
+    /// Whether a bundle of a first contact may be taken. It cannot be compared with records that
+    /// came with a term.
+    pub(super) fn admits_contact(
+        &mut self,
+        cx: &mut Context,
+        of: (Key, (u64, u64)),
+        bundle: &Bundle,
+    ) -> Stored<bool> {
+        self.begin(cx, of.0);
+        let last = bundle.records.last().map_or(0, |last| last.offset);
+        let agrees = self.with(cx, of, |cx, history| {
+            let seam = last.min(history.tip.end.saturating_sub(1));
+            let has_term = history.base.is_some() && history.at(cx, seam)?.term != UNKNOWN;
+            Ok(!(has_term || history.contact.contested || history.is_contested_by(cx, bundle)?))
         })?;
         Ok(agrees == Some(true))
+    }
+
+    /// Confirms a first contact to a sender that may be unable to read a proof. It must be sealed.
+    pub(super) fn checksum(&self, key: Key) -> Option<u64> {
+        let history = self
+            .all
+            .get(&key)
+            .filter(|history| history.base.is_none())?;
+        Some(history.contact.checksum | CHECKSUM_BIT)
     }
 
     /// Whether a bundle without a lineage can be from the sender that this history knows.
@@ -277,7 +396,7 @@ impl Histories {
     /// Sends no more proofs, because an older release has taken the conversation over.
     pub(super) fn mute(&mut self, key: Key) {
         if let Some(history) = self.all.get_mut(&key) {
-            history.base = None;
+            (history.base, history.contact.contested) = (None, false);
         }
     }
 
@@ -322,7 +441,7 @@ impl Histories {
             while offset < history.tip.end && extents.len() < EXTENTS_MAX {
                 let extent = history.at(cx, offset)?;
                 offset = extent.end;
-                extents.push(extent);
+                extents.push(extent.blinded(history.contact.blinding));
             }
             Ok(Some(Proof {
                 extents,
@@ -334,13 +453,30 @@ impl Histories {
         Ok(proof.flatten())
     }
 
-    /// Deletes the history of a conversation that is evicted.
-    pub(super) fn forget(&mut self, cx: &mut Context, key: Key) -> Stored {
+    /// Removes a history from the store, and returns its latest part.
+    pub(super) fn pack(&mut self, cx: &mut Context, key: Key) -> Stored<Option<Packed>> {
         let Some(mut history) = self.all.remove(&key) else {
-            return Ok(());
+            return Ok(None);
         };
         self.rows = self.rows.saturating_sub(history.rows);
         cx.rows.delete(Table::History.key(&history.id));
-        history.evict(cx, 0)
+        history.evict(cx, HISTORY_MIN)?;
+        let mut rows = Vec::new();
+        while let Some((last, row)) = cx.rows.seek::<Row>(Table::Extent, &history.id, 0)? {
+            history.delete_row(cx, last);
+            rows.push(row);
+        }
+        Ok(Some((history, rows)))
+    }
+
+    pub(super) fn unpack(&mut self, cx: &mut Context, (mut history, rows): Packed) {
+        history.rows = rows.len() as u64;
+        self.rows = self.rows.saturating_add(history.rows);
+        for row in rows {
+            let last = row.0.end.saturating_sub(1);
+            cx.rows.put(Table::Extent.at(&history.id, last), &row);
+        }
+        cx.rows.put(Table::History.key(&history.id), &history);
+        self.all.insert(history.key, history);
     }
 }

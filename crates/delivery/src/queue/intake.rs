@@ -1,5 +1,7 @@
 //! Stores arriving messages once and in order, and acknowledges them.
 
+pub(crate) mod dormant;
+
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
@@ -10,7 +12,7 @@ use overlane_core::replay::{DELIVERY_NAMESPACE, MAIL_LIFE_MAX_MS, RIPE_MS};
 
 use super::ReceiveQueue;
 use super::apps::{Move, namespace};
-use super::history::{Histories, extents_of};
+use super::history::{Histories, extents_of, fingerprints_of, is_first_contact};
 use super::pages::{Pages, Room, delete_parts, is_large};
 use super::refusals::Refusals;
 use crate::apps::UNDECLARED;
@@ -218,10 +220,19 @@ impl Intake {
         }
         // A newer sender that knows no better probes before it sends a live bundle.
         let live = arrival.source.mail.is_none() && arrival.namespace == DELIVERY_NAMESPACE;
+        let is_contact = is_first_contact(bundle) && key.0 != cx.own;
         if live && !self.histories.admits_plain(key, bundle) {
             self.histories.mute(key);
         }
-        Ok(self.histories.admits_plain(key, bundle))
+        match self.conversations.get(&key) {
+            Some(incoming) if is_contact => {
+                Ok(self
+                    .histories
+                    .admits_contact(cx, incoming.position(), bundle)?
+                    || live)
+            }
+            _ => Ok(self.histories.admits_plain(key, bundle)),
+        }
     }
 
     fn ack(
@@ -346,7 +357,13 @@ impl ReceiveQueue {
         }
     }
 
-    pub(crate) fn handle_probe(&mut self, arrival: &Arrival, probe: Probe) {
+    pub(crate) fn handle_probe(
+        &mut self,
+        cx: &mut Context,
+        arrival: &Arrival,
+        probe: Probe,
+    ) -> Stored {
+        self.prepare(cx, (arrival.source.from, probe.epoch), arrival.via)?;
         if (probe.nonce >> NONCE_SHIFT) & LINEAGE == 0 {
             self.intake
                 .histories
@@ -356,6 +373,7 @@ impl ReceiveQueue {
             (arrival.source.from, probe.epoch),
             (arrival.via, Some(probe.nonce)),
         );
+        Ok(())
     }
 
     /// Drops the incomplete messages in a sender's other epochs. They would keep its share of the queue.
@@ -416,7 +434,14 @@ impl ReceiveQueue {
             self.mailed_acks.owe(cx, key);
         }
         if bundle.from > incoming.next || !admitted {
-            intake.gaps.insert(key);
+            // The mail of a first contact often comes after the bundles that have replaced it.
+            let is_old = lineage.is_none()
+                && bundle
+                    .records
+                    .iter()
+                    .all(|record| record.offset < incoming.next);
+            cx.counters.duplicates += u64::from(is_old);
+            intake.gaps.extend((!is_old).then_some(key));
             return Ok(());
         }
         if bundle.acked > incoming.next {
@@ -428,7 +453,10 @@ impl ReceiveQueue {
             tracing::warn!(%from, at_most, "messages that were delivered after this node's backup are not in its queue");
         }
         let (before, position, source) = (incoming.next, incoming.position(), &arrival.source);
-        let extents = lineage.map(|lineage| extents_of(&bundle.records, lineage, source, before));
+        let extents = match lineage {
+            Some(lineage) => Some(extents_of(&bundle.records, lineage, source, before)),
+            None => is_first_contact(&bundle).then(|| fingerprints_of(&bundle.records, before)),
+        };
         let expired =
             |record: &Record| lineage.is_some_and(|lineage| lineage.has_expired(record, source));
         let taken = take_records(
@@ -479,6 +507,7 @@ impl ReceiveQueue {
 
     pub(crate) fn skip(&mut self, cx: &mut Context, arrival: &Arrival, skip: Skip) -> Stored {
         let key = (arrival.source.from, skip.epoch);
+        self.prepare(cx, key, arrival.via)?;
         self.intake.begin(cx, key, arrival.via);
         let incoming = self.intake.conversations.get_mut(&key);
         if let Some(incoming) = incoming.filter(|it| it.next < skip.to) {
@@ -586,11 +615,11 @@ impl ReceiveQueue {
             self.intact.send(cx, key.0, UNTRACKED, ack, Route::Control);
         }
         for (key, token, route) in self.mailed_acks.take_due(cx) {
-            let ack = intake.ack(cx, key, key.0, None)?;
+            let mut ack = intake.ack(cx, key, key.0, None)?;
+            ack.0.rejected = ack.0.rejected.or(intake.histories.checksum(key));
             self.intact.send(cx, key.0, token, ack, route);
         }
-        if refused && intake.sweep_at_ms <= cx.now.steady_ms {
-            intake.sweep_at_ms = cx.after(SWEEP_EVERY_MS);
+        if refused {
             self.sweep(cx)?;
         }
         Ok(())
@@ -599,6 +628,10 @@ impl ReceiveQueue {
     /// Evicts idle state. This happens only when a limit is reached, because its offsets prevent
     /// duplicates.
     fn sweep(&mut self, cx: &mut Context) -> Stored {
+        if cx.now.steady_ms < self.intake.sweep_at_ms {
+            return Ok(());
+        }
+        self.intake.sweep_at_ms = cx.after(SWEEP_EVERY_MS);
         self.intake.introduced.clear();
         for (key, mut incoming) in take(&mut self.intake.conversations) {
             let idle_ms = cx.clock.since_ms(incoming.active);
@@ -614,11 +647,7 @@ impl ReceiveQueue {
                     .seek::<u64>(Table::Index, &incoming.id(cx), 0)?
                     .is_none()
             {
-                cx.rows.delete(Table::Incoming.key(&incoming.id(cx)));
-                self.mailed_acks.forget(cx, key);
-                self.intake.histories.forget(cx, key)?;
-                self.intake.gaps.remove(&key);
-                self.intake.blocked.remove(&key);
+                self.unload(cx, key)?;
             } else {
                 self.intake.insert(incoming);
             }

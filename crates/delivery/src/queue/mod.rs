@@ -17,6 +17,7 @@ mod reclaim;
 mod refusals;
 mod repair;
 mod requests;
+mod resume;
 mod retries;
 mod settle;
 mod singles;
@@ -32,7 +33,7 @@ use consume::Consumers;
 pub(crate) use consume::Demand;
 use extended::Intact;
 use intake::Intake;
-pub(crate) use intake::may_hold_headers;
+pub(crate) use intake::{dormant, may_hold_headers};
 use mailed_acks::MailedAcks;
 use pages::Pages;
 pub(crate) use repair::repair;
@@ -56,6 +57,7 @@ pub(crate) struct ReceiveQueue {
     pub(crate) requests: Requests,
     consumers: Consumers,
     retries: Retries,
+    grace: resume::Grace,
     pub(crate) trials: Trials,
     /// Whether a request that does not wait also gets suspects singly.
     pub(crate) always_isolates: bool,
@@ -78,6 +80,7 @@ impl ReceiveQueue {
             requests: Requests::open(cx, restored)?,
             consumers: Consumers::default(),
             retries: Retries::open(cx)?,
+            grace: resume::Grace::default(),
             trials: Trials::open(cx, restored)?,
             always_isolates: false,
             singles: Singles::default(),

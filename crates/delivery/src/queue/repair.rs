@@ -9,7 +9,7 @@ use super::marks::{Run, from_runs, to_runs};
 use super::pages::{PageRow, Totals, is_large, overhead};
 use super::reclaim::expand;
 use crate::MessageId;
-use crate::repair::{MayHaveLost, Missing};
+use crate::repair::{MayHaveLost, Missing, lost_in};
 use crate::rows::{Rows, Stored, Table, position};
 use crate::wire::Record;
 
@@ -139,6 +139,10 @@ pub(crate) fn repair(
         rows.put(Table::Usage.key(&from.0), &bytes);
     }
     rows.put(totals_key, &totals);
+    if !lost_in(Table::QueuePage, &[], lost) && unused_index.is_empty() && parked == 0 && !known {
+        // Every page has survived, so each lost message is listed.
+        return Ok((Some(missing.len() as u64), parked));
+    }
     // Parked messages may include consumed ones, which would hide a loss in the difference.
     let exact = known && parked == 0;
     Ok((

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use overlane_delivery::*;
 use overlane_storage_native::disk::Seeded;
 
-use crate::node::texts;
+use crate::node::{Contents, texts};
 use crate::pair::{A, B, Pair};
 
 fn numbered(prefix: &str, count: usize) -> Vec<String> {
@@ -76,6 +76,53 @@ fn a_message_that_the_lost_history_cancelled_is_not_called_delivered() {
     assert_eq!(texts(&pair.b.drain()), ["first", "last"]);
     assert_states(&mut pair, &[ids[0], ids[2]], SendState::Delivered);
     assert_states(&mut pair, &ids[1..2], SendState::Unconfirmed);
+}
+
+#[test]
+fn law_a_first_contact_is_confirmed_by_its_content() {
+    for (lost, live) in [(0, false), (1, false), (3, false), (1, true), (3, true)] {
+        let mut pair = Pair::strangers();
+        pair.linked = false;
+        let mut ids = pair.send(["in the image"]);
+        pair.run(1);
+        let image = pair.a.backup();
+        pair.send(numbered("old", lost));
+        pair.run(2);
+        pair.fetch(B);
+        assert_eq!(pair.b.drain().len(), 1 + lost);
+        pair.a.revert(image);
+        ids.extend(pair.send(numbered("new", 3)));
+        pair.run(2);
+        pair.a.restart();
+        if lost == 0 {
+            // Without a rollback, one exchange of mail is enough.
+            pair.fetch(B);
+            pair.run(1);
+            pair.fetch(A);
+        } else {
+            pair.linked = live;
+            settle(&mut pair);
+        }
+        assert_eq!(texts(&pair.b.drain()), numbered("new", 3), "{lost} {live}");
+        assert_states(&mut pair, &ids, SendState::Delivered);
+    }
+}
+
+#[test]
+fn a_sender_reports_that_a_lost_history_sent_what_it_has_cancelled() {
+    let mut pair = Pair::acquainted();
+    (pair.linked, pair.holds) = (false, false);
+    pair.send(["first"]);
+    pair.run(2);
+    let id = pair.send(["cancelled"])[0];
+    let image = pair.a.backup();
+    pair.link(true);
+    pair.run(2);
+    pair.a.revert(image);
+    pair.a.ask(Request::Cancel(id)).unwrap();
+    assert_states(&mut pair, &[id], SendState::Cancelled);
+    pair.run(2);
+    assert_eq!(pair.a.stats().rollback_witnesses, [B]);
 }
 
 #[test]
@@ -160,10 +207,63 @@ fn thousands_of_starts_keep_one_conversation_and_a_bounded_history() {
     assert_eq!(texts(&pair.b.drain()), ["new"]);
 }
 
+/// Starts the sender from an image a minute later, and lets it send two readings.
+fn boot(pair: &mut Pair, image: &Contents, number: usize) -> Vec<String> {
+    pair.a.pass(60_000);
+    pair.b.pass(60_000);
+    pair.a.revert(image.clone());
+    let readings = numbered(&number.to_string(), 2);
+    for reading in &readings {
+        pair.send([reading.clone()]);
+        pair.run(1);
+    }
+    readings
+}
+
+#[test]
+fn law_a_read_only_image_delivers_at_its_thousandth_start() {
+    for mut pair in [Pair::strangers(), Pair::acquainted()] {
+        let image = pair.a.backup();
+        let mut expected = boot(&mut pair, &image, 0);
+        expected.extend(boot(&mut pair, &image, 1));
+        // This copy returns with a pending message of a conversation that is dormant by then.
+        let ids = pair.send(["once"]);
+        let copy = pair.a.backup();
+        pair.run(1);
+        expected.push("once".to_owned());
+        expected.extend((2..1_000).flat_map(|number| boot(&mut pair, &image, number)));
+        pair.b.restart();
+        pair.a.revert(copy);
+        pair.run(2);
+        assert_states(&mut pair, &ids, SendState::Delivered);
+        assert_eq!(texts(&pair.b.drain()), expected);
+        assert_eq!(pair.b.stats().conversations, EPOCHS_MAX as u64);
+        pair.b.pass(CONVERSATION_IDLE_MS);
+        let rows = pair.b.backup().rows;
+        assert!(rows.keys().all(|key| key[0] != 55) && rows[&[56][..]] == [0]);
+    }
+}
+
+#[test]
+fn a_sender_waits_once_dormant_conversations_fill_their_budget() {
+    let mut pair = Pair::acquainted();
+    pair.b.limits.queue_bytes = 16 << 10;
+    pair.b.restart();
+    let image = pair.a.backup();
+    for number in 0..EPOCHS_MAX {
+        boot(&mut pair, &image, number);
+        pair.b.drain();
+    }
+    let problem = pair.a.stats().destinations[0].problem;
+    assert_eq!(problem, Some("delivery/receiver_conversations"));
+}
+
 #[test]
 fn prop_copies_of_a_home_in_turns_deliver_what_they_report_once() {
     for seed in 0..40 {
-        let (mut pair, mut random) = (Pair::acquainted(), Seeded::new(seed));
+        let begin = [Pair::acquainted, Pair::strangers][seed as usize / 2 % 2];
+        let (mut pair, mut random) = (begin(), Seeded::new(seed));
+        pair.linked = seed % 4 < 2;
         (pair.random, pair.faults) = (Seeded::new(seed + 1_000), seed % 2 * 12);
         // Each copy with the ids and numbers of the messages that it knows.
         let (mut copies, mut sent) = (vec![(pair.a.backup(), Vec::new())], Vec::new());

@@ -2,7 +2,7 @@
 
 use overlane_delivery::*;
 
-use crate::node::Node;
+use crate::node::{Node, texts};
 use crate::pair::{A, B, DAY_MS, HOLDER, Pair};
 
 const SLEEP_MS: u64 = 7_200_000;
@@ -71,6 +71,7 @@ fn law_confirmed_downtime_counts_after_any_number_of_starts() {
 fn downtime_uses_up_the_renewals_of_a_key() {
     for (days, remembered) in [(20, true), (60, false)] {
         let (mut pair, mut report) = (Pair::acquainted(), NewMessage::new("report"));
+        confirm(&mut pair.a);
         report.key = Some("monthly".into());
         let send = Request::Send(B, vec![report]);
         pair.a.statuses(send.clone()).unwrap();
@@ -80,4 +81,98 @@ fn downtime_uses_up_the_renewals_of_a_key() {
         confirm(&mut pair.a);
         assert_eq!(pair.a.statuses(send).unwrap()[0].duplicate, remembered);
     }
+}
+
+/// Starts at the time of the last stop, and accepts a message that lives for a day.
+fn boot_with_saved_time(node: &mut Node) -> MessageId {
+    wake(node, 0, true);
+    let mut message = NewMessage::new("reading");
+    message.ttl_ms = DAY_MS;
+    node.statuses(Request::Send(B, vec![message])).unwrap()[0].id
+}
+
+fn step_clock(node: &mut Node, by_ms: u64) {
+    node.now.wall_ms += by_ms;
+    node.flush();
+}
+
+fn confirm_step(node: &mut Node) {
+    confirm(node);
+    assert!(
+        node.actions
+            .iter()
+            .any(|action| matches!(action, Action::Ping(HOLDER)))
+    );
+    node.input(Input::Online(HOLDER));
+    node.pass(0);
+}
+
+#[test]
+fn law_downtime_counts_if_the_clock_is_set_after_the_start() {
+    for link_every in [1, 7, 280] {
+        let (mut node, mut ids) = (Node::new(A, QueueLimits::default()), Vec::new());
+        confirm(&mut node);
+        for count in 1..=280 {
+            ids.push(boot_with_saved_time(&mut node));
+            step_clock(&mut node, SLEEP_MS);
+            if count % link_every == 0 {
+                confirm_step(&mut node);
+            }
+        }
+        let pending = DAY_MS / SLEEP_MS;
+        assert_eq!(node.stats().outbox.messages, pending, "{link_every}");
+        let oldest = ids[ids.len() - pending as usize];
+        assert!(!node.status(oldest).state.is_final());
+    }
+}
+
+#[test]
+fn a_step_ages_only_what_certainly_preceded_the_downtime() {
+    let mut node = Node::new(A, QueueLimits::default());
+    let before = boot_with_saved_time(&mut node);
+    confirm(&mut node);
+    // Either of these starts may have followed the long downtime.
+    let undated = [(); 2].map(|()| boot_with_saved_time(&mut node));
+    step_clock(&mut node, 3 * DAY_MS);
+    confirm(&mut node);
+    assert!(!node.status(before).state.is_final());
+    confirm_step(&mut node);
+    assert!(node.status(before).state.is_final());
+    assert!(undated.iter().all(|id| !node.status(*id).state.is_final()));
+}
+
+#[test]
+fn the_first_correction_of_a_clock_frees_no_key() {
+    let (mut pair, mut order) = (Pair::acquainted(), NewMessage::new("order"));
+    order.key = Some("order".into());
+    let send = Request::Send(B, vec![order]);
+    pair.a.statuses(send.clone()).unwrap();
+    pair.run(2);
+    for remembered in [true, false] {
+        wake(&mut pair.a, 60 * DAY_MS, true);
+        confirm(&mut pair.a);
+        assert_eq!(
+            pair.a.statuses(send.clone()).unwrap()[0].duplicate,
+            remembered
+        );
+    }
+}
+
+#[test]
+fn overdue_mail_is_withdrawn_from_behind_a_lasting_message() {
+    let mut pair = Pair::acquainted();
+    (pair.linked, pair.holder) = (false, A);
+    pair.send(["lasting"]);
+    let mut stale = NewMessage::new("stale");
+    stale.ttl_ms = 60_000;
+    let id = pair.a.statuses(Request::Send(B, vec![stale])).unwrap()[0].id;
+    pair.run(2);
+    pair.a.now.wall_ms += DAY_MS / 2;
+    pair.a.restart();
+    pair.run(10);
+    pair.fetch(B);
+    pair.link(true);
+    pair.run(2);
+    assert_eq!(texts(&pair.b.drain()), ["lasting"]);
+    assert_eq!(pair.a.status(id).state, SendState::Expired);
 }

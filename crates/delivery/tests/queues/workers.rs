@@ -166,3 +166,29 @@ fn idle_workers_share_a_backlog_whatever_their_prefetch() {
         [10, 10, 2, 10]
     );
 }
+
+#[test]
+fn law_a_job_that_outlasts_its_node_runs_nowhere_else() {
+    let mut node = node_with(5, &["running", "abandoned"]);
+    let jobs = take(&mut node);
+    node.restart();
+    node.queues.await_returning_consumers();
+    let other = poll(&mut node, 2, "jobs", 9);
+    node.pass(1_000);
+    let resume = |node: &mut Node, job: &QueuedMessage| {
+        let resumed = node.ask(Request::Resume(vec![job.lease], 10_000));
+        matches!(resumed, Ok(Response::Ids(missed)) if missed.is_empty())
+    };
+    assert!(resume(&mut node, &jobs[0]));
+    node.pass(500);
+    assert_eq!(texts(&leased(&mut node, other)), ["abandoned"]);
+    assert!(!resume(&mut node, &jobs[1]));
+    // The job returns once its consumer falls silent.
+    let next = poll(&mut node, 3, "jobs", 9);
+    node.pass(9_000);
+    assert!(resume(&mut node, &jobs[0]) && leased(&mut node, next).is_empty());
+    node.pass(10_000);
+    assert_eq!(texts(&leased(&mut node, next)), ["running"]);
+    node.settle(&jobs, Disposition::Ack);
+    assert!(!resume(&mut node, &jobs[0]));
+}

@@ -212,7 +212,9 @@ impl Report {
         let Some(repair) = &self.repair else { return };
         let lost = repair
             .lost_rows
-            .map_or("an unknown number".to_owned(), |it| it.to_string());
+            .map_or("those in the damaged part".to_owned(), |rows| {
+                rows.to_string()
+            });
         text.field(
             "rows",
             format_args!("{} salvaged, {lost} lost", repair.salvaged_rows),

@@ -1,0 +1,137 @@
+//! Compares the pending records with what a destination has kept of a first contact.
+
+use super::conversation::Conversation;
+use super::page::Page;
+use super::shared;
+use crate::codec::record;
+use crate::lineage::{
+    CHECKSUM_BIT, Extent, FINGERPRINTS_MAX, Fate, LEGACY, Proof, blind, fingerprint, name,
+};
+use crate::machine::Context;
+use crate::rows::Stored;
+use crate::wire::{Ack, Record};
+
+/// Records with an unknown fate that a checksum is tried with. With more, only a proof confirms.
+const UNCONFIRMED_MAX: usize = 32;
+
+record! {
+    /// The records of a first contact that are no longer pending, but may be in a checksum.
+    #[derive(Default)]
+    pub(super) struct EndedContact {
+        /// The latest checksum that was found right.
+        checksum: u64,
+        /// The offsets and fingerprints of later records that have expired or were cancelled.
+        unconfirmed: Vec<(u64, u64)>,
+    }
+}
+
+impl EndedContact {
+    /// Whether they account for this part of a checksum, if the destination skipped one run of them.
+    fn explain(&self, rest: u64) -> bool {
+        let sum = |records: &[(u64, u64)]| records.iter().fold(0, |sum, record| sum ^ record.1);
+        let skipped = (rest ^ self.checksum ^ sum(&self.unconfirmed)) & !CHECKSUM_BIT;
+        let mut runs =
+            (1..=self.unconfirmed.len()).flat_map(|length| self.unconfirmed.windows(length));
+        skipped == 0 || runs.any(|run| sum(run) & !CHECKSUM_BIT == skipped)
+    }
+}
+
+fn fingerprint_of(cx: &mut Context, page: &Page, record: &Record) -> Stored<u64> {
+    Ok(match page.shared {
+        Some(body) => fingerprint(record.offset, &shared::part(cx, body, record.part.into())?),
+        None => fingerprint(record.offset, &record.body),
+    })
+}
+
+impl Conversation {
+    /// The offsets and fingerprints of the pending records below `end`.
+    fn fingerprints(&self, cx: &mut Context, end: u64) -> Stored<Vec<(u64, u64)>> {
+        let (mut found, mut from, end) =
+            (Vec::new(), self.progress().low, end.min(FINGERPRINTS_MAX));
+        while from < end
+            && let Some((last, page)) = self.page(cx, from)?
+        {
+            for record in page.records.iter().take_while(|record| record.offset < end) {
+                found.push((record.offset, fingerprint_of(cx, &page, record)?));
+            }
+            from = last + 1;
+        }
+        Ok(found)
+    }
+
+    /// Keeps the fingerprints of records that end although the destination may have them.
+    pub(super) fn note_unconfirmed(&mut self, cx: &mut Context, page: &Page) -> Stored {
+        let end = self.plain_to().min(FINGERPRINTS_MAX);
+        let room = UNCONFIRMED_MAX.saturating_sub(self.terms.ended().unconfirmed.len());
+        for record in page
+            .records
+            .iter()
+            .take(room)
+            .filter(|record| record.offset < end)
+        {
+            let entry = (record.offset, fingerprint_of(cx, page, record)?);
+            self.update_ended(cx, |ended| {
+                ended.unconfirmed.push(entry);
+                ended.unconfirmed.sort_unstable();
+            });
+        }
+        Ok(())
+    }
+
+    /// Whether an acknowledgement without a proof is about the messages of this history.
+    pub(super) fn trusts_position(&mut self, cx: &mut Context, ack: &Ack) -> Stored<bool> {
+        // An older destination never gives more.
+        if !self.terms.are_sent() {
+            return Ok(true);
+        }
+        if ack.next > self.plain_to() || self.is_restored() {
+            return Ok(false);
+        }
+        if let Some(checksum) = ack.too_large().filter(|sum| *sum >= CHECKSUM_BIT) {
+            let pending = self.fingerprints(cx, ack.next)?.into_iter();
+            if self
+                .terms
+                .ended()
+                .explain(pending.fold(checksum, |sum, record| sum ^ record.1))
+            {
+                self.update_ended(cx, |ended| {
+                    ended.checksum = checksum;
+                    ended.unconfirmed.retain(|record| record.0 >= ack.next);
+                });
+                return Ok(true);
+            }
+        }
+        // No copy of the home has a conversation that this run began.
+        Ok(self.terms.is_own(0) || self.terms.at(self.progress().low).0 == LEGACY)
+    }
+
+    /// Gives the fingerprinted extents that match a pending record that record's term. The others
+    /// get no term, and the proof ends at one that cannot be compared.
+    pub(super) fn resolve_fingerprints(&self, cx: &mut Context, proof: &mut Proof) -> Stored {
+        let Some(last) = proof
+            .extents
+            .iter()
+            .rfind(|extent| extent.fate == Fate::Fingerprinted)
+        else {
+            return Ok(());
+        };
+        let (pending, blinding) = (
+            self.fingerprints(cx, last.end)?,
+            self.terms.named(last.term),
+        );
+        let resolve = |extent: &Extent| {
+            if extent.fate != Fate::Fingerprinted {
+                return Some(*extent);
+            }
+            let mut resolved = Extent::without_term(extent.first, extent.end, extent.fate);
+            if let Some(&(offset, own)) = pending.iter().find(|record| record.0 == extent.first)
+                && blind(blinding?, own) == extent.digest
+            {
+                (resolved.term, resolved.fate) = (name(self.terms.at(offset).0), Fate::Stored);
+            }
+            Some(resolved)
+        };
+        proof.extents = proof.extents.iter().map_while(resolve).collect();
+        Ok(())
+    }
+}
