@@ -128,6 +128,22 @@ def daemon_restarts(stage: Stage) -> None:
 
 
 @every_client
+def job_outlasts_its_daemon(stage: Stage) -> None:
+    stage.send("hold")
+    stage.worker()
+    stage.expect("begin hold")
+    stage.site.kill_daemon()
+    stage.site.start_daemon()
+    # The Rust worker's leases are in its own node.
+    if stage.site.client != "Rust":
+        stage.ready_worker(concurrency=2)
+    stage.release()
+    stage.expect("end hold 1")
+    stage.check_alive()
+    assert stage.count("begin hold") == 1
+
+
+@every_client
 def daemon_is_killed(stage: Stage) -> None:
     stage.send("hold")
     worker = stage.worker(concurrency=2)

@@ -77,6 +77,17 @@ impl ReceiveQueue {
         self.0.ask(Request::Extend(leases, lease_ms))
     }
 
+    /// Like [`extend`](Self::extend), and takes back the leases that a restart of the node has ended,
+    /// unless another consumer has their message by now.
+    pub fn resume(
+        &self,
+        leases: Vec<LeaseToken>,
+        lease: Duration,
+    ) -> impl Future<Output = Result<Vec<MessageId>, DeliveryError>> + Send + Unpin + use<> {
+        let lease_ms = u64::try_from(lease.as_millis()).unwrap_or(u64::MAX);
+        self.0.ask(Request::Resume(leases, lease_ms))
+    }
+
     /// The consumers, and at most `limit` of the leased messages that the filter selects.
     pub async fn activity(
         &self,

@@ -119,6 +119,7 @@ impl QueueSetup {
         queues.use_allowance();
         queues.let_acks_wait();
         queues.always_isolate_suspects();
+        queues.await_returning_consumers();
         QueueMachine {
             flusher: Flusher::default(),
             queues,

@@ -140,6 +140,7 @@ export class Worker {
         await consumer.open({ ...this.#options, signal: undefined });
         hasOpened = connected = true;
         opened();
+        void consumer.ended.then(() => this.#keepLeases());
         await this.#consume(consumer);
       } catch (error) {
         if (!hasOpened || !isGone(error)) this.#stop(error);
@@ -157,6 +158,19 @@ export class Worker {
     if (!this.#error) return;
     if (hasOpened) console.error(`overlane: the consumer has stopped: ${this.#error}`);
     throw this.#error;
+  }
+
+  /** Keeps the running jobs from other consumers after a restart of the daemon. */
+  async #keepLeases() {
+    const jobs = [...this.#started.values()];
+    for (;;) {
+      const ids = jobs.filter((job) => this.#started.get(job.id) === job).map((job) => job.lease);
+      if (ids.length === 0) return;
+      const call = { query: { resume: true, lease: "10s" }, json: { ids }, signal: this.#abandon.signal };
+      // It fails while the daemon is down, and on one older than 0.4.0.
+      await this.#session.api.call("POST", "/v1/extend", call).catch(() => {});
+      await sleep(RECONNECT_MS, undefined, { ref: false });
+    }
   }
 
   /** @param {Consumer} consumer */

@@ -32,6 +32,8 @@ RETRY_DELAY_MAX_SECONDS = 30 * 86400
 RETRY_AWAITED_SECONDS = 300
 # How long a stopping consumer waits for the daemon after its last handler.
 STOP_SECONDS = 10
+# How often the leases of long jobs are claimed again. A restarted daemon waits 1.5 s for that.
+RESUME_SECONDS = 0.4
 # How many handlers, beyond `concurrency`, may ignore their time limit before the consumer gives up.
 STUCK_HANDLERS_MAX = 64
 
@@ -210,6 +212,21 @@ class Worker:
                         log.warning("the consumer waits for its node: %s", error)
                     connected = False
                     await asyncio.sleep(RECONNECT_SECONDS)
+
+    async def keep_leases(self) -> None:
+        """Keeps long jobs from other consumers after a restart of the daemon.
+
+        It runs on the node's event loop, because a blocking handler may occupy the worker's.
+        """
+        held: set[str] = set()
+        while True:
+            await asyncio.sleep(RESUME_SECONDS)
+            earlier, held = held, {job.lease for job in [*self._started.copy().values(), *self._unread.copy()]}
+            if leases := list(earlier & held):
+                # It fails while the daemon is down, and on one older than 0.4.0.
+                with suppress(OverlaneError):
+                    query = {"resume": True, "lease": "10s"}
+                    await self._session.api.call("POST", "/v1/extend", query, {"ids": leases})
 
     async def _await_runners(self, most: int) -> None:
         while len(self._runners) > most:

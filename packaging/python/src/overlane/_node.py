@@ -240,6 +240,8 @@ class AsyncNode:
         worker, loop = Worker(self._session, handler, **options), asyncio.get_running_loop()
         opened: asyncio.Future[None] = loop.create_future()
         task = (spawn or worker.spawn)(worker.run(lambda: loop.call_soon_threadsafe(opened.set_result, None)))
+        keeper = loop.create_task(worker.keep_leases())
+        task.add_done_callback(lambda _: keeper.cancel())
         consumer = AsyncConsumer(worker, task)
         self._consumers.add(consumer)
         task.add_done_callback(lambda _: self._consumers.discard(consumer))

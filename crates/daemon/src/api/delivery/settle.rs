@@ -160,6 +160,8 @@ pub(super) struct ExtendParams {
     /// The leases end this long from now. The default is `30s`.
     #[param(value_type = Option<String>)]
     lease: Option<Period>,
+    /// Also take back the leases that a restart has ended, unless another consumer has their message.
+    resume: Option<bool>,
 }
 
 /// Extends timed leases. One that has already ended is listed as unknown.
@@ -173,11 +175,15 @@ pub(super) async fn extend_leases(
     headers: HeaderMap,
     body: RawBody,
 ) -> Result<Response, ApiError> {
-    let lease = params?
+    let Query(params) = params?;
+    let lease = params
         .lease
         .map_or(Ok(super::queue::LEASE_DEFAULT), lease_time)?;
     let (tokens, _) = read_ids::<MessageIds>(&headers, body, |it| &it.ids)?;
     let named = tokens.len();
-    let unknown = daemon.node.queue().extend(tokens, lease).await?;
+    let unknown = match params.resume {
+        Some(true) => daemon.node.queue().resume(tokens, lease).await?,
+        _ => daemon.node.queue().extend(tokens, lease).await?,
+    };
     Ok(settled(format, named, &unknown))
 }

@@ -1,12 +1,14 @@
 //! Leases and settles messages for `recv`, `watch` and `inbox take`.
 
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use overlane_core::Fault;
 use overlane_node::api::delivery::{ConsumerOpened, MessageList, ReceivedMessage, Settled};
 use overlane_node::api::{Call, Client, ClientError, Connection, Lines, TakenMessage};
 use overlane_node::delivery::BATCH_MAX;
+use tokio::sync::Mutex;
 
 use super::prefetch::Window;
 use super::stop::Stop;
@@ -28,7 +30,7 @@ pub(in crate::cli) struct Consumer {
     pub(super) polls: Polls,
     settlements: Connection,
     /// The node ends untimed leases when this stream closes.
-    _stream: Lines,
+    pub(super) stream: Arc<Mutex<Lines>>,
 }
 
 /// The requests that lease messages.
@@ -165,7 +167,7 @@ impl Consumer {
                 window: None,
             },
             settlements: client.connection(),
-            _stream: stream,
+            stream: Arc::new(Mutex::new(stream)),
         })
     }
 

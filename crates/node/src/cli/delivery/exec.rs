@@ -1,15 +1,18 @@
 //! `recv --exec`: keeps commands running, and settles each message by its command's result.
 
+use std::convert::Infallible;
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use overlane_core::{Backoff, Fault};
 use overlane_node::api::delivery::{MessageList, MessageStatus, ReceivedMessage, Settled};
-use overlane_node::api::{Call, Client, Connection};
+use overlane_node::api::{Call, Client, Connection, Lines};
 use overlane_node::delivery::BODY_MAX_BYTES;
 use overlane_node::home::Home;
+use tokio::sync::Mutex;
 
 use super::command::{self, Ended};
 use super::consumer::lease;
@@ -26,6 +29,9 @@ const BUSY_POLL_MIN: Duration = Duration::from_millis(100);
 
 /// The first attempt at which the node may lease a message alone, as the suspect of a crash.
 const SUSPECT_ATTEMPT: u32 = 3;
+
+/// How often a running command's lease is taken back or extended once its daemon has gone.
+const RESUME_EVERY: Duration = Duration::from_millis(200);
 
 /// Where a message is after an attempt.
 enum Outcome {
@@ -48,6 +54,7 @@ pub(super) async fn consume(
         args,
         output,
         stop: consumer.polls.stop.clone(),
+        stream: Arc::clone(&consumer.stream),
         pauses_after_failure: consumer.pauses_after_failure,
     };
     let mut jobs = FuturesUnordered::new();
@@ -113,10 +120,29 @@ struct Handler<'a> {
     args: &'a Recv,
     output: &'a Output,
     stop: Stop,
+    stream: Arc<Mutex<Lines>>,
     pauses_after_failure: bool,
 }
 
 impl Handler<'_> {
+    /// Keeps a message from other consumers after a restart of the daemon.
+    async fn keep_lease(&self, message: &ReceivedMessage) -> Infallible {
+        while let Ok(Some(_)) = self
+            .stream
+            .lock()
+            .await
+            .next::<serde::de::IgnoredAny>()
+            .await
+        {}
+        let resume = Call::post("/v1/extend?resume=true&lease=10s").body(lease(message).to_owned());
+        loop {
+            // It fails while the daemon is down.
+            let mut connection = Client::of(self.home).connection();
+            drop(connection.send::<Settled>(resume.clone()).await);
+            tokio::time::sleep(RESUME_EVERY).await;
+        }
+    }
+
     async fn handle(&self, message: ReceivedMessage) -> Result<Outcome, Failure> {
         let mut job = Job {
             message: &message,
@@ -124,15 +150,18 @@ impl Handler<'_> {
         };
         let mut reply = (self.args.reply && message.request).then(Vec::new);
         let unread = Call::post("/v1/nack?unread=true");
-        let status = match command::run(
+        let running = command::run(
             self.home,
             self.command,
             &message,
             self.args.time_limit,
             reply.as_mut(),
-        )
-        .await
-        {
+        );
+        let ended = tokio::select! {
+            ended = running => ended,
+            never = self.keep_lease(&message) => match never {},
+        };
+        let status = match ended {
             Ok(Ended::Exited(status)) => status,
             Ok(Ended::Overdue(limit)) => {
                 return self
