@@ -1,14 +1,16 @@
 //! Each node's file of daily keys, like `runtime::daily_keys`.
 //!
 //! Invariant **a sealed message opens**: no node erases a key that an honest sender may still have
-//! used. A key is lost only with its disk, because backups omit the daily keys.
+//! used. A key is lost only with its disk, because backups omit the daily keys. The node must
+//! then report each mail that it cannot open, and its holders must not take that mail for received.
 
 use std::collections::BTreeMap;
 
+use overlane_core::TransactionDigest;
+use overlane_core::identity::Verified;
 use overlane_core::replay::DELIVERY_NAMESPACE;
-use overlane_core::seal::{SealContext, SealError, SealingKey, SealingSecret, open};
+use overlane_core::seal::{SealContext, SealingKey, SealingSecret, open};
 use overlane_core::transaction::{Data, Message, Payload, Transaction};
-use overlane_core::{Coded, TransactionDigest};
 use overlane_peer::{DAILY_KEY_KEPT_MS, DailyKeys, Now};
 use zeroize::Zeroizing;
 
@@ -118,20 +120,12 @@ impl World<'_> {
             secrets_in(saved.as_ref(), now),
         );
         lost.retain(|key, _| !kept.contains_key(key));
-        for (&digest, mail) in &file.mails {
-            if let Some(checker) = &mut self.checks.mail
-                && open_with(mail, lost.values()).is_some()
-            {
-                checker.asked(digest);
-            }
-        }
         file.lost.extend(lost);
         file.saved = saved;
         Some(())
     }
 
-    /// Tells the mail checker of mail that ends at its recipient's peer: one that is sealed to a lost
-    /// key, and the card that answers it.
+    /// Remembers a mail, and tells the mail checker if it is a card, which ends at its recipient's peer.
     pub(super) fn note_deposit(&mut self, payload: &[u8]) -> Option<()> {
         let payload = Payload::from_frame(payload).or_else(|_| Payload::from_whole(payload));
         let mail = payload.ok()?.into_transaction();
@@ -144,34 +138,54 @@ impl World<'_> {
         }
         let (long_term, file) = (recipient.sealing(), &mut recipient.key_file);
         let secrets = file.made.values().chain(&long_term);
-        if open_with(&mail, file.lost.values()).is_some()
-            || may_be_card && open_with(&mail, secrets).as_ref().is_some_and(is_card)
-        {
+        if may_be_card && open_with(&mail, secrets).as_ref().is_some_and(is_card) {
             self.checks.mail.as_mut()?.asked(digest);
         }
         file.mails.insert(digest, mail);
         Some(())
     }
 
-    /// Checks that every live message and mail has opened at a node.
-    pub(super) fn check_daily_keys(&mut self, node: usize) -> Option<()> {
+    /// Notes whether a live message that a node has verified is sealed to a key that it has lost.
+    pub(super) fn note_verified(&mut self, node: usize, payload: &Verified<Payload>) -> Option<()> {
         let state = self.nodes.get_mut(node)?;
-        let running = state.running.as_mut()?;
-        if self.delivery.config.broken == Some(BrokenDelivery::EarlyErasure) {
-            running.host.count_suspend(DAILY_KEY_KEPT_MS / 2);
+        if state.key_file.has_lost_keys()
+            && payload.is_sealed()
+            && payload.stream().destination == state.did
+        {
+            open_with(payload.transaction(), state.key_file.lost.values())?;
+            state.running.as_mut()?.unopened += 1;
+            self.checks.mail.as_mut()?.interrupted(payload.digest());
         }
-        let unopened = *running
-            .host
-            .counters()
-            .refused
-            .get(SealError::DoesNotOpen.code())?;
-        let is_new = unopened > std::mem::replace(&mut running.unopened, unopened);
-        if is_new && !state.key_file.has_lost_keys() {
+        Some(())
+    }
+
+    /// Checks a node's report that this mail, or else a live message, does not open.
+    pub(super) fn check_unopened(
+        &mut self,
+        node: usize,
+        mail: Option<TransactionDigest>,
+    ) -> Option<()> {
+        let state = self.nodes.get_mut(node)?;
+        let (file, unopened) = (&state.key_file, &mut state.running.as_mut()?.unopened);
+        let is_key_lost = match mail {
+            Some(digest) => (file.mails.get(&digest))
+                .is_some_and(|mail| open_with(mail, file.lost.values()).is_some()),
+            None => std::mem::replace(unopened, unopened.saturating_sub(1)) > 0,
+        };
+        if !is_key_lost {
             self.record_violation(
                 OPENS,
-                format!("node {node} has no key for {unopened} messages"),
+                format!("node {node} has erased the key of a message"),
             );
         }
         Some(())
+    }
+
+    pub(super) fn maybe_erase_keys_early(&mut self, node: usize) {
+        if self.delivery.config.broken == Some(BrokenDelivery::EarlyErasure)
+            && let Some(running) = self.running(node)
+        {
+            running.host.count_suspend(DAILY_KEY_KEPT_MS / 2);
+        }
     }
 }

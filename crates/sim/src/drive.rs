@@ -387,10 +387,9 @@ impl World<'_> {
                     .note(self.now_ms, &[b"refused", &number, code.as_bytes()], || {
                         format!("node {node} refused a frame of {peer}: {refusal}")
                     });
-                // `check_daily_keys` judges these.
-                let is_unopened = matches!(refusal, Refusal::Seal(SealError::DoesNotOpen));
-                if !is_unopened
-                    && !self.checks.sequences.explains(&refusal)
+                if matches!(refusal, Refusal::Seal(SealError::DoesNotOpen)) {
+                    self.check_unopened(node, None);
+                } else if !self.checks.sequences.explains(&refusal)
                     && !self.involves_hostile(node, peer, &refusal)
                     && !self.is_caused_by_tiny_table(node, &refusal)
                     && !self.is_caused_by_access(&refusal)
@@ -471,9 +470,14 @@ impl World<'_> {
             ticket = other;
         }
         let result = job.run_with(|payload, context| payload.verify_cached(context, &cache));
-        running
-            .host
-            .handle_job(JobResult::Verified(ticket, result), now);
+        if let Ok(payload) = &result {
+            self.note_verified(incarnation.node, payload);
+        }
+        if let Some(running) = self.process_of(incarnation) {
+            running
+                .host
+                .handle_job(JobResult::Verified(ticket, result), now);
+        }
         self.dirty_nodes.insert(incarnation.node);
     }
 

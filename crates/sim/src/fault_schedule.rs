@@ -276,6 +276,7 @@ impl World<'_> {
         for node in 0..self.nodes.len() {
             self.set_clock(node, 0);
         }
+        self.reset_fences();
         for node in self.hostile.clone() {
             self.unmute(self.incarnation(node));
         }

@@ -140,11 +140,13 @@ impl World<'_> {
             ),
             false => (None, DailyKeyStore::Absent),
         };
+        let mut seed = seed_of(&mut self.rng);
+        if self.is_broken(Broken::OldLease) {
+            // With fresh randomness, the node would skip the sequences that it has lost.
+            seed.fill(number as u8);
+        }
         let parts = Parts {
-            entropy: Randomness {
-                seed: seed_of(&mut self.rng),
-                generator,
-            },
+            entropy: Randomness { seed, generator },
             keys: Keys {
                 signer: Arc::clone(&signer),
                 sealing: Arc::new(node.sealing()?),
@@ -221,7 +223,7 @@ impl World<'_> {
             return self.after(100, Event::Stop(incarnation));
         }
         let unsaved_keys = running.host.unsaved_daily_keys();
-        self.check_daily_keys(incarnation.node);
+        self.collect_rollback_reports(incarnation.node);
         self.counts.stops += 1;
         let now_ms = self.now_ms;
         self.mail_ended(incarnation.node, true);
@@ -325,7 +327,7 @@ impl World<'_> {
 
     /// Removes the process. The other ends of its links find out by timeout.
     fn end_process(&mut self, number: usize) -> Option<Running> {
-        self.check_daily_keys(number);
+        self.collect_rollback_reports(number);
         let now_ms = self.now_ms;
         let node = self.nodes.get_mut(number)?;
         let running = node.running.take()?;

@@ -73,7 +73,7 @@ impl World<'_> {
     pub(super) fn mail_ended(&mut self, number: usize, graceful: bool) {
         let did = self.nodes.get(number).map(|it| it.did);
         if let Some((mails, did)) = self.checks.mail.as_mut().zip(did) {
-            mails.ended(did, graceful);
+            mails.ended(did, graceful, has_queues(number));
         }
     }
 
@@ -391,6 +391,16 @@ impl World<'_> {
                 }
             }
             MailEvent::Lost { digest, code, .. } => {
+                let is_unopened = code == "seal/does_not_open";
+                if is_unopened {
+                    self.check_unopened(node, Some(digest));
+                }
+                if let Some(mails) = &mut self.checks.mail
+                    && mails.reported(digest, is_unopened)
+                {
+                    *self.counts.mail.lost.entry(code).or_default() += 1;
+                    return;
+                }
                 let (wrong, signed) = (self.clocks_were_wrong(), self.mails.get(&digest).copied());
                 let of = signed.map(|it| (it.stream, it.sequence, digest));
                 let lost = self.checks.mail.as_mut().zip(of);

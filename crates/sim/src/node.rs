@@ -102,7 +102,7 @@ pub(super) struct Wanted {
 pub(super) struct Running {
     pub(super) host: Host,
     pub(super) signer: Arc<Signer>,
-    /// How many messages had not opened at the last check.
+    /// How many verified messages are sealed to a lost key, and have not been refused yet.
     pub(super) unopened: u64,
     pub(super) registry: Registry<SimHandle>,
     pub(super) guard: OfferGuard,

@@ -5,7 +5,7 @@ use std::path::Path;
 use overlane_core::replay::Batch;
 use overlane_core::store::{RecordStore, Scan, StoreError};
 use overlane_storage_native::disk::{Disk, FaultKind, FaultPlan, Image, Seeded};
-use overlane_storage_native::fence::fence_store;
+use overlane_storage_native::fence::{fence_store, read_fence};
 use overlane_storage_native::{JOURNAL_BUDGET_BYTES, JournalConfig, JournalStore, Pace};
 
 const FOLDER: &str = "/home/replay";
@@ -97,6 +97,18 @@ impl SimStore {
         let scan = self.open()?;
         self.journal.take().map_or(Ok(()), |mut journal| {
             let (fence, _) = fence_store(&mut journal, scan, now_ms, |_| Ok(()))?;
+            journal.write(&[fence.to_change()])?;
+            journal.seal()
+        })
+    }
+
+    /// Lowers the fence of a stopped node to the present.
+    pub(super) fn reset_fence(&mut self, now_ms: u64) -> Result<(), StoreError> {
+        self.heal();
+        self.open()?;
+        self.journal.take().map_or(Ok(()), |mut journal| {
+            let mut fence = read_fence(&mut journal)?;
+            fence.reset(now_ms);
             journal.write(&[fence.to_change()])?;
             journal.seal()
         })

@@ -471,13 +471,7 @@ impl<'t> World<'t> {
             if let Some(Err(words)) = running.groups.as_ref().map(GroupWorker::check_bounds) {
                 found.push(format!("node {}: {words}", node.number));
             }
-            let mut forks = running.host.engine().forks();
-            if forks.any(|fork| {
-                !self
-                    .checks
-                    .sequences
-                    .is_forgotten(fork.stream, fork.sequence)
-            }) {
+            if running.host.engine().forks().next().is_some() {
                 let number = node.number;
                 self.checks
                     .check(self.now_ms, &Observation::Evidence { node: number });
@@ -495,7 +489,8 @@ impl<'t> World<'t> {
             self.record_violation("bounds", words);
         }
         for node in 0..self.nodes.len() {
-            self.check_daily_keys(node);
+            self.maybe_erase_keys_early(node);
+            self.collect_rollback_reports(node);
         }
         self.rotate();
         self.check_ring();

@@ -238,8 +238,7 @@ impl World<'_> {
         self.restore_queues(number, queues);
         // The same backup may be restored again.
         self.begin_undo_log(number);
-        // The manual tells the operator to check the clock first.
-        self.set_clock(number, 0);
+        self.check_clock_for_restore(number);
         let now_ms = self.now_at(number).wall_ms;
         let Some(node) = self.nodes.get_mut(number) else {
             return;

@@ -132,6 +132,12 @@ pub(crate) struct MailChecker {
     gone: BTreeSet<TransactionDigest>,
     /// Mail that was refused as a duplicate before its admitted live copy was dispatched.
     duplicates: BTreeSet<TransactionDigest>,
+    /// Messages whose live copy may have been admitted without reaching the receive queue.
+    interrupted: BTreeSet<TransactionDigest>,
+    /// Mail that its recipient has rightly reported as lost. Its holders must still keep it.
+    reported: BTreeSet<TransactionDigest>,
+    /// Single transactions of outboxes, whose messages the delivery checkers follow.
+    pub(crate) retransmitted: BTreeSet<TransactionDigest>,
     /// Mail that an application deliberately leaves untaken.
     alone: BTreeSet<TransactionDigest>,
     /// Mail whose hold time was in the future when it was first stored.
@@ -178,11 +184,32 @@ impl MailChecker {
 
     /// Records the end of a process. A graceful shutdown dispatches every admitted message. Otherwise,
     /// undispatched messages may have been admitted, and at-most-once delivery allows their loss.
-    pub(crate) fn ended(&mut self, node: Did, graceful: bool) {
+    /// A node with a receive queue knows what it has stored, and must report that loss.
+    pub(crate) fn ended(&mut self, node: Did, graceful: bool, has_queue: bool) {
         let near = self.near.remove(&node).unwrap_or_default();
-        if !graceful {
-            self.gone.extend(near);
+        match (graceful, has_queue) {
+            (true, _) => {}
+            (false, true) => near.into_iter().for_each(|digest| self.interrupted(digest)),
+            (false, false) => self.gone.extend(near),
         }
+    }
+
+    /// Records that a live copy may be admitted without reaching the receive queue.
+    pub(crate) fn interrupted(&mut self, digest: TransactionDigest) {
+        match self.retransmitted.contains(&digest) {
+            true => self.gone.insert(digest),
+            false => self.interrupted.insert(digest),
+        };
+    }
+
+    /// Records a recipient's report of a lost mail, and returns whether that report was due.
+    pub(crate) fn reported(&mut self, digest: TransactionDigest, is_key_lost: bool) -> bool {
+        if is_key_lost {
+            self.interrupted(digest);
+        }
+        let is_due = is_key_lost || self.interrupted.contains(&digest);
+        self.reported.extend(is_due.then_some(digest));
+        is_due
     }
 
     /// Records the start of a process.
@@ -350,7 +377,8 @@ impl MailChecker {
         let owed = mails.filter(|(digest, mail)| {
             // After a long downtime, holders keep expired mail until they trust their clock.
             let expired = mail.until_ms < self.true_ms;
-            let over = expired || self.gone.contains(digest) || self.alone.contains(digest);
+            let settled = [&self.gone, &self.alone, &self.reported];
+            let over = expired || settled.iter().any(|mails| mails.contains(digest));
             !over && !self.ahead.contains(digest) && !self.hostile.contains(&mail.owner)
         });
         owed.map(|it| *it.0).collect()

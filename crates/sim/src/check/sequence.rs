@@ -1,7 +1,7 @@
 //! Invariant **no sequence twice**: a node never signs two messages with the same stream and sequence,
-//! even across restarts.
+//! even across restarts and rollbacks.
 
-use overlane_core::replay::Refusal::{Fork, Stale};
+use overlane_core::replay::Refusal::Stale;
 use overlane_core::{Did, StreamKey, TransactionDigest};
 use overlane_peer::Refusal;
 
@@ -27,24 +27,11 @@ impl Sequence {
             .extend(own.filter_map(|(stream, used)| Some((*stream, *used.keys().max()?))));
     }
 
-    /// Whether the origin cannot know that it has passed this sequence.
-    pub(crate) fn is_forgotten(&self, stream: StreamKey, sequence: u64) -> bool {
-        self.misdated.contains(&stream.origin)
-            && self
-                .forgotten
-                .get(&stream)
-                .is_some_and(|&highest| sequence <= highest)
-    }
-
-    /// Whether replay protection rightly refuses a reverted origin.
+    /// Whether a transaction is stale because of a position that its origin can learn only from
+    /// the destination. After healing, its loss is a violation all the same.
     pub(crate) fn explains(&self, refusal: &Refusal) -> bool {
-        match refusal {
-            Refusal::Replay(Stale {
-                stream, sequence, ..
-            }) => self.is_forgotten(*stream, *sequence),
-            Refusal::Replay(Fork(fork)) => self.is_forgotten(fork.stream, fork.sequence),
-            _ => false,
-        }
+        matches!(refusal, Refusal::Replay(Stale { stream, sequence, .. })
+            if self.misdated.contains(&stream.origin) && self.forgotten.get(stream) > Some(sequence))
     }
 }
 
@@ -67,7 +54,7 @@ impl Checker for Sequence {
         } = *signed;
         let of_stream = self.used.entry(stream).or_default();
         let used = of_stream.entry(sequence).or_insert(digest);
-        if *used != digest && !self.is_forgotten(stream, sequence) {
+        if *used != digest {
             return Err(format!(
                 "sequence {sequence} of {stream} was signed for two messages"
             ));

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use overlane_core::identity::CLOCK_SKEW_MS;
 use overlane_delivery::mark_restored;
 use overlane_storage_native::disk::Image;
 
@@ -43,8 +44,7 @@ impl World<'_> {
             return;
         };
         self.kill(node);
-        // The manual tells the operator to check the clock first.
-        self.set_clock(node, 0);
+        self.check_clock_for_restore(node);
         self.count_condition(Condition::Restores, &format!("node {node} is restored"));
         self.restore_queues(node, backup.queues);
         let now_ms = self.now_at(node).wall_ms;
@@ -55,6 +55,32 @@ impl World<'_> {
         });
         if let Err(error) = fenced {
             self.record_violation("a backup restores", format!("node {node}: {error}"));
+        }
+    }
+
+    /// `restore` refuses a clock that is behind the backup, and accepts any other.
+    pub(crate) fn check_clock_for_restore(&mut self, node: usize) {
+        let wrong_by_ms = self
+            .nodes
+            .get(node)
+            .map_or(0, |state| state.clock.wrong_by_ms);
+        if wrong_by_ms < -CLOCK_SKEW_MS.cast_signed() {
+            self.set_clock(node, 0);
+        } else if wrong_by_ms > 0 {
+            self.delivery.fenced_ahead.insert(node);
+        }
+    }
+
+    /// Runs `replay floor --reset` on the nodes that were restored while their clock was ahead.
+    pub(crate) fn reset_fences(&mut self) {
+        for node in std::mem::take(&mut self.delivery.fenced_ahead) {
+            self.kill(node);
+            let now_ms = self.now_at(node).wall_ms;
+            if let Some(state) = self.nodes.get_mut(node)
+                && let Err(error) = state.store.reset_fence(now_ms)
+            {
+                self.record_violation("a backup restores", format!("node {node}: {error}"));
+            }
         }
     }
 

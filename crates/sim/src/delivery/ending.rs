@@ -233,7 +233,20 @@ impl World<'_> {
                     self.send_batch(vec![Sent::new(from, to, queued, 100)]);
                 }
             }
-            Stage::Audit => nodes.for_each(|node| self.query_all(node, Until::Now)),
+            Stage::Audit => {
+                for node in nodes {
+                    self.collect_rollback_reports(node);
+                    self.query_all(node, Until::Now);
+                }
+                let is_restored = |node| {
+                    self.nodes
+                        .iter()
+                        .any(|state| state.number == node && state.restored)
+                };
+                if let Some(text) = self.delivery.checks.unreported_rollback(is_restored) {
+                    self.record_violation("a rollback is reported", text);
+                }
+            }
             Stage::Wakes => self.begin_lonely_wakes(),
             Stage::Done => self.observe(&Observed::End),
         }

@@ -191,6 +191,8 @@ pub(crate) struct Workload {
     /// When the last effect of a fault ends.
     faults_end_ms: u64,
     backups: BTreeMap<usize, backup::Backup>,
+    /// The nodes that were restored while their clock was ahead.
+    fenced_ahead: BTreeSet<usize>,
     /// The transactions that have arrived at each node since its backup.
     arrived: BTreeMap<usize, BTreeSet<TransactionDigest>>,
     /// Transactions that arrived between a backup and its restore.

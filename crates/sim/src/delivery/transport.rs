@@ -150,6 +150,9 @@ impl World<'_> {
         {
             self.delivery.singles.insert(signed.digest, serial);
             self.mails.insert(signed.digest, signed);
+            if let Some(mails) = &mut self.checks.mail {
+                mails.retransmitted.insert(signed.digest);
+            }
             self.check(&Observation::Presigned(signed));
             self.check(&Observation::OfferedAgain(signed.digest));
         }

@@ -147,6 +147,18 @@ impl World<'_> {
         self.schedule_worker(node)
     }
 
+    /// Shows the checkers which rollbacks a node reports. Its next start forgets them.
+    pub(crate) fn collect_rollback_reports(&mut self, node: usize) -> Option<()> {
+        let stats = self.worker(node)?.queues.stats();
+        let reports = &mut self.delivery.checks.reports;
+        let number = |did| self.by_did.get(did).copied();
+        let senders = stats.restore_gap_senders.iter().filter_map(number);
+        reports.gaps.extend(senders.map(|from| (from, node)));
+        let witnesses = stats.rollback_witnesses.iter().filter_map(number);
+        reports.reuses.extend(witnesses.map(|to| (node, to)));
+        Some(())
+    }
+
     pub(super) fn request(&mut self, node: usize, request: Request, purpose: Purpose) {
         if let Some(worker) = self.worker(node) {
             worker.last_request += 1;

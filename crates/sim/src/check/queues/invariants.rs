@@ -55,7 +55,8 @@ impl Invariant for Durable {
                 let justified = match state {
                     SendState::Cancelled | SendState::CancelledUnconfirmed => sent.cancelled,
                     SendState::Expired | SendState::ExpiredUnconfirmed => {
-                        sent.ttl_ms.is_some() || sent.outlived
+                        // `early_expiry` judges the time.
+                        sent.ttl_ms.is_some() || sent.outlived || sent.stepped_ms > 0
                     }
                     SendState::Unconfirmed => sent.restores > 0 || !sent.queued,
                     _ => true,
@@ -138,6 +139,8 @@ struct Ordered {
     batch: Vec<(Flow, Position)>,
     /// Those of the other batches of this commit, which have not arrived before the current one.
     simultaneous: Vec<(Flow, Position)>,
+    /// The messages that their destination has forgotten.
+    erased: BTreeSet<Serial>,
     acked: BTreeSet<MessageId>,
     dispatched: BTreeMap<Serial, u32>,
 }
@@ -163,6 +166,7 @@ impl Invariant for Ordered {
                 None
             }
             Observed::Restored(_, undone) => {
+                self.erased.extend(&undone.gained);
                 self.acked.retain(|id| !undone.handled.contains(id));
                 for (flow, position) in undone
                     .stored
@@ -191,7 +195,9 @@ impl Invariant for Ordered {
                     return Some(format!("node {node} got it altered or misrouted"));
                 }
                 if let Some(id) = self.ids.insert(serial, message.id) {
-                    return (id != message.id)
+                    // If both ends went back in time, neither knows the first id.
+                    let is_unknowable = sent.restores > 0 && self.erased.contains(&serial);
+                    return (id != message.id && !is_unknowable)
                         .then(|| format!("queued as {id} and as {}", message.id));
                 }
                 let arrived = self.arrived.entry((sent.from, node)).or_default();
@@ -305,6 +311,8 @@ impl Invariant for Final {
         let both = match observed {
             // The first report of this state was judged.
             Observed::State(..) if sent.ended.is_some() => false,
+            // Its sender cannot know what the lost history did with it.
+            Observed::State(_, SendState::Cancelled | SendState::Expired) if sent.reverted => false,
             Observed::Refused(_)
             | Observed::State(_, SendState::Cancelled | SendState::Expired | SendState::Rejected) => {
                 self.refused.insert(serial) && self.arrived.contains(&serial)

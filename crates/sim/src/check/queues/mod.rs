@@ -1,6 +1,7 @@
 //! What the delivery checkers see: requests, responses, and the bytes on each node's disk.
 
 mod invariants;
+mod reports;
 mod timing;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -75,6 +76,8 @@ pub(crate) struct Sent {
     pub(crate) unaware: Vec<Range<u64>>,
     /// How often its sender was restored from a backup in which it is pending.
     pub(crate) restores: u32,
+    /// Whether its sender returned to such a copy without being told.
+    pub(crate) reverted: bool,
     /// Whether it has ended in a state in which the outbox keeps its body for a retry.
     pub(crate) retryable: bool,
     /// Numbers the send requests in their order.
@@ -166,6 +169,8 @@ pub(crate) struct Undone {
     ended: BTreeMap<Serial, SendState>,
     /// The messages that it stored.
     stored: BTreeSet<Serial>,
+    /// Those of them that the backup lacks. A rewritten row stores a message again.
+    gained: BTreeSet<Serial>,
     /// The single transactions that it confirmed.
     confirmed: BTreeSet<MessageId>,
     /// The messages that its consumers got or settled.
@@ -199,6 +204,7 @@ trait Invariant: Debug {
 pub(crate) struct QueueChecks {
     pub(crate) sent: BTreeMap<Serial, Sent>,
     pub(crate) flows: timing::Flows,
+    pub(crate) reports: reports::Reports,
     invariants: [(&'static str, Box<dyn Invariant>); 7],
     requests: u64,
     /// By node, for those that have a backup.
@@ -218,6 +224,7 @@ impl QueueChecks {
         Self {
             sent: BTreeMap::new(),
             flows: timing::Flows::default(),
+            reports: reports::Reports::default(),
             invariants: invariants::all(queue_bytes),
             requests: 0,
             undone: BTreeMap::new(),
@@ -274,6 +281,8 @@ impl QueueChecks {
     /// Rolls back exactly the events at a node since its backup, and returns them.
     pub(crate) fn restore(&mut self, node: usize) -> Undone {
         let undone = self.undone.remove(&node).unwrap_or_default();
+        self.reports.reverted.insert(node);
+        self.reports.erased.extend(&undone.gained);
         for (_, invariant) in &mut self.invariants {
             invariant.check(&Observed::Restored(node, &undone), None);
         }
@@ -306,7 +315,11 @@ impl QueueChecks {
                 sent.id = sent.id_in_other_copy.take();
             }
             sent.ended = history.ended.get(serial).copied().or(sent.ended);
+            sent.reverted |= sent.from == node && sent.ended.is_none() && !sent.forgotten;
         }
+        self.reports
+            .erased
+            .retain(|serial| !history.gained.contains(serial));
         self.undone.insert(node, history);
     }
 
@@ -324,7 +337,10 @@ impl QueueChecks {
                 .insert(serial, state)
                 .is_none(),
             Observed::OnDisk(node, serial) if node == sent?.to => {
-                self.undone.get_mut(&node)?.stored.insert(serial)
+                let is_new = self.reports.erased.remove(&serial) || !sent?.stored;
+                let undone = self.undone.get_mut(&node)?;
+                undone.gained.extend(is_new.then_some(serial));
+                undone.stored.insert(serial)
             }
             Observed::Confirmed(node, id) => self.undone.get_mut(&node)?.confirmed.insert(id),
             Observed::Leased(node, message) => {
