@@ -9,6 +9,7 @@ mod outbox_retry;
 mod requests;
 mod rollbacks;
 mod shared_api;
+mod summaries;
 mod workers;
 
 use std::fs::{self, File};

@@ -1,0 +1,73 @@
+//! Reports that must not promise more than has happened.
+
+use std::thread::sleep;
+use std::time::Duration;
+
+use super::{object, out, run, text};
+use crate::support::{Pair, Place};
+
+/// Repeats a command until its output contains `expected`, and returns that output.
+fn await_output(place: &Place, command: &str, expected: &str) -> String {
+    for _ in 0..360 {
+        let output = out(place, command);
+        if output.contains(expected) {
+            return output;
+        }
+        sleep(Duration::from_millis(500));
+    }
+    panic!("no {expected:?} in {}", out(place, command));
+}
+
+#[test]
+fn a_send_to_many_names_the_copies_that_only_this_node_has() {
+    let (owner, member) = (Place::new(), Place::with_node());
+    out(&owner, "init --private --listen 127.0.0.1:0");
+    let (_daemon, mut device) = (owner.daemon(), member.daemon());
+    let invitation = object(&owner, "invite");
+    out(
+        &member,
+        &format!("join {} --wait 90", text(&invitation["ticket"])),
+    );
+    assert_eq!(device.running.terminate(), Some(0));
+    let sent = object(&owner, "send --all hi --wait 0");
+    let show = format!("outbox show {}", text(&sent["id"]));
+    await_output(&owner, &show, "only this node has a copy");
+    assert_eq!(object(&owner, &show)["recipients"][0]["only_here"], true);
+    out(&owner, &format!("outbox cancel {}", text(&sent["id"])));
+    assert_ne!(object(&owner, &show)["recipients"][0]["only_here"], true);
+}
+
+#[test]
+fn mail_that_an_application_refuses_is_never_called_taken() {
+    let there = Place::with_node();
+    out(
+        &there,
+        &format!("app add billing --allow {}", "09".repeat(20)),
+    );
+    let mut pair = Pair::of(Place::with_node(), there);
+    let send = format!("send {} --class application --wait 0", pair.receiver.did());
+    assert_eq!(pair.receiver.running.terminate(), Some(0));
+    await_output(&pair.here, "health", "0 links");
+    let refused = object(&pair.here, &format!("{send} no --namespace billing"));
+    let taken = object(&pair.here, &format!("{send} yes"));
+    pair.start_receiver();
+    await_output(&pair.here, "inbox list --json", "\"taken\"");
+    let mail = object(&pair.here, "inbox list");
+    assert_eq!(text(&mail["ended"][0]["digest"]), text(&taken["digest"]));
+    assert_eq!(text(&mail["held"][0]["digest"]), text(&refused["digest"]));
+    assert_eq!(pair.drain(), "yes\n");
+}
+
+#[test]
+fn health_warns_of_a_stalled_backlog_and_still_succeeds() {
+    let there = Place::with_node();
+    out(&there, "config set queue.max_bytes 64KiB");
+    let pair = Pair::of(Place::with_node(), there);
+    let lines = format!("{}\n", "x".repeat(10_000)).repeat(8);
+    pair.send_lines(&lines, &["--wait", "0"]);
+    let warning = await_output(&pair.here, "health", "has taken nothing");
+    assert!(warning.contains("delivery/receiver_full"), "{warning}");
+    assert_eq!(run(&pair.here, "health").code, 0);
+    assert_eq!(out(&pair.there, "recv --count 8 --timeout 90"), lines);
+    assert!(!out(&pair.here, "health").contains("warning"));
+}
