@@ -116,7 +116,11 @@ impl Drain {
         if self.exchanges.contains_key(&holder) {
             return;
         }
-        let removing = self.removing.keys().map(|it| mail_id(*it));
+        // A node outside the chain gets a removal only for mail that it pushes again.
+        let is_in_chain = self.holders.contains(&holder);
+        let removing = self.removing.iter();
+        let removing = removing.filter(|(_, waiting)| is_in_chain || waiting.contains(&holder));
+        let removing = removing.map(|(digest, _)| mail_id(*digest));
         let known = self.in_hand.iter().chain(&self.lost).copied();
         let known = known.chain(removing);
         let mut set: ItemSet = known.map(item).collect();

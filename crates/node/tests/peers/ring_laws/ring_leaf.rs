@@ -485,3 +485,21 @@ fn a_silent_leaf_gets_mail_that_is_deposited_while_it_is_linked() {
     mesh.run_for(2 * MINUTE_MS);
     assert_silent(&mut mesh, 1, 5);
 }
+
+#[test]
+fn law_a_leaf_is_silent_again_after_an_outage_of_a_single_node() {
+    let mut mesh = overlay(1, 2, 14);
+    for leaf in [1, 2] {
+        mesh.join_leaf(leaf);
+        mesh.peer(leaf).set_metered(leaf == 2);
+        mesh.mail(leaf, 0, b"reading");
+    }
+    mesh.run_for(10_000);
+    assert_eq!([mesh.held(1, 0), mesh.held(2, 0)], [1, 0]);
+    mesh.link(1, 0);
+    mesh.run_for(1_000);
+    assert_eq!(mesh.take_all(0), [b"reading"]);
+    mesh.run_for(3 * MINUTE_MS);
+    assert_eq!(mesh.held(1, 0), 0);
+    assert_silent(&mut mesh, 1, 10);
+}

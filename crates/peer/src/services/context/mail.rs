@@ -47,8 +47,10 @@ impl MailContext<'_> {
 
     /// Asks the ring for the holders of an inbox. Returns `None` if this node is alone in it.
     pub(crate) fn ask_chain(&mut self, owner: Did) -> Result<Option<RequestId>, RingError> {
-        let alone = self.peer.ring.is_alone();
+        let (alone, is_metered) = (self.peer.ring.is_alone(), self.is_metered());
         match &mut self.peer.ring.ring {
+            // Mail that it held itself would cross the line in addition to the outbox's copy.
+            Some(_) if alone && is_metered => Err(RingError::NotJoined),
             Some(_) if alone => Ok(None),
             Some(ring) => ring.chain(owner, self.now.steady_ms).map(Some),
             None => Err(RingError::NotJoined),
