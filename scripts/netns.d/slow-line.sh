@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Lines of 16 kbit/s with a buffer of one second carry a message over either transport, without losing the link.
+# Lines of 16 kbit/s with a buffer of one second carry a message over either transport and a metered link, without losing the link.
 
 bytes=30000
 router r
@@ -19,19 +19,21 @@ transfer() {
   cmp "$W/file" "$W/at-$2/file" || fail "$2 received other bytes than $1 sent"
   sent=$(($(sent_bytes "$1") - before))
   # What a WebSocket retransmits is up to the kernel's TCP.
-  [ "$1" = websocket ] || [ "$sent" -lt $((2 * bytes)) ] || fail "$1 sent $sent bytes for a file of $bytes"
+  [ "$1" != webrtc ] || [ "$sent" -lt $((2 * bytes)) ] || fail "$1 sent $sent bytes for a file of $bytes"
   [ "$(link_id "$1")" = "$link" ] || fail "the link from $1 did not survive"
   echo "$1: $bytes bytes arrive, for $sent on the line"
 }
 
 number=0
-for pair in webrtc:off websocket:always; do
+for pair in webrtc:off websocket:always metered:fallback; do
   from=${pair%:*} to=${pair%:*}2
   for node in "$from" "$to"; do
     number=$((number + 1))
     host "$node" $number
     new "$node" "10.0.$number.2:7420"
-    start "$node" "$node" --set "links.websocket=${pair#*:}"
+    role=()
+    [ "$node" != metered ] || role=(--leaf --set links.metered=true)
+    start "$node" "$node" --set "links.websocket=${pair#*:}" "${role[@]}"
   done
   dial "$from" "http://10.0.$number.2:7420"
   await "a link" reaches "$from" "$to"
@@ -39,5 +41,8 @@ done
 head -c $bytes /dev/urandom >"$W/file"
 transfer webrtc webrtc2 &
 first=$!
+transfer metered metered2 &
+second=$!
 transfer websocket websocket2
 wait $first
+wait $second

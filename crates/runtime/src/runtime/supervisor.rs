@@ -184,7 +184,13 @@ impl Supervisor {
         if !self.links.is_metered() {
             return None;
         }
-        self.note(url, |status| status.state = PeerState::Waiting);
+        let is_spare = self.roles.borrow().has_ring_link;
+        self.note(url, |status| {
+            status.state = PeerState::Waiting;
+            if is_spare {
+                (status.dials, status.last_error) = (0, None);
+            }
+        });
         let turn = self.turn.acquire().await.ok();
         let mut roles = self.roles.clone();
         let _ = roles.wait_for(|roles| !roles.has_ring_link).await;

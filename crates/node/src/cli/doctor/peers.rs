@@ -25,6 +25,12 @@ pub(super) fn unlinked(status: &StatusReport, output: &Output) -> Vec<Step> {
         ),
     };
     let step = |peer: &PeerReport| {
+        // Only a metered leaf that has its link waits without having dialled.
+        let is_spare = peer.state == "waiting" && peer.dials == 0 && peer.error.is_none();
+        if is_spare && matches!(finding, Finding::Warning) {
+            let found = format!("{} is dialled only if the metered link fails", peer.url);
+            return Step::good("peers", format!("check the link to {}", peer.url), found);
+        }
         let found = match &peer.error {
             Some(cause) => format!(
                 "{} is not linked; last attempt: {} ({})",

@@ -149,6 +149,10 @@ fn cli_metered_leaf_keeps_one_link_and_changes_its_gateway() {
     leaf.start(&["--leaf", "--set", &format!("peers={}", urls.join(","))]);
     leaf.tells(&spare, "through either");
     assert_eq!(paths(&leaf), ["WebSocket"]);
+    until("doctor names the spare peer", || {
+        let doctor = leaf.place.overlane(["doctor"]);
+        doctor.out.contains("only if the metered link fails")
+    });
     gateway.stop();
     until("the other gateway", || {
         leaf.ok(&["status"])["leaf"]["gateway"] == *spare.did
