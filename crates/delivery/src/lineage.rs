@@ -177,6 +177,8 @@ record! {
         pub(crate) closed: bool,
         /// Whether it has found that its own home went back in time.
         pub(crate) rolled_back: bool,
+        /// The size of the message that the acknowledgement rejects as too large.
+        pub(crate) rejected_bytes: Option<u64>,
     }
 }
 

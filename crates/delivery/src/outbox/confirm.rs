@@ -191,6 +191,9 @@ impl Conversation {
             let term = name(self.terms.at(later.first).0);
             later.first > at && later.fate == Fate::Stored && later.term == term
         };
+        let is_foreign = |later: &Extent| {
+            later.first > at && ![UNKNOWN, name(self.terms.at(later.first).0)].contains(&later.term)
+        };
         let verdict = match extent.fate {
             Fate::Stored if self.is_restored() || (plain && extent.end <= sent) => DELIVERED,
             Fate::Unknown if ack.next <= sent => {
@@ -202,6 +205,9 @@ impl Conversation {
             // Moving this message would send a later one twice.
             _ if proof.extents.iter().any(has_later_message) => UNCONFIRMED,
             Fate::Fingerprinted => Verdict::Parted,
+            Fate::Skipped if !self.is_restored() && proof.extents.iter().any(is_foreign) => {
+                Verdict::Parted
+            }
             _ if own => Verdict::Parted,
             _ => UNCONFIRMED,
         };

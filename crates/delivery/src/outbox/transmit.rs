@@ -385,6 +385,16 @@ impl Conversation {
         };
         self.update_terms(cx);
         let (messages, refused) = (self.progress().messages, ack.flow == Flow::Refused);
+        if let Some(offset) = ack
+            .too_large()
+            .filter(|offset| *offset >= self.progress().low)
+            && let Some(bytes) = proof.as_ref().and_then(|proof| proof.rejected_bytes)
+            && (self.record(cx, offset)?)
+                .is_some_and(|record| u64::from(record.total_bytes) != bytes)
+        {
+            // It rejects a message of another history.
+            ack.rejected = None;
+        }
         let standing = self.confirm(cx, &ack, proof)?;
         self.terms.probed |= resumes && !by_mail;
         match standing {

@@ -49,6 +49,8 @@ record! {
         evicted_ms: Option<u64>,
         closed: bool,
         contact: Contact,
+        /// The size of the last message that was too large.
+        rejected_bytes: Option<u64>,
     }
 }
 
@@ -357,6 +359,7 @@ impl Histories {
             evicted_ms: None,
             closed: false,
             contact: Contact::default(),
+            rejected_bytes: None,
         });
     }
 
@@ -391,6 +394,17 @@ impl Histories {
     pub(super) fn admits_plain(&self, key: Key, bundle: &Bundle) -> bool {
         let last = bundle.records.last().map_or(0, |last| last.offset);
         (self.all.get(&key)).is_none_or(|history| history.base.is_none() || last < history.plain_to)
+    }
+
+    pub(super) fn rejected_bytes(&self, key: Key) -> Option<u64> {
+        self.all.get(&key)?.rejected_bytes
+    }
+
+    pub(super) fn note_rejected(&mut self, cx: &mut Context, key: Key, bytes: u64) {
+        if let Some(history) = self.all.get_mut(&key) {
+            history.rejected_bytes = Some(bytes);
+            cx.rows.put(Table::History.key(&history.id), history);
+        }
     }
 
     /// Sends no more proofs, because an older release has taken the conversation over.
@@ -448,6 +462,7 @@ impl Histories {
                 evicted_ms: history.evicted_ms,
                 closed: history.closed,
                 rolled_back: false,
+                rejected_bytes: history.rejected_bytes,
             }))
         })?;
         Ok(proof.flatten())

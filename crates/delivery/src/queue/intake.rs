@@ -258,7 +258,11 @@ impl Intake {
         if let Some(proof) = &mut proof {
             proof.rolled_back = self.restore_gaps.contains(&key.0);
             // The digest is of a record that has just come, so its sender need not read that again.
-            if let Some(last) = proof.extents.last_mut().filter(|_| extended) {
+            if let Some(last) = proof
+                .extents
+                .last_mut()
+                .filter(|last| extended && last.fate == Fate::Stored)
+            {
                 last.digest = None;
             }
         }
@@ -452,6 +456,15 @@ impl ReceiveQueue {
             let at_most = bundle.acked - incoming.next;
             tracing::warn!(%from, at_most, "messages that were delivered after this node's backup are not in its queue");
         }
+        // Another history of its sender may have a smaller message at that offset.
+        incoming.rejected.take_if(|offset| {
+            let record = bundle
+                .records
+                .iter()
+                .find(|record| record.offset == *offset);
+            let sizes = record.zip(intake.histories.rejected_bytes(key));
+            sizes.is_some_and(|(record, bytes)| u64::from(record.total_bytes) != bytes)
+        });
         let (before, position, source) = (incoming.next, incoming.position(), &arrival.source);
         let extents = match lineage {
             Some(lineage) => Some(extents_of(&bundle.records, lineage, source, before)),
@@ -471,6 +484,9 @@ impl ReceiveQueue {
             intake
                 .histories
                 .append(cx, position, extents, incoming.next)?;
+        }
+        if let Some(bytes) = taken.rejected_bytes {
+            intake.histories.note_rejected(cx, key, bytes);
         }
         if incoming.next > before {
             intake.extended.extend(source.mail.is_none().then_some(key));
@@ -665,6 +681,8 @@ struct Appended {
     /// The application that the next message waits for room in, and for how many bytes.
     needed: Option<(u64, u64)>,
     denied: Option<Denied>,
+    /// The size of the next message, if it can never fit.
+    rejected_bytes: Option<u64>,
 }
 
 /// The next messages of a bundle, whose applications do not allow their sender.
@@ -716,6 +734,7 @@ fn take_records(
     let (id, from, mut charged) = (incoming.id(cx), incoming.from, 0);
     let (mut messages, mut needed, mut missing) = (Vec::new(), None, records.len());
     let (mut shares, mut denied, mut records) = (BTreeMap::new(), None, records.into_iter());
+    let mut rejected_bytes = None;
     while let Some(record) = records.next() {
         if record.offset < incoming.next {
             cx.counters.duplicates += u64::from(record.part == 0);
@@ -749,6 +768,7 @@ fn take_records(
             let (app, cost) = (cx.apps.number_of(namespace(&record)), record.message_cost());
             if cost > cx.queue_budget(app) || incoming.rejected == Some(record.offset) {
                 incoming.rejected = Some(record.offset);
+                rejected_bytes = Some(u64::from(record.total_bytes));
                 break;
             }
             let share = match shares.entry(app) {
@@ -802,6 +822,7 @@ fn take_records(
         all: missing == 0,
         needed,
         denied,
+        rejected_bytes,
     })
 }
 

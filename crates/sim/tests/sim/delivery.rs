@@ -176,7 +176,7 @@ fn sim_the_old_credit_rule_makes_a_flow_stand_still() {
 fn sim_a_store_that_ignores_its_volume_is_caught() {
     assert_caught(
         BrokenDelivery::BlindDisk,
-        7,
+        8,
         "bulk,small-disks",
         "full means wait",
     );
@@ -196,7 +196,7 @@ fn sim_an_outbox_unaware_of_a_restore_is_caught() {
 fn sim_an_acknowledgement_of_a_position_is_caught() {
     assert_caught(
         BrokenDelivery::PositionalAcks,
-        30,
+        4,
         "rollbacks,clones,lost-tails",
         "delivered is stored",
     );

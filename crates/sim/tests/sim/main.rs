@@ -382,7 +382,7 @@ fn caught(broken: Broken) -> (&'static str, SimConfig) {
 
 fn pinned_seed(broken: Broken) -> u64 {
     match broken {
-        Broken::EarlyRelease
+        Broken::HeldMessage
         | Broken::EarlyRemoval
         | Broken::EarlyTake
         | Broken::DeafKeeper
