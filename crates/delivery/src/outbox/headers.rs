@@ -20,6 +20,10 @@ use crate::{
 /// The code that stands for [`SendStatus::headers_dropped`] where a state has only a problem.
 pub const HEADERS_DROPPED: &str = "delivery/headers_dropped";
 
+/// A node without links stops leaving mail with itself once a backlog is this old. Nobody can fetch
+/// that mail, and each costs more disk writes than its message. The first link resumes the deposits.
+const ISOLATED_MAIL_MS: u64 = 15_000;
+
 impl Outbox {
     /// Notes what an acknowledgement says about its sender, before it takes effect.
     pub(crate) fn learn(
@@ -93,6 +97,14 @@ impl Conversation {
         cx: &mut Context,
         from: u64,
     ) -> Stored<Option<(Draft, bool)>> {
+        let progress = self.progress();
+        if cx.linked.is_empty()
+            && cx.clock.since_ms(progress.since) >= ISOLATED_MAIL_MS
+            && let Some(last) = progress.deposits.last()
+            && last.holds.iter().all(|hold| hold.by == cx.own)
+        {
+            return Ok(None);
+        }
         let (accepts, twinned_to) = (self.accepts_extensions(), self.tx.twinned_to);
         let first = self.record(cx, from)?;
         let twinned = first.is_some_and(|it| it.offset < twinned_to);

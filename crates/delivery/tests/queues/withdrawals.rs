@@ -150,3 +150,24 @@ fn a_key_whose_messages_have_expired_sends_again_on_any_later_day() {
         assert!(!send(&mut pair, "config", DAY_MS).duplicate, "{days}");
     }
 }
+
+#[test]
+fn an_isolated_node_stops_mailing_to_itself_until_it_has_a_link() {
+    let mut pair = isolated(Pair::acquainted());
+    pair.link(false);
+    let ids = ["a", "b", "c"].map(|key| {
+        let id = send(&mut pair, key, DAY_MS).id;
+        pair.run(20);
+        id
+    });
+    let states = ids.map(|id| pair.a.status(id).state);
+    assert_eq!(
+        states,
+        [SendState::Held, SendState::Queued, SendState::Queued]
+    );
+    pair.a.input(Input::Linked(crate::pair::HOLDER));
+    pair.run(1);
+    assert_eq!(ids.map(|id| pair.a.status(id).state), [SendState::Held; 3]);
+    pair.fetch(B);
+    assert_eq!(texts(&pair.b.drain()), ["a", "b", "c"]);
+}

@@ -64,7 +64,7 @@ impl Home {
         let stillness = Stillness::holding(Arc::clone(&lock));
         let store = self.open_store(kind)?;
         let replay = store.summary();
-        builder.home_stores = unlocked.stores(store, kind, &stillness);
+        builder.home_stores = unlocked.stores(store, kind, settings.extended.leaf, &stillness);
         Ok(OpenHome {
             builder: self.with_files(builder, settings, ())?,
             lock,

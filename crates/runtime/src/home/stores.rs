@@ -8,11 +8,13 @@ use super::{Home, Stillness, StoreName};
 use crate::runtime::{HomeStores, InboxStore, Opener, opens};
 
 impl Home {
-    /// How the store workers open this home's stores. `replay` is already open.
+    /// How the store workers open this home's stores. `replay` is already open. A leaf is often
+    /// a device with flash storage, so it checkpoints its queues less often.
     pub(super) fn stores(
         &self,
         replay: Box<dyn StoreAdmin>,
         kind: StoreKind,
+        is_leaf: bool,
         still: &Stillness,
     ) -> HomeStores {
         let mut replay = Some(replay);
@@ -32,9 +34,12 @@ impl Home {
                 let store = Box::new(still.keep(home.open_groups()?));
                 Ok(opens(HomeLogs::Embedded(store)))
             }),
-            queues: self.opener(StoreName::Queues, still, |home, still| {
+            queues: self.opener(StoreName::Queues, still, move |home, still| {
                 let pause = still.checkpoints();
-                let store = home.start_queues()?.with_background_checkpoints(pause);
+                let mut store = home.start_queues()?.with_background_checkpoints(pause);
+                if is_leaf {
+                    store = store.with_sparse_checkpoints();
+                }
                 Ok(Box::new(still.keep(store.with_prompt_watermark())) as _)
             }),
         }

@@ -84,6 +84,14 @@ const AMPLE_FOR: Duration = Duration::from_millis(100);
 const PERIOD_STEPS: u32 = 10;
 const ERASE_STEP: u32 = 2;
 
+/// With [sparse checkpoints](QueuesStore::with_sparse_checkpoints), a period pauses at this step, for
+/// up to this many steps, until it has this many frames.
+const QUIET_AT_STEP: u32 = 5;
+const QUIET_STEPS: u32 = 140;
+const QUIET_FRAMES: u64 = 128;
+
+const _: () = assert!(ERASE_STEP < QUIET_AT_STEP && QUIET_AT_STEP + 1 < PERIOD_STEPS);
+
 /// The reserve grows with the database, in which one commit may then rewrite more pages.
 const RESERVE_MIN_BYTES: u64 = 2 << 20;
 const RESERVE_MAX_BYTES: u64 = 64 << 20;
@@ -150,6 +158,20 @@ struct Period {
     previous_end: u64,
     /// Whether there was a commit since the last step.
     active: bool,
+    /// For how many steps it has paused, and may pause.
+    paused_steps: u32,
+    paused_steps_max: u32,
+}
+
+impl Period {
+    /// Whether a log that ends at frame `last` is too quiet for this step to count.
+    fn pauses(&mut self, last: u64) -> bool {
+        let pauses = self.step == QUIET_AT_STEP
+            && self.paused_steps < self.paused_steps_max
+            && last.saturating_sub(self.previous_end) < QUIET_FRAMES;
+        self.paused_steps = if pauses { self.paused_steps + 1 } else { 0 };
+        pauses
+    }
 }
 
 impl fmt::Debug for QueuesStore {
@@ -206,6 +228,15 @@ impl QueuesStore {
     #[must_use]
     pub fn with_prompt_watermark(mut self) -> Self {
         self.marks_commits = true;
+        self
+    }
+
+    /// Checkpoints less often while commits are rare, to spare flash storage: a checkpoint writes
+    /// more than several small commits do. A deleted row then stays in the log for about 300 steps
+    /// of background work at most, instead of 22.
+    #[must_use]
+    pub fn with_sparse_checkpoints(mut self) -> Self {
+        self.period.paused_steps_max = QUIET_STEPS;
         self
     }
 
@@ -476,6 +507,9 @@ impl QueuesStore {
         log.watermark.save();
         if idle {
             log.seal()?;
+        }
+        if !short && self.period.pauses(log.last) {
+            return Ok(true);
         }
         self.period.step = (self.period.step + 1) % PERIOD_STEPS;
         if self.period.step == ERASE_STEP && !short {

@@ -393,6 +393,28 @@ fn law_a_deleted_body_leaves_the_disk_within_two_periods() {
 }
 
 #[test]
+fn sparse_checkpoints_spare_the_database_and_still_erase() {
+    // The commits in each ten steps, and the steps that may pass until a deleted body is gone.
+    for (commits, erased_within) in [(2, 290..303), (200, 10..23)] {
+        let disk = Disk::new();
+        let mut store = open(&disk).with_sparse_checkpoints();
+        store.commit(&put(1, b"confidential")).unwrap();
+        store.commit(&delete(1)).unwrap();
+        store.commit(&put(3, b"pending")).unwrap();
+        let erased_at = (0..400).find(|step| {
+            if step % 10 == 0 {
+                (0..commits).for_each(|_| store.commit(&put(2, b"other")).unwrap());
+            }
+            store.maintain().unwrap();
+            disk.forget_settled();
+            !holds(&disk.image(), "segment-0", b"confidential")
+        });
+        assert!(erased_within.contains(&erased_at.unwrap()), "{erased_at:?}");
+        assert!(holds(&disk.image(), "database", b"pending"));
+    }
+}
+
+#[test]
 fn a_queue_store_changes_its_version_only_when_it_gets_a_log() {
     let disk = Disk::new();
     // Releases without the log accept only `rows 1`.
