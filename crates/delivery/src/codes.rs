@@ -21,6 +21,12 @@ pub const ENTRIES: &[Entry] = &[
         "check the name with `{overlane} app list`, or declare it with `{overlane} app add NAME`",
     ),
     entry(
+        "delivery/backlog_full",
+        "A send to many left out this recipient, because its backlog has reached its share of the \
+         outbox. The other recipients get the message, and this one keeps its earlier messages.",
+        "send it again when the recipient has caught up, or drop its backlog with `{overlane} outbox cancel --to PEER`",
+    ),
+    entry(
         "delivery/bad_audience",
         "A send to many selects no recipient, or more than 16,384. Nothing was sent.",
         "check `{overlane} member list`, or the tags in `{overlane} contact list`",
@@ -55,6 +61,12 @@ pub const ENTRIES: &[Entry] = &[
         "delivery/bad_ttl",
         "The time to live is zero or longer than 30 days. Nothing was sent.",
         "choose a time in that range, for example `--ttl 12h`",
+    ),
+    entry(
+        "delivery/behind_shared",
+        "The destination is offline, and this message follows one of over 4 KiB that was sent to \
+         many. Such a body is not left as mail, so both wait in this node's outbox.",
+        "keep this node running until the destination returns, or cancel the earlier message, which `{overlane} outbox list` shows",
     ),
     entry(
         "delivery/clock_unconfirmed",

@@ -53,7 +53,7 @@ pub use message::{
     Carrier, Filter, Hold, MailInfo, MessageInfo, NewMessage, QueuedMessage, REFUSED, Reply,
     SendState, SendStatus, Source,
 };
-pub use outbox::HEADERS_DROPPED;
+pub use outbox::{BACKLOG_FULL, BEHIND_SHARED, HEADERS_DROPPED};
 pub use overlane_core::store::queue::{Changes, Flush, QueueStore, Row};
 pub use port::{Action, Arrival, Input, Outcome, Route};
 pub use queue::{Activity, Allowance, ConsumerActivity, RunningJob};

@@ -93,7 +93,8 @@ numbered! {
         Cancelled = 3,
         /// Expired before it was transmitted. It never arrives.
         Expired = 4,
-        /// Too large for the destination, or refused by it if [`SendStatus::problem`] is [`REFUSED`].
+        /// Too large for the destination, unless [`SendStatus::problem`] is [`REFUSED`] or
+        /// [`BACKLOG_FULL`](crate::BACKLOG_FULL).
         Rejected = 5,
         /// Cancelled after it was transmitted. It may have arrived, or still arrive as mail.
         CancelledUnconfirmed = 6,
@@ -104,6 +105,9 @@ numbered! {
         Refused = 8,
         /// It may or may not have arrived: a restore or a repair has lost what would tell.
         Unconfirmed = 9,
+        /// The stored form of `delivery/backlog_full`, which is reported as `Rejected`.
+        #[doc(hidden)]
+        BacklogFull = 10,
     }
 }
 
@@ -117,7 +121,7 @@ impl SendState {
     pub const fn never_arrives(self) -> bool {
         matches!(
             self,
-            Self::Cancelled | Self::Expired | Self::Rejected | Self::Refused
+            Self::Cancelled | Self::Expired | Self::Rejected | Self::Refused | Self::BacklogFull
         )
     }
 
@@ -129,7 +133,7 @@ impl SendState {
             Self::Delivered => "delivered",
             Self::Cancelled => "cancelled",
             Self::Expired => "expired",
-            Self::Rejected | Self::Refused => "rejected",
+            Self::Rejected | Self::Refused | Self::BacklogFull => "rejected",
             Self::CancelledUnconfirmed => "cancelled_unconfirmed",
             Self::ExpiredUnconfirmed => "expired_unconfirmed",
             Self::Unconfirmed => "unconfirmed",
@@ -177,7 +181,7 @@ pub struct SendStatus {
     pub state: SendState,
     /// Whether this send repeated an earlier one with the same idempotency key.
     pub duplicate: bool,
-    /// Why a pending message is waiting, or [`REFUSED`], as an error code.
+    /// Why a pending message is waiting, or why it was rejected, as an error code.
     pub problem: Option<&'static str>,
     /// The holders of a held message.
     pub held_by: Vec<Hold>,

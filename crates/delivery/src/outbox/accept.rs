@@ -87,7 +87,7 @@ impl Outbox {
                 message_cost(label(it).len(), it.body.len()),
             )
         });
-        self.check_room(cx, Some(to), costs)?;
+        self.check_room(cx, to, costs)?;
         let mut conversations = BTreeMap::new();
         for message in &messages {
             let app = cx.apps.number_of(message.namespace.as_bytes());

@@ -4,12 +4,16 @@
 //! destinations that have little pending, and the second half only for those that are online. So any
 //! number of dead destinations leaves room for a live one. Each application has a budget of its own,
 //! and all share the disk by the same rule.
+//!
+//! A send to many applies the rule to each recipient. Its body is charged to the budget once, but
+//! counts in full towards every backlog that keeps it in the outbox.
 
 use std::collections::BTreeMap;
 
 use overlane_core::Did;
 
 use super::Outbox;
+use super::conversation::Conversation;
 use crate::apps::UNDECLARED;
 use crate::machine::Context;
 use crate::{Action, DeliveryError};
@@ -51,6 +55,14 @@ impl Claim {
     }
 }
 
+impl Conversation {
+    /// The number of the application whose budget it uses.
+    fn app_number(&self, cx: &Context) -> u64 {
+        let declared = self.scope.app.as_ref().and_then(|name| cx.apps.named(name));
+        declared.map_or(UNDECLARED, |app| app.number)
+    }
+}
+
 impl Outbox {
     pub(super) fn note_answer(&mut self, cx: &Context, from: Did) {
         if self.answered.len() >= ANSWERS_MAX {
@@ -67,12 +79,11 @@ impl Outbox {
         self.answered.get(&to) > Some(&(since_ms + ONLINE_MS))
     }
 
-    /// Checks that new messages fit. Each is given as its namespace and its cost. A fan-out has no
-    /// single destination, and counts as one that is offline and has nothing pending.
+    /// Checks that new messages fit. Each is given as its namespace and its cost.
     pub(super) fn check_room<'a>(
         &mut self,
         cx: &mut Context,
-        to: Option<Did>,
+        to: Did,
         messages: impl Iterator<Item = (&'a str, u64)>,
     ) -> Result<(), DeliveryError> {
         let mut by_app = BTreeMap::<u64, (usize, u64)>::new();
@@ -85,32 +96,57 @@ impl Outbox {
         // Expired bodies are evicted to make room.
         let mut room_bytes = cx.rows.room().saturating_add(cx.expired_bytes);
         for (app, needs) in by_app {
-            self.check_budget(cx, (to, app), needs, room_bytes)?;
+            self.check_budget(cx, (to, app), needs, 0, room_bytes)?;
             room_bytes = room_bytes.saturating_sub(needs.1);
         }
         Ok(())
     }
 
+    /// Checks that a send to many, which adds `needed_bytes` in all, may include this recipient.
+    pub(super) fn check_share(
+        &mut self,
+        cx: &mut Context,
+        (to, app): (Did, u64),
+        needed_bytes: u64,
+    ) -> Result<(), DeliveryError> {
+        let room_bytes = cx.rows.room().saturating_add(cx.expired_bytes);
+        let needs = (1, needed_bytes);
+        self.check_budget(cx, (to, app), needs, 0, room_bytes)?;
+        // Backlogs matter only in the reserve, and counting one may read all of it.
+        let budget_bytes = cx.outbox_budget(app);
+        let free_bytes = room_bytes.min(budget_bytes.saturating_sub(cx.outbox_used(app)));
+        let reserve_bytes = budget_bytes.saturating_add(cx.outbox_bytes) / RESERVED_FRACTION;
+        if free_bytes >= needed_bytes + reserve_bytes {
+            return Ok(());
+        }
+        let mut shared_bytes = 0;
+        for id in Vec::from_iter(self.to(to).map(|conversation| conversation.id)) {
+            if let Some(conversation) = self.conversations.get_mut(&id)
+                && conversation.app_number(cx) == app
+            {
+                shared_bytes += conversation.shared_bytes(cx)?;
+            }
+        }
+        self.check_budget(cx, (to, app), needs, shared_bytes, room_bytes)
+    }
+
     fn check_budget(
         &mut self,
         cx: &mut Context,
-        (to, app): (Option<Did>, u64),
+        (to, app): (Did, u64),
         (messages, needed_bytes): (usize, u64),
+        shared_bytes: u64,
         room_bytes: u64,
     ) -> Result<(), DeliveryError> {
         let used_bytes = cx.outbox_used(app);
         let budget_bytes = cx.outbox_budget(app);
-        let online = to.is_some_and(|to| {
-            let answered = self.answered.get(&to) > Some(&cx.now.steady_ms);
-            answered || to == cx.own || cx.linked.contains(&to)
-        });
-        let own = to.into_iter().flat_map(|to| self.to(to)).filter(|it| {
-            let declared = it.scope.app.as_ref().and_then(|name| cx.apps.named(name));
-            declared.map_or(UNDECLARED, |it| it.number) == app
-        });
+        let answered = self.answered.get(&to) > Some(&cx.now.steady_ms);
+        let online = answered || to == cx.own || cx.linked.contains(&to);
+        let own = (self.to(to)).filter(|conversation| conversation.app_number(cx) == app);
+        let own_bytes: u64 = own.map(|conversation| conversation.progress().bytes).sum();
         let claim = Claim {
             used: used_bytes,
-            own: own.map(|it| it.progress().bytes).sum(),
+            own: own_bytes + shared_bytes,
             needed: needed_bytes,
             online,
             single: messages == 1,
@@ -125,7 +161,7 @@ impl Outbox {
         if in_budget && has_disk {
             return Ok(());
         }
-        if let Some(to) = to.filter(|_| !claim.online && claim.own == 0) {
+        if !claim.online && claim.own == 0 {
             // If it answers, the sender's next attempt may use the whole reserve.
             cx.act(Action::Ping(to));
         }

@@ -44,6 +44,9 @@ impl Conversation {
             }
             page.records.retain(|record| record.offset >= end);
             let first = page.records.first().map_or(last, |record| record.offset);
+            if let Some(stub) = page.records.first().filter(|record| !record.is_mailable()) {
+                self.unmailable.get_or_insert(stub.start());
+            }
             let left_ms = cx.clock.until_ms(page.expires);
             let new_life = lives
                 .last()

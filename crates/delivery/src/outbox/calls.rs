@@ -201,7 +201,9 @@ impl Outbox {
         let overdue = over || cx.now.steady_ms >= call.started_ms + OFFLINE_AFTER_MS;
         Ok(match call.problem {
             _ if call.delivered => over.then_some(RequestError::TimedOut),
-            Some(OFFLINE | NO_ANSWER) => overdue.then_some(RequestError::Offline),
+            Some(OFFLINE | NO_ANSWER | crate::BEHIND_SHARED) => {
+                overdue.then_some(RequestError::Offline)
+            }
             None if over && !self.has_answered(call.to, call.started_ms) => {
                 Some(RequestError::Offline)
             }

@@ -125,6 +125,10 @@ pub(super) struct Conversation {
     pub(super) features: Option<u64>,
     /// Whether its oldest message has expired if the wall clock is right.
     pub(super) in_doubt: bool,
+    /// The size of the shared bodies of its pending messages; `None` until they are counted.
+    shared_bytes: Option<u64>,
+    /// The offset of a pending message whose shared body is too large to be mailed.
+    pub(super) unmailable: Option<u64>,
     /// The page that this round is filling, and its size.
     tail: Option<(Page, usize)>,
     /// Queries that wait, by their message's offset.
@@ -140,6 +144,8 @@ impl Conversation {
             tx: Transmitter::resuming(&head.progress),
             local: head.to == own,
             features: (head.to == own).then_some(features::OWN),
+            shared_bytes: (head.progress.messages == 0).then_some(0),
+            unmailable: None,
             head,
             changed: false,
             scope: Scope::default(),
@@ -243,12 +249,26 @@ impl Conversation {
         };
         self.head.progress.next += page.records.len() as u64;
         self.charge(cx, page.cost());
+        self.shared_bytes = self.shared_bytes.map(|bytes| bytes + page.shared_bytes());
         self.write_page(cx, &page);
         shared::update(cx, &page, |body| {
             body.pending += 1;
             body.app.clone_from(&self.scope.app);
         })?;
         Ok(offset)
+    }
+
+    /// The size of the shared bodies that it keeps in the outbox. The first call after a start reads
+    /// its pages.
+    pub(super) fn shared_bytes(&mut self, cx: &mut Context) -> Stored<u64> {
+        if let Some(bytes) = self.shared_bytes {
+            return Ok(bytes);
+        }
+        let (mut bytes, mut from) = (0, 0);
+        while let Some((last, page)) = self.page(cx, from)? {
+            (bytes, from) = (bytes + page.shared_bytes(), last + 1);
+        }
+        Ok(*self.shared_bytes.insert(bytes))
     }
 
     /// Counts a new message, and returns its offset.
@@ -378,6 +398,8 @@ impl Conversation {
         cx.apps.charge_outbox(self.scope.app.as_ref(), 0, bytes);
         let firsts = records.iter().filter(|record| record.part == 0);
         let offsets: Vec<u64> = firsts.map(|record| record.offset).collect();
+        self.shared_bytes = (self.shared_bytes).map(|all| all.saturating_sub(page.shared_bytes()));
+        self.unmailable.take_if(|offset| offsets.contains(offset));
         let (progress, messages) = (self.progress_mut(), offsets.len() as u64);
         progress.messages -= messages;
         progress.bytes -= bytes;
@@ -486,7 +508,12 @@ impl Conversation {
     }
 
     pub(super) fn status(&self, offset: u64, state: SendState) -> SendStatus {
+        let is_behind = self.unmailable.is_some_and(|large| large < offset);
         let (state, problem) = match state {
+            SendState::BacklogFull => (SendState::Rejected, Some(crate::BACKLOG_FULL)),
+            SendState::Queued if is_behind && self.problem() == Some(OFFLINE) => {
+                (state, Some(crate::BEHIND_SHARED))
+            }
             SendState::Refused => (SendState::Rejected, Some(crate::REFUSED)),
             state => (state, self.problem().filter(|_| !state.is_final())),
         };

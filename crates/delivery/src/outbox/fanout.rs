@@ -1,6 +1,7 @@
 //! Sends one body to many recipients, and reports on it under one id.
 //!
 //! Each recipient gets an ordinary message in its own conversation. One commit accepts them all.
+//! The message of a recipient that has used up its share of the outbox ends in that commit too.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::mem::take;
@@ -22,6 +23,12 @@ use crate::{
     Audience, BUNDLE_BYTES, DeliveryError, FanoutAction, FanoutStatus, MessageId, NewMessage,
     RECIPIENTS_MAX, REMEMBERED_MS, SendState, SendStatus,
 };
+
+/// The problem of a recipient that a send to many left out, because the outbox has no room for it.
+pub const BACKLOG_FULL: &str = "delivery/backlog_full";
+
+/// The problem of a message that cannot be mailed, because it follows a large body for many recipients.
+pub const BEHIND_SHARED: &str = "delivery/behind_shared";
 
 /// Recipients start a few at a time, because the transport holds only so many sends at once. In
 /// each interval these many start, or as many as send this much in their first window.
@@ -83,6 +90,13 @@ fn find(cx: &mut Context, id: MessageId) -> Stored<Option<Fanout>> {
     }
 }
 
+fn lacks_room(error: &DeliveryError) -> bool {
+    matches!(
+        error,
+        DeliveryError::OutboxFull { .. } | DeliveryError::DiskFull { .. }
+    )
+}
+
 /// The status of a message whose final state is no longer stored.
 pub(super) fn forgotten(to: Did, id: MessageId) -> SendStatus {
     SendStatus {
@@ -101,8 +115,8 @@ pub(super) fn forgotten(to: Did, id: MessageId) -> SendStatus {
 }
 
 impl Outbox {
-    /// Accepts a message for every recipient or for none. `capable` says whether a destination is
-    /// known to deduplicate.
+    /// Accepts a message for the recipients that have room, and fails if none has. `capable` says
+    /// whether a destination is known to deduplicate.
     pub(crate) fn accept_many(
         &mut self,
         cx: &mut Context,
@@ -139,11 +153,18 @@ impl Outbox {
             body: Bytes::new(),
         };
         let needed = bytes + (stub.cost() * recipients.len()) as u64;
-        let cost = std::iter::once((message.namespace.as_str(), needed));
-        self.check_room(cx, None, cost)?;
+        let app = cx.apps.number_of(message.namespace.as_bytes());
+        let mut full = BTreeSet::new();
+        for &to in &recipients {
+            match self.check_share(cx, (to, app), needed) {
+                Err(error) if lacks_room(&error) && full.len() + 1 < recipients.len() => {
+                    full.insert(to);
+                }
+                checked => checked?,
+            }
+        }
 
         let touched = self.touched.clone();
-        let app = cx.apps.number_of(message.namespace.as_bytes());
         let mut conversations = Vec::with_capacity(recipients.len());
         for to in recipients {
             conversations.push(self.current(cx, to, app, capable(to) || to == cx.own)?);
@@ -158,6 +179,15 @@ impl Outbox {
         let mut statuses = Vec::with_capacity(conversations.len());
         for id in conversations {
             statuses.push(self.append_stub(cx, id, (body, &stub), message.ttl_ms)?);
+        }
+        for status in statuses
+            .iter_mut()
+            .filter(|status| full.contains(&status.to))
+        {
+            if let Some(conversation) = self.touch(status.id.conversation) {
+                conversation.finish_one(cx, status.id.offset, SendState::BacklogFull)?;
+                *status = conversation.status(status.id.offset, SendState::BacklogFull);
+            }
         }
         self.stagger(cx, touched, bytes);
 
@@ -208,9 +238,8 @@ impl Outbox {
             true => page.cost(),
             false => page.cost() + u64::from(stub.total_bytes),
         };
-        let cost = (str::from_utf8(namespace).unwrap_or_default(), needed);
-        self.check_room(cx, None, std::iter::once(cost))?;
         let app = cx.apps.number_of(namespace);
+        self.check_share(cx, (to, app), needed)?;
         let id = self.current(cx, to, app, false)?;
         let ttl_ms = page.expires.saturating_sub(page.accepted);
         self.append_stub(cx, id, (body, stub), ttl_ms)
@@ -282,16 +311,20 @@ impl Outbox {
         fanout: &Fanout,
         status: &FanoutStatus,
     ) -> Result<bool, DeliveryError> {
-        let (touched, mut retried) = (self.touched.clone(), false);
+        let (touched, mut retried, mut refusal) = (self.touched.clone(), false, None);
         let failed = |it: &&SendStatus| it.state.is_final() && it.state != SendState::Delivered;
         for message in status.recipients.iter().filter(failed) {
             match self.retry(cx, message.id) {
                 Ok(_) => retried = true,
                 Err(DeliveryError::NotRetryable { .. } | DeliveryError::Unknown(_)) => {}
+                Err(error) if lacks_room(&error) => refusal = Some(error),
                 Err(error) => return Err(error),
             }
         }
         self.stagger(cx, touched, fanout.bytes);
+        if let Some(error) = refusal.filter(|_| !retried) {
+            return Err(error);
+        }
         let mut both = fanout.recipients.iter().zip(&status.recipients);
         if !retried && both.all(|(first, latest)| first.1 == latest.id) {
             let (id, state) = (status.id, status.state());

@@ -49,6 +49,7 @@ pub(crate) use bulk::Operation;
 use calls::Calls;
 use conversation::{Conversation, Ended, Head};
 use fanout::Starts;
+pub use fanout::{BACKLOG_FULL, BEHIND_SHARED};
 pub use headers::HEADERS_DROPPED;
 use page::Page;
 pub(crate) use repair::repair;

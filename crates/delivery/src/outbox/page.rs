@@ -19,6 +19,12 @@ pub(super) struct Page {
 }
 
 impl Page {
+    /// The size of the body that it shares, if any.
+    pub(super) fn shared_bytes(&self) -> u64 {
+        let stub = self.shared.and(self.records.first());
+        stub.map_or(0, |stub| stub.total_bytes.into())
+    }
+
     /// What it counts against a budget. A shared body is charged separately.
     pub(super) fn cost(&self) -> u64 {
         let stored = self.shared.map_or(usize::MAX, |_| 1);

@@ -256,6 +256,9 @@ impl Conversation {
         let misdated = cx.linked.is_empty() && cx.clock.is_behind();
         let holdable = fits && !misdated && self.may_deposit();
         self.tx.singles.needs_bundle |= !fits;
+        if !record.is_mailable() {
+            self.unmailable.get_or_insert(first);
+        }
         // A signed transaction would be one more copy of a shared body, so a linked node is asked first.
         let asks_first = record.is_stub() && self.linked && !self.is_older(cx)?;
         let signed = cx.rows.get::<Signed>(&Table::Signed.at(&self.id, first))?;

@@ -156,6 +156,85 @@ fn law_a_body_is_stored_once_until_its_last_recipient_ends() {
 }
 
 #[test]
+fn law_a_dead_recipient_delays_no_other_and_keeps_its_backlog() {
+    for (restarts, looks_linked) in [(false, false), (true, false), (false, true), (true, true)] {
+        let mut star = Star::new(1);
+        star.hub.limits.outbox_bytes = 400_000;
+        let (mut kept, mut rejected) = (Vec::new(), Vec::new());
+        for number in 0..60 {
+            if number == 0 || (restarts && number % 7 == 0) {
+                star.hub.queues.close();
+                star.hub.restart();
+                star.hub.input(Input::Linked(leaf(0)));
+                if looks_linked {
+                    star.hub.input(Input::Linked(leaf(1)));
+                }
+            }
+            let message = NewMessage::new(vec![number; 10_000]);
+            let sent = ask(&mut star.hub, to_leaves(2, message)).unwrap();
+            star.run(8);
+            assert_eq!(star.drain(0).len(), 1, "message {number}");
+            let dead = &sent.recipients[1];
+            match (dead.state, dead.problem) {
+                (SendState::Rejected, Some(BACKLOG_FULL)) => rejected.push(dead.id),
+                _ => kept.push(number),
+            }
+        }
+        assert_eq!(kept, Vec::from_iter(0..37));
+        let alone = Audience::new("dead", [leaf(1)]);
+        let alone = Request::SendMany(alone, NewMessage::new(vec![0; 10_000]));
+        assert_eq!(
+            ask(&mut star.hub, alone).unwrap_err().code(),
+            "delivery/outbox_full"
+        );
+
+        star.link(1);
+        star.run(400);
+        ask(&mut star.hub, to_leaves(2, NewMessage::new(vec![60]))).unwrap();
+        star.run(8);
+        kept.push(60);
+        assert_eq!(
+            Vec::from_iter(star.drain(1).iter().map(|got| got.body[0])),
+            kept
+        );
+        assert_eq!(star.hub.stats().outbox.bytes, 0);
+        star.hub.restart();
+        for id in rejected {
+            let status = star.hub.status(id);
+            assert_eq!(
+                (status.state, status.problem),
+                (SendState::Rejected, Some(BACKLOG_FULL))
+            );
+        }
+    }
+}
+
+#[test]
+fn a_message_behind_an_unmailed_body_says_so() {
+    for mut pair in [Pair::acquainted(), Pair::strangers()] {
+        pair.link(false);
+        let mut send = |bytes| {
+            let request =
+                Request::SendMany(Audience::new("b", [B]), NewMessage::new(vec![1; bytes]));
+            ask(&mut pair.a, request).unwrap()
+        };
+        let (large, small) = (send(5_000), send(1).recipients[0].id);
+        for _ in 0..2 {
+            pair.run(10);
+            assert_eq!(pair.a.status(small).problem, Some(BEHIND_SHARED));
+            pair.a.restart();
+        }
+        states(&mut pair.a, large.id, FanoutAction::Cancel);
+        pair.run(40);
+        let status = pair.a.status(small);
+        assert_eq!(
+            (status.state, status.problem),
+            (SendState::Held, Some("delivery/offline"))
+        );
+    }
+}
+
+#[test]
 fn a_thousand_strangers_start_in_turns() {
     let mut star = Star::new(1_024);
     let sent = ask(&mut star.hub, to_leaves(1_024, NewMessage::new("hi"))).unwrap();

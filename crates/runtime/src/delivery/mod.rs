@@ -25,12 +25,13 @@ pub(crate) use handover::{AckGuard, HandOver};
 pub use outbox::{Outbox, SendHandle};
 pub use overlane_delivery::Compatibility;
 pub use overlane_delivery::{
-    APP_SENDERS_MAX, APPS_MAX, App, AppCounters, AppDepth, AppStats, BATCH_MAX, BATCH_MAX_BYTES,
-    BODY_MAX_BYTES, CONVERSATIONS_MAX, Carrier, Changes, DELAY_MAX_MS, DeliveryError, Depth,
-    DestinationStats, Disposition, Filter, Grant, Hold, KEY_MAX_BYTES, LEASES_MAX, LeaseToken,
-    MailInfo, MessageId, MessageInfo, Nack, NewMessage, Outlook, QueueCounters, QueueLimits,
-    QueueStats, QueueStore, QueuedMessage, REASON_MAX_BYTES, REFUSED, REMEMBERED_MS, RETRIES_MAX,
-    Row, SendState, SendStatus, Source, TTL_DEFAULT_MS, TTL_MAX_MS, Tally, Until, mark_restored,
+    APP_SENDERS_MAX, APPS_MAX, App, AppCounters, AppDepth, AppStats, BACKLOG_FULL, BATCH_MAX,
+    BATCH_MAX_BYTES, BEHIND_SHARED, BODY_MAX_BYTES, CONVERSATIONS_MAX, Carrier, Changes,
+    DELAY_MAX_MS, DeliveryError, Depth, DestinationStats, Disposition, Filter, Grant, Hold,
+    KEY_MAX_BYTES, LEASES_MAX, LeaseToken, MailInfo, MessageId, MessageInfo, Nack, NewMessage,
+    Outlook, QueueCounters, QueueLimits, QueueStats, QueueStore, QueuedMessage, REASON_MAX_BYTES,
+    REFUSED, REMEMBERED_MS, RETRIES_MAX, Row, SendState, SendStatus, Source, TTL_DEFAULT_MS,
+    TTL_MAX_MS, Tally, Until, mark_restored,
 };
 pub use overlane_delivery::{Activity, ConsumerActivity, ConsumerId, RunningJob};
 pub use overlane_delivery::{
