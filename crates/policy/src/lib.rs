@@ -227,6 +227,9 @@ impl Policies {
     #[doc(hidden)]
     pub fn accept(&self, sender: Did) -> Result<(), PolicyRefusal> {
         let refused = PolicyRefusal::Sender { sender };
+        if !self.overlay.accepts(sender) {
+            return Err(refused);
+        }
         match self.contacts.as_ref().map(|it| it.before_accept(sender)) {
             Some(Decision::Refuse) => Err(refused),
             _ => self.ask(refused, |policy| policy.before_accept(sender)),

@@ -14,6 +14,9 @@ const CHARTER_ATTRIBUTE: &str = "a=x-overlane-charter:";
 /// Precedes the sender's version, which accompanies a charter.
 const VERSION_ATTRIBUTE: &str = "a=x-overlane-version:";
 
+/// Precedes [`Credential::name_to_text`].
+const NAME_ATTRIBUTE: &str = "a=x-overlane-name:";
+
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 const VERSION_MAX_BYTES: usize = 32;
@@ -26,11 +29,12 @@ pub fn attach(sdp: String, credential: Option<Credential>) -> String {
     let Some(credential) = credential else {
         return sdp;
     };
-    let sdp = format!(
+    let mut sdp = format!(
         "{}\r\n{ATTRIBUTE}{}\r\n",
         sdp.trim_end(),
         credential.to_text()
     );
+    sdp.extend((credential.name_to_text()).map(|name| format!("{NAME_ATTRIBUTE}{name}\r\n")));
     match credential.charter {
         Some(charter) => format!(
             "{sdp}{CHARTER_ATTRIBUTE}{}\r\n{VERSION_ATTRIBUTE}{VERSION}\r\n",
@@ -46,6 +50,7 @@ pub fn extract(sdp: &str) -> Option<Credential> {
     let mut credential = Credential::from_text(value(ATTRIBUTE)?)?;
     let charter = value(CHARTER_ATTRIBUTE);
     credential.charter = charter.map(|it| Charter::from_text(it).unwrap_or_default());
+    credential.name = value(NAME_ATTRIBUTE).and_then(Credential::name_from_text);
     Some(credential)
 }
 

@@ -9,6 +9,9 @@ use crate::wire::word;
 /// The longest credential as text that is decoded.
 const TEXT_MAX_BYTES: usize = 4_096;
 
+/// The longest name that is decoded.
+const NAME_MAX_BYTES: usize = 128;
+
 /// `[1, account, since_ms]`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PassSubject {
@@ -71,6 +74,8 @@ pub struct Credential {
     /// The sender's charter; `None` from a release that has none. It is encoded separately, so that
     /// such a release can read the other fields.
     pub charter: Option<Charter>,
+    /// The name that the sender gives itself, as unchecked text. It is encoded separately too.
+    pub name: Option<String>,
 }
 
 impl Credential {
@@ -81,6 +86,7 @@ impl Credential {
             pass: None,
             claim: None,
             grant: None,
+            name: None,
             charter: None,
         }
     }
@@ -93,6 +99,23 @@ impl Credential {
     /// Reads what [`to_text`](Self::to_text) returned.
     pub fn from_text(text: &str) -> Option<Self> {
         word::read("", text, TEXT_MAX_BYTES)
+    }
+
+    /// The form of its name in a session description: UTF-8 in hexadecimal.
+    pub fn name_to_text(&self) -> Option<String> {
+        let name = self
+            .name
+            .as_ref()
+            .filter(|name| name.len() <= NAME_MAX_BYTES)?;
+        Some(Vec::from_iter(name.bytes().map(|byte| format!("{byte:02x}"))).concat())
+    }
+
+    /// Reads what [`name_to_text`](Self::name_to_text) returned.
+    pub fn name_from_text(text: &str) -> Option<String> {
+        let text = Some(text).filter(|text| text.len() <= 2 * NAME_MAX_BYTES)?;
+        let byte = |at: usize| u8::from_str_radix(text.get(at..at + 2)?, 16).ok();
+        let bytes: Option<Vec<u8>> = (0..text.len()).step_by(2).map(byte).collect();
+        String::from_utf8(bytes?).ok()
     }
 }
 
@@ -112,6 +135,7 @@ impl<'a> Decode<'a> for Credential {
             pass: reader.value()?,
             claim: reader.value()?,
             grant: reader.value()?,
+            name: None,
             charter: None,
         })
     }

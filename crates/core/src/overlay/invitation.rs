@@ -9,7 +9,7 @@ use std::str::FromStr;
 
 use zeroize::Zeroizing;
 
-use super::{OverlayId, VERSION, expect_versioned};
+use super::{OverlayId, VERSION};
 use crate::identity::{Delegatee, DelegateeKey, Signature, transcript};
 use crate::ids::{Did, NotHex};
 use crate::ring::{NotATicket, TICKET_URL_MAX_BYTES, TICKET_URLS_MAX, Ticket};
@@ -20,15 +20,19 @@ const CLAIM_CONTEXT: &str = "overlane overlay claim";
 
 const PREFIX: &str = "invite:";
 
+/// The version of a confining invitation. Releases that would not enforce it cannot read it.
+const CONFINING_VERSION: u64 = 2;
+
 /// The longest invitation that is decoded.
 const TEXT_MAX_BYTES: usize = 2 * TICKET_URLS_MAX * TICKET_URL_MAX_BYTES;
 
-/// The ticket to a private overlay: `[1, ticket, expires_ms, secret key]`. Keep it secret.
+/// The ticket to a private overlay: `[version, ticket, expires_ms, secret key]`. Keep it secret.
 #[derive(Debug, Clone)]
 pub struct Invitation {
     ticket: Ticket,
     expires_ms: u64,
     secret: Delegatee,
+    is_confining: bool,
 }
 
 impl Invitation {
@@ -38,7 +42,20 @@ impl Invitation {
             ticket,
             expires_ms,
             secret: Delegatee::from_seed(seed),
+            is_confining: false,
         }
+    }
+
+    /// Sets whether a node that takes it accepts messages only from the owner and the administrators.
+    #[must_use]
+    pub fn confining(mut self, is_confining: bool) -> Self {
+        self.is_confining = is_confining;
+        self
+    }
+
+    /// Whether it is [confining](Self::confining).
+    pub fn is_confining(&self) -> bool {
+        self.is_confining
     }
 
     /// Whether `text` is meant as an invitation, valid or not.
@@ -100,17 +117,26 @@ impl FromStr for Invitation {
 
 impl Encode for Invitation {
     fn encode(&self, writer: &mut Writer) {
-        writer.array(4).uint(VERSION).value(&self.ticket);
+        let version = if self.is_confining {
+            CONFINING_VERSION
+        } else {
+            VERSION
+        };
+        writer.array(4).uint(version).value(&self.ticket);
         writer.uint(self.expires_ms).value(&*self.secret.to_seed());
     }
 }
 
 impl<'a> Decode<'a> for Invitation {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        expect_versioned(reader, 3)?;
+        reader.expect_array(4)?;
+        let (at, version) = (reader.at(), reader.uint()?);
+        if ![VERSION, CONFINING_VERSION].contains(&version) {
+            return Err(Reader::invalid(at, "version"));
+        }
         let (ticket, expires_ms) = (reader.value()?, reader.uint()?);
         let seed = Zeroizing::new(reader.byte_array()?);
-        Ok(Self::new(ticket, expires_ms, seed))
+        Ok(Self::new(ticket, expires_ms, seed).confining(version == CONFINING_VERSION))
     }
 }
 

@@ -8,6 +8,7 @@ use overlane_runtime::NodeError;
 use overlane_runtime::contacts::ContactList;
 use overlane_runtime::membership::{
     Denied, Invitation, InviteOptions, IssuedInvitation, MemberStatus, Membership, MembershipError,
+    RefusedNode,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -47,6 +48,37 @@ pub struct OverlayReport {
     /// What this node knows about the owner; absent on the owner's own node.
     #[serde(default)]
     pub owner_status: Option<MemberReport>,
+    /// Whether this node accepts messages only from the owner and the administrators.
+    #[serde(default)]
+    pub confined: bool,
+    /// The nodes whose latest attempt to link this node refused. Only `GET /v1/overlay` lists them.
+    #[serde(default)]
+    pub refused: Vec<RefusedNodeReport>,
+}
+
+/// A node whose latest attempt to link was refused.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct RefusedNodeReport {
+    /// Its DID. It need not be a member.
+    pub did: String,
+    /// The name that it gave itself.
+    pub claimed_name: Option<String>,
+    /// The reason, such as `overlay/invitation_expired` or `leaf/full`.
+    pub error: String,
+    /// When it was last refused, in milliseconds of Unix time.
+    pub at_ms: u64,
+}
+
+impl From<RefusedNode> for RefusedNodeReport {
+    fn from(refused: RefusedNode) -> Self {
+        Self {
+            did: refused.did.to_string(),
+            claimed_name: refused.claimed_name,
+            error: refused.code.to_owned(),
+            at_ms: refused.at_ms,
+        }
+    }
 }
 
 /// A member that cannot follow an administrator or a recovery.
@@ -72,6 +104,9 @@ pub struct MemberReport {
     /// Its contact name.
     #[serde(default)]
     pub name: Option<String>,
+    /// The name that it gave itself when it last dialled this node.
+    #[serde(default)]
+    pub claimed_name: Option<String>,
     /// Its tags as a contact.
     #[serde(default)]
     pub tags: Vec<String>,
@@ -96,6 +131,7 @@ impl From<MemberStatus> for MemberReport {
             state: state_of(member.is_removed),
             since_ms: member.since_ms,
             name: member.name,
+            claimed_name: member.claimed_name,
             tags: member.tags,
             online: member.is_online,
             last_seen_ms: member.last_seen_ms,
@@ -126,6 +162,9 @@ pub struct InvitationReport {
     /// Whether it stays valid when one of them is removed.
     #[serde(default)]
     pub shared: bool,
+    /// Whether they accept messages only from the owner and the administrators.
+    #[serde(default)]
+    pub confined: bool,
     /// The tags that it gives them.
     #[serde(default)]
     pub tags: Vec<String>,
@@ -149,6 +188,10 @@ pub struct InviteRequest {
     /// Whether it stays valid when an account that it admitted is removed; false by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shared: Option<bool>,
+    /// Whether the nodes that join with it accept messages only from the owner and the
+    /// administrators; false by default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub confined: Option<bool>,
     /// Up to 16 tags for every account that it admits, which becomes a contact of this node.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub tags: Vec<String>,
@@ -228,6 +271,8 @@ impl OverlayReport {
             recovery_key: recovery_key.map(|it| it.to_string()),
             mismatches: Vec::new(),
             owner_status: None,
+            confined: membership.is_some_and(Membership::is_confined),
+            refused: Vec::new(),
         }
     }
 
@@ -290,6 +335,7 @@ impl InvitationReport {
             expires_ms: invitation.expires_ms,
             uses: invitation.uses,
             shared: invitation.is_shared,
+            confined: invitation.is_confining,
             tags: Vec::new(),
             admitted: invitation
                 .admitted
@@ -316,12 +362,16 @@ pub(super) async fn show_overlay(
     params: Params<OverlayParams>,
 ) -> Answer<OverlayReport> {
     let Query(OverlayParams { brief }) = params?;
-    if brief.unwrap_or_default() {
-        return Ok(OverlayReport::of_running(&daemon));
-    }
+    let members = daemon.node.members();
+    let listed = match brief.unwrap_or_default() {
+        true => members.list_without_backlog(),
+        false => members.list().await,
+    };
     // An open network has no members.
-    let members = daemon.node.members().list().await.unwrap_or_default();
-    Ok(OverlayReport::with_members(&daemon, members))
+    let Json(mut report) = OverlayReport::with_members(&daemon, listed.unwrap_or_default());
+    let refused = members.refused().await.unwrap_or_default();
+    report.refused = refused.into_iter().map(Into::into).collect();
+    Ok(Json(report))
 }
 
 /// Issue an invitation to the private overlay, as its owner or an administrator.
@@ -338,6 +388,7 @@ pub(super) async fn invite_member(
     options.lifetime = lifetime.unwrap_or(options.lifetime);
     (options.uses, options.urls, options.name) = (uses, request.urls, request.name);
     options.shared = request.shared.unwrap_or_default();
+    options.confined = request.confined.unwrap_or_default();
     options.tags = request.tags;
     let invitation = daemon.node.invite(options).await?;
     Ok(Json(InviteReport {

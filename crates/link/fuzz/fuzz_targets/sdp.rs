@@ -15,6 +15,9 @@ use link::sdp::{Description, SdpError};
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {
     let version = link::credential::version(&String::from_utf8_lossy(input));
     assert!(version.is_none_or(|it| it.bytes().all(|byte| byte.is_ascii_graphic())));
+    let credential = link::credential::extract(&String::from_utf8_lossy(input));
+    let again = link::credential::attach(String::new(), credential.clone());
+    assert_eq!(link::credential::extract(&again), credential);
     let Ok(first) = Description::parse(&String::from_utf8_lossy(input)) else {
         return;
     };

@@ -151,8 +151,13 @@ fn lacks_route(error: &ClientError) -> bool {
 }
 
 /// Whether the member is online, its version, its backlog and its tags, as columns.
-fn details(member: &MemberReport) -> String {
+fn details(member: &MemberReport, report: &OverlayReport) -> String {
+    let is_refused = report
+        .refused
+        .iter()
+        .any(|refused| refused.did == member.did);
     let seen = match (member.online, member.last_seen_ms) {
+        _ if is_refused && member.state != "removed" => "refused".to_owned(),
         (true, _) => "online".to_owned(),
         (false, Some(at_ms)) => format!("last seen {}", instant(at_ms)),
         (false, None) => "not seen".to_owned(),
@@ -161,14 +166,21 @@ fn details(member: &MemberReport) -> String {
     let version = member.version.as_deref().unwrap_or("-");
     let backlog = member.backlog.map_or("-".to_owned(), |it| it.to_string());
     let tags = tags_column(&member.tags);
-    format!("  {seen:width$}  version {version:6}  backlog {backlog}{tags}")
+    let claim =
+        claim_column((member.claimed_name.as_ref()).filter(|_| member.claimed_name != member.name));
+    format!("  {seen:width$}  version {version:6}  backlog {backlog}{tags}{claim}")
+}
+
+fn claim_column(name: Option<&String>) -> String {
+    name.map(|name| format!("  calls itself {name}"))
+        .unwrap_or_default()
 }
 
 fn describe(report: &OverlayReport) -> Text {
     let of_owner = report
         .owner_status
         .as_ref()
-        .map(details)
+        .map(|owner| details(owner, report))
         .unwrap_or_default();
     let mut lines = Vec::from_iter(
         report
@@ -180,13 +192,18 @@ fn describe(report: &OverlayReport) -> Text {
         let is_admin = it.state == "member" && report.admins.contains(&it.did);
         let state = if is_admin { "admin" } else { it.state.as_str() };
         let since = instant(it.since_ms);
-        format!("{}  {state:<7}  since {since}{}", it.did, details(it))
+        format!(
+            "{}  {state:<7}  since {since}{}",
+            it.did,
+            details(it, report)
+        )
     }));
     lines.extend(report.invitations.iter().map(|it| {
         let (used, expiry) = (it.admitted.len(), instant(it.expires_ms));
+        let confined = if it.confined { ", confined" } else { "" };
         let shared = if it.shared { ", shared" } else { "" };
         format!(
-            "invitation {}  {:<7}  {used} of {} uses, valid until {expiry}{shared}{}",
+            "invitation {}  {:<7}  {used} of {} uses, valid until {expiry}{shared}{confined}{}",
             it.id,
             it.state,
             it.uses,
@@ -199,6 +216,21 @@ fn describe(report: &OverlayReport) -> Text {
             .iter()
             .map(|it| format!("recovery key {it}")),
     );
+    lines.extend(report.refused.iter().map(|refused| {
+        let (time, claim) = (
+            instant(refused.at_ms),
+            claim_column(refused.claimed_name.as_ref()),
+        );
+        format!(
+            "refused {} at {time} ({}){claim}",
+            refused.did, refused.error
+        )
+    }));
+    if report.confined {
+        lines.push(
+            "this node accepts messages only from the owner and the administrators".to_owned(),
+        );
+    }
     if report.role == "invited" {
         lines.push("this node has not been admitted yet".to_owned());
     }

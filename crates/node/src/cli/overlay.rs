@@ -55,6 +55,10 @@ pub(super) fn invite(home: &Home, asked: &Invite, output: &Output) -> Result<Don
         let failure = Failure::from(MembershipError::NotPrivate);
         return Err(failure.and("it does not learn who uses a ticket, so it cannot tag them"));
     }
+    if !is_private && asked.confined {
+        let failure = Failure::from(MembershipError::NotPrivate);
+        return Err(failure.and("it has no owner to confine a node to"));
+    }
     if let Some(name) = &asked.name {
         check_guest_name(home, &valid_name(name)?, is_private, output);
     }
@@ -136,6 +140,7 @@ fn issue(client: &Client, asked: &Invite, urls: &[String]) -> Result<(String, Te
     (request.uses, request.urls) = (asked.uses, urls.to_vec());
     request.name.clone_from(&asked.name);
     request.tags.clone_from(&asked.tags);
+    request.confined = asked.confined.then_some(true);
     request.shared = asked.shared.then_some(true);
     let InviteReport {
         ticket,

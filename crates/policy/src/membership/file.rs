@@ -1,6 +1,6 @@
 //! The saved form of a [`Membership`]: a CBOR array, followed by its BLAKE3 hash.
 //!
-//! Version 1 is written while it can hold the value, so that an older release can still open it.
+//! The lowest version that can hold the value is written, so that an older release can still open it.
 
 use overlane_core::overlay::{Charter, MEMBERS_MAX, OverlayId, Pass, PassSubject, SignedRoster};
 use overlane_core::wire::cbor::{CborError, Reader, Writer};
@@ -13,13 +13,18 @@ const HEAD_1: (usize, u64) = (9, 1);
 /// Adds the charter and the rosters of other signers.
 const HEAD_2: (usize, u64) = (11, 2);
 
+/// Adds confinement.
+const HEAD_3: (usize, u64) = (12, 3);
+
 impl Membership {
     /// The bytes to save. They hold no secret.
     pub fn to_bytes(&self) -> Vec<u8> {
         let vouched = self.vouched.iter();
         let vouched = vouched.map(|(&account, &since_ms)| PassSubject { account, since_ms });
         let has_shared = self.invitations().iter().any(|it| it.is_shared);
+        let confines = self.invitations().iter().any(|issued| issued.is_confining);
         let head = match self.charter().is_empty() && !has_shared {
+            _ if confines || self.is_confined => HEAD_3,
             true => HEAD_1,
             false => HEAD_2,
         };
@@ -32,9 +37,12 @@ impl Membership {
         writer
             .list(&Vec::from_iter(vouched))
             .list(self.invitations());
-        if head == HEAD_2 {
+        if head != HEAD_1 {
             writer.value(self.charter());
             writer.list(&Vec::from_iter(self.amendments().cloned()));
+        }
+        if head == HEAD_3 {
+            writer.boolean(self.is_confined);
         }
         let mut bytes = writer.into_bytes();
         bytes.extend(*blake3::hash(&bytes).as_bytes());
@@ -58,7 +66,7 @@ impl Membership {
 fn decode(body: &[u8]) -> Result<Membership, CborError> {
     let mut reader = Reader::new(body);
     let head = (reader.array()?, reader.uint()?);
-    if ![HEAD_1, HEAD_2].contains(&head) {
+    if ![HEAD_1, HEAD_2, HEAD_3].contains(&head) {
         return Err(Reader::invalid(0, "version: upgrade this program"));
     }
     let overlay = OverlayId {
@@ -76,6 +84,7 @@ fn decode(body: &[u8]) -> Result<Membership, CborError> {
         HEAD_1 => Default::default(),
         _ => (reader.value()?, reader.list(MEMBERS_MAX)?),
     };
+    it.is_confined = head == HEAD_3 && reader.boolean()?;
     reader.finish()?;
 
     let forged = || Reader::invalid(0, "signature");

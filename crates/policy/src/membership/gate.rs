@@ -57,6 +57,17 @@ impl Gate {
         self.current().map_or(Ok(()), |it| it.check(account))
     }
 
+    /// Whether this node's [confinement](Membership::is_confined), if any, lets it accept the
+    /// messages of `sender`.
+    pub fn accepts(&self, sender: Did) -> bool {
+        let current = self.current.read().unwrap_or_else(PoisonError::into_inner);
+        current.as_ref().is_none_or(|membership| {
+            !membership.is_confined()
+                || membership.account == sender
+                || membership.authority.governs(sender)
+        })
+    }
+
     /// Checks that an open link to `account` may stay open.
     ///
     /// # Errors

@@ -26,12 +26,22 @@ pub struct IssuedInvitation {
     pub admitted: Vec<Did>,
     /// Whether it stays valid when one of those accounts is removed.
     pub is_shared: bool,
+    /// Whether those accounts accept messages only from the owner and the administrators.
+    pub is_confining: bool,
 }
 
 impl IssuedInvitation {
     /// Its public id.
     pub fn id(&self) -> InvitationId {
         InvitationId::of(&self.key)
+    }
+
+    /// The length of its encoding, which omits trailing flags that are false.
+    fn items(&self) -> usize {
+        match self.is_confining {
+            true => 7,
+            false => 5 + usize::from(self.is_shared),
+        }
     }
 
     /// Checks that it can admit another account at `now_ms`.
@@ -99,6 +109,7 @@ impl Invitations {
             uses,
             admitted: Vec::new(),
             is_shared: false,
+            is_confining: false,
         });
         Ok(())
     }
@@ -124,15 +135,17 @@ impl Invitations {
     }
 }
 
-/// A shared invitation has a sixth item, `true`.
 impl Encode for IssuedInvitation {
     fn encode(&self, writer: &mut Writer) {
-        writer.array(5 + usize::from(self.is_shared));
+        writer.array(self.items());
         writer.value(&self.key);
         writer.uint(self.issued_ms).uint(self.expires_ms);
         writer.uint(self.uses.into()).list(&self.admitted);
-        if self.is_shared {
-            writer.boolean(true);
+        for flag in [self.is_shared, self.is_confining]
+            .into_iter()
+            .take(self.items() - 5)
+        {
+            writer.boolean(flag);
         }
     }
 }
@@ -147,8 +160,9 @@ impl<'a> Decode<'a> for IssuedInvitation {
             uses: reader.u32()?,
             admitted: reader.list(MEMBERS_MAX)?,
             is_shared: items > 5 && reader.boolean()?,
+            is_confining: items > 6 && reader.boolean()?,
         };
-        match items == 5 + usize::from(invitation.is_shared) {
+        match items == invitation.items() {
             true => Ok(invitation),
             false => Err(Reader::invalid(at, "invitation")),
         }

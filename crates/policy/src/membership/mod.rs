@@ -57,6 +57,8 @@ pub struct Membership {
     /// Admissions known from a peer's pass and not yet from the roster.
     vouched: BTreeMap<Did, u64>,
     invitations: Invitations,
+    /// Whether this node has ever taken a confining invitation to this overlay.
+    is_confined: bool,
 }
 
 impl Membership {
@@ -106,6 +108,7 @@ impl Membership {
             roster: Roster::default(),
             vouched: BTreeMap::new(),
             invitations: Invitations::default(),
+            is_confined: false,
         }
     }
 
@@ -142,6 +145,7 @@ impl Membership {
             return Err(Denied::InvitationExpired.into());
         }
         next.claim = Some(invitation.claim(account));
+        next.is_confined |= invitation.is_confining();
         Ok(next)
     }
 
@@ -158,6 +162,17 @@ impl Membership {
     /// Whether this node owns the overlay.
     pub fn is_owner(&self) -> bool {
         self.account == self.owner()
+    }
+
+    /// Whether this node accepts messages only from the owner and the administrators. It never does
+    /// so while it is one of them.
+    pub fn is_confined(&self) -> bool {
+        self.is_confined && !self.authority.governs(self.account)
+    }
+
+    /// Confines this node, as a [confining](Invitation::confining) invitation does.
+    pub fn confine(&mut self) {
+        self.is_confined = true;
     }
 
     /// Whether this node was admitted. A removed node finds out only through refusals.
@@ -272,6 +287,7 @@ impl Membership {
             let owner = credential.owner;
             *self = Self {
                 claim: self.claim,
+                is_confined: self.is_confined,
                 ..Self::new(OverlayId { network, owner }, self.account)
             };
         }
@@ -325,7 +341,9 @@ impl Membership {
         self.require_governor()?;
         let (terms, issued_ms) = ((invitation.expires_ms(), uses), self.next_change_ms(now_ms));
         self.invitations
-            .issue(invitation.key(), terms, issued_ms, now_ms)
+            .issue(invitation.key(), terms, issued_ms, now_ms)?;
+        self.invitations.find(invitation.id())?.is_confining = invitation.is_confining();
+        Ok(())
     }
 
     /// Revokes an invitation. The accounts that it admitted stay members.

@@ -14,7 +14,7 @@ use overlane_core::overlay::InvitationId;
 use overlane_home::{HomeDir, HomeError};
 use serde::{Deserialize, Serialize};
 
-use super::{ContactError, ContactList, Contacts, file};
+use super::{Accept, ContactError, ContactList, Contacts, file};
 use crate::membership::Membership;
 
 /// The tags of an invitation.
@@ -40,6 +40,30 @@ impl Contacts {
                 list.enrolments.insert(id.to_string(), enrolment);
             }
             Ok(())
+        })
+        .await
+    }
+
+    /// Gives a new guest the valid name that it asks for, unless that name identifies or awaits
+    /// another account, or this node's operator has chosen one.
+    pub(crate) async fn adopt_name(
+        &self,
+        guest: Did,
+        name: String,
+        members: Vec<Did>,
+    ) -> Result<bool, ContactError> {
+        self.edit(move |list| {
+            let is_unnamed = match list.get(guest) {
+                Some(_) => list.has_generated_name(guest),
+                // Otherwise naming itself would get a guest's messages accepted.
+                None => list.accept == Accept::Anyone,
+            };
+            let is_reserved = (list.guests.values().chain(&list.own_name))
+                .any(|reserved| reserved.to_lowercase() == name.to_lowercase());
+            match is_unnamed && !is_reserved && !list.is_taken(&name, guest, members) {
+                true => list.add(&name, guest.into()),
+                false => Ok(()),
+            }
         })
         .await
     }
@@ -88,12 +112,6 @@ impl ContactList {
 
     pub(super) fn expects_guests(&self) -> bool {
         !self.guests.is_empty() || !self.enrolments.is_empty()
-    }
-
-    /// Whether `membership` has every invitation that names or tags its guests.
-    pub(crate) fn follows_from(&self, membership: &Membership) -> bool {
-        let mut ids = self.guests.keys().chain(self.enrolments.keys());
-        ids.all(|id| admitted(membership, id).is_some())
     }
 
     /// Returns whether anything changed.

@@ -6,6 +6,7 @@ use overlane_core::Did;
 use overlane_core::identity::AccountKey;
 pub use overlane_home::contacts::{Accept, NAME_MAX_CHARS};
 use overlane_home::contacts::{BadName, composed};
+use overlane_peer::membership::Gate;
 
 use super::guests::Enrolment;
 use super::{ContactError, Identifier};
@@ -42,7 +43,20 @@ pub struct ContactList {
     pub(super) own: Option<Did>,
     pub(super) own_name: Option<String>,
     pub(super) accept: Accept,
+    pub(super) overlay: Overlay,
 }
+
+/// The node's membership, which may confine it. It is no part of a list's value.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Overlay(pub(super) Gate);
+
+impl PartialEq for Overlay {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for Overlay {}
 
 impl ContactList {
     /// The entries, ordered by DID.
@@ -74,6 +88,7 @@ impl ContactList {
     pub fn accepts(&self, did: Did) -> bool {
         match self.get(did) {
             _ if self.own == Some(did) => true,
+            _ if !self.overlay.0.accepts(did) => false,
             Some(contact) => !contact.blocked,
             None => self.accept == Accept::Anyone,
         }

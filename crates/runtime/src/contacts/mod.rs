@@ -25,6 +25,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use overlane_core::Did;
 use overlane_core::identity::AccountKey;
 use overlane_home::HomeDir;
+use overlane_peer::membership::Gate;
 use overlane_peer::policy::{Decision, Policy};
 
 use crate::{Node, NodeBuilder, NodeError};
@@ -134,6 +135,12 @@ impl Contacts {
         *self.0.list.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(list);
     }
 
+    /// Makes the list refuse the senders that `gate` does. Called before the list is shared.
+    pub(crate) fn follow(&self, gate: Gate) {
+        let mut list = self.0.list.write().unwrap_or_else(PoisonError::into_inner);
+        Arc::make_mut(&mut *list).overlay.0 = gate;
+    }
+
     /// Applies the settings that are not in the file. Called before the list is shared.
     pub(crate) fn configure(&self, own: Did, own_name: Option<String>, accept: Accept) {
         let mut list = ContactList::clone(&self.list());
@@ -155,17 +162,19 @@ impl Contacts {
     /// Reads the contacts of `home`.
     pub(crate) fn load(home: &HomeDir, accept: Accept) -> Result<Contacts, ContactError> {
         let (own, path) = (home.account_key()?.0.did(), home.contacts_path());
+        // A running node saves the contacts first, so they are read last. An unreadable membership
+        // is reported elsewhere.
+        let membership = home.read_membership();
         let contacts = Contacts(Arc::new(Shared {
             list: RwLock::new(Arc::new(file::read(&path)?)),
             home: Some(home.clone()),
             editing: Mutex::default(),
         }));
         contacts.configure(own, None, accept);
-        // The file may lack the latest guests. An unreadable membership is reported elsewhere.
-        if contacts.list().expects_guests()
-            && let Ok(Some(membership)) = home.read_membership()
-        {
+        if let Ok(Some(membership)) = membership {
+            // The file may lack the latest guests.
             contacts.enrol(&membership);
+            contacts.list().overlay.0.publish(membership);
         }
         Ok(contacts)
     }

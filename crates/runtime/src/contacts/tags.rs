@@ -85,6 +85,13 @@ impl ContactList {
         Ok(tagged.filter(|it| !it.blocked).map(|it| it.did).collect())
     }
 
+    /// Whether an account still has the name that tagging gave it.
+    pub(super) fn has_generated_name(&self, did: Did) -> bool {
+        let names_of = |tag: String| NAME_DIGITS.map(|digits| generated_name(&tag, did, digits));
+        let mut generated = self.tags(did).into_iter().flat_map(names_of);
+        generated.any(|name| self.name(did) == Some(name.as_str()))
+    }
+
     /// Adds valid tags. Nothing changes on an error.
     pub(super) fn tag(&mut self, peer: Identifier, tags: &[String]) -> Result<(), ContactError> {
         let (did, Some(first)) = (peer.did, tags.first()) else {

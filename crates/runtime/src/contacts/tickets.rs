@@ -59,13 +59,18 @@ impl ContactList {
         known: Vec<Did>,
     ) -> Result<bool, ContactError> {
         let name = valid_name(name)?;
-        // A name wins over `self` and over a DID prefix, so it could divert their messages.
-        let is_taken = name.eq_ignore_ascii_case("self")
-            || self.resolve(&name, known).is_ok_and(|it| it.did != did);
-        if is_taken || self.get(did).is_some() {
+        if self.is_taken(&name, did, known) || self.get(did).is_some() {
             return Ok(false);
         }
         self.add(&name, did.into()).map(|()| true)
+    }
+
+    /// A name wins over `self` and over a DID prefix, so it could divert their messages too.
+    pub(super) fn is_taken(&self, name: &str, did: Did, known: Vec<Did>) -> bool {
+        name.eq_ignore_ascii_case("self")
+            || self
+                .resolve(name, known)
+                .is_ok_and(|other| other.did != did)
     }
 }
 

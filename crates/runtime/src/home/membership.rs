@@ -3,12 +3,13 @@
 //! The key `overlay.owner` is written to `config.toml` before the file. Releases without private
 //! overlays reject the unknown key, so they cannot run the home as an open node. Either the key or
 //! the file keeps the home private.
+//! Likewise, the empty file `confined` keeps a node confined if `membership` is lost.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use overlane_core::Did;
 use overlane_home::files;
-use overlane_home::internal::write_value;
+use overlane_home::internal::{save_locally, write_value};
 use zeroize::Zeroizing;
 
 use super::{Home, HomeError, Settings, Sources};
@@ -61,10 +62,22 @@ impl Home {
         invitation: &Invitation,
         settings: &Settings,
     ) -> Result<(), NodeError> {
+        self.accept_invitation_at(invitation, settings, Clock::wall_ms())
+    }
+
+    /// As [`accept_invitation`](Self::accept_invitation), at this Unix time. With zero, only the
+    /// issuer's clock decides whether the invitation has expired.
+    #[doc(hidden)]
+    pub fn accept_invitation_at(
+        &self,
+        invitation: &Invitation,
+        settings: &Settings,
+        now_ms: u64,
+    ) -> Result<(), NodeError> {
         let node = (settings.config.network, self.account_key()?.0.did());
         let home = self.lock_for_editing()?;
         let current = self.membership(settings)?;
-        let next = Membership::invited(current.as_ref(), node, invitation, Clock::wall_ms())?;
+        let next = Membership::invited(current.as_ref(), node, invitation, now_ms)?;
         save_guests(&home)?;
         Ok(MembershipFile::of(&home).save(&next)?)
     }
@@ -87,6 +100,7 @@ impl Home {
             return Err(MembershipError::IsOwner.into());
         }
         save_guests(&home)?;
+        save_locally(&self.confined_path(), None)?;
         home.save_file(&self.membership_path(), None)?;
         write_value(&self.config_path(), Some("overlay"), "owner", None)?;
         Ok(owner)
@@ -115,6 +129,20 @@ impl Home {
 
     fn write_membership(&self, membership: &Membership) -> Result<(), HomeError> {
         self.save_file(&self.membership_path(), Some(&membership.to_bytes()))
+    }
+
+    fn confined_path(&self) -> PathBuf {
+        self.dir().join("confined")
+    }
+
+    /// The membership holds the same fact, so a failure is only logged.
+    fn mark_if_confined(&self, membership: &Membership) {
+        if membership.is_confined()
+            && !self.confined_path().exists()
+            && let Err(error) = save_locally(&self.confined_path(), Some(&[]))
+        {
+            tracing::warn!(%error, "cannot mark the home as confined");
+        }
     }
 
     fn configured_owner(&self) -> Result<Option<Did>, HomeError> {
@@ -156,7 +184,7 @@ impl MembershipStore for MembershipFile {
         {
             tracing::warn!(%error, "cannot set overlay.owner; an older release would run this home as an open node");
         }
-        Ok(saved)
+        Ok(saved.inspect(|saved| self.home.mark_if_confined(saved)))
     }
 
     fn save(&mut self, membership: &Membership) -> Result<(), MembershipError> {
@@ -166,6 +194,12 @@ impl MembershipStore for MembershipFile {
             self.home.configure_owner(owner).map_err(not_saved)?;
             self.configured = Some(owner);
         }
-        self.home.write_membership(membership).map_err(not_saved)
+        self.home.write_membership(membership).map_err(not_saved)?;
+        self.home.mark_if_confined(membership);
+        Ok(())
+    }
+
+    fn is_confined(&self) -> bool {
+        self.home.confined_path().exists()
     }
 }

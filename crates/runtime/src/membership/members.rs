@@ -5,15 +5,19 @@ use std::time::Duration;
 
 use overlane_core::Did;
 use overlane_home::HomeDir;
+use overlane_peer::Peer;
 
 use super::sightings::{Sighting, Sightings};
-use super::{Denied, Membership, MembershipError};
+use super::{Denied, Membership, MembershipError, RefusedNode};
 use crate::contacts::ContactList;
 use crate::runtime::Clock;
 use crate::{Node, NodeError};
 
 /// How long [`Members::list`] waits for a busy outbox.
 const BACKLOG_WITHIN: Duration = Duration::from_secs(5);
+
+/// A leaf that has not been refused again for this long counts as offline.
+const LEAF_REFUSAL_LIFE: Duration = Duration::from_secs(3_600);
 
 /// Lists and selects the members of a private overlay.
 ///
@@ -39,6 +43,8 @@ pub struct MemberStatus {
     pub since_ms: u64,
     /// Its contact name.
     pub name: Option<String>,
+    /// The name that it gave itself when it last dialled this node.
+    pub claimed_name: Option<String>,
     /// Its tags as a contact.
     pub tags: Vec<String>,
     /// Whether it has a direct link to this node, or is this node.
@@ -88,10 +94,33 @@ impl Members {
         let own = Sighting {
             seen_ms: Clock::wall_ms(),
             version: Some(env!("CARGO_PKG_VERSION").to_owned()),
+            claimed_name: None,
             is_linked: true,
         };
         seen.insert(self.0.did(), own);
         Ok(statuses(&membership, &self.0.contacts().list(), seen))
+    }
+
+    /// The nodes that this one has refused since it started and has not accepted since: those that
+    /// the overlay does not admit, and then the leaves beyond its limit.
+    ///
+    /// # Errors
+    /// [`NodeError::Closed`]
+    pub async fn refused(&self) -> Result<Vec<RefusedNode>, NodeError> {
+        let leaves = self.0.seen(|peer: &Peer| peer.refused_leaves()).await?;
+        let mut refused = self.0.parts().registrar.refused_nodes();
+        for (did, steady_ms) in leaves {
+            let age = self.0.parts().clock.at(steady_ms).elapsed();
+            if age < LEAF_REFUSAL_LIFE && refused.iter().all(|other| other.did != did) {
+                refused.push(RefusedNode {
+                    did,
+                    claimed_name: None,
+                    code: "leaf/full",
+                    at_ms: Clock::wall_ms().saturating_sub(age.as_secs() * 1_000),
+                });
+            }
+        }
+        Ok(refused)
     }
 
     /// The owner and the members, without this node and blocked accounts, ordered by DID.
@@ -154,6 +183,7 @@ fn statuses(
             is_removed,
             since_ms: standing.map_or(0, |it| it.since_ms),
             name: contacts.name(did).map(str::to_owned),
+            claimed_name: seen.as_ref().and_then(|seen| seen.claimed_name.clone()),
             tags: contacts.tags(did),
             is_online: !is_removed && seen.as_ref().is_some_and(|it| it.is_linked),
             last_seen_ms: seen.as_ref().map(|it| it.seen_ms),

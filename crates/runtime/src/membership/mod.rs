@@ -17,6 +17,7 @@
 
 mod administration;
 mod members;
+mod refusals;
 mod registrar;
 mod sightings;
 
@@ -40,6 +41,7 @@ pub use overlane_peer::membership::{
     Denied, INVITATION_LIFETIME_MAX_MS, INVITATIONS_MAX, IssuedInvitation, Membership,
     MembershipError, Mismatch,
 };
+pub use refusals::{REFUSALS_MAX, RefusedNode};
 pub(crate) use registrar::Registrar;
 
 use crate::contacts::{named_ticket, valid_name, valid_tags};
@@ -59,6 +61,12 @@ pub trait MembershipStore: Send + 'static {
     /// # Errors
     /// [`MembershipError::NotSaved`]
     fn save(&mut self, membership: &Membership) -> Result<(), MembershipError>;
+
+    /// Whether the store knows that the node is [confined](Membership::is_confined), even if it has
+    /// lost the membership.
+    fn is_confined(&self) -> bool {
+        false
+    }
 }
 
 /// The terms of an invitation. By default it admits one account within 7 days.
@@ -78,6 +86,9 @@ pub struct InviteOptions {
     /// The tags for every account that it admits, which becomes a contact of this node as with
     /// [`Contacts::tag`](crate::contacts::Contacts::tag). They are not part of the ticket.
     pub tags: Vec<String>,
+    /// Whether the nodes that join with it accept messages only from the owner and the
+    /// administrators. Releases before 0.4.0 cannot read such a ticket.
+    pub confined: bool,
 }
 
 impl Default for InviteOptions {
@@ -89,6 +100,7 @@ impl Default for InviteOptions {
             name: None,
             shared: false,
             tags: Vec::new(),
+            confined: false,
         }
     }
 }
@@ -158,6 +170,7 @@ impl Node {
         let lifetime_ms = u64::try_from(options.lifetime.as_millis()).unwrap_or(u64::MAX);
         let seed = Zeroizing::new(self.parts().identity.nonce());
         let invitation = Invitation::new(ticket, now_ms.saturating_add(lifetime_ms), seed);
+        let invitation = invitation.confining(options.confined);
         let issued = invitation.clone();
         let registrar = &self.parts().registrar;
         registrar

@@ -5,15 +5,16 @@
 //! saved, so that no slow or full disk holds up a removal, and saving it is retried.
 //! Admissions that arrive during a save share the next one.
 
+use std::collections::HashSet;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use overlane_core::Did;
 use overlane_core::identity::Signer;
-use overlane_core::overlay::{Charter, Credential, Invitation, SignedRoster};
+use overlane_core::overlay::{Charter, Credential, Invitation, InvitationId, SignedRoster};
+use overlane_core::{Coded, Did};
 use overlane_link::Admission;
 use overlane_peer::Event;
 use overlane_peer::membership::Gate;
@@ -21,9 +22,10 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use super::refusals::{Refusals, RefusedNode};
 use super::sightings::{SAVE_LINKS, SAVE_NEWS, Sightings};
 use super::{Denied, Membership, MembershipError, MembershipStore, OverlaySettings, at_start};
-use crate::contacts::Contacts;
+use crate::contacts::{Contacts, valid_name};
 use crate::runtime::{Clock, Command, Identity};
 
 /// The delay before a failed save is retried.
@@ -47,6 +49,7 @@ struct Shared {
     /// Whether the published membership is ahead of the saved one.
     is_unsaved: AtomicBool,
     refusal: Mutex<Option<(String, String)>>,
+    refused_nodes: Mutex<Refusals>,
     /// Wakes [`Registrar::run`].
     wake: Notify,
 }
@@ -54,6 +57,8 @@ struct Shared {
 struct Disk {
     store: Option<Box<dyn MembershipStore>>,
     is_closed: bool,
+    /// The invitations in the saved membership.
+    invitations: HashSet<InvitationId>,
 }
 
 struct WaitingOffer {
@@ -85,9 +90,12 @@ impl Registrar {
         let disk = Disk {
             store,
             is_closed: false,
+            invitations: HashSet::new(),
         };
+        let gate = Gate::default();
+        contacts.follow(gate.clone());
         Self(Arc::new(Shared {
-            gate: Gate::default(),
+            gate,
             identity,
             contacts,
             sightings: Sightings::default(),
@@ -96,6 +104,7 @@ impl Registrar {
             publishing: Mutex::default(),
             is_unsaved: AtomicBool::new(false),
             refusal: Mutex::default(),
+            refused_nodes: Mutex::default(),
             wake: Notify::new(),
         }))
     }
@@ -111,7 +120,11 @@ impl Registrar {
         let this = Self::new(settings.store, identity, contacts);
         let load = move |shared: &Shared, disk: &mut Disk| {
             let saved = disk.store.as_mut().map_or(Ok(None), |it| it.load())?;
-            if let Some(membership) = at_start(saved.clone(), owner, node)? {
+            if let Some(mut membership) = at_start(saved.clone(), owner, node)? {
+                if disk.store.as_ref().is_some_and(|store| store.is_confined()) {
+                    membership.confine();
+                }
+                disk.invitations = invitations_of(&membership);
                 if saved.as_ref() != Some(&membership) {
                     disk.save(&membership)?;
                 }
@@ -148,6 +161,10 @@ impl Registrar {
 
     pub(super) fn refusal(&self) -> Option<(String, String)> {
         lock(&self.0.refusal).clone()
+    }
+
+    pub(super) fn refused_nodes(&self) -> Vec<RefusedNode> {
+        lock(&self.0.refused_nodes).all()
     }
 
     /// Applies a neighbour's charter at once, ahead of the rosters that follow it.
@@ -289,6 +306,22 @@ impl Registrar {
         answer.await.unwrap_or(Err(Denied::Unavailable))
     }
 
+    /// Records the name in an accepted offer. It can become a contact's name only until the guest has
+    /// its pass, so a crash before the answer loses nothing, and no member renames itself later.
+    async fn take_name(&self, peer: Did, name: Option<String>, is_joining: bool) {
+        self.sightings().claim_name(peer, name.clone());
+        let (true, Some(name), Some(current)) = (is_joining, name, self.gate().current()) else {
+            return;
+        };
+        if !(current.invitations().iter()).any(|issued| issued.admitted.contains(&peer)) {
+            return;
+        }
+        let members = current.roster().entries().map(|(did, _)| did).collect();
+        if let Err(error) = self.0.contacts.adopt_name(peer, name, members).await {
+            tracing::warn!(%peer, %error, "cannot save the name of a new member");
+        }
+    }
+
     /// Applies a change that a handshake brought, even if it cannot be saved.
     async fn adopt<T: Send>(
         &self,
@@ -398,10 +431,14 @@ impl Shared {
     }
 
     fn save(&self, disk: &mut Disk, membership: &Membership) -> Result<(), MembershipError> {
-        if !self.contacts.list().follows_from(membership) {
+        // Unsaved names and tags can be derived again only while their invitation is on record.
+        let invitations = invitations_of(membership);
+        if !disk.invitations.is_subset(&invitations) {
             self.save_records(disk);
         }
-        disk.save(membership)
+        disk.save(membership)?;
+        disk.invitations = invitations;
+        Ok(())
     }
 
     /// A failure is retried later, and holds up no change to the membership.
@@ -435,7 +472,9 @@ impl Shared {
 #[async_trait]
 impl Admission for Registrar {
     fn credential(&self) -> Option<Credential> {
-        self.gate().current().map(|it| it.credential())
+        let mut credential = self.gate().current()?.credential();
+        credential.name = self.0.contacts.list().own_name().map(str::to_owned);
+        Some(credential)
     }
 
     async fn offer(
@@ -448,10 +487,22 @@ impl Admission for Registrar {
         };
         self.take_charter(peer, credential.as_ref());
         let shown = credential.clone();
-        let answer = match current.is_owner() || current.is_admin() {
-            true => self.decide_offer(peer, credential).await?,
-            false => self.adopt(judging(peer, credential)).await?,
+        let name = (shown.as_ref()).and_then(|shown| valid_name(shown.name.as_deref()?).ok());
+        let judged = match current.is_owner() || current.is_admin() {
+            true => self.decide_offer(peer, credential).await,
+            false => self.adopt(judging(peer, credential)).await,
         };
+        let answer = judged.inspect_err(|denied| {
+            lock(&self.0.refused_nodes).note(RefusedNode {
+                did: peer,
+                claimed_name: name.clone(),
+                code: denied.code(),
+                at_ms: Clock::wall_ms(),
+            });
+        })?;
+        let is_joining =
+            (shown.as_ref()).is_some_and(|shown| shown.claim.is_some() && shown.pass.is_none());
+        self.take_name(peer, name, is_joining).await;
         self.gate().note(peer, shown.as_ref());
         Ok(Some(answer))
     }
@@ -471,6 +522,7 @@ impl Admission for Registrar {
     fn accepted(&self, peer: Did, version: Option<String>) {
         if self.gate().current().is_some() {
             self.sightings().handshake(peer, version);
+            lock(&self.0.refused_nodes).forget(peer);
         }
     }
 
@@ -485,6 +537,12 @@ impl fmt::Debug for Registrar {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Registrar").finish_non_exhaustive()
     }
+}
+
+fn invitations_of(membership: &Membership) -> HashSet<InvitationId> {
+    (membership.invitations().iter())
+        .map(|issued| issued.id())
+        .collect()
 }
 
 /// The change that judges an offer of `peer`.

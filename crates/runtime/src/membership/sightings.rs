@@ -18,6 +18,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 use super::Membership;
+use crate::contacts::valid_name;
 use crate::runtime::Clock;
 
 const VERSION: u32 = 1;
@@ -36,6 +37,8 @@ pub(super) struct Sighting {
     /// Unix time.
     pub(super) seen_ms: u64,
     pub(super) version: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) claimed_name: Option<String>,
     #[serde(skip)]
     pub(super) is_linked: bool,
 }
@@ -83,6 +86,7 @@ impl Sightings {
         });
         let members = stored.into_iter().filter_map(|(did, mut it)| {
             it.version = it.version.filter(|it| is_version(it));
+            it.claimed_name = it.claimed_name.and_then(|name| valid_name(&name).ok());
             Some((did.parse::<Did>().ok()?, it))
         });
         self.lock().members = members.collect();
@@ -131,6 +135,11 @@ impl Sightings {
         if std::mem::replace(&mut sighting.version, version.clone()) != version {
             self.schedule(&mut state, SAVE_NEWS);
         }
+    }
+
+    /// An accepted offer of `member` had this valid name.
+    pub(super) fn claim_name(&self, member: Did, name: Option<String>) {
+        self.see(&mut self.lock(), member, SAVE_LINKS).claimed_name = name;
     }
 
     /// Links of an open network are tracked too, because one may outlast a `join`.

@@ -26,6 +26,9 @@ pub(in crate::cli) struct Invite {
     /// With --uses: keep the ticket valid when an account that it admitted is removed
     #[arg(long, requires = "uses")]
     pub(in crate::cli) shared: bool,
+    /// In a private overlay: nodes that use the ticket accept messages only from the owner and the administrators
+    #[arg(long)]
+    pub(in crate::cli) confined: bool,
     /// In a private overlay: make every account that uses the ticket a contact with this tag; repeatable
     #[arg(long = "tag", value_name = "TAG")]
     pub(in crate::cli) tags: Vec<String>,
@@ -36,7 +39,7 @@ pub(in crate::cli) enum Member {
     /// List the owner, the members and this node's invitations
     ///
     /// Each member has its name, when it was last seen, its version, the messages that wait for it in
-    /// the outbox, and its tags.
+    /// the outbox, and its tags. Nodes that this one refuses are listed with the reason.
     #[command(after_help = "Example: overlane member list --json")]
     List,
     /// Remove a member, and revoke the invitation that admitted it

@@ -7,10 +7,10 @@ use axum::http::Method;
 use indicatif::ProgressBar;
 use overlane_node::api::delivery::{MessageStatus, OutboxList, OutboxTally};
 use overlane_node::api::{Call, Client, Connection, counted, instant};
-use overlane_node::delivery::{MessageId, REFUSED};
+use overlane_node::delivery::{BACKLOG_FULL, BEHIND_SHARED, MessageId, REFUSED};
 use overlane_node::home::Home;
 
-use super::exclusion::name_exclusion;
+use super::exclusion::{LEAF_FULL, name_exclusion};
 use super::fanout::{counts, recipient_row};
 use super::watchdog::ask_within;
 use super::{failed, notice};
@@ -156,7 +156,7 @@ fn reason(status: &MessageStatus) -> Option<String> {
     let code = status.problem.as_deref().unwrap_or_default();
     Some(match status.state.as_str() {
         _ if !status.recipients.is_empty() => counts(status),
-        "held" | "queued" if code.starts_with("overlay/") => {
+        "held" | "queued" if code.starts_with("overlay/") || code == LEAF_FULL => {
             format!("{}: {code}; it stays in the outbox", problem(code))
         }
         "held" if code == NO_ANSWER || code.starts_with("delivery/receiver_") => {
@@ -187,6 +187,7 @@ fn reason(status: &MessageStatus) -> Option<String> {
                 problem(REFUSED)
             )
         }
+        "rejected" if code == BACKLOG_FULL => problem(code).to_owned(),
         "rejected" => "it is too large for the destination".to_owned(),
         _ => return None,
     })
@@ -195,6 +196,13 @@ fn reason(status: &MessageStatus) -> Option<String> {
 pub(super) fn problem(code: &str) -> &str {
     match code {
         REFUSED => "the destination does not accept messages from this account",
+        BACKLOG_FULL => "the destination's backlog has reached its share of the outbox",
+        BEHIND_SHARED => {
+            "the destination is offline, and a large message to many keeps this one from being mailed: keep this node running"
+        }
+        LEAF_FULL => {
+            "the gateway is at its limit of leaves, and refuses this node or the destination"
+        }
         "delivery/offline" => "the destination is offline or unreachable",
         NO_ANSWER => "the destination is linked but has not answered yet",
         "delivery/clock_unconfirmed" => "it has expired if this machine's clock is right",

@@ -20,7 +20,7 @@ use crate::{LinkId, Now, Peer};
 /// How long a registration lasts unless the leaf renews it.
 pub const LEAF_LEASE_MS: u64 = 90_000;
 
-/// Registrations that a node keeps, and departed leaves that it remembers. A further registration
+/// Registrations that a node keeps, and departed or refused leaves that it remembers. A further registration
 /// is declined with `leaf/full`.
 pub const LEAF_ROUTES_MAX: usize = 4_096;
 
@@ -58,6 +58,8 @@ pub(in crate::ring) struct Serving {
     high_water: usize,
     /// How many leaves without a gateway were refused, and when the last was.
     refusals: (u64, Option<u64>),
+    /// When each of them was last refused, until it is accepted.
+    refused: BTreeMap<Did, u64>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -99,6 +101,16 @@ impl Serving {
     fn accepted(&self) -> usize {
         let leaves = self.leaves.values();
         leaves.filter(|it| it.refused_ms.is_none()).count()
+    }
+
+    fn note_refusal(&mut self, leaf: Did, now: Now) {
+        self.refusals = (self.refusals.0 + 1, Some(now.steady_ms));
+        self.refused.insert(leaf, now.steady_ms);
+        if self.refused.len() > LEAF_ROUTES_MAX
+            && let Some((&oldest, _)) = self.refused.iter().min_by_key(|(_, at_ms)| **at_ms)
+        {
+            self.refused.remove(&oldest);
+        }
     }
 
     fn sweep_later(&mut self, now: Now) {
@@ -251,6 +263,12 @@ impl Peer {
         self.ring.serving.refusals
     }
 
+    /// The refused leaves that have not been accepted since, each with the monotonic time of its
+    /// last refusal.
+    pub fn refused_leaves(&self) -> Vec<(Did, u64)> {
+        Vec::from_iter(self.ring.serving.refused.clone())
+    }
+
     /// Learns a link's role from a control message. This precedes admission, so that the streams of
     /// a leaf are charged to a leaf slot from its Attach on.
     pub(crate) fn note_role(&mut self, link: LinkId, payload: &Verified<Payload>, now: Now) {
@@ -295,11 +313,12 @@ impl Peer {
             let accepted = serving.accepted();
             if accepted < limit && !is_short {
                 serving.high_water = serving.high_water.max(accepted + 1);
+                serving.refused.remove(&leaf);
             } else {
                 attached.refused_ms = Some(now.steady_ms);
                 serving.sweep_later(now);
                 if !standby {
-                    serving.refusals = (serving.refusals.0 + 1, attached.refused_ms);
+                    serving.note_refusal(leaf, now);
                 }
             }
             serving.leaves.insert(leaf, attached);
@@ -386,6 +405,13 @@ mod tests {
         assert_eq!(part.gateway_of(did(0)), Some(did(1)));
         assert!(part.renew_leaf(did(0), did(1), NOW));
         assert!(!part.renew_leaf(did(0), gateway, NOW), "a former gateway");
+    }
+
+    #[test]
+    fn refused_leaves_are_bounded() {
+        let mut serving = Serving::default();
+        (0..=LEAF_ROUTES_MAX).for_each(|number| serving.note_refusal(did(number), NOW));
+        assert_eq!(serving.refused.len(), LEAF_ROUTES_MAX);
     }
 
     #[test]
