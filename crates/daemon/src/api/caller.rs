@@ -6,6 +6,7 @@
 use std::convert::Infallible;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use axum::extract::FromRequestParts;
 use axum::extract::connect_info::{ConnectInfo, Connected};
@@ -14,6 +15,19 @@ use axum::serve::IncomingStream;
 
 use super::error::ApiError;
 use super::socket::{LocalListener, client_process_id};
+
+/// The directory that the daemon was started in, once it has left it.
+static STARTED_IN: OnceLock<PathBuf> = OnceLock::new();
+
+/// Changes to the root directory, so that the process keeps no volume busy. Callers in the former
+/// working directory can still give relative paths.
+#[doc(hidden)]
+pub fn leave_working_directory() {
+    let former = std::env::current_dir();
+    if let (Ok(()), Ok(former)) = (std::env::set_current_dir("/"), former) {
+        let _ = STARTED_IN.set(former);
+    }
+}
 
 /// The process that made a request. It is unknown on TCP, and in another PID namespace.
 #[derive(Debug, Clone, Copy, Default)]
@@ -38,6 +52,13 @@ impl<S: Sync> FromRequestParts<S> for Caller {
 }
 
 impl Caller {
+    /// Makes a path absolute if it is relative to the directory that the daemon has left. Blocks.
+    pub(super) fn locate(self, path: &Path) -> PathBuf {
+        let former = STARTED_IN.get();
+        let shared = former.filter(|former| self.same_directory("cwd", former).is_some());
+        shared.map_or_else(|| path.to_owned(), |former| former.join(path))
+    }
+
     /// Refuses a path that is known to lead the caller elsewhere. It need not exist. Blocks.
     pub(super) fn check_path(self, path: &Path) -> Result<(), ApiError> {
         let text = || path.display().to_string();
@@ -66,7 +87,7 @@ impl Caller {
     }
 
     /// The caller's `link` in `/proc`, if it is visible and leads to the directory `own`.
-    fn same_directory(self, link: &str, own: &str) -> Option<PathBuf> {
+    fn same_directory(self, link: &str, own: impl AsRef<Path>) -> Option<PathBuf> {
         let link = PathBuf::from(format!("/proc/{}/{link}", self.pid?));
         (inode(&link)? == inode(own.as_ref())?).then_some(link)
     }

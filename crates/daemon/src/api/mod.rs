@@ -120,6 +120,8 @@ pub use advertised::AdvertisedReport;
 pub use apps::{AddAppRequest, AppChanged, AppsReport, ByteSize};
 #[doc(hidden)]
 pub use backup::BackupLine;
+#[doc(hidden)]
+pub use caller::leave_working_directory;
 pub use client::{Call, Client, ClientError, Connection, Lines};
 #[doc(hidden)]
 pub use contact_names::{annotate, annotates};
@@ -146,6 +148,7 @@ pub use mode::{FullHealthReport, ModeName, ModeReport};
 pub use names::{ClassName, FaultName};
 pub use overlay::{
     InvitationReport, InviteReport, InviteRequest, MemberReport, MismatchReport, OverlayReport,
+    RefusedNodeReport,
 };
 pub use queue_status::{
     AppDepthReport, AppReport, BacklogReport, DeliveryReport, DepthReport, FullStatusReport,

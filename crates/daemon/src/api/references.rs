@@ -282,13 +282,17 @@ pub(super) async fn share(
 ) -> Answer<SharedContent> {
     let Query(ShareParams { identity }) = params?;
     let Json(Object(ShareRequest { path })) = asked?;
-    let (copied, text) = (identity.is_some().then_some(false), path.clone());
-    let checked = tokio::task::spawn_blocking(move || match identity {
-        None => caller.check_path(Path::new(&text)),
-        Some(theirs) if share::identity(Path::new(&text)).is_ok_and(|it| it == theirs) => Ok(()),
-        Some(_) => Err(ApiError::PrivatePath { path: text }),
+    let copied = identity.is_some().then_some(false);
+    let checked = tokio::task::spawn_blocking(move || {
+        let path = caller.locate(Path::new(&path));
+        let text = path.display().to_string();
+        match identity {
+            None => caller.check_path(&path).map(|()| text),
+            Some(theirs) if share::identity(&path).is_ok_and(|own| own == theirs) => Ok(text),
+            Some(_) => Err(ApiError::PrivatePath { path: text }),
+        }
     });
-    checked.await.map_err(|_| ApiError::Stopping)??;
+    let path = checked.await.map_err(|_| ApiError::Stopping)??;
     match offer(&daemon.node, path.clone(), copied).await {
         Err(ApiError::Share(ShareError::Unreadable { .. })) if copied.is_some() => {
             Err(ApiError::PrivatePath { path })

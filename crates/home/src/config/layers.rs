@@ -24,6 +24,9 @@ const NON_KEY_VARIABLES: &[&str] = &[
     "OVERLANE_MESSAGE_ID",
     "OVERLANE_LEASE",
     "OVERLANE_NAMESPACE",
+    "OVERLANE_PRIVATE",
+    "OVERLANE_TICKET",
+    "OVERLANE_TICKET_FILE",
 ];
 
 /// Configuration overrides from the environment and from flags.

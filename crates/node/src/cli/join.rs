@@ -42,7 +42,7 @@ struct FailedDial {
 /// A ticket from `invite`, to an open network or a private overlay.
 pub(super) struct NodeTicket {
     pub(super) node: Ticket,
-    invitation: Option<Invitation>,
+    pub(super) invitation: Option<Invitation>,
 }
 
 impl NodeTicket {
@@ -135,7 +135,7 @@ impl Joined {
 }
 
 /// Makes the name in a ticket a contact. A failure is only a warning, because the link needs no name.
-fn save_name(home: &Home, ticket: &Ticket, running: bool, output: &Output) {
+pub(super) fn save_name(home: &Home, ticket: &Ticket, running: bool, output: &Output) {
     let Some(name) = ticket_name(ticket) else {
         return;
     };
@@ -177,7 +177,7 @@ fn accept(home: &Home, invitation: &Invitation) -> Result<Option<PeerChanged>, F
 }
 
 /// Refuses a ticket that this node can never use.
-fn check(home: &Home, ticket: &Ticket) -> Result<(), Failure> {
+pub(super) fn check(home: &Home, ticket: &Ticket) -> Result<(), Failure> {
     home.require_account()?;
     let (own, network) = (home.account_key()?.0.did(), config(home)?.network);
     if ticket.network != network {

@@ -163,6 +163,9 @@ fn run(
         Command::Key(asked) => keys::key(&home, &asked, &output),
         Command::Start(args) => start::start(&home, &args, &output),
         Command::Run(run) if run.background => start::background::serve(&home, run, &output),
+        Command::Run(run) if run.enrol.enrol => {
+            start::enrol::serve(&home, run, &output).map_err(service::mention_sandbox)
+        }
         Command::Run(run) => run::run(&home, run, &output).map_err(service::mention_sandbox),
         Command::Stop { wait } => stop::stop(&home, wait, &output),
         Command::Status => status::status(&home, &output),

@@ -116,6 +116,10 @@ pub(super) fn run(home: &Home, run: Run, output: &Output) -> Result<Done, Failur
         .build();
     let runtime = runtime.map_err(no_runtime)?;
     runtime.block_on(async {
+        #[cfg(unix)]
+        if run.background {
+            signals::ignore_hangups().map_err(no_signals)?;
+        }
         let mut daemon = Daemon {
             // Install the handlers before starting anything that needs a graceful shutdown.
             stop: Stop::listen()?.or_end_of_input(run.stop_on_eof || run.stop_when_unused)?,
@@ -341,13 +345,16 @@ fn require_loopback(address: SocketAddr) -> Result<(), Failure> {
 
 impl Run {
     /// The settings from the environment and these flags.
-    fn sources(&self) -> Sources {
+    pub(super) fn sources(&self) -> Sources {
         let mut sources = sources_with(&self.set);
         let Self {
             listen,
             metrics,
             log,
             leaf,
+            name,
+            profile,
+            enrol: _,
             stop_on_eof: _,
             stop_when_unused: _,
             background: _,
@@ -360,6 +367,8 @@ impl Run {
         };
         flag("--listen", "listen", listen.map(|it| it.to_string()));
         flag("--metrics", "metrics", metrics.map(|it| it.to_string()));
+        flag("--name", "name", name.clone());
+        flag("--profile", "profile", profile.clone());
         flag("--leaf", "role", leaf.then(|| "leaf".to_owned()));
         flag("--log", "log", log.as_ref().map(|it| it.text().to_owned()));
         sources

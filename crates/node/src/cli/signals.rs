@@ -25,6 +25,18 @@ pub(super) fn terminate() -> io::Result<Terminate> {
     Terminate::catch()
 }
 
+/// Logs each SIGHUP, which would otherwise kill the process.
+#[cfg(unix)]
+pub(super) fn ignore_hangups() -> io::Result<()> {
+    let mut hangups = signal(SignalKind::hangup())?;
+    tokio::spawn(async move {
+        while hangups.recv().await.is_some() {
+            tracing::warn!("ignoring SIGHUP; restart the node to apply a new configuration");
+        }
+    });
+    Ok(())
+}
+
 /// Resolves when standard input ends, which it also does if the writing process is killed.
 pub(super) fn end_of_input() -> io::Result<tokio::sync::oneshot::Receiver<()>> {
     let (sender, receiver) = tokio::sync::oneshot::channel();

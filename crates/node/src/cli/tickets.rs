@@ -8,7 +8,7 @@ use super::files;
 use super::output::{Failure, Output};
 
 /// Longer than any ticket.
-const TICKET_MAX_BYTES: usize = 16 * 1024;
+pub(super) const TICKET_MAX_BYTES: usize = 16 * 1024;
 
 struct Kind {
     prefix: &'static str,
@@ -80,7 +80,7 @@ fn read(text: &mut String) -> Result<(), Failure> {
 
 /// A ticket without what mail, chat and terminals add: quotes, line breaks and a full stop. Other
 /// text, such as a contact's name, is only trimmed.
-fn unwrapped(text: &str) -> String {
+pub(super) fn unwrapped(text: &str) -> String {
     const ADDED: &str = "\"'`‘’“”„«»<>\\\u{ad}\u{200b}\u{2060}\u{feff}";
     let word = text.replace(|it: char| it.is_whitespace() || ADDED.contains(it), "");
     let is_ticket = KINDS.iter().any(|kind| word.starts_with(kind.prefix));

@@ -1,5 +1,7 @@
 //! `start`, names in tickets, `config set`, and the manual's configuration examples.
 
+mod fleet;
+
 use std::fs;
 use std::net::TcpListener;
 use std::path::Path;

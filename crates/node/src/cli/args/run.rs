@@ -20,6 +20,14 @@ pub(in crate::cli) struct Run {
     /// Run as a leaf, which forwards nothing and holds no mail for others
     #[arg(long)]
     pub(in crate::cli) leaf: bool,
+    /// Override the node's name
+    #[arg(long, value_name = "NAME")]
+    pub(in crate::cli) name: Option<String>,
+    /// Override the defaults for limits and ports
+    #[arg(long, value_name = "PROFILE", value_parser = ["home", "server"])]
+    pub(in crate::cli) profile: Option<String>,
+    #[command(flatten)]
+    pub(in crate::cli) enrol: Enrol,
     /// Run as the background process of `overlane start`
     #[arg(long, hide = true)]
     pub(in crate::cli) background: bool,
@@ -31,6 +39,22 @@ pub(in crate::cli) struct Run {
     pub(in crate::cli) stop_when_unused: bool,
     #[command(flatten)]
     pub(in crate::cli) set: Set,
+}
+
+/// What an unattended node does before it runs.
+#[derive(Debug, Args)]
+pub(in crate::cli) struct Enrol {
+    /// First join with the ticket in OVERLANE_TICKET or OVERLANE_TICKET_FILE, or own a private overlay if OVERLANE_PRIVATE is true
+    ///
+    /// This is for services and containers. Each ticket is applied once, so it can stay in place.
+    #[arg(long)]
+    pub(in crate::cli) enrol: bool,
+    /// With --enrol: the ticket, instead of those variables
+    #[arg(requires = "enrol")]
+    pub(in crate::cli) ticket: Option<String>,
+    /// With --enrol: own a private overlay
+    #[arg(long, requires = "enrol")]
+    pub(in crate::cli) private: bool,
 }
 
 /// Configuration overrides.

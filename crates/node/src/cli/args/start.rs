@@ -31,7 +31,7 @@ pub(in crate::cli) struct Start {
     /// The address on which other nodes connect; 0.0.0.0 for other machines [default: a free port on 127.0.0.1, from 7420]
     #[arg(long, value_name = "HOST:PORT", value_parser = listen_address)]
     pub(in crate::cli) listen: Option<SocketAddr>,
-    /// The name that this node's tickets give it
+    /// This node's name, for the nodes that it invites and for the one that admits it
     #[arg(long, value_name = "NAME")]
     pub(in crate::cli) name: Option<String>,
     /// How long to wait for the link to the ticket's node; 0 does not wait

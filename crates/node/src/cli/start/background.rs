@@ -86,6 +86,8 @@ fn launch(home: &Home, flags: &[String], key_lock: &KeyLock) -> io::Result<Child
     command.env_remove("NOTIFY_SOCKET");
     command.stdin(Stdio::piped()).stdout(Stdio::piped());
     command.stderr(OpenOptions::new().append(true).open(home.log_path())?);
+    // On Unix, the node detaches itself.
+    #[cfg(windows)]
     overlane_os::detach(&mut command);
     let mut child = command.spawn()?;
     if let (Some(mut stdin), KeyLock::Passphrase(passphrase)) = (child.stdin.take(), key_lock) {
@@ -101,6 +103,10 @@ fn failed(message: String) -> Failure {
 
 /// Runs the node in the process that [`spawn`] started.
 pub(in crate::cli) fn serve(home: &Home, args: Run, output: &Output) -> Result<Done, Failure> {
+    #[cfg(unix)]
+    if let Ok(settings) = home.settings(&args.sources()) {
+        super::detach::detach(&settings);
+    }
     let log = home.log_path();
     // The service manager starts this without a standard error. Running reports a bad home.
     #[cfg(windows)]

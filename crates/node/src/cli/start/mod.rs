@@ -3,19 +3,21 @@
 //! Every step keeps what is already in place, so the command can be repeated at any point.
 
 pub(super) mod background;
+#[cfg(unix)]
+mod detach;
+pub(super) mod enrol;
+mod ports;
 
-use std::io::ErrorKind;
-use std::net::{SocketAddr, TcpListener};
 use std::time::{Duration, Instant};
 
 use overlane_core::Fault;
-use overlane_node::NodeError;
 use overlane_node::api::{Client, ModeName, StatusReport};
 use overlane_node::contacts::valid_name;
 use overlane_node::home::{Config, Home, KeyLock, Sources};
 use overlane_node::link::http::NodeUrl;
 use serde::Serialize;
 
+use self::ports::{Ports, check_free};
 use super::args::Start;
 use super::config::config;
 use super::join::{self, Joined, NodeTicket};
@@ -29,9 +31,6 @@ const READY_WITHIN: Duration = Duration::from_secs(120);
 const BUSY_WITHIN: Duration = Duration::from_secs(15);
 
 const BUSY_POLL_INTERVAL: Duration = Duration::from_millis(100);
-
-/// The ports that a new home tries, from the default one.
-const PORTS_TRIED: usize = 100;
 
 #[derive(Serialize)]
 struct Started {
@@ -139,6 +138,7 @@ impl Steps<'_> {
             self.make_private(was_running)?;
         }
         self.configure(was_running)?;
+        ports::reserve(home);
         // Saved first, so that a guest never runs as an open node.
         let joined = self.ticket.map(|it| Joined::save(home, it, output));
         let joined = joined.transpose()?;
@@ -190,12 +190,15 @@ impl Steps<'_> {
             let urls = node.urls.iter().filter_map(|it| NodeUrl::parse(it).ok());
             inviter_ports.extend(urls.map(|it| it.port()));
         }
-        // The inviter may be a stopped node on this machine, which needs its port back.
-        let ports = (config.listen.port()..).take(PORTS_TRIED);
-        let free = (ports.filter(|port| !inviter_ports.contains(port)))
-            .map(|port| SocketAddr::new(config.listen.ip(), port))
-            .find(|address| check_free(*address).is_ok());
-        config.listen = self.args.listen.or(free).unwrap_or(config.listen);
+        let ports;
+        config.listen = match self.args.listen {
+            Some(address) => address,
+            None => {
+                ports = Ports::lock();
+                // The inviter may be a stopped node on this machine, which needs its port back.
+                ports.choose(self.home, &inviter_ports)?
+            }
+        };
         let account = identity::new_account()?;
         Ok(self.home.init(&account, &config, &KeyLock::Open)?)
     }
@@ -208,7 +211,7 @@ impl Steps<'_> {
                 let message = "the node is running, and does not own a private overlay";
                 let failure = Failure::new("overlay/not_private", Fault::Usage, message);
                 let overlane = &self.output.overlane;
-                Err(failure.with_remedy(format!("run `{overlane} stop`, then this command again")))
+                Err(failure.with_remedy(format!("run `{overlane} stop`, then this command again; restart a service or container with OVERLANE_PRIVATE=true instead")))
             }
             "open" | "invited" => Ok(home.make_private(&home.settings(&Sources::of_process())?)?),
             _ => {
@@ -229,19 +232,6 @@ impl Steps<'_> {
             }
         }
         Ok(())
-    }
-}
-
-fn check_free(address: SocketAddr) -> Result<(), NodeError> {
-    match TcpListener::bind(address) {
-        Ok(_) => Ok(()),
-        Err(error) if error.kind() == ErrorKind::AddrInUse => {
-            Err(NodeError::ListenInUse { address })
-        }
-        Err(error) => Err(NodeError::Listen {
-            address,
-            cause: error.to_string(),
-        }),
     }
 }
 

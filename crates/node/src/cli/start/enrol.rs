@@ -1,0 +1,170 @@
+//! `run --enrol`: takes an unattended node from a fresh home into its overlay, and then runs it.
+//!
+//! Invariants: a node that was given a ticket or told to be private never runs before that is saved.
+//! Once a node is enrolled, no fault of its ticket keeps it from running.
+
+use std::path::{Path, PathBuf};
+use std::{env, fs};
+
+use overlane_core::Fault;
+use overlane_node::home::Home;
+use overlane_node::input::TextEncoding;
+
+use crate::cli::args::Run;
+use crate::cli::join::{self, NodeTicket};
+use crate::cli::output::{Done, Failure, Output, notice};
+use crate::cli::tickets::{TICKET_MAX_BYTES, unwrapped};
+use crate::cli::{files, peers, run};
+
+/// The home's file with a version and the hash of the ticket that was applied last. Applying that
+/// again would undo an operator's `peer drop`. It needs no flush, as every step can be repeated.
+const MARKER_FILE: &str = "enrolled";
+
+enum TicketSource {
+    Text(String),
+    File(PathBuf),
+}
+
+pub(in crate::cli) fn serve(home: &Home, args: Run, output: &Output) -> Result<Done, Failure> {
+    let ended = enrol(home, &args, output).and_then(|()| run::run(home, args, output));
+    ended.map_err(|failure| match failure.code() {
+        "node/listen" => transient(&failure),
+        _ => failure,
+    })
+}
+
+/// During a boot, an address or a file may appear later. This exit code has a supervisor try again.
+fn transient(failure: &Failure) -> Failure {
+    Failure::reported(failure.code(), Fault::Unreachable, failure.message())
+}
+
+fn usage(message: impl Into<String>) -> Failure {
+    Failure::new("cli/usage", Fault::Usage, message)
+}
+
+fn enrol(home: &Home, args: &Run, output: &Output) -> Result<(), Failure> {
+    let owns = args.enrol.private || is_private_by_environment()?;
+    let source = TicketSource::of(args, owns)?;
+    if !owns && source.is_none() {
+        return Ok(());
+    }
+    let settings = home.settings(&args.sources())?;
+    let is_private = home.membership(&settings)?.is_some();
+    let Some(source) = source else {
+        // After a recovery the founder is an ordinary member, and must still start.
+        if !is_private {
+            home.make_private(&settings)?;
+        }
+        return Ok(());
+    };
+    if owns {
+        return Err(
+            usage("a node either owns a private overlay or joins with a ticket")
+                .with_remedy("remove the ticket, or --private and OVERLANE_PRIVATE"),
+        );
+    }
+    let marker_path = home.dir().join(MARKER_FILE);
+    let applied = source.read().and_then(|text| {
+        let ticket = NodeTicket::parse(&text)?;
+        let marker = format!("1 {}\n", blake3::hash(text.as_bytes()));
+        let is_applied = fs::read_to_string(&marker_path).is_ok_and(|saved| saved == marker)
+            && (ticket.invitation.is_none() || home.membership_path().exists());
+        if !is_applied {
+            apply(home, &ticket, args, output)?;
+            if let Err(error) = fs::write(&marker_path, marker) {
+                notice(format_args!(
+                    "warning: cannot record the enrolment: {error}"
+                ));
+            }
+        }
+        Ok(())
+    });
+    let is_enrolled = marker_path.exists() || (is_private && home.store_path().exists());
+    match applied {
+        Err(failure) if is_enrolled => {
+            let cause = failure.message();
+            notice(format_args!(
+                "warning: the node is enrolled already, and ignores its ticket: {cause}"
+            ));
+            Ok(())
+        }
+        applied => applied,
+    }
+}
+
+fn apply(home: &Home, ticket: &NodeTicket, args: &Run, output: &Output) -> Result<(), Failure> {
+    // A node that has never run can still take the ticket's network.
+    if !home.store_path().exists() && !home.membership_path().exists() {
+        home.set_config("network", &ticket.node.network.0.to_string())?;
+    }
+    join::check(home, &ticket.node)?;
+    let url = peers::named(&ticket.node.urls.join(","))?;
+    if let Some(invitation) = &ticket.invitation {
+        // The clock may not be set yet, so the issuer alone judges the expiry.
+        home.accept_invitation_at(invitation, &home.settings(&args.sources())?, 0)?;
+    }
+    peers::add_without_daemon(home, &url)?;
+    join::save_name(home, &ticket.node, false, output);
+    Ok(())
+}
+
+fn variable(name: &str) -> Option<String> {
+    env::var_os(name).map(|value| value.to_string_lossy().trim().to_owned())
+}
+
+fn is_private_by_environment() -> Result<bool, Failure> {
+    match &*variable("OVERLANE_PRIVATE")
+        .unwrap_or_default()
+        .to_lowercase()
+    {
+        "true" | "yes" | "1" => Ok(true),
+        "false" | "no" | "0" | "" => Ok(false),
+        _ => Err(usage("OVERLANE_PRIVATE must be true or false")),
+    }
+}
+
+impl TicketSource {
+    /// An empty variable is a template that was not filled in, unless another setting takes its place.
+    fn of(args: &Run, owns: bool) -> Result<Option<Self>, Failure> {
+        if let Some(text) = &args.enrol.ticket {
+            return Ok(Some(Self::Text(text.clone())));
+        }
+        let variables = ["OVERLANE_TICKET", "OVERLANE_TICKET_FILE"].map(variable);
+        let is_expected = !owns && variables.iter().any(Option::is_some);
+        match variables.map(|value| value.filter(|value| !value.is_empty())) {
+            [Some(_), Some(_)] => Err(usage(
+                "set only one of OVERLANE_TICKET and OVERLANE_TICKET_FILE",
+            )),
+            [Some(text), None] => Ok(Some(Self::Text(text))),
+            [None, Some(path)] => Ok(Some(Self::File(path.into()))),
+            [None, None] => Ok(is_expected.then(|| Self::Text(String::new()))),
+        }
+    }
+
+    fn read(&self) -> Result<String, Failure> {
+        match self {
+            Self::Text(text) if text.is_empty() => Err(usage("the ticket is empty")
+                .with_remedy("fill in OVERLANE_TICKET or OVERLANE_TICKET_FILE, or unset both to run an open node")),
+            Self::Text(text) => Ok(unwrapped(text)),
+            Self::File(path) => read_file(path).map_err(|failure| transient(&failure)),
+        }
+    }
+}
+
+/// A file on a boot partition may come from any system's editor.
+fn read_file(path: &Path) -> Result<String, Failure> {
+    let unreadable = |cause: String| {
+        Failure::new(
+            "cli/read",
+            Fault::Usage,
+            format!("the ticket file {} {cause}", path.display()),
+        )
+    };
+    let bytes = files::read_limited(path, TICKET_MAX_BYTES)?;
+    let text = TextEncoding::detect(&bytes, None)
+        .and_then(|encoding| encoding.to_utf8(bytes.clone().into()))
+        .map_err(|cause| unreadable(cause.to_string()))?;
+    let text = Some(unwrapped(&String::from_utf8_lossy(&text)));
+    text.filter(|text| !text.is_empty())
+        .ok_or_else(|| unreadable("is empty".to_owned()))
+}
