@@ -99,7 +99,9 @@ fn cli_recipes_are_short_and_work_as_printed() {
 
 #[test]
 fn cli_fleet_recipe_works_as_printed() {
-    let mut blocks = blocks(FLEET);
+    // The rest of the page needs systemd.
+    let (trial, _) = FLEET.split_once("## Real devices").expect("the section");
+    let mut blocks = blocks(trial);
     for block in &mut blocks {
         let (place, commands) = block.commands.split_once('\n').expect("a comment");
         let homes = match place {

@@ -132,9 +132,12 @@ impl Node {
                 most: POSTS_PER_STEP.min(most - posts.len()),
                 complete,
             };
-            let Reply::Page(step) = self.ask_groups(read).await? else {
+            let Reply::Page(mut step) = self.ask_groups(read).await? else {
                 return Err(Error::closed());
             };
+            for post in &mut step.posts {
+                post.body.take_if(|_| !self.gate().accepts(post.author));
+            }
             posts.extend(step.posts);
             next = step.next;
         }

@@ -15,7 +15,7 @@ import { clock, count, duration, number, short } from "./words.js";
  * @property {string | null} version
  * @property {number | null} backlog
  * @typedef {{ id: string, state: string, expires_ms: number, uses: number, admitted: string[], tags: string[] }} Invitation
- * @typedef {{ role: string, owner: string | null, owner_status?: Member | null, admins: string[], members: Member[], invitations: Invitation[] }} Overlay
+ * @typedef {{ role: string, owner: string | null, owner_status?: Member | null, admins: string[], members: Member[], invitations: Invitation[], refused?: { did: string, error: string }[] }} Overlay
  */
 
 const PAGE_ROWS = 25;
@@ -87,9 +87,10 @@ const ago = (ms) => (Date.now() - ms < 60_000 ? "just now" : `${duration(Date.no
 function statusCell(member) {
   const { since_ms, last_seen_ms } = member;
   const status = statusOf(member);
+  const refusal = overlay.refused?.find(({ did }) => did === member.did);
   const [word, note] = {
     online: ["Online", ""],
-    offline: ["Offline", last_seen_ms === null ? "not seen yet" : `seen ${ago(last_seen_ms)}`],
+    offline: refusal ? ["Refused", refusal.error] : ["Offline", last_seen_ms === null ? "not seen yet" : `seen ${ago(last_seen_ms)}`],
     removed: ["Removed", ago(since_ms)],
   }[status];
   return [el("span", { class: `presence ${status}` }, word), " ", el("span", { class: "detail" }, note)];
