@@ -214,9 +214,17 @@ impl Pair {
         program: &Path,
         environment: &[(&'static str, String)],
     ) -> Result<Self> {
+        Self::with_environments(program, &[], environment)
+    }
+
+    pub(crate) fn with_environments(
+        program: &Path,
+        sender: &[(&'static str, String)],
+        receiver: &[(&'static str, String)],
+    ) -> Result<Self> {
         let (sender, receiver) = (
-            Daemon::new(program, Ipv4Addr::LOCALHOST, &[], &[])?,
-            Daemon::new(program, Ipv4Addr::LOCALHOST, &[], environment)?,
+            Daemon::new(program, Ipv4Addr::LOCALHOST, &[], sender)?,
+            Daemon::new(program, Ipv4Addr::LOCALHOST, &[], receiver)?,
         );
         receiver.run(&["peer", "add", &format!("http://{}", sender.address)])?;
         until(|| sender.run(&["peer", "ping", &receiver.did]))?;

@@ -2,6 +2,7 @@
 //! with NATS JetStream, and from a fleet of leaves to one daemon.
 
 mod backlog;
+mod counts;
 mod daemon;
 mod fleet;
 mod http;
@@ -46,11 +47,13 @@ const fn row(in_flight: usize, bytes: usize, batches: bool) -> Row {
 enum Part {
     /// Rates and latencies with a fixed number of messages in flight
     Window,
+    /// Allocations, system calls, thread switches, packets and CPU time for each message of those rows
+    Counts,
     /// The rate from `send --lines` to `recv`
     Pipes,
     /// The admissions that `overlane bench` measures
     Admissions,
-    /// Latency, thread switches and syncs of one message between idle daemons
+    /// The latency and the counts of one message between idle daemons
     Lone,
     /// Memory, start time and disk space with a million queued messages
     Backlog,
@@ -61,13 +64,13 @@ enum Part {
 }
 
 /// Measures delivery between two daemons with default settings. Needs `valkey-server` or
-/// `redis-server`, `nats-server` and `strace` on the PATH.
+/// `redis-server`, `nats-server` and `perf` on the PATH, and root for the counts.
 #[derive(Parser)]
 #[command(after_help = "Example: end-to-end target/release/overlane --only window --rows 1,4")]
 struct Options {
     /// The overlane program
     program: PathBuf,
-    /// Another overlane program, of version 0.2.0 or later, to compare with
+    /// Another overlane program to compare with. Version 0.2.0 needs `--encoding text`
     #[arg(long)]
     baseline: Option<PathBuf>,
     /// How long each rate is sustained
@@ -169,6 +172,10 @@ fn window_run(options: &Options, row: Row) -> Result<Run> {
     if !options.alone {
         let redis = window::redis(row, duration)?;
         add(["redis_per_s", "redis_ms", "over_redis"], redis);
+        add(
+            ["floor_per_s", "floor_ms", "over_floor"],
+            window::floor(row, duration)?,
+        );
         let jetstream = window::jetstream(row, duration)?;
         add(
             ["jetstream_per_s", "jetstream_ms", "over_jetstream"],
@@ -176,13 +183,19 @@ fn window_run(options: &Options, row: Row) -> Result<Run> {
         );
     }
     if let Some(baseline) = &options.baseline {
-        let baseline = overlane(baseline, Encoding::Text)?;
+        let baseline = overlane(baseline, options.encoding)?;
         add(["baseline_per_s", "baseline_ms", "over_baseline"], baseline);
     }
     Ok(run)
 }
 
-fn windows(options: &Options) -> Result<()> {
+fn counts_run(options: &Options, row: Row) -> Result<Run> {
+    counts::per_message(&options.program, |pair| {
+        Ok(window::overlane(pair, row, options.duration(), options.encoding)?.messages)
+    })
+}
+
+fn each_row(options: &Options, measure: fn(&Options, Row) -> Result<Run>) -> Result<()> {
     for number in &options.rows {
         let row = ROWS.get(number.wrapping_sub(1));
         let row = *row.context("the rows are numbered from 1 to 6")?;
@@ -192,7 +205,7 @@ fn windows(options: &Options) -> Result<()> {
             "a request each"
         };
         let name = format!("{} in flight, {} B, {client}", row.in_flight, row.bytes);
-        options.repeat(&name, || window_run(options, row))?;
+        options.repeat(&name, || measure(options, row))?;
     }
     Ok(())
 }
@@ -242,7 +255,10 @@ fn main() -> Result<()> {
         return fleet::measure(&options);
     }
     if runs(Part::Window) {
-        windows(&options)?;
+        each_row(&options, window_run)?;
+    }
+    if runs(Part::Counts) {
+        each_row(&options, counts_run)?;
     }
     if runs(Part::Pipes) {
         options.repeat("100 B, send --lines to recv", || {
@@ -254,12 +270,11 @@ fn main() -> Result<()> {
         options.repeat("overlane bench, admissions", || admissions_run(&options))?;
     }
     if runs(Part::Lone) {
-        options.print("a lone message", lone::measure(&pair()?)?);
+        options.repeat("a lone message", || lone::measure(&options.program))?;
         let median_ms = lone::round_trip_ms(&pair()?)?;
         options.print("a request and its reply", json!({ "median_ms": median_ms }));
         if let Some(baseline) = &options.baseline {
-            let theirs = lone::measure(&Pair::start(baseline)?)?;
-            options.print("a lone message, baseline", theirs);
+            options.repeat("a lone message, baseline", || lone::measure(baseline))?;
         }
     }
     if runs(Part::Backlog) {

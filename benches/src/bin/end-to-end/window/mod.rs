@@ -1,6 +1,7 @@
-//! One closed loop for three systems. A message is in flight from the producer's send until the
+//! One closed loop for all systems. A message is in flight from the producer's send until the
 //! consumer has it, and the consumer acknowledges every message.
 
+mod floor;
 mod jetstream;
 mod overlane;
 mod redis;
@@ -12,6 +13,7 @@ use anyhow::{Context, Result, bail, ensure};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
+pub(crate) use floor::floor;
 pub(crate) use jetstream::jetstream;
 pub(crate) use overlane::{Encoding, overlane};
 pub(crate) use redis::redis;
@@ -43,6 +45,8 @@ pub(crate) struct Row {
 pub(crate) struct Figures {
     pub(crate) per_s: f64,
     pub(crate) median_ms: f64,
+    /// All that arrived, including those of the warm-up.
+    pub(crate) messages: usize,
 }
 
 /// The producers and the consumer of one system. None of them ends, unless it fails.
@@ -112,13 +116,13 @@ fn run(
         let mut clients = start(&window).await?;
         let measure = async {
             tokio::time::sleep(WARM_UP).await;
-            window.latencies().clear();
+            let warm_up = window.latencies().drain(..).count();
             let began = Instant::now();
             tokio::time::sleep(duration).await;
-            began.elapsed()
+            (warm_up, began.elapsed())
         };
-        let elapsed = tokio::select! {
-            elapsed = measure => elapsed,
+        let (warm_up, elapsed) = tokio::select! {
+            measured = measure => measured,
             Some(ended) = clients.join_next() => {
                 ended??;
                 bail!("a client has ended");
@@ -130,6 +134,7 @@ fn run(
         Ok(Figures {
             per_s: latencies.len() as f64 / elapsed.as_secs_f64(),
             median_ms: *median_us.context("nothing arrived")? as f64 / 1e3,
+            messages: warm_up + latencies.len(),
         })
     })
 }
