@@ -178,7 +178,6 @@ fn verification(c: &mut Criterion) {
             BatchSize::SmallInput,
         );
     });
-    // The worst case of a batch: it fails, and everything is checked again.
     let mut batch = vec![(known, verify_context()); 63];
     batch.push((with_bad_hop_signature(), verify_context()));
     group.throughput(Throughput::Elements(batch.len() as u64));

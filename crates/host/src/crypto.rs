@@ -51,7 +51,7 @@ impl Job {
         }
     }
 
-    /// Runs it on this thread. [`VerifyJob::run_batch`] is faster for several frames.
+    /// Runs it on this thread.
     pub fn run(self) -> JobResult {
         match self {
             Self::Verify(ticket, job) => JobResult::Verified(ticket, job.run()),

@@ -66,7 +66,7 @@ impl fmt::Debug for Delegatee {
 
 /// A delegatee's validated public key: canonical and not of small order.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub struct DelegateeKey(VerifyingKey);
+pub struct DelegateeKey(pub(super) VerifyingKey);
 
 impl DelegateeKey {
     /// Decodes a key. Returns `None` if it is weak or not canonical.

@@ -2,6 +2,7 @@
 
 use super::account::{ACCOUNT_SIGNATURE_MAX_BYTES, Account, AccountKey, KeyError};
 use super::delegatee::{Delegatee, DelegateeKey, Signature};
+use super::key_table::KeyTable;
 use super::life::{Life, LifeError};
 use super::{Checked, Strict, Verified, Verifier, VerifyContext, sealed, transcript};
 use crate::fault::{Coded, Fault};
@@ -72,6 +73,7 @@ pub struct Delegation {
     account_signature: Vec<u8>,
     digest: DelegationDigest,
     did: Did,
+    table: KeyTable,
 }
 
 /// The fields that both keys sign.
@@ -120,6 +122,20 @@ impl Delegation {
         Ok(Self::new(terms, possession, account_signature))
     }
 
+    /// Whether its delegatee has made this signature.
+    pub(crate) fn covers(
+        &self,
+        verifier: &impl Verifier,
+        transcript: &[u8; 32],
+        signature: &Signature,
+    ) -> bool {
+        verifier.verify_often(
+            (&self.terms.delegatee.0, &self.table),
+            transcript,
+            signature,
+        )
+    }
+
     fn new(terms: Terms, possession: Signature, account_signature: Vec<u8>) -> Self {
         let mut delegation = Self {
             did: terms.account.did(),
@@ -127,6 +143,7 @@ impl Delegation {
             possession,
             account_signature,
             digest: DelegationDigest([0; 20]),
+            table: KeyTable::default(),
         };
         delegation.digest = DelegationDigest::of(&to_vec(&delegation));
         delegation

@@ -1,9 +1,6 @@
-//! Ed25519 verification, one signature at a time and in batches.
+//! Ed25519 verification.
 //!
 //! Invariant (strict): [`Strict`] accepts exactly what `VerifyingKey::verify_strict` accepts.
-//!
-//! A batch accepts those too. It may also accept a signature whose `R` has a small-order component,
-//! which only the key's owner can make. So batches serve only signatures that no third party checks.
 
 use std::sync::LazyLock;
 
@@ -11,6 +8,7 @@ use curve25519_dalek::constants::EIGHT_TORSION;
 use ed25519_dalek::VerifyingKey;
 
 use super::Signature;
+use super::key_table::{KeyTable, Table};
 
 /// The encodings of all points of small order.
 static SMALL_ORDER: LazyLock<[[u8; 32]; 8]> =
@@ -19,19 +17,51 @@ static SMALL_ORDER: LazyLock<[[u8; 32]; 8]> =
 /// Verifies Ed25519 signatures: [`Strict`] in a node, a cache in front of it in a simulation.
 pub(crate) trait Verifier {
     fn verify(&self, key: &VerifyingKey, message: &[u8], signature: &Signature) -> bool;
+
+    /// The same for a key that may be used often, and so has a place for a table.
+    fn verify_often(
+        &self,
+        (key, _): (&VerifyingKey, &KeyTable),
+        message: &[u8],
+        signature: &Signature,
+    ) -> bool {
+        self.verify(key, message, signature)
+    }
 }
 
 /// RFC 8032 without cofactor: `R` compared as bytes, `s` below the order, no small-order point.
 pub(crate) struct Strict;
 
 impl Verifier for Strict {
+    fn verify(&self, key: &VerifyingKey, message: &[u8], signature: &Signature) -> bool {
+        Self::check((key, None), message, signature)
+    }
+
+    fn verify_often(
+        &self,
+        (key, table): (&VerifyingKey, &KeyTable),
+        message: &[u8],
+        signature: &Signature,
+    ) -> bool {
+        Self::check((key, table.of(key)), message, signature)
+    }
+}
+
+impl Strict {
     /// `verify_strict` decompresses `R` only to learn its order. The plain check accepts only
     /// canonical encodings of `R`, so a comparison with eight constants does the same.
-    fn verify(&self, key: &VerifyingKey, message: &[u8], signature: &Signature) -> bool {
+    fn check(
+        (key, table): (&VerifyingKey, Option<&Table>),
+        message: &[u8],
+        signature: &Signature,
+    ) -> bool {
         let signature = ed25519_dalek::Signature::from_bytes(&signature.0);
         !SMALL_ORDER.contains(signature.r_bytes())
             && !key.is_weak()
-            && ed25519_dalek::Verifier::verify(key, message, &signature).is_ok()
+            && match table {
+                Some(table) => table.verifies(key, message, &signature),
+                None => ed25519_dalek::Verifier::verify(key, message, &signature).is_ok(),
+            }
     }
 }
 
@@ -40,17 +70,6 @@ pub(crate) struct Claim {
     pub(super) key: VerifyingKey,
     pub(super) transcript: [u8; 32],
     pub(super) signature: Signature,
-}
-
-impl Claim {
-    /// Whether all claims hold. From four on, this takes about half the time of checking each.
-    pub(crate) fn all_hold<'a>(claims: impl Iterator<Item = &'a Self> + Clone) -> bool {
-        let keys: Vec<_> = claims.clone().map(|claim| claim.key).collect();
-        let transcripts: Vec<_> = claims.clone().map(|claim| &claim.transcript[..]).collect();
-        let signatures =
-            claims.map(|claim| ed25519_dalek::Signature::from_bytes(&claim.signature.0));
-        ed25519_dalek::verify_batch(&transcripts, &signatures.collect::<Vec<_>>(), &keys).is_ok()
-    }
 }
 
 /// Accepts one claim that was verified before, and checks every other signature strictly.
@@ -131,6 +150,7 @@ mod tests {
             let (secret, nonce, message) = (or_zero(1, "secret"), or_zero(2, "nonce"), [round; 32]);
             for a in encodings(secret) {
                 let key = VerifyingKey::from_bytes(&a).unwrap();
+                let table = Table::new(&key);
                 for r in encodings(nonce) {
                     let signature = sign(secret, a, nonce, r, &message);
                     for bytes in [signature, unreduced(signature)] {
@@ -138,6 +158,9 @@ mod tests {
                         let expected = key.verify_strict(&message, &parsed).is_ok();
                         let found = Strict.verify(&key, &message, &Signature(bytes));
                         assert_eq!(found, expected, "round {round}, A {a:x?}, R {r:x?}");
+                        let by_table =
+                            Strict::check((&key, Some(&table)), &message, &Signature(bytes));
+                        assert_eq!(by_table, expected, "round {round}, A {a:x?}, R {r:x?}");
                         let lenient = ed25519_dalek::Verifier::verify(&key, &message, &parsed);
                         accepted += u32::from(expected);
                         only_lenient += u32::from(lenient.is_ok() && !expected);

@@ -18,6 +18,7 @@ mod delegatee;
 mod delegation;
 mod did_key;
 mod ed25519;
+mod key_table;
 mod life;
 mod request;
 mod signer;

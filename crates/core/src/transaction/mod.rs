@@ -14,7 +14,6 @@
 //! nobody can substitute a renewed delegation, which would keep the transaction valid after its
 //! stream was retired as expired.
 
-mod batch;
 mod chunk;
 mod data;
 mod error;

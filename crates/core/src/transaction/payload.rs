@@ -18,7 +18,7 @@ use std::sync::Arc;
 pub const HOP_BUDGET_MAX: u8 = 64;
 
 /// A payload's typical overhead with two inline delegations.
-const OVERHEAD_USUAL_BYTES: usize = 832;
+pub(super) const OVERHEAD_USUAL_BYTES: usize = 832;
 
 /// The sender's inputs to a transaction.
 #[derive(Debug, Clone, Copy)]

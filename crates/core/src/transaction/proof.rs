@@ -158,10 +158,7 @@ impl Proof {
         delegation: &Delegation,
     ) -> Result<(), VerifyError> {
         let signed = transcript(domain, &Signed(subject, delegation.digest(), self.life));
-        if delegation
-            .delegatee()
-            .verifies_by(verifier, &signed, &self.signature)
-        {
+        if delegation.covers(verifier, &signed, &self.signature) {
             return Ok(());
         }
         let did = delegation.did();

@@ -6,7 +6,7 @@
 
 use super::data::{Data, Message, Namespace};
 use super::error::VerifyError;
-use super::payload::Payload;
+use super::payload::{OVERHEAD_USUAL_BYTES, Payload};
 use super::proof::DelegationRef;
 use crate::identity::{StrictBesides, Verified, VerifyContext};
 use crate::replay::{Admitted, Verdict};
@@ -35,7 +35,7 @@ impl Verified<Payload> {
             // Mail that was fetched again while in custody. Forks and stale ones are never admitted.
             Verdict::Replay | Verdict::Fork { .. } | Verdict::Stale { .. } => (3, 0),
         };
-        let mut writer = Writer::new();
+        let mut writer = Writer::append(Vec::with_capacity(OVERHEAD_USUAL_BYTES));
         writer.array(6).array(3).array(5);
         writer
             .value(&transaction.destination())

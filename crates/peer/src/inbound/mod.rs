@@ -91,25 +91,9 @@ impl VerifyJob {
         self.run_with(Payload::verify)
     }
 
-    /// Like [`run`](Self::run) for each job, in order, but faster.
+    /// Calls [`run`](Self::run) for each job, in order.
     pub fn run_batch(jobs: Vec<Self>) -> Vec<VerifyResult> {
-        let mut frames = Vec::with_capacity(jobs.len());
-        let mut others = Vec::with_capacity(jobs.len());
-        for Self { subject, context } in jobs {
-            others.push(match subject {
-                Subject::Frame(payload) => {
-                    frames.push((*payload, context));
-                    None
-                }
-                Subject::Whole(..) => Some(Self { subject, context }.run()),
-            });
-        }
-        let frames = Payload::verify_batch(frames).into_iter();
-        let mut frames = frames.map(|verified| Ok(Box::new(verified?)));
-        let results = others.into_iter();
-        results
-            .filter_map(|other| other.or_else(|| frames.next()))
-            .collect()
+        jobs.into_iter().map(Self::run).collect()
     }
 
     /// Like [`run`](Self::run), with `verify` in place of [`Payload::verify`]. A simulation passes its

@@ -1,6 +1,6 @@
 //! A bounded thread pool that verifies signatures, and seals and opens messages.
 //!
-//! It has one thread per core, and each verifies its share of the waiting frames as one batch. Results
+//! It has one thread per core, and each takes its share of the waiting jobs at once. Results
 //! return in any order; the peer restores each lane's. A small job runs on the driver's task while that is
 //! idle, which saves a lone message two thread switches per job.
 
@@ -8,7 +8,7 @@ use std::{iter, thread};
 
 use overlane_host::{Cost, Job, JobResult};
 use overlane_peer::driver::{VERIFY_OUTSTANDING_MAX, verify_batch_size};
-use overlane_peer::{DISPATCH_QUEUE_MAX, PENDING_SENDS_MAX, Refusal, VerifyJob};
+use overlane_peer::{DISPATCH_QUEUE_MAX, PENDING_SENDS_MAX};
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::worker::catch_panic;
@@ -69,17 +69,16 @@ impl CryptoPool {
 
     /// Queues a job, or returns its result at once: it was run inline, or the pool has stopped.
     pub(crate) fn submit(&mut self, job: Job) -> Option<JobResult> {
-        let stopped = job.stopped();
         match job.cost() {
             Cost::Trivial => {}
             Cost::Small if self.outstanding == 0 && self.inline_left > 0 => self.inline_left -= 1,
             Cost::Small | Cost::Large => {
-                let refused = self.jobs.try_send(job).is_err();
-                self.outstanding += usize::from(!refused);
-                return refused.then_some(stopped);
+                let refused = self.jobs.try_send(job).err();
+                self.outstanding += usize::from(refused.is_none());
+                return refused.map(|error| error.into_inner().stopped());
             }
         }
-        Some(catch_panic(|| job.run()).unwrap_or(stopped))
+        Some(run_job(job))
     }
 
     /// The driver has taken the result of a queued job.
@@ -88,27 +87,18 @@ impl CryptoPool {
     }
 }
 
+/// A frame that causes a panic must not stop the pool.
+fn run_job(job: Job) -> JobResult {
+    let stopped = job.stopped();
+    catch_panic(|| job.run()).unwrap_or(stopped)
+}
+
 fn run(queue: &async_channel::Receiver<Job>, results: &UnboundedSender<JobResult>, workers: usize) {
     while let Ok(first) = queue.recv_blocking() {
         let count = verify_batch_size(1 + queue.len(), workers);
         let jobs = iter::once(first).chain(iter::from_fn(|| queue.try_recv().ok()));
-        let (mut tickets, mut frames, mut done) = (Vec::new(), Vec::new(), Vec::new());
-        // A frame that causes a panic must not stop the pool.
-        for job in jobs.take(count) {
-            if let Job::Verify(ticket, job) = job {
-                tickets.push(ticket);
-                frames.push(job);
-            } else {
-                let stopped = job.stopped();
-                done.push(catch_panic(|| job.run()).unwrap_or(stopped));
-            }
-        }
-        let verified = catch_panic(|| VerifyJob::run_batch(frames));
-        let mut verified = verified.unwrap_or_default().into_iter();
-        done.extend(tickets.into_iter().map(|ticket| {
-            let stopped = Err(Refusal::VerifierStopped);
-            JobResult::Verified(ticket, verified.next().unwrap_or(stopped))
-        }));
+        // Results that arrive together wake the driver once.
+        let done: Vec<_> = jobs.take(count).map(run_job).collect();
         if done.into_iter().any(|result| results.send(result).is_err()) {
             return;
         }
