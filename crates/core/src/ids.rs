@@ -38,7 +38,9 @@ macro_rules! hex_text {
     ($name:ident, $bytes:literal) => {
         impl fmt::Display for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+                let digit = |value: u8| value + if value < 10 { b'0' } else { b'a' - 10 };
+                let digits = self.0.map(|byte| [digit(byte >> 4), digit(byte & 15)]);
+                f.write_str(str::from_utf8(digits.as_flattened()).map_err(|_| fmt::Error)?)
             }
         }
 

@@ -5,6 +5,9 @@ use overlane_core::wire::cbor::Kind;
 pub(crate) use overlane_core::wire::cbor::{CborError, Reader, Writer};
 use overlane_core::{Class, Did, TransactionDigest};
 
+/// The most items that a list gets room for on the word of its declared length.
+const PREALLOCATED_MAX: usize = 1_024;
+
 /// A value with one encoding.
 pub(crate) trait Field: Sized {
     fn write(&self, writer: &mut Writer);
@@ -12,8 +15,13 @@ pub(crate) trait Field: Sized {
     /// `source` is the buffer that `reader` reads.
     fn read(reader: &mut Reader<'_>, source: &Bytes) -> Result<Self, CborError>;
 
+    /// About how long its encoding is, and rarely less.
+    fn size_hint(&self) -> usize {
+        size_of::<Self>() + 1
+    }
+
     fn to_bytes(&self) -> Vec<u8> {
-        let mut writer = Writer::new();
+        let mut writer = Writer::append(Vec::with_capacity(self.size_hint()));
         self.write(&mut writer);
         writer.into_bytes()
     }
@@ -51,6 +59,10 @@ plain!(
 );
 
 impl Field for Bytes {
+    fn size_hint(&self) -> usize {
+        self.len() + 5
+    }
+
     fn write(&self, writer: &mut Writer) {
         writer.bytes(self);
     }
@@ -89,15 +101,22 @@ impl<A: Field, B: Field> Field for (A, B) {
 }
 
 impl<T: Field> Field for Vec<T> {
+    fn size_hint(&self) -> usize {
+        self.iter().map(T::size_hint).sum::<usize>() + 5
+    }
+
     fn write(&self, writer: &mut Writer) {
         writer.array(self.len());
         self.iter().for_each(|item| item.write(writer));
     }
 
     fn read(reader: &mut Reader<'_>, source: &Bytes) -> Result<Self, CborError> {
-        (0..reader.array()?)
-            .map(|_| T::read(reader, source))
-            .collect()
+        let count = reader.array()?;
+        let mut items = Vec::with_capacity(count.min(PREALLOCATED_MAX));
+        for _ in 0..count {
+            items.push(T::read(reader, source)?);
+        }
+        Ok(items)
     }
 }
 
@@ -112,6 +131,10 @@ macro_rules! record {
         }
 
         impl $crate::codec::Field for $name {
+            fn size_hint(&self) -> usize {
+                1 $(+ $crate::codec::Field::size_hint(&self.$field))*
+            }
+
             fn write(&self, writer: &mut $crate::codec::Writer) {
                 writer.array([$(stringify!($field)),*].len());
                 $($crate::codec::Field::write(&self.$field, writer);)*

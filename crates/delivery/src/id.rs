@@ -63,11 +63,10 @@ impl MessageId {
 
 impl fmt::Display for MessageId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let digits = self
-            .conversation
-            .iter()
-            .fold(0, |all, &byte| all << 8 | u128::from(byte));
-        write!(f, "{digits:024x}-{}", self.offset)
+        let mut digits = [0; 24];
+        hex::encode_to_slice(self.conversation, &mut digits).map_err(|_| fmt::Error)?;
+        f.write_str(str::from_utf8(&digits).map_err(|_| fmt::Error)?)?;
+        write!(f, "-{}", self.offset)
     }
 }
 

@@ -158,6 +158,26 @@ pub(crate) fn label(message: &NewMessage) -> Bytes {
     extension.append_to(label)
 }
 
+/// The namespace field of a message's records, shared with an earlier message if it is the same.
+pub(crate) fn label_after(earlier: Option<&Bytes>, message: &NewMessage) -> Bytes {
+    match earlier {
+        Some(earlier) if is_bare(message) && *earlier == message.namespace => earlier.clone(),
+        _ => label(message),
+    }
+}
+
+pub(crate) fn label_bytes(message: &NewMessage) -> usize {
+    match is_bare(message) {
+        true => message.namespace.len(),
+        false => label(message).len(),
+    }
+}
+
+/// Whether its label is only its namespace.
+fn is_bare(message: &NewMessage) -> bool {
+    message.file_name.is_none() && message.headers.is_empty() && message.role == Role::Message
+}
+
 fn split_at(label: &[u8], mark: u8) -> (&[u8], Option<&[u8]>) {
     let mut parts = label.splitn(2, |byte| *byte == mark);
     (parts.next().unwrap_or_default(), parts.next())

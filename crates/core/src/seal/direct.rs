@@ -31,7 +31,7 @@ const SEALED_CONTEXT: &str = "overlane sealed message";
 pub(super) const ENC_BYTES: usize = 32;
 
 /// The size of the authentication tag.
-const TAG_BYTES: usize = 16;
+pub(super) const TAG_BYTES: usize = 16;
 
 /// The most that sealing adds to a message: the key, the tag, the CBOR heads and the outer
 /// namespace. [`sealed_bytes`] gives the exact size.

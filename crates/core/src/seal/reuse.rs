@@ -12,7 +12,7 @@
 
 use std::fmt;
 
-use chacha20poly1305::aead::{Aead, KeyInit};
+use chacha20poly1305::aead::{Aead, AeadInOut, KeyInit};
 use chacha20poly1305::{ChaCha20Poly1305, Nonce};
 use hpke::aead::ExportOnlyAead;
 use hpke::kdf::HkdfSha256;
@@ -21,14 +21,14 @@ use hpke::{Deserializable, OpModeR, OpModeS, Serializable, setup_receiver, setup
 use zeroize::Zeroizing;
 
 use super::direct::{
-    ENC_BYTES, SEALED_NAMESPACE, SealContext, SealedMessage, Seed, check_inner, inner_message,
-    sealed_bytes,
+    ENC_BYTES, SEALED_NAMESPACE, SealContext, SealedMessage, Seed, TAG_BYTES, check_inner,
+    inner_message, sealed_bytes,
 };
 use super::error::SealError;
 use super::key::{SealingKey, SealingSecret};
 use crate::transaction::{Data, Message, Namespace};
 use crate::wire::bounds::DATA_MAX_BYTES;
-use crate::wire::cbor::to_vec;
+use crate::wire::cbor::{Writer, to_vec};
 
 /// The exporter context of the key.
 const EXPORT_CONTEXT: &[u8] = b"overlane reused context 1";
@@ -90,17 +90,24 @@ impl ContextKey {
         };
         let random = blake3::derive_key("overlane reused context nonce", seed.as_slice());
         let nonce: [u8; NONCE_BYTES] = random.first_chunk().copied().unwrap_or_default();
-        let encrypted = self
+        // A `SealedMessage`, encrypted where it is written.
+        let plain = message.as_bytes();
+        let mut body = Writer::append(Vec::with_capacity(sealed_bytes(plain.len() + NONCE_BYTES)));
+        body.array(2)
+            .bytes(&self.enc)
+            .bytes_head(plain.len() + TAG_BYTES + NONCE_BYTES);
+        let mut body = body.into_bytes();
+        let start = body.len();
+        body.extend_from_slice(plain);
+        let text = body.get_mut(start..).ok_or(too_large)?;
+        let tag = self
             .cipher()
-            .encrypt(&Nonce::from(nonce), message.as_bytes());
-        let mut ciphertext = encrypted.map_err(|_| too_large)?;
-        ciphertext.extend_from_slice(&nonce);
+            .encrypt_inout_detached(&Nonce::from(nonce), &[], text.into());
+        body.extend_from_slice(&tag.map_err(|_| too_large)?);
+        body.extend_from_slice(&nonce);
         let sealed = Message::Application {
             namespace: Namespace::new(SEALED_NAMESPACE).unwrap_or_default(),
-            body: &to_vec(&SealedMessage {
-                enc: &self.enc,
-                ciphertext: &ciphertext,
-            }),
+            body: &body,
         };
         Data::parse(to_vec(&sealed)).map_err(|_| too_large)
     }

@@ -7,8 +7,9 @@ use overlane_core::Did;
 
 use super::keys::Keyed;
 use super::{Outbox, expired, keys};
+use crate::label::label_bytes;
 use crate::machine::Context;
-use crate::wire::{check_file_name, check_namespace, label, message_cost};
+use crate::wire::{check_file_name, check_namespace, message_cost};
 use crate::{
     BODY_MAX_BYTES, DeliveryError, KEY_MAX_BYTES, MessageId, NewMessage, REMEMBERED_MS, SendState,
     SendStatus, TTL_MAX_MS,
@@ -84,7 +85,7 @@ impl Outbox {
         let costs = new.map(|(it, _)| {
             (
                 it.namespace.as_str(),
-                message_cost(label(it).len(), it.body.len()),
+                message_cost(label_bytes(it), it.body.len()),
             )
         });
         self.check_room(cx, to, costs)?;

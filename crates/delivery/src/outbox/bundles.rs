@@ -62,6 +62,7 @@ impl Conversation {
                 break;
             }
             lives.extend(new_life.then_some((first, round_life(left_ms))));
+            records.reserve(page.records.len());
             for mut record in page.records.into_iter().take_while(&admits) {
                 if let Some(body) = page.shared {
                     record.body = shared::part(cx, body, record.part.into())?;

@@ -20,10 +20,10 @@ use super::transmit::{NO_ANSWER, OFFLINE, RETRANSMITTING, Transmitter};
 use crate::codec::record;
 use crate::features;
 use crate::id::{ConversationId, conversation_id};
-use crate::label::Role;
+use crate::label::{Role, label_after};
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
-use crate::wire::{Record, label, split_label};
+use crate::wire::{Record, split_label};
 use crate::{
     Action, BUNDLE_BYTES, Hold, MessageId, MessageInfo, NewMessage, PART_BYTES, REMEMBERED_MS,
     RequestId, Response, SendState, SendStatus, TTL_MAX_MS, Until,
@@ -204,7 +204,9 @@ impl Conversation {
             self.set_features(cx, self.features.unwrap_or(0) | features::EXTENSIONS);
         }
         let offset = self.count_message(cx);
-        for record in Record::split(offset, label(&message), message.body) {
+        let earlier = self.tail.as_ref().and_then(|(page, _)| page.records.last());
+        let label = label_after(earlier.map(|record| &record.namespace), &message);
+        for record in Record::split(offset, label, message.body) {
             let joins = self.tail.as_ref().is_some_and(|(page, bytes)| {
                 let shares = record.part > 0 || !(alone || page.alone);
                 shares && page.expires == expires && bytes + record.cost() <= BUNDLE_BYTES
@@ -342,9 +344,9 @@ impl Conversation {
         let oldest = from <= self.progress().low;
         let mut at = from;
         while let Some((last, mut page)) = self.page(cx, at)? {
-            let mut ended = page
-                .records
-                .split_off(page.records.partition_point(|it| it.offset < from));
+            let mut ended = std::mem::take(&mut page.records);
+            page.records
+                .extend(ended.drain(..ended.partition_point(|record| record.offset < from)));
             let later = ended.split_off(ended.iter().take_while(|it| within(it)).count());
             let stays = later.first().map(|record| record.offset);
             if !ended.is_empty() {

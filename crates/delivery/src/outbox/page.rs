@@ -45,6 +45,10 @@ pub(super) fn stubs(first: &Record) -> Vec<Record> {
 }
 
 impl Field for Page {
+    fn size_hint(&self) -> usize {
+        size_of::<Self>() + self.cost() as usize
+    }
+
     fn write(&self, writer: &mut Writer) {
         let shared = self.records.first().zip(self.shared);
         writer.array(if shared.is_some() { 5 } else { 4 });

@@ -51,9 +51,15 @@ impl Overlay {
     pub(super) fn apply<'a>(&mut self, frame: u64, changes: impl Iterator<Item = Change<'a>>) {
         for (key, value) in changes {
             self.bytes += bytes_of((key, value));
-            let value = value.map(Arc::from);
-            if let Some(old) = self.rows.insert(key.to_vec(), Entry { frame, value }) {
-                self.bytes -= bytes_of((key, old.value.as_deref()));
+            let new = Entry {
+                frame,
+                value: value.map(Arc::from),
+            };
+            match self.rows.get_mut(key) {
+                Some(entry) => {
+                    self.bytes -= bytes_of((key, std::mem::replace(entry, new).value.as_deref()))
+                }
+                None => _ = self.rows.insert(key.to_vec(), new),
             }
         }
     }

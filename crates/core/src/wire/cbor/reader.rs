@@ -306,7 +306,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Consumes the next head, counts it in its container, and opens the container it begins.
-    #[inline]
+    #[inline(always)]
     pub(super) fn head(&mut self) -> Result<Head, CborError> {
         let (head, length) = self.head_here()?;
         let items = match head {
@@ -330,6 +330,7 @@ impl<'a> Reader<'a> {
         Ok(head)
     }
 
+    #[inline]
     pub(super) fn take(&mut self, length: usize) -> Result<&'a [u8], CborError> {
         let bytes = self.rest().get(..length);
         self.at = self.at.saturating_add(length);
@@ -341,7 +342,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Validates the next head without consuming it, and returns it with its length in bytes.
-    #[inline]
+    #[inline(always)]
     fn head_here(&self) -> Result<(Head, usize), CborError> {
         let rest = self.rest();
         let (head, length) = match short_head(rest) {
@@ -402,18 +403,21 @@ impl<'a> Reader<'a> {
         })
     }
 
+    #[inline]
     fn count_item(&mut self) {
         if let Some(left) = self.innermost() {
             *left = left.saturating_sub(1);
         }
     }
 
+    #[inline]
     fn close_finished(&mut self) {
         while self.innermost().is_some_and(|left| *left == 0) {
             self.depth -= 1;
         }
     }
 
+    #[inline]
     fn innermost(&mut self) -> Option<&mut usize> {
         self.open.get_mut(self.depth.checked_sub(1)?)
     }
@@ -428,14 +432,20 @@ impl<'a> Reader<'a> {
 }
 
 /// The fast path for nearly all heads: a canonical integer, string or container with an argument
-/// below 2^16. Returns the head and its length in bytes, or `None` to defer to the library.
-#[inline]
+/// below 2^16, or any unsigned integer. Returns the head and its length in bytes, or `None` to defer to the library.
+#[inline(always)]
 fn short_head(bytes: &[u8]) -> Option<(Head, usize)> {
     let initial = *bytes.first()?;
     let (argument, length) = match (initial & 0x1f, bytes) {
         (argument @ 0..=23, _) => (u16::from(argument), 1),
         (24, &[_, argument @ 24..=u8::MAX, ..]) => (u16::from(argument), 2),
         (25, &[_, high @ 1..=u8::MAX, low, ..]) => (u16::from_be_bytes([high, low]), 3),
+        (_, &[26, a, b, c, d, ..]) if [a, b] != [0; 2] => {
+            return Some((Head::Uint(u32::from_be_bytes([a, b, c, d]).into()), 5));
+        }
+        (_, &[27, a, b, c, d, e, f, g, h, ..]) if [a, b, c, d] != [0; 4] => {
+            return Some((Head::Uint(u64::from_be_bytes([a, b, c, d, e, f, g, h])), 9));
+        }
         _ => return None,
     };
     let head = match initial >> 5 {

@@ -6,6 +6,9 @@ use ciborium_ll::{Encoder, Header, simple};
 /// The longest head: the initial byte and an eight-byte argument.
 const HEAD_MAX_BYTES: usize = 9;
 
+/// Room for most values without a body, so that they take one allocation.
+const SMALL_BYTES: usize = 128;
+
 /// Appends canonically encoded items to a buffer.
 #[derive(Debug, Clone, Default)]
 pub struct Writer {
@@ -15,7 +18,7 @@ pub struct Writer {
 impl Writer {
     /// Creates an empty writer.
     pub fn new() -> Self {
-        Self::default()
+        Self::append(Vec::with_capacity(SMALL_BYTES))
     }
 
     /// Creates a writer that appends to `out`, which may hold a frame marker, for example.
@@ -34,6 +37,7 @@ impl Writer {
     }
 
     /// An unsigned integer.
+    #[inline]
     pub fn uint(&mut self, value: u64) -> &mut Self {
         self.counted(0, value)
     }
@@ -44,8 +48,13 @@ impl Writer {
     }
 
     /// A byte string.
+    #[inline]
     pub fn bytes(&mut self, value: &[u8]) -> &mut Self {
         self.counted(2, value.len() as u64);
+        if value.len() > self.out.capacity() {
+            // Otherwise the next small item would move a large string.
+            self.out.reserve(value.len() + SMALL_BYTES);
+        }
         self.out.extend_from_slice(value);
         self
     }
@@ -56,13 +65,15 @@ impl Writer {
     }
 
     /// A text string.
+    #[inline]
     pub fn text(&mut self, value: &str) -> &mut Self {
-        self.head(Header::Text(Some(value.len())));
+        self.counted(3, value.len() as u64);
         self.out.extend_from_slice(value.as_bytes());
         self
     }
 
     /// The head of an array; `items` items must follow.
+    #[inline]
     pub fn array(&mut self, items: usize) -> &mut Self {
         self.counted(4, items as u64)
     }
@@ -70,7 +81,7 @@ impl Writer {
     /// The head of a map; `entries` keys, each with its value, must follow in ascending order of the
     /// keys' encodings.
     pub fn map(&mut self, entries: usize) -> &mut Self {
-        self.head(Header::Map(Some(entries)))
+        self.counted(5, entries as u64)
     }
 
     /// A boolean.
