@@ -27,6 +27,18 @@ use super::service::{self, ReadyGuard};
 use super::signals::{self, Interrupt, Terminate};
 use super::{identity, keys, no_runtime, standby};
 
+/// A runtime with a worker for every second core, unless `TOKIO_WORKER_THREADS` is set. The stores
+/// and the cryptography have threads of their own, and every message wakes a spare worker in vain.
+fn node_runtime() -> std::io::Result<tokio::runtime::Runtime> {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    if std::env::var_os("TOKIO_WORKER_THREADS").is_none() {
+        builder.worker_threads(
+            std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2)),
+        );
+    }
+    builder.enable_all().build()
+}
+
 /// Open files for the most leaves, each on a WebSocket, and the API's waiting calls. The usual limit is 1,024.
 const OPEN_FILES: u64 = 16_384;
 
@@ -111,9 +123,7 @@ pub(super) fn run(home: &Home, run: Run, output: &Output) -> Result<Done, Failur
             Storage::Postgres(postgres, key_lock)
         }
     };
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build();
+    let runtime = node_runtime();
     let runtime = runtime.map_err(no_runtime)?;
     runtime.block_on(async {
         #[cfg(unix)]

@@ -142,6 +142,11 @@ pub(crate) struct Inbox {
     pub(crate) dropped: mpsc::UnboundedReceiver<Dropped>,
 }
 
+/// The inputs that a channel holds now. Later ones wait, so that a busy channel starves no other.
+fn ready<T>(channel: &mut mpsc::UnboundedReceiver<T>) -> impl Iterator<Item = T> {
+    (0..channel.len()).map_while(|_| channel.try_recv().ok())
+}
+
 pub(crate) struct Driver {
     pub(crate) host: Host,
     pub(crate) clock: Clock,
@@ -185,7 +190,9 @@ impl Driver {
         clock_check.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut closing: Option<Closing> = None;
         let mut asked = true;
+        let mut timer = std::pin::pin!(sleep_until(Instant::now()));
         loop {
+            self.take_ready(&mut inbox, closing.is_none());
             let waiting = self.host.queued_frames() + inbox.links.len() + inbox.posted.len();
             self.workers.begin_turn(waiting > 1);
             self.drain();
@@ -197,15 +204,19 @@ impl Driver {
                 break;
             }
             let deadline = self.deadline(closing.as_ref());
+            // Moving a timer takes the runtime's lock, and may cost a system call.
+            if deadline < timer.deadline() || timer.is_elapsed() {
+                timer.as_mut().reset(deadline);
+            }
             tokio::select! {
-                Some(output) = inbox.stored.recv() => self.handle_stored(output),
-                Some(worked) = inbox.worked.recv() => {
-                    self.handle_worked(worked);
-                    // Results that are ready share the next batch.
-                    while let Ok(worked) = inbox.worked.try_recv() {
-                        self.handle_worked(worked);
+                Some(output) = inbox.stored.recv() => {
+                    if output.has_stored_messages() {
+                        // Consumers get them before their acknowledgement is sent.
+                        tokio::task::yield_now().await;
                     }
+                    self.handle_stored(output);
                 }
+                Some(worked) = inbox.worked.recv() => self.handle_worked(worked),
                 Some(dropped) = inbox.dropped.recv() => self.handle_dropped(dropped),
                 Some(taken) = inbox.taken.recv() => self.handle_taken(&taken),
                 Some(posted) = inbox.posted.recv(), if closing.is_none() => {
@@ -237,7 +248,7 @@ impl Driver {
                         self.report_backlogs(now);
                     }
                 }
-                () = sleep_until(deadline) => {
+                () = &mut timer => if deadline <= Instant::now() {
                     let now = self.read_clock();
                     if self.handles.len() <= BACKLOG_SCAN_MAX {
                         self.report_backlogs(now);
@@ -247,6 +258,15 @@ impl Driver {
             }
         }
         self.finish(closing, inbox.commands).await;
+    }
+
+    /// Takes the results and sends that are already waiting, so that they share one turn and one batch.
+    fn take_ready(&mut self, inbox: &mut Inbox, takes_sends: bool) {
+        ready(&mut inbox.worked).for_each(|worked| self.handle_worked(worked));
+        ready(&mut inbox.stored).for_each(|output| self.handle_stored(output));
+        if takes_sends {
+            ready(&mut inbox.posted).for_each(|posted| self.handle_posted(posted));
+        }
     }
 
     /// Handles a command, or with `None` the drop of the last handle. Returns the shutdown that this

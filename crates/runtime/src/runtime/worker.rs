@@ -15,6 +15,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
 
+use overlane_delivery::Action;
 use overlane_host::Report;
 use overlane_peer::Now;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
@@ -34,6 +35,14 @@ pub(crate) enum Output {
     Outage(Outage),
     /// It is open again.
     Reopened(Opened),
+}
+
+impl Output {
+    /// Whether the receive queue has stored messages, which waiting consumers get at the same time.
+    pub(super) fn has_stored_messages(&self) -> bool {
+        let is_stored = |action: &Action| matches!(action, Action::Stored { .. });
+        matches!(self, Self::Queues(output) if output.actions.iter().any(is_stored))
+    }
 }
 
 /// A state machine that owns a blocking store. Dropping it closes the store.
