@@ -105,6 +105,7 @@ impl<'de, T: Deserialize<'de>, const MAX: usize> Visitor<'de> for List<T, MAX> {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(mut self, mut entries: A) -> Result<Self, A::Error> {
+        self.0.reserve(entries.size_hint().unwrap_or(0).min(MAX));
         while let Some(entry) = entries.next_element()? {
             if self.0.len() == MAX {
                 return Err(A::Error::custom(TOO_MANY));

@@ -7,10 +7,11 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::{Body, HttpBody};
 use axum::extract::{DefaultBodyLimit, Request, State};
+use axum::handler::Handler;
 use axum::http::header::EXPECT;
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
+use axum::routing::{MethodRouter, any_service, get};
 use http_body_util::BodyExt;
 use overlane_core::wire::bounds::MESSAGE_MAX_BYTES;
 use overlane_link::server::{ServerLimits, serve};
@@ -102,7 +103,13 @@ impl LocalApi {
         tokio::spawn(async move { sampled.admissions.follow(&sampled.node, until).await });
         tokio::spawn(dashboard::routes::record_history(Arc::clone(&daemon)));
         tokio::spawn(Arc::clone(&daemon).sweep_copies());
-        let service = router(Arc::clone(&daemon)).into_make_service_with_connect_info::<Caller>();
+        let routes = Arc::new((
+            Arc::clone(&daemon),
+            any_service(router(Arc::clone(&daemon))),
+        ));
+        let service = on_socket
+            .with_state(routes)
+            .into_make_service_with_connect_info::<Caller>();
         let server = axum::serve(listener, service);
         let server = server.with_graceful_shutdown(stopped(stopping));
         let server = tokio::spawn(async move {
@@ -309,6 +316,23 @@ fn router(daemon: Arc<Daemon>) -> Router {
         .with_state(daemon)
 }
 
+/// Calls the handlers that every message passes directly, because the router costs more than they do.
+async fn on_socket(
+    State(routes): State<Arc<(Arc<Daemon>, MethodRouter)>>,
+    request: Request,
+) -> Response {
+    let (daemon, router) = &*routes;
+    match delivery::direct(&request).filter(|_| gate::app_token(request.headers()).is_none()) {
+        Some(handler) => {
+            checked(daemon, request, |request| {
+                handler(request, Arc::clone(daemon))
+            })
+            .await
+        }
+        None => Box::pin(Handler::<(), ()>::call(router.clone(), request, ())).await,
+    }
+}
+
 /// Diverts a request with an application's token from the node's own routes.
 async fn by_token(State(confiner): State<Arc<Confiner>>, request: Request, next: Next) -> Response {
     let token = gate::app_token(request.headers()).map(str::to_owned);
@@ -318,9 +342,21 @@ async fn by_token(State(confiner): State<Arc<Confiner>>, request: Request, next:
     }
 }
 
-/// Refuses a body that no route can read, limits waiting calls, and names the contacts in the response.
-/// It is one middleware, because each costs every request several allocations.
-async fn around_route(daemon: Shared, mut request: Request, next: Next) -> Response {
+/// Checks a request, and names the contacts in its response. It is one middleware, because each costs
+/// every request several allocations.
+async fn around_route(daemon: Shared, request: Request, next: Next) -> Response {
+    checked(&daemon, request, |request| {
+        contact_names::add_names(daemon.clone(), request, next)
+    })
+    .await
+}
+
+/// Refuses a body that no route can read, and limits waiting calls.
+async fn checked<F: Future<Output = Response>>(
+    daemon: &Daemon,
+    mut request: Request,
+    handler: impl FnOnce(Request) -> F,
+) -> Response {
     if daemon.node.queue().compatibility() == Compatibility::V0_2 {
         super::compatibility::translate_from_0_2(&mut request);
     }
@@ -336,7 +372,7 @@ async fn around_route(daemon: Shared, mut request: Request, next: Next) -> Respo
     let admitted = refused.map_or_else(|| daemon.capacity.admit(request.uri()), Err);
     let refused = match admitted {
         Ok(permit) => {
-            let response = contact_names::add_names(daemon, request, next).await;
+            let response = handler(request).await;
             if permit.is_none() || response.body().size_hint().exact().is_some() {
                 return response;
             }

@@ -64,9 +64,12 @@ fn parsed<T>(result: Result<Object<T>, String>) -> Result<T, ApiError> {
 pub(super) fn batch_of<T>(
     items: impl Iterator<Item = Result<T, ApiError>>,
 ) -> Result<Vec<T>, ApiError> {
-    let items: Vec<T> = items.take(BATCH_MAX + 1).collect::<Result<_, _>>()?;
-    match items.len() {
-        ..=BATCH_MAX => Ok(items),
+    let mut batch = Vec::with_capacity(items.size_hint().0.min(BATCH_MAX));
+    for item in items.take(BATCH_MAX + 1) {
+        batch.push(item?);
+    }
+    match batch.len() {
+        ..=BATCH_MAX => Ok(batch),
         _ => Err(BATCH_TOO_LARGE),
     }
 }

@@ -19,7 +19,11 @@ mod waiting;
 
 use std::sync::Arc;
 
-use axum::extract::DefaultBodyLimit;
+use axum::extract::{DefaultBodyLimit, Request};
+use axum::handler::Handler;
+use axum::http::Method;
+use axum::response::Response;
+use futures_util::future::BoxFuture;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
@@ -53,4 +57,26 @@ pub(super) fn routes() -> OpenApiRouter<Arc<Daemon>> {
         .routes(routes!(queue::list_queue))
         .routes(routes!(settle::retry))
         .layer(DefaultBodyLimit::max(input::REQUEST_MAX_BYTES))
+}
+
+type Direct = fn(Request, Arc<Daemon>) -> BoxFuture<'static, Response>;
+
+/// The handler that [`routes`] has for a send, a receive or an ack.
+pub(super) fn direct(request: &Request) -> Option<Direct> {
+    fn limited(mut request: Request) -> Request {
+        DefaultBodyLimit::max(input::REQUEST_MAX_BYTES).apply(&mut request);
+        request
+    }
+    match request.uri().path() {
+        _ if request.method() != Method::POST => None,
+        "/v1/messages" => {
+            Some(|request, daemon| outbox::send_message.call(limited(request), daemon))
+        }
+        "/v1/messages/batch" => {
+            Some(|request, daemon| batch::send_batch.call(limited(request), daemon))
+        }
+        "/v1/receive" => Some(|request, daemon| queue::receive.call(limited(request), daemon)),
+        "/v1/ack" => Some(|request, daemon| settle::ack.call(limited(request), daemon)),
+        _ => None,
+    }
 }
