@@ -103,6 +103,13 @@ impl LocalApi {
         tokio::spawn(async move { sampled.admissions.follow(&sampled.node, until).await });
         tokio::spawn(dashboard::routes::record_history(Arc::clone(&daemon)));
         tokio::spawn(Arc::clone(&daemon).sweep_copies());
+        let (outbox, until) = (daemon.node.outbox(), stopped(stopping.clone()));
+        tokio::spawn(async move {
+            tokio::select! {
+                () = outbox.gather_requests() => {}
+                () = until => {}
+            }
+        });
         let routes = Arc::new((
             Arc::clone(&daemon),
             any_service(router(Arc::clone(&daemon))),

@@ -104,6 +104,12 @@ impl QueueClient {
         self.0.worker.is_some()
     }
 
+    pub(super) async fn gather(&self) {
+        if let Some(worker) = &self.0.worker {
+            worker.gather().await;
+        }
+    }
+
     fn next_id(&self) -> u64 {
         self.0.next_id.fetch_add(1, Ordering::Relaxed)
     }

@@ -23,6 +23,13 @@ fn only(mut statuses: Vec<SendStatus>) -> Result<SendStatus, DeliveryError> {
 }
 
 impl Outbox {
+    /// While this runs, the requests of tasks that are ready together share a commit of the queues.
+    /// A task that blocks its thread would delay them, so only the daemon uses it.
+    #[doc(hidden)]
+    pub async fn gather_requests(&self) {
+        self.0.gather().await;
+    }
+
     /// Accepts all of these messages or none, and returns once they are durable. Sends to one
     /// destination keep the order in which they were first polled.
     ///

@@ -34,7 +34,7 @@ use super::neighbours::{Neighbour, Neighbours};
 use super::references::{ReferenceWaiters, Request};
 use super::stores::Stores;
 use super::supervisor::LinksUp;
-use super::verify::CryptoPool;
+use super::verify::{CryptoPool, INLINE_MAX};
 use super::worker::Output;
 use crate::diagnosis::Observer;
 use crate::error::NodeError;
@@ -194,7 +194,7 @@ impl Driver {
         loop {
             self.take_ready(&mut inbox, closing.is_none());
             let waiting = self.host.queued_frames() + inbox.links.len() + inbox.posted.len();
-            self.workers.begin_turn(waiting > 1);
+            self.workers.begin_turn(waiting > INLINE_MAX);
             self.drain();
             self.publisher.publish(&self.host);
             if let Some(closing) = &mut closing {

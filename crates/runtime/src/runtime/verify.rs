@@ -19,7 +19,7 @@ const JOBS_MAX: usize = VERIFY_OUTSTANDING_MAX + PENDING_SENDS_MAX + DISPATCH_QU
 
 /// Small jobs that run inline in one turn of the driver: enough to verify and open one message. More
 /// than that are a burst, which the pool does in parallel.
-const INLINE_MAX: usize = 2;
+pub(super) const INLINE_MAX: usize = 2;
 
 /// The pool. Dropping it ends the workers once the queue is empty.
 pub(crate) struct CryptoPool {

@@ -7,13 +7,15 @@
 //! The queues are unbounded. Each producer bounds its own inputs: the peer by dispatch slots and
 //! commits in flight, API callers by a semaphore.
 
+mod doorbell;
 #[cfg(test)]
 mod tests;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::Arc;
+use std::sync::mpsc::{self, TryRecvError};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use overlane_delivery::Action;
 use overlane_host::Report;
@@ -25,6 +27,7 @@ use super::clock::Clock;
 use super::queues::QueueOutput;
 use super::recovery::{Failure, Opened, Outage};
 use crate::error::NodeError;
+use doorbell::Doorbell;
 
 /// A worker's report to the driver.
 #[derive(Debug)]
@@ -143,18 +146,26 @@ pub(super) fn catch_panic<T>(call: impl FnOnce() -> T) -> Option<T> {
 }
 
 /// Sends inputs to a worker. It does not keep the worker alive.
-pub(crate) struct Worker<I>(mpsc::Sender<Next<I>>);
+pub(crate) struct Worker<I>(mpsc::Sender<Next<I>>, Arc<Doorbell>);
 
 impl<I> Clone for Worker<I> {
     fn clone(&self) -> Self {
-        Self(self.0.clone())
+        Self(self.0.clone(), Arc::clone(&self.1))
     }
 }
 
 impl<I> Worker<I> {
     /// Queues an input without blocking; `false` if the worker has ended.
     pub(crate) fn send(&self, input: I) -> bool {
-        self.0.send(Next::Input(input)).is_ok()
+        self.0
+            .send(Next::Input(input))
+            .inspect(|()| self.1.ring())
+            .is_ok()
+    }
+
+    /// While this runs, the inputs of tasks that are ready together share a round.
+    pub(crate) async fn gather(&self) {
+        self.1.gather().await;
     }
 }
 
@@ -217,11 +228,17 @@ impl StoreWorkers {
             }
             let _ = report_closed.send(());
         });
-        spawned.map_err(|cause| NodeError::Thread {
+        let spawned = spawned.map_err(|cause| NodeError::Thread {
             cause: cause.to_string(),
         })?;
-        let worker = Worker(sender.clone());
-        let stop = Box::new(move || drop(sender.send(Next::Stop)));
+        let worker = Worker(
+            sender.clone(),
+            Arc::new(Doorbell::new(spawned.thread().clone())),
+        );
+        let stop = Box::new(move || {
+            drop(sender.send(Next::Stop));
+            spawned.thread().unpark();
+        });
         self.running.push(Running { stop, closed });
         Ok((worker, opened.await.unwrap_or(Err(NodeError::Broken))?))
     }
@@ -266,10 +283,19 @@ impl<I> Port<I> for ThreadPort<I> {
     }
 
     fn recv(&self, timeout: Option<Duration>) -> Next<I> {
-        match self.inputs.recv_timeout(timeout.unwrap_or(Duration::MAX)) {
-            Ok(next) => next,
-            Err(RecvTimeoutError::Timeout) => Next::Timeout,
-            Err(RecvTimeoutError::Disconnected) => Next::Stop,
+        let mut since = None;
+        loop {
+            match (self.inputs.try_recv(), timeout) {
+                (Ok(next), _) => return next,
+                (Err(TryRecvError::Disconnected), _) => return Next::Stop,
+                (Err(TryRecvError::Empty), None) => thread::park(),
+                (Err(TryRecvError::Empty), Some(timeout)) => {
+                    match timeout.saturating_sub(since.get_or_insert_with(Instant::now).elapsed()) {
+                        Duration::ZERO => return Next::Timeout,
+                        left => thread::park_timeout(left),
+                    }
+                }
+            }
         }
     }
 
