@@ -11,6 +11,7 @@ mod input;
 pub(super) mod keyed;
 mod lines;
 mod outbox;
+mod plain;
 mod queue;
 mod requests;
 mod settle;

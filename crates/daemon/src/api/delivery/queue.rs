@@ -5,17 +5,18 @@ use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use axum::extract::{Query, State};
-use axum::http::StatusCode;
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use data_encoding::HEXLOWER;
-use overlane_runtime::delivery::{Outlook, QueuedMessage, Receiver};
+use overlane_runtime::delivery::{Disposition, Outlook, QueuedMessage, Receiver};
 use percent_encoding::utf8_percent_encode;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
 use super::input::{LISTED_DEFAULT, count, filter, lease_time};
 use super::types::{MessageList, ReceivedMessage, id_text};
-use crate::api::body::ByteString;
+use crate::api::body::{ByteString, CBOR};
 use crate::api::client::ESCAPED;
 use crate::api::error::{ApiError, Refused};
 use crate::api::extract::{Answer, Params, Period, RawBody, bad_request};
@@ -61,6 +62,9 @@ pub(super) struct ReceiveParams {
     raw: Option<bool>,
     /// Include the transaction that carried each message. This is slower.
     transaction: Option<bool>,
+    /// First acknowledge the messages that the request body lists, as for `/v1/ack`. That is durable
+    /// before a successful response.
+    ack: Option<bool>,
 }
 
 /// Leases the oldest messages, waiting for the first. They stay queued until they are acknowledged.
@@ -75,14 +79,19 @@ pub(super) async fn receive(
     State(daemon): Shared,
     params: Params<ReceiveParams>,
     format: Format,
+    headers: HeaderMap,
     body: RawBody,
 ) -> Result<Response, ApiError> {
     let Query(params) = params?;
-    if !matches!(body?.trim_ascii(), b"" | b"{}") {
-        return Err(bad_request(
-            "options go in the query, as in /v1/receive?max=10&wait=5s",
-        ));
-    }
+    let acked = match body? {
+        body if matches!(body.trim_ascii(), b"" | b"{}") => None,
+        body if params.ack == Some(true) => Some(super::settle::message_ids(&headers, Ok(body))?),
+        _ => {
+            return Err(bad_request(
+                "options go in the query, as in /v1/receive?max=10&wait=5s",
+            ));
+        }
+    };
     let (max, raw) = (
         count("max", params.max.unwrap_or(1))?,
         params.raw == Some(true),
@@ -99,6 +108,8 @@ pub(super) async fn receive(
         params.namespace,
         params.unordered,
     );
+    // It is submitted now, so that it shares a commit with the new leases.
+    let acked = acked.map(|ids| daemon.node.queue().settle(ids, Disposition::Ack));
     let (leased, outlook) = match (params.consumer, options) {
         (Some(name), (None, None, None, None)) => {
             let consumer = daemon.consumers.get(&name)?;
@@ -142,6 +153,9 @@ pub(super) async fn receive(
             poll(&daemon, &mut receiver, max, wait).await?
         }
     };
+    if let Some(acked) = acked {
+        acked.await?;
+    }
     if raw {
         return Ok(raw_response(leased.first()));
     }
@@ -149,11 +163,18 @@ pub(super) async fn receive(
         .filter(|_| leased.is_empty())
         .and_then(|it| it.retry_in_ms);
     let unacked = params.max_unacked.and(outlook).map(|it| it.unacked as u64);
-    let mut messages = describe(&daemon, &leased);
     let bytes = leased
         .iter()
         .map(|it| it.body.len() + DESCRIPTION_BYTES)
         .sum();
+    if format == Format::Cbor
+        && outlook.is_none()
+        && params.transaction != Some(true)
+        && let Some(cbor) = super::plain::encode(&daemon, &leased, bytes)
+    {
+        return Ok(([(CONTENT_TYPE, CBOR)], cbor).into_response());
+    }
+    let mut messages = describe(&daemon, &leased);
     for (message, queued) in messages.iter_mut().zip(leased) {
         message.lease = Some(id_text(queued.lease));
         let delivery = (params.transaction == Some(true)).then(|| queued.to_delivery());

@@ -47,6 +47,12 @@ fn read_ids<T: DeserializeOwned>(
     Ok((tokens, Some(body)))
 }
 
+/// The messages that a body lists.
+pub(super) fn message_ids(headers: &HeaderMap, body: RawBody) -> Result<Vec<MessageId>, ApiError> {
+    let (tokens, _) = read_ids::<MessageIds>(headers, body, |listed| &listed.ids)?;
+    Ok(tokens.into_iter().map(LeaseToken::id).collect())
+}
+
 fn settled(format: Format, named: usize, unknown: &[MessageId]) -> Response {
     let settled = Settled {
         settled: (named - unknown.len()) as u64,
@@ -62,10 +68,10 @@ async fn settle(
     body: RawBody,
     how: Disposition,
 ) -> Result<Response, ApiError> {
-    let (tokens, _) = read_ids::<MessageIds>(headers, body, |it| &it.ids)?;
-    let ids = tokens.iter().map(|it| it.id()).collect();
+    let ids = message_ids(headers, body)?;
+    let named = ids.len();
     let unknown = daemon.node.queue().settle(ids, how).await?;
-    Ok(settled(format, tokens.len(), &unknown))
+    Ok(settled(format, named, &unknown))
 }
 
 /// Acknowledges messages, which deletes them from the queue.

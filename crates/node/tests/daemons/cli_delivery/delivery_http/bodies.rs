@@ -90,6 +90,39 @@ fn binary_bodies_travel_in_cbor() {
 }
 
 #[test]
+fn a_receive_carries_acks_and_its_cbor_is_that_of_the_list() {
+    let pair = Pair::linked();
+    for query in ["", "&header=a=b", "&file_name=c"] {
+        let target = format!("/v1/messages?to={}&wait=90s{query}", pair.receiver.did());
+        assert_eq!(post(&pair.here, &target, &[], "body").status(), "200");
+    }
+    let (mut lease, mut ids) = (String::new(), String::new());
+    for (headers, file_name) in [(0, None), (1, None), (0, Some("c"))] {
+        let response = post(&pair.there, "/v1/receive?ack=true", &CBOR[1..], &lease).body;
+        let list: MessageList = ciborium::from_reader(&response[..]).unwrap();
+        let mut again = Vec::new();
+        ciborium::into_writer(&list, &mut again).unwrap();
+        assert_eq!(again, response);
+        let message = &list.messages[0];
+        assert_eq!(
+            (message.headers.len(), message.file_name.as_deref()),
+            (headers, file_name)
+        );
+        lease = message.lease.clone().unwrap();
+        ids += &format!("{} ", message.id);
+    }
+    assert_eq!(
+        post(&pair.there, "/v1/receive", &[], &lease).status(),
+        "400"
+    );
+    assert_eq!(
+        post(&pair.there, "/v1/receive?ack=true", &[], "no-id").status(),
+        "400"
+    );
+    assert_eq!(post(&pair.there, "/v1/ack", &[], ids).json()["settled"], 1);
+}
+
+#[test]
 fn a_batch_is_understood_or_refused_by_name() {
     let pair = Pair::linked();
     let target = format!("/v1/messages/batch?to={}&wait=90s", pair.receiver.did());
