@@ -1,6 +1,7 @@
 //! Typed access to the store, with the changes of the next commit laid over it.
 
 use std::collections::BTreeMap;
+use std::ops::Bound::Included;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -145,7 +146,9 @@ impl Rows {
     }
 
     fn first_row(&mut self, from: &[u8], to: &[u8]) -> Stored<Option<Row>> {
-        let mut changed = self.changes.range(from.to_vec()..=to.to_vec());
+        let mut changed = self
+            .changes
+            .range::<[u8], _>((Included(from), Included(to)));
         let changed = changed.find_map(|(key, value)| Some((key, value.as_ref()?)));
         let (mut from, to) = (from.to_vec(), changed.map_or(to, |(key, _)| key));
         let mut row = None;
@@ -170,7 +173,13 @@ impl Rows {
     }
 
     pub(crate) fn get<T: Field>(&mut self, key: &[u8]) -> Stored<Option<T>> {
-        Ok(self.first(key, key)?.map(|(_, value)| value))
+        let value = match self.changes.get(key) {
+            Some(changed) => changed.clone(),
+            None => self.store.first(key, key)?.map(|(_, value)| value),
+        };
+        value
+            .map(|value| T::from_bytes(&value.into()).map_err(corrupt))
+            .transpose()
     }
 
     /// The salt that hashes idempotency keys, if the store has one.
