@@ -5,6 +5,7 @@ mod floor;
 mod jetstream;
 mod overlane;
 mod redis;
+mod response;
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};

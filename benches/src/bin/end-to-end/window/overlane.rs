@@ -33,12 +33,6 @@ struct InJson<'a> {
     text: &'a str,
 }
 
-#[derive(Deserialize)]
-struct InCbor {
-    id: String,
-    body: ciborium::Value,
-}
-
 /// A keep-alive connection that posts to one path.
 struct Route {
     socket: BufReader<UnixStream>,
@@ -114,25 +108,23 @@ fn read(window: &Window, response: &[u8], encoding: Encoding) -> Result<String> 
         window.received(messages.iter().map(|it| it.text.as_bytes()))?;
         return Ok(messages.iter().flat_map(|it| [it.id, " "]).collect());
     }
-    let Batch::<InCbor> { messages } = ciborium::from_reader(response)?;
-    let bodies = messages.iter().filter_map(|it| it.body.as_bytes());
-    window.received(bodies.map(Vec::as_slice))?;
-    Ok(messages
-        .iter()
-        .flat_map(|it| [it.id.as_str(), " "])
-        .collect())
+    let messages = super::response::messages(response).context("a response is malformed")?;
+    window.received(messages.iter().map(|&(_, body)| body))?;
+    Ok(messages.iter().flat_map(|&(id, _)| [id, " "]).collect())
 }
 
+/// Without a channel for `acks`, each receive carries those of the one before.
 async fn consume(
     window: Arc<Window>,
     mut route: Route,
     encoding: Encoding,
-    acks: mpsc::UnboundedSender<String>,
+    acks: Option<mpsc::UnboundedSender<String>>,
 ) -> Result<()> {
+    let mut ids = String::new();
     loop {
-        let ids = read(&window, route.post(&[]).await?, encoding)?;
-        if !ids.is_empty() {
-            acks.send(ids)?;
+        ids = read(&window, route.post(ids.as_bytes()).await?, encoding)?;
+        if let Some(acks) = acks.as_ref().filter(|_| !ids.is_empty()) {
+            acks.send(std::mem::take(&mut ids))?;
         }
     }
 }
@@ -160,6 +152,12 @@ pub(crate) fn overlane(
         ),
         Encoding::Text => ("", ""),
     };
+    // Releases before 0.4.0 refuse this option.
+    let carries_acks = pair
+        .receiver
+        .http()?
+        .call("POST /v1/receive?ack=true&wait=0s", &[])
+        .is_ok();
     run(row, duration, async |window: &Arc<Window>| {
         let (path, headers, producers) = match row.batches {
             true => ("/v1/messages/batch", both, window.producers()),
@@ -170,10 +168,16 @@ pub(crate) fn overlane(
             let route = Route::open(&pair.sender, &path, headers).await?;
             clients.spawn(produce(Arc::clone(window), route, encoding));
         }
-        let (acks, to_ack) = mpsc::unbounded_channel();
-        let route = Route::open(&pair.receiver, "/v1/ack", accept).await?;
-        clients.spawn(acknowledge(route, to_ack));
-        let path = format!("/v1/receive?max={BATCH_MAX}&wait=1s");
+        let mut path = format!("/v1/receive?max={BATCH_MAX}&wait=1s");
+        let acks = if carries_acks {
+            path += "&ack=true";
+            None
+        } else {
+            let (acks, to_ack) = mpsc::unbounded_channel();
+            let route = Route::open(&pair.receiver, "/v1/ack", accept).await?;
+            clients.spawn(acknowledge(route, to_ack));
+            Some(acks)
+        };
         let route = Route::open(&pair.receiver, &path, accept).await?;
         clients.spawn(consume(Arc::clone(window), route, encoding, acks));
         Ok(clients)
