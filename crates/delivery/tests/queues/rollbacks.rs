@@ -126,6 +126,50 @@ fn a_sender_reports_that_a_lost_history_sent_what_it_has_cancelled() {
 }
 
 #[test]
+fn a_first_contact_and_its_retransmission_in_one_commit_arrive_once() {
+    let mut pair = Pair::strangers();
+    (pair.linked, pair.holds) = (false, false);
+    let ids = pair.send(["once"]);
+    pair.run(1);
+    // A slow line holds the bundle that follows the answer to the first probe.
+    pair.rate = Some(0);
+    pair.link(true);
+    pair.step();
+    for (_, probe) in std::mem::take(&mut pair.line) {
+        pair.b.arrive(probe);
+    }
+    pair.step();
+    pair.step();
+    let (single, bundle) = (pair.signed[0].clone(), pair.line.pop_back().unwrap().1);
+    assert!(wire::Frame::has_annex(&bundle.body));
+    pair.b
+        .queues
+        .handle(Input::Arrival(Box::new(single)), pair.b.now);
+    pair.b.arrive(bundle);
+    pair.rate = None;
+    pair.run(3);
+    assert_eq!(texts(&pair.b.drain()), ["once"]);
+    assert_states(&mut pair, &ids, SendState::Delivered);
+}
+
+#[test]
+fn a_rejection_in_a_lost_history_rejects_no_other_message() {
+    let mut pair = Pair::acquainted();
+    pair.b.limits.queue_bytes = 64 << 10;
+    pair.b.restart();
+    let image = pair.a.backup();
+    let large = pair.send([vec![0; 100_000]]);
+    pair.run(3);
+    assert_states(&mut pair, &large, SendState::Rejected);
+    pair.a.revert(image);
+    let small = pair.send(["small"]);
+    pair.a.restart();
+    pair.run(3);
+    assert_eq!(texts(&pair.b.drain()), ["small"]);
+    assert_states(&mut pair, &small, SendState::Delivered);
+}
+
+#[test]
 fn both_ends_report_a_reverted_destination() {
     let mut pair = Pair::acquainted();
     let image = pair.b.backup();
