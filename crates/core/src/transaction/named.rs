@@ -1,11 +1,10 @@
 //! Locates the two delegation references in a payload frame, without decoding the rest.
 
 use std::ops::Range;
-use std::sync::Arc;
 
-use crate::identity::{Delegation, DelegationDigest, Verified};
+use crate::identity::DelegationDigest;
 use crate::wire::bounds::MARKER_BYTES;
-use crate::wire::cbor::{Reader, Writer};
+use crate::wire::cbor::Reader;
 
 /// A delegation reference in a frame.
 #[derive(Debug, Clone)]
@@ -45,36 +44,7 @@ pub(crate) fn named(frame: &[u8]) -> Option<[Named<'_>; 2]> {
     Some([origin, reference(&mut reader)?])
 }
 
-/// A delegation that the receiver has already verified, if any.
-type Known = Option<Arc<Verified<Delegation>>>;
-
-/// Replaces the inline delegations that `known` recognises with digests. Returns the shortened
-/// frame and those delegations, or `None` if it recognises neither.
-pub(super) fn shortened(
-    frame: &[u8],
-    known: impl Fn(&[u8]) -> Known,
-) -> Option<(Vec<u8>, [Known; 2])> {
-    let found = named(frame)?.map(|named| match named.by {
-        NamedBy::Inline(bytes) => known(bytes).map(|known| (named.at, known)),
-        NamedBy::Digest(_) => None,
-    });
-    if found.iter().all(Option::is_none) {
-        return None;
-    }
-    let mut short = Vec::with_capacity(frame.len());
-    let mut copied = 0;
-    for (at, known) in found.iter().flatten() {
-        short.extend_from_slice(frame.get(copied..at.start)?);
-        let mut writer = Writer::append(short);
-        writer.array(2).uint(1).value(&known.digest());
-        short = writer.into_bytes();
-        copied = at.end;
-    }
-    short.extend_from_slice(frame.get(copied..)?);
-    Some((short, found.map(|found| found.map(|(_, known)| known))))
-}
-
-fn reference<'a>(reader: &mut Reader<'a>) -> Option<Named<'a>> {
+pub(super) fn reference<'a>(reader: &mut Reader<'a>) -> Option<Named<'a>> {
     let start = reader.at();
     reader.expect_array(2).ok()?;
     let by = match reader.u8().ok()? {

@@ -3,8 +3,7 @@
 use super::data::{Data, Message};
 use super::error::{Role, SignError, VerifyError};
 use super::header::Transcript;
-use super::named::shortened;
-use super::proof::{DelegationRef, PROOF_TTL_MAX_MS, Proof};
+use super::proof::{DelegationRef, PROOF_TTL_MAX_MS, Proof, Recognise};
 use crate::identity::{Delegation, DelegationDigest, Life, Signer, Verified};
 use crate::ids::{Did, StreamKey, TransactionDigest, TxId};
 use crate::wire::bounds::DATA_MAX_BYTES;
@@ -198,13 +197,19 @@ impl Encode for Transaction {
 
 impl<'a> Decode<'a> for Transaction {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
+        Self::read(reader, None)
+    }
+}
+
+impl Transaction {
+    fn read(reader: &mut Reader<'_>, recognise: Recognise<'_>) -> Result<Self, CborError> {
         reader.expect_array(5)?;
         Ok(Self {
             destination: reader.value()?,
             tx_id: reader.value()?,
             sequence: reader.value()?,
             data: reader.value()?,
-            proof: reader.value()?,
+            proof: Proof::read(reader, recognise)?,
         })
     }
 }
@@ -349,9 +354,15 @@ impl Payload {
     /// # Errors
     /// The frame exceeds the size limit, is not a payload frame, or is not canonical.
     pub fn from_frame(frame: &[u8]) -> Result<Self, VerifyError> {
+        Self::read_frame(frame, None)
+    }
+
+    fn read_frame(frame: &[u8], recognise: Recognise<'_>) -> Result<Self, VerifyError> {
         match Frame::split(frame)? {
             Frame::Payload(body) => {
-                let payload: Self = from_slice(body)?;
+                let mut reader = Reader::new(body);
+                let payload = Self::read(&mut reader, recognise)?;
+                reader.finish()?;
                 let found = payload.transaction.data.as_bytes().len();
                 let bound = DATA_MAX_BYTES;
                 if found > bound {
@@ -378,23 +389,7 @@ impl Payload {
             let known = known(DelegationDigest::of(bytes))?;
             (to_vec(&**known) == bytes).then_some(known)
         };
-        // Reject an oversized frame before hashing any of it.
-        if !matches!(Frame::split(frame)?, Frame::Payload(_)) {
-            return Err(VerifyError::NotPayload);
-        }
-        let Some((short, [origin, hop])) = shortened(frame, known) else {
-            return Self::from_frame(frame);
-        };
-        let mut payload = Self::from_frame(&short)?;
-        for (named, known) in [
-            (&mut payload.transaction.proof.delegation, origin),
-            (&mut payload.hop.delegation, hop),
-        ] {
-            if let Some(known) = known {
-                *named = DelegationRef::Known(known);
-            }
-        }
-        Ok(payload)
+        Self::read_frame(frame, Some(&known))
     }
 
     /// Decodes a reassembled payload. It has a frame's encoding, and must be too large for one
@@ -454,11 +449,17 @@ impl Encode for Payload {
 
 impl<'a> Decode<'a> for Payload {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
+        Self::read(reader, None)
+    }
+}
+
+impl Payload {
+    fn read(reader: &mut Reader<'_>, recognise: Recognise<'_>) -> Result<Self, CborError> {
         reader.expect_array(Self::ITEMS)?;
         Ok(Self {
-            transaction: reader.value()?,
+            transaction: Transaction::read(reader, recognise)?,
             relay: reader.value()?,
-            hop: reader.value()?,
+            hop: Proof::read(reader, recognise)?,
         })
     }
 }

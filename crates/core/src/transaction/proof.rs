@@ -1,6 +1,7 @@
 //! A proof: a delegatee's signature, with its delegation and validity period.
 
 use super::error::{Role, VerifyError};
+use super::named::{NamedBy, reference};
 use crate::identity::{
     Claim, Delegation, DelegationDigest, Life, Signature, Signer, Verified, Verifier,
     VerifyContext, transcript,
@@ -195,14 +196,37 @@ impl Encode for Proof {
     }
 }
 
-impl<'a> Decode<'a> for Proof {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
+/// Looks up the encoding of a delegation among those that are already verified.
+pub(super) type Recognise<'a> = Option<&'a dyn Fn(&[u8]) -> Option<Arc<Verified<Delegation>>>>;
+
+/// Consumes the next delegation reference only if it is inline and recognised.
+fn recognised(reader: &mut Reader<'_>, recognise: Recognise<'_>) -> Option<DelegationRef> {
+    let (recognise, mut ahead) = (recognise?, reader.clone());
+    let NamedBy::Inline(bytes) = reference(&mut ahead)?.by else {
+        return None;
+    };
+    let known = recognise(bytes)?;
+    *reader = ahead;
+    Some(DelegationRef::Known(known))
+}
+
+impl Proof {
+    pub(super) fn read(
+        reader: &mut Reader<'_>,
+        recognise: Recognise<'_>,
+    ) -> Result<Self, CborError> {
         reader.expect_array(4)?;
         Ok(Self {
-            delegation: reader.value()?,
+            delegation: recognised(reader, recognise).map_or_else(|| reader.value(), Ok)?,
             life: Life::decode_fields(reader)?,
             signature: reader.value()?,
         })
+    }
+}
+
+impl<'a> Decode<'a> for Proof {
+    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
+        Self::read(reader, None)
     }
 }
 
