@@ -33,6 +33,10 @@ use crate::ids::Class;
 use crate::transaction::{NamedBy, named};
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 
+/// A larger frame keeps its delegations. They are under 2 % of it, and replacing them takes a copy at
+/// each end.
+const SHORTENED_MAX_BYTES: usize = 32 << 10;
+
 /// A receiver's statements about the delegations that it has cached.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Statements {
@@ -147,7 +151,7 @@ impl SentDelegations {
 
     /// Replaces the delegations that the receiver knows by references. `None` if there are none.
     pub(super) fn shorten(&mut self, frame: &[u8], leaves: &Leaves<'_>) -> Option<Vec<u8>> {
-        let [origin, hop] = named(frame)?;
+        let [origin, hop] = named(frame).filter(|_| frame.len() <= SHORTENED_MAX_BYTES)?;
         let edits = [origin, hop].map(|named| match named.by {
             NamedBy::Inline(bytes) => {
                 let digest = self.refer(bytes, leaves);
@@ -515,15 +519,16 @@ impl NamedBy<'_> {
 
 /// The frame with these delegations inlined, or `None` if there are none.
 fn inlined(frame: &[u8], held: [Option<(Range<usize>, &[u8])>; 2]) -> Option<Vec<u8>> {
-    let mut whole = Vec::new();
+    let added = held
+        .iter()
+        .flatten()
+        .map(|(_, delegation)| delegation.len());
+    let mut whole = Vec::with_capacity(frame.len() + added.reduce(usize::saturating_add)?);
     let mut copied = 0;
     for (at, delegation) in held.into_iter().flatten() {
         whole.extend_from_slice(frame.get(copied..at.start)?);
         whole = inline(whole, delegation);
         copied = at.end;
-    }
-    if copied == 0 {
-        return None;
     }
     whole.extend_from_slice(frame.get(copied..)?);
     Some(whole)
