@@ -26,9 +26,10 @@ use super::direct::{
 };
 use super::error::SealError;
 use super::key::{SealingKey, SealingSecret};
-use crate::transaction::{Data, Message, Namespace};
+use crate::ids::Class;
+use crate::transaction::Data;
 use crate::wire::bounds::DATA_MAX_BYTES;
-use crate::wire::cbor::{Writer, to_vec};
+use crate::wire::cbor::Writer;
 
 /// The exporter context of the key.
 const EXPORT_CONTEXT: &[u8] = b"overlane reused context 1";
@@ -90,13 +91,17 @@ impl ContextKey {
         };
         let random = blake3::derive_key("overlane reused context nonce", seed.as_slice());
         let nonce: [u8; NONCE_BYTES] = random.first_chunk().copied().unwrap_or_default();
-        // A `SealedMessage`, encrypted where it is written.
+        // An application message around a `SealedMessage`, encrypted where it is written.
         let plain = message.as_bytes();
+        let (mut head, ciphertext_bytes) = (Writer::new(), plain.len() + TAG_BYTES + NONCE_BYTES);
+        head.array(2).bytes(&self.enc).bytes_head(ciphertext_bytes);
         let mut body = Writer::append(Vec::with_capacity(sealed_bytes(plain.len() + NONCE_BYTES)));
-        body.array(2)
-            .bytes(&self.enc)
-            .bytes_head(plain.len() + TAG_BYTES + NONCE_BYTES);
+        body.array(3)
+            .value(&Class::Application)
+            .text(SEALED_NAMESPACE)
+            .bytes_head(head.as_bytes().len() + ciphertext_bytes);
         let mut body = body.into_bytes();
+        body.extend_from_slice(head.as_bytes());
         let start = body.len();
         body.extend_from_slice(plain);
         let text = body.get_mut(start..).ok_or(too_large)?;
@@ -105,11 +110,7 @@ impl ContextKey {
             .encrypt_inout_detached(&Nonce::from(nonce), &[], text.into());
         body.extend_from_slice(&tag.map_err(|_| too_large)?);
         body.extend_from_slice(&nonce);
-        let sealed = Message::Application {
-            namespace: Namespace::new(SEALED_NAMESPACE).unwrap_or_default(),
-            body: &body,
-        };
-        Data::parse(to_vec(&sealed)).map_err(|_| too_large)
+        Data::parse(body).map_err(|_| too_large)
     }
 
     /// Whether this is the key of the sealed message with this body.
@@ -182,6 +183,8 @@ mod tests {
 
     use super::*;
     use crate::seal::{is_sealed, open};
+    use crate::transaction::{Message, Namespace};
+    use crate::wire::cbor::to_vec;
     use crate::{Did, NetworkId};
 
     const CONTEXT: SealContext = SealContext {
