@@ -163,6 +163,19 @@ impl Verified<Payload> {
         opened.unwrap_or(self.transaction.data()).message()
     }
 
+    /// The body of a decrypted message, without a copy.
+    pub fn opened_body(&self) -> Option<bytes::Bytes> {
+        struct Body(Arc<Data>);
+
+        impl AsRef<[u8]> for Body {
+            fn as_ref(&self) -> &[u8] {
+                self.0.message().body()
+            }
+        }
+
+        Some(bytes::Bytes::from_owner(Body(self.facts().opened.clone()?)))
+    }
+
     /// Whether it was sealed and has been decrypted.
     pub fn is_open(&self) -> bool {
         self.facts().opened.is_some()

@@ -171,7 +171,9 @@ impl DeliveryContext<'_> {
             namespace: Bytes::copy_from_slice(
                 namespace_of(&message).unwrap_or_default().as_bytes(),
             ),
-            body: Bytes::copy_from_slice(message.body()),
+            body: payload
+                .opened_body()
+                .unwrap_or_else(|| Bytes::copy_from_slice(message.body())),
         }
     }
 
