@@ -101,6 +101,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Offset of the next item in the input, in bytes.
+    #[inline]
     pub fn at(&self) -> usize {
         self.at
     }
@@ -134,6 +135,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// The item has another kind, or is not canonical.
+    #[inline]
     pub fn uint(&mut self) -> Result<u64, CborError> {
         let at = self.at;
         match self.head()? {
@@ -422,6 +424,7 @@ impl<'a> Reader<'a> {
         self.open.get_mut(self.depth.checked_sub(1)?)
     }
 
+    #[inline]
     fn rest(&self) -> &'a [u8] {
         self.input.get(self.at..).unwrap_or_default()
     }
@@ -460,6 +463,7 @@ fn short_head(bytes: &[u8]) -> Option<(Head, usize)> {
     Some((head, length))
 }
 
+#[inline]
 fn refuse(at: usize, reason: CborReason) -> CborError {
     CborError { at, reason }
 }

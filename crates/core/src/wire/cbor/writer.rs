@@ -118,6 +118,7 @@ impl Writer {
 
     /// The fast path for the most common heads: writes the shortest form in one step. A test
     /// compares it with `ciborium-ll`.
+    #[inline]
     fn counted(&mut self, major: u8, argument: u64) -> &mut Self {
         let initial = major << 5;
         match argument {
