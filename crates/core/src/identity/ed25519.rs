@@ -57,7 +57,7 @@ impl Strict {
     ) -> bool {
         let signature = ed25519_dalek::Signature::from_bytes(&signature.0);
         !SMALL_ORDER.contains(signature.r_bytes())
-            && !key.is_weak()
+            && !table.map_or_else(|| key.is_weak(), |table| table.is_weak)
             && match table {
                 Some(table) => table.verifies(key, message, &signature),
                 None => ed25519_dalek::Verifier::verify(key, message, &signature).is_ok(),

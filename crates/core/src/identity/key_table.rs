@@ -39,37 +39,51 @@ impl<const BITS: usize> Multiples<BITS> {
         Self(points)
     }
 
-    /// Adds the point times `scalar` to `sum`. A digit above half of the base becomes a negative
-    /// digit and a carry.
-    fn add_to(&self, sum: &mut EdwardsPoint, scalar: &Scalar) {
+    /// The multiples whose sum is the point times `scalar`, each with whether to subtract it. A digit
+    /// above half of the base becomes a negative digit and a carry.
+    fn terms(&self, scalar: &Scalar) -> Vec<(EdwardsPoint, bool)> {
         let byte = |index: usize| {
             scalar
                 .as_bytes()
                 .get(index)
                 .map_or(0, |&byte| usize::from(byte))
         };
-        let mut carry = false;
+        let (mut terms, mut carry) = (Vec::with_capacity(Self::DIGITS), false);
         for (bit, row) in (0..).step_by(BITS).zip(self.0.chunks_exact(Self::HALF)) {
             let bits = (byte(bit / 8) | byte(bit / 8 + 1) << 8) >> (bit % 8);
             let digit = bits % (2 * Self::HALF) + usize::from(carry);
             carry = digit > Self::HALF;
             let magnitude = digit.min(2 * Self::HALF - digit);
-            match magnitude.checked_sub(1).and_then(|index| row.get(index)) {
-                Some(point) if carry => *sum -= point,
-                Some(point) => *sum += point,
-                None => {}
+            let point = magnitude.checked_sub(1).and_then(|index| row.get(index));
+            terms.extend(point.map(|point| (*point, carry)));
+        }
+        terms
+    }
+
+    /// Adds the point times `scalar` to `sum`. Copying the terms first lets their cache misses overlap.
+    fn add_to(&self, sum: &mut EdwardsPoint, scalar: &Scalar) {
+        for (point, is_negative) in &self.terms(scalar) {
+            match is_negative {
+                true => *sum -= point,
+                false => *sum += point,
             }
         }
     }
 }
 
 /// The multiples of a negated key. It counts against [`TABLES_MAX`].
-pub(super) struct Table(Multiples<6>);
+pub(super) struct Table {
+    multiples: Multiples<6>,
+    pub(super) is_weak: bool,
+}
 
 impl Table {
     pub(super) fn new(key: &VerifyingKey) -> Self {
         TABLES.fetch_add(1, Ordering::Relaxed);
-        Self(Multiples::of(-key.to_edwards()))
+        Self {
+            multiples: Multiples::of(-key.to_edwards()),
+            is_weak: key.is_weak(),
+        }
     }
 
     /// Whether `s` is reduced, and `R` is the encoding of `[s]B - [k]A`.
@@ -88,7 +102,7 @@ impl Table {
         let k = Scalar::from_bytes_mod_order_wide(&hash.finalize().into());
         let mut sum = EdwardsPoint::default();
         BASE.add_to(&mut sum, &s);
-        self.0.add_to(&mut sum, &k);
+        self.multiples.add_to(&mut sum, &k);
         sum.compress().as_bytes() == signature.r_bytes()
     }
 }
