@@ -7,12 +7,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use overlane_core::store::StoreError;
-use overlane_core::store::queue::Flush;
+use overlane_core::store::queue::{Flush, SharedRow};
 
 use crate::clock::{Clock, era_of, start_of};
 use crate::codec::Field;
 use crate::id::ConversationId;
-use crate::{Changes, QueueStore, Row};
+use crate::{Changes, QueueStore};
 
 pub(crate) type Stored<T = ()> = Result<T, StoreError>;
 
@@ -145,7 +145,7 @@ impl Rows {
         }
     }
 
-    fn first_row(&mut self, from: &[u8], to: &[u8]) -> Stored<Option<Row>> {
+    fn first_row(&mut self, from: &[u8], to: &[u8]) -> Stored<Option<SharedRow>> {
         let mut changed = self
             .changes
             .range::<[u8], _>((Included(from), Included(to)));
@@ -157,28 +157,28 @@ impl Rows {
                 from.push(0);
                 continue;
             }
-            match self.store.first(&from, to)? {
+            match self.store.first_shared(&from, to)? {
                 Some((key, _)) if self.changes.contains_key(&key) => from = key,
                 Some(stored) => row = Some(stored),
                 None => break,
             }
         }
-        Ok(row.or_else(|| changed.map(|(key, value)| (key.clone(), value.clone()))))
+        Ok(row.or_else(|| changed.map(|(key, value)| (key.clone(), value.clone().into()))))
     }
 
     fn first<T: Field>(&mut self, from: &[u8], to: &[u8]) -> Stored<Option<(Vec<u8>, T)>> {
         let row = self.first_row(from, to)?;
-        row.map(|(key, value)| Ok((key, T::from_bytes(&value.into()).map_err(corrupt)?)))
+        row.map(|(key, value)| Ok((key, T::from_bytes(&value).map_err(corrupt)?)))
             .transpose()
     }
 
     pub(crate) fn get<T: Field>(&mut self, key: &[u8]) -> Stored<Option<T>> {
         let value = match self.changes.get(key) {
-            Some(changed) => changed.clone(),
-            None => self.store.first(key, key)?.map(|(_, value)| value),
+            Some(changed) => changed.clone().map(Bytes::from),
+            None => self.store.first_shared(key, key)?.map(|(_, value)| value),
         };
         value
-            .map(|value| T::from_bytes(&value.into()).map_err(corrupt))
+            .map(|value| T::from_bytes(&value).map_err(corrupt))
             .transpose()
     }
 
@@ -295,7 +295,7 @@ impl Rows {
     }
 
     /// The first timer at or after a stamp: its own stamp, and its row.
-    fn first_timer(&mut self, from: u64) -> Stored<Option<(u64, Row)>> {
+    fn first_timer(&mut self, from: u64) -> Stored<Option<(u64, SharedRow)>> {
         let row = self.first_row(&Table::Timer.number(from), &Table::Timer.number(u64::MAX))?;
         Ok(row.and_then(|row| Some((u64::from_be_bytes(*row.0.get(1..)?.first_chunk()?), row))))
     }
@@ -328,7 +328,7 @@ impl Rows {
             self.timers.insert(era_of(stamp), stamp);
             if clock.until_ms(stamp) == 0 {
                 self.delete(key);
-                let keys = Field::from_bytes(&keys.into()).map_err(corrupt)?;
+                let keys = Field::from_bytes(&keys).map_err(corrupt)?;
                 return Ok(Some((stamp, keys)));
             }
         }

@@ -199,6 +199,14 @@ impl<S: QueueStore> QueueStore for Kept<S> {
         self.store.first(from, to)
     }
 
+    fn first_shared(
+        &mut self,
+        from: &[u8],
+        to: &[u8],
+    ) -> Result<Option<overlane_core::store::queue::SharedRow>, StoreError> {
+        self.store.first_shared(from, to)
+    }
+
     fn commit(&mut self, changes: &Changes) -> Result<(), StoreError> {
         let _held = self.still.hold();
         self.store.commit(changes)

@@ -2,10 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
+
 use super::StoreError;
 
 /// A key and its value.
 pub type Row = (Vec<u8>, Vec<u8>);
+
+/// A key and a value that the store may still hold.
+pub type SharedRow = (Vec<u8>, Bytes);
 
 /// New values by key. `None` deletes the row.
 pub type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
@@ -22,6 +27,16 @@ pub trait QueueStore: Send {
     /// # Errors
     /// The store cannot be read, or the row is corrupt.
     fn first(&mut self, from: &[u8], to: &[u8]) -> Result<Option<Row>, StoreError>;
+
+    /// Like [`first`](Self::first), for a store that can spare the copy of a value.
+    ///
+    /// # Errors
+    /// As `first`.
+    fn first_shared(&mut self, from: &[u8], to: &[u8]) -> Result<Option<SharedRow>, StoreError> {
+        Ok(self
+            .first(from, to)?
+            .map(|(key, value)| (key, value.into())))
+    }
 
     /// Applies all changes, and returns once they are durable.
     ///

@@ -28,7 +28,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use overlane_core::store::StoreError;
-use overlane_core::store::queue::{Changes, Flush, QueueStore, Row};
+use overlane_core::store::queue::{Changes, Flush, QueueStore, Row, SharedRow};
 
 use crate::database::{Database, Form, SHORT_BYTES, stored_version};
 use crate::vfs::{DIRECT_BYTES, RealVfs, ReserveVfs, Vfs};
@@ -120,6 +120,10 @@ pub(crate) fn form_in(vfs: &dyn Vfs, path: &Path) -> Form {
 fn capacity_of(free_bytes: u64) -> u64 {
     // Small rows can take three times their size.
     (free_bytes / 3).max(free_bytes.saturating_sub(PADDING_BYTES) / 10 * 9)
+}
+
+fn shared((key, value): Row) -> SharedRow {
+    (key, value.into())
 }
 
 fn borrowed(changes: &Changes) -> impl Iterator<Item = Change<'_>> {
@@ -551,6 +555,12 @@ impl Drop for QueuesStore {
 
 impl QueueStore for QueuesStore {
     fn first(&mut self, from: &[u8], to: &[u8]) -> Result<Option<Row>, StoreError> {
+        Ok(self
+            .first_shared(from, to)?
+            .map(|(key, value)| (key, value.into())))
+    }
+
+    fn first_shared(&mut self, from: &[u8], to: &[u8]) -> Result<Option<SharedRow>, StoreError> {
         let row = self.guarded(|this| {
             if from > to {
                 return Ok(None);
@@ -562,10 +572,14 @@ impl QueueStore for QueuesStore {
                 true => None,
                 false => this.table.first(from, to, |key| overlay.hides(key))?,
             };
-            Ok(stored.or_else(|| logged.map(|(key, value)| (key.to_vec(), value.to_vec()))))
+            Ok(stored
+                .map(shared)
+                .or_else(|| logged.map(|(key, value)| (key.to_vec(), value.clone()))))
         })?;
         match (row, &mut self.cipher) {
-            (Some(row), Some(cipher)) => cipher.decrypt(row).map(Some),
+            (Some((key, value)), Some(cipher)) => {
+                cipher.decrypt((key, value.into())).map(shared).map(Some)
+            }
             (row, _) => Ok(row),
         }
     }

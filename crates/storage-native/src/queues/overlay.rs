@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::ops::Bound::Included;
-use std::sync::Arc;
+
+use bytes::Bytes;
 
 use super::log::Position;
 
@@ -13,7 +14,7 @@ const ROW_OVERHEAD_BYTES: usize = 160;
 pub(super) type Change<'a> = (&'a [u8], Option<&'a [u8]>);
 
 /// The changes of a checkpoint.
-pub(super) type Batch = Vec<(Vec<u8>, Option<Arc<[u8]>>)>;
+pub(super) type Batch = Vec<(Vec<u8>, Option<Bytes>)>;
 
 pub(super) fn bytes_of((key, value): Change<'_>) -> usize {
     key.len() + value.map_or(0, <[u8]>::len)
@@ -22,7 +23,7 @@ pub(super) fn bytes_of((key, value): Change<'_>) -> usize {
 struct Entry {
     /// The frame that changed it last.
     frame: u64,
-    value: Option<Arc<[u8]>>,
+    value: Option<Bytes>,
 }
 
 impl Entry {
@@ -53,7 +54,7 @@ impl Overlay {
             self.bytes += bytes_of((key, value));
             let new = Entry {
                 frame,
-                value: value.map(Arc::from),
+                value: value.map(Bytes::copy_from_slice),
             };
             match self.rows.get_mut(key) {
                 Some(entry) => {
@@ -70,9 +71,9 @@ impl Overlay {
     }
 
     /// The first row in `from..=to` that is not deleted. `from` must not exceed `to`.
-    pub(super) fn first(&self, from: &[u8], to: &[u8]) -> Option<(&[u8], &[u8])> {
+    pub(super) fn first(&self, from: &[u8], to: &[u8]) -> Option<(&[u8], &Bytes)> {
         let mut rows = self.rows.range::<[u8], _>((Included(from), Included(to)));
-        rows.find_map(|(key, entry)| Some((&key[..], entry.value.as_deref()?)))
+        rows.find_map(|(key, entry)| Some((&key[..], entry.value.as_ref()?)))
     }
 
     pub(super) fn changes(&self) -> impl Iterator<Item = Change<'_>> {
