@@ -346,7 +346,7 @@ impl Rows {
         self.room = None;
         if urgent {
             self.changed_bytes = 0;
-            self.store.commit(&std::mem::take(&mut self.changes))?;
+            self.store.commit_owned(std::mem::take(&mut self.changes))?;
             self.aside = None;
         }
         Ok(urgent)

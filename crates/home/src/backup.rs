@@ -212,6 +212,11 @@ impl<S: QueueStore> QueueStore for Kept<S> {
         self.store.commit(changes)
     }
 
+    fn commit_owned(&mut self, changes: Changes) -> Result<(), StoreError> {
+        let _held = self.still.hold();
+        self.store.commit_owned(changes)
+    }
+
     /// A flush may overlap a backup, which then has the store from before or after its commit.
     fn commit_aside(
         &mut self,

@@ -44,6 +44,14 @@ pub trait QueueStore: Send {
     /// The write failed. The reopened store holds either all of the changes or none.
     fn commit(&mut self, changes: &Changes) -> Result<(), StoreError>;
 
+    /// Like [`commit`](Self::commit), for a store that would otherwise copy the changes.
+    ///
+    /// # Errors
+    /// As `commit`.
+    fn commit_owned(&mut self, changes: Changes) -> Result<(), StoreError> {
+        self.commit(&changes)
+    }
+
     /// Applies all changes, and may leave it to a [`Flush`] to make them durable. Later commits do
     /// not wait for that, and also make them durable. With `None` they are durable already.
     ///

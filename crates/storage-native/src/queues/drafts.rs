@@ -8,7 +8,6 @@
 //! - Drafts alternate between two files, so a torn one leaves its predecessor intact.
 //! - A draft's id derives from the number of the frame that it anticipates, so it parses only there.
 
-use std::borrow::Cow;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -192,13 +191,12 @@ impl Drafts {
         lock(&self.shared.state).failure.clone().map_or(Ok(()), Err)
     }
 
-    /// The draft's changes with these on top.
-    pub(super) fn merged<'a>(&self, changes: &'a Changes) -> Cow<'a, Changes> {
-        let Some(mut merged) = lock(&self.shared.state).changes.clone() else {
-            return Cow::Borrowed(changes);
-        };
-        merged.extend(changes.clone());
-        Cow::Owned(merged)
+    /// Adds the draft's changes beneath these.
+    pub(super) fn merge_into(&self, changes: &mut Changes) {
+        if let Some(mut merged) = lock(&self.shared.state).changes.clone() {
+            merged.append(changes);
+            *changes = merged;
+        }
     }
 
     /// The draft's changes are durable elsewhere.

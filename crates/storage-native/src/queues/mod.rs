@@ -330,15 +330,14 @@ impl QueuesStore {
         RESERVE_MAX_BYTES.min(RESERVE_MIN_BYTES + extra)
     }
 
-    fn write(&mut self, changes: &Changes) -> Result<(), StoreError> {
+    fn write(&mut self, mut changes: Changes) -> Result<(), StoreError> {
         self.end_checkpoint(false)?;
         self.period.active = true;
-        let merged = match &self.log {
-            Some(log) => log.drafts.check().map(|()| log.drafts.merged(changes))?,
-            None => Cow::Borrowed(changes),
-        };
-        let changes = &*merged;
-        let bytes: usize = borrowed(changes).map(bytes_of).sum();
+        if let Some(log) = &self.log {
+            log.drafts.check()?;
+            log.drafts.merge_into(&mut changes);
+        }
+        let bytes: usize = borrowed(&changes).map(bytes_of).sum();
         let bulk = self.bypass_bytes > 0 && bytes >= self.segment_bytes / BYPASS_FRACTION;
         if bulk {
             self.bypass_bytes = self.bypass_bytes.saturating_sub(bytes);
@@ -346,8 +345,8 @@ impl QueuesStore {
         let (short, pending_bytes) = (self.is_short(), self.overlay.bytes());
         let direct = bytes >= self.segment_bytes
             || ((short || bulk) && (pending_bytes == 0 || self.fits(pending_bytes + bytes)));
-        if direct || !self.append(changes, short)? {
-            self.write_through(changes)?;
+        if direct || !self.append(&mut changes, short)? {
+            self.write_through(&changes)?;
             if short {
                 self.drain()?;
             }
@@ -364,15 +363,15 @@ impl QueuesStore {
                 return Ok(Some(flush));
             }
         }
-        self.write(changes).map(|()| None)
+        self.write(changes.clone()).map(|()| None)
     }
 
     fn has_draft(&self) -> bool {
         self.log.as_ref().is_some_and(|log| log.drafts.is_pending())
     }
 
-    /// Commits to the log, and returns `false` if that has no room.
-    fn append(&mut self, changes: &Changes, short: bool) -> Result<bool, StoreError> {
+    /// Moves the changes to the log, or returns `false` if that has no room.
+    fn append(&mut self, changes: &mut Changes, short: bool) -> Result<bool, StoreError> {
         if self.log.is_none() {
             let segment_bytes = self.segment_bytes;
             self.log = Some(self.table.change(|database| {
@@ -397,7 +396,9 @@ impl QueuesStore {
                 return Ok(false);
             }
         };
-        self.overlay.apply(last, borrowed(changes));
+        for (key, value) in std::mem::take(changes) {
+            self.overlay.insert(last, key, value);
+        }
         let due = match self.overlay.memory_bytes() > overlay_bytes {
             true => Some(last),
             false => must_cover,
@@ -499,7 +500,7 @@ impl QueuesStore {
         // Sealing the log and checkpointing it both need the draft's changes in a frame.
         let ends_period = self.period.step + 1 == PERIOD_STEPS;
         if self.has_draft() && (idle || ends_period) {
-            self.write(&Changes::new())?;
+            self.write(Changes::new())?;
         }
         if short {
             self.drain()?;
@@ -585,9 +586,16 @@ impl QueueStore for QueuesStore {
     }
 
     fn commit(&mut self, changes: &Changes) -> Result<(), StoreError> {
-        let encrypted = self.cipher.as_mut().map(|it| it.encrypt(changes));
-        let encrypted = encrypted.transpose()?;
-        self.guarded(|this| this.write(encrypted.as_deref().unwrap_or(changes)))
+        self.commit_owned(changes.clone())
+    }
+
+    fn commit_owned(&mut self, changes: Changes) -> Result<(), StoreError> {
+        let encrypted = self.cipher.as_mut().map(|cipher| cipher.encrypt(&changes));
+        let encrypted = match encrypted.transpose()? {
+            Some(Cow::Borrowed(other)) if std::ptr::eq(other, &changes) => None,
+            encrypted => encrypted.map(Cow::into_owned),
+        };
+        self.guarded(|this| this.write(encrypted.unwrap_or(changes)))
     }
 
     fn commit_aside(&mut self, changes: &Changes) -> Result<Option<Flush>, StoreError> {

@@ -51,17 +51,19 @@ impl Overlay {
 
     pub(super) fn apply<'a>(&mut self, frame: u64, changes: impl Iterator<Item = Change<'a>>) {
         for (key, value) in changes {
-            self.bytes += bytes_of((key, value));
-            let new = Entry {
-                frame,
-                value: value.map(Bytes::copy_from_slice),
-            };
-            match self.rows.get_mut(key) {
-                Some(entry) => {
-                    self.bytes -= bytes_of((key, std::mem::replace(entry, new).value.as_deref()))
-                }
-                None => _ = self.rows.insert(key.to_vec(), new),
-            }
+            self.insert(frame, key.to_vec(), value.map(<[u8]>::to_vec));
+        }
+    }
+
+    pub(super) fn insert(&mut self, frame: u64, key: Vec<u8>, value: Option<Vec<u8>>) {
+        self.bytes += bytes_of((&key, value.as_deref()));
+        // Spare capacity would not be counted.
+        let (key_bytes, value) = (
+            key.len(),
+            value.map(|value| value.into_boxed_slice().into()),
+        );
+        if let Some(old) = self.rows.insert(key, Entry { frame, value }) {
+            self.bytes -= key_bytes + old.value.map_or(0, |value| value.len());
         }
     }
 
