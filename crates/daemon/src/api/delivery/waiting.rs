@@ -2,6 +2,7 @@
 //!
 //! Nothing here fails: once a message is accepted, an error would suggest that it was not sent.
 
+use std::fmt::Write;
 use std::time::Duration;
 
 use axum::body::Bytes;
@@ -28,6 +29,9 @@ const RECHECK: Duration = Duration::from_millis(50);
 
 /// The least time that the destination gets to sign a receipt for a delivered message.
 const RECEIPT_WAIT_MIN: Duration = Duration::from_secs(1);
+
+/// Room for the name of a stream.
+const STREAM_BYTES: usize = 128;
 
 impl Daemon {
     /// `None` if the time runs out or the node stops first.
@@ -190,6 +194,9 @@ impl Daemon {
 
     pub(super) fn message_status(&self, status: SendStatus) -> MessageStatus {
         let problem = self.problem_of(&status);
+        let mut stream = String::with_capacity(STREAM_BYTES);
+        // Writing to a string cannot fail.
+        let _ = write!(stream, "{}", self.stream_to(status.to));
         let held_by = status.held_by.iter().map(|hold| HoldReport {
             did: hold.by.to_string(),
             until_ms: hold.until_ms,
@@ -203,7 +210,7 @@ impl Daemon {
             duplicate: status.duplicate,
             problem,
             held_by: held_by.collect(),
-            stream: self.stream_to(status.to).to_string(),
+            stream,
             sequence: status.carrier.map(|it| it.sequence),
             digest: status.carrier.map(|it| it.digest.to_string()),
             disturbed: self.node.link_disturbed(status.to) == Some(true),
