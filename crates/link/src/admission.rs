@@ -35,6 +35,9 @@ pub trait Admission: fmt::Debug + Send + Sync + 'static {
     /// The offer or answer of `peer` was accepted, and shows this version.
     fn accepted(&self, _peer: Did, _version: Option<String>) {}
 
+    /// The accepted offer of `peer` then found no free link.
+    fn had_no_room(&self, _peer: Did, _code: &'static str) {}
+
     /// A node refused this one's offer, with an unauthenticated code and message.
     fn refused(&self, code: &str, message: &str);
 }
@@ -52,9 +55,12 @@ impl Links {
         *lock(&self.shared.last_full)
     }
 
-    pub(super) fn note_full(&self, error: &LinkError) {
+    pub(super) fn note_full(&self, peer: Did, error: &LinkError) {
         if let LinkError::LinksFull { .. } | LinkError::ShareFull { .. } = error {
             *lock(&self.shared.last_full) = Some((error.code(), Instant::now()));
+            if let Some(admission) = self.shared.admission.get() {
+                admission.had_no_room(peer, error.code());
+            }
         }
     }
 

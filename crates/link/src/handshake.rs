@@ -133,7 +133,7 @@ impl Links {
         // Run the stateless checks before the replay guard, which must store the offer.
         let connector = &self.shared.connector;
         let allowed = place.may_admit(peer, mark(&offer));
-        allowed.inspect_err(|error| self.note_full(error))?;
+        allowed.inspect_err(|error| self.note_full(peer, error))?;
         if websocket.is_some() {
             tunnel_key(offer.sdp())?;
         } else {

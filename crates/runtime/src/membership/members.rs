@@ -102,7 +102,7 @@ impl Members {
     }
 
     /// The nodes that this one has refused since it started and has not accepted since: those that
-    /// the overlay does not admit, and then the leaves beyond its limit.
+    /// the overlay does not admit or that found no free link, and then the leaves beyond its limit.
     ///
     /// # Errors
     /// [`NodeError::Closed`]

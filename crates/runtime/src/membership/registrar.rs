@@ -526,6 +526,17 @@ impl Admission for Registrar {
         }
     }
 
+    fn had_no_room(&self, peer: Did, code: &'static str) {
+        if self.gate().current().is_some() {
+            lock(&self.0.refused_nodes).note(RefusedNode {
+                did: peer,
+                claimed_name: None,
+                code,
+                at_ms: Clock::wall_ms(),
+            });
+        }
+    }
+
     fn refused(&self, code: &str, message: &str) {
         if code.starts_with("overlay/") {
             *lock(&self.0.refusal) = Some((code.to_owned(), message.to_owned()));

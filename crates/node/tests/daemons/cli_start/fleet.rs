@@ -225,3 +225,15 @@ fn cli_start_keeps_nothing_of_its_caller() {
     eventually(|| fs::read_to_string(&log).expect("a log").contains("SIGHUP"));
     assert_eq!(node.run("start")["was_running"], true);
 }
+
+#[test]
+fn cli_a_device_that_finds_no_free_link_is_listed() {
+    let collector = Machine(Place::with_node());
+    collector.run("config set links.max 1");
+    collector.run(OWNER);
+    let ticket = collector.invite("--uses 2");
+    let (first, second) = (Machine::new(), Machine::new());
+    assert_eq!(first.join(&ticket).code, 0);
+    let _second = second.boot(&[("OVERLANE_TICKET", &ticket), ("OVERLANE_ROLE", "leaf")]);
+    eventually(|| collector.entry_of("refused", &second)["error"] == "link/links_full");
+}
