@@ -8,6 +8,7 @@
 )]
 
 mod acks;
+mod allocations;
 mod apps;
 mod backoff;
 mod bounded;
