@@ -6,9 +6,9 @@ use std::mem::take;
 use overlane_core::replay::Now;
 use overlane_core::store::StoreError;
 
-use super::{Output, Queues, Submission};
+use super::{Output, Queues, Submission, UNTRACKED};
 use crate::rows::Stored;
-use crate::{Action, DeliveryError, Response};
+use crate::{Action, DeliveryError, Response, Route};
 
 /// Timers that fire in one round, at most.
 const ROUND_TIMERS_MAX: usize = 64;
@@ -40,10 +40,17 @@ const HANDOFF_MS: u64 = 2_500;
 impl Queues {
     /// Runs due timers, commits pending writes, then releases the outputs that depend on them.
     pub fn flush(&mut self, now: Now) {
+        self.flush_announcing(now, &mut |_| {});
+    }
+
+    /// Like [`flush`](Self::flush). If the first frame that waits for the disk is a live bundle, `announce`
+    /// gets it before the write, so that it can be signed meanwhile. It must not be transmitted until
+    /// [`poll_output`](Self::poll_output) returns the same action, which a failed write prevents.
+    pub fn flush_announcing(&mut self, now: Now, announce: &mut dyn FnMut(&Action)) {
         self.set_time(now);
         self.round_bytes = 0;
         if self.failure.is_none()
-            && let Err(error) = self.commit()
+            && let Err(error) = self.commit(announce)
         {
             self.fail(error);
         }
@@ -103,7 +110,7 @@ impl Queues {
         }
     }
 
-    fn commit(&mut self) -> Stored {
+    fn commit(&mut self, announce: &mut dyn FnMut(&Action)) -> Stored {
         // Otherwise a crash would turn a long idle run into downtime.
         if self.cx.clock.is_stale() && self.cx.rows.next_timer_in_ms(&self.cx.clock).is_some() {
             self.save_clock();
@@ -163,6 +170,24 @@ impl Queues {
         }
         if self.cx.rows.is_flushing() && !self.cx.staged.is_empty() {
             self.cx.rows.require_commit();
+        }
+        let first_frame = self.cx.staged.iter().find_map(|output| match output {
+            Output::Action(
+                action @ (Action::Send { .. } | Action::Sign { .. } | Action::Offer { .. }),
+            ) => Some(action),
+            _ => None,
+        });
+        if let Some(
+            bundle @ Action::Send {
+                route: Route::Live,
+                token,
+                ..
+            },
+        ) = first_frame
+            && *token != UNTRACKED
+            && self.cx.rows.is_urgent()
+        {
+            announce(bundle);
         }
         if self.cx.rows.commit()? {
             self.committed_ms = now_ms;

@@ -14,5 +14,6 @@ mod mesh;
 mod peer_groups;
 mod peer_laws;
 mod peer_refs;
+mod prepared_bundles;
 mod refs_laws;
 mod ring_laws;

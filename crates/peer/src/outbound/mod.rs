@@ -86,6 +86,8 @@ pub(crate) struct Outbound {
     /// Streams with waiting messages that have regained room between pacing and the lane.
     freed: BTreeSet<OutKey>,
     pending: Pending,
+    /// A send that is signed and queued, but that no lane may take yet.
+    pub(crate) withheld: Option<SendId>,
     /// Sends whose cancellation could not take effect at once.
     withdrawn: BTreeSet<SendId>,
     /// When each stream that waits for pacing may continue.
@@ -406,7 +408,16 @@ impl Outbound {
         if waits || self.with_driver.contains(&lane) {
             return None;
         }
-        let entry = self.lanes.get(&lane)?.front()?;
+        let queue = self.lanes.get_mut(&lane)?;
+        if let Some(head) = queue.front().filter(|head| Some(head.id) == self.withheld) {
+            // Other streams do not wait for this node's disk.
+            let other = queue
+                .iter()
+                .position(|entry| entry.receipt.stream != head.receipt.stream)?;
+            let other = queue.remove(other)?;
+            queue.push_front(other);
+        }
+        let entry = queue.front()?;
         let Some(cut) = &entry.cut else {
             self.with_driver.insert(lane);
             return Some(Next::Frame(entry.receipt.signed.clone()));

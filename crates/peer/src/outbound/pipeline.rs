@@ -150,6 +150,18 @@ impl Peer {
         }
     }
 
+    /// Lets a lane take the withheld send.
+    pub(crate) fn release_withheld(&mut self, now: Now) {
+        let id = self.outbound.withheld.take();
+        let queued = self
+            .outbound
+            .waiting()
+            .find(|(.., entry)| Some(entry.id) == id);
+        if let Some((lane, ..)) = queued {
+            self.pump_out_lane(lane, now);
+        }
+    }
+
     /// A lane that was full has room again.
     pub fn handle_lane_room(&mut self, link: LinkId, class: Class, now: Now) {
         self.outbound.room((link, class));

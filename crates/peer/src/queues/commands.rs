@@ -2,7 +2,7 @@
 
 use overlane_core::replay::DELIVERY_NAMESPACE;
 use overlane_core::{Did, TransactionDigest};
-use overlane_delivery::{Action, Input};
+use overlane_delivery::{Action, Input, Route};
 
 use super::DeliveryContext;
 use crate::{Now, Peer};
@@ -43,8 +43,44 @@ impl Peer {
 
     /// Does what the queues ask for.
     pub fn handle_queue_action(&mut self, action: Action, now: Now) {
-        self.delivery_service(now).handle_action(action);
+        match action {
+            Action::Send { token, .. } if self.services.delivery.prepared == Some(token) => {
+                self.services.delivery.prepared = None;
+                self.release_withheld(now);
+            }
+            action => self.delivery_service(now).handle_action(action),
+        }
         self.settle(now);
+    }
+
+    /// Seals and signs a bundle that the queues [announce](overlane_delivery::Queues::flush_announcing),
+    /// if nothing else is being sent. No link gets it before the same action is passed to
+    /// [`handle_queue_action`](Self::handle_queue_action).
+    pub fn prepare_queue_action(&mut self, action: Action, now: Now) {
+        if let Action::Send {
+            to,
+            token,
+            route: Route::Live,
+            ..
+        } = action
+            && self.services.delivery.prepared.is_none()
+            && self.outbound.pending() == 0
+            && self.links.to(to).is_some()
+        {
+            self.services.delivery.prepared = Some(token);
+            self.delivery_service(now).handle_action(action);
+            self.settle(now);
+        }
+    }
+
+    /// Discards a [prepared](Self::prepare_queue_action) bundle whose write has failed.
+    pub fn discard_prepared(&mut self, now: Now) {
+        if let (Some(_), Some(id)) = (
+            self.services.delivery.prepared.take(),
+            self.outbound.withheld,
+        ) {
+            self.cancel(id, now);
+        }
     }
 
     /// The queue store has failed. Messages for it are refused before they are admitted, so that

@@ -50,6 +50,8 @@ pub(crate) struct QueuePort {
     /// How many of the tickets are for mail.
     pub(crate) mails: usize,
     sends: BTreeMap<SendId, Tracked>,
+    /// The token of a bundle that is being signed while its messages are written.
+    prepared: Option<u64>,
     /// Transactions that were signed in order to be mailed.
     to_mail: Vec<(Tracked, bytes::Bytes)>,
     pings: BTreeMap<AskId, Did>,

@@ -193,6 +193,9 @@ impl DeliveryContext<'_> {
 
     pub(super) fn send_frame(&mut self, to: Did, token: u64, frame: &[u8], route: Route) {
         let (id, mut tx_id) = self.track(to, token, Step::Sending(route));
+        if self.view().prepared == Some(token) {
+            self.withhold(id);
+        }
         let Some(data) = self.data_for(id, DELIVERY_NAMESPACE, frame) else {
             return;
         };

@@ -312,6 +312,7 @@ impl Driver {
                 }
                 self.host.handle_report(report, now);
             }
+            Output::Announced(action) => self.host.prepare_queue_action(action, now),
             Output::Outage(outage) => self.handle_outage(outage),
             Output::Reopened(opened) => self.handle_reopened(opened),
             Output::Queues(output) => {

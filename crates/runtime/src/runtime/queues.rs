@@ -11,6 +11,7 @@ use overlane_delivery::{
     Queues, Request, RequestId, Response, Row,
 };
 use overlane_peer::Now;
+use tokio::sync::mpsc::UnboundedSender;
 
 use super::flusher::Flusher;
 use super::recovery::{Failure, Opened, refusing};
@@ -66,10 +67,11 @@ pub(super) struct QueueSetup {
     backlog: Backlog,
     linked: Linked,
     was_open: Arc<AtomicBool>,
+    driver: UnboundedSender<Output>,
 }
 
 impl QueueSetup {
-    pub(super) fn new(own: Did, limits: QueueLimits) -> Self {
+    pub(super) fn new(own: Did, limits: QueueLimits, driver: UnboundedSender<Output>) -> Self {
         let backlog = Backlog::default();
         Self {
             own,
@@ -77,6 +79,7 @@ impl QueueSetup {
             backlog,
             linked: Linked::default(),
             was_open: Arc::default(),
+            driver,
         }
     }
 
@@ -122,6 +125,7 @@ impl QueueSetup {
         queues.await_returning_consumers();
         QueueMachine {
             flusher: Flusher::default(),
+            driver: self.driver.clone(),
             queues,
             backlog: self.backlog.clone(),
             linked: self.linked.clone(),
@@ -159,6 +163,7 @@ struct QueueMachine {
     backlog: Backlog,
     linked: Linked,
     suspends: Suspends,
+    driver: UnboundedSender<Output>,
     actions: Vec<Action>,
     replies: BTreeMap<RequestId, Reply>,
     answers: Vec<(Reply, Result<Response, DeliveryError>)>,
@@ -202,7 +207,9 @@ impl Machine for QueueMachine {
 
     fn flush(&mut self, now: Now) {
         self.queues.count_suspend(self.suspends.take_ms(now));
-        self.queues.flush(now);
+        self.queues.flush_announcing(now, &mut |bundle| {
+            let _ = self.driver.send(Output::Announced(bundle.clone()));
+        });
     }
 
     /// Report a round to the driver before answering its callers, so that a later status includes
@@ -344,7 +351,11 @@ mod tests {
         for kind in [FaultKind::NoSpace, FaultKind::FileFlush] {
             let (disk, setup) = (
                 Disk::new(),
-                QueueSetup::new(Did([2; 20]), QueueLimits::default()),
+                QueueSetup::new(
+                    Did([2; 20]),
+                    QueueLimits::default(),
+                    tokio::sync::mpsc::unbounded_channel().0,
+                ),
             );
             let open = || {
                 let store = QueuesStore::open_on(disk.vfs(), Path::new("/queues")).unwrap();

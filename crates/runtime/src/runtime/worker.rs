@@ -2,7 +2,7 @@
 //!
 //! A worker waits for an input or for the machine's timer, takes every queued input until the
 //! machine is full, and flushes once. Inputs that arrive during a commit therefore share the next
-//! one. Outputs reach the driver only after the flush.
+//! one. Results reach the driver only after the flush.
 //!
 //! The queues are unbounded. Each producer bounds its own inputs: the peer by dispatch slots and
 //! commits in flight, API callers by a semaphore.
@@ -34,6 +34,8 @@ use doorbell::Doorbell;
 pub(crate) enum Output {
     Report(Report),
     Queues(QueueOutput),
+    /// A bundle whose messages are being written.
+    Announced(Action),
     /// A store of the home was closed after a failure.
     Outage(Outage),
     /// It is open again.
@@ -241,6 +243,11 @@ impl StoreWorkers {
         });
         self.running.push(Running { stop, closed });
         Ok((worker, opened.await.unwrap_or(Err(NodeError::Broken))?))
+    }
+
+    /// The driver's queue, for a machine that reports during a flush.
+    pub(crate) fn outputs(&self) -> UnboundedSender<Output> {
+        self.outputs.clone()
     }
 
     /// Queues an output for the driver on behalf of a worker.

@@ -119,12 +119,12 @@ impl Mesh {
     pub(super) fn run_queues(&mut self, index: usize) {
         let now = self.now(index);
         let node = &mut self.nodes[index];
-        let mut reports = Vec::new();
+        let (mut announced, mut reports) = (Vec::new(), Vec::new());
         while let Some(queues) = &mut node.queues.queues {
             for input in node.queues.inputs.drain(..) {
                 queues.handle(input, now);
             }
-            queues.flush(now);
+            queues.flush_announcing(now, &mut |bundle| announced.push(bundle.clone()));
             reports.push(Report::Allowance(queues.allowance()));
             let mut leased = Vec::new();
             while let Some(output) = queues.poll_output() {
@@ -158,6 +158,9 @@ impl Mesh {
             node.queues.receive(now);
         }
         node.queues.due_ms = node.queues.queues.as_ref().and_then(Queues::poll_timeout);
+        for bundle in announced {
+            self.peer(index).prepare_queue_action(bundle, now);
+        }
         for report in reports {
             self.report(index, report);
         }

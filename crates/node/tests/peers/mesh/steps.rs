@@ -248,7 +248,7 @@ impl Mesh {
         self.drain(index);
     }
 
-    pub(super) fn drain(&mut self, index: usize) {
+    pub(crate) fn drain(&mut self, index: usize) {
         let now = self.now(index);
         while let Some(host) = &mut self.nodes[index].host {
             let Some(output) = host.poll_output() else {

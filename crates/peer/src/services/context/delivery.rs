@@ -19,6 +19,11 @@ use crate::{Admission, Ask, AskId, Outgoing, SealSeed, SendId};
 impl DeliveryContext<'_> {
     // Sending.
 
+    /// Keeps a send off every link until it is released.
+    pub(crate) fn withhold(&mut self, id: SendId) {
+        self.peer.outbound.withheld = Some(id);
+    }
+
     /// Allocates the ids of a send whose result comes back to delivery.
     pub(crate) fn claim_send(&mut self, to: Did) -> (SendId, TxId) {
         let (id, tx_id) = self.peer.next_own_send();

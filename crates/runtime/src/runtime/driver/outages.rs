@@ -27,6 +27,7 @@ impl Driver {
     }
 
     pub(super) fn queues_failed(&mut self, cause: String) {
+        self.host.discard_prepared(self.clock.now());
         self.host.handle_queues_failed(cause.clone());
         self.publisher.queues_failed = Some(cause);
     }
