@@ -183,7 +183,7 @@ fn reason(status: &MessageStatus) -> Option<String> {
         "unconfirmed" => "this node cannot tell whether it arrived".to_owned(),
         "rejected" if status.problem.as_deref() == Some(REFUSED) => {
             format!(
-                "{}; ask its operator to add you as a contact or an allowed sender",
+                "{}; ask its operator to add you as a contact or an allowed sender (a confined device accepts only administrators)",
                 problem(REFUSED)
             )
         }

@@ -110,7 +110,7 @@ pub(in crate::cli) fn send_durably(
     })?;
     if !status.local && crate::cli::output::names::is_refused(&status.to) {
         crate::cli::output::notice(
-            "note: the recipient is blocked or not a contact, so this node refuses its messages",
+            "note: the recipient is blocked or not a contact, or this node is confined, so this node refuses its messages",
         );
     }
     let mut text = summary(&status);

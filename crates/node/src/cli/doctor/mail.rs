@@ -53,7 +53,7 @@ fn lost(home: &Home, output: &Output) -> Option<Step> {
     let meaning = "this follows a restore, a crash or a wrong clock; outboxes send their messages \
                    again, but a single transaction is lost";
     let next = format!(
-        "if the number keeps growing, stop the node and run `{} replay floor`",
+        "if the number still grows ten minutes later, stop the node and run `{} replay floor`",
         output.overlane
     );
     Some(Step::good("lost", "count unusable mail", found).but(Finding::Warning, meaning, next))

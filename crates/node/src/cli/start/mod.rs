@@ -265,7 +265,9 @@ fn describe(started: &Started, output: &Output) -> Text {
     match started.url.as_deref() {
         Some(url) if is_local(url) && started.joined.is_none() => text.field(
             "url",
-            format_args!("{url} (only this machine; others need --listen 0.0.0.0)"),
+            format_args!(
+                "{url} (only this machine; others need --listen 0.0.0.0 and a network interface)"
+            ),
         ),
         Some(url) => text.field("url", url),
         None => text.field("mode", "standby"),
