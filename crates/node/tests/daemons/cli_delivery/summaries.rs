@@ -45,7 +45,8 @@ fn mail_that_an_application_refuses_is_never_called_taken() {
         &format!("app add billing --allow {}", "09".repeat(20)),
     );
     let mut pair = Pair::of(Place::with_node(), there);
-    let send = format!("send {} --class application --wait 0", pair.receiver.did());
+    let id = object(&pair.there, "id");
+    let send = format!("send {} --class application", text(&id["did_key"]));
     assert_eq!(pair.receiver.running.terminate(), Some(0));
     await_output(&pair.here, "health", "0 links");
     let refused = object(&pair.here, &format!("{send} no --namespace billing"));
