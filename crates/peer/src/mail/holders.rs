@@ -262,7 +262,7 @@ impl MailContext<'_> {
                     let announced = announced.unwrap_or_default().into_iter();
                     let job = Job::Chain {
                         owner,
-                        chain: chain.clone(),
+                        chain: self.replicas(owner, &chain),
                         asked: announced.filter(|by| former.contains(by)).collect(),
                         former,
                     };
@@ -280,6 +280,14 @@ impl MailContext<'_> {
                 self.holders_known(owner, Err(code));
             }
         }
+    }
+
+    /// The nodes that keep an inbox which is here. A chain with a vacancy comes from a node that has
+    /// not seen this one join, and handing the mail off to it would leave too few copies.
+    fn replicas(&self, owner: Did, chain: &[Did]) -> Vec<Did> {
+        let own = self.did();
+        let stays = chain.len() < CHAIN && !chain.contains(&own) && owner != own && !self.is_leaf();
+        chain.iter().copied().chain(stays.then_some(own)).collect()
     }
 
     fn pass_deposit(&mut self, owner: Did, deposit: Deposit, chain: &[Did]) {
@@ -308,6 +316,8 @@ mod tests {
 
     use super::super::fixture::{NOW, peer};
     use super::*;
+    use crate::Effect;
+    use crate::mail::Work;
 
     fn owner(number: usize) -> Did {
         let mut did = [9; 20];
@@ -347,6 +357,24 @@ mod tests {
                 .wanted
                 .contains(&owner(usize::MAX))
         );
+    }
+
+    #[test]
+    fn law_a_holder_hands_off_only_to_a_full_chain() {
+        for length in 0..=CHAIN {
+            let mut peer = peer();
+            peer.services.mail.holdings.inboxes.insert(owner(0), 1);
+            let named = (1..=length).map(owner).collect();
+            peer.mail_service(NOW).chain_known(owner(0), Ok(named));
+            let chain = std::iter::from_fn(|| peer.poll_effect()).find_map(|effect| match effect {
+                Effect::Keep(Work {
+                    job: Job::Chain { chain, .. },
+                    ..
+                }) => Some(chain),
+                _ => None,
+            });
+            assert_eq!(chain.unwrap().contains(&peer.did), length < CHAIN);
+        }
     }
 
     #[test]

@@ -46,6 +46,8 @@ pub(super) struct Recipient {
     pub(super) drained: BTreeSet<Did>,
     /// The fetches in progress, each with the value of `fetched_ever` at its start.
     asked: BTreeMap<Did, u64>,
+    /// The nodes that announced mail during a fetch from them, which is repeated if it fails.
+    announced: BTreeSet<Did>,
     gather_until_ms: Option<u64>,
     /// The number of mails fetched since the start.
     fetched_ever: u64,
@@ -238,6 +240,9 @@ impl MailContext<'_> {
 
     /// Another node announced that it holds mail for this one.
     pub(super) fn handle_announced_own(&mut self, by: Did) {
+        let mail = self.state();
+        mail.recipient.announced.insert(by);
+        (mail.recipient.announced).retain(|holder| mail.fetching.contains_key(holder));
         self.fetch_from(vec![by]);
     }
 
@@ -293,6 +298,10 @@ impl MailContext<'_> {
         let before = owner.asked.remove(&from);
         if settled && owner.holders.contains(&from) {
             owner.drained.insert(from);
+        }
+        if owner.announced.remove(&from) && !settled {
+            // Its request may have been lost before there was a route.
+            return self.fetch_from(vec![from]);
         }
         let grew = before.is_some_and(|it| it < owner.fetched_ever);
         if settled && grew && owner.gather_until_ms.is_some_and(|it| it > now.steady_ms) {
@@ -356,6 +365,7 @@ impl MailContext<'_> {
                 self.note_step(of, Step::CameAsMail { holder });
                 self.note_step(of, Step::InCustody);
                 let origin = mail.item().origin();
+                self.announce_position(mail.item());
                 // The node's own probes stay in custody for the caller that left them.
                 if self.queues().attached && origin != self.did() {
                     self.state().counters.fetched += 1;
@@ -509,6 +519,19 @@ mod tests {
                 (recipient.fetched(), recipient.admitting.len()),
                 (0, admitted)
             );
+        }
+    }
+
+    #[test]
+    fn an_announcement_outlasts_a_fetch_that_fails() {
+        let (holder, mut peer) = (Did([4; 20]), peer());
+        peer.services.mail.recipient.holders = vec![holder];
+        peer.mail_service(NOW).fetch_mail();
+        peer.mail_service(NOW).handle_announced_own(holder);
+        assert_eq!(asked(&mut peer), 1);
+        for repeats in [1, 0] {
+            peer.mail_service(NOW).handle_drained(holder, false);
+            assert_eq!(asked(&mut peer), repeats);
         }
     }
 

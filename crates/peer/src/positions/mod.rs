@@ -3,7 +3,8 @@
 //!
 //! A stream cannot outrun the clock, so after a start each stored stream skips to the clock. That
 //! needs no peer. If the clock was ahead in the lost history, the destination refuses a transaction
-//! and answers with its positions, and the streams skip past those. It also sends them on a new link.
+//! and answers with its positions, and the streams skip past those. It also sends them on a new link,
+//! and after mail of that history.
 //! A skip that the clock does not determine has a random length, so that two histories of a home
 //! do not sign the same sequence.
 //!
@@ -42,7 +43,7 @@ const JITTER_SEQUENCES: u64 = 1 << 32;
 /// times slower than it does.
 const CATCH_UP_RATIO: u64 = 16;
 
-/// A linking peer gets its positions if one is this far ahead of the clock.
+/// An origin gets its positions unasked if one is this far ahead of the clock.
 const LEAD_MIN_MS: u64 = 1_000;
 
 #[derive(Debug, Default)]
@@ -65,6 +66,10 @@ impl Positions {
 /// The first sequence of a stream that starts at this time; zero if the time is out of range.
 fn sequence_at(wall_ms: u64) -> u64 {
     Lease::start(wall_ms, 0).map_or(0, |lease| lease.next())
+}
+
+fn leads_clock(sequence: u64, now: Now) -> bool {
+    sequence > sequence_at(now.wall_ms.saturating_add(LEAD_MIN_MS))
 }
 
 impl Peer {
@@ -152,6 +157,18 @@ impl Peer {
         }
     }
 
+    /// Notifies the origin of an admitted mail that has moved its window ahead of the clock. The mail
+    /// may be from a history that its origin has forgotten.
+    pub(crate) fn announce_position(&mut self, mail: &Verified<Payload>, now: Now) {
+        let (origin, sequence) = (mail.origin(), mail.sequence());
+        if origin != self.did
+            && leads_clock(sequence, now)
+            && sequence == self.position_of(origin, mail.class())
+        {
+            self.send_positions(origin, None, now);
+        }
+    }
+
     fn send_positions(&mut self, origin: Did, via: Option<Did>, now: Now) {
         if self.check_send(origin, now).is_err() {
             return;
@@ -218,10 +235,9 @@ impl Subsystem for PositionSubsystem {
     }
 
     fn link_up(&self, peer: &mut Peer, remote: Did, now: Now) {
-        let clock = sequence_at(now.wall_ms.saturating_add(LEAD_MIN_MS));
         if Class::ALL
             .iter()
-            .any(|class| peer.position_of(remote, *class) > clock)
+            .any(|class| leads_clock(peer.position_of(remote, *class), now))
         {
             peer.send_positions(remote, None, now);
         }

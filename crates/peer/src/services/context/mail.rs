@@ -105,6 +105,10 @@ impl MailContext<'_> {
         self.peer.staged.insert(ticket, Staged::Mail(digest));
     }
 
+    pub(crate) fn announce_position(&mut self, mail: &Verified<Payload>) {
+        self.peer.announce_position(mail, self.now);
+    }
+
     /// Ends a mail's custody. The outcome goes to [`taken_mail`](Self::taken_mail).
     pub(crate) fn stage_take(&mut self, id: Option<TakeId>, mail: Custodial<Verified<Payload>>) {
         let digest = mail.item().digest();

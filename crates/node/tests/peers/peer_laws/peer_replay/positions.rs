@@ -89,6 +89,25 @@ fn law_no_stream_stays_stale_after_a_clock_that_was_ahead() {
 }
 
 #[test]
+fn mail_of_a_lost_history_makes_no_later_message_stale() {
+    let mut mesh = Mesh::new(2, 4);
+    mesh.with_mail(64);
+    mesh.join_ring();
+    // The first mail starts the stream far ahead, and the second has a valid date.
+    for ahead_ms in [30 * DAY_MS, 0] {
+        mesh.set_clocks(&[0], ahead_ms);
+        mesh.mail(0, 1, b"forgotten");
+        mesh.run_for(2_000);
+    }
+    revert(&mut mesh, 0, Vec::new());
+    mesh.link(0, 1);
+    mesh.join_one(0);
+    mesh.run_for(20_000);
+    assert_eq!(mesh.fetched(1), 1);
+    assert!(arrives(&mut mesh, 0));
+}
+
+#[test]
 fn a_false_position_does_not_exhaust_a_stream() {
     let mut mesh = Mesh::new(2, 3);
     mesh.link(0, 1);
