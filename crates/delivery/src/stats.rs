@@ -59,6 +59,9 @@ pub struct QueueCounters {
     pub invalid_frames: u64,
     /// Conversations in which this node had acknowledged more than its restored store knows.
     pub restore_gaps: u64,
+    /// Messages that expired after a downtime which began before any peer had confirmed the clock.
+    /// If the clock was behind then, they expired early.
+    pub expired_undated: u64,
 }
 
 /// The state of the outbox and the receive queue.

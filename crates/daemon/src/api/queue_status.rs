@@ -228,6 +228,7 @@ impl From<QueueStats> for DeliveryReport {
             ("redelivered", counts.redelivered),
             ("invalid_frames", counts.invalid_frames),
             ("restore_gaps", counts.restore_gaps),
+            ("expired_undated", counts.expired_undated),
         ];
         let destinations = stats.destinations.iter().map(|it| BacklogReport {
             to: it.to.to_string(),

@@ -5,6 +5,9 @@
 //! number of dead destinations leaves room for a live one. Each application has a budget of its own,
 //! and all share the disk by the same rule.
 //!
+//! A backlog also leaves as much of the disk free as its largest message takes. Nodes that send to each
+//! other then cannot all lack the room to receive: the one with the most room fits any other's message.
+//!
 //! A send to many applies the rule to each recipient. Its body is charged to the budget once, but
 //! counts in full towards every backlog that keeps it in the outbox.
 
@@ -16,7 +19,7 @@ use super::Outbox;
 use super::conversation::Conversation;
 use crate::apps::UNDECLARED;
 use crate::machine::Context;
-use crate::{Action, DeliveryError};
+use crate::{Action, BODY_MAX_BYTES, DeliveryError};
 
 /// The reserve is this fraction of the budget.
 const RESERVED_FRACTION: u64 = 16;
@@ -26,6 +29,9 @@ const ONLINE_MS: u64 = 60_000;
 
 /// Answers that are remembered before the outdated ones are dropped.
 const ANSWERS_MAX: usize = 4_096;
+
+/// What a destination's disk needs for a message beyond its body, at most.
+const OVERHEAD_BYTES: u64 = 4_096;
 
 /// A request for room.
 struct Claim {
@@ -87,17 +93,44 @@ impl Outbox {
         messages: impl Iterator<Item = (&'a str, u64)>,
     ) -> Result<(), DeliveryError> {
         let mut by_app = BTreeMap::<u64, (usize, u64)>::new();
+        let (mut count, mut largest_bytes) = (0, 0);
         for (namespace, cost) in messages {
+            (count, largest_bytes) = (count + 1, cost.max(largest_bytes));
             let needs = by_app
                 .entry(cx.apps.number_of(namespace.as_bytes()))
                 .or_default();
             *needs = (needs.0 + 1, needs.1 + cost);
         }
         // Expired bodies are evicted to make room.
-        let mut room_bytes = cx.rows.room().saturating_add(cx.expired_bytes);
+        let (room_bytes, mut needed_bytes) = (cx.rows.room().saturating_add(cx.expired_bytes), 0);
         for (app, needs) in by_app {
-            self.check_budget(cx, (to, app), needs, 0, room_bytes)?;
-            room_bytes = room_bytes.saturating_sub(needs.1);
+            self.check_budget(
+                cx,
+                (to, app),
+                needs,
+                0,
+                room_bytes.saturating_sub(needed_bytes),
+            )?;
+            needed_bytes += needs.1;
+        }
+        // A lone message may take all the room, or it could never be sent.
+        let is_backlog = count > 1 || (count == 1 && self.has_pending(to));
+        needed_bytes += OVERHEAD_BYTES;
+        if !is_backlog || room_bytes >= needed_bytes + BODY_MAX_BYTES as u64 {
+            return Ok(());
+        }
+        for id in Vec::from_iter(self.to(to).map(|conversation| conversation.id)) {
+            if let Some(conversation) = self.conversations.get_mut(&id) {
+                largest_bytes = largest_bytes.max(conversation.largest_bytes(cx)?);
+            }
+        }
+        needed_bytes += largest_bytes;
+        if needed_bytes > room_bytes {
+            self.refused_room_bytes = Some(room_bytes);
+            return Err(DeliveryError::DiskFull {
+                room_bytes,
+                needed_bytes,
+            });
         }
         Ok(())
     }

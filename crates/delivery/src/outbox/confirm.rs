@@ -9,7 +9,7 @@ use std::ops::Range;
 use overlane_core::identity::CLOCK_SKEW_MS;
 
 use super::conversation::{Conversation, Ended};
-use super::shared;
+use super::{expired, shared};
 use crate::lineage::{Extent, Fate, Proof, UNKNOWN, digest, name};
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
@@ -77,12 +77,11 @@ impl Conversation {
                 if named && extent.term != name(term) {
                     return Ok(self.part(cx, term));
                 }
-                if named
-                    && extent.fate == Fate::Stored
+                if matches!(extent.fate, Fate::Stored | Fate::Fingerprinted)
                     && at < self.progress().ended_to
                     && !self.terms.is_own(at)
                 {
-                    self.report_arrivals(cx, &proof, at..end)?;
+                    self.correct_states(cx, &proof, at..end)?;
                 }
                 if end > self.progress().low {
                     let verdict = match named {
@@ -114,26 +113,30 @@ impl Conversation {
         Ok(Standing::Proved)
     }
 
-    /// Reports the messages at these stored offsets that this history has ended as never sent.
-    fn report_arrivals(&self, cx: &mut Context, proof: &Proof, mut stored: Range<u64>) -> Stored {
+    /// Makes the messages at these stored offsets unconfirmed if this history has ended them as never
+    /// sent. Neither their keys nor a bulk retry can then send them a second time.
+    fn correct_states(&self, cx: &mut Context, proof: &Proof, mut stored: Range<u64>) -> Stored {
         // The first parts of a large message are stored before its others can expire.
-        if proof
-            .extents
-            .iter()
-            .any(|extent| extent.fate == Fate::Expired)
-        {
-            return Ok(());
-        }
+        let is_cut_short = (proof.extents.iter())
+            .any(|extent| extent.fate == Fate::Expired && extent.first >= stored.end);
         while !stored.is_empty()
             && let Some((last, Ended { state, offsets })) =
                 cx.rows.seek(Table::Ended, &self.id, stored.start)?
         {
-            if matches!(state, SendState::Cancelled | SendState::Expired)
+            let corrected = match state {
+                SendState::Cancelled => Some(SendState::CancelledUnconfirmed),
+                SendState::Expired if !is_cut_short => Some(SendState::ExpiredUnconfirmed),
+                _ => None,
+            };
+            if let Some(state) = corrected
                 && let Some(&offset) = offsets.iter().find(|offset| stored.contains(offset))
             {
                 let id = MessageId::new(self.id, offset);
-                tracing::warn!(%id, %state, "a message has arrived all the same, because this home has forgotten sending it");
+                tracing::warn!(%id, %state, "a message may have arrived all the same, because this home has forgotten sending it");
                 self.note_rollback(cx);
+                expired::mark_unconfirmed(cx, self.id, offset)?;
+                cx.rows
+                    .put(Table::Ended.at(&self.id, last), &Ended { state, offsets });
             }
             stored.start = last + 1;
         }

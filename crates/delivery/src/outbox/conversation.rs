@@ -127,6 +127,8 @@ pub(super) struct Conversation {
     pub(super) in_doubt: bool,
     /// The size of the shared bodies of its pending messages; `None` until they are counted.
     shared_bytes: Option<u64>,
+    /// The largest body of its own since it was last empty; `None` until its pages are read.
+    largest_bytes: Option<u64>,
     /// The offset of a pending message whose shared body is too large to be mailed.
     pub(super) unmailable: Option<u64>,
     /// The page that this round is filling, and its size.
@@ -145,6 +147,7 @@ impl Conversation {
             local: head.to == own,
             features: (head.to == own).then_some(features::OWN),
             shared_bytes: (head.progress.messages == 0).then_some(0),
+            largest_bytes: None,
             unmailable: None,
             head,
             changed: false,
@@ -204,6 +207,7 @@ impl Conversation {
             self.set_features(cx, self.features.unwrap_or(0) | features::EXTENSIONS);
         }
         let offset = self.count_message(cx);
+        self.largest_bytes = (self.largest_bytes).map(|bytes| bytes.max(message.body.len() as u64));
         let earlier = self.tail.as_ref().and_then(|(page, _)| page.records.last());
         let label = label_after(earlier.map(|record| &record.namespace), &message);
         for record in Record::split(offset, label, message.body) {
@@ -273,12 +277,28 @@ impl Conversation {
         Ok(*self.shared_bytes.insert(bytes))
     }
 
+    /// An upper bound on its pending bodies that are not shared. The first call after a start reads
+    /// its pages.
+    pub(super) fn largest_bytes(&mut self, cx: &mut Context) -> Stored<u64> {
+        let (mut bytes, mut from) = (self.largest_bytes.unwrap_or(0), 0);
+        if self.largest_bytes.is_none() {
+            self.seal(cx);
+            while let Some((last, page)) = self.page(cx, from)? {
+                let sizes = page.records.iter().map(|record| record.total_bytes.into());
+                (bytes, from) = (sizes.fold(bytes, u64::max), last + 1);
+            }
+        }
+        bytes = bytes.min(self.progress().bytes);
+        Ok(*self.largest_bytes.insert(bytes))
+    }
+
     /// Counts a new message, and returns its offset.
     fn count_message(&mut self, cx: &mut Context) -> u64 {
         if self.progress().messages == 0 {
             // It may have emptied in this round, and an empty conversation receives no results.
             self.tx.reset(&self.head.progress);
             self.head.progress.since = cx.clock.now();
+            self.largest_bytes = Some(0);
         }
         self.open_term(cx);
         cx.counters.accepted += 1;

@@ -83,10 +83,40 @@ pub(super) fn trim(cx: &mut Context) -> Stored {
     while cx.expired_bytes > cx.limits.outbox_bytes.saturating_sub(used)
         || (cx.expired_bytes > 0 && cx.expired_bytes > cx.rows.room())
     {
-        match cx.rows.first_key(Table::Expired)? {
-            Some(key) => evict(cx, &key)?,
-            None => account(cx, 0, u64::MAX),
-        }
+        evict_first(cx)?;
+    }
+    Ok(())
+}
+
+fn evict_first(cx: &mut Context) -> Stored {
+    match cx.rows.first_key(Table::Expired)? {
+        Some(key) => evict(cx, &key)?,
+        None => account(cx, 0, u64::MAX),
+    }
+    Ok(())
+}
+
+/// Evicts rows if that gives the disk room for an incoming message of this size.
+pub(crate) fn make_room(cx: &mut Context, bytes: u64) -> Stored {
+    let lacking_bytes = bytes.saturating_sub(cx.rows.room());
+    let kept_bytes = cx.expired_bytes.checked_sub(lacking_bytes);
+    while kept_bytes.is_some_and(|kept_bytes| cx.expired_bytes > kept_bytes) {
+        evict_first(cx)?;
+    }
+    Ok(())
+}
+
+/// Makes the bodies that ended with the one at this offset count as unconfirmed in a retry.
+pub(super) fn mark_unconfirmed(cx: &mut Context, id: ConversationId, offset: u64) -> Stored {
+    if let Some((last, mut row)) = cx.rows.seek::<ExpiredPage>(Table::Expired, &id, offset)?
+        && row
+            .page
+            .records
+            .iter()
+            .any(|record| record.offset == offset)
+    {
+        row.state = SendState::ExpiredUnconfirmed;
+        cx.rows.put(Table::Expired.at(&id, last), &row);
     }
     Ok(())
 }

@@ -48,6 +48,7 @@ use bulk::Bulk;
 pub(crate) use bulk::Operation;
 use calls::Calls;
 use conversation::{Conversation, Ended, Head};
+pub(crate) use expired::make_room;
 use fanout::Starts;
 pub use fanout::{BACKLOG_FULL, BEHIND_SHARED};
 pub use headers::HEADERS_DROPPED;
@@ -497,6 +498,14 @@ impl Outbox {
             let starts = first.start()..last + 1;
             if !conversation.recall(&starts) {
                 return Ok(false);
+            }
+            if cx.clock.is_undated(page.expires) {
+                let messages = page
+                    .records
+                    .iter()
+                    .filter(|record| record.part == 0)
+                    .count();
+                cx.counters.expired_undated += messages as u64;
             }
             conversation.give_up(
                 cx,

@@ -607,6 +607,7 @@ impl ReceiveQueue {
                 intake.gaps.insert(key);
                 intake.owed.entry(key).or_insert((key.0, None));
             } else {
+                crate::outbox::make_room(cx, bytes)?;
                 intake.blocked.insert(key, (app, bytes));
             }
         }

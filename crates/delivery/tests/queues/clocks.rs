@@ -99,6 +99,20 @@ fn downtime_counts_after_clock_confirmation() {
 }
 
 #[test]
+fn an_expiry_is_reported_if_its_downtime_began_on_an_unconfirmed_clock() {
+    for (mut pair, reported) in [(Pair::strangers(), 1), (apart(), 0)] {
+        (pair.linked, pair.holds) = (false, false);
+        let id = keyed(&mut pair).id;
+        let wall_ms = pair.a.now.wall_ms + 8 * DAY_MS;
+        set_clock(&mut pair, wall_ms, true);
+        pair.link(true);
+        pair.run(2);
+        assert!(pair.a.status(id).state.is_final() && pair.b.drain().is_empty());
+        assert_eq!(pair.a.stats().counters.expired_undated, reported);
+    }
+}
+
+#[test]
 fn downtime_counts_after_a_clock_that_was_ahead_is_corrected() {
     let mut pair = apart();
     let confirm = |pair: &mut Pair| {

@@ -31,6 +31,7 @@ mod rollbacks;
 mod sending;
 mod states;
 mod summaries;
+mod volumes;
 mod wakes;
 mod withdrawals;
 mod workers;

@@ -13,6 +13,8 @@ use overlane_delivery::*;
 pub(crate) struct Contents {
     pub(crate) rows: BTreeMap<Vec<u8>, Vec<u8>>,
     pub(crate) full: bool,
+    /// The size of its volume, if that is small.
+    pub(crate) volume_bytes: Option<u64>,
 }
 
 #[derive(Clone, Default)]
@@ -23,6 +25,12 @@ impl QueueStore for Memory {
         let contents = self.0.lock().unwrap();
         let row = contents.rows.range(from.to_vec()..=to.to_vec()).next();
         Ok(row.map(|(key, value)| (key.clone(), value.clone())))
+    }
+
+    fn room(&mut self) -> Option<u64> {
+        let contents = self.0.lock().unwrap();
+        let sizes = contents.rows.values().map(|value| value.len() as u64);
+        Some(contents.volume_bytes?.saturating_sub(sizes.sum()))
     }
 
     fn commit(&mut self, changes: &Changes) -> Result<(), StoreError> {

@@ -109,20 +109,34 @@ fn law_a_first_contact_is_confirmed_by_its_content() {
 }
 
 #[test]
-fn a_sender_reports_that_a_lost_history_sent_what_it_has_cancelled() {
-    let mut pair = Pair::acquainted();
-    (pair.linked, pair.holds) = (false, false);
-    pair.send(["first"]);
-    pair.run(2);
-    let id = pair.send(["cancelled"])[0];
-    let image = pair.a.backup();
-    pair.link(true);
-    pair.run(2);
-    pair.a.revert(image);
-    pair.a.ask(Request::Cancel(id)).unwrap();
-    assert_states(&mut pair, &[id], SendState::Cancelled);
-    pair.run(2);
-    assert_eq!(pair.a.stats().rollback_witnesses, [B]);
+fn a_sender_corrects_the_state_of_a_message_that_a_lost_history_sent() {
+    for (claimed, corrected) in [
+        (SendState::Cancelled, SendState::CancelledUnconfirmed),
+        (SendState::Expired, SendState::ExpiredUnconfirmed),
+    ] {
+        let mut pair = Pair::acquainted();
+        (pair.linked, pair.holds) = (false, false);
+        pair.send(["first"]);
+        pair.run(2);
+        let mut message = NewMessage::new("command");
+        (message.key, message.ttl_ms) = (Some("key".into()), 60_000);
+        let send = || Request::Send(B, vec![message.clone()]);
+        let id = pair.a.statuses(send()).unwrap()[0].id;
+        let image = pair.a.backup();
+        pair.link(true);
+        pair.run(2);
+        pair.a.revert(image);
+        match claimed {
+            SendState::Cancelled => drop(pair.a.ask(Request::Cancel(id))),
+            _ => pair.a.pass(60_000),
+        }
+        assert_states(&mut pair, &[id], claimed);
+        pair.run(2);
+        assert_eq!(pair.a.stats().rollback_witnesses, [B]);
+        pair.a.restart();
+        assert_states(&mut pair, &[id], corrected);
+        assert!(pair.a.statuses(send()).unwrap()[0].duplicate);
+    }
 }
 
 #[test]

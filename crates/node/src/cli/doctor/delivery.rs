@@ -94,6 +94,7 @@ fn steps(report: &DeliveryReport, overlane: &str) -> Vec<Step> {
     steps.extend(report.apps.iter().map(|it| app(it, overlane)));
     steps.extend(parked(report, overlane));
     steps.extend(restore_gaps(report));
+    steps.extend(undated_expiries(report, overlane));
     steps.extend(rollbacks(report, overlane));
     steps
 }
@@ -310,6 +311,26 @@ fn restore_gaps(report: &DeliveryReport) -> Option<Step> {
     let step = Step::good("restore", "look for gaps left by a restore", found);
     let meaning = "messages delivered after the backup are missing, and senders have deleted them";
     let next = "ask the senders for any that were not processed".to_owned();
+    Some(step.but(Finding::Warning, meaning, next))
+}
+
+fn undated_expiries(report: &DeliveryReport, overlane: &str) -> Option<Step> {
+    let messages = report
+        .counters
+        .get("expired_undated")
+        .filter(|count| **count > 0)?;
+    let found = format!(
+        "{} from before this node's first link expired",
+        counted(messages, "message")
+    );
+    let step = Step::good(
+        "expiry",
+        "look for messages that may have expired early",
+        found,
+    );
+    let meaning = "if the clock was behind then, its correction has counted as downtime";
+    let next =
+        format!("`{overlane} outbox list --failed`, then `outbox retry ID` for those still wanted");
     Some(step.but(Finding::Warning, meaning, next))
 }
 
