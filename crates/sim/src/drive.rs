@@ -389,7 +389,7 @@ impl World<'_> {
                     });
                 if matches!(refusal, Refusal::Seal(SealError::DoesNotOpen)) {
                     self.check_unopened(node, None);
-                } else if !self.checks.sequences.explains(&refusal)
+                } else if (self.healed_ms.is_some() || !self.checks.sequences.explains(&refusal))
                     && !self.involves_hostile(node, peer, &refusal)
                     && !self.is_caused_by_tiny_table(node, &refusal)
                     && !self.is_caused_by_access(&refusal)

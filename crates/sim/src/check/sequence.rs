@@ -28,7 +28,7 @@ impl Sequence {
     }
 
     /// Whether a transaction is stale because of a position that its origin can learn only from
-    /// the destination. After healing, its loss is a violation all the same.
+    /// the destination. That excuses it only until the network has healed.
     pub(crate) fn explains(&self, refusal: &Refusal) -> bool {
         matches!(refusal, Refusal::Replay(Stale { stream, sequence, .. })
             if self.misdated.contains(&stream.origin) && self.forgotten.get(stream) > Some(sequence))

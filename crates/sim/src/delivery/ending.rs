@@ -159,6 +159,10 @@ impl World<'_> {
             Stage::Audit if self.has_condition(Condition::ShortWakes) => {
                 (PROGRESS, None, Stage::Wakes)
             }
+            // All nodes have restarted, so the time that mail had after the healing says nothing.
+            Stage::Wakes if self.unsettled_reading().is_none() && self.mail_owed() > 0 => {
+                (PROGRESS, Some("mail is not fetched".to_owned()), stage)
+            }
             Stage::Wakes => (
                 EXPIRY,
                 self.unsettled_reading()
@@ -243,8 +247,20 @@ impl World<'_> {
                         .iter()
                         .any(|state| state.number == node && state.restored)
                 };
-                if let Some(text) = self.delivery.checks.unreported_rollback(is_restored) {
-                    self.record_violation("a rollback is reported", text);
+                let checks = &self.delivery.checks;
+                for (invariant, missing) in [
+                    (
+                        "a rollback is reported",
+                        checks.unreported_rollback(is_restored),
+                    ),
+                    (
+                        "an exception is reported",
+                        checks.unreported_exception(is_restored),
+                    ),
+                ] {
+                    if let Some(text) = missing {
+                        self.record_violation(invariant, text);
+                    }
                 }
             }
             Stage::Wakes => self.begin_lonely_wakes(),

@@ -99,11 +99,14 @@ impl World<'_> {
             self.after(CLOCK_CHECK_MS, Event::ReadClock(node));
         }
         // A node that never saw the right time gets the same inputs as after a real downtime.
-        let is_like_downtime =
-            step_ms <= DOWNTIME_TRUSTED_MS || self.delivery.always_behind.contains(&node);
-        if wrong_by_ms > before_ms && is_like_downtime {
+        let is_undated = self.delivery.always_behind.contains(&node);
+        if wrong_by_ms > before_ms {
             for sent in self.delivery.checks.sent_by(node) {
-                sent.stepped_ms += step_ms;
+                if step_ms <= DOWNTIME_TRUSTED_MS {
+                    sent.stepped_ms += step_ms;
+                } else if is_undated {
+                    sent.undated_ms += step_ms;
+                }
             }
         }
     }

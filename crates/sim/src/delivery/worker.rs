@@ -147,10 +147,13 @@ impl World<'_> {
         self.schedule_worker(node)
     }
 
-    /// Shows the checkers which rollbacks a node reports. Its next start forgets them.
+    /// Shows the checkers which rollbacks and early expiries a node reports. Its next start forgets them.
     pub(crate) fn collect_rollback_reports(&mut self, node: usize) -> Option<()> {
         let stats = self.worker(node)?.queues.stats();
         let reports = &mut self.delivery.checks.reports;
+        reports
+            .undated
+            .extend((stats.counters.expired_undated > 0).then_some(node));
         let number = |did| self.by_did.get(did).copied();
         let senders = stats.restore_gap_senders.iter().filter_map(number);
         reports.gaps.extend(senders.map(|from| (from, node)));

@@ -56,15 +56,14 @@ impl Invariant for Durable {
                     SendState::Cancelled | SendState::CancelledUnconfirmed => sent.cancelled,
                     SendState::Expired | SendState::ExpiredUnconfirmed => {
                         // `early_expiry` judges the time.
-                        sent.ttl_ms.is_some() || sent.outlived || sent.stepped_ms > 0
+                        sent.ttl_ms.is_some() || sent.outlived || sent.undated_ms > 0
                     }
                     SendState::Unconfirmed => sent.restores > 0 || !sent.queued,
                     _ => true,
                 };
                 match sent.ended {
-                    Some(ended) => {
-                        (ended != state).then(|| format!("it was {ended} and is now {state}"))
-                    }
+                    Some(ended) => (ended != state && !sent.is_corrected_to(state))
+                        .then(|| format!("it was {ended} and is now {state}")),
                     None => (!justified).then(|| format!("it is {state} for no reason")),
                 }
             }
@@ -195,9 +194,9 @@ impl Invariant for Ordered {
                     return Some(format!("node {node} got it altered or misrouted"));
                 }
                 if let Some(id) = self.ids.insert(serial, message.id) {
-                    // If both ends went back in time, neither knows the first id.
-                    let is_unknowable = sent.restores > 0 && self.erased.contains(&serial);
-                    return (id != message.id && !is_unknowable)
+                    // A destination that has forgotten the first id cannot know that the sender has
+                    // changed it. `unreported_exception` demands the sender's report of that.
+                    return (id != message.id && !self.erased.contains(&serial))
                         .then(|| format!("queued as {id} and as {}", message.id));
                 }
                 let arrived = self.arrived.entry((sent.from, node)).or_default();
@@ -311,7 +310,8 @@ impl Invariant for Final {
         let both = match observed {
             // The first report of this state was judged.
             Observed::State(..) if sent.ended.is_some() => false,
-            // Its sender cannot know what the lost history did with it.
+            // Its sender cannot know what the lost history did with it. `unreported_exception`
+            // demands its report.
             Observed::State(_, SendState::Cancelled | SendState::Expired) if sent.reverted => false,
             Observed::Refused(_)
             | Observed::State(_, SendState::Cancelled | SendState::Expired | SendState::Rejected) => {

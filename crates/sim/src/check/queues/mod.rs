@@ -90,8 +90,10 @@ pub(crate) struct Sent {
     pub(crate) accepted_ms: u64,
     /// Whether its sender has restarted since the submission.
     pub(crate) restarted: bool,
-    /// The sum of the forward steps since the submission that its sender can mistake for downtime.
+    /// The sum of the small forward steps of its sender's clock since the submission.
     pub(crate) stepped_ms: u64,
+    /// The same for the large steps of a clock that has been behind since its node's first start.
+    pub(crate) undated_ms: u64,
     /// Whether it has been on the destination's disk.
     pub(crate) stored: bool,
     pub(crate) id: Option<MessageId>,
@@ -110,6 +112,16 @@ impl Sent {
             bytes: bytes.next_multiple_of(TRAILER_BYTES),
             ..Self::default()
         }
+    }
+
+    /// Whether a reverted sender takes back its claim that the message never left.
+    fn is_corrected_to(&self, state: SendState) -> bool {
+        self.reverted
+            && matches!(
+                (self.ended, state),
+                (Some(SendState::Cancelled), SendState::CancelledUnconfirmed)
+                    | (Some(SendState::Expired), SendState::ExpiredUnconfirmed)
+            )
     }
 
     pub(crate) fn is_pending(&self) -> bool {
@@ -367,11 +379,24 @@ impl QueueChecks {
         self.note_undone(observed);
         let serial = observed.serial();
         let sent = serial.and_then(|serial| Some((serial, self.sent.get(&serial)?)));
+        if let (Observed::Leased(_, message), Some(serial)) = (observed, serial) {
+            self.reports
+                .ids
+                .entry(serial)
+                .or_default()
+                .insert(message.id);
+        }
         let early = match (observed, sent) {
             (
                 Observed::State(_, SendState::Expired | SendState::ExpiredUnconfirmed),
                 Some((_, sent)),
-            ) if sent.ended.is_none() => sent.early_expiry(true_ms),
+            ) if sent.ended.is_none() => {
+                let is_early = sent.early_expiry(true_ms, 0).is_some();
+                self.reports
+                    .expired_early
+                    .extend(is_early.then_some(sent.from));
+                sent.early_expiry(true_ms, sent.undated_ms)
+            }
             _ => None,
         };
         let violations = self.invariants.iter_mut();
@@ -393,6 +418,7 @@ impl QueueChecks {
         match *observed {
             Observed::Accepted(_, id) => (sent.id, sent.accepted_ms) = (Some(id), now_ms),
             Observed::OnDisk(node, _) => sent.stored |= node == sent.to,
+            Observed::State(_, state) if sent.is_corrected_to(state) => sent.ended = Some(state),
             Observed::State(_, state) if state.is_final() => {
                 sent.ended = sent.ended.or(Some(state))
             }

@@ -1,11 +1,13 @@
 //! Invariant **a rollback is reported**: a node that has gone back in time says so, if the other end
 //! of a conversation has kept the evidence.
+//!
+//! Invariant **an exception is reported**: so is each effect that no node could have prevented.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use overlane_delivery::SendState;
+use overlane_delivery::{MessageId, SendState};
 
-use super::{Flow, QueueChecks, Serial};
+use super::{Flow, QueueChecks, Serial, never_arrives};
 
 #[derive(Debug, Default)]
 pub(crate) struct Reports {
@@ -13,6 +15,12 @@ pub(crate) struct Reports {
     pub(crate) gaps: BTreeSet<Flow>,
     /// The flows whose sender has reported that it has forgotten messages.
     pub(crate) reuses: BTreeSet<Flow>,
+    /// The nodes that have reported that messages may have expired early.
+    pub(crate) undated: BTreeSet<usize>,
+    /// The nodes at which some did.
+    pub(super) expired_early: BTreeSet<usize>,
+    /// The ids under which consumers got each message.
+    pub(super) ids: BTreeMap<Serial, BTreeSet<MessageId>>,
     /// The nodes that have gone back in time.
     pub(super) reverted: BTreeSet<usize>,
     /// The messages that their destination has stored, but not in its current history.
@@ -20,6 +28,36 @@ pub(crate) struct Reports {
 }
 
 impl QueueChecks {
+    /// Describes an exception to the guarantees that its sender has not reported, once every flow
+    /// has carried a last message.
+    pub(crate) fn unreported_exception(
+        &self,
+        is_restored: impl Fn(usize) -> bool,
+    ) -> Option<String> {
+        let reports = &self.reports;
+        if let Some(node) = reports.expired_early.difference(&reports.undated).next() {
+            return Some(format!("node {node} has silently expired a message early"));
+        }
+        self.sent.iter().find_map(|(serial, sent)| {
+            let (ids, flow @ (from, to)) = (reports.ids.get(serial)?, (sent.from, sent.to));
+            if reports.reuses.contains(&flow) || is_restored(from) {
+                return None;
+            }
+            if ids.len() > 1 {
+                return Some(format!(
+                    "node {from} has silently given message {serial} a second id"
+                ));
+            }
+            let has_evidence = !sent.forgotten && !reports.erased.contains(serial);
+            let state = sent
+                .ended
+                .filter(|state| has_evidence && never_arrives(*state))?;
+            Some(format!(
+                "node {from} still calls message {serial} {state}, which node {to} has"
+            ))
+        })
+    }
+
     /// Describes a missing report, once every flow has carried a last message. An operator who has
     /// restored a sender needs none.
     pub(crate) fn unreported_rollback(

@@ -26,10 +26,15 @@ impl Sent {
         self.ttl_ms.unwrap_or(TTL_DEFAULT_MS)
     }
 
-    /// Describes an expiry at the true time `true_ms`, if that is too early.
-    pub(super) fn early_expiry(&self, true_ms: u64) -> Option<String> {
+    /// Describes an expiry at the true time `true_ms`, if that is too early even after a further step
+    /// of `undated_ms`.
+    pub(super) fn early_expiry(&self, true_ms: u64, undated_ms: u64) -> Option<String> {
         let (age_ms, ttl_ms) = (true_ms - self.submitted_ms, self.lifetime_ms());
-        let unknowable_ms = if self.restarted { self.stepped_ms } else { 0 };
+        let unknowable_ms = if self.restarted {
+            self.stepped_ms + undated_ms
+        } else {
+            0
+        };
         (age_ms + age_ms / DRIFT_ONE_IN + 1 + unknowable_ms < ttl_ms)
             .then(|| format!("it expired after {age_ms} of {ttl_ms} ms"))
     }
