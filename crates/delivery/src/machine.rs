@@ -156,6 +156,7 @@ impl Queues {
             counters: QueueCounters::default(),
             outbox_bytes: 0,
             reads_parts: false,
+            spares_disk: false,
             random: blake3::Hasher::new_keyed(&seed).finalize_xof(),
             last_token: UNTRACKED,
             staged: Vec::new(),
@@ -235,6 +236,12 @@ impl Queues {
     /// of a crash singly. Otherwise it takes whole batches, and a crash is blamed on the oldest message.
     pub fn always_isolate_suspects(&mut self) {
         self.queue.always_isolates = true;
+    }
+
+    /// From now on, a node without links stops holding its own mail once a backlog is 15 seconds old.
+    /// That saves disk writes; the later messages are `queued` instead of `held` until it has a link.
+    pub fn spare_disk(&mut self) {
+        self.cx.spares_disk = true;
     }
 
     /// Gives consumers in other processes a moment to [resume](crate::Request::Resume) their leases.

@@ -33,6 +33,8 @@ pub(crate) struct Context {
     pub(crate) expired_bytes: u64,
     /// Whether consumers read large bodies with [`Queues::read_part`](super::Queues::read_part).
     pub(crate) reads_parts: bool,
+    /// Whether [`Queues::spare_disk`](super::Queues::spare_disk) was called.
+    pub(crate) spares_disk: bool,
     pub(super) random: blake3::OutputReader,
     pub(super) last_token: u64,
     /// Outputs that wait for the next commit.

@@ -20,8 +20,9 @@ use crate::{
 /// The code that stands for [`SendStatus::headers_dropped`] where a state has only a problem.
 pub const HEADERS_DROPPED: &str = "delivery/headers_dropped";
 
-/// A node without links stops leaving mail with itself once a backlog is this old. Nobody can fetch
-/// that mail, and each costs more disk writes than its message. The first link resumes the deposits.
+/// A node that spares its disk and has no links stops leaving mail with itself once a backlog is this
+/// old. Nobody can fetch that mail, and each costs more disk writes than its message. The first link
+/// resumes the deposits.
 const ISOLATED_MAIL_MS: u64 = 15_000;
 
 impl Outbox {
@@ -98,7 +99,8 @@ impl Conversation {
         from: u64,
     ) -> Stored<Option<(Draft, bool)>> {
         let progress = self.progress();
-        if cx.linked.is_empty()
+        if cx.spares_disk
+            && cx.linked.is_empty()
             && cx.clock.since_ms(progress.since) >= ISOLATED_MAIL_MS
             && let Some(last) = progress.deposits.last()
             && last.holds.iter().all(|hold| hold.by == cx.own)

@@ -152,8 +152,20 @@ fn a_key_whose_messages_have_expired_sends_again_on_any_later_day() {
 }
 
 #[test]
+fn an_isolated_node_holds_its_own_mail_by_default() {
+    let mut pair = isolated(Pair::acquainted());
+    pair.link(false);
+    for key in ["a", "b"] {
+        let id = send(&mut pair, key, DAY_MS).id;
+        pair.run(20);
+        assert_eq!(pair.a.status(id).state, SendState::Held);
+    }
+}
+
+#[test]
 fn an_isolated_node_stops_mailing_to_itself_until_it_has_a_link() {
     let mut pair = isolated(Pair::acquainted());
+    pair.a.queues.spare_disk();
     pair.link(false);
     let ids = ["a", "b", "c"].map(|key| {
         let id = send(&mut pair, key, DAY_MS).id;

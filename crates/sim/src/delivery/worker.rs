@@ -108,6 +108,9 @@ impl World<'_> {
             .ok()?;
         queues.use_allowance();
         queues.always_isolate_suspects();
+        if node.is_multiple_of(2) {
+            queues.spare_disk();
+        }
         if had_failed {
             queues.excuse_interruption();
         }
