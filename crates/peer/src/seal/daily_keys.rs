@@ -197,14 +197,22 @@ impl DailyKeys {
         }
     }
 
-    /// Advances to `now`. Returns whether a key was made or erased.
+    /// Advances to `now`. Returns whether a key was made, erased or dated much later.
     pub(super) fn advance(&mut self, entropy: Entropy, now: Now) -> bool {
         self.pass(now.steady_ms.saturating_sub(self.steady_ms));
         self.steady_ms = self.steady_ms.max(now.steady_ms);
         let in_use = [self.newest(), self.announced()];
-        for key in &mut self.keys {
-            let since_ms = self.unstepped_ms.saturating_sub(key.announced_ms);
+        let (mut older_ms, mut redated) = (0, false);
+        for key in self.keys.iter_mut().rev() {
+            // A key that was made while the clock was behind is still younger than those before it.
+            let since_ms = self
+                .unstepped_ms
+                .saturating_sub(key.announced_ms.max(older_ms));
+            if key.announced_ms <= self.unstepped_ms {
+                older_ms = older_ms.max(key.announced_ms);
+            }
             if in_use.contains(&Some(key.secret.key())) && !(self.is_starting && key.is_durable) {
+                redated |= now.wall_ms > key.announced_ms.saturating_add(MARGIN_MS / 2);
                 (key.idle_ms, key.announced_ms) = (0, key.announced_ms.max(now.wall_ms));
             } else if self.is_clock_confirmed && since_ms < DOWNTIME_MAX_MS {
                 key.idle_ms = key.idle_ms.max(since_ms);
@@ -215,7 +223,7 @@ impl DailyKeys {
         let erased = self.keys.len() < before;
         let Some(seed) = self.is_rotation_due().then(entropy).flatten() else {
             self.is_starting &= self.keys.iter().any(|it| !it.is_durable);
-            return erased;
+            return erased || redated;
         };
         self.keys.reserve_exact(DAILY_KEYS_MAX - self.keys.len());
         self.keys.insert(0, Key::new(seed, 0, now.wall_ms, false));

@@ -125,6 +125,21 @@ fn law_downtime_counts_once_a_peer_confirms_the_clock() {
 }
 
 #[test]
+fn a_key_made_under_a_clock_that_was_behind_survives_the_correction() {
+    let mut node = Node::start();
+    node.restart_at(START.wall_ms - 50 * DAY);
+    let key = node.keys.announced().unwrap();
+    assert!(
+        node.keys.advance(entropy, START),
+        "the new date is to be saved"
+    );
+    // The node crashes before that save.
+    node.restart_at(START.wall_ms + 1_000);
+    node.link();
+    assert!(node.has_on_disk(key));
+}
+
+#[test]
 fn restarts_with_a_flapping_clock_fill_the_table_and_erase_nothing() {
     let mut node = Node::start();
     let first = node.keys.announced().unwrap();
