@@ -98,6 +98,22 @@ fn mail_to_an_online_node_is_delivered() {
     }
 }
 
+#[test]
+fn mail_that_reaches_a_holder_after_its_owner_returned_is_announced() {
+    let mut mesh = Mesh::new(3, 1);
+    mesh.with_mail(INBOX_MAILS);
+    mesh.link(0, 1);
+    mesh.join_ring();
+    // The sender has no link, and only a later deposit brings its mail out.
+    mesh.mail(2, 1, b"late");
+    mesh.run_for(20_000);
+    let signed = mesh.nodes[2].receipts().pop().unwrap().signed;
+    mesh.say_of_mail(1, mesh.nodes[0].did, &Said::Deposit(signed.to_vec()));
+    assert_eq!(mesh.fetched(1), 0);
+    mesh.run_for(2_000);
+    assert_eq!(mesh.fetched(1), 1);
+}
+
 fn law_mail_comes_once_to_one_who_was_away() {
     for seed in SEEDS {
         let mut mesh = ring_of(6, seed, INBOX_MAILS);

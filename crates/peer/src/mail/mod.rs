@@ -283,6 +283,10 @@ impl MailContext<'_> {
     /// Records how many mails are held here for `owner`.
     fn note_holds(&mut self, owner: Did, mails: u64) {
         let before = self.state().holdings.inboxes.insert(owner, mails);
+        // A linked owner has already fetched, and would find this mail only in its next round.
+        if before.unwrap_or_default() < mails && self.linked_peers().contains(&owner) {
+            self.submit_mail_job(Job::Met(owner), false);
+        }
         if before.unwrap_or_default() != mails {
             self.notify(Event::Mail(MailEvent::Holds { owner, mails }));
         }
