@@ -191,6 +191,7 @@ impl Clock {
         self.steady_ms = self.steady_ms.max(now.steady_ms);
         let step_ms = now.wall_ms.abs_diff(self.state.wall_ms);
         if step_ms < STEP_MIN_MS {
+            self.state.follow_drift(now.wall_ms);
             return None;
         }
         self.changed = true;
@@ -343,6 +344,17 @@ impl Clock {
 }
 
 impl State {
+    /// Adopts a reading that differs only by drift, which the next start would take for downtime.
+    fn follow_drift(&mut self, wall_ms: u64) {
+        let drift_ms = wall_ms.wrapping_sub(self.wall_ms).cast_signed();
+        for era in &mut self.earlier {
+            era.wall_ms = era
+                .wall_ms
+                .map(|unset_ms| unset_ms.saturating_add_signed(drift_ms));
+        }
+        self.wall_ms = wall_ms;
+    }
+
     /// Whether the wall clock was confirmed or has gained time since the current era began.
     /// Otherwise it may lack earlier downtimes, which must not age this era's stamps.
     fn was_clock_set(&self) -> bool {

@@ -45,6 +45,16 @@ impl Conversation {
         self.progress().sent == u64::MAX && !self.local
     }
 
+    /// Probes the destination of an idle conversation that this run has not compared with it. By mail,
+    /// finding a rollback would cost the next message a further exchange.
+    pub(super) fn compare_histories(&mut self, cx: &mut Context) {
+        let is_idle = self.progress().messages == 0 && !self.progress().closed;
+        if is_idle && self.terms.are_sent() && !self.terms.compared && !self.is_restored() {
+            self.probe(cx);
+            self.tx.reset(&self.head.progress);
+        }
+    }
+
     /// Ends the messages that an acknowledgement decides.
     pub(super) fn confirm(
         &mut self,
@@ -81,7 +91,7 @@ impl Conversation {
                     && at < self.progress().ended_to
                     && !self.terms.is_own(at)
                 {
-                    self.correct_states(cx, &proof, at..end)?;
+                    self.correct_states(cx, &proof, at..end, named)?;
                 }
                 if end > self.progress().low {
                     let verdict = match named {
@@ -114,8 +124,15 @@ impl Conversation {
     }
 
     /// Makes the messages at these stored offsets unconfirmed if this history has ended them as never
-    /// sent. Neither their keys nor a bulk retry can then send them a second time.
-    fn correct_states(&self, cx: &mut Context, proof: &Proof, mut stored: Range<u64>) -> Stored {
+    /// sent. Neither their keys nor a bulk retry can then send them a second time. Unless the
+    /// offsets are `named` by their term, other messages may have them, and only the rollback is certain.
+    fn correct_states(
+        &self,
+        cx: &mut Context,
+        proof: &Proof,
+        mut stored: Range<u64>,
+        named: bool,
+    ) -> Stored {
         // The first parts of a large message are stored before its others can expire.
         let is_cut_short = (proof.extents.iter())
             .any(|extent| extent.fate == Fate::Expired && extent.first >= stored.end);
@@ -131,9 +148,12 @@ impl Conversation {
             if let Some(state) = corrected
                 && let Some(&offset) = offsets.iter().find(|offset| stored.contains(offset))
             {
-                let id = MessageId::new(self.id, offset);
-                tracing::warn!(%id, %state, "a message may have arrived all the same, because this home has forgotten sending it");
                 self.note_rollback(cx);
+                if !named {
+                    break;
+                }
+                let id = MessageId::new(self.id, offset);
+                tracing::warn!(%id, %state, "a message has arrived all the same, because this home has forgotten sending it");
                 expired::mark_unconfirmed(cx, self.id, offset)?;
                 cx.rows
                     .put(Table::Ended.at(&self.id, last), &Ended { state, offsets });

@@ -300,6 +300,7 @@ impl Conversation {
             self.head.progress.since = cx.clock.now();
             self.largest_bytes = Some(0);
         }
+        self.tx.end_link_wait();
         self.open_term(cx);
         cx.counters.accepted += 1;
         let app = self.scope.app.as_deref();

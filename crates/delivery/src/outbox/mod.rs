@@ -125,6 +125,9 @@ impl Outbox {
             conversation.load_stranger(cx, restored)?;
             conversation.load_terms(cx)?;
             conversation.load_copies(cx)?;
+            if conversation.progress().capable {
+                conversation.tx.deposit_at_ms = Some(cx.after(transmit::FIRST_LINK_MS));
+            }
             let features = cx.rows.get(&Table::Features.key(&conversation.id))?;
             conversation.features = conversation.features.or(features);
             let scope = cx.rows.get(&Table::Scope.key(&conversation.id))?;
@@ -432,9 +435,13 @@ impl Outbox {
             .into_iter()
             .flat_map(|destination| &destination.conversations)
         {
-            if let Some(conversation) = self.conversations.get_mut(id)
-                && conversation.copies.handle(cx, input)
-            {
+            let Some(conversation) = self.conversations.get_mut(id) else {
+                continue;
+            };
+            if matches!(input, Input::Linked(_)) {
+                conversation.compare_histories(cx);
+            }
+            if conversation.copies.handle(cx, input) {
                 self.touched.insert(to);
             }
         }

@@ -44,6 +44,8 @@ pub(super) struct Terms {
     pub(super) proved_to: u64,
     /// Whether the destination has answered a probe in this run.
     pub(super) probed: bool,
+    /// Whether it has sent any live acknowledgement in this run.
+    pub(super) compared: bool,
 }
 
 impl Terms {

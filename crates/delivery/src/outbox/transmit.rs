@@ -43,6 +43,10 @@ const PROBE_SPACING_MS: u64 = 100;
 /// Retries after holders refused or evicted a mail.
 pub(crate) const REDEPOSIT: Backoff = Backoff::new(5_000, 900_000);
 
+/// After a start, a backlog waits this long for a link before the node mails it to itself. A deposit
+/// that a power cut interrupts counts as having left.
+pub(super) const FIRST_LINK_MS: u64 = 500;
+
 /// Mails of one conversation with holders at once.
 const DEPOSITS_MAX: usize = 256;
 
@@ -177,6 +181,11 @@ impl Transmitter {
             self.retries = 0;
             self.due_ms = self.due_ms.min(Some(self.probed_ms + PROBE_SPACING_MS));
         }
+    }
+
+    /// Ends the wait of [`FIRST_LINK_MS`], but no backoff.
+    pub(super) fn end_link_wait(&mut self) {
+        self.deposit_at_ms.take_if(|_| self.deposit_retries == 0);
     }
 
     /// Like [`hurry`](Self::hurry), for deposits too.
@@ -396,6 +405,7 @@ impl Conversation {
             ack.rejected = None;
         }
         let standing = self.confirm(cx, &ack, proof)?;
+        self.terms.compared |= !by_mail;
         self.terms.probed |= resumes && !by_mail;
         match standing {
             Standing::Parted => return Ok(()),

@@ -133,6 +133,18 @@ fn downtime_counts_after_a_clock_that_was_ahead_is_corrected() {
 }
 
 #[test]
+fn drift_before_a_send_is_no_downtime() {
+    let mut pair = apart();
+    pair.a.now.wall_ms += 900;
+    pair.run(2);
+    let id = keyed(&mut pair).id;
+    pair.a.queues.close();
+    pair.a.restart();
+    pair.a.pass(DAY_MS - 1);
+    assert_eq!(pair.a.status(id).state, SendState::Queued);
+}
+
+#[test]
 fn uptime_and_short_gaps_count_without_a_peer() {
     type Wait = fn(&mut Pair);
     let waits: [Wait; 3] = [

@@ -184,6 +184,24 @@ fn a_rejection_in_a_lost_history_rejects_no_other_message() {
 }
 
 #[test]
+fn an_idle_sender_finds_its_rollback_at_the_next_link() {
+    let mut pair = Pair::acquainted();
+    let image = pair.a.backup();
+    pair.send(["forgotten"]);
+    pair.run(1);
+    pair.a.revert(image);
+    pair.link(true);
+    pair.run(1);
+    assert_eq!(pair.a.stats().rollback_witnesses, [B]);
+    pair.link(false);
+    pair.send(["new"]);
+    pair.run(1);
+    pair.fetch(B);
+    assert_eq!(texts(&pair.b.drain()), ["forgotten", "new"]);
+    assert_eq!(pair.b.stats().rolled_back_peers, [A]);
+}
+
+#[test]
 fn both_ends_report_a_reverted_destination() {
     let mut pair = Pair::acquainted();
     let image = pair.b.backup();

@@ -183,3 +183,17 @@ fn an_isolated_node_stops_mailing_to_itself_until_it_has_a_link() {
     pair.fetch(B);
     assert_eq!(texts(&pair.b.drain()), ["a", "b", "c"]);
 }
+
+#[test]
+fn a_brief_wake_without_a_link_puts_no_message_in_doubt() {
+    let mut pair = isolated(Pair::acquainted());
+    pair.holds = false;
+    let id = send(&mut pair, "command", 60_000).id;
+    pair.run(1);
+    for _ in 0..2 {
+        pair.a.restart();
+        pair.step();
+    }
+    pair.run(70);
+    assert_eq!(pair.a.status(id).state, SendState::Expired);
+}
