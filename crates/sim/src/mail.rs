@@ -470,6 +470,7 @@ impl World<'_> {
             && let Some(node) = self.nodes.get_mut(incarnation.node)
         {
             node.store.fail(&mut self.rng);
+            self.ring_disturbed();
         }
         let now = self.now_at(incarnation.node);
         let Some(running) = self.process_of(incarnation) else {

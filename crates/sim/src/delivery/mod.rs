@@ -202,6 +202,8 @@ pub(crate) struct Workload {
     wakes: wakes::Wakes,
     /// The nodes that have only ever run with a clock that is behind.
     always_behind: BTreeSet<usize>,
+    /// The latest error of each clock that was no larger than a trusted downtime.
+    small_errors_ms: BTreeMap<usize, i64>,
 }
 
 impl Workload {

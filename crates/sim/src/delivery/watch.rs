@@ -98,6 +98,17 @@ impl World<'_> {
         if step_ms > 0 {
             self.after(CLOCK_CHECK_MS, Event::ReadClock(node));
         }
+        // A large step away and back can amount to a small one.
+        if wrong_by_ms.unsigned_abs() <= DOWNTIME_TRUSTED_MS {
+            let last_ms = self.delivery.small_errors_ms.insert(node, wrong_by_ms);
+            let net_ms = u64::try_from(wrong_by_ms - last_ms.unwrap_or(0)).unwrap_or(0);
+            if step_ms > DOWNTIME_TRUSTED_MS && net_ms <= DOWNTIME_TRUSTED_MS {
+                self.delivery
+                    .checks
+                    .sent_by(node)
+                    .for_each(|sent| sent.stepped_ms += net_ms);
+            }
+        }
         // A node that never saw the right time gets the same inputs as after a real downtime.
         let is_undated = self.delivery.always_behind.contains(&node);
         if wrong_by_ms > before_ms {

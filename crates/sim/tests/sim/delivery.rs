@@ -194,12 +194,25 @@ fn sim_an_outbox_unaware_of_a_restore_is_caught() {
 
 #[test]
 fn sim_an_acknowledgement_of_a_position_is_caught() {
-    assert_caught(
-        BrokenDelivery::PositionalAcks,
-        4,
-        "rollbacks,clones,lost-tails",
-        "delivered is stored",
-    );
+    // A sender guards an idle conversation by itself, so its copy must have a backlog.
+    let sim = |seed, broken| {
+        let config = SimConfig {
+            nodes: 3,
+            faults: "churn".parse().unwrap(),
+            ..config(seed)
+        };
+        let conditions = "rollbacks,clones,lost-tails".parse().unwrap();
+        let deliveries = deliveries(RATE, broken).with_conditions(&conditions);
+        Sim::new(config)
+            .unwrap()
+            .with_deliveries(deliveries)
+            .unwrap()
+    };
+    let broken = BrokenDelivery::PositionalAcks;
+    let seed = catch(broken.name(), 1, &["delivered is stored"], |seed| {
+        sim(seed, Some(broken))
+    });
+    assert_eq!(sim(seed, None).run(|_| ()).first, [], "seed {seed}");
 }
 
 #[test]
