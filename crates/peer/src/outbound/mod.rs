@@ -86,6 +86,8 @@ pub(crate) struct Outbound {
     /// Streams with waiting messages that have regained room between pacing and the lane.
     freed: BTreeSet<OutKey>,
     pending: Pending,
+    /// The application's pending sends, if its driver limits them. They are only counted here.
+    permitted: Option<Shares>,
     /// A send that is signed and queued, but that no lane may take yet.
     pub(crate) withheld: Option<SendId>,
     /// Sends whose cancellation could not take effect at once.
@@ -112,6 +114,9 @@ impl Default for Pending {
 
 /// The send id of forwarded messages, whose results nobody awaits.
 pub(crate) const FORWARDED: SendId = SendId(u64::MAX);
+
+/// A driver's send ids are below this, and the node's own are not.
+const DRIVER_SENDS_END: u64 = 1 << 60;
 
 /// One lane of one link.
 pub(crate) type LaneKey = (LinkId, Class);
@@ -203,14 +208,16 @@ impl Outbound {
         self.pending.0.set_max_bytes(max_bytes);
     }
 
-    /// The byte limit of pending sends, the bytes held, and their peak.
+    /// The byte limit of pending sends, the bytes held, and their peak, for the fuller of two budgets.
     pub(crate) fn bytes(&self) -> [u64; 3] {
-        self.pending.0.bytes()
+        let [max, held, peak] = self.pending.0.bytes();
+        let [_, other_held, other_peak] = self.permitted.as_ref().map_or([0; 3], Shares::bytes);
+        [max, held.max(other_held), peak.max(other_peak)]
     }
 
     /// Sends that have no result yet.
     pub(crate) fn pending(&self) -> usize {
-        self.pending.0.places()
+        self.pending.0.places() + self.permitted.as_ref().map_or(0, Shares::places)
     }
 
     /// Whether no send and no link frame waits.
@@ -224,15 +231,20 @@ impl Outbound {
     }
 
     /// Registers a pending send. Returns `false` if `destination` has used up its share.
-    pub(crate) fn begin(&mut self, destination: Did, bytes: u64) -> bool {
-        self.pending.0.take(destination, bytes)
+    pub(crate) fn begin(&mut self, id: SendId, destination: Did, bytes: u64) -> bool {
+        self.budget_of(id).take(destination, bytes)
+    }
+
+    fn budget_of(&mut self, id: SendId) -> &mut Shares {
+        let permitted = self.permitted.as_mut().filter(|_| id.0 < DRIVER_SENDS_END);
+        permitted.unwrap_or(&mut self.pending.0)
     }
 
     /// Releases a send that has its result. `paced` is as in [`LaneEntry`].
     pub(crate) fn end(&mut self, id: SendId, to: Did, bytes: u64, paced: Option<Paced>) {
         // Ring messages and forwarded messages do not count as pending sends.
         if !is_own(id) {
-            self.pending.0.give_back(to, bytes);
+            self.budget_of(id).give_back(to, bytes);
             self.withdrawn.remove(&id);
         }
         let Some((key, bytes)) = paced else { return };

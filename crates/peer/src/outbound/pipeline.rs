@@ -14,6 +14,7 @@ use overlane_core::{Class, Coded, Did, StreamKey};
 
 use super::{Chunking, FORWARDED, LaneEntry, LaneKey, Next, OutKey, Paced, Placed, RouteInput};
 use crate::counters::count;
+use crate::fair_share::Shares;
 use crate::ring::is_own;
 use crate::trace::Step;
 use crate::{
@@ -29,6 +30,12 @@ impl Peer {
             Ok(()) => self.start_send(id, outgoing, now),
             Err(error) => self.sent(id, Err(error)),
         }
+    }
+
+    /// The driver limits the application's pending sends itself, by making callers wait. The node's own
+    /// sends then cannot take the room that a caller has waited for. Call it before the first send.
+    pub fn leave_send_limit_to_driver(&mut self) {
+        self.outbound.permitted = Some(Shares::new(usize::MAX, u64::MAX));
     }
 
     /// Seals and signs a message without sending it. The result comes as [`Effect::Sent`].
@@ -49,7 +56,7 @@ impl Peer {
     pub(crate) fn start_send(&mut self, id: SendId, outgoing: Outgoing, now: Now) {
         if !self
             .outbound
-            .begin(outgoing.destination, outgoing.data_bytes())
+            .begin(id, outgoing.destination, outgoing.data_bytes())
         {
             return self.sent(id, Err(SendError::TooManyPending));
         }
@@ -66,7 +73,7 @@ impl Peer {
             Err(error) => return self.sent(id, Err(error)),
         };
         let bytes = u64::try_from(receipt.signed.len()).unwrap_or(u64::MAX);
-        if !self.outbound.begin(receipt.stream.destination, bytes) {
+        if !self.outbound.begin(id, receipt.stream.destination, bytes) {
             return self.sent(id, Err(SendError::TooManyPending));
         }
         let neighbour = relay.next_hop;

@@ -234,7 +234,7 @@ impl Peer {
             return self.sent(id, Err(error));
         }
         let outgoing = Outgoing::new(to, data, TxId(name));
-        if !self.outbound.begin(to, outgoing.data_bytes()) {
+        if !self.outbound.begin(id, to, outgoing.data_bytes()) {
             return self.sent(id, Err(SendError::TooManyPending));
         }
         let stream = (to, Class::E2e);

@@ -207,7 +207,7 @@ impl Peer {
         if let Err(error) = self.check_send(to, now) {
             return self.sent(id, Err(error));
         }
-        if !self.outbound.begin(to, outgoing.data_bytes()) {
+        if !self.outbound.begin(id, to, outgoing.data_bytes()) {
             return self.sent(id, Err(SendError::TooManyPending));
         }
         self.begin_send(id, outgoing, now);

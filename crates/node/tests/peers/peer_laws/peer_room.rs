@@ -3,6 +3,8 @@
 
 use overlane_core::Class;
 use overlane_core::identity::Life;
+use overlane_delivery::{Action, Route};
+use overlane_host::Report;
 use overlane_node::peer::{
     DISPATCH_QUEUE_MAX, ORPHAN_FRAMES_MAX, PACE, PENDING_SENDS_MAX, SendError,
 };
@@ -176,4 +178,30 @@ fn law_share_a_stuck_destination_leaves_sends_to_others() {
         assert!(mesh.nodes[0].sent[&id].is_ok());
     }
     assert_eq!(mesh.nodes[2].taken.len(), PENDING_SENDS_MAX / 4);
+}
+
+#[test]
+fn own_sends_leave_the_application_the_room_that_it_has_waited_for() {
+    let mut mesh = Mesh::new(2, 1);
+    mesh.peer(0).leave_send_limit_to_driver();
+    mesh.link(0, 1);
+    mesh.join_ring();
+    mesh.run_for(30_000);
+    let (to, share) = (mesh.nodes[1].did, PENDING_SENDS_MAX / 2);
+    let (frame, route, now) = (vec![0].into(), Route::Live, mesh.now(0));
+    let bundle = Action::Send {
+        to,
+        token: 1,
+        frame,
+        route,
+    };
+    mesh.peer(0).prepare_queue_action(bundle.clone(), now);
+    for _ in 0..share {
+        mesh.send(0, to, Class::Application, b"single");
+    }
+    assert_eq!(mesh.peer(0).pending_sends(), share + 1);
+    mesh.report(0, Report::Queues(bundle));
+    mesh.run_for(10_000);
+    assert_eq!(mesh.nodes[1].taken.len(), share);
+    assert_eq!(mesh.peer(0).pending_sends(), 0);
 }
