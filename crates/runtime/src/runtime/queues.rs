@@ -67,6 +67,8 @@ pub(super) struct QueueSetup {
     backlog: Backlog,
     linked: Linked,
     was_open: Arc<AtomicBool>,
+    /// A leaf is often a device with flash storage.
+    pub(super) is_leaf: bool,
     driver: UnboundedSender<Output>,
 }
 
@@ -79,6 +81,7 @@ impl QueueSetup {
             backlog,
             linked: Linked::default(),
             was_open: Arc::default(),
+            is_leaf: false,
             driver,
         }
     }
@@ -123,6 +126,9 @@ impl QueueSetup {
         queues.let_acks_wait();
         queues.always_isolate_suspects();
         queues.await_returning_consumers();
+        if self.is_leaf {
+            queues.spare_disk();
+        }
         QueueMachine {
             flusher: Flusher::default(),
             driver: self.driver.clone(),

@@ -160,7 +160,8 @@ impl Stores {
             self.groups = Some(worker);
         }
         if let Some(source) = Source::of(builder.queue_store.take(), home.queues) {
-            let setup = QueueSetup::new(own, builder.queue_limits, opening.workers.outputs());
+            let mut setup = QueueSetup::new(own, builder.queue_limits, opening.workers.outputs());
+            setup.is_leaf = builder.leaf;
             let (account, failed) = (Arc::clone(identity), setup.clone());
             let start = move |store, now| setup.open(store, account.nonce(), now);
             let stand_in = move |failure: &_, now| failed.stand_in(failure, now);
