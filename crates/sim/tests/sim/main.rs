@@ -154,7 +154,7 @@ fn sim_a_quiet_ring_delivers_every_message() {
 /// after healing”.
 #[test]
 fn sim_congestion_is_reported_and_a_resend_arrives() {
-    find_seed("congestion", 13, |seed| {
+    find_seed("congestion", 28, |seed| {
         let report = run(SimConfig {
             faults: Faults::none(),
             messages_per_minute: 120,
@@ -250,7 +250,12 @@ fn contained(act: Act) -> (&'static [&'static str], SimConfig) {
 fn sim_hostile_acts_are_contained() {
     for &act in Act::ALL {
         let (codes, config) = contained(act);
-        find_seed(act.name(), config.seed, |seed| {
+        let pinned = match act {
+            Act::OldMail => 4,
+            Act::Hosts => 5,
+            _ => config.seed,
+        };
+        find_seed(act.name(), pinned, |seed| {
             let config = config.clone();
             let report = run(SimConfig { seed, ..config });
             assert_kept(&report);
@@ -384,11 +389,12 @@ fn pinned_seed(broken: Broken) -> u64 {
     match broken {
         Broken::HeldMessage
         | Broken::EarlyRemoval
-        | Broken::EarlyTake
+        | Broken::LostMessage
+        | Broken::EarlyPlace
+        | Broken::NoRing
         | Broken::DeafKeeper
         | Broken::Unasked => 2,
-        Broken::AnyPost | Broken::ForgetfulInbox => 6,
-        Broken::DeadPredecessor => 7,
+        Broken::AnyPost => 18,
         _ => 1,
     }
 }

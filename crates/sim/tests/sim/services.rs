@@ -40,7 +40,7 @@ fn until_all_came<const N: usize>(config: &SimConfig, counts: impl Fn(&Report) -
 /// may wait again or the take may be durable anyway; neither is a violation.
 #[test]
 fn sim_mail_a_failed_take_is_no_holder_loss() {
-    find_seed("a failed take", 6, |seed| {
+    find_seed("a failed take", 1, |seed| {
         let config = SimConfig {
             faults: "churn,disk".parse().unwrap(),
             mails_per_minute: 30,
@@ -60,7 +60,7 @@ fn sim_mail_a_failed_take_is_no_holder_loss() {
 fn sim_mail_is_taken_once_under_all_faults() {
     let config = SimConfig {
         mails_per_minute: 8,
-        ..ring(6, 2, 1)
+        ..ring(6, 2, 12)
     };
     until_all_came(&config, |report| {
         let mail = &report.counts.mail;
