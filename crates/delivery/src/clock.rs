@@ -29,6 +29,9 @@ const DOWNTIME_MAX_MS: u64 = 5 * 365 * 24 * 3_600_000;
 /// The wall clock has stepped if it moves this far against the monotonic clock.
 const STEP_MIN_MS: u64 = 1_000;
 
+/// The longest time from the check of a handshake's date until its link is up.
+const HANDSHAKE_MS: u64 = 20_000;
+
 /// Entries for earlier eras. At the limit, two neighbours share one, which reads like the slower.
 const ERAS_MAX: usize = 256;
 
@@ -124,8 +127,11 @@ pub(crate) struct Clock {
     saved_ms: u64,
     /// Whether the stored state lacks the current era or a step.
     changed: bool,
-    /// Whether a step in this run has added to a downtime that awaits confirmation.
+    /// Whether a step in this run has added to a downtime that awaits confirmation, or may have
+    /// followed the handshake of a link.
     stepped: bool,
+    /// Until this monotonic time, a new link's handshake may have preceded a step forward.
+    doubts_links_until_ms: u64,
     /// The eras below this one ended before any peer had confirmed the clock.
     undated_to: u64,
 }
@@ -143,6 +149,7 @@ impl Clock {
             saved_ms,
             changed: false,
             stepped: false,
+            doubts_links_until_ms: 0,
             undated_to: rows.get(&Table::Undated.key(&[]))?.unwrap_or(0),
         };
         clock.count_downtime(now.wall_ms, timers.len());
@@ -198,6 +205,9 @@ impl Clock {
         let forward = now.wall_ms > self.state.wall_ms;
         // The step may reveal a downtime, unless the clock can have been wrong from the first start.
         if forward && !self.is_behind() {
+            if step_ms > CLOCK_SKEW_MS {
+                self.doubts_links_until_ms = self.steady_ms.saturating_add(HANDSHAKE_MS);
+            }
             if self.state.confirmed_ms.is_some() {
                 self.stepped |= step_ms > CLOCK_SKEW_MS && self.is_unsettled();
             } else {
@@ -205,6 +215,9 @@ impl Clock {
                     era.wall_ms = era.wall_ms.map(|wall_ms| wall_ms.saturating_add(step_ms));
                 }
             }
+        }
+        if !forward && step_ms > CLOCK_SKEW_MS {
+            self.doubts_links_until_ms = 0;
         }
         self.set_wall(now.wall_ms);
         (step_ms > CLOCK_SKEW_MS).then_some(match forward {
@@ -247,6 +260,12 @@ impl Clock {
         }
         self.stepped = false;
         settled
+    }
+
+    /// A link came up. If it confirmed a wrong step, the right time would count as behind afterwards,
+    /// and no downtime would count.
+    pub(crate) fn note_link(&mut self) {
+        self.stepped |= self.steady_ms < self.doubts_links_until_ms;
     }
 
     /// Whether only a peer's message from after the last step can confirm the clock. The handshake

@@ -31,6 +31,7 @@ impl Queues {
         match &input {
             // A link that is reported again after a step proves nothing about the new time.
             Input::Linked(peer) if !self.cx.linked.contains(peer) => {
+                self.cx.clock.note_link();
                 match self.cx.clock.needs_fresh_proof() {
                     true => self.cx.act(Action::Ping(*peer)),
                     false => self.confirm_clock(),
@@ -45,7 +46,7 @@ impl Queues {
                 let recent = it.source.received_ms.abs_diff(now.wall_ms) <= CLOCK_SKEW_MS;
                 let clock = &self.cx.clock;
                 if (clock.is_unsettled() && (recent || !clock.needs_fresh_proof()))
-                    || (recent && clock.is_behind())
+                    || (recent && (clock.is_behind() || clock.needs_fresh_proof()))
                 {
                     self.confirm_clock();
                 }

@@ -133,6 +133,21 @@ fn downtime_counts_after_a_clock_that_was_ahead_is_corrected() {
 }
 
 #[test]
+fn a_handshake_from_before_a_wrong_step_confirms_nothing() {
+    let (mut pair, peer) = (apart(), crate::pair::HOLDER);
+    let right_ms = pair.a.now.wall_ms;
+    set_clock(&mut pair, right_ms + 20 * DAY_MS, false);
+    pair.a.input(Input::Linked(peer));
+    set_clock(&mut pair, right_ms + 5_000, true);
+    pair.a.input(Input::Linked(peer));
+    let id = keyed(&mut pair).id;
+    set_clock(&mut pair, right_ms + 8 * DAY_MS, true);
+    pair.a.input(Input::Linked(peer));
+    pair.run(2);
+    assert_eq!(pair.a.status(id).state, SendState::ExpiredUnconfirmed);
+}
+
+#[test]
 fn drift_before_a_send_is_no_downtime() {
     let mut pair = apart();
     pair.a.now.wall_ms += 900;
