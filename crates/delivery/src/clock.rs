@@ -144,10 +144,10 @@ impl Clock {
         let timers = rows.find_timers()?;
         let saved_ms = saved.as_ref().map_or(0, |it| it.wall_ms);
         let mut clock = Self {
+            changed: saved.is_none(),
             state: saved.unwrap_or_else(|| State::guess(&timers, accepted, now.wall_ms)),
             steady_ms: now.steady_ms,
             saved_ms,
-            changed: false,
             stepped: false,
             doubts_links_until_ms: 0,
             undated_to: rows.get(&Table::Undated.key(&[]))?.unwrap_or(0),

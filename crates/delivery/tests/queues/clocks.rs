@@ -148,6 +148,18 @@ fn a_handshake_from_before_a_wrong_step_confirms_nothing() {
 }
 
 #[test]
+fn a_message_from_the_first_second_of_1970_survives_the_correction() {
+    let mut pair = Pair::strangers();
+    let right_ms = std::mem::take(&mut pair.a.now.wall_ms);
+    pair.a.restart();
+    let id = keyed(&mut pair).id;
+    pair.a.now.wall_ms = right_ms;
+    pair.a.restart();
+    pair.a.flush();
+    assert_eq!(pair.a.status(id).state, SendState::Queued);
+}
+
+#[test]
 fn drift_before_a_send_is_no_downtime() {
     let mut pair = apart();
     pair.a.now.wall_ms += 900;
