@@ -75,6 +75,7 @@ impl Ring {
                 // Without a successor, the predecessor is a candidate for that role too.
                 if let Some(predecessor) = predecessor {
                     self.consider(predecessor, now_ms);
+                    self.check_predecessor(now_ms);
                 }
                 if let Some(contact) = contact {
                     self.look_for_itself(contact, now_ms);

@@ -286,3 +286,14 @@ fn law_a_successor_that_an_old_list_brings_back_is_asked_again() {
     node.loses(150);
     assert_eq!(node.lives(2 * REQUEST_MS, &[]), [220]);
 }
+
+#[test]
+fn a_node_without_successors_forgets_a_predecessor_that_is_gone() {
+    let ring = Ring::new(did(100), RingConfig::new(1), 0);
+    let mut node = Node { ring, now_ms: 0 };
+    // Its last message is admitted after its link has closed.
+    node.hears(50, RingMessage::Notify).unwrap();
+    assert_eq!(node.ring.needs(), [did(50)]);
+    node.lives(60_000, &[]);
+    assert_eq!(node.ring.needs(), []);
+}
