@@ -11,6 +11,19 @@ const MARKER: [u8; 4] = *b"OvLf";
 
 const VERSION: u8 = 1;
 
+fn encode_marked(message: &impl Encode) -> Vec<u8> {
+    let mut writer = Writer::append(MARKER.to_vec());
+    message.encode(&mut writer);
+    writer.into_bytes()
+}
+
+fn decode_marked<'a, T: Decode<'a>>(bytes: &'a [u8]) -> Result<T, CborError> {
+    match bytes.strip_prefix(&MARKER) {
+        Some(message) => from_slice(message),
+        None => Err(Reader::invalid(0, "leaf marker")),
+    }
+}
+
 /// A request from a leaf, or its reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
@@ -39,9 +52,7 @@ impl LeafMessage {
 
     /// The bytes for an Offer or Answer.
     pub fn to_bytes(&self) -> Vec<u8> {
-        let mut writer = Writer::append(MARKER.to_vec());
-        self.encode(&mut writer);
-        writer.into_bytes()
+        encode_marked(self)
     }
 
     /// Decodes the bytes of an Offer or Answer.
@@ -49,10 +60,7 @@ impl LeafMessage {
     /// # Errors
     /// They are not the canonical encoding of a leaf message of this version.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, CborError> {
-        match bytes.strip_prefix(&MARKER) {
-            Some(message) => from_slice(message),
-            None => Err(Reader::invalid(0, "leaf marker")),
-        }
+        decode_marked(bytes)
     }
 }
 
@@ -107,9 +115,7 @@ impl RenewalMessage {
 
     /// The bytes for an Offer or Answer.
     pub fn to_bytes(&self) -> Vec<u8> {
-        let mut writer = Writer::append(MARKER.to_vec());
-        self.encode(&mut writer);
-        writer.into_bytes()
+        encode_marked(self)
     }
 
     /// Decodes the bytes of an Offer or Answer.
@@ -117,10 +123,7 @@ impl RenewalMessage {
     /// # Errors
     /// They are not the canonical encoding of such a message of this version.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, CborError> {
-        match bytes.strip_prefix(&MARKER) {
-            Some(message) => from_slice(message),
-            None => Err(Reader::invalid(0, "leaf marker")),
-        }
+        decode_marked(bytes)
     }
 }
 
