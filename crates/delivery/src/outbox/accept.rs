@@ -19,11 +19,27 @@ enum Plan {
     /// A new message, with the row and the hash of its key.
     New(Option<(Vec<u8>, [u8; 32])>),
     /// It repeats this message, which never arrives, and takes over its key.
-    Replace(MessageId, Vec<u8>, [u8; 32]),
+    Replace(Box<SendStatus>, Vec<u8>, [u8; 32]),
     /// It repeats an earlier request.
     Repeat(Box<SendStatus>),
     /// It repeats the message at this index of the same request.
     Twin(usize),
+}
+
+impl Plan {
+    fn without_replacing(self) -> Self {
+        match self {
+            Self::Replace(status, ..) => Self::Repeat(status),
+            plan => plan,
+        }
+    }
+}
+
+/// Whether all messages were accepted before, and some of them can arrive. A refusal of such a
+/// request would claim that none does.
+fn repeats_live_request(plans: &[Plan]) -> bool {
+    plans.iter().any(|plan| matches!(plan, Plan::Repeat(_)))
+        && !plans.iter().any(|plan| matches!(plan, Plan::New(_)))
 }
 
 pub(super) fn validate(message: &NewMessage) -> Result<(), DeliveryError> {
@@ -79,7 +95,7 @@ impl Outbox {
         capable: bool,
     ) -> Result<Vec<SendStatus>, DeliveryError> {
         let capable = capable || to == cx.own;
-        let plans = self.plan(cx, to, &messages)?;
+        let mut plans = self.plan(cx, to, &messages)?;
         let planned = messages.iter().zip(&plans);
         let new = planned.filter(|(_, plan)| matches!(plan, Plan::New(_) | Plan::Replace(..)));
         let costs = new.map(|(it, _)| {
@@ -88,7 +104,14 @@ impl Outbox {
                 message_cost(label_bytes(it), it.body.len()),
             )
         });
-        self.check_room(cx, to, costs)?;
+        match self.check_room(cx, to, costs) {
+            Err(DeliveryError::OutboxFull { .. } | DeliveryError::DiskFull { .. })
+                if repeats_live_request(&plans) =>
+            {
+                plans = plans.into_iter().map(Plan::without_replacing).collect();
+            }
+            checked => checked?,
+        }
         let mut conversations = BTreeMap::new();
         for message in &messages {
             let app = cx.apps.number_of(message.namespace.as_bytes());
@@ -109,7 +132,7 @@ impl Outbox {
                 Plan::Replace(old, row, hash) => {
                     let offset = conversation.append(cx, message);
                     let status = conversation.status(offset, SendState::Queued);
-                    replaced.push((old, status.id));
+                    replaced.push((old.id, status.id));
                     keys.push(row.clone().into());
                     let keyed = Keyed::replacing(cx, status.id, hash);
                     cx.rows.put(row, &keyed);
@@ -176,7 +199,7 @@ impl Outbox {
                 Some(keyed) => {
                     let status = self.keyed_status(cx, to, &keyed)?;
                     match status.state.never_arrives() {
-                        true => Plan::Replace(status.id, row, hash),
+                        true => Plan::Replace(Box::new(status), row, hash),
                         false => Plan::Repeat(Box::new(status)),
                     }
                 }

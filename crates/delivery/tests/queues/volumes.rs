@@ -54,3 +54,32 @@ fn an_expired_body_is_evicted_for_an_incoming_message() {
     pair.run(10);
     assert_eq!(pair.b.drain().len(), 1);
 }
+
+#[test]
+fn a_repeated_batch_reports_each_state_if_there_is_no_room_to_resend() {
+    let mut pair = cramped();
+    pair.holder = A;
+    let batch = [1_000, TTL_DEFAULT_MS].map(|ttl_ms| {
+        let mut message = NewMessage::new("reading");
+        (message.ttl_ms, message.key) = (ttl_ms, Some(ttl_ms.to_string()));
+        message
+    });
+    let send = |pair: &mut Pair, volume_bytes| {
+        pair.a.store.0.lock().unwrap().volume_bytes = Some(volume_bytes);
+        pair.a.restart();
+        let statuses = pair.a.statuses(Request::Send(B, batch.to_vec())).unwrap();
+        Vec::from_iter(
+            statuses
+                .iter()
+                .map(|status| (status.state, status.duplicate)),
+        )
+    };
+    send(&mut pair, 1_000_000);
+    pair.run(2);
+    let pending = (SendState::Queued, true);
+    assert_eq!(send(&mut pair, 0), [(SendState::Expired, true), pending]);
+    assert_eq!(
+        send(&mut pair, 1_000_000),
+        [(SendState::Queued, false), pending]
+    );
+}
