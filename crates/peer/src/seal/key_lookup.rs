@@ -18,6 +18,10 @@ use super::daily_cards::complement;
 use super::outgoing::{ASKED_KEYS_MAX, no_key};
 use crate::{Now, Peer, SendError};
 
+/// How often a linked node is asked again for its daily card. One that has just been restored refuses
+/// the first requests, and its successors may only have the card whose key it has lost.
+const LINKED_RETRIES: u8 = 2;
+
 /// The key lookups in progress.
 #[derive(Debug, Default)]
 pub(super) struct KeyLookups {
@@ -45,8 +49,8 @@ fn subject((of, wanted): Lookup) -> Did {
 /// The current step of a lookup.
 #[derive(Debug)]
 enum Step {
-    /// Asking the account itself.
-    Itself,
+    /// Asking the account itself, after this many requests without an answer.
+    Itself(u8),
     /// Asking the ring for the account's successors.
     Chain,
     /// Asking one successor. These others remain.
@@ -94,7 +98,7 @@ impl Peer {
         let asked = ring.ask_key(destination, subject(lookup), now.steady_ms);
         let request = asked.map_err(|error| no_key(destination, &error))?;
         lookups.asked.insert(lookup);
-        lookups.requests.insert(request, (lookup, Step::Itself));
+        lookups.requests.insert(request, (lookup, Step::Itself(0)));
         Ok(true)
     }
 
@@ -109,10 +113,17 @@ impl Peer {
             return false;
         };
         let (destination, wanted) = lookup;
-        let found = self.take_key_answer(lookup, matches!(step, Step::Itself), result, now);
+        let found = self.take_key_answer(lookup, matches!(step, Step::Itself(_)), result, now);
         let next = match (found, step, result) {
             (true, ..) => None,
-            (false, Step::Itself, _) => self.look_up_successors(lookup, now),
+            (false, Step::Itself(tries), Err(_))
+                if wanted == Wanted::Daily
+                    && tries < LINKED_RETRIES
+                    && self.links.to(destination).is_some() =>
+            {
+                self.ask_for_key(destination, (lookup, Step::Itself(tries + 1)), now)
+            }
+            (false, Step::Itself(_), _) => self.look_up_successors(lookup, now),
             (false, Step::Chain, Ok(RingAnswer::Chain(chain))) => {
                 let chain = chain.iter().take(CHAIN).copied();
                 self.ask_next_successor(lookup, chain.collect(), now)
@@ -177,16 +188,26 @@ impl Peer {
         Some(())
     }
 
+    fn ask_for_key(&mut self, to: Did, (lookup, step): (Lookup, Step), now: Now) -> Option<()> {
+        let ring = self.ring.ring.as_mut()?;
+        let request = ring.ask_key(to, subject(lookup), now.steady_ms).ok()?;
+        self.sealing
+            .lookups
+            .requests
+            .insert(request, (lookup, step));
+        Some(())
+    }
+
     /// Asks the next successor, if one is left.
     fn ask_next_successor(&mut self, lookup: Lookup, mut rest: Vec<Did>, now: Now) -> Option<()> {
         // This node has already checked its own cache.
         rest.retain(|it| *it != self.did);
         while !rest.is_empty() {
             let to = rest.remove(0);
-            let ring = self.ring.ring.as_mut()?;
-            if let Ok(request) = ring.ask_key(to, subject(lookup), now.steady_ms) {
-                let lookups = (lookup, Step::Successor(rest));
-                self.sealing.lookups.requests.insert(request, lookups);
+            if self
+                .ask_for_key(to, (lookup, Step::Successor(rest.clone())), now)
+                .is_some()
+            {
                 return Some(());
             }
         }

@@ -3,6 +3,7 @@
 
 use overlane_core::Coded;
 use overlane_core::identity::Account;
+use overlane_core::ring::bounds::REQUEST_MS;
 use overlane_core::seal::{SealContext, SealingSecret, open};
 use overlane_core::wire::cbor::Reader;
 use overlane_node::peer::DailyKeys;
@@ -162,6 +163,26 @@ fn law_a_sender_seals_again_for_a_node_that_lost_its_keys() {
     assert!(mesh.refusals(RECIPIENT).contains_key("seal/does_not_open"));
     assert_eq!(received(&mesh), ["before", "later"]);
     assert!(!reveals(&mesh, &long_term(), "later"));
+}
+
+#[test]
+fn a_linked_node_is_asked_again_for_its_card() {
+    let mut mesh = network(&[SENDER, RECIPIENT], account(2));
+    send(&mut mesh, "before");
+    stop(&mut mesh, RECIPIENT);
+    lose_keys(&mut mesh, RECIPIENT);
+    mesh.start(RECIPIENT, true);
+    mesh.join_one(RECIPIENT);
+    mesh.deaf.insert(RECIPIENT);
+    mesh.link(RECIPIENT, SENDER);
+    mesh.run_for(REQUEST_MS + 500);
+    mesh.deaf.clear();
+    run(&mut mesh);
+    stop(&mut mesh, RECIPIENT);
+    send(&mut mesh, "mailed");
+    stop(&mut mesh, SENDER);
+    start(&mut mesh, RECIPIENT);
+    assert_eq!(received(&mesh), ["before", "mailed"]);
 }
 
 #[test]
