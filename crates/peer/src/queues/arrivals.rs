@@ -65,7 +65,9 @@ impl DeliveryContext<'_> {
     ) {
         let (payload, verdict) = (delivery.item(), delivery.verdict());
         let opened = payload.is_open().then(|| payload.message());
-        let arrival = self.arrival(payload, verdict, opened, lane.0);
+        let mut arrival = self.arrival(payload, verdict, opened, lane.0);
+        // Its signature was valid when it arrived. If the clock has stepped since, it must not confirm the new time.
+        arrival.source.received_ms = arrival.source.received_ms.min(payload.last_ms());
         let (of, link_local) = (Admission::of(payload), is_link_local(payload));
         self.enqueue(
             input,

@@ -104,3 +104,23 @@ fn an_owner_fetches_its_mail_as_soon_as_its_clock_is_corrected() {
     mesh.run_for(4_000);
     assert_eq!(mesh.fetched(away), 2);
 }
+
+/// The receive queue takes a recent arrival as proof that its clock is right.
+#[test]
+fn a_message_from_before_a_step_of_the_clock_is_not_dated_after_it() {
+    const DAY_MS: u64 = 86_400_000;
+    let mut straddled = false;
+    for steps in 0..20 {
+        let mut mesh = Mesh::new(2, 1);
+        mesh.link(0, 1);
+        mesh.send_in(0, mesh.nodes[1].did, "chat", b"early");
+        (0..steps).for_each(|_| _ = mesh.step());
+        let before_ms = mesh.now(1).wall_ms;
+        mesh.set_clocks(&[1], 100 * DAY_MS);
+        mesh.run_steps();
+        let arrived_ms = mesh.last_arrival_ms(1);
+        assert!(arrived_ms < before_ms + DAY_MS, "{steps}");
+        straddled |= arrived_ms > before_ms;
+    }
+    assert!(straddled);
+}

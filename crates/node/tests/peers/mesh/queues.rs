@@ -55,6 +55,7 @@ pub(super) struct QueueWorker {
     queues: Option<Queues>,
     pub(super) inputs: VecDeque<Input>,
     last_request: u64,
+    last_arrival_ms: u64,
     /// The timeout as of the last run. Polling it before every step would be slow.
     due_ms: Option<u64>,
 }
@@ -106,6 +107,10 @@ impl QueueWorker {
 }
 
 impl Mesh {
+    pub(crate) fn last_arrival_ms(&self, index: usize) -> u64 {
+        self.nodes[index].queues.last_arrival_ms
+    }
+
     /// Puts a message in a node's outbox.
     pub(crate) fn enqueue(&mut self, from: usize, to: usize, body: &[u8]) {
         let (now, to) = (self.now(from), self.nodes[to].did);
@@ -122,6 +127,9 @@ impl Mesh {
         let (mut announced, mut reports) = (Vec::new(), Vec::new());
         while let Some(queues) = &mut node.queues.queues {
             for input in node.queues.inputs.drain(..) {
+                if let Input::Arrival(arrival) = &input {
+                    node.queues.last_arrival_ms = arrival.source.received_ms;
+                }
                 queues.handle(input, now);
             }
             queues.flush_announcing(now, &mut |bundle| announced.push(bundle.clone()));
