@@ -160,6 +160,10 @@ impl Conversation {
         if self.progress().capable || singles.busy.is_some() {
             return Ok(());
         }
+        if self.tx.mode == Mode::Open && (1..=TRIES_MAX).contains(&singles.answers) {
+            // Other messages wait, so the remaining tries do not back off.
+            self.tx.due_ms = self.tx.due_ms.min(Some(self.tx.probed_ms + GRACE_MS));
+        }
         let tried = if singles.answers > TRIES_MAX {
             self.tx.cursor
         } else {
