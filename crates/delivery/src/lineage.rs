@@ -37,7 +37,7 @@ pub(crate) const BREAKS_MAX: usize = 16;
 pub(crate) const ENTRY_BYTES: usize = 19;
 
 /// The largest lineage of a bundle with one page. Further pages pay for their entries.
-pub(crate) const LINEAGE_BYTES: usize = 48 + (LEADING_TERMS_MAX + 1) * ENTRY_BYTES;
+pub(crate) const LINEAGE_BYTES: usize = 57 + (LEADING_TERMS_MAX + 1) * ENTRY_BYTES;
 
 /// Extents in one proof, which fits in a mail.
 pub(crate) const EXTENTS_MAX: usize = 512;
@@ -67,6 +67,8 @@ record! {
         pub(crate) sent_ms: u64,
         /// Offsets in increasing order, each with the time that records from there on had left, at most.
         pub(crate) lives: Vec<(u64, u64)>,
+        /// The epoch that its messages have moved from.
+        pub(crate) parent: Option<u64>,
     }
 }
 
@@ -179,6 +181,8 @@ record! {
         pub(crate) rolled_back: bool,
         /// The size of the message that the acknowledgement rejects as too large.
         pub(crate) rejected_bytes: Option<u64>,
+        /// The [`name`] of a term whose messages it has in their [`branch_epoch`] instead.
+        pub(crate) moved: Option<u64>,
     }
 }
 

@@ -112,20 +112,15 @@ impl Conversation {
         ) = (draft, self.head.to, route == Route::Mail);
         // Skips precede every bundle that could be the first of this epoch to be stored.
         if bundle.from == 0 && bundle.acked == 0 && self.progress().capable {
-            for skip in &self.tx.skips {
-                cx.act(Action::Send {
-                    to,
-                    token: UNTRACKED,
-                    frame: skip.encode(),
-                    route: if mail { route } else { Route::Live },
-                });
-            }
+            self.send_skips(cx, if mail { route } else { Route::Live });
         }
         match token == UNTRACKED || self.local || (self.linked && !mail) {
             true => self.copies.leave((span.first, span.end)),
             false => self.copies.depart(token, span, mail),
         }
-        let lineage = self.lineage(cx, &bundle, lives);
+        // Only mail can expire on its way, and no relay can turn this bundle into mail.
+        let is_direct = self.linked && route == Route::Live;
+        let lineage = self.lineage(cx, &bundle, if is_direct { Vec::new() } else { lives });
         let frame = Frame::Bundle(bundle).encode_with(lineage.as_ref());
         cx.act(Action::Send {
             to,
@@ -133,6 +128,17 @@ impl Conversation {
             frame,
             route,
         });
+    }
+
+    pub(super) fn send_skips(&self, cx: &mut Context, route: Route) {
+        for skip in &self.tx.skips {
+            cx.act(Action::Send {
+                to: self.head.to,
+                token: UNTRACKED,
+                frame: skip.encode(),
+                route,
+            });
+        }
     }
 
     /// `None` unless its last messages ended without an acknowledgement.

@@ -14,7 +14,7 @@ use crate::lineage::{Extent, Fate, Proof, UNKNOWN, digest, name};
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
 use crate::wire::Ack;
-use crate::{MessageId, SendState};
+use crate::{MessageId, Route, SendState};
 
 /// What is left of an acknowledgement once its proof is applied.
 #[derive(PartialEq, Eq)]
@@ -72,7 +72,11 @@ impl Conversation {
         self.resolve_fingerprints(cx, &mut proof)?;
         if proof.rolled_back {
             cx.peers.note_rolled_back(self.head.to);
+            if !self.terms.saw_rollback {
+                self.send_skips(cx, Route::Live);
+            }
         }
+        self.terms.saw_rollback = proof.rolled_back;
         let (mut at, mut resumable) = (self.base(), true);
         for extent in &proof.extents {
             if extent.first > at.max(self.progress().low) {
@@ -115,6 +119,12 @@ impl Conversation {
         let (low, next) = (self.progress().low, self.progress().next);
         if at.max(low) < ack.next.min(next) {
             return Ok(Standing::Unproved);
+        }
+        if let Some(term) = proof.moved.and_then(|moved| self.terms.named(moved))
+            && ack.next < next
+            && self.terms.reaches(term, ack.next)
+        {
+            return Ok(self.part(cx, term));
         }
         // The first parts of a large message may be another message's.
         if proof.closed || ack.next > next || (low < ack.next && !resumable) {

@@ -46,6 +46,8 @@ pub(super) struct Terms {
     pub(super) probed: bool,
     /// Whether it has sent any live acknowledgement in this run.
     pub(super) compared: bool,
+    /// Whether its last proof said that its home has gone back in time.
+    pub(super) saw_rollback: bool,
 }
 
 impl Terms {
@@ -71,6 +73,15 @@ impl Terms {
             .iter()
             .map(|start| start.1)
             .find(|term| name(*term) == hash)
+    }
+
+    /// Whether a term applies at an offset, or starts after it.
+    pub(super) fn reaches(&self, term: u64, offset: u64) -> bool {
+        let mut later = self
+            .starts
+            .iter()
+            .skip(self.started_by(offset).saturating_sub(1));
+        later.any(|start| start.1 == term)
     }
 
     pub(super) fn ended(&self) -> &EndedContact {
@@ -193,6 +204,11 @@ impl Conversation {
         last.map_or(self.head.epoch, |branch| branch.1)
     }
 
+    fn parent_epoch(&self) -> Option<u64> {
+        let (_, earlier) = self.terms.routing.branches.split_last()?;
+        Some(earlier.last().map_or(self.head.epoch, |branch| branch.1))
+    }
+
     /// Sends the pending messages in another epoch from now on.
     pub(super) fn change_epoch(&mut self, cx: &mut Context, term: u64) {
         let branch = (self.progress().low, branch_epoch(self.epoch(), term));
@@ -239,8 +255,9 @@ impl Conversation {
             plain_to,
             rolled_back: bundle.acked == 0 && cx.peers.is_witness(self.head.to),
             terms,
-            sent_ms: cx.now.wall_ms,
+            sent_ms: if lives.is_empty() { 0 } else { cx.now.wall_ms },
             lives,
+            parent: self.parent_epoch(),
         })
     }
 }

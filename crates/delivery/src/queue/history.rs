@@ -12,8 +12,8 @@ use crate::Source;
 use crate::codec::record;
 use crate::id::{ConversationId, conversation_id};
 use crate::lineage::{
-    CHECKSUM_BIT, EXTENTS_MAX, Extent, FINGERPRINTS_MAX, Fate, Lineage, Proof, UNKNOWN, digest,
-    fingerprint, name,
+    CHECKSUM_BIT, EXTENTS_MAX, Extent, FINGERPRINTS_MAX, Fate, Lineage, Proof, UNKNOWN,
+    branch_epoch, digest, fingerprint, name,
 };
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
@@ -51,6 +51,10 @@ record! {
         contact: Contact,
         /// The size of the last message that was too large.
         rejected_bytes: Option<u64>,
+        /// See [`Lineage::parent`].
+        parent: Option<u64>,
+        /// See [`Proof::moved`].
+        moved: Option<u64>,
     }
 }
 
@@ -335,7 +339,9 @@ impl Histories {
             cx.peers.note_rolled_back(key.0);
         }
         self.begin(cx, key);
+        let moved = self.moved_term(key, position.0, bundle, lineage);
         let agrees = self.with(cx, (key, position), |cx, history| {
+            (history.parent, history.moved) = (lineage.parent, moved.map(name));
             if history.base.replace(lineage.base).is_none() {
                 history.plain_to = lineage.plain_to;
             }
@@ -345,7 +351,31 @@ impl Histories {
             };
             history.agrees(cx, bundle, lineage)
         })?;
-        Ok(agrees == Some(true))
+        Ok(agrees == Some(true) && moved.is_none())
+    }
+
+    /// A term that a bundle would add from offset `next` on, although its messages have moved to
+    /// another epoch. This home has then forgotten the conflict that made them move.
+    fn moved_term(
+        &self,
+        (from, epoch): Key,
+        next: u64,
+        bundle: &Bundle,
+        lineage: &Lineage,
+    ) -> Option<u64> {
+        bundle.records.last().filter(|last| last.offset >= next)?;
+        let added = lineage
+            .terms
+            .iter()
+            .filter(|(start, _)| lineage.term_at(*start).1 > next);
+        added.map(|&(_, term)| term).find(|&term| {
+            term != UNKNOWN && self.all.contains_key(&(from, branch_epoch(epoch, term)))
+        })
+    }
+
+    fn has_branch(&self, (from, epoch): Key) -> bool {
+        let mut siblings = self.all.range((from, 0)..=(from, u64::MAX));
+        siblings.any(|(_, sibling)| sibling.parent == Some(epoch))
     }
 
     fn begin(&mut self, cx: &Context, key: Key) {
@@ -360,11 +390,13 @@ impl Histories {
             closed: false,
             contact: Contact::default(),
             rejected_bytes: None,
+            parent: None,
+            moved: None,
         });
     }
 
     /// Whether a bundle of a first contact may be taken. It cannot be compared with records that
-    /// came with a term.
+    /// came with a term, here or in a branch.
     pub(super) fn admits_contact(
         &mut self,
         cx: &mut Context,
@@ -378,7 +410,7 @@ impl Histories {
             let has_term = history.base.is_some() && history.at(cx, seam)?.term != UNKNOWN;
             Ok(!(has_term || history.contact.contested || history.is_contested_by(cx, bundle)?))
         })?;
-        Ok(agrees == Some(true))
+        Ok(agrees == Some(true) && !self.has_branch(of.0))
     }
 
     /// Confirms a first contact to a sender that may be unable to read a proof. It must be sealed.
@@ -463,6 +495,7 @@ impl Histories {
                 closed: history.closed,
                 rolled_back: false,
                 rejected_bytes: history.rejected_bytes,
+                moved: history.moved,
             }))
         })?;
         Ok(proof.flatten())

@@ -400,3 +400,29 @@ fn prop_copies_of_a_home_in_turns_deliver_what_they_report_once() {
         }
     }
 }
+
+#[test]
+fn law_a_moved_message_arrives_once_although_both_ends_forget_why_it_moved() {
+    for live in [true, false] {
+        let mut pair = Pair::acquainted();
+        let (image, before_conflict) = (pair.a.backup(), pair.b.backup());
+        pair.send(["lost history"]);
+        pair.run(1);
+        pair.a.revert(image);
+        let ids = pair.send(["moved"]);
+        let before_move = pair.a.backup();
+        while pair.a.stats().rollback_witnesses.is_empty() {
+            pair.step();
+        }
+        let after_move = pair.a.backup();
+        pair.b.revert(before_conflict);
+        pair.a.revert(after_move);
+        settle(&mut pair);
+        assert_eq!(texts(&pair.b.drain()), ["moved"]);
+        pair.a.revert(before_move);
+        pair.linked = live;
+        settle(&mut pair);
+        assert_eq!(pair.b.drain(), []);
+        assert_states(&mut pair, &ids, SendState::Delivered);
+    }
+}

@@ -71,6 +71,26 @@ fn cancelled_mail_stays_ordered_after_a_restore() {
 }
 
 #[test]
+fn cancelled_mail_stays_ordered_if_its_destination_forgets_the_skip() {
+    let mut pair = Pair::acquainted();
+    let image = pair.b.backup();
+    pair.linked = false;
+    let cancelled = pair.send(["cancelled"])[0];
+    pair.run(2);
+    let late = pair.mails.remove(&B).unwrap();
+    pair.a.ask(Request::Cancel(cancelled)).unwrap();
+    pair.a.restore(pair.a.backup());
+    pair.linked = true;
+    pair.send(["lost with the skip"]);
+    pair.run(5);
+    pair.b.revert(image);
+    pair.send(["newer"]);
+    pair.run(5);
+    late.into_iter().for_each(|mail| pair.b.arrive(mail));
+    assert_eq!(texts(&pair.b.drain()), ["newer"]);
+}
+
+#[test]
 fn an_older_node_gets_every_message_after_a_restore() {
     let mut pair = Pair::strangers();
     (pair.old_node, pair.linked) = (Some(Vec::new()), false);
@@ -84,6 +104,22 @@ fn an_older_node_gets_every_message_after_a_restore() {
     let bodies = [large.into(), "second".into(), "new".into()];
     assert!(pair.old_node.as_deref() == Some::<&[Bytes]>(&bodies));
     assert_eq!(pair.a.stats().outbox.messages, 0);
+}
+
+#[test]
+fn a_missing_receipt_delays_a_restored_senders_new_messages_briefly() {
+    let mut pair = Pair::strangers();
+    (pair.old_node, pair.linked) = (Some(Vec::new()), false);
+    pair.send(["lost"]);
+    pair.run(2);
+    pair.mails.clear();
+    pair.a.pass(2 * DAY_MS);
+    pair.a.restore(pair.a.backup());
+    let later = pair.send(["later"])[0];
+    pair.run(30);
+    pair.link(true);
+    pair.run(9);
+    assert_eq!(pair.a.status(later).state, SendState::Delivered);
 }
 
 #[test]
