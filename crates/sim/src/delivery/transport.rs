@@ -180,6 +180,23 @@ impl World<'_> {
         *encoded = frame.encode();
     }
 
+    /// Lets the peer sign a bundle while its commit is in progress.
+    pub(super) fn prepare(&mut self, node: usize, mut bundle: Action, commit_fails: bool) {
+        if let Action::Send { frame, .. } = &mut bundle
+            && self.delivery.is_broken(BrokenDelivery::PositionalAcks)
+        {
+            self.strip_terms(frame);
+        }
+        let now = self.now_at(node);
+        if let Some(running) = self.running(node) {
+            running.host.prepare_queue_action(bundle, now);
+            if commit_fails {
+                running.host.discard_prepared(now);
+            }
+        }
+        self.dirty_nodes.insert(node);
+    }
+
     /// Gives an action of the queues to their peer.
     pub(super) fn perform(&mut self, node: usize, mut action: Action) {
         if let Action::Send { frame, .. } = &mut action {

@@ -216,7 +216,10 @@ impl World<'_> {
             }
         }
         disk.lock().failing = fails || worker.failed;
-        worker.queues.flush(now);
+        let mut announced = None;
+        worker
+            .queues
+            .flush_announcing(now, &mut |bundle| announced = Some(bundle.clone()));
         let overdue = worker
             .queues
             .poll_timeout()
@@ -234,6 +237,9 @@ impl World<'_> {
         let writes = !worker.failed && disk.lock().is_dirty();
         if worker.overdue_rounds == OVERDUE_ROUNDS_MAX {
             self.record_violation(PROGRESS, format!("a timer of node {node} spins"));
+        }
+        if let Some(bundle) = announced {
+            self.prepare(node, bundle, failure.is_some());
         }
         if let Some(error) = failure {
             self.counts.stores_failed += 1;
