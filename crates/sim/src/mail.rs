@@ -293,9 +293,15 @@ impl World<'_> {
             return;
         };
         let worker = node.running.as_mut().and_then(|it| it.mail.as_mut());
-        let Some(mails) = worker.and_then(MailWorker::inspect) else {
+        let inspect = |worker: &mut MailWorker| {
+            Some((std::mem::take(&mut worker.deposited), worker.inspect()?))
+        };
+        let Some((deposited, mails)) = worker.and_then(inspect) else {
             return;
         };
+        if let Some(checker) = &mut self.checks.mail {
+            checker.deposited(node.did, deposited);
+        }
         let stored = StoreSnapshot {
             node: node.did,
             mails,

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use overlane_core::{Did, TransactionDigest};
 use overlane_peer::SendId;
-use overlane_peer::inbox::{Keeper, TakeId, Told, Work};
+use overlane_peer::inbox::{Job, Keeper, TakeId, Told, Work};
 use overlane_relay::log::{LogId, LogStore as _};
 use overlane_storage_native::disk::{Disk, Image, Seeded};
 use overlane_storage_native::{LogsStore, RefsStore};
@@ -54,6 +54,8 @@ pub(super) struct MailWorker {
     pub(super) next_take: u64,
     /// The mails in flight, with their digests once they are signed.
     pub(super) sending: BTreeMap<SendId, Option<TransactionDigest>>,
+    /// The mail that the last transaction was given. The same transaction may have deleted it.
+    pub(super) deposited: Vec<(TransactionDigest, StoredMail)>,
     /// A transaction failed. Only the next start shows whether it is durable.
     in_doubt: bool,
 }
@@ -68,6 +70,7 @@ impl MailWorker {
             takes: BTreeMap::new(),
             next_take: 0,
             sending: BTreeMap::new(),
+            deposited: Vec::new(),
             in_doubt: false,
         }
     }
@@ -77,10 +80,27 @@ impl MailWorker {
         let mut now_ms = 0;
         for work in self.work.drain(..most.min(self.work.len())) {
             now_ms = work.now_ms;
+            let claimed = match &work.job {
+                Job::Deposit { payload, .. } => crate::drive::signed(payload)
+                    .map(|signed| (signed.stream.destination, signed.digest)),
+                _ => None,
+            };
             self.keeper.handle(work);
+            let logs = self.keeper.inboxes().logs();
+            if let Some((owner, digest)) = claimed
+                && let Ok(Some(entry)) =
+                    logs.entry_of(&LogId::inbox(&owner), &overlane_recon::Id(digest.0))
+            {
+                let until_ms = entry.expires_ms;
+                self.deposited
+                    .push((digest, StoredMail { owner, until_ms }));
+            }
         }
         let told = self.keeper.flush(now_ms);
         self.in_doubt |= told.iter().any(|it| matches!(it, Told::Failed(_)));
+        if self.in_doubt {
+            self.deposited.clear();
+        }
         told
     }
 

@@ -285,6 +285,13 @@ impl MailChecker {
         ))
     }
 
+    /// Records mail that a commit has stored. If the next snapshot lacks it, that is checked as a deletion.
+    pub(crate) fn deposited(&mut self, node: Did, mails: Vec<(TransactionDigest, StoredMail)>) {
+        self.ever
+            .extend(mails.iter().map(|&(digest, _)| (node, digest)));
+        self.stores.entry(node).or_default().extend(mails);
+    }
+
     /// Compares a store with its previous snapshot, and checks each deletion.
     pub(crate) fn inspect(&mut self, stored: StoreSnapshot) -> Inspection {
         let mut inspection = Inspection::default();
