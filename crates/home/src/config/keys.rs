@@ -427,7 +427,8 @@ pub const KEYS: &[KeySpec] = &[
         kind: Kind::Number(BYTES_MIN, BYTES_MAX),
         unit: "bytes",
         what: "Memory budget for sends that are not queued on a link yet. When it is full, new \
-             sends wait. A single message may exceed it.",
+             sends wait. A single message may exceed it. The node's own protocol messages have a \
+             second budget of this size.",
     },
     KeySpec {
         key: Key::LimitsDispatch,
