@@ -130,7 +130,7 @@ pub(crate) struct Clock {
     /// Whether a step in this run has added to a downtime that awaits confirmation, or may have
     /// followed the handshake of a link.
     stepped: bool,
-    /// Until this monotonic time, a new link's handshake may have preceded a step forward.
+    /// Until this monotonic time, a new link's handshake may have preceded a wrong step.
     doubts_links_until_ms: u64,
     /// The eras below this one ended before any peer had confirmed the clock.
     undated_to: u64,
@@ -217,7 +217,12 @@ impl Clock {
             }
         }
         if !forward && step_ms > CLOCK_SKEW_MS {
-            self.doubts_links_until_ms = 0;
+            // A step back corrects a step forward, unless it goes behind a confirmed time.
+            let reach_ms = now.wall_ms.saturating_add(TRUSTED_DOWNTIME_MS);
+            self.doubts_links_until_ms = match self.state.confirmed_ms > Some(reach_ms) {
+                true => self.steady_ms.saturating_add(HANDSHAKE_MS),
+                false => 0,
+            };
         }
         self.set_wall(now.wall_ms);
         (step_ms > CLOCK_SKEW_MS).then_some(match forward {

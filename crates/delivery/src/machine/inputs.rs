@@ -45,9 +45,8 @@ impl Queues {
                 // One that was admitted before a step proves nothing about the new time.
                 let recent = it.source.received_ms.abs_diff(now.wall_ms) <= CLOCK_SKEW_MS;
                 let clock = &self.cx.clock;
-                if (clock.is_unsettled() && (recent || !clock.needs_fresh_proof()))
-                    || (recent && (clock.is_behind() || clock.needs_fresh_proof()))
-                {
+                let is_doubted = clock.is_behind() || clock.needs_fresh_proof();
+                if (is_doubted && recent) || (!is_doubted && clock.is_unsettled()) {
                     self.confirm_clock();
                 }
             }

@@ -148,6 +148,21 @@ fn a_handshake_from_before_a_wrong_step_confirms_nothing() {
 }
 
 #[test]
+fn a_handshake_from_before_a_step_back_confirms_nothing() {
+    let (mut pair, peer) = (apart(), crate::pair::HOLDER);
+    pair.a.input(Input::Linked(peer));
+    pair.a.input(Input::Unlinked(peer));
+    let (id, right_ms) = (keyed(&mut pair).id, pair.a.now.wall_ms);
+    set_clock(&mut pair, right_ms - 40 * DAY_MS, false);
+    pair.a.input(Input::Linked(peer));
+    pair.send(["stores the wrong time"]);
+    set_clock(&mut pair, right_ms + 5_000, true);
+    pair.a.input(Input::Linked(peer));
+    pair.run(2);
+    assert!(!pair.a.status(id).state.is_final());
+}
+
+#[test]
 fn a_message_from_the_first_second_of_1970_survives_the_correction() {
     let mut pair = Pair::strangers();
     let right_ms = std::mem::take(&mut pair.a.now.wall_ms);

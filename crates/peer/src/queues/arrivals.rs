@@ -1,9 +1,9 @@
 //! Hands admitted messages and fetched mail to the receive queue.
 
 use bytes::Bytes;
-use overlane_core::identity::Verified;
+use overlane_core::identity::{CLOCK_SKEW_MS, Verified};
 use overlane_core::mail::HoldProof;
-use overlane_core::replay::{Custodial, DELIVERY_NAMESPACE, LINK_LOCAL_TAG, Verdict};
+use overlane_core::replay::{Candidate, Custodial, DELIVERY_NAMESPACE, LINK_LOCAL_TAG, Verdict};
 use overlane_core::seal::SealError;
 use overlane_core::transaction::{Message, Payload};
 use overlane_core::{Class, Coded, Did, TransactionDigest};
@@ -67,7 +67,12 @@ impl DeliveryContext<'_> {
         let opened = payload.is_open().then(|| payload.message());
         let mut arrival = self.arrival(payload, verdict, opened, lane.0);
         // Its signature was valid when it arrived. If the clock has stepped since, it must not confirm the new time.
-        arrival.source.received_ms = arrival.source.received_ms.min(payload.last_ms());
+        let earliest_ms = payload.issued_ms().saturating_sub(CLOCK_SKEW_MS);
+        arrival.source.received_ms = arrival
+            .source
+            .received_ms
+            .min(payload.last_ms())
+            .max(earliest_ms);
         let (of, link_local) = (Admission::of(payload), is_link_local(payload));
         self.enqueue(
             input,

@@ -108,19 +108,23 @@ fn an_owner_fetches_its_mail_as_soon_as_its_clock_is_corrected() {
 /// The receive queue takes a recent arrival as proof that its clock is right.
 #[test]
 fn a_message_from_before_a_step_of_the_clock_is_not_dated_after_it() {
-    const DAY_MS: u64 = 86_400_000;
-    let mut straddled = false;
-    for steps in 0..20 {
-        let mut mesh = Mesh::new(2, 1);
-        mesh.link(0, 1);
-        mesh.send_in(0, mesh.nodes[1].did, "chat", b"early");
-        (0..steps).for_each(|_| _ = mesh.step());
-        let before_ms = mesh.now(1).wall_ms;
-        mesh.set_clocks(&[1], 100 * DAY_MS);
-        mesh.run_steps();
-        let arrived_ms = mesh.last_arrival_ms(1);
-        assert!(arrived_ms < before_ms + DAY_MS, "{steps}");
-        straddled |= arrived_ms > before_ms;
+    for (before_ms, after_ms) in [(0, DECADE_MS), (DECADE_MS, 0)] {
+        let mut straddled = false;
+        for steps in 0..20 {
+            let mut mesh = Mesh::new(2, 1);
+            if before_ms > 0 {
+                mesh.set_clocks(&[0, 1], before_ms);
+            }
+            mesh.link(0, 1);
+            mesh.send_in(0, mesh.nodes[1].did, "chat", b"early");
+            (0..steps).for_each(|_| _ = mesh.step());
+            let sent_ms = mesh.now(1).wall_ms;
+            mesh.set_clocks(&[1], after_ms);
+            mesh.run_steps();
+            let error_ms = mesh.last_arrival_ms(1).unwrap_or(sent_ms).abs_diff(sent_ms);
+            assert!(error_ms < 60 * MINUTE_MS, "{steps}");
+            straddled |= error_ms > 0;
+        }
+        assert!(straddled);
     }
-    assert!(straddled);
 }

@@ -55,7 +55,7 @@ pub(super) struct QueueWorker {
     queues: Option<Queues>,
     pub(super) inputs: VecDeque<Input>,
     last_request: u64,
-    last_arrival_ms: u64,
+    last_arrival_ms: Option<u64>,
     /// The timeout as of the last run. Polling it before every step would be slow.
     due_ms: Option<u64>,
 }
@@ -107,7 +107,7 @@ impl QueueWorker {
 }
 
 impl Mesh {
-    pub(crate) fn last_arrival_ms(&self, index: usize) -> u64 {
+    pub(crate) fn last_arrival_ms(&self, index: usize) -> Option<u64> {
         self.nodes[index].queues.last_arrival_ms
     }
 
@@ -128,7 +128,7 @@ impl Mesh {
         while let Some(queues) = &mut node.queues.queues {
             for input in node.queues.inputs.drain(..) {
                 if let Input::Arrival(arrival) = &input {
-                    node.queues.last_arrival_ms = arrival.source.received_ms;
+                    node.queues.last_arrival_ms = Some(arrival.source.received_ms);
                 }
                 queues.handle(input, now);
             }
