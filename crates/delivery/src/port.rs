@@ -70,6 +70,8 @@ pub enum Input {
         /// Whether the key proves that it has a receive queue, as a daily key does.
         has_queue: bool,
     },
+    /// This node has mail for a destination whose holders are other nodes.
+    NotAHolder(Did),
     /// A holder no longer has a mail.
     MailEnded {
         /// The mail's destination.

@@ -417,6 +417,7 @@ impl Outbox {
             | Input::NotTransmitted(to, _)
             | Input::Withdrawn { to, .. }
             | Input::Confirmed(to, _)
+            | Input::NotAHolder(to)
             | Input::NewKey { node: to, .. }
             | Input::MailEnded { to, .. } => to,
             Input::Arrival(_)

@@ -494,6 +494,12 @@ impl Conversation {
             self.seal_again(cx, has_queue);
             return Ok(());
         }
+        if let Input::NotAHolder(_) = input {
+            // Holders take a handoff only from their neighbours, but a deposit from any node.
+            while self.drop_deposit(|deposit| deposit.holds.iter().all(|hold| hold.by == cx.own)) {
+                self.tx.wake();
+            }
+        }
         if let Input::MailEnded {
             digest,
             taken: false,

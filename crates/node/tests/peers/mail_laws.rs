@@ -114,6 +114,32 @@ fn mail_that_reaches_a_holder_after_its_owner_returned_is_announced() {
     assert_eq!(mesh.fetched(1), 1);
 }
 
+#[test]
+fn law_what_a_sender_held_while_isolated_reaches_distant_holders() {
+    for join in [Mesh::join_one, Mesh::join_leaf] {
+        let mut mesh = ring_of(9, 1, INBOX_MAILS);
+        let (away, from, holders) = cast(&mesh);
+        mesh.enqueue(from, away, b"first contact");
+        mesh.run_for(10_000);
+        mesh.crash(away, true);
+        mesh.crash(from, true);
+        mesh.run_for(2 * MINUTE_MS);
+        mesh.start(from, true);
+        join(&mut mesh, from);
+        mesh.enqueue(from, away, b"isolated");
+        mesh.run_for(10_000);
+        assert_eq!(mesh.held(from, away), 1);
+        mesh.link(from, holders[0]);
+        mesh.run_for(20_000);
+        mesh.crash(from, true);
+        mesh.run_for(2 * MINUTE_MS);
+        comes_back(&mut mesh, away, holders[0]);
+        mesh.run_for(MINUTE_MS);
+        let queued = mesh.nodes[away].mail.queued.iter();
+        assert_eq!(Vec::from_iter(queued.map(|(_, body)| body)), [b"isolated"]);
+    }
+}
+
 fn law_mail_comes_once_to_one_who_was_away() {
     for seed in SEEDS {
         let mut mesh = ring_of(6, seed, INBOX_MAILS);

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use overlane_core::ring::{RequestId, RingAnswer, RingError};
 use overlane_core::{Coded, Did, Fault};
+use overlane_delivery::Input;
 use overlane_relay::inbox::bounds::{CHAIN, INBOXES_MAX};
 use overlane_relay::log::Peer as LogPeer;
 
@@ -260,9 +261,13 @@ impl MailContext<'_> {
                     .note(owner, chain.clone(), now.steady_ms);
                 if mine || self.state().holdings.inboxes.contains_key(&owner) {
                     let announced = announced.unwrap_or_default().into_iter();
+                    let replicas = self.replicas(owner, &chain);
+                    if !replicas.is_empty() && !replicas.contains(&self.did()) {
+                        self.queues_mut().report(Input::NotAHolder(owner));
+                    }
                     let job = Job::Chain {
                         owner,
-                        chain: self.replicas(owner, &chain),
+                        chain: replicas,
                         asked: announced.filter(|by| former.contains(by)).collect(),
                         former,
                     };
