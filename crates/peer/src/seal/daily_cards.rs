@@ -18,6 +18,7 @@ use overlane_core::transaction::Message;
 use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_delivery::Input;
 
+use super::daily_keys::DAILY_KEY_MS;
 use super::key_lookup::Wanted;
 use crate::services::namespace_of;
 use crate::{Now, Peer};
@@ -61,7 +62,15 @@ impl Peer {
         }
         let checked_ms = self.sealing.keys.checked_ms(to);
         let age_ms = checked_ms.map_or(u64::MAX, |it| now.steady_ms.saturating_sub(it));
-        if age_ms < CHECK_AGAIN_MS {
+        // A linked node announces its new cards, so a metered leaf saves the traffic of asking.
+        let is_told = self.ring.is_metered() && self.links.to(to).is_some();
+        if age_ms
+            < if is_told {
+                DAILY_KEY_MS
+            } else {
+                CHECK_AGAIN_MS
+            }
+        {
             return false;
         }
         // A link has forward secrecy of its own.

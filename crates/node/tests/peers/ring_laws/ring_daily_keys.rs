@@ -166,6 +166,28 @@ fn law_a_sender_seals_again_for_a_node_that_lost_its_keys() {
 }
 
 #[test]
+fn a_metered_leaf_sends_readings_without_asking_for_cards() {
+    let (mut mesh, gateway, leaf) = (Mesh::new(2, 1), 0, 1);
+    for node in &mut mesh.nodes {
+        node.daily_keys = Some(KeyFile::default());
+    }
+    mesh.with_mail(INBOX_MAILS);
+    mesh.join_one(gateway);
+    mesh.join_leaf(leaf);
+    mesh.peer(leaf).set_metered(true);
+    mesh.link(leaf, gateway);
+    let requests = [2, 20].map(|minutes| {
+        for _ in 0..minutes {
+            mesh.enqueue(leaf, gateway, b"reading");
+            run(&mut mesh);
+        }
+        mesh.peer(leaf).ring().unwrap().counters().requests
+    });
+    assert_eq!(requests[0], requests[1]);
+    assert_eq!(mesh.nodes[gateway].taken.len(), 22);
+}
+
+#[test]
 fn a_linked_node_is_asked_again_for_its_card() {
     let mut mesh = network(&[SENDER, RECIPIENT], account(2));
     send(&mut mesh, "before");
