@@ -92,6 +92,24 @@ impl Group {
             .is_some_and(|post| self.removed != Some(post.by) || self.hosted.contains(id))
     }
 
+    /// An author signs a post again if a wrong clock dated it. All members then need it under its new id.
+    fn follow_new_ids(&mut self, author: Did, read: &[Read]) {
+        for post in read.iter().filter(|post| post.author == author) {
+            let mut posted = self.posted.iter();
+            let old = posted.find(|(_, durable)| {
+                durable.written_ms.abs_diff(post.written_ms) > CLOCK_SKEW_MS
+                    && post.body.as_ref() == Some(&durable.body)
+            });
+            if let Some((&old, _)) = old
+                && read.iter().all(|other| other.id != old)
+                && let Some(mut durable) = self.posted.remove(&old)
+            {
+                durable.written_ms = post.written_ms;
+                self.posted.insert(post.id, durable);
+            }
+        }
+    }
+
     /// How many posts the removed member has lost without a report.
     fn lost_by_removed(&self) -> Option<usize> {
         let author = self.removed?;
@@ -265,6 +283,7 @@ impl GroupChecker {
                 return Err((REMOVED, words));
             }
         }
+        group.follow_new_ids(by, &posts);
         group.readers.insert(by, Reader { posts, follows });
         Ok(())
     }
@@ -381,6 +400,25 @@ mod tests {
         assert!(lacks(&checker), "a host has accepted it");
         checker.read(0, member, vec![post], None).unwrap();
         assert!(!lacks(&checker));
+    }
+
+    #[test]
+    fn every_member_needs_a_post_that_was_signed_again() {
+        let (members, post) = ([Did([1; 20]), Did([2; 20])], read(1, 1, WALL_MS));
+        let mut checker = GroupChecker::default();
+        checker.posted(
+            0,
+            members[0],
+            overlane_recon::Id([9; 32]),
+            (&[1], 9 * WALL_MS),
+        );
+        checker
+            .read(0, members[0], vec![post.clone()], None)
+            .unwrap();
+        checker.read(0, members[1], Vec::new(), None).unwrap();
+        assert!(checker.lacks(0, &members, WALL_MS).is_some());
+        checker.read(0, members[1], vec![post], None).unwrap();
+        assert_eq!(checker.lacks(0, &members, WALL_MS), None);
     }
 
     #[test]
