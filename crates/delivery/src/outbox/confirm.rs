@@ -220,10 +220,9 @@ impl Conversation {
             self.terms.is_own(at),
             at < self.plain_to(),
         );
-        let has_later_message = |later: &Extent| {
-            let term = name(self.terms.at(later.first).0);
-            later.first > at && later.fate == Fate::Stored && later.term == term
-        };
+        let is_shared =
+            |later: &Extent| later.first > at && later.term == name(self.terms.at(later.first).0);
+        let has_later_message = |later: &Extent| later.fate == Fate::Stored && is_shared(later);
         let is_foreign = |later: &Extent| {
             later.first > at && ![UNKNOWN, name(self.terms.at(later.first).0)].contains(&later.term)
         };
@@ -238,6 +237,8 @@ impl Conversation {
             // Moving this message would send a later one twice.
             _ if proof.extents.iter().any(has_later_message) => UNCONFIRMED,
             Fate::Fingerprinted => Verdict::Parted,
+            // The history that skipped it had this message too, and moving it would reorder it.
+            Fate::Skipped if !own && proof.extents.iter().any(is_shared) => UNCONFIRMED,
             Fate::Skipped if !self.is_restored() && proof.extents.iter().any(is_foreign) => {
                 Verdict::Parted
             }
