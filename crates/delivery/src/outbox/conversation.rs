@@ -434,7 +434,7 @@ impl Conversation {
         if delivered {
             cx.counters.delivered += messages;
             if progress.capable {
-                progress.acked = progress.acked.max(last + 1);
+                progress.acked = records.last().map_or(0, Record::end).max(progress.acked);
             }
             let app = self.scope.app.as_deref();
             cx.apps.count(app, |it| it.delivered += messages);

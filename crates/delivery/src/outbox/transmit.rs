@@ -414,6 +414,19 @@ impl Conversation {
             }
             Standing::Unproved | Standing::Proved => {}
         }
+        let Progress {
+            acked,
+            ended_to,
+            low,
+            ..
+        } = *self.progress();
+        // A receipt has overtaken this acknowledgement.
+        if standing == Standing::Proved
+            && acked.max(ended_to) < ack.next
+            && ack.next <= low.min(self.plain_to())
+        {
+            self.progress_mut().acked = ack.next;
+        }
         let advanced = ack.next > self.tx.expected;
         let rejected =
             (ack.rejected).filter(|offset| (self.progress().low..CHECKSUM_BIT).contains(offset));

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use overlane_delivery::*;
 use overlane_storage_native::disk::Seeded;
 
-use crate::node::{Contents, texts};
+use crate::node::{Contents, carrier, texts};
 use crate::pair::{A, B, Pair};
 
 fn numbered(prefix: &str, count: usize) -> Vec<String> {
@@ -425,4 +425,50 @@ fn law_a_moved_message_arrives_once_although_both_ends_forget_why_it_moved() {
         assert_eq!(pair.b.drain(), []);
         assert_states(&mut pair, &ids, SendState::Delivered);
     }
+}
+
+#[test]
+fn a_destination_reports_losing_the_end_of_a_large_message() {
+    let mut pair = Pair::acquainted();
+    pair.rate = Some(20_000);
+    let ids = pair.send([vec![0; 10 * PART_BYTES]]);
+    pair.run(1);
+    let image = pair.b.backup();
+    pair.run(5);
+    assert_states(&mut pair, &ids, SendState::Delivered);
+    pair.b.revert(image);
+    pair.send(["later"]);
+    pair.run(5);
+    assert_eq!(texts(&pair.b.drain()), ["later"]);
+    assert_eq!(pair.b.stats().restore_gap_senders, [A]);
+}
+
+#[test]
+fn a_destination_reports_losing_a_message_that_a_receipt_confirmed() {
+    let mut pair = Pair::strangers();
+    let (image, ids) = (pair.b.backup(), pair.send(["first"]));
+    pair.step();
+    pair.a.input(Input::Confirmed(B, carrier(1)));
+    pair.run(1);
+    assert_states(&mut pair, &ids, SendState::Delivered);
+    pair.b.revert(image);
+    pair.send(["later"]);
+    pair.run(5);
+    assert_eq!(pair.b.stats().restore_gap_senders, [A]);
+}
+
+#[test]
+fn messages_that_both_ends_forgot_ending_do_not_follow_later_ones() {
+    let mut pair = Pair::acquainted();
+    let ids = pair.send(["first", "second", "third"]);
+    let (sender, destination) = (pair.a.backup(), pair.b.backup());
+    pair.run(1);
+    pair.b.revert(destination);
+    pair.send(["lost history"]);
+    pair.run(1);
+    pair.a.revert(sender);
+    pair.send(["new"]);
+    settle(&mut pair);
+    assert_eq!(texts(&pair.b.drain()), ["lost history", "new"]);
+    assert_states(&mut pair, &ids, SendState::Unconfirmed);
 }
