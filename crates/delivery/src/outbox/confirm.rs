@@ -223,8 +223,11 @@ impl Conversation {
         let is_shared =
             |later: &Extent| later.first > at && later.term == name(self.terms.at(later.first).0);
         let has_later_message = |later: &Extent| later.fate == Fate::Stored && is_shared(later);
+        // Another term beyond the end of this message's own says nothing about the message.
+        let term_end = self.terms.at(at).1.min(self.progress().next);
         let is_foreign = |later: &Extent| {
-            later.first > at && ![UNKNOWN, name(self.terms.at(later.first).0)].contains(&later.term)
+            (at + 1..term_end).contains(&later.first)
+                && ![UNKNOWN, name(self.terms.at(later.first).0)].contains(&later.term)
         };
         let verdict = match extent.fate {
             Fate::Stored if self.is_restored() || (plain && extent.end <= sent) => DELIVERED,

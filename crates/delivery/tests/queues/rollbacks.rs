@@ -472,3 +472,23 @@ fn messages_that_both_ends_forgot_ending_do_not_follow_later_ones() {
     assert_eq!(texts(&pair.b.drain()), ["lost history", "new"]);
     assert_states(&mut pair, &ids, SendState::Unconfirmed);
 }
+
+#[test]
+fn a_cancelled_first_message_is_not_revived_behind_later_ones() {
+    let mut pair = Pair::strangers();
+    (pair.linked, pair.holds) = (false, false);
+    let ids = pair.send(["cancelled"]);
+    let image = pair.a.backup();
+    pair.a.ask(Request::Cancel(ids[0])).unwrap();
+    (pair.linked, pair.holds) = (true, true);
+    for body in ["without a term", "with a term"] {
+        pair.a.restart();
+        pair.send([body]);
+        pair.run(5);
+    }
+    assert_eq!(pair.b.drain().len(), 2);
+    pair.a.revert(image);
+    settle(&mut pair);
+    assert_eq!(pair.b.drain(), []);
+    assert_states(&mut pair, &ids, SendState::Unconfirmed);
+}
