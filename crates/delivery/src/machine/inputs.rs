@@ -50,6 +50,7 @@ impl Queues {
                     self.confirm_clock();
                 }
             }
+            Input::NotAHolder(to) => self.queue.mailed_acks.redeposit(*to),
             Input::Online(_) if self.cx.clock.needs_fresh_proof() => self.confirm_clock(),
             _ => {}
         }

@@ -65,6 +65,10 @@ pub(crate) struct MailedAcks {
     tokens: BTreeSet<(Key, u64)>,
     /// Those that go to the holders without an attempt to deliver them live, which takes seconds.
     urgent: BTreeSet<Key>,
+    /// Those that this run has incurred. If only this node holds one, the next run mails it once more.
+    fresh: BTreeSet<Key>,
+    /// Those that only this node holds.
+    held_here: BTreeSet<Key>,
     /// Requests that wait until none is left.
     waiting: Vec<RequestId>,
 }
@@ -82,6 +86,15 @@ impl MailedAcks {
     pub(super) fn owe(&mut self, cx: &mut Context, key: Key) {
         self.due.set(key, (cx.after(DELAY_MS), 0));
         cx.rows.put(row(cx, key), &key);
+        self.fresh.insert(key);
+    }
+
+    /// The ring names other holders for a sender, so what only this node holds for it is mailed again.
+    pub(crate) fn redeposit(&mut self, to: Did) {
+        for key in Vec::from_iter(self.held_here.range((to, 0)..=(to, u64::MAX)).copied()) {
+            self.held_here.remove(&key);
+            self.due.set(key, (0, JOINING_TRIES));
+        }
     }
 
     /// Makes every acknowledgement due now.
@@ -129,6 +142,10 @@ impl MailedAcks {
         }
         let only_here =
             matches!(outcome, Outcome::Held(_, holds) if holds.iter().all(|it| it.by == cx.own));
+        match only_here {
+            true => self.held_here.insert(key),
+            false => self.held_here.remove(&key),
+        };
         if only_here && retries < JOINING_TRIES && cx.linked.iter().any(|it| *it != key.0) {
             let again = (cx.after(JOINING_MS << retries), retries + 1);
             self.due.set(key, again);
@@ -142,6 +159,7 @@ impl MailedAcks {
             .range((key, 0)..=(key, u64::MAX))
             .next()
             .is_none()
+            && !(self.fresh.remove(&key) && only_here && retries != JOINING_TRIES)
         {
             cx.rows.delete(row(cx, key));
         }
@@ -173,7 +191,9 @@ impl MailedAcks {
     /// Forgets the debt of a conversation that is evicted.
     pub(super) fn forget(&mut self, cx: &mut Context, key: Key) {
         self.due.remove(key);
-        self.urgent.remove(&key);
+        for keys in [&mut self.urgent, &mut self.fresh, &mut self.held_here] {
+            keys.remove(&key);
+        }
         cx.rows.delete(row(cx, key));
     }
 }

@@ -176,3 +176,25 @@ fn overdue_mail_is_withdrawn_from_behind_a_lasting_message() {
     assert_eq!(texts(&pair.b.drain()), ["lasting"]);
     assert_eq!(pair.a.status(id).state, SendState::Expired);
 }
+
+#[test]
+fn an_acknowledgement_that_only_its_author_holds_is_mailed_again() {
+    for restarts in [false, true] {
+        let mut pair = Pair::acquainted();
+        pair.linked = false;
+        let id = pair.send(["reading"])[0];
+        pair.run(2);
+        let holder = std::mem::replace(&mut pair.holder, B);
+        pair.fetch(B);
+        pair.run(2);
+        pair.mails.clear();
+        pair.holder = holder;
+        match restarts {
+            true => pair.b.restart(),
+            false => pair.b.input(Input::NotAHolder(A)),
+        }
+        pair.run(6);
+        pair.fetch(A);
+        assert_eq!(pair.a.status(id).state, SendState::Delivered);
+    }
+}
