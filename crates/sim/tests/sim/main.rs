@@ -154,7 +154,7 @@ fn sim_a_quiet_ring_delivers_every_message() {
 /// after healing”.
 #[test]
 fn sim_congestion_is_reported_and_a_resend_arrives() {
-    find_seed("congestion", 28, |seed| {
+    find_seed("congestion", 2, |seed| {
         let report = run(SimConfig {
             faults: Faults::none(),
             messages_per_minute: 120,
@@ -391,9 +391,10 @@ fn pinned_seed(broken: Broken) -> u64 {
         | Broken::EarlyRemoval
         | Broken::LostMessage
         | Broken::EarlyPlace
-        | Broken::NoRing
         | Broken::DeafKeeper
         | Broken::Unasked => 2,
+        Broken::ForgetfulInbox => 3,
+        Broken::EarlyTake => 6,
         Broken::AnyPost => 18,
         _ => 1,
     }

@@ -40,7 +40,7 @@ fn until_all_came<const N: usize>(config: &SimConfig, counts: impl Fn(&Report) -
 /// may wait again or the take may be durable anyway; neither is a violation.
 #[test]
 fn sim_mail_a_failed_take_is_no_holder_loss() {
-    find_seed("a failed take", 1, |seed| {
+    find_seed("a failed take", 2, |seed| {
         let config = SimConfig {
             faults: "churn,disk".parse().unwrap(),
             mails_per_minute: 30,
