@@ -4,7 +4,7 @@
 //! where the two meet. A conversation has a history from its first contact, or else from its first
 //! bundle with a lineage.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use overlane_core::Did;
 
@@ -12,7 +12,7 @@ use crate::Source;
 use crate::codec::record;
 use crate::id::{ConversationId, conversation_id};
 use crate::lineage::{
-    CHECKSUM_BIT, EXTENTS_MAX, Extent, FINGERPRINTS_MAX, Fate, Lineage, Proof, UNKNOWN,
+    CHECKSUM_BIT, EXTENTS_MAX, Extent, FINGERPRINTS_MAX, Fate, LEGACY, Lineage, Proof, UNKNOWN,
     branch_epoch, digest, fingerprint, name,
 };
 use crate::machine::Context;
@@ -206,10 +206,11 @@ impl History {
     }
 }
 
-/// The extents that a bundle adds from offset `next` on, if all of it is taken.
+/// The extents that a bundle adds from offset `next` on, if all of it is taken. The messages that start
+/// at the `inherited` offsets count as stored whole.
 pub(super) fn extents_of(
     records: &[Record],
-    lineage: &Lineage,
+    (lineage, inherited): (&Lineage, &BTreeSet<u64>),
     source: &Source,
     mut next: u64,
 ) -> Vec<Extent> {
@@ -220,6 +221,8 @@ pub(super) fn extents_of(
             let (term, term_end) = lineage.term_at(next);
             let (end, fate) = if next < record.offset {
                 (term_end.min(record.offset), Fate::Skipped)
+            } else if inherited.contains(&record.start()) {
+                (record.end(), Fate::Stored)
             } else if lineage.has_expired(record, source) {
                 (record.end(), Fate::Expired)
             } else {
@@ -237,7 +240,8 @@ pub(super) fn extents_of(
     }
     let named = extents.into_iter().map(|(extent, body)| Extent {
         term: name(extent.term),
-        digest: digest(extent.term, body).filter(|_| extent.fate == Fate::Stored),
+        digest: digest(extent.term, body)
+            .filter(|_| extent.fate == Fate::Stored && inherited.is_empty()),
         ..extent
     });
     named.collect()
@@ -371,6 +375,37 @@ impl Histories {
         added.map(|&(_, term)| term).find(|&term| {
             term != UNKNOWN && self.all.contains_key(&(from, branch_epoch(epoch, term)))
         })
+    }
+
+    /// The first offsets of a bundle's messages that are stored in the epoch that they have moved
+    /// from. Their old mail has then come after this home forgot the conflict.
+    pub(super) fn inherited(
+        &self,
+        cx: &mut Context,
+        from: Did,
+        bundle: &Bundle,
+        lineage: &Lineage,
+    ) -> Stored<BTreeSet<u64>> {
+        let mut inherited = BTreeSet::new();
+        let parent = lineage
+            .parent
+            .and_then(|epoch| self.all.get(&(from, epoch)));
+        if let Some(parent) = parent.filter(|parent| !parent.closed) {
+            for record in bundle
+                .records
+                .iter()
+                .filter(|record| record.end() <= parent.tip.end)
+            {
+                let (extent, (term, _)) = (
+                    parent.at(cx, record.end() - 1)?,
+                    lineage.term_at(record.offset),
+                );
+                if term > LEGACY && (extent.term, extent.fate) == (name(term), Fate::Stored) {
+                    inherited.insert(record.start());
+                }
+            }
+        }
+        Ok(inherited)
     }
 
     fn has_branch(&self, (from, epoch): Key) -> bool {

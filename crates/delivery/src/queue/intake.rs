@@ -466,19 +466,30 @@ impl ReceiveQueue {
             sizes.is_some_and(|(record, bytes)| u64::from(record.total_bytes) != bytes)
         });
         let (before, position, source) = (incoming.next, incoming.position(), &arrival.source);
+        let mut inherited = BTreeSet::new();
         let extents = match lineage {
-            Some(lineage) => Some(extents_of(&bundle.records, lineage, source, before)),
+            Some(lineage) => {
+                inherited = intake.histories.inherited(cx, from, &bundle, lineage)?;
+                Some(extents_of(
+                    &bundle.records,
+                    (lineage, &inherited),
+                    source,
+                    before,
+                ))
+            }
             None => is_first_contact(&bundle).then(|| fingerprints_of(&bundle.records, before)),
         };
-        let expired =
-            |record: &Record| lineage.is_some_and(|lineage| lineage.has_expired(record, source));
+        let is_dropped = |record: &Record| {
+            inherited.contains(&record.start())
+                || lineage.is_some_and(|lineage| lineage.has_expired(record, source))
+        };
         let taken = take_records(
             cx,
             &mut self.pages,
             incoming,
             bundle.records,
             has_siblings,
-            expired,
+            is_dropped,
         )?;
         if let Some(extents) = extents {
             intake
@@ -730,7 +741,7 @@ fn take_records(
     incoming: &mut Incoming,
     records: Vec<Record>,
     has_siblings: bool,
-    has_expired: impl Fn(&Record) -> bool,
+    is_dropped: impl Fn(&Record) -> bool,
 ) -> Stored<Appended> {
     let (id, from, mut charged) = (incoming.id(cx), incoming.from, 0);
     let (mut messages, mut needed, mut missing) = (Vec::new(), None, records.len());
@@ -744,8 +755,8 @@ fn take_records(
         }
         // A reply goes to the call that waits for it, so it needs no room.
         let reply = matches!(record.role(), Role::Reply(..));
-        let expired = has_expired(&record);
-        if record.part == 0 || reply || expired {
+        let dropped = is_dropped(&record);
+        if record.part == 0 || reply || dropped {
             if incoming.partial.is_some() {
                 pages.charge(cx, incoming.from, take(&mut charged), 0)?;
                 incoming.drop_partial(cx, pages)?;
@@ -754,7 +765,7 @@ fn take_records(
             if record.offset > incoming.next {
                 (incoming.next, incoming.skipped_to) = (record.offset, record.offset);
             }
-            if expired {
+            if dropped {
                 (incoming.next, incoming.skipped_to) = (record.end(), record.end());
                 continue;
             }

@@ -492,3 +492,27 @@ fn a_cancelled_first_message_is_not_revived_behind_later_ones() {
     assert_eq!(pair.b.drain(), []);
     assert_states(&mut pair, &ids, SendState::Unconfirmed);
 }
+
+#[test]
+fn a_moved_message_arrives_once_if_its_old_mail_comes_first() {
+    let mut pair = Pair::acquainted();
+    let (image, before_conflict) = (pair.a.backup(), pair.b.backup());
+    pair.send(["lost history"]);
+    pair.run(1);
+    pair.a.revert(image);
+    pair.linked = false;
+    let mut ids = pair.send([vec![1], vec![2; 3 * PART_BYTES]]);
+    pair.run(3);
+    let old_mail = pair.mails[&B].clone();
+    pair.fetch(B);
+    pair.run(1);
+    pair.fetch(A);
+    assert_eq!(pair.a.stats().rollback_witnesses, [B]);
+    pair.b.revert(before_conflict);
+    old_mail.into_iter().for_each(|mail| pair.b.arrive(mail));
+    assert_eq!(pair.b.drain().len(), 2);
+    ids.extend(pair.send(["later"]));
+    settle(&mut pair);
+    assert_eq!(texts(&pair.b.drain()), ["later"]);
+    assert_states(&mut pair, &ids, SendState::Delivered);
+}
