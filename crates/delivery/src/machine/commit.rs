@@ -110,6 +110,22 @@ impl Queues {
         }
     }
 
+    pub(super) fn accept_sends(&mut self) -> Stored {
+        for (id, send) in take(&mut self.sends) {
+            let (cx, outbox, queue) = (&mut self.cx, &mut self.outbox, &self.queue);
+            let accepted = match send {
+                Submission::One(to, messages) => outbox
+                    .accept(cx, to, messages, queue.knows(to))
+                    .map(Response::Statuses),
+                Submission::Many(audience, message) => outbox
+                    .accept_many(cx, audience, message, |to| queue.knows(to))
+                    .map(Response::Fanout),
+            };
+            self.stage(id, accepted)?;
+        }
+        Ok(())
+    }
+
     fn commit(&mut self, announce: &mut dyn FnMut(&Action)) -> Stored {
         // Otherwise a crash would turn a long idle run into downtime.
         if self.cx.clock.is_stale() && self.cx.rows.next_timer_in_ms(&self.cx.clock).is_some() {
@@ -126,18 +142,7 @@ impl Queues {
         }
         self.resume_cancels()?;
         self.outbox.check_calls(&mut self.cx)?;
-        for (id, send) in take(&mut self.sends) {
-            let (cx, outbox, queue) = (&mut self.cx, &mut self.outbox, &self.queue);
-            let accepted = match send {
-                Submission::One(to, messages) => outbox
-                    .accept(cx, to, messages, queue.knows(to))
-                    .map(Response::Statuses),
-                Submission::Many(audience, message) => outbox
-                    .accept_many(cx, audience, message, |to| queue.knows(to))
-                    .map(Response::Fanout),
-            };
-            self.stage(id, accepted)?;
-        }
+        self.accept_sends()?;
         self.run_jobs()?;
         self.outbox.advance(&mut self.cx)?;
         self.loop_back()?;

@@ -69,6 +69,16 @@ impl Queues {
         id: RequestId,
         request: Request,
     ) -> Result<Option<Response>, DeliveryError> {
+        if !self.sends.is_empty()
+            && matches!(
+                request,
+                Request::Cancel(_) | Request::Fanout(_, crate::FanoutAction::Cancel)
+            )
+        {
+            // An earlier repeat would otherwise find its message cancelled, and send it again.
+            self.accept_sends()?;
+            self.outbox.seal(&mut self.cx);
+        }
         let Self {
             cx, outbox, queue, ..
         } = self;

@@ -362,6 +362,8 @@ impl Conversation {
         state: SendState,
         within: impl Fn(&Record) -> bool,
     ) -> Stored {
+        // A message that the search missed would count as delivered.
+        self.seal(cx);
         let oldest = from <= self.progress().low;
         let mut at = from;
         while let Some((last, mut page)) = self.page(cx, at)? {

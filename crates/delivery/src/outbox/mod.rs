@@ -454,6 +454,16 @@ impl Outbox {
         Ok(())
     }
 
+    /// Writes the pages that are still being filled. No search finds their messages before.
+    pub(crate) fn seal(&mut self, cx: &mut Context) {
+        let touched = self.touched.iter().flat_map(|to| self.to(*to));
+        for id in Vec::from_iter(touched.map(|conversation| conversation.id)) {
+            if let Some(conversation) = self.conversations.get_mut(&id) {
+                conversation.seal(cx);
+            }
+        }
+    }
+
     /// The timer of these rows fired. It was due at this stamp.
     pub(crate) fn expire(&mut self, cx: &mut Context, due: u64, keys: Vec<Bytes>) -> Stored {
         let mut kept = Vec::new();
@@ -529,12 +539,7 @@ impl Outbox {
     pub(crate) fn advance(&mut self, cx: &mut Context) -> Stored {
         if !self.bulk.is_empty() {
             // A cancel must find what this round has accepted.
-            let touched = self.touched.iter().flat_map(|to| self.to(*to));
-            for id in touched.map(|it| it.id).collect::<Vec<_>>() {
-                if let Some(conversation) = self.conversations.get_mut(&id) {
-                    conversation.seal(cx);
-                }
-            }
+            self.seal(cx);
             self.advance_bulk(cx)?;
         }
         expired::trim(cx)?;

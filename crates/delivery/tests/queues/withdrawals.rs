@@ -197,3 +197,23 @@ fn a_brief_wake_without_a_link_puts_no_message_in_doubt() {
     pair.run(70);
     assert_eq!(pair.a.status(id).state, SendState::Expired);
 }
+
+#[test]
+fn a_cancellation_does_not_overtake_an_earlier_repeat() {
+    let mut pair = isolated(Pair::acquainted());
+    pair.holds = false;
+    let id = send(&mut pair, "command", DAY_MS).id;
+    pair.run(2);
+    let mut repeat = NewMessage::new("command");
+    repeat.key = Some("command".to_owned());
+    pair.a.queues.request(
+        RequestId(u64::MAX),
+        Request::Send(B, vec![repeat, NewMessage::new("other")]),
+        pair.a.now,
+    );
+    pair.a.ask(Request::Cancel(id)).unwrap();
+    assert_eq!(pair.a.status(id).state, SendState::Cancelled);
+    pair.link(true);
+    pair.run(5);
+    assert_eq!(texts(&pair.b.drain()), ["other"]);
+}
