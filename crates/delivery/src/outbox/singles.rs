@@ -71,7 +71,7 @@ pub(super) struct Singles {
     /// A message that the destination did not confirm although it answers, and how often.
     unconfirmed: (u64, u32),
     /// Whether a message waits that only a bundle can bring to an offline destination.
-    needs_bundle: bool,
+    pub(super) needs_bundle: bool,
     /// A message with headers can wait as mail if the current ping fails.
     mails_if_absent: bool,
     /// That ping has failed.

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use overlane_core::Backoff;
+use overlane_core::{Backoff, Did};
 
 use super::confirm::Standing;
 use super::conversation::{Conversation, Deposit, Progress};
@@ -372,6 +372,20 @@ impl Conversation {
         true
     }
 
+    /// Mails again what only this node holds. Holders take a handoff only from their neighbours, but a
+    /// deposit from any node. A single transaction may have been handed off, so a bundle goes in its place.
+    fn deposit_elsewhere(&mut self, own: Did) {
+        let only_here = |deposit: &Deposit| deposit.holds.iter().all(|hold| hold.by == own);
+        if !self.progress().capable {
+            if self.stranger.bundle.as_ref().is_some_and(only_here) {
+                self.drop_deposit(only_here);
+            }
+            self.tx.singles.needs_bundle |= self.progress().deposits.iter().any(only_here);
+        } else if self.drop_deposit(only_here) {
+            self.tx.wake();
+        }
+    }
+
     pub(super) fn forget_deposits(&mut self) {
         while self.drop_deposit(|_| true) {}
     }
@@ -508,10 +522,7 @@ impl Conversation {
             return Ok(());
         }
         if let Input::NotAHolder(_) = input {
-            // Holders take a handoff only from their neighbours, but a deposit from any node.
-            while self.drop_deposit(|deposit| deposit.holds.iter().all(|hold| hold.by == cx.own)) {
-                self.tx.wake();
-            }
+            self.deposit_elsewhere(cx.own);
         }
         if let Input::MailEnded {
             digest,

@@ -198,3 +198,22 @@ fn an_acknowledgement_that_only_its_author_holds_is_mailed_again() {
         assert_eq!(pair.a.status(id).state, SendState::Delivered);
     }
 }
+
+#[test]
+fn what_only_its_sender_holds_is_mailed_once_more() {
+    for mut pair in [Pair::acquainted(), Pair::strangers()] {
+        (pair.linked, pair.holder) = (false, A);
+        pair.send(["one", "two"]);
+        pair.run(3);
+        pair.mails.clear();
+        pair.holder = HOLDER;
+        pair.a.input(Input::Linked(HOLDER));
+        for _ in 0..3 {
+            pair.a.input(Input::NotAHolder(B));
+            pair.run(5);
+            assert_eq!(pair.mails[&B].len(), 1);
+        }
+        pair.fetch(B);
+        assert_eq!(texts(&pair.b.drain()), ["one", "two"]);
+    }
+}
