@@ -319,6 +319,10 @@ impl Conversation {
         let alone = Some(first);
         let span = Span { first, end, alone };
         if matches!(action, Action::Offer { .. }) {
+            // A newer node looks like an older one while its acknowledgements find no route.
+            if first == self.progress().low && !self.tx.skips.is_empty() && !self.is_older(cx)? {
+                self.send_skips(cx, Route::Live);
+            }
             self.copies.depart(token, span, true);
         }
         self.tx.singles.busy = Some((token, span));

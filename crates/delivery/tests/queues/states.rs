@@ -91,6 +91,22 @@ fn cancelled_mail_stays_ordered_if_its_destination_forgets_the_skip() {
 }
 
 #[test]
+fn cancelled_mail_of_a_first_contact_stays_ordered_after_a_restore() {
+    let mut pair = Pair::strangers();
+    pair.linked = false;
+    let cancelled = pair.send(["cancelled"])[0];
+    pair.run(2);
+    pair.a.ask(Request::Cancel(cancelled)).unwrap();
+    pair.a.restore(pair.a.backup());
+    pair.linked = true;
+    pair.send(["newer"]);
+    pair.run(5);
+    assert_eq!(pair.mails[&B].len(), 1);
+    pair.fetch(B);
+    assert_eq!(texts(&pair.b.drain()), ["newer"]);
+}
+
+#[test]
 fn an_older_node_gets_every_message_after_a_restore() {
     let mut pair = Pair::strangers();
     (pair.old_node, pair.linked) = (Some(Vec::new()), false);
