@@ -258,6 +258,8 @@ def daemon_dies_during_a_stop(stage: Stage) -> None:
 @daemon_libraries
 def daemon_is_frozen_during_a_stop(stage: Stage) -> None:
     worker = stage.ready_worker(response_timeout=3)
+    # Between two polls, a worker can stop without any answer.
+    until(stage.is_polled, "the next poll")
     stage.site.daemon.send_signal(signal.SIGSTOP)
     worker.terminate()
     worker.wait(PATIENCE_SECONDS)

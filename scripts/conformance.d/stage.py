@@ -135,6 +135,11 @@ class Stage:
         self.send(body)
         self.expect(f"end {body}")
 
+    def is_polled(self) -> bool:
+        """Whether a worker waits for the daemon to give it a message."""
+        listing = self.site.cli(self.site.home, "queue", "list", f"--namespace={self.namespace}")
+        return any(consumer["waiting"] for consumer in listing["consumers"])
+
     def terminate(self, worker: Process) -> None:
         """Sends SIGTERM, and leaves a faulty worker the time to abort its jobs."""
         worker.terminate()
