@@ -216,13 +216,6 @@ impl World<'_> {
         if self.permille(400) {
             self.kill(node);
         }
-        let is_new = self
-            .nodes
-            .get(node)
-            .is_some_and(|state| state.incarnation == 0);
-        if is_new && wrong_by_ms < 0 {
-            self.delivery.always_behind.insert(node);
-        }
         self.counts.clocks_set += u64::from(wrong_by_ms != 0);
         let text = format!("the clock of node {node} is {wrong_by_ms} ms ahead");
         self.count_condition(Condition::ClockSteps, &text);

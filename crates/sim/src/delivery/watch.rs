@@ -90,6 +90,9 @@ impl World<'_> {
             return;
         };
         let before_ms = std::mem::replace(&mut state.clock.wrong_by_ms, wrong_by_ms);
+        if state.incarnation == 0 && wrong_by_ms < 0 {
+            self.delivery.always_behind.insert(node);
+        }
         if wrong_by_ms != 0 {
             self.checks.sequences.misdated.insert(state.did);
         }
