@@ -1,8 +1,8 @@
 //! Stores arriving messages once and in order, and acknowledges them.
 
 pub(crate) mod dormant;
+mod records;
 
-use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
@@ -13,13 +13,12 @@ use overlane_core::replay::{DELIVERY_NAMESPACE, MAIL_LIFE_MAX_MS, RIPE_MS};
 use super::ReceiveQueue;
 use super::apps::{Move, namespace};
 use super::history::{Histories, extents_of, fingerprints_of, is_first_contact};
-use super::pages::{Pages, Room, delete_parts, is_large};
+use super::pages::{Pages, delete_parts, is_large};
 use super::refusals::Refusals;
 use crate::apps::UNDECLARED;
 use crate::codec::record;
 use crate::features::{LINEAGE, NONCE_SHIFT};
 use crate::id::{ConversationId, conversation_id};
-use crate::label::Role;
 use crate::lineage::{ANNOUNCEMENT, Extent, Fate, Lineage, Proof};
 use crate::machine::{Context, UNTRACKED};
 use crate::rows::{Stored, Table};
@@ -29,6 +28,7 @@ use crate::{
     Action, Arrival, CONVERSATION_IDLE_MS, CONVERSATIONS_MAX, EPOCHS_MAX, MailInfo, MessageId,
     PART_BYTES, RECEIPTABLE_MAX, Route,
 };
+use records::{Denied, Share, take_records};
 
 /// When space is short, a large message that has stalled this long must start again.
 const PARTIAL_IDLE_MS: u64 = 3_600_000;
@@ -682,176 +682,4 @@ impl ReceiveQueue {
         }
         self.pages.write(cx)
     }
-}
-
-/// What a bundle added to its conversation.
-struct Appended {
-    /// The messages that are now complete.
-    messages: Vec<Record>,
-    /// Whether every record of the bundle is stored.
-    all: bool,
-    /// The application that the next message waits for room in, and for how many bytes.
-    needed: Option<(u64, u64)>,
-    denied: Option<Denied>,
-    /// The size of the next message, if it can never fit.
-    rejected_bytes: Option<u64>,
-}
-
-/// The next messages of a bundle, whose applications do not allow their sender.
-struct Denied {
-    /// The offset of their last record.
-    last: u64,
-    /// Whether other records follow, which the sender must transmit again.
-    more: bool,
-}
-
-/// A sender's share of a budget, as one of its conversations may use it.
-struct Share {
-    room: Room,
-    /// Whether another conversation of the sender may be what fills it.
-    contested: bool,
-}
-
-impl Share {
-    fn new(room: Room, has_siblings: bool) -> Self {
-        let contested = has_siblings && room.own > 0;
-        Self { room, contested }
-    }
-
-    /// A conversation with no message in the queue may go on until its sender holds twice what it
-    /// leaves free. So an application that only its sender has declared passes another's backlog.
-    fn take(&mut self, cx: &mut Context, id: ConversationId, bytes: u64) -> Stored<bool> {
-        if self.room.take(bytes) {
-            return Ok(true);
-        }
-        let Room { own, free } = &mut self.room;
-        let fits = self.contested
-            && (free.checked_sub(bytes)).is_some_and(|left| *own + bytes <= left.saturating_mul(2))
-            && cx.rows.seek::<u64>(Table::Index, &id, 0)?.is_none();
-        if fits {
-            (*own, *free) = (*own + bytes, *free - bytes);
-        }
-        Ok(fits)
-    }
-}
-
-fn take_records(
-    cx: &mut Context,
-    pages: &mut Pages,
-    incoming: &mut Incoming,
-    records: Vec<Record>,
-    has_siblings: bool,
-    is_dropped: impl Fn(&Record) -> bool,
-) -> Stored<Appended> {
-    let (id, from, mut charged) = (incoming.id(cx), incoming.from, 0);
-    let (mut messages, mut needed, mut missing) = (Vec::new(), None, records.len());
-    let (mut shares, mut denied, mut records) = (BTreeMap::new(), None, records.into_iter());
-    let mut rejected_bytes = None;
-    while let Some(record) = records.next() {
-        if record.offset < incoming.next {
-            cx.counters.duplicates += u64::from(record.part == 0);
-            missing -= usize::from(record.offset >= incoming.skipped_to);
-            continue;
-        }
-        // A reply goes to the call that waits for it, so it needs no room.
-        let reply = matches!(record.role(), Role::Reply(..));
-        let dropped = is_dropped(&record);
-        if record.part == 0 || reply || dropped {
-            if incoming.partial.is_some() {
-                pages.charge(cx, incoming.from, take(&mut charged), 0)?;
-                incoming.drop_partial(cx, pages)?;
-                shares.clear();
-            }
-            if record.offset > incoming.next {
-                (incoming.next, incoming.skipped_to) = (record.offset, record.offset);
-            }
-            if dropped {
-                (incoming.next, incoming.skipped_to) = (record.end(), record.end());
-                continue;
-            }
-            if reply {
-                (incoming.next, missing) = (incoming.next + 1, missing - 1);
-                continue;
-            }
-            if !cx.allows(from, namespace(&record)) {
-                denied = Some(deny(cx, from, &record, records.as_slice()));
-                break;
-            }
-            let (app, cost) = (cx.apps.number_of(namespace(&record)), record.message_cost());
-            if cost > cx.queue_budget(app) || incoming.rejected == Some(record.offset) {
-                incoming.rejected = Some(record.offset);
-                rejected_bytes = Some(u64::from(record.total_bytes));
-                break;
-            }
-            let share = match shares.entry(app) {
-                Entry::Occupied(entry) => entry.into_mut(),
-                Entry::Vacant(entry) => {
-                    entry.insert(Share::new(pages.room_in(cx, from, app)?, has_siblings))
-                }
-            };
-            if !share.take(cx, id, cost)? {
-                needed = Some((app, cost));
-                break;
-            }
-            charged += cost;
-            incoming.partial = is_large(&record).then(|| without_body(&record));
-            if incoming.partial.is_some() {
-                pages.charge(cx, from, take(&mut charged), 0)?;
-                pages.move_partial(cx, from, &record, Move::ToApp)?;
-            }
-        } else {
-            let begun = incoming
-                .partial
-                .as_ref()
-                .map(|it| (it.offset, it.total_bytes));
-            if record.offset != incoming.next || begun != Some((record.start(), record.total_bytes))
-            {
-                cx.counters.invalid_frames += 1;
-                break;
-            }
-            if cx.rows.room_with_promised() < record.body.len() as u64 {
-                needed = Some((cx.apps.number_of(namespace(&record)), 0));
-                break;
-            }
-        }
-        incoming.next += 1;
-        missing -= 1;
-        if is_large(&record) {
-            cx.rows
-                .put(Table::Part.at(&id, record.offset), &record.body);
-            messages.extend(incoming.partial.take_if(|_| record.is_last()));
-        } else {
-            messages.push(record);
-        }
-    }
-    pages.charge(cx, from, charged, 0)?;
-    for complete in messages.iter().filter(|it| is_large(it)) {
-        // Its page is charged for it from now on.
-        pages.move_partial(cx, from, complete, Move::Back)?;
-    }
-    Ok(Appended {
-        messages,
-        all: missing == 0,
-        needed,
-        denied,
-        rejected_bytes,
-    })
-}
-
-fn deny(cx: &mut Context, from: Did, first: &Record, rest: &[Record]) -> Denied {
-    let mut denied = Denied {
-        last: first.offset,
-        more: false,
-    };
-    for record in std::iter::once(first).chain(rest) {
-        if cx.allows(from, namespace(record)) || matches!(record.role(), Role::Reply(..)) {
-            denied.more = true;
-            break;
-        }
-        denied.last = record.offset;
-        if record.part == 0 {
-            cx.apps.count_refusal(namespace(record));
-        }
-    }
-    denied
 }
