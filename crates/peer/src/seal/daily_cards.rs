@@ -64,13 +64,11 @@ impl Peer {
         let age_ms = checked_ms.map_or(u64::MAX, |it| now.steady_ms.saturating_sub(it));
         // A linked node announces its new cards, so a metered leaf saves the traffic of asking.
         let is_told = self.ring.is_metered() && self.links.to(to).is_some();
-        if age_ms
-            < if is_told {
-                DAILY_KEY_MS
-            } else {
-                CHECK_AGAIN_MS
-            }
-        {
+        let interval_ms = match is_told {
+            true => DAILY_KEY_MS,
+            false => CHECK_AGAIN_MS,
+        };
+        if age_ms < interval_ms {
             return false;
         }
         // A link has forward secrecy of its own.
