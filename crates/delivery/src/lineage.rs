@@ -15,6 +15,7 @@ use overlane_core::identity::CLOCK_SKEW_MS;
 
 use crate::Source;
 use crate::codec::{numbered, record};
+use crate::skip::Skip;
 use crate::wire::{POSITION_END, Record};
 
 /// Stands for the term of offsets that came without one.
@@ -33,11 +34,14 @@ pub(crate) const LEADING_TERMS_MAX: usize = 6;
 /// Further terms and gaps in a bundle. Each costs the destination a row.
 pub(crate) const BREAKS_MAX: usize = 16;
 
-/// The largest encoding of a term or a lifetime with its offset.
+/// Skips in one lineage. Earlier ones are sent as frames of their own.
+pub(crate) const SKIPS_MAX: usize = 8;
+
+/// The largest encoding of a skip, and of a term or a lifetime with its offset.
 pub(crate) const ENTRY_BYTES: usize = 19;
 
 /// The largest lineage of a bundle with one page. Further pages pay for their entries.
-pub(crate) const LINEAGE_BYTES: usize = 57 + (LEADING_TERMS_MAX + 1) * ENTRY_BYTES;
+pub(crate) const LINEAGE_BYTES: usize = 58 + (LEADING_TERMS_MAX + 1 + SKIPS_MAX) * ENTRY_BYTES;
 
 /// Extents in one proof, which fits in a mail.
 pub(crate) const EXTENTS_MAX: usize = 512;
@@ -69,6 +73,8 @@ record! {
         pub(crate) lives: Vec<(u64, u64)>,
         /// The epoch that its messages have moved from.
         pub(crate) parent: Option<u64>,
+        /// What the destination must skip in other epochs before it takes the bundle.
+        pub(crate) skips: Vec<Skip>,
     }
 }
 
@@ -85,6 +91,8 @@ impl Lineage {
         self.terms.len() <= LEADING_TERMS_MAX + BREAKS_MAX
             && ascends(&self.terms)
             && ascends(&self.lives)
+            && self.skips.len() <= SKIPS_MAX
+            && self.skips.iter().all(Skip::is_valid)
     }
 
     /// The term at an offset, and where it ends.

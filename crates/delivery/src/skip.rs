@@ -20,6 +20,10 @@ record! {
 }
 
 impl Skip {
+    pub(crate) fn is_valid(&self) -> bool {
+        self.to <= POSITION_END
+    }
+
     pub(crate) fn encode(self) -> Bytes {
         let mut writer = Writer::append(Vec::new());
         self.write(writer.array(3).uint(VERSION).uint(KIND));
@@ -35,6 +39,6 @@ impl Skip {
         }
         let skip = Self::read(&mut reader, source).ok()?;
         reader.finish().ok()?;
-        (skip.to <= POSITION_END).then_some(skip)
+        skip.is_valid().then_some(skip)
     }
 }

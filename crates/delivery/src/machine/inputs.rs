@@ -174,6 +174,9 @@ impl Queues {
             }
             _ if self.failure.is_some() => {}
             Some(Parsed::Bundle(bundle, lineage)) if arrival.source.sealed => {
+                for &skip in lineage.iter().flat_map(|lineage| &lineage.skips) {
+                    self.queue.skip(cx, &arrival, skip)?;
+                }
                 for reply in self
                     .queue
                     .take_bundle(cx, &arrival, bundle, lineage.as_ref())?

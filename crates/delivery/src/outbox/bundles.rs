@@ -4,7 +4,7 @@ use super::conversation::Conversation;
 use super::shared;
 use super::transmit::Span;
 use crate::label::Deadline;
-use crate::lineage::{BREAKS_MAX, ENTRY_BYTES};
+use crate::lineage::{BREAKS_MAX, ENTRY_BYTES, SKIPS_MAX};
 use crate::machine::{Context, UNTRACKED};
 use crate::rows::Stored;
 use crate::skip::Skip;
@@ -130,8 +130,16 @@ impl Conversation {
         });
     }
 
+    /// The skips that need frames of their own, and those that a lineage carries. Only the latter
+    /// cannot be lost or forgotten without their bundle.
+    pub(super) fn split_skips(&self) -> (&[Skip], &[Skip]) {
+        let carried = if self.terms.are_sent() { SKIPS_MAX } else { 0 };
+        let skips = &self.tx.skips;
+        skips.split_at(skips.len().saturating_sub(carried))
+    }
+
     pub(super) fn send_skips(&self, cx: &mut Context, route: Route) {
-        for skip in &self.tx.skips {
+        for skip in self.split_skips().0 {
             cx.act(Action::Send {
                 to: self.head.to,
                 token: UNTRACKED,

@@ -14,7 +14,7 @@ use crate::lineage::{Extent, Fate, Proof, UNKNOWN, digest, name};
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
 use crate::wire::Ack;
-use crate::{MessageId, Route, SendState};
+use crate::{MessageId, SendState};
 
 /// What is left of an acknowledgement once its proof is applied.
 #[derive(PartialEq, Eq)]
@@ -72,11 +72,7 @@ impl Conversation {
         self.resolve_fingerprints(cx, &mut proof)?;
         if proof.rolled_back {
             cx.peers.note_rolled_back(self.head.to);
-            if !self.terms.saw_rollback {
-                self.send_skips(cx, Route::Live);
-            }
         }
-        self.terms.saw_rollback = proof.rolled_back;
         let (mut at, mut resumable) = (self.base(), true);
         for extent in &proof.extents {
             if extent.first > at.max(self.progress().low) {

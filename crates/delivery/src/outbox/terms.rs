@@ -46,8 +46,6 @@ pub(super) struct Terms {
     pub(super) probed: bool,
     /// Whether it has sent any live acknowledgement in this run.
     pub(super) compared: bool,
-    /// Whether its last proof said that its home has gone back in time.
-    pub(super) saw_rollback: bool,
 }
 
 impl Terms {
@@ -258,6 +256,10 @@ impl Conversation {
             sent_ms: if lives.is_empty() { 0 } else { cx.now.wall_ms },
             lives,
             parent: self.parent_epoch(),
+            skips: match bundle.from {
+                0 => self.split_skips().1.to_vec(),
+                _ => Vec::new(),
+            },
         })
     }
 }

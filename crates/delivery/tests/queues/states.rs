@@ -72,22 +72,26 @@ fn cancelled_mail_stays_ordered_after_a_restore() {
 
 #[test]
 fn cancelled_mail_stays_ordered_if_its_destination_forgets_the_skip() {
-    let mut pair = Pair::acquainted();
-    let image = pair.b.backup();
-    pair.linked = false;
-    let cancelled = pair.send(["cancelled"])[0];
-    pair.run(2);
-    let late = pair.mails.remove(&B).unwrap();
-    pair.a.ask(Request::Cancel(cancelled)).unwrap();
-    pair.a.restore(pair.a.backup());
-    pair.linked = true;
-    pair.send(["lost with the skip"]);
-    pair.run(5);
-    pair.b.revert(image);
-    pair.send(["newer"]);
-    pair.run(5);
-    late.into_iter().for_each(|mail| pair.b.arrive(mail));
-    assert_eq!(texts(&pair.b.drain()), ["newer"]);
+    for (live, seed) in (0..20).map(|seed| (seed > 0, seed)) {
+        let mut pair = Pair::acquainted();
+        let image = pair.b.backup();
+        pair.linked = false;
+        let cancelled = pair.send(["cancelled"])[0];
+        pair.run(2);
+        let late = pair.mails.remove(&B).unwrap();
+        pair.a.ask(Request::Cancel(cancelled)).unwrap();
+        pair.a.restore(pair.a.backup());
+        pair.linked = true;
+        pair.send(["lost with the skip"]);
+        pair.run(5);
+        pair.b.revert(image);
+        (pair.linked, pair.faults, pair.random) = (live, 25, Seeded::new(seed));
+        pair.send(["newer"]);
+        pair.run(30);
+        pair.fetch(B);
+        late.into_iter().for_each(|mail| pair.b.arrive(mail));
+        assert_eq!(texts(&pair.b.drain()), ["newer"], "seed {seed}");
+    }
 }
 
 #[test]
