@@ -71,8 +71,8 @@ record! {
         pub(crate) sent_ms: u64,
         /// Offsets in increasing order, each with the time that records from there on had left, at most.
         pub(crate) lives: Vec<(u64, u64)>,
-        /// The epoch that its messages have moved from.
-        pub(crate) parent: Option<u64>,
+        /// The first epoch of its conversation, if its messages have moved from that.
+        pub(crate) root: Option<u64>,
         /// What the destination must skip in other epochs before it takes the bundle.
         pub(crate) skips: Vec<Skip>,
     }
@@ -140,10 +140,17 @@ record! {
         pub(crate) fate: Fate,
         /// The [`digest`] of the last record.
         pub(crate) digest: Option<u64>,
+        /// The epoch that has stored these messages, if that is another one of their conversation.
+        pub(crate) stored_in: Option<u64>,
     }
 }
 
 impl Extent {
+    /// Whether the two can be one extent if they are adjacent.
+    pub(crate) fn is_like(&self, other: &Self) -> bool {
+        (self.term, self.fate, self.stored_in) == (other.term, other.fate, other.stored_in)
+    }
+
     pub(crate) fn fingerprint(&self) -> Option<u64> {
         self.digest.filter(|_| self.fate == Fate::Fingerprinted)
     }
@@ -171,6 +178,7 @@ impl Extent {
             term: UNKNOWN,
             fate,
             digest: None,
+            stored_in: None,
         }
     }
 }
@@ -191,6 +199,8 @@ record! {
         pub(crate) rejected_bytes: Option<u64>,
         /// The [`name`] of a term whose messages it has in their [`branch_epoch`] instead.
         pub(crate) moved: Option<u64>,
+        /// The offsets that it skipped without a term had ended by this time of its wall clock.
+        pub(crate) skipped_ms: Option<u64>,
     }
 }
 

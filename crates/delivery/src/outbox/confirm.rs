@@ -106,6 +106,9 @@ impl Conversation {
                     {
                         self.finish_one(cx, offset, SendState::Rejected)?;
                     }
+                    if let Some(epoch) = extent.stored_in {
+                        self.note_stored_in(cx, at..end, epoch);
+                    }
                     self.finish(cx, 0, state, |record| record.end() <= end)?;
                     resumable = verdict == DELIVERED && (named || at < plain_to);
                 }
@@ -236,6 +239,7 @@ impl Conversation {
             // Moving this message would send a later one twice.
             _ if proof.extents.iter().any(has_later_message) => UNCONFIRMED,
             Fate::Fingerprinted => Verdict::Parted,
+            Fate::Skipped if self.was_accepted_after(cx, at, proof.skipped_ms)? => Verdict::Parted,
             // The history that skipped it had this message too, and moving it would reorder it.
             Fate::Skipped if !own && proof.extents.iter().any(is_shared) => UNCONFIRMED,
             Fate::Skipped if !self.is_restored() && proof.extents.iter().any(is_foreign) => {

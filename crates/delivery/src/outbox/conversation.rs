@@ -457,7 +457,7 @@ impl Conversation {
             .waiters
             .range((first, RequestId(0))..(last + 1, RequestId(0)));
         for (offset, request) in waiting.map(|(key, _)| *key).collect::<Vec<_>>() {
-            let status = if alone || self.progress().closed {
+            let status = if alone || self.progress().closed || self.moved_id(cx, offset).is_some() {
                 self.with_carrier(cx, offset, state)?
             } else {
                 self.with_headers(cx, self.status(offset, state))?

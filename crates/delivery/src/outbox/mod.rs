@@ -100,7 +100,11 @@ fn original_id<'a>(
     mut among: impl Iterator<Item = &'a Conversation>,
     id: MessageId,
 ) -> MessageId {
-    let moved = among.find(|conversation| conversation.moved_id(cx, id.offset) == Some(id));
+    let moved = among.find(|conversation| {
+        conversation
+            .aliases(cx.own, id.offset)
+            .any(|alias| alias == id)
+    });
     moved.map_or(id, |conversation| {
         MessageId::new(conversation.id, id.offset)
     })

@@ -1,5 +1,9 @@
 //! The [terms](crate::lineage) of an outgoing conversation, and the epoch that it is sent in.
 
+use std::ops::Range;
+
+use overlane_core::Did;
+
 use super::contact::EndedContact;
 use super::conversation::Conversation;
 use super::transmit::Mode;
@@ -28,6 +32,8 @@ record! {
         /// The lowest pending offset at each move to another epoch, and that epoch.
         branches: Vec<(u64, u64)>,
         ended: EndedContact,
+        /// The starts and ends of offsets that the destination already had, each with the epoch that has them.
+        stored_in: Vec<((u64, u64), u64)>,
     }
 }
 
@@ -202,11 +208,6 @@ impl Conversation {
         last.map_or(self.head.epoch, |branch| branch.1)
     }
 
-    fn parent_epoch(&self) -> Option<u64> {
-        let (_, earlier) = self.terms.routing.branches.split_last()?;
-        Some(earlier.last().map_or(self.head.epoch, |branch| branch.1))
-    }
-
     /// Sends the pending messages in another epoch from now on.
     pub(super) fn change_epoch(&mut self, cx: &mut Context, term: u64) {
         let branch = (self.progress().low, branch_epoch(self.epoch(), term));
@@ -220,13 +221,41 @@ impl Conversation {
         (self.terms.proved_to, self.progress_mut().acked) = (0, 0);
     }
 
+    /// The destination has these messages in another epoch than the one that they were sent in.
+    pub(super) fn note_stored_in(&mut self, cx: &mut Context, offsets: Range<u64>, epoch: u64) {
+        let ranges = &mut self.terms.routing.stored_in;
+        let joined = ranges.pop_if(|((_, end), last)| *last == epoch && *end >= offsets.start);
+        let first = joined.map_or(offsets.start, |((first, _), _)| first);
+        ranges.push(((first, offsets.end), epoch));
+        ranges.drain(..ranges.len().saturating_sub(BRANCHES_MAX));
+        cx.rows
+            .put(Table::Routing.key(&self.id), &self.terms.routing);
+    }
+
+    /// The other ids that a message has had, with its id at the destination first.
+    pub(super) fn aliases(&self, own: Did, offset: u64) -> impl Iterator<Item = MessageId> {
+        let routing = &self.terms.routing;
+        let stored = routing
+            .stored_in
+            .iter()
+            .filter_map(move |&((first, end), epoch)| {
+                (first..end).contains(&offset).then_some(epoch)
+            });
+        let sent = routing
+            .branches
+            .iter()
+            .rev()
+            .filter_map(move |&(first, epoch)| (first <= offset).then_some(epoch));
+        stored
+            .chain(sent)
+            .map(move |epoch| MessageId::new(conversation_id(own, self.head.to, epoch), offset))
+    }
+
     /// The id that the destination gives a message, if that differs from its id here.
     pub(super) fn moved_id(&self, cx: &Context, offset: u64) -> Option<MessageId> {
-        let epoch = entry_at(&self.terms.routing.branches, offset).0?;
-        Some(MessageId::new(
-            conversation_id(cx.own, self.head.to, epoch),
-            offset,
-        ))
+        self.aliases(cx.own, offset)
+            .next()
+            .filter(|id| id.conversation != self.id)
     }
 
     /// `None` for a destination that accepts none.
@@ -255,7 +284,7 @@ impl Conversation {
             terms,
             sent_ms: if lives.is_empty() { 0 } else { cx.now.wall_ms },
             lives,
-            parent: self.parent_epoch(),
+            root: Some(self.head.epoch).filter(|root| *root != self.epoch()),
             skips: match bundle.from {
                 0 => self.split_skips().1.to_vec(),
                 _ => Vec::new(),

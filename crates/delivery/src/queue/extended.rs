@@ -108,6 +108,9 @@ impl ReceiveQueue {
         lineage: Option<&Lineage>,
     ) -> Stored<Vec<Record>> {
         let (key, acked) = ((arrival.source.from, bundle.epoch), bundle.acked);
+        if let Some(lineage) = lineage {
+            self.revive_relatives(cx, key, lineage)?;
+        }
         self.prepare(cx, key, arrival.via)?;
         let first = self.intake.next(key);
         let is_new = |it: &&Record| it.offset >= first && it.is_extended();

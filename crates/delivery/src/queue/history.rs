@@ -4,7 +4,9 @@
 //! where the two meet. A conversation has a history from its first contact, or else from its first
 //! bundle with a lineage.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod branches;
+
+use std::collections::BTreeMap;
 
 use overlane_core::Did;
 
@@ -12,8 +14,8 @@ use crate::Source;
 use crate::codec::record;
 use crate::id::{ConversationId, conversation_id};
 use crate::lineage::{
-    CHECKSUM_BIT, EXTENTS_MAX, Extent, FINGERPRINTS_MAX, Fate, LEGACY, Lineage, Proof, UNKNOWN,
-    branch_epoch, digest, fingerprint, name,
+    CHECKSUM_BIT, EXTENTS_MAX, Extent, FINGERPRINTS_MAX, Fate, Lineage, Proof, UNKNOWN, digest,
+    fingerprint, name,
 };
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
@@ -51,10 +53,12 @@ record! {
         contact: Contact,
         /// The size of the last message that was too large.
         rejected_bytes: Option<u64>,
-        /// See [`Lineage::parent`].
-        parent: Option<u64>,
+        /// See [`Lineage::root`].
+        root: Option<u64>,
         /// See [`Proof::moved`].
         moved: Option<u64>,
+        /// See [`Proof::skipped_ms`].
+        skipped_ms: Option<u64>,
     }
 }
 
@@ -98,7 +102,10 @@ impl History {
         }
         let fingerprint = extent.fingerprint();
         self.contact.checksum ^= fingerprint.unwrap_or(0);
-        if (tip.term, tip.fate) == (extent.term, extent.fate) && fingerprint.is_none() {
+        if (extent.term, extent.fate) == (UNKNOWN, Fate::Skipped) {
+            self.skipped_ms = self.skipped_ms.max(Some(cx.now.wall_ms));
+        }
+        if tip.is_like(&extent) && fingerprint.is_none() {
             extent.first = tip.first;
         } else if tip.first < tip.end {
             let key = Table::Extent.at(&self.id, tip.end - 1);
@@ -207,10 +214,10 @@ impl History {
 }
 
 /// The extents that a bundle adds from offset `next` on, if all of it is taken. The messages that start
-/// at the `inherited` offsets count as stored whole.
+/// at the `inherited` offsets count as stored whole, in the epochs that it gives.
 pub(super) fn extents_of(
     records: &[Record],
-    (lineage, inherited): (&Lineage, &BTreeSet<u64>),
+    (lineage, inherited): (&Lineage, &BTreeMap<u64, u64>),
     source: &Source,
     mut next: u64,
 ) -> Vec<Extent> {
@@ -219,21 +226,27 @@ pub(super) fn extents_of(
     for record in records {
         while next <= record.offset {
             let (term, term_end) = lineage.term_at(next);
+            let stored_in = inherited
+                .get(&record.start())
+                .copied()
+                .filter(|_| next == record.offset);
             let (end, fate) = if next < record.offset {
                 (term_end.min(record.offset), Fate::Skipped)
-            } else if inherited.contains(&record.start()) {
+            } else if stored_in.is_some() {
                 (record.end(), Fate::Stored)
             } else if lineage.has_expired(record, source) {
                 (record.end(), Fate::Expired)
             } else {
                 (next + 1, Fate::Stored)
             };
-            let joined = extents.pop_if(|(last, _)| (last.term, last.fate) == (term, fate));
-            let first = joined.map_or(next, |(last, _)| last.first);
-            let extent = Extent {
+            let mut extent = Extent {
                 term,
-                ..Extent::without_term(first, end, fate)
+                stored_in,
+                ..Extent::without_term(next, end, fate)
             };
+            if let Some((joined, _)) = extents.pop_if(|(last, _)| last.is_like(&extent)) {
+                extent.first = joined.first;
+            }
             extents.push((extent, &record.body));
             next = end;
         }
@@ -241,7 +254,7 @@ pub(super) fn extents_of(
     let named = extents.into_iter().map(|(extent, body)| Extent {
         term: name(extent.term),
         digest: digest(extent.term, body)
-            .filter(|_| extent.fate == Fate::Stored && inherited.is_empty()),
+            .filter(|_| extent.fate == Fate::Stored && extent.stored_in.is_none()),
         ..extent
     });
     named.collect()
@@ -345,7 +358,7 @@ impl Histories {
         self.begin(cx, key);
         let moved = self.moved_term(key, position.0, bundle, lineage);
         let agrees = self.with(cx, (key, position), |cx, history| {
-            (history.parent, history.moved) = (lineage.parent, moved.map(name));
+            (history.root, history.moved) = (lineage.root, moved.map(name));
             if history.base.replace(lineage.base).is_none() {
                 history.plain_to = lineage.plain_to;
             }
@@ -356,61 +369,6 @@ impl Histories {
             history.agrees(cx, bundle, lineage)
         })?;
         Ok(agrees == Some(true) && moved.is_none())
-    }
-
-    /// A term that a bundle would add from offset `next` on, although its messages have moved to
-    /// another epoch. This home has then forgotten the conflict that made them move.
-    fn moved_term(
-        &self,
-        (from, epoch): Key,
-        next: u64,
-        bundle: &Bundle,
-        lineage: &Lineage,
-    ) -> Option<u64> {
-        bundle.records.last().filter(|last| last.offset >= next)?;
-        let added = lineage
-            .terms
-            .iter()
-            .filter(|(start, _)| lineage.term_at(*start).1 > next);
-        added.map(|&(_, term)| term).find(|&term| {
-            term != UNKNOWN && self.all.contains_key(&(from, branch_epoch(epoch, term)))
-        })
-    }
-
-    /// The first offsets of a bundle's messages that are stored in the epoch that they have moved
-    /// from. Their old mail has then come after this home forgot the conflict.
-    pub(super) fn inherited(
-        &self,
-        cx: &mut Context,
-        from: Did,
-        bundle: &Bundle,
-        lineage: &Lineage,
-    ) -> Stored<BTreeSet<u64>> {
-        let mut inherited = BTreeSet::new();
-        let parent = lineage
-            .parent
-            .and_then(|epoch| self.all.get(&(from, epoch)));
-        if let Some(parent) = parent.filter(|parent| !parent.closed) {
-            for record in bundle
-                .records
-                .iter()
-                .filter(|record| record.end() <= parent.tip.end)
-            {
-                let (extent, (term, _)) = (
-                    parent.at(cx, record.end() - 1)?,
-                    lineage.term_at(record.offset),
-                );
-                if term > LEGACY && (extent.term, extent.fate) == (name(term), Fate::Stored) {
-                    inherited.insert(record.start());
-                }
-            }
-        }
-        Ok(inherited)
-    }
-
-    fn has_branch(&self, (from, epoch): Key) -> bool {
-        let mut siblings = self.all.range((from, 0)..=(from, u64::MAX));
-        siblings.any(|(_, sibling)| sibling.parent == Some(epoch))
     }
 
     fn begin(&mut self, cx: &Context, key: Key) {
@@ -425,8 +383,9 @@ impl Histories {
             closed: false,
             contact: Contact::default(),
             rejected_bytes: None,
-            parent: None,
+            root: None,
             moved: None,
+            skipped_ms: None,
         });
     }
 
@@ -531,6 +490,7 @@ impl Histories {
                 rolled_back: false,
                 rejected_bytes: history.rejected_bytes,
                 moved: history.moved,
+                skipped_ms: history.skipped_ms,
             }))
         })?;
         Ok(proof.flatten())

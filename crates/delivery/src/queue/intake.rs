@@ -466,7 +466,7 @@ impl ReceiveQueue {
             sizes.is_some_and(|(record, bytes)| u64::from(record.total_bytes) != bytes)
         });
         let (before, position, source) = (incoming.next, incoming.position(), &arrival.source);
-        let mut inherited = BTreeSet::new();
+        let mut inherited = BTreeMap::new();
         let extents = match lineage {
             Some(lineage) => {
                 inherited = intake.histories.inherited(cx, from, &bundle, lineage)?;
@@ -480,7 +480,7 @@ impl ReceiveQueue {
             None => is_first_contact(&bundle).then(|| fingerprints_of(&bundle.records, before)),
         };
         let is_dropped = |record: &Record| {
-            inherited.contains(&record.start())
+            inherited.contains_key(&record.start())
                 || lineage.is_some_and(|lineage| lineage.has_expired(record, source))
         };
         let taken = take_records(

@@ -6,7 +6,7 @@ use overlane_delivery::*;
 use overlane_storage_native::disk::Seeded;
 
 use crate::node::{Contents, carrier, texts};
-use crate::pair::{A, B, Pair};
+use crate::pair::{A, B, DAY_MS, Pair};
 
 fn numbered(prefix: &str, count: usize) -> Vec<String> {
     (0..count)
@@ -510,9 +510,157 @@ fn a_moved_message_arrives_once_if_its_old_mail_comes_first() {
     assert_eq!(pair.a.stats().rollback_witnesses, [B]);
     pair.b.revert(before_conflict);
     old_mail.into_iter().for_each(|mail| pair.b.arrive(mail));
-    assert_eq!(pair.b.drain().len(), 2);
+    let early = pair.b.drain();
+    assert_eq!(early.len(), 2);
     ids.extend(pair.send(["later"]));
     settle(&mut pair);
     assert_eq!(texts(&pair.b.drain()), ["later"]);
     assert_states(&mut pair, &ids, SendState::Delivered);
+    pair.a.restart();
+    for (id, message) in ids.iter().zip(early) {
+        assert_eq!((message.id, pair.a.status(*id).retried_as), (*id, None));
+    }
+}
+
+/// Makes the destination's conversations with the sender dormant.
+fn crowd_out(pair: &mut Pair) {
+    let (home, blank) = (pair.a.backup(), Pair::strangers().a.backup());
+    for number in 0..EPOCHS_MAX {
+        boot(pair, &blank, number);
+    }
+    assert_eq!(pair.b.drain().len(), 2 * EPOCHS_MAX);
+    pair.a.revert(home);
+}
+
+/// Runs until the sender moves a message, and returns its home from before the message is sent again.
+fn after_move(pair: &mut Pair, id: MessageId) -> Contents {
+    let before = pair.a.status(id).retried_as;
+    let has_moved = (0..100).any(|_| {
+        pair.step();
+        pair.a.status(id).retried_as != before
+    });
+    assert!(has_moved);
+    pair.a.backup()
+}
+
+/// Starts each copy of the sender's home in turn. All must name the one message that arrives for `id`.
+fn assert_copies_agree(pair: &mut Pair, id: MessageId, copies: [Contents; 2], dormant: bool) {
+    let mut arrived = Vec::new();
+    for copy in copies {
+        pair.a.revert(copy);
+        settle(pair);
+        let moved = pair
+            .b
+            .drain()
+            .into_iter()
+            .filter(|message| message.body == "moved");
+        arrived.extend(moved.map(|message| message.id));
+        assert_states(pair, &[id], SendState::Delivered);
+        assert_eq!(arrived, [pair.a.status(id).retried_as.unwrap_or(id)]);
+        assert_eq!(pair.a.status(arrived[0]).id, id);
+        if dormant {
+            crowd_out(pair);
+        }
+    }
+}
+
+#[test]
+fn a_moved_message_arrives_once_if_its_other_epoch_is_dormant() {
+    for turn in 0..2 {
+        let mut pair = Pair::acquainted();
+        let (image, before_conflict) = (pair.a.backup(), pair.b.backup());
+        pair.send(["lost history"]);
+        pair.run(1);
+        pair.a.revert(image);
+        let id = pair.send(["moved"])[0];
+        let mut copies = [pair.a.backup(), after_move(&mut pair, id)];
+        copies.rotate_left(turn);
+        pair.b.revert(before_conflict);
+        assert_copies_agree(&mut pair, id, copies, true);
+    }
+}
+
+#[test]
+fn a_message_that_has_moved_twice_arrives_once() {
+    for turn in 0..2 {
+        let mut pair = Pair::acquainted();
+        let before_conflicts = pair.b.backup();
+        let mut id = None;
+        // Two lost histories part from the last one, each at one of its messages.
+        for body in ["shared", "moved"] {
+            let image = pair.a.backup();
+            pair.a.restart();
+            pair.send(["lost history"]);
+            pair.run(3);
+            pair.a.revert(image);
+            id = pair.send([body]).pop();
+        }
+        let (id, unmoved) = (id.unwrap(), pair.a.backup());
+        after_move(&mut pair, id);
+        let mut copies = [unmoved, after_move(&mut pair, id)];
+        copies.rotate_left(turn);
+        pair.b.revert(before_conflicts);
+        assert_copies_agree(&mut pair, id, copies, false);
+    }
+}
+
+#[test]
+fn the_old_mail_of_a_first_contact_does_not_repeat_a_moved_message() {
+    let mut pair = Pair::strangers();
+    pair.linked = false;
+    pair.send(["shared"]);
+    pair.run(1);
+    pair.fetch(B);
+    let (image, before_conflict) = (pair.a.backup(), pair.b.backup());
+    pair.send(["lost history"]);
+    pair.run(1);
+    pair.fetch(B);
+    pair.a.revert(image);
+    let id = pair.send(["moved"])[0];
+    pair.run(1);
+    let old_mail = pair.mails.remove(&B).unwrap();
+    pair.link(true);
+    let moved = after_move(&mut pair, id);
+    pair.b.revert(before_conflict);
+    pair.a.revert(moved);
+    pair.run(3);
+    old_mail.into_iter().for_each(|mail| pair.b.arrive(mail));
+    assert_eq!(texts(&pair.b.drain()), ["shared", "moved"]);
+}
+
+#[test]
+fn a_new_message_moves_from_an_offset_that_was_skipped_without_a_term() {
+    let mut pair = Pair::acquainted();
+    let image = pair.a.backup();
+    let cancelled = pair.send(["cancelled"])[0];
+    pair.a.ask(Request::Cancel(cancelled)).unwrap();
+    pair.a.restore(pair.a.backup());
+    pair.send(["lost history"]);
+    pair.run(3);
+    pair.a.pass(600_000);
+    pair.b.pass(600_000);
+    pair.a.revert(image);
+    let ids = pair.send(["new"]);
+    pair.a.restart();
+    settle(&mut pair);
+    assert_eq!(texts(&pair.b.drain()), ["lost history", "new"]);
+    assert_states(&mut pair, &ids, SendState::Delivered);
+}
+
+#[test]
+fn a_message_that_was_skipped_without_a_term_is_not_revived_later() {
+    let mut pair = Pair::acquainted();
+    let ids = pair.send(["cancelled"]);
+    let image = pair.a.backup();
+    pair.a.ask(Request::Cancel(ids[0])).unwrap();
+    pair.a.restore(pair.a.backup());
+    pair.send(["lost history"]);
+    pair.run(3);
+    pair.a.pass(DAY_MS);
+    pair.b.pass(DAY_MS);
+    pair.a.revert(image);
+    pair.linked = false;
+    settle(&mut pair);
+    assert_eq!(texts(&pair.b.drain()), ["lost history"]);
+    assert_states(&mut pair, &ids, SendState::Unconfirmed);
 }

@@ -10,6 +10,7 @@ use overlane_core::Did;
 use super::{Incoming, Key, ReceiveQueue};
 use crate::codec::{Field, record};
 use crate::id::conversation_id;
+use crate::lineage::Lineage;
 use crate::machine::Context;
 use crate::queue::history::Packed;
 use crate::rows::{Stored, Table};
@@ -79,6 +80,24 @@ impl ReceiveQueue {
                 && cx.rows.room() > 0
             {
                 self.retire_oldest(cx, key.0, IDLE_MIN_MS)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Loads the other epochs that may have a bundle's messages.
+    pub(crate) fn revive_relatives(
+        &mut self,
+        cx: &mut Context,
+        key: Key,
+        lineage: &Lineage,
+    ) -> Stored {
+        for epoch in self.intake.histories.relatives(key, lineage) {
+            self.revive(cx, (key.0, epoch))?;
+            // It must not make room for the bundle's own epoch, but an incomplete message must go on ageing.
+            let relative = self.intake.conversations.get_mut(&(key.0, epoch));
+            if let Some(relative) = relative.filter(|relative| relative.partial.is_none()) {
+                relative.active = cx.clock.now();
             }
         }
         Ok(())
