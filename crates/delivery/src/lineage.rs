@@ -35,13 +35,13 @@ pub(crate) const LEADING_TERMS_MAX: usize = 6;
 pub(crate) const BREAKS_MAX: usize = 16;
 
 /// Skips in one lineage. Earlier ones are sent as frames of their own.
-pub(crate) const SKIPS_MAX: usize = 8;
+pub(crate) const SKIPS_MAX: usize = 4;
 
-/// The largest encoding of a skip, and of a term or a lifetime with its offset.
+/// The largest encoding of a term or a lifetime with its offset.
 pub(crate) const ENTRY_BYTES: usize = 19;
 
 /// The largest lineage of a bundle with one page. Further pages pay for their entries.
-pub(crate) const LINEAGE_BYTES: usize = 58 + (LEADING_TERMS_MAX + 1 + SKIPS_MAX) * ENTRY_BYTES;
+pub(crate) const LINEAGE_BYTES: usize = 58 + (LEADING_TERMS_MAX + 1 + 2 * SKIPS_MAX) * ENTRY_BYTES;
 
 /// Extents in one proof, which fits in a mail.
 pub(crate) const EXTENTS_MAX: usize = 512;
@@ -73,8 +73,9 @@ record! {
         pub(crate) lives: Vec<(u64, u64)>,
         /// The first epoch of its conversation, if its messages have moved from that.
         pub(crate) root: Option<u64>,
-        /// What the destination must skip in other epochs before it takes the bundle.
-        pub(crate) skips: Vec<Skip>,
+        /// What the destination must skip in other epochs before it takes the bundle, each with
+        /// the offset that it has acknowledged there.
+        pub(crate) skips: Vec<(Skip, u64)>,
     }
 }
 
@@ -92,7 +93,7 @@ impl Lineage {
             && ascends(&self.terms)
             && ascends(&self.lives)
             && self.skips.len() <= SKIPS_MAX
-            && self.skips.iter().all(Skip::is_valid)
+            && self.skips.iter().all(|(skip, _)| skip.is_valid())
     }
 
     /// The term at an offset, and where it ends.

@@ -198,7 +198,7 @@ impl Queues {
                 }
             }
             _ => match crate::skip::Skip::decode(&arrival.body) {
-                Some(skip) if arrival.source.sealed => self.queue.skip(cx, &arrival, skip)?,
+                Some(skip) if arrival.source.sealed => self.queue.skip(cx, &arrival, (skip, 0))?,
                 _ => cx.counters.invalid_frames += 1,
             },
         }

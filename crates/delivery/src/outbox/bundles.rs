@@ -132,14 +132,15 @@ impl Conversation {
 
     /// The skips that need frames of their own, and those that a lineage carries. Only the latter
     /// cannot be lost or forgotten without their bundle.
-    pub(super) fn split_skips(&self) -> (&[Skip], &[Skip]) {
+    pub(super) fn split_skips(&self) -> [&[(Skip, u64)]; 2] {
         let carried = if self.terms.are_sent() { SKIPS_MAX } else { 0 };
         let skips = &self.tx.skips;
-        skips.split_at(skips.len().saturating_sub(carried))
+        skips.split_at(skips.len().saturating_sub(carried)).into()
     }
 
     pub(super) fn send_skips(&self, cx: &mut Context, route: Route) {
-        for skip in self.split_skips().0 {
+        let [separate, _] = self.split_skips();
+        for (skip, _) in separate {
             cx.act(Action::Send {
                 to: self.head.to,
                 token: UNTRACKED,
@@ -150,9 +151,10 @@ impl Conversation {
     }
 
     /// `None` unless its last messages ended without an acknowledgement.
-    pub(super) fn skip(&self) -> Option<Skip> {
+    pub(super) fn skip(&self) -> Option<(Skip, u64)> {
         let (epoch, progress) = (self.epoch(), self.progress());
         let to = progress.low;
-        (progress.acked < progress.ended_to && progress.acked < to).then_some(Skip { epoch, to })
+        (progress.acked < progress.ended_to && progress.acked < to)
+            .then_some((Skip { epoch, to }, progress.acked))
     }
 }

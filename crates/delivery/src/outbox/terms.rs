@@ -276,6 +276,7 @@ impl Conversation {
         let listed = before.max(leading.saturating_sub(ENDED_TERMS_MAX));
         terms.extend((listed > before).then_some((term_end, UNKNOWN)));
         terms.extend(self.terms.starts.get(listed..all).unwrap_or_default());
+        let [_, skips] = self.split_skips();
         Some(Lineage {
             base,
             low: self.progress().low,
@@ -286,7 +287,7 @@ impl Conversation {
             lives,
             root: Some(self.head.epoch).filter(|root| *root != self.epoch()),
             skips: match bundle.from {
-                0 => self.split_skips().1.to_vec(),
+                0 => skips.to_vec(),
                 _ => Vec::new(),
             },
         })

@@ -110,8 +110,8 @@ pub(super) struct Transmitter {
     pub(super) delayed_to: u64,
     /// Live bundles whose transaction matters, by token.
     receiptable: BTreeMap<u64, Span>,
-    /// What the destination must skip in earlier epochs before it takes this one's messages.
-    pub(super) skips: Vec<Skip>,
+    /// See [`Lineage::skips`](crate::lineage::Lineage::skips).
+    pub(super) skips: Vec<(Skip, u64)>,
     /// The destination's mails in other conversations, if this node has applications.
     pub(super) other_deposits: Option<usize>,
     /// The one bundle that is being deposited, and its token.

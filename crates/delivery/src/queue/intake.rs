@@ -78,6 +78,18 @@ impl Incoming {
         ((self.from, self.epoch), (self.next, self.skipped_to))
     }
 
+    /// Adds its sender to `restore_gaps` if that has had more acknowledged than this store knows.
+    fn report_loss(&self, cx: &mut Context, acked: u64, restore_gaps: &mut BTreeSet<Did>) {
+        if acked > self.next {
+            cx.counters.restore_gaps += 1;
+            if restore_gaps.len() < CONVERSATIONS_MAX {
+                restore_gaps.insert(self.from);
+            }
+            let (from, at_most) = (self.from, acked - self.next);
+            tracing::warn!(%from, at_most, "messages that were delivered after this node's backup are not in its queue");
+        }
+    }
+
     /// Sets disk space aside for the parts that are still to come.
     fn promise_room(&self, cx: &mut Context) {
         let parts = self.partial.as_ref().map_or(0, Record::end);
@@ -448,14 +460,7 @@ impl ReceiveQueue {
             intake.gaps.extend((!is_old).then_some(key));
             return Ok(());
         }
-        if bundle.acked > incoming.next {
-            cx.counters.restore_gaps += 1;
-            if intake.restore_gaps.len() < CONVERSATIONS_MAX {
-                intake.restore_gaps.insert(from);
-            }
-            let at_most = bundle.acked - incoming.next;
-            tracing::warn!(%from, at_most, "messages that were delivered after this node's backup are not in its queue");
-        }
+        incoming.report_loss(cx, bundle.acked, &mut intake.restore_gaps);
         // Another history of its sender may have a smaller message at that offset.
         incoming.rejected.take_if(|offset| {
             let record = bundle
@@ -532,12 +537,18 @@ impl ReceiveQueue {
         self.pages.append(cx, id, source, taken.messages)
     }
 
-    pub(crate) fn skip(&mut self, cx: &mut Context, arrival: &Arrival, skip: Skip) -> Stored {
+    pub(crate) fn skip(
+        &mut self,
+        cx: &mut Context,
+        arrival: &Arrival,
+        (skip, acked): (Skip, u64),
+    ) -> Stored {
         let key = (arrival.source.from, skip.epoch);
         self.prepare(cx, key, arrival.via)?;
         self.intake.begin(cx, key, arrival.via);
         let incoming = self.intake.conversations.get_mut(&key);
         if let Some(incoming) = incoming.filter(|it| it.next < skip.to) {
+            incoming.report_loss(cx, acked, &mut self.intake.restore_gaps);
             incoming.drop_partial(cx, &mut self.pages)?;
             let skipped = vec![Extent::without_term(incoming.next, skip.to, Fate::Skipped)];
             self.intake

@@ -664,3 +664,22 @@ fn a_message_that_was_skipped_without_a_term_is_not_revived_later() {
     assert_eq!(texts(&pair.b.drain()), ["lost history"]);
     assert_states(&mut pair, &ids, SendState::Unconfirmed);
 }
+
+#[test]
+fn a_skip_does_not_hide_what_its_destination_has_lost() {
+    for reverts in [false, true] {
+        let mut pair = Pair::acquainted();
+        let image = pair.b.backup();
+        pair.send(["delivered"]);
+        pair.run(1);
+        let cancelled = pair.send(["cancelled"])[0];
+        pair.a.ask(Request::Cancel(cancelled)).unwrap();
+        pair.a.restore(pair.a.backup());
+        if reverts {
+            pair.b.revert(image);
+        }
+        pair.send(["later"]);
+        pair.run(3);
+        assert_eq!(pair.b.stats().restore_gap_senders.contains(&A), reverts);
+    }
+}
