@@ -168,7 +168,7 @@ def daemon_freezes(stage: Stage) -> None:
     stage.send(f"call {stage.node.did}")
     stage.worker()
     stage.expect("begin call")
-    stage.site.daemon.send_signal(signal.SIGSTOP)
+    stage.site.freeze_daemon()
     stage.release()
     stage.expect("called request/(timed_out|offline)")
     stage.site.daemon.send_signal(signal.SIGCONT)
@@ -260,7 +260,7 @@ def daemon_is_frozen_during_a_stop(stage: Stage) -> None:
     worker = stage.ready_worker(response_timeout=3)
     # Between two polls, a worker can stop without any answer.
     until(stage.is_polled, "the next poll")
-    stage.site.daemon.send_signal(signal.SIGSTOP)
+    stage.site.freeze_daemon()
     worker.terminate()
     worker.wait(PATIENCE_SECONDS)
     assert stage.count(".*has not answered")

@@ -64,6 +64,11 @@ class Site:
         report = json.loads(self.daemon.stdout.readline())
         assert report.get("up"), report
 
+    def freeze_daemon(self) -> None:
+        self.daemon.send_signal(signal.SIGSTOP)
+        # Its other threads go on answering until one of them has taken the signal.
+        os.waitpid(self.daemon.pid, os.WUNTRACED)
+
     def kill_daemon(self) -> None:
         self.daemon.kill()
         self.daemon.communicate()

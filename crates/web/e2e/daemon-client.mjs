@@ -3,10 +3,11 @@ import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { once } from "node:events";
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { Sends } from "../package/daemon/sends.js";
 import { OverlaneError } from "../package/errors.js";
@@ -45,7 +46,14 @@ async function daemon(home) {
   const child = spawn("overlane", ["--home", home, "--json", "run"], { stdio: ["ignore", "pipe", "inherit"] });
   const exited = once(child, "exit");
   await once(child.stdout, "data");
-  return (/** @type {NodeJS.Signals} */ signal) => (child.kill(signal), exited);
+  const stat = `/proc/${child.pid}/stat`;
+  return async (/** @type {NodeJS.Signals} */ signal) => {
+    child.kill(signal);
+    if (signal !== "SIGSTOP") return exited;
+    // Its other threads go on answering until one of them has taken the signal.
+    while (existsSync(stat) && !readFileSync(stat, "utf8").includes(") T ")) await sleep(1);
+    return [];
+  };
 }
 
 /** @param {AsyncGenerator<Message, void, void>} messages */
@@ -218,7 +226,7 @@ test("calls to a frozen daemon end", LIMIT, async (t) => {
   t.after(() => signal("SIGKILL").then(() => node.close()));
   const waiting = new AbortController(), received = node.receive({ signal: waiting.signal });
   await node.status();
-  void signal("SIGSTOP");
+  await signal("SIGSTOP");
   waiting.abort();
   await Promise.all([
     assert.rejects(received, { name: "AbortError" }),

@@ -1,6 +1,7 @@
 """Concurrent sends share calls, and behave as if each had its own."""
 
 import asyncio
+import os
 import signal
 from collections.abc import Iterator
 from pathlib import Path
@@ -91,6 +92,7 @@ def test_each_send_times_out_or_is_cancelled_alone(tmp_path: Path, monkeypatch: 
     async def main() -> None:
         async with AsyncNode(tmp_path / "home") as node:
             process.send_signal(signal.SIGSTOP)
+            os.waitpid(process.pid, os.WUNTRACED)
             try:
                 impatient, patient = (asyncio.create_task(node.send("self", "")) for _ in range(2))
                 while not calls.sizes:

@@ -181,6 +181,7 @@ def test_a_handler_cancels_its_own_task(tmp_path: Path) -> None:
 def test_calls_to_a_frozen_daemon_end(tmp_path: Path) -> None:
     with daemon(tmp_path / "home") as process, Node(tmp_path / "home") as node:
         os.kill(process.pid, signal.SIGSTOP)
+        os.waitpid(process.pid, os.WUNTRACED)
         try:
             node._node._api.response_timeout = 0.1
             with fails("api/broken"):

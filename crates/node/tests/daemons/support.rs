@@ -159,6 +159,13 @@ impl Running {
         let pid = self.child.id().to_string();
         let sent = Command::new("kill").args([signal, &pid]).status();
         assert!(sent.expect("kill").success());
+        // Its other threads go on answering until one of them has taken the signal.
+        let is_running = |stat: String| !stat.contains(") T ") && !stat.contains(") Z ");
+        while signal == "-STOP"
+            && std::fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(is_running)
+        {
+            std::thread::sleep(Duration::from_millis(1));
+        }
     }
 
     /// Sends SIGTERM and waits. Returns the exit code, or `None` if a signal ended the process.
