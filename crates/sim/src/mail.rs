@@ -400,6 +400,8 @@ impl World<'_> {
                 let is_unopened = code == "seal/does_not_open";
                 if is_unopened {
                     self.check_unopened(node, Some(digest));
+                    // It was admitted like mail that opens, so a late live copy is a replay.
+                    self.check(&Observation::OfferedAgain(digest));
                 }
                 if let Some(mails) = &mut self.checks.mail
                     && mails.reported(digest, is_unopened)
