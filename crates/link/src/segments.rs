@@ -21,8 +21,11 @@ use super::driver::lock;
 /// A shorter datagram is not full, so it is the last of its message.
 const SEGMENT_MIN_BYTES: usize = 1_000;
 
-/// The maximum bytes held back per socket.
+/// The most bytes that are collected for one call.
 const RUN_MAX_BYTES: usize = 20 * 1024;
+
+/// The most that one UDP call takes. The library's batches can be 28 bytes larger.
+const CALL_MAX_BYTES: usize = 65_507;
 
 /// The sending half of a socket.
 #[derive(Debug)]
@@ -67,8 +70,13 @@ impl Segments {
             return Poll::Ready(Ok(bytes));
         }
         ready!(self.send_run(cx, &mut waiting));
-        if transmit.segment_size.is_some() {
-            ready!(self.send_batch(cx, transmit));
+        if let Some(segment_bytes) = transmit.segment_size {
+            let unsent = self.send_batch(cx, transmit);
+            *waiting = (!unsent.is_empty()).then(|| Run {
+                destination: transmit.destination,
+                segment_bytes,
+                contents: unsent.to_vec(),
+            });
             return Poll::Ready(Ok(bytes));
         }
         if !plain || most < 2 || !(SEGMENT_MIN_BYTES..RUN_MAX_BYTES).contains(&bytes) {
@@ -93,33 +101,44 @@ impl Segments {
         let Some(run) = waiting else {
             return Poll::Ready(());
         };
-        ready!(self.send_batch(cx, &run.transmit()));
+        let unsent = self.send_batch(cx, &run.transmit()).len();
+        if unsent > 0 {
+            run.contents.drain(..run.contents.len() - unsent);
+            return Poll::Pending;
+        }
         *waiting = None;
         Poll::Ready(())
     }
 
-    /// Sends datagrams in one call, or one by one if the system refuses that. Not every device cuts
-    /// segments, and the library's batches can exceed the 65,507 bytes of one UDP call. SCTP would
-    /// retransmit such a batch unchanged, so it would never arrive.
-    fn send_batch(&self, cx: &mut Context<'_>, batch: &Transmit<'_>) -> Poll<()> {
-        if ready!(self.socket.poll_send(cx, batch)).is_ok() {
-            return Poll::Ready(());
+    /// Sends datagrams in as few calls as the system takes; not every device cuts segments.
+    /// Returns those that must wait, because the socket is full or the task must yield. Dropping
+    /// them would stall the link for a retransmission timeout.
+    fn send_batch<'a>(&self, cx: &mut Context<'_>, batch: &Transmit<'a>) -> &'a [u8] {
+        let segment_bytes = batch.segment_size.unwrap_or(batch.contents.len()).max(1);
+        let mut call_bytes = batch.contents.len();
+        if call_bytes > CALL_MAX_BYTES {
+            call_bytes = (CALL_MAX_BYTES / segment_bytes).max(1) * segment_bytes;
         }
-        let segment_bytes = batch.segment_size.unwrap_or(batch.contents.len());
-        for contents in batch.contents.chunks(segment_bytes.max(1)) {
-            let datagram = Transmit {
+        let mut unsent = batch.contents;
+        while !unsent.is_empty() {
+            let (contents, later) = unsent.split_at(call_bytes.min(unsent.len()));
+            let call = Transmit {
                 contents,
-                segment_size: None,
+                segment_size: (segment_bytes < contents.len()).then_some(segment_bytes),
                 ..*batch
             };
-            let sent = self.socket.poll_send(cx, &datagram);
-            if !matches!(sent, Poll::Ready(Ok(_))) {
-                // The rest counts as lost on the path.
-                tracing::debug!(?sent, "datagrams did not leave");
-                break;
+            match self.socket.poll_send(cx, &call) {
+                Poll::Pending => break,
+                Poll::Ready(Ok(_)) => unsent = later,
+                Poll::Ready(Err(_)) if call.segment_size.is_some() => call_bytes = segment_bytes,
+                Poll::Ready(Err(cause)) => {
+                    // The rest counts as lost on the path.
+                    tracing::debug!(%cause, "datagrams did not leave");
+                    return &[];
+                }
             }
         }
-        Poll::Ready(())
+        unsent
     }
 }
 
@@ -181,11 +200,11 @@ mod tests {
             if lock(&self.full).pop_front() == Some(true) {
                 return Poll::Pending;
             }
-            if self.fails_to_cut && it.segment_size.is_some() {
+            if (self.fails_to_cut && it.segment_size.is_some()) || it.contents.len() > 65_507 {
                 return Poll::Ready(Err(io::ErrorKind::InvalidInput.into()));
             }
             let cut = it.contents.chunks(it.segment_size.unwrap_or(usize::MAX));
-            assert!(cut.len() <= self.segments_max && it.contents.len() <= RUN_MAX_BYTES);
+            assert!(cut.len() <= self.segments_max);
             lock(&self.calls).push(cut.map(|cut| (it.destination, cut.to_vec())).collect());
             Poll::Ready(Ok(it.contents.len()))
         }
@@ -205,21 +224,23 @@ mod tests {
     }
 
     /// Sends datagrams of these sizes to these ports, checks that exactly those were sent, and
-    /// returns the number in each call.
+    /// returns the number in each call. A size above 1,500 stands for a batch of the library.
     fn calls(socket: RecordingSocket, datagrams: &[(u16, usize)]) -> Vec<usize> {
         let socket = Arc::new(socket);
         let segments = Segments::new(socket.clone());
         let cx = &mut Context::from_waker(Waker::noop());
         let mut given = Vec::new();
-        for (number, &(port, segment_bytes)) in datagrams.iter().enumerate() {
+        for (number, &(port, bytes)) in datagrams.iter().enumerate() {
+            let segment_bytes = if bytes > 1_500 { 1_225 } else { bytes };
             let one = Run {
                 destination: ([127, 0, 0, 1], port).into(),
                 segment_bytes,
-                contents: vec![number as u8; segment_bytes],
+                contents: (number..number + bytes).map(|byte| byte as u8).collect(),
             };
             let transmit = one.transmit();
             while segments.poll_send(cx, &transmit).is_pending() {}
-            given.push((one.destination, one.contents));
+            let cut = one.contents.chunks(segment_bytes);
+            given.extend(cut.map(|datagram| (one.destination, datagram.to_vec())));
         }
         while segments.poll_flush(cx).is_pending() {}
         let calls = lock(&socket.calls);
@@ -239,6 +260,8 @@ mod tests {
         assert_eq!(calls(socket(1, false), &chunk), [1; 16]);
         assert_eq!(calls(socket(64, true), &chunk), [1; 16]);
         assert_eq!(calls(socket(64, false), &[(1, 1_225); 20]), [16, 4]);
+        assert_eq!(calls(socket(64, false), &[(1, 65_507)]), [54]);
+        assert_eq!(calls(socket(64, false), &[(1, 65_508)]), [53, 1]);
     }
 
     #[test]
@@ -274,6 +297,20 @@ mod tests {
         ) {
             let full = Mutex::new(full);
             calls(RecordingSocket { segments_max, full, ..RecordingSocket::default() }, &datagrams);
+        }
+
+        #[test]
+        fn prop_a_batch_survives_a_socket_that_fills_in_its_middle(
+            datagrams in prop::collection::vec(
+                (Just(1), prop_oneof![Just(1_225), 1..20_000_usize, 65_490..=65_535_usize]),
+                1..6,
+            ),
+            full in prop::collection::vec_deque(any::<bool>(), 0..40),
+            fails_to_cut in any::<bool>(),
+        ) {
+            let (full, segments_max) = (Mutex::new(full), 64);
+            let socket = RecordingSocket { segments_max, fails_to_cut, full, ..RecordingSocket::default() };
+            calls(socket, &datagrams);
         }
     }
 }
