@@ -32,6 +32,9 @@ const GRACE_MS: u64 = 1_500;
 /// Rounds in which a destination that is online fails to confirm a message, before later ones pass it.
 const TRIES_MAX: u32 = 3;
 
+/// A destination has this long to confirm mail that it has fetched, before later messages pass it.
+const FETCHED_GRACE_MS: u64 = 15_000;
+
 /// Fetched transactions that are remembered. Further ones count as lost once their mail expires.
 const FETCHED_MAX: usize = 1_024;
 
@@ -90,6 +93,8 @@ pub(super) struct Singles {
 pub(super) struct Stranger {
     /// Messages whose transaction the destination has fetched, if holders are to be believed.
     fetched: Vec<u64>,
+    /// Until when a confirmation of those may be on its way.
+    awaited_until_ms: u64,
     /// The one bundle that holders keep.
     pub(super) bundle: Option<Deposit>,
     /// Whether the row must be written.
@@ -104,6 +109,7 @@ impl Conversation {
         {
             self.stranger = Stranger {
                 fetched,
+                awaited_until_ms: cx.after(FETCHED_GRACE_MS),
                 bundle: bundle.filter(|_| !restored),
                 changed: restored,
             };
@@ -117,8 +123,8 @@ impl Conversation {
         stranger.fetched.retain(|offset| *offset >= low);
         let ended = stranger.bundle.take_if(|it| it.end <= low).is_some();
         if take(&mut stranger.changed) || ended || stranger.fetched.len() < fetched {
-            let (key, row) = (Table::Stranger.key(&self.id), take(stranger));
-            let row = (row.fetched, row.bundle);
+            let key = Table::Stranger.key(&self.id);
+            let row = (take(&mut stranger.fetched), stranger.bundle.take());
             match row.0.is_empty() && row.1.is_none() {
                 true => cx.rows.delete(key),
                 false => cx.rows.put(key, &row),
@@ -127,10 +133,11 @@ impl Conversation {
         }
     }
 
-    fn note_fetched(&mut self, offset: u64) {
+    fn note_fetched(&mut self, cx: &Context, offset: u64) {
         let stranger = &mut self.stranger;
         if stranger.fetched.len() < FETCHED_MAX && !stranger.fetched.contains(&offset) {
             stranger.fetched.push(offset);
+            stranger.awaited_until_ms = cx.after(FETCHED_GRACE_MS);
             stranger.changed = true;
         }
     }
@@ -169,7 +176,10 @@ impl Conversation {
         } else {
             0
         };
-        let fetched = self.stranger.fetched.clone();
+        let fetched = match self.stranger.awaited_until_ms <= cx.now.steady_ms {
+            true => self.stranger.fetched.clone(),
+            false => Vec::new(),
+        };
         self.finish(cx, 0, SendState::Unconfirmed, |record| {
             record.end() <= tried || fetched.contains(&record.start())
         })
@@ -450,7 +460,7 @@ impl Conversation {
                 taken: true,
             } => {
                 if let Some((offset, carrier)) = self.find_signed(cx, |it| it.digest == digest)? {
-                    self.note_fetched(offset);
+                    self.note_fetched(cx, offset);
                     cx.act(Action::AskReceipt(to, carrier));
                 }
             }
@@ -518,7 +528,7 @@ impl Conversation {
             }
             // Only a receipt can confirm it now. Later messages do not wait for that.
             Outcome::Failed("inbox/removed") => {
-                self.note_fetched(span.first);
+                self.note_fetched(cx, span.first);
                 (self.tx.cursor, self.tx.problem) = (span.end, Some(UNCONFIRMED));
                 if let Some(signed) = cx
                     .rows

@@ -51,16 +51,22 @@ fn prop_a_restored_sender_reports_delivered_only_what_arrived() {
     );
 }
 
+/// Returns the mail of the cancelled message, which its holder still has.
+fn cancel_mail_and_restore(pair: &mut Pair) -> Vec<Arrival> {
+    pair.linked = false;
+    let cancelled = pair.send(["cancelled"])[0];
+    pair.run(2);
+    let late = pair.mails.remove(&B).unwrap();
+    pair.a.ask(Request::Cancel(cancelled)).unwrap();
+    pair.a.restore(pair.a.backup());
+    late
+}
+
 #[test]
 fn cancelled_mail_stays_ordered_after_a_restore() {
     for live in [true, false] {
         let mut pair = Pair::acquainted();
-        pair.linked = false;
-        let cancelled = pair.send(["cancelled"])[0];
-        pair.run(2);
-        let late = pair.mails.remove(&B).unwrap();
-        pair.a.ask(Request::Cancel(cancelled)).unwrap();
-        pair.a.restore(pair.a.backup());
+        let late = cancel_mail_and_restore(&mut pair);
         pair.linked = live;
         pair.send(["newer"]);
         pair.run(5);
@@ -75,12 +81,7 @@ fn cancelled_mail_stays_ordered_if_its_destination_forgets_the_skip() {
     for (live, seed) in (0..20).map(|seed| (seed > 0, seed)) {
         let mut pair = Pair::acquainted();
         let image = pair.b.backup();
-        pair.linked = false;
-        let cancelled = pair.send(["cancelled"])[0];
-        pair.run(2);
-        let late = pair.mails.remove(&B).unwrap();
-        pair.a.ask(Request::Cancel(cancelled)).unwrap();
-        pair.a.restore(pair.a.backup());
+        let late = cancel_mail_and_restore(&mut pair);
         pair.linked = true;
         pair.send(["lost with the skip"]);
         pair.run(5);
@@ -140,6 +141,36 @@ fn a_missing_receipt_delays_a_restored_senders_new_messages_briefly() {
     pair.link(true);
     pair.run(9);
     assert_eq!(pair.a.status(later).state, SendState::Delivered);
+}
+
+#[test]
+fn fetched_mail_awaits_its_confirmation_although_new_messages_wait() {
+    for (restarts, answers) in [(false, true), (true, true), (false, false), (true, false)] {
+        let mut pair = Pair::strangers();
+        pair.linked = false;
+        let first = pair.send(["first"])[0];
+        pair.a.restore(pair.a.backup());
+        let later = pair.send(["later"])[0];
+        pair.run(30);
+        let digest = pair.mails[&B][0].source.carrier.digest;
+        pair.fetch(B);
+        pair.a.input(Input::MailEnded {
+            to: B,
+            digest,
+            taken: true,
+        });
+        if restarts {
+            pair.a.restart();
+        }
+        pair.run(5);
+        pair.linked = answers;
+        pair.run(20);
+        let expected = match answers {
+            true => [SendState::Delivered; 2],
+            false => [SendState::Unconfirmed, SendState::Held],
+        };
+        assert_eq!([first, later].map(|id| pair.a.status(id).state), expected);
+    }
 }
 
 #[test]
