@@ -628,17 +628,22 @@ fn the_old_mail_of_a_first_contact_does_not_repeat_a_moved_message() {
     assert_eq!(texts(&pair.b.drain()), ["shared", "moved"]);
 }
 
+/// Cancels a message, has the next epoch carry its skip, and lets time pass.
+fn skip_without_a_term(pair: &mut Pair, id: MessageId, later_ms: u64) {
+    pair.a.ask(Request::Cancel(id)).unwrap();
+    pair.a.restore(pair.a.backup());
+    pair.send(["lost history"]);
+    pair.run(3);
+    pair.a.pass(later_ms);
+    pair.b.pass(later_ms);
+}
+
 #[test]
 fn a_new_message_moves_from_an_offset_that_was_skipped_without_a_term() {
     let mut pair = Pair::acquainted();
     let image = pair.a.backup();
     let cancelled = pair.send(["cancelled"])[0];
-    pair.a.ask(Request::Cancel(cancelled)).unwrap();
-    pair.a.restore(pair.a.backup());
-    pair.send(["lost history"]);
-    pair.run(3);
-    pair.a.pass(600_000);
-    pair.b.pass(600_000);
+    skip_without_a_term(&mut pair, cancelled, 600_000);
     pair.a.revert(image);
     let ids = pair.send(["new"]);
     pair.a.restart();
@@ -649,20 +654,22 @@ fn a_new_message_moves_from_an_offset_that_was_skipped_without_a_term() {
 
 #[test]
 fn a_message_that_was_skipped_without_a_term_is_not_revived_later() {
-    let mut pair = Pair::acquainted();
-    let ids = pair.send(["cancelled"]);
-    let image = pair.a.backup();
-    pair.a.ask(Request::Cancel(ids[0])).unwrap();
-    pair.a.restore(pair.a.backup());
-    pair.send(["lost history"]);
-    pair.run(3);
-    pair.a.pass(DAY_MS);
-    pair.b.pass(DAY_MS);
-    pair.a.revert(image);
-    pair.linked = false;
-    settle(&mut pair);
-    assert_eq!(texts(&pair.b.drain()), ["lost history"]);
-    assert_states(&mut pair, &ids, SendState::Unconfirmed);
+    for has_hardware_clock in [true, false] {
+        let mut pair = Pair::acquainted();
+        // The link confirms the clock that dates the message.
+        pair.link(true);
+        let ids = pair.send(["cancelled"]);
+        let (image, imaged_ms) = (pair.a.backup(), pair.a.now.wall_ms);
+        skip_without_a_term(&mut pair, ids[0], DAY_MS);
+        if !has_hardware_clock {
+            pair.a.now.wall_ms = imaged_ms;
+        }
+        pair.a.revert(image);
+        (pair.a.now.wall_ms, pair.linked) = (pair.b.now.wall_ms, false);
+        settle(&mut pair);
+        assert_eq!(texts(&pair.b.drain()), ["lost history"]);
+        assert_states(&mut pair, &ids, SendState::Unconfirmed);
+    }
 }
 
 #[test]
