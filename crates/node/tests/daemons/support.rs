@@ -161,10 +161,10 @@ impl Running {
         assert!(sent.expect("kill").success());
         // Its other threads go on answering until one of them has taken the signal.
         let is_running = |stat: String| !stat.contains(") T ") && !stat.contains(") Z ");
-        while signal == "-STOP"
-            && std::fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(is_running)
-        {
-            std::thread::sleep(Duration::from_millis(1));
+        if signal == "-STOP" {
+            eventually(|| {
+                !std::fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(is_running)
+            });
         }
     }
 
