@@ -36,7 +36,7 @@ impl QueueLosses {
     fn describe_with(&self, traced: (usize, usize)) -> Vec<String> {
         let count = |exact: Option<u64>, traced| match (exact, traced) {
             (Some(exact), _) => exact.to_string(),
-            (None, 0) => "none found".to_owned(),
+            (None, 0) => "unknown".to_owned(),
             (None, traced) => format!("at least {traced}"),
         };
         let mut notes = vec![format!(

@@ -222,6 +222,7 @@ impl Databases {
                          messages may be delivered again with the same ids."
                             .to_owned(),
                     );
+                    notes.push("A lost outgoing message that was left as mail can still arrive, even after newer ones.".to_owned());
                 }
             }
             KnownStore::Replay => {}

@@ -275,6 +275,12 @@ fn details(status: &MessageStatus) -> Text {
             &format!("{holder} until {}", instant(hold.until_ms)),
         );
     }
+    if matches!(status.held_by.as_slice(), [hold] if hold.here) {
+        field(
+            "note",
+            "holders that link later also copy this mail, but do not confirm it",
+        );
+    }
     for (name, value) in [("problem", &status.problem), ("digest", &status.digest)] {
         if let Some(value) = value {
             field(name, value);

@@ -271,7 +271,8 @@ fn parked(report: &DeliveryReport, overlane: &str) -> Option<Step> {
             "count parked messages",
             counted(report.parked, "parked message"),
         );
-        let meaning = "consumers failed on them repeatedly, so they are not redelivered";
+        let meaning = "consumers failed on them repeatedly, so they are not redelivered \
+                       (a repair also parks those that may have been consumed)";
         let next = format!(
             "`{overlane} queue list --parked`, then `queue retry ID`, or `ack ID` to delete one"
         );
@@ -309,7 +310,8 @@ fn restore_gaps(report: &DeliveryReport) -> Option<Step> {
         found += &format!(" from {}", list(report.restore_gap_senders.clone(), ", "));
     }
     let step = Step::good("restore", "look for gaps left by a restore", found);
-    let meaning = "messages delivered after the backup are missing, and senders have deleted them";
+    let meaning = "messages delivered after the backup are missing, and senders have deleted them \
+                   (a rollback or a repair has the same effect)";
     let next = "ask the senders for any that were not processed".to_owned();
     Some(step.but(Finding::Warning, meaning, next))
 }
