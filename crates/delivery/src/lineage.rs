@@ -34,6 +34,9 @@ pub(crate) const LEADING_TERMS_MAX: usize = 6;
 /// Further terms and gaps in a bundle. Each costs the destination a row.
 pub(crate) const BREAKS_MAX: usize = 16;
 
+/// Moves to another epoch that a conversation remembers, and that one mail makes.
+pub(crate) const BRANCHES_MAX: usize = 8;
+
 /// Skips in one lineage. Earlier ones are sent as frames of their own.
 pub(crate) const SKIPS_MAX: usize = 4;
 
@@ -202,6 +205,8 @@ record! {
         pub(crate) moved: Option<u64>,
         /// The offsets that it skipped without a term had ended by this time of its wall clock.
         pub(crate) skipped_ms: Option<u64>,
+        /// How many mails of other histories it has moved from this epoch.
+        pub(crate) moved_mails: u64,
     }
 }
 

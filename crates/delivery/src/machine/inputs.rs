@@ -177,10 +177,15 @@ impl Queues {
                 for &skip in lineage.iter().flat_map(|lineage| &lineage.skips) {
                     self.queue.skip(cx, &arrival, skip)?;
                 }
-                for reply in self
-                    .queue
-                    .take_bundle(cx, &arrival, bundle, lineage.as_ref())?
-                {
+                let replies = match lineage {
+                    Some(lineage) if arrival.source.mail.is_some() => {
+                        self.queue.take_mail(cx, &arrival, (bundle, lineage))?
+                    }
+                    _ => self
+                        .queue
+                        .take_bundle(cx, &arrival, bundle, lineage.as_ref())?,
+                };
+                for reply in replies {
                     self.outbox.handle_reply(cx, from, &reply);
                 }
             }

@@ -73,6 +73,7 @@ impl Conversation {
         if proof.rolled_back {
             cx.peers.note_rolled_back(self.head.to);
         }
+        self.note_moved_mails(cx, proof.moved_mails);
         let (mut at, mut resumable) = (self.base(), true);
         for extent in &proof.extents {
             if extent.first > at.max(self.progress().low) {
@@ -268,7 +269,7 @@ impl Conversation {
     }
 
     /// A restore is no news to the operator.
-    fn note_rollback(&self, cx: &mut Context) {
+    pub(super) fn note_rollback(&self, cx: &mut Context) {
         if !self.is_restored() {
             cx.peers.note_witness(self.head.to);
         }

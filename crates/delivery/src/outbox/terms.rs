@@ -11,7 +11,8 @@ use crate::MessageId;
 use crate::codec::record;
 use crate::id::conversation_id;
 use crate::lineage::{
-    LEADING_TERMS_MAX, LEGACY, Lineage, UNKNOWN, branch_epoch, entry_at, name, new_term,
+    BRANCHES_MAX, LEADING_TERMS_MAX, LEGACY, Lineage, UNKNOWN, branch_epoch, entry_at, name,
+    new_term,
 };
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
@@ -19,9 +20,6 @@ use crate::wire::Bundle;
 
 /// Terms that are kept although all their messages have ended.
 const ENDED_TERMS_MAX: usize = LEADING_TERMS_MAX - 2;
-
-/// Moves to another epoch that a conversation remembers.
-const BRANCHES_MAX: usize = 8;
 
 record! {
     #[derive(Default)]
@@ -34,6 +32,8 @@ record! {
         ended: EndedContact,
         /// The starts and ends of offsets that the destination already had, each with the epoch that has them.
         stored_in: Vec<((u64, u64), u64)>,
+        /// The highest [`Proof::moved_mails`](crate::lineage::Proof::moved_mails) of its current epoch.
+        moved_mails: u64,
     }
 }
 
@@ -217,8 +217,19 @@ impl Conversation {
             .branches
             .drain(..routing.branches.len().saturating_sub(BRANCHES_MAX));
         routing.plain_to = routing.plain_to.map(|_| 0);
+        routing.moved_mails = 0;
         cx.rows.put(Table::Routing.key(&self.id), routing);
         (self.terms.proved_to, self.progress_mut().acked) = (0, 0);
+    }
+
+    /// Reports once that the destination has got mail of another history, which may be a lost one.
+    pub(super) fn note_moved_mails(&mut self, cx: &mut Context, count: u64) {
+        if count > self.terms.routing.moved_mails {
+            self.terms.routing.moved_mails = count;
+            cx.rows
+                .put(Table::Routing.key(&self.id), &self.terms.routing);
+            self.note_rollback(cx);
+        }
     }
 
     /// The destination has these messages in another epoch than the one that they were sent in.

@@ -5,6 +5,7 @@
 //! bundle with a lineage.
 
 mod branches;
+mod parting;
 
 use std::collections::BTreeMap;
 
@@ -59,6 +60,10 @@ record! {
         moved: Option<u64>,
         /// See [`Proof::skipped_ms`].
         skipped_ms: Option<u64>,
+        /// The highest offset that a skip has named, and the wall clock at a recent skip.
+        latest_skip: (u64, u64),
+        /// See [`Proof::moved_mails`].
+        moved_mails: u64,
     }
 }
 
@@ -386,6 +391,8 @@ impl Histories {
             root: None,
             moved: None,
             skipped_ms: None,
+            latest_skip: (0, 0),
+            moved_mails: 0,
         });
     }
 
@@ -491,6 +498,7 @@ impl Histories {
                 rejected_bytes: history.rejected_bytes,
                 moved: history.moved,
                 skipped_ms: history.skipped_ms,
+                moved_mails: history.moved_mails,
             }))
         })?;
         Ok(proof.flatten())

@@ -27,6 +27,7 @@ mod refusals;
 mod repair;
 mod restored;
 mod retries;
+mod reverted_mail;
 mod rollbacks;
 mod sending;
 mod states;

@@ -15,7 +15,7 @@ fn numbered(prefix: &str, count: usize) -> Vec<String> {
 }
 
 /// Runs long enough for a few exchanges, live or by mail.
-fn settle(pair: &mut Pair) {
+pub(crate) fn settle(pair: &mut Pair) {
     for owner in [B, A].repeat(5) {
         pair.run(6);
         pair.fetch(owner);
@@ -23,7 +23,7 @@ fn settle(pair: &mut Pair) {
 }
 
 #[track_caller]
-fn assert_states(pair: &mut Pair, ids: &[MessageId], state: SendState) {
+pub(crate) fn assert_states(pair: &mut Pair, ids: &[MessageId], state: SendState) {
     for id in ids {
         assert_eq!(pair.a.status(*id).state, state, "{id}");
     }
@@ -336,68 +336,80 @@ fn a_sender_waits_once_dormant_conversations_fill_their_budget() {
 
 #[test]
 fn prop_copies_of_a_home_in_turns_deliver_what_they_report_once() {
-    for seed in 0..40 {
-        let begin = [Pair::acquainted, Pair::strangers][seed as usize / 2 % 2];
-        let (mut pair, mut random) = (begin(), Seeded::new(seed));
-        pair.linked = seed % 4 < 2;
-        (pair.random, pair.faults) = (Seeded::new(seed + 1_000), seed % 2 * 12);
-        // Each copy with the ids and numbers of the messages that it knows.
-        let (mut copies, mut sent) = (vec![(pair.a.backup(), Vec::new())], Vec::new());
-        let mut cancelled = BTreeSet::new();
-        for number in 0..300_u64 {
-            match random.below(40) {
-                0..8 => {
-                    let words = if random.below(12) == 0 { 9_000 } else { 1 };
-                    sent.push((pair.send([number.to_be_bytes().repeat(words)])[0], number));
-                }
-                8 if copies.len() < 4 => copies.push((pair.a.backup(), sent.clone())),
-                9 => {
-                    copies.push((pair.a.backup(), sent));
-                    let copy = copies.remove(random.below(copies.len() as u64) as usize);
-                    pair.a.revert(copy.0);
-                    sent = copy.1;
-                }
-                10 => pair.node([A, B][random.below(2) as usize]).restart(),
-                11 => pair.linked = !pair.linked,
-                12..15 => pair.fetch([A, B][random.below(2) as usize]),
-                15 if !sent.is_empty() => {
-                    let (id, number) = sent[sent.len() - 1];
-                    drop(pair.a.ask(Request::Cancel(id)));
-                    cancelled.insert(number);
-                }
-                _ => pair.step(),
+    (0..40).for_each(|seed| use_copies_in_turns(seed, false));
+}
+
+#[test]
+fn prop_copies_of_a_home_deliver_once_by_late_and_repeated_mail() {
+    (0..40).for_each(|seed| use_copies_in_turns(seed, true));
+}
+
+fn use_copies_in_turns(seed: u64, by_mail: bool) {
+    let begin = [Pair::acquainted, Pair::strangers][seed as usize / 2 % 2];
+    let (mut pair, mut random) = (begin(), Seeded::new(seed));
+    pair.linked = seed % 4 < 2 && !by_mail;
+    (pair.random, pair.faults) = (Seeded::new(seed + 1_000), seed % 2 * 12);
+    // Each copy with the ids and numbers of the messages that it knows.
+    let (mut copies, mut sent) = (vec![(pair.a.backup(), Vec::new())], Vec::new());
+    let (mut cancelled, mut late) = (BTreeSet::new(), Vec::new());
+    for number in 0..300_u64 {
+        match random.below(40) {
+            0..8 => {
+                let words = if random.below(12) == 0 { 9_000 } else { 1 };
+                sent.push((pair.send([number.to_be_bytes().repeat(words)])[0], number));
             }
+            8 if copies.len() < 4 => copies.push((pair.a.backup(), sent.clone())),
+            9 => {
+                copies.push((pair.a.backup(), sent));
+                let copy = copies.remove(random.below(copies.len() as u64) as usize);
+                pair.a.revert(copy.0);
+                sent = copy.1;
+            }
+            10 => pair.node([A, B][random.below(2) as usize]).restart(),
+            11 if !by_mail => pair.linked = !pair.linked,
+            12..15 => pair.fetch([A, B][random.below(2) as usize]),
+            15 if !sent.is_empty() => {
+                let (id, number) = sent[sent.len() - 1];
+                drop(pair.a.ask(Request::Cancel(id)));
+                cancelled.insert(number);
+            }
+            16 if by_mail => late.extend(pair.mails.get_mut(&B).and_then(Vec::pop)),
+            17..19 if !late.is_empty() => pair
+                .b
+                .arrive(late[random.below(late.len() as u64) as usize].clone()),
+            _ => pair.step(),
         }
-        copies.push((pair.a.backup(), sent));
-        (pair.linked, pair.faults) = (true, 0);
-        let mut arrived = BTreeMap::new();
-        for (store, sent) in copies {
-            pair.a.revert(store);
-            settle(&mut pair);
-            for message in pair.b.drain() {
-                let number = u64::from_be_bytes(message.body[..8].try_into().unwrap());
-                assert!(message.body.ends_with(&number.to_be_bytes()), "seed {seed}");
-                assert_eq!(
-                    arrived.insert(number, arrived.len()),
-                    None,
-                    "seed {seed}: {number} twice"
-                );
-            }
-            let mut order = Vec::new();
-            for (id, number) in sent {
-                match pair.a.status(id).state {
-                    SendState::Delivered => order.push(arrived.get(&number)),
-                    state => assert!(
-                        cancelled.contains(&number),
-                        "seed {seed}: {number} is {state}"
-                    ),
-                }
-            }
-            assert!(
-                order.is_sorted() && !order.contains(&None),
-                "seed {seed}: {order:?}"
+    }
+    copies.push((pair.a.backup(), sent));
+    (pair.linked, pair.faults) = (true, 0);
+    let mut arrived = BTreeMap::new();
+    for (store, sent) in copies {
+        pair.a.revert(store);
+        settle(&mut pair);
+        late.iter().for_each(|mail| pair.b.arrive(mail.clone()));
+        for message in pair.b.drain() {
+            let number = u64::from_be_bytes(message.body[..8].try_into().unwrap());
+            assert!(message.body.ends_with(&number.to_be_bytes()), "seed {seed}");
+            assert_eq!(
+                arrived.insert(number, arrived.len()),
+                None,
+                "seed {seed}: {number} twice"
             );
         }
+        let mut order = Vec::new();
+        for (id, number) in sent {
+            match pair.a.status(id).state {
+                SendState::Delivered => order.push(arrived.get(&number)),
+                state => assert!(
+                    cancelled.contains(&number),
+                    "seed {seed}: {number} is {state}"
+                ),
+            }
+        }
+        assert!(
+            order.is_sorted() && !order.contains(&None),
+            "seed {seed}: {order:?}"
+        );
     }
 }
 

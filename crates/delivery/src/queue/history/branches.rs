@@ -15,7 +15,7 @@ use crate::wire::Bundle;
 
 impl Histories {
     /// A root and its branches.
-    fn family(&self, (from, root): Key) -> impl Iterator<Item = &History> {
+    pub(super) fn family(&self, (from, root): Key) -> impl Iterator<Item = &History> {
         let of_sender = self
             .all
             .range((from, 0)..=(from, u64::MAX))
