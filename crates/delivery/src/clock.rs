@@ -348,6 +348,11 @@ impl Clock {
         })
     }
 
+    /// Whether the store has no reading yet, and so could not notice a clock that falls behind.
+    pub(crate) fn is_unsaved(&self) -> bool {
+        self.saved_ms == 0
+    }
+
     /// Whether the stored state is so old that a restart would begin an era.
     pub(crate) fn is_stale(&self) -> bool {
         self.state.wall_ms.abs_diff(self.saved_ms) > TRUSTED_DOWNTIME_MS

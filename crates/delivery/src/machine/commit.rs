@@ -128,7 +128,10 @@ impl Queues {
 
     fn commit(&mut self, announce: &mut dyn FnMut(&Action)) -> Stored {
         // Otherwise a crash would turn a long idle run into downtime.
-        if self.cx.clock.is_stale() && self.cx.rows.next_timer_in_ms(&self.cx.clock).is_some() {
+        let clock = &self.cx.clock;
+        if clock.is_stale()
+            && (clock.is_unsaved() || self.cx.rows.next_timer_in_ms(clock).is_some())
+        {
             self.save_clock();
             self.commit_at_ms = Some(0);
         }

@@ -113,6 +113,21 @@ fn an_expiry_is_reported_if_its_downtime_began_on_an_unconfirmed_clock() {
 }
 
 #[test]
+fn an_idle_first_run_that_crashes_reveals_a_clock_that_falls_behind() {
+    let mut pair = Pair::strangers();
+    (pair.linked, pair.holds) = (false, false);
+    pair.a.flush();
+    let right_ms = pair.a.now.wall_ms;
+    pair.a.now.wall_ms -= YEAR_MS;
+    pair.a.restart();
+    keyed(&mut pair);
+    set_clock(&mut pair, right_ms, true);
+    pair.link(true);
+    pair.run(5);
+    assert_eq!(texts(&pair.b.drain()), ["keyed"]);
+}
+
+#[test]
 fn downtime_counts_after_a_clock_that_was_ahead_is_corrected() {
     let mut pair = apart();
     let confirm = |pair: &mut Pair| {
