@@ -109,7 +109,8 @@ impl Conversation {
         {
             self.stranger = Stranger {
                 fetched,
-                awaited_until_ms: cx.after(FETCHED_GRACE_MS),
+                // A device may never run for as long as the wait.
+                awaited_until_ms: 0,
                 bundle: bundle.filter(|_| !restored),
                 changed: restored,
             };

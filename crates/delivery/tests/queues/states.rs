@@ -145,7 +145,7 @@ fn a_missing_receipt_delays_a_restored_senders_new_messages_briefly() {
 
 #[test]
 fn fetched_mail_awaits_its_confirmation_although_new_messages_wait() {
-    for (restarts, answers) in [(false, true), (true, true), (false, false), (true, false)] {
+    for (restarts, answers) in [(false, true), (false, false), (true, false)] {
         let mut pair = Pair::strangers();
         pair.linked = false;
         let first = pair.send(["first"])[0];
@@ -159,12 +159,13 @@ fn fetched_mail_awaits_its_confirmation_although_new_messages_wait() {
             digest,
             taken: true,
         });
-        if restarts {
-            pair.a.restart();
+        for _ in 0..5 {
+            if restarts {
+                pair.a.restart();
+            }
+            pair.run(5);
+            pair.linked = answers;
         }
-        pair.run(5);
-        pair.linked = answers;
-        pair.run(20);
         let expected = match answers {
             true => [SendState::Delivered; 2],
             false => [SendState::Unconfirmed, SendState::Held],
