@@ -171,9 +171,11 @@ impl World<'_> {
             ),
             Stage::Audit | Stage::Done => (PROGRESS, None, Stage::Done),
         };
+        // A visit that has just met its goal has given the stage its full time again.
+        let is_renewed = self.delivery.ending.since_ms == Some(self.now_ms);
         match obstacle {
             None => self.enter(next),
-            Some(text) if elapsed_ms > STAGE_MS => {
+            Some(text) if elapsed_ms > STAGE_MS && !is_renewed => {
                 self.record_violation(invariant, text);
                 self.delivery.ending.stage = Stage::Done;
             }
