@@ -245,6 +245,18 @@ mod tests {
         while segments.poll_flush(cx).is_pending() {}
         let calls = lock(&socket.calls);
         assert!(calls.concat() == given, "other datagrams left");
+        let most_bytes = datagrams
+            .iter()
+            .map(|&(_, bytes)| bytes)
+            .fold(RUN_MAX_BYTES, usize::max);
+        for call in calls.iter() {
+            assert!(
+                call.iter()
+                    .map(|(_, datagram)| datagram.len())
+                    .sum::<usize>()
+                    <= most_bytes
+            );
+        }
         calls.iter().map(Vec::len).collect()
     }
 
