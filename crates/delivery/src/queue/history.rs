@@ -361,6 +361,10 @@ impl Histories {
             cx.peers.note_rolled_back(key.0);
         }
         self.begin(cx, key);
+        if bundle.from == 0 && (1..=lineage.base).contains(&position.0) {
+            // Its sender has dropped the terms that would show whether it shares the stored history.
+            self.note_skip(cx, key, lineage.base);
+        }
         let moved = self.moved_term(key, position.0, bundle, lineage);
         let agrees = self.with(cx, (key, position), |cx, history| {
             (history.root, history.moved) = (lineage.root, moved.map(name));

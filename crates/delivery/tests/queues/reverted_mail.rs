@@ -129,17 +129,20 @@ fn moved_mail_does_not_pass_a_lost_one() {
 
 #[test]
 fn cancelled_mail_of_a_reverted_sender_does_not_follow_later_messages() {
-    // After six more terms, the sender has forgotten the one at which the histories part.
-    for (more_terms, parts_first) in [(0, false), (0, true), (6, false), (6, true)] {
+    // After a few more terms, the sender has forgotten the one at which the histories part.
+    for (more_terms, parts_first) in (0..8).flat_map(|terms| [(terms, false), (terms, true)]) {
         let (mut pair, image) = reverted();
-        let cancelled = mail(&mut pair, "cancelled");
+        mail(&mut pair, "cancelled");
         let late = pair.mails.remove(&B).unwrap();
-        pair.a.ask(Request::Cancel(cancelled)).unwrap();
+
+        pair.a.ask(Request::CancelAll(B)).unwrap();
         for _ in 0..more_terms {
             pair.a.restart();
             let id = pair.send(["cancelled too"])[0];
             pair.a.ask(Request::Cancel(id)).unwrap();
         }
+        // What it transmitted without a link is lost.
+        pair.a.actions.clear();
         pair.link(true);
         pair.run(if parts_first { 5 } else { 0 });
         pair.send(["later"]);
@@ -164,4 +167,16 @@ fn cancelled_mail_of_a_reverted_sender_does_not_follow_later_messages() {
             "{more_terms} {parts_first}"
         );
     }
+}
+
+#[test]
+fn refused_mail_is_not_moved_once_its_sender_is_accepted() {
+    let (mut pair, _) = reverted();
+    mail(&mut pair, "refused");
+    let copies = pair.mails[&B].clone();
+    pair.b.refuses = true;
+    pair.fetch(B);
+    pair.b.refuses = false;
+    copies.into_iter().for_each(|copy| pair.b.arrive(copy));
+    assert_eq!(pair.b.drain(), []);
 }
