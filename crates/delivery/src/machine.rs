@@ -33,7 +33,7 @@ use calls::Job;
 pub(crate) use context::Context;
 
 /// The version of the rows, whichever store holds them. Each version only adds to the one before.
-pub(crate) const ROWS_VERSION: u64 = 3;
+pub(crate) const ROWS_VERSION: u64 = 4;
 
 /// Input that shares one commit, at most.
 const ROUND_MAX_BYTES: usize = 4 << 20;
@@ -200,7 +200,7 @@ impl Queues {
     /// # Errors
     /// The store cannot be read.
     pub fn receiptable(&mut self) -> Result<Vec<(Did, TransactionDigest)>, StoreError> {
-        self.cx.rows.all(Table::Receiptable)
+        crate::queue::read_receiptable(&mut self.cx.rows)
     }
 
     /// The public keys of the nodes that it has conversations with, for the transport to learn after

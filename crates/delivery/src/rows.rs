@@ -47,6 +47,7 @@ pub(crate) enum Table {
     Owed = 24,
     Refused = 25,
     Account = 26,
+    SharedIndex = 29,
     App = 35,
     LastApp = 36,
     AppTotals = 37,

@@ -21,7 +21,7 @@ use crate::rows::Stored;
 use crate::wire::{Record, split_label};
 use crate::{
     BATCH_MAX, BATCH_MAX_BYTES, ConsumerId, Filter, LEASES_MAX, LeaseToken, MessageId, Outlook,
-    QueuedMessage, RETRIES_MAX, RequestId, Response,
+    QueuedMessage, RETRIES_MAX, RequestId, Response, Source,
 };
 
 /// Pages that one request searches in a round, so that a rare filter does not stall the others.
@@ -125,10 +125,14 @@ pub(super) fn select<'p>(
     restored_to: u64,
 ) -> impl Iterator<Item = (u64, &'p (Record, Mark))> {
     let source = &page.source;
-    let selected = filter.selects_sender(source.from)
-        && filter
-            .digest
-            .is_none_or(|digest| digest == source.carrier.digest)
+    let selects_source = |source: &Source| {
+        filter.selects_sender(source.from)
+            && filter
+                .digest
+                .is_none_or(|digest| digest == source.carrier.digest)
+    };
+    let is_shared = page.members.is_some();
+    let selected = (is_shared || selects_source(source))
         && (filter.selects_posts() || source.subscription().is_none())
         && (!filter.mail || source.mail.is_some())
         && !(filter.at_most_once && page.first < restored_to);
@@ -142,6 +146,7 @@ pub(super) fn select<'p>(
         .zip(entries)
         .filter(move |(_, (record, mark))| {
             !(mark.acked || filter.at_most_once && mark.shown)
+                && (!is_shared || selects_source(page.source_of(record)))
                 && filter.selects_namespace(split_label(&record.namespace).0)
         })
 }

@@ -27,7 +27,7 @@ use crate::skip::Skip;
 use crate::wire::{Ack, Bundle, Flow, Probe, Record};
 use crate::{
     Action, Arrival, CONVERSATION_IDLE_MS, CONVERSATIONS_MAX, EPOCHS_MAX, MailInfo, MessageId,
-    PART_BYTES, RECEIPTABLE_MAX, Route,
+    PART_BYTES, Route,
 };
 use records::{Denied, Share, take_records};
 
@@ -304,22 +304,25 @@ impl ReceiveQueue {
     /// again, so it is stored even beyond the budget; its sender is then held back.
     pub(super) fn store_single(&mut self, cx: &mut Context, arrival: &Arrival) -> Stored {
         let (source, digest) = (&arrival.source, arrival.source.carrier.digest);
-        let (id, mail_key) = (
-            MessageId::of_transaction(digest),
-            Table::Mail.key(&digest.0),
-        );
+        let id = MessageId::of_transaction(digest);
+        let mail_key = || Table::Mail.key(&digest.0);
         if !cx.allows(source.from, &arrival.namespace) {
             cx.apps.count_refusal(&arrival.namespace);
             cx.act(Action::Release(arrival.ticket));
             return Ok(());
         }
         // Mail is fetched again if the node crashes before it leaves custody.
-        let fetched = source.mail.is_some() && cx.rows.get::<bool>(&mail_key)?.is_some();
+        let fetched = source.mail.is_some() && cx.rows.get::<bool>(&mail_key())?.is_some();
         let new = !fetched && self.pages.find(cx, id)?.is_none();
-        if new {
+        if new && self.pages.shared.accepts(cx, arrival) {
+            self.pages.gather(cx, arrival)?;
+        } else if new {
             if source.mail.is_some() {
-                cx.rows
-                    .put_until(mail_key, &true, cx.clock.after(MAIL_LIFE_MAX_MS + RIPE_MS));
+                cx.rows.put_until(
+                    mail_key(),
+                    &true,
+                    cx.clock.after(MAIL_LIFE_MAX_MS + RIPE_MS),
+                );
             }
             for mut record in Record::split(0, arrival.namespace.clone(), arrival.body.clone()) {
                 if is_large(&record) {
@@ -362,16 +365,12 @@ impl ReceiveQueue {
         {
             return;
         }
-        let number = self.pages.totals.receiptable;
         self.pages.totals.receiptable += 1;
         self.pages.totals_changed = true;
-        cx.rows.put(
-            Table::Receiptable.number(number),
-            &(arrival.source.from, arrival.source.carrier.digest),
-        );
-        if let Some(oldest) = number.checked_sub(RECEIPTABLE_MAX as u64) {
-            cx.rows.delete(Table::Receiptable.number(oldest));
-        }
+        self.pages
+            .receiptable
+            .unwritten
+            .push((arrival.source.from, arrival.source.carrier.digest));
     }
 
     pub(crate) fn handle_probe(

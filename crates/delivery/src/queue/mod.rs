@@ -14,6 +14,7 @@ mod mailed_acks;
 mod marks;
 mod pages;
 mod posts;
+mod receiptable;
 mod reclaim;
 mod refusals;
 mod repair;
@@ -21,8 +22,10 @@ mod requests;
 mod resume;
 mod retries;
 mod settle;
+mod shared;
 mod singles;
 mod suspects;
+mod usage;
 
 use overlane_core::Did;
 
@@ -37,6 +40,7 @@ use intake::Intake;
 pub(crate) use intake::{dormant, may_hold_headers};
 use mailed_acks::MailedAcks;
 use pages::Pages;
+pub(crate) use receiptable::read_receiptable;
 pub(crate) use repair::repair;
 use requests::Requests;
 use retries::Retries;

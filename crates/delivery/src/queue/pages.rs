@@ -2,9 +2,10 @@
 //!
 //! The messages of one transaction share a page, which is written once and deleted when all of them
 //! are acknowledged. Attempts and acknowledgements go in a small row of marks beside it. If some
-//! messages stay, the room of the others is [reclaimed](super::reclaim).
+//! messages stay, the room of the others is [reclaimed](super::reclaim). Small single transactions
+//! [share pages](super::shared) too.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,8 +13,11 @@ use overlane_core::Did;
 
 use super::apps::Move;
 use super::marks::{Mark, Run, from_runs, to_runs};
+use super::receiptable::Receiptable;
 use super::reclaim::expand;
 use super::retries::Lane;
+use super::shared::{Members, SharedPages, StoredPage, conversation_of};
+use super::usage::{Ledger, Usage};
 use crate::codec::record;
 use crate::id::ConversationId;
 use crate::machine::Context;
@@ -27,9 +31,6 @@ const CACHED_MAX: usize = 128;
 /// What a page costs beyond its messages and proofs.
 const PAGE_OVERHEAD_BYTES: usize = 192;
 
-/// A sender that holds this much, or a sixteenth of the budget, is tracked in memory.
-const LARGE_SENDER_BYTES: u64 = 64 << 10;
-
 record! {
     #[derive(Default)]
     pub(super) struct Totals {
@@ -42,7 +43,7 @@ record! {
         pub(super) bytes: u64,
         /// Messages below this number came back from a backup.
         pub(super) restored_to: u64,
-        /// The number of the next `Receiptable` row.
+        /// The number of the next transaction that can get a receipt.
         pub(super) receiptable: u64,
     }
 }
@@ -60,7 +61,10 @@ pub(super) struct Page {
     /// The number of its first message.
     pub(super) first: u64,
     pub(super) conversation: ConversationId,
+    /// In a shared page, this and `conversation` are those of any one member.
     pub(super) source: Arc<Source>,
+    /// Set for a shared page.
+    pub(super) members: Option<Members>,
     pub(super) entries: Vec<(Record, Mark)>,
     /// Whether the marks must be written.
     pub(super) changed: bool,
@@ -68,19 +72,47 @@ pub(super) struct Page {
 }
 
 impl Page {
-    fn new(last: u64, row: PageRow, marks: Vec<Run>) -> Self {
-        let entries: Vec<_> = expand(row.records)
-            .into_iter()
-            .zip(from_runs(marks))
-            .collect();
+    fn new(last: u64, row: StoredPage, marks: Vec<Run>) -> Stored<Self> {
+        match row {
+            StoredPage::Own(row) => {
+                let entries = expand(row.records).into_iter().zip(from_runs(marks));
+                Ok(Self::of_entries(
+                    last,
+                    row.conversation,
+                    row.source,
+                    entries.collect(),
+                ))
+            }
+            StoredPage::Shared(row) => {
+                Self::shared(last, row, marks).ok_or_else(|| corrupt("a shared page is empty"))
+            }
+        }
+    }
+
+    pub(super) fn of_entries(
+        last: u64,
+        conversation: ConversationId,
+        source: Source,
+        entries: Vec<(Record, Mark)>,
+    ) -> Self {
         Self {
             first: (last + 1).saturating_sub(entries.len() as u64),
-            conversation: row.conversation,
-            source: Arc::new(row.source),
+            conversation,
+            source: Arc::new(source),
+            members: None,
             changed: false,
             had_parked: entries.iter().any(|(_, mark)| mark.parked),
             entries,
         }
+    }
+
+    /// How an unacknowledged message of this page arrived.
+    pub(super) fn source_of(&self, record: &Record) -> &Arc<Source> {
+        let own = self
+            .members
+            .as_ref()
+            .and_then(|members| members.source(record));
+        own.unwrap_or(&self.source)
     }
 
     pub(super) fn end(&self) -> u64 {
@@ -88,7 +120,10 @@ impl Page {
     }
 
     pub(super) fn id(&self, record: &Record) -> MessageId {
-        MessageId::new(self.conversation, record.offset)
+        match self.members {
+            Some(_) => MessageId::new(conversation_of(self.source_of(record)), 0),
+            None => MessageId::new(self.conversation, record.offset),
+        }
     }
 
     pub(super) fn entry(&self, number: u64) -> Option<&(Record, Mark)> {
@@ -97,9 +132,13 @@ impl Page {
     }
 
     pub(super) fn lane(&self, number: u64) -> Option<Lane> {
-        let (namespace, _) = split_label(&self.entry(number)?.0.namespace);
+        let (record, _) = self.entry(number)?;
+        let (namespace, _) = split_label(&record.namespace);
         // A slice would keep the whole page in memory.
-        Some((self.source.from, Bytes::copy_from_slice(namespace)))
+        Some((
+            self.source_of(record).from,
+            Bytes::copy_from_slice(namespace),
+        ))
     }
 
     pub(super) fn mark_mut(&mut self, number: u64) -> Option<&mut Mark> {
@@ -111,7 +150,7 @@ impl Page {
     pub(super) fn message(&self, (record, mark): &(Record, Mark), body: Bytes) -> QueuedMessage {
         QueuedMessage {
             id: self.id(record),
-            from: self.source.from,
+            from: self.source_of(record).from,
             attempt: mark.attempts,
             lease: self.id(record).into(),
             failures: mark.failures,
@@ -120,7 +159,7 @@ impl Page {
             parked: mark.parked,
             bytes: record.total_bytes.into(),
             body,
-            source: Arc::clone(&self.source),
+            source: Arc::clone(self.source_of(record)),
             timeout_ms: None,
             namespace: record.namespace.clone(),
         }
@@ -171,15 +210,14 @@ pub(super) struct Pages {
     pub(super) totals: Totals,
     pub(super) totals_changed: bool,
     /// By the number of their last message.
-    cache: BTreeMap<u64, Page>,
+    pub(super) cache: BTreeMap<u64, Page>,
     /// Whether space was freed since senders that wait for it were looked at.
     pub(super) freed: bool,
     /// The pages below this number were examined for room to reclaim.
     examined_to: u64,
-    /// The bytes charged to each sender that holds many.
-    large_senders: BTreeMap<Did, u64>,
-    /// The same, ordered by the bytes.
-    pub(super) senders_by_bytes: BTreeSet<(u64, Did)>,
+    pub(super) usage: Usage,
+    pub(super) shared: SharedPages,
+    pub(super) receiptable: Receiptable,
 }
 
 impl Pages {
@@ -191,24 +229,11 @@ impl Pages {
         }
         let mut pages = Self {
             totals,
+            usage: Usage::open(cx)?,
             ..Self::default()
         };
-        for key in cx.rows.keys(Table::Usage)? {
-            if let (Some(from), Some(bytes)) = (key.last_chunk(), cx.rows.get(&key)?) {
-                pages.track(cx, Did(*from), bytes);
-            }
-        }
+        pages.open_shared(cx)?;
         Ok(pages)
-    }
-
-    fn track(&mut self, cx: &Context, from: Did, bytes: u64) {
-        if let Some(before) = self.large_senders.remove(&from) {
-            self.senders_by_bytes.remove(&(before, from));
-        }
-        if bytes > LARGE_SENDER_BYTES.min(cx.limits.queue_bytes / 16) {
-            self.large_senders.insert(from, bytes);
-            self.senders_by_bytes.insert((bytes, from));
-        }
     }
 
     /// What both the budget and the disk have left.
@@ -220,7 +245,7 @@ impl Pages {
     /// How many more bytes a sender may store now. It may hold as much as it leaves free, and one
     /// that holds nothing may store one message of any size that fits.
     pub(super) fn room(&self, cx: &mut Context, from: Did) -> Stored<Room> {
-        let own = cx.rows.get(&Table::Usage.key(&from.0))?.unwrap_or_default();
+        let own = self.usage.of(from);
         let free = self.free(cx);
         Ok(Room { own, free })
     }
@@ -233,16 +258,26 @@ impl Pages {
         removed: u64,
     ) -> Stored {
         let key = Table::Usage.key(&from.0);
-        let bytes = (cx.rows.get::<u64>(&key)?.unwrap_or_default() + added).saturating_sub(removed);
-        self.track(cx, from, bytes);
-        match bytes {
+        match self.charge_in(cx, Ledger::Own, from, added, removed) {
             0 => cx.rows.delete(key),
             bytes => cx.rows.put(key, &bytes),
         }
+        Ok(())
+    }
+
+    /// Returns the sender's new balance in that ledger, which the caller stores.
+    pub(super) fn charge_in(
+        &mut self,
+        cx: &Context,
+        ledger: Ledger,
+        from: Did,
+        added: u64,
+        removed: u64,
+    ) -> u64 {
         self.totals.bytes = (self.totals.bytes + added).saturating_sub(removed);
         self.totals_changed = true;
         self.freed |= removed > 0;
-        Ok(())
+        self.usage.change(cx, ledger, from, added, removed)
     }
 
     /// Appends complete messages, whose own cost the caller has charged.
@@ -253,33 +288,49 @@ impl Pages {
         source: Source,
         records: Vec<Record>,
     ) -> Stored {
-        let Some(last_offset) = records.last().map(|record| record.offset) else {
+        if records.is_empty() {
             return Ok(());
-        };
+        }
+        self.store_gathered(cx)?;
         match source.subscription() {
             Some(_) => self.totals_changed = true,
             None => self.charge(cx, source.from, overhead(&source), 0)?,
         }
-        let count = records.len() as u64;
-        self.totals.next += count;
-        self.totals.messages += count;
-        self.totals.mails += source.mail.map_or(0, |_| count);
-        cx.counters.received += count;
-        for namespace in records.iter().map(super::apps::namespace) {
-            cx.apps.count(Some(namespace), |it| it.received += 1);
+        for record in &records {
+            self.count_received(cx, &source, &record.namespace);
         }
-        let (last, row) = (
-            self.totals.next - 1,
-            PageRow {
+        self.store(
+            cx,
+            StoredPage::Own(PageRow {
                 conversation,
                 source,
                 records,
-            },
-        );
+            }),
+        )
+    }
+
+    /// Gives a new message the next number.
+    pub(super) fn count_received(&mut self, cx: &mut Context, source: &Source, label: &[u8]) {
+        self.totals.next += 1;
+        self.totals.messages += 1;
+        self.totals.mails += u64::from(source.mail.is_some());
+        cx.counters.received += 1;
+        cx.apps.count(Some(split_label(label).0), |counters| {
+            counters.received += 1
+        });
+    }
+
+    /// Stores the page of the latest messages.
+    pub(super) fn store(&mut self, cx: &mut Context, row: StoredPage) -> Stored {
+        let last = self.totals.next - 1;
         cx.rows.put(Table::QueuePage.number(last), &row);
-        cx.rows
-            .put(Table::Index.at(&conversation, last_offset), &last);
-        let page = Page::new(last, row, Vec::new());
+        if let StoredPage::Own(row) = &row
+            && let Some(newest) = row.records.last()
+        {
+            cx.rows
+                .put(Table::Index.at(&row.conversation, newest.offset), &last);
+        }
+        let page = Page::new(last, row, Vec::new())?;
         let shares = page.shares(&cx.apps);
         if self.cache.len() < CACHED_MAX {
             self.cache.insert(last, page);
@@ -292,6 +343,9 @@ impl Pages {
         if number >= self.totals.next {
             return Ok(None);
         }
+        if number >= self.totals.next - self.shared.gathered() {
+            self.store_gathered(cx)?;
+        }
         let cached = self
             .cache
             .range(number..)
@@ -300,6 +354,7 @@ impl Pages {
         if let Some((&last, _)) = cached {
             return Ok(self.cache.get_mut(&last));
         }
+        self.store_gathered(cx)?;
         if self.cache.len() >= CACHED_MAX {
             self.write(cx)?;
             self.cache.clear();
@@ -308,15 +363,15 @@ impl Pages {
             return Ok(None);
         };
         let marks = cx.rows.get(&Table::Marks.number(last))?.unwrap_or_default();
-        Ok(Some(
-            self.cache
-                .entry(last)
-                .or_insert_with(|| Page::new(last, row, marks)),
-        ))
+        let page = Page::new(last, row, marks)?;
+        Ok(Some(self.cache.entry(last).or_insert(page)))
     }
 
     /// The number of a message whose page is still stored.
     pub(super) fn find(&mut self, cx: &mut Context, id: MessageId) -> Stored<Option<u64>> {
+        if let Some(number) = self.shared.find(id) {
+            return Ok(Some(number));
+        }
         let Some((_, last)) = cx.rows.seek(Table::Index, &id.conversation, id.offset)? else {
             return Ok(None);
         };
@@ -340,6 +395,9 @@ impl Pages {
 
     /// Writes changed marks, and deletes the pages that are fully acknowledged.
     pub(super) fn write(&mut self, cx: &mut Context) -> Stored {
+        self.store_gathered(cx)?;
+        self.receiptable
+            .write(&mut cx.rows, self.totals.receiptable)?;
         let (mut done, mut sparse) = (Vec::new(), Vec::new());
         for (&last, page) in self.cache.iter_mut().filter(|(_, page)| page.changed) {
             page.changed = false;
@@ -350,18 +408,21 @@ impl Pages {
                 (true, false) => cx.rows.delete(Table::Parked.number(last)),
                 _ => {}
             }
-            if marks.clone().all(|mark| mark.acked) {
-                done.push(last);
-            } else {
+            let is_done = marks.clone().all(|mark| mark.acked);
+            if !is_done {
                 cx.rows.put(Table::Marks.number(last), &to_runs(marks));
-                sparse.extend(page.is_worth_reclaiming(cx).then_some(last));
+            }
+            if is_done || page.members.is_some() {
+                done.push(last);
+            } else if page.is_worth_reclaiming(cx) {
+                sparse.push(last);
             }
         }
         for last in sparse {
             self.reclaim(cx, last)?;
         }
         for last in done {
-            self.delete(cx, last)?;
+            self.release(cx, last)?;
         }
         cx.apps.write_totals(&mut cx.rows);
         cx.subscriptions.write_totals(&mut cx.rows);
@@ -371,10 +432,15 @@ impl Pages {
         Ok(())
     }
 
-    fn delete(&mut self, cx: &mut Context, last: u64) -> Stored {
+    /// Deletes a page that is fully acknowledged, or frees what is acknowledged in a shared one.
+    fn release(&mut self, cx: &mut Context, last: u64) -> Stored {
         let Some(page) = self.cache.remove(&last) else {
             return Ok(());
         };
+        if page.members.is_some() {
+            self.release_members(cx, last, page);
+            return Ok(());
+        }
         let shares = page.shares(&cx.apps);
         self.move_shares(cx, shares, Move::Back)?;
         let records = page.entries.iter().map(|(record, _)| record);

@@ -22,6 +22,16 @@ const REWRITE_FACTOR: u64 = 16;
 const ROUND_PAGES_MAX: usize = 64;
 
 impl Record {
+    pub(super) fn tombstone(offset: u64) -> Self {
+        Self {
+            offset,
+            part: 0,
+            total_bytes: 0,
+            namespace: Bytes::from_static(TOMBSTONE),
+            body: Bytes::new(),
+        }
+    }
+
     pub(super) fn is_tombstone(&self) -> bool {
         self.namespace == TOMBSTONE
     }
@@ -86,8 +96,7 @@ impl Pages {
                 if is_large(record) {
                     delete_parts(cx, page.conversation, record.offset..record.end());
                 }
-                (record.namespace, record.body) = (Bytes::from_static(TOMBSTONE), Bytes::new());
-                record.total_bytes = 0;
+                *record = Record::tombstone(record.offset);
                 part = 1 + records
                     .pop_if(|run| run.is_tombstone())
                     .map_or(0, |run| run.part);

@@ -8,6 +8,7 @@ use super::intake::Incoming;
 use super::marks::{Run, from_runs, to_runs};
 use super::pages::{PageRow, Totals, is_large, overhead};
 use super::reclaim::expand;
+use super::shared::split_shared;
 use crate::MessageId;
 use crate::repair::{MayHaveLost, Missing, lost_in};
 use crate::rows::{Rows, Stored, Table, position};
@@ -21,6 +22,7 @@ pub(crate) fn repair(
     lost_keys: &[Vec<u8>],
     missing: &mut Vec<Missing>,
 ) -> Stored<(Option<u64>, u64)> {
+    let without_marks = split_shared(rows, lost, missing)?;
     let totals_key = Table::Totals.key(&[]);
     let before: Option<Totals> = rows.get(&totals_key)?;
     let known = before.is_some() || !lost(&totals_key, &totals_key);
@@ -70,7 +72,8 @@ pub(crate) fn repair(
         totals.next = totals.next.max(from);
         let marks_key = Table::Marks.number(last);
         let packed: Option<Vec<Run>> = rows.get(&marks_key)?;
-        let uncertain = packed.is_none() && lost(&marks_key, &marks_key);
+        let uncertain =
+            packed.is_none() && lost(&marks_key, &marks_key) || without_marks.contains(&last);
         let packed = from_runs(packed.unwrap_or_default());
         let parts = |record: &Record| {
             let offsets = (record.offset..record.end()).filter(|_| is_large(record));

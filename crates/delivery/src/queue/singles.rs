@@ -105,7 +105,7 @@ impl ReceiveQueue {
         if let Some(allowance) = &mut self.singles.allowance {
             let free_bytes = if is_waiting { 0 } else { self.pages.free(cx) };
             let least = (free_bytes / 16, Did([0; 20]));
-            let senders = self.pages.senders_by_bytes.range(least..);
+            let senders = self.pages.usage.large.range(least..);
             *allowance = Allowance {
                 free_bytes,
                 budget_bytes: cx.limits.queue_bytes,

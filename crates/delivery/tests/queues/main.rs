@@ -30,6 +30,7 @@ mod retries;
 mod reverted_mail;
 mod rollbacks;
 mod sending;
+mod shared_pages;
 mod states;
 mod subscriptions;
 mod summaries;
