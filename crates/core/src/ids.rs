@@ -15,11 +15,11 @@ impl fmt::Display for NetworkId {
 }
 
 /// An account's address on the ring: 160 bits, big-endian, printed as 40 hexadecimal digits.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Did(pub [u8; 20]);
 
 /// 32-byte BLAKE3 digest of a transaction's transcript.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct TransactionDigest(pub [u8; 32]);
 
 /// A transaction's 16-byte id, chosen by its sender.
@@ -75,6 +75,36 @@ macro_rules! hex_text {
             }
         }
     };
+}
+
+/// Orders by the bytes, as two overlapping integers. The derived order calls `memcmp` at each step of a tree search.
+macro_rules! bytewise_order {
+    ($name:ident) => {
+        impl Ord for $name {
+            #[inline]
+            fn cmp(&self, other: &Self) -> Ordering {
+                compare_bytes(&self.0, &other.0)
+            }
+        }
+
+        impl PartialOrd for $name {
+            #[inline]
+            fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+                Some(self.cmp(other))
+            }
+        }
+    };
+}
+
+bytewise_order!(Did);
+bytewise_order!(TransactionDigest);
+
+/// Compares two strings of the same length, which is 16 to 32 bytes. Unoptimised callers must not get a copy of it.
+#[cfg_attr(not(debug_assertions), inline)]
+fn compare_bytes(one: &[u8], other: &[u8]) -> Ordering {
+    let number = |chunk: Option<&[u8; 16]>| chunk.map_or(0, |bytes| u128::from_be_bytes(*bytes));
+    let first = number(one.first_chunk()).cmp(&number(other.first_chunk()));
+    first.then_with(|| number(one.last_chunk()).cmp(&number(other.last_chunk())))
 }
 
 hex_text!(Did, 20);
@@ -225,6 +255,20 @@ mod tests {
         ];
         assert!(ascending.is_sorted_by(|one, next| one < next));
         assert_eq!(ascending[5].cmp(&ascending[5].clone()), Ordering::Equal);
+    }
+
+    #[test]
+    fn ids_are_ordered_as_their_bytes() {
+        for (one, other) in (0..32).flat_map(|one| (0..32).map(move |other| (one, other))) {
+            let [one, other]: [[u8; 32]; 2] =
+                [one, other].map(|set| std::array::from_fn(|at| u8::from(at == set)));
+            assert_eq!(
+                TransactionDigest(one).cmp(&TransactionDigest(other)),
+                one.cmp(&other)
+            );
+            let [one, other] = [one, other].map(|bytes| *bytes.first_chunk().unwrap());
+            assert_eq!(Did(one).cmp(&Did(other)), one.cmp(&other));
+        }
     }
 
     #[test]
