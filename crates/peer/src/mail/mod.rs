@@ -25,7 +25,7 @@ mod sender;
 mod service;
 mod types;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
 use overlane_core::lane::bounds::BACKLOG_WAIT_MAX_MS;
 use overlane_core::replay::Now;
@@ -140,7 +140,7 @@ pub(crate) struct MailState {
 #[derive(Debug, Default)]
 struct Admitted {
     /// The origin of each admitted transaction.
-    digests: BTreeMap<TransactionDigest, Did>,
+    digests: HashMap<TransactionDigest, Did>,
     order: VecDeque<TransactionDigest>,
     asked: BTreeMap<TransactionDigest, Did>,
     asked_order: VecDeque<TransactionDigest>,

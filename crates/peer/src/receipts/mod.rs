@@ -11,7 +11,7 @@
 
 mod owed;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 
 use overlane_core::identity::{Life, Statement, Verified};
 use overlane_core::receipt::{
@@ -41,7 +41,7 @@ pub const ADMISSIONS_REMEMBERED_MAX: usize = 4_096;
 pub const RECEIPTS_WAITED_MAX: usize = 256;
 
 /// Identifies an admission by its stream, sequence and digest.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Admission {
     /// The stream.
     pub stream: StreamKey,
@@ -72,7 +72,7 @@ enum ReceiptMessage {
 /// The peer's state for receipts.
 #[derive(Debug, Default)]
 pub(crate) struct Receipts {
-    remembered: BTreeMap<Admission, (Entered, u64)>,
+    remembered: HashMap<Admission, (Entered, u64)>,
     order: VecDeque<Admission>,
     owed: Owed,
     waited: BTreeSet<Admission>,

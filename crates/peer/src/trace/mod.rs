@@ -6,7 +6,7 @@
 //! evicts the application's traces. [`STORIES_MAX`] bounds each buffer and [`STORY_STEPS_MAX`] each
 //! trace. Evictions are counted.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, HashMap};
 
 use overlane_core::identity::Verified;
 use overlane_core::replay::Verdict;
@@ -153,38 +153,61 @@ impl StoryOf {
     }
 }
 
+/// A ring of traces. A new trace takes over the slot and the memory of the oldest.
 #[derive(Debug, Default)]
 struct TraceBuffer {
-    stories: BTreeMap<TransactionDigest, Story>,
-    order: VecDeque<TransactionDigest>,
+    stories: Vec<Story>,
+    slots: HashMap<TransactionDigest, usize>,
+    oldest: usize,
 }
 
 impl TraceBuffer {
+    fn get(&self, digest: &TransactionDigest) -> Option<&Story> {
+        self.stories.get(*self.slots.get(digest)?)
+    }
+
+    fn get_mut(&mut self, digest: &TransactionDigest) -> Option<&mut Story> {
+        self.stories.get_mut(*self.slots.get(digest)?)
+    }
+
     /// Adds a step. Returns whether the oldest trace was evicted for it.
     fn add(&mut self, (stream, sequence, digest): TraceKey, step: Step, at_ms: u64) -> bool {
-        let mut forgot = false;
-        if !self.stories.contains_key(&digest) {
-            if self.order.len() >= STORIES_MAX
-                && let Some(oldest) = self.order.pop_front()
-            {
-                self.stories.remove(&oldest);
-                forgot = true;
-            }
-            self.order.push_back(digest);
+        if let Some(story) = self.get_mut(&digest) {
+            story.add(step, at_ms);
+            return false;
         }
-        let story = self.stories.entry(digest).or_insert_with(|| Story {
+        let mut story = Story {
             digest,
             stream,
             sequence,
             steps: Vec::new(),
             left_out: 0,
-        });
-        if story.steps.len() >= STORY_STEPS_MAX {
-            story.steps.pop();
-            story.left_out = story.left_out.saturating_add(1);
+        };
+        let is_full = self.stories.len() >= STORIES_MAX;
+        let Some(oldest) = self.stories.get_mut(self.oldest).filter(|_| is_full) else {
+            story.add(step, at_ms);
+            self.slots.insert(digest, self.stories.len());
+            self.stories.push(story);
+            return false;
+        };
+        self.slots.remove(&oldest.digest);
+        self.slots.insert(digest, self.oldest);
+        self.oldest = (self.oldest + 1) % STORIES_MAX;
+        story.steps = std::mem::take(&mut oldest.steps);
+        story.steps.clear();
+        story.add(step, at_ms);
+        *oldest = story;
+        true
+    }
+}
+
+impl Story {
+    fn add(&mut self, step: Step, at_ms: u64) {
+        if self.steps.len() >= STORY_STEPS_MAX {
+            self.steps.pop();
+            self.left_out = self.left_out.saturating_add(1);
         }
-        story.steps.push((at_ms, step));
-        forgot
+        self.steps.push((at_ms, step));
     }
 }
 
@@ -222,7 +245,7 @@ impl Peer {
         let asked = !matches!(of, StoryOf::Sequence(_, _, None));
         let buffers = [Some(own), Some(internal).filter(|_| asked), Some(carried)];
         let buffers = buffers.into_iter().flatten();
-        let all = buffers.flat_map(|buffer| buffer.stories.values());
+        let all = buffers.flat_map(|buffer| &buffer.stories);
         all.filter(|it| of.is(&it.stream, it.sequence, it.digest))
             .collect()
     }
@@ -235,13 +258,13 @@ impl Peer {
             carried,
             places: _,
         } = &self.stories;
-        own.order.len() + internal.order.len() + carried.order.len()
+        own.stories.len() + internal.stories.len() + carried.stories.len()
     }
 
     /// Records a step.
     pub(crate) fn note_step(&mut self, of: TraceKey, step: Step, now: Now) {
         let (stream, _, digest) = of;
-        let is_internal = self.stories.internal.stories.contains_key(&digest);
+        let is_internal = self.stories.internal.slots.contains_key(&digest);
         self.note_in_buffer(of, is_internal || stream.class == Class::Control, step, now);
     }
 
@@ -262,7 +285,7 @@ impl Peer {
     /// Whether a transaction was signed here recently and has not been in a lane yet.
     pub(crate) fn is_unsent(&self, digest: &TransactionDigest) -> bool {
         let buffers = [&self.stories.own, &self.stories.internal];
-        let story = buffers.iter().find_map(|buffer| buffer.stories.get(digest));
+        let story = buffers.iter().find_map(|buffer| buffer.get(digest));
         story.is_some_and(|story| {
             let mut steps = story.steps.iter().map(|(_, step)| step);
             matches!(steps.next(), Some(Step::Signed))
@@ -272,11 +295,9 @@ impl Peer {
 
     /// Records a step of a transaction that already has a trace.
     pub(crate) fn note_later(&mut self, digest: TransactionDigest, step: Step, now: Now) {
-        let is_internal = &self.stories.internal.stories;
-        let story = self.stories.own.stories.get(&digest);
-        let story = story.or_else(|| is_internal.get(&digest));
-        if let Some(of) = story.map(|it| (it.stream, it.sequence, it.digest)) {
-            self.note_step(of, step, now);
+        let Traces { own, internal, .. } = &mut self.stories;
+        if let Some(story) = internal.get_mut(&digest).or_else(|| own.get_mut(&digest)) {
+            story.add(step, now.wall_ms);
         }
     }
 
@@ -346,10 +367,10 @@ mod tests {
         // A step of an existing trace evicts nothing.
         assert!(!buffer.add(trace_key(0), Step::Taken, max));
         assert!(buffer.add(trace_key(max), Step::Signed, max));
-        assert!(!buffer.stories.contains_key(&trace_key(0).2));
-        assert!(buffer.stories.contains_key(&trace_key(1).2));
+        assert!(!buffer.slots.contains_key(&trace_key(0).2));
+        assert!(buffer.slots.contains_key(&trace_key(1).2));
         assert_eq!(buffer.stories.len(), STORIES_MAX);
-        assert_eq!(buffer.stories.len(), buffer.order.len());
+        assert_eq!(buffer.stories.len(), buffer.slots.len());
     }
 
     #[test]
@@ -359,7 +380,7 @@ mod tests {
         for at_ms in 0..steps {
             buffer.add(trace_key(1), Step::OfferedAgain, at_ms);
         }
-        let story = &buffer.stories[&trace_key(1).2];
+        let story = buffer.get(&trace_key(1).2).unwrap();
         assert_eq!((story.steps.len(), story.left_out), (STORY_STEPS_MAX, 10));
         let at = |it: Option<&(u64, Step)>| it.map(|it| it.0);
         assert_eq!(at(story.steps.first()), Some(0));
