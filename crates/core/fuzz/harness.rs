@@ -112,6 +112,23 @@ pub(crate) fn payload(bytes: &[u8]) {
     overlay(bytes);
 }
 
+/// A proof with these bytes as its signature is canonical or rejected, and a bad path is reported as one.
+pub(crate) fn run(bytes: &[u8]) {
+    use overlane_core::Coded;
+    use overlane_core::transaction::{Proof, VerifyError};
+    use overlane_core::wire::cbor::{Kind, Reader};
+
+    // A delegation by digest, and a lifetime of zero.
+    let proof = [&b"\x84\x82\x01\x54"[..], &[0; 22], bytes].concat();
+    one_form::<Proof>(&proof);
+    if Reader::new(bytes).peek() == Ok(Kind::Array) {
+        match Reader::new(&proof).value::<Proof>() {
+            Ok(proof) => assert!(proof.is_in_run()),
+            Err(error) => assert_eq!(VerifyError::from(error).code(), "payload/malformed_path"),
+        }
+    }
+}
+
 /// The values of a private overlay are canonical, or rejected.
 fn overlay(bytes: &[u8]) {
     let network = CONTEXT.network;

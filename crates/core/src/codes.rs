@@ -492,6 +492,16 @@ pub const ENTRIES: &[Entry] = &[
         THEIRS,
     ),
     entry(
+        "payload/malformed_path",
+        "The Merkle path of a signed run has an unknown version, a wrong length, or too many levels.",
+        THEIRS,
+    ),
+    entry(
+        "payload/misplaced_run",
+        "A transaction from a signed run was to be forwarded or held as mail. Older nodes could not read it.",
+        "resend the bytes of the sender's receipt, which have single signatures, and not a copy that a node received",
+    ),
+    entry(
         "payload/not_payload",
         "A link control frame arrived where a payload was expected.",
         THEIRS,

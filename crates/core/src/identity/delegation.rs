@@ -4,6 +4,7 @@ use super::account::{ACCOUNT_SIGNATURE_MAX_BYTES, Account, AccountKey, KeyError}
 use super::delegatee::{Delegatee, DelegateeKey, Signature};
 use super::key_table::KeyTable;
 use super::life::{Life, LifeError};
+use super::run::VerifiedRoots;
 use super::{Checked, Strict, Verified, Verifier, VerifyContext, sealed, transcript};
 use crate::fault::{Coded, Fault};
 use crate::ids::{Did, NetworkId};
@@ -74,6 +75,7 @@ pub struct Delegation {
     digest: DelegationDigest,
     did: Did,
     table: KeyTable,
+    pub(super) roots: VerifiedRoots,
 }
 
 /// The fields that both keys sign.
@@ -144,6 +146,7 @@ impl Delegation {
             account_signature,
             digest: DelegationDigest([0; 20]),
             table: KeyTable::default(),
+            roots: VerifiedRoots::default(),
         };
         delegation.digest = DelegationDigest::of(&to_vec(&delegation));
         delegation

@@ -7,15 +7,16 @@ use std::sync::LazyLock;
 use curve25519_dalek::constants::EIGHT_TORSION;
 use ed25519_dalek::VerifyingKey;
 
-use super::Signature;
 use super::key_table::{KeyTable, Table};
+use super::run::RunSignature;
+use super::{Delegation, Signature};
 
 /// The encodings of all points of small order.
 static SMALL_ORDER: LazyLock<[[u8; 32]; 8]> =
     LazyLock::new(|| EIGHT_TORSION.map(|point| point.compress().to_bytes()));
 
 /// Verifies Ed25519 signatures: [`Strict`] in a node, a cache in front of it in a simulation.
-pub(crate) trait Verifier {
+pub(crate) trait Verifier: Sized {
     fn verify(&self, key: &VerifyingKey, message: &[u8], signature: &Signature) -> bool;
 
     /// The same for a key that may be used often, and so has a place for a table.
@@ -26,6 +27,16 @@ pub(crate) trait Verifier {
         signature: &Signature,
     ) -> bool {
         self.verify(key, message, signature)
+    }
+
+    /// Whether the delegatee has signed `statement` as part of this run.
+    fn verify_run(
+        &self,
+        delegation: &Delegation,
+        statement: &[u8; 32],
+        run: &RunSignature,
+    ) -> bool {
+        run.verifies(self, delegation, statement)
     }
 }
 

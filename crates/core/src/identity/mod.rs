@@ -21,6 +21,7 @@ mod ed25519;
 mod key_table;
 mod life;
 mod request;
+pub(crate) mod run;
 mod signer;
 mod statement;
 #[cfg(test)]
@@ -46,10 +47,14 @@ pub(crate) use ed25519::{Claim, Strict, StrictBesides, Verifier};
 pub(crate) use statement::RawStatement;
 pub(crate) use verified::sealed;
 
-use crate::wire::cbor::{Encode, to_vec};
+use crate::wire::cbor::{Encode, Writer};
+
+/// Room for the transcripts of a transaction, so that each takes one allocation.
+const TRANSCRIPT_USUAL_BYTES: usize = 192;
 
 /// Hashes `fields` under a domain. Every signature is over such a hash, so a signature made for one
 /// purpose never verifies for another.
 pub(crate) fn transcript(domain: &str, fields: &impl Encode) -> [u8; 32] {
-    blake3::derive_key(domain, &to_vec(fields))
+    let mut writer = Writer::append(Vec::with_capacity(TRANSCRIPT_USUAL_BYTES));
+    blake3::derive_key(domain, writer.value(fields).as_bytes())
 }

@@ -5,7 +5,7 @@ use super::hold::{HoldProof, HoldSubject};
 use crate::identity::{Life, Signer, Verified, VerifyContext};
 use crate::ids::{Class, Did, TransactionDigest};
 use crate::seal::is_sealed;
-use crate::transaction::Payload;
+use crate::transaction::{Payload, VerifyError};
 use crate::wire::bounds::{FRAME_MAX_BYTES, PAYLOAD_OVERHEAD_MAX_BYTES};
 use crate::wire::cbor::{
     CborError, CborReason, Decode, Encode, Reader, Writer, from_slice, to_vec,
@@ -40,6 +40,10 @@ pub struct Mail {
 /// # Errors
 /// The first condition that it fails.
 pub fn check_holdable(payload: &Verified<Payload>) -> Result<(), MailError> {
+    // Holders and the destination may run a release without runs.
+    if payload.has_run() {
+        return Err(VerifyError::MISPLACED_RUN.into());
+    }
     let class = payload.class();
     if class != Class::Application {
         return Err(MailError::NotApplication { class });

@@ -4,7 +4,6 @@ use super::outcome::Candidate;
 use crate::identity::Verified;
 use crate::ids::{StreamKey, TransactionDigest};
 use crate::transaction::{Message, Payload};
-use crate::wire::cbor::to_vec;
 
 /// The namespace of message delivery, which deduplicates by its own durable offsets.
 pub const DELIVERY_NAMESPACE: &str = "overlane/delivery";
@@ -49,7 +48,7 @@ impl Candidate for Verified<Payload> {
     }
 
     fn signed_header(&self) -> Vec<u8> {
-        to_vec(&self.header())
+        self.header_bytes()
     }
 
     fn is_first_hand(&self) -> bool {

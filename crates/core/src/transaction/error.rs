@@ -1,6 +1,7 @@
 //! Errors in verifying and signing payloads.
 
 use crate::fault::{Coded, Fault};
+use crate::identity::run::MALFORMED_PATH;
 use crate::identity::{DelegationDigest, DelegationError, LifeError};
 use crate::ids::Did;
 use crate::wire::bounds::{DATA_MAX_BYTES, MESSAGE_MAX_BYTES};
@@ -88,12 +89,28 @@ pub enum VerifyError {
     },
 }
 
+impl VerifyError {
+    /// A signed run where a node that has not announced runs could meet it.
+    #[doc(hidden)]
+    pub const MISPLACED_RUN: Self = Self::Malformed(CborError {
+        at: 0,
+        reason: CborReason::Invalid(MISPLACED_RUN),
+    });
+}
+
+/// How a decoding error names a misplaced run.
+const MISPLACED_RUN: &str = "proof to forward or hold: it is part of a signed run";
+
 impl Coded for VerifyError {
     fn code(&self) -> &'static str {
         match self {
             Self::Frame(error) => error.code(),
             Self::NotPayload => "payload/not_payload",
-            Self::Malformed(_) => "payload/malformed",
+            Self::Malformed(error) => match error.reason {
+                CborReason::Invalid(MALFORMED_PATH) => "payload/malformed_path",
+                CborReason::Invalid(MISPLACED_RUN) => "payload/misplaced_run",
+                _ => "payload/malformed",
+            },
             Self::UnknownDelegation { .. } => "payload/unknown_delegation",
             Self::Delegation { error, .. } => error.code(),
             Self::Life { error, .. } => match error {

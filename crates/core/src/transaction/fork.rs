@@ -5,7 +5,7 @@
 
 use super::error::{Role, VerifyError};
 use super::header::{HeaderFacts, SignedHeader, check_once_signed};
-use super::proof::{DelegationRef, Proof};
+use super::proof::{DelegationRef, Proof, ProofSignature};
 use crate::fault::{Coded, Fault};
 use crate::identity::{Checked, Delegation, Life, Signature, Signer, Strict, Verified, sealed};
 use crate::ids::{Did, StreamKey, TransactionDigest};
@@ -91,13 +91,13 @@ impl ForkEvidence {
     ) -> Self {
         let subject = Subject(&accepted, &offered);
         let life = instant(reported_ms);
-        let proof = Proof::sign(Role::Reporter.domain(), &subject, reporter, life);
+        let statement = Proof::unsigned(reporter, life).statement(Role::Reporter, &subject);
         Self {
             accepted,
             offered,
             reporter: Delegation::clone(reporter.delegation()),
             reported_ms,
-            signature: proof.signature,
+            signature: reporter.sign(&statement),
         }
     }
 
@@ -117,10 +117,10 @@ impl ForkEvidence {
         let proof = Proof {
             delegation: DelegationRef::Digest(self.reporter.digest()),
             life,
-            signature: self.signature,
+            signature: ProofSignature::Single(self.signature),
         };
         let subject = Subject(&self.accepted, &self.offered);
-        proof.check_signature(&Strict, role, role.domain(), &subject, &self.reporter)
+        proof.check_signature(&Strict, role, &subject, &self.reporter)
     }
 }
 

@@ -1,9 +1,9 @@
 //! The digest's transcript, and the signed header that a third party can check without the data.
 
 use super::error::{Role, VerifyError};
-use super::proof::{DelegationRef, PROOF_TTL_MAX_MS, Proof};
+use super::proof::{DelegationRef, PROOF_TTL_MAX_MS, Proof, ProofSignature};
 use crate::identity::{
-    Checked, Delegation, DelegationError, Life, Signature, Strict, Verified, sealed, transcript,
+    Checked, Delegation, DelegationError, Life, Strict, Verified, sealed, transcript,
 };
 use crate::ids::{Class, Did, NetworkId, StreamKey, TransactionDigest, TxId};
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
@@ -38,6 +38,20 @@ impl Transcript {
             TRANSACTION_DOMAIN
         };
         TransactionDigest(transcript(domain, self))
+    }
+
+    /// Encodes a [`SignedHeader`].
+    pub(super) fn write_header(&self, writer: &mut Writer, delegation: &Delegation, proof: &Proof) {
+        writer
+            .array(10)
+            .value(&self.destination)
+            .value(&self.class)
+            .value(&self.tx_id)
+            .value(&self.sequence)
+            .value(&self.data_bytes)
+            .value(&self.data_hash)
+            .value(delegation);
+        proof.life.encode_fields(writer).value(&proof.signature);
     }
 
     pub(super) fn stream(&self) -> StreamKey {
@@ -77,7 +91,7 @@ pub struct SignedHeader {
     pub(super) data_hash: [u8; 32],
     pub(super) delegation: Delegation,
     pub(super) life: Life,
-    pub(super) signature: Signature,
+    pub(super) signature: ProofSignature,
 }
 
 /// The facts that verifying a header establishes.
@@ -131,7 +145,7 @@ impl SignedHeader {
         Proof {
             delegation: DelegationRef::Digest(self.delegation.digest()),
             life: self.life,
-            signature: self.signature,
+            signature: self.signature.clone(),
         }
     }
 }
@@ -149,7 +163,7 @@ impl Checked for SignedHeader {
         let digest = transcript.digest();
         check_once_signed(role, &self.delegation, self.life, PROOF_TTL_MAX_MS)?;
         self.proof()
-            .check_signature(&Strict, role, role.domain(), &digest, &self.delegation)?;
+            .check_signature(&Strict, role, &digest, &self.delegation)?;
         let stream = transcript.stream();
         Ok(HeaderFacts { stream, digest })
     }
@@ -172,16 +186,8 @@ pub(super) fn check_once_signed(
 
 impl Encode for SignedHeader {
     fn encode(&self, writer: &mut Writer) {
-        writer
-            .array(10)
-            .value(&self.destination)
-            .value(&self.class)
-            .value(&self.tx_id)
-            .value(&self.sequence)
-            .value(&self.data_bytes)
-            .value(&self.data_hash)
-            .value(&self.delegation);
-        self.life.encode_fields(writer).value(&self.signature);
+        self.transcript()
+            .write_header(writer, &self.delegation, &self.proof());
     }
 }
 

@@ -21,6 +21,7 @@ mod fork;
 mod header;
 mod named;
 mod payload;
+mod pending;
 mod proof;
 mod stored;
 mod verify;
@@ -32,5 +33,7 @@ pub use fork::{Accepted, Fork, ForkError, ForkEvidence};
 pub use header::{HeaderFacts, SignedHeader};
 pub(crate) use named::{NamedBy, named};
 pub use payload::{Draft, HOP_BUDGET_MAX, Payload, RelayFields, Terms, Transaction};
+#[doc(hidden)]
+pub use pending::PendingPayload;
 pub use proof::{DelegationRef, PROOF_TTL_DEFAULT_MS, PROOF_TTL_MAX_MS, Proof};
 pub use verify::PayloadFacts;

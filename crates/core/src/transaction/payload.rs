@@ -16,8 +16,8 @@ use std::sync::Arc;
 /// The most hops in a route.
 pub const HOP_BUDGET_MAX: u8 = 64;
 
-/// A payload's typical overhead with two inline delegations.
-pub(super) const OVERHEAD_USUAL_BYTES: usize = 832;
+/// A payload's typical overhead with two inline delegations and the path of a run.
+pub(super) const OVERHEAD_USUAL_BYTES: usize = 1_024;
 
 /// The sender's inputs to a transaction.
 #[derive(Debug, Clone, Copy)]
@@ -80,31 +80,20 @@ impl Transaction {
     /// The proof's lifetime exceeds its limit.
     pub fn sign_data(terms: Terms, data: Data, signer: &Signer) -> Result<Self, SignError> {
         check_ttl(terms.life)?;
-        let Terms {
-            destination,
-            tx_id,
-            sequence,
-            life,
-        } = terms;
-        let transcript = Transcript {
-            network: signer.network(),
-            origin: signer.did(),
-            destination,
-            class: data.class(),
-            tx_id,
-            sequence,
-            data_bytes: data_bytes(&data),
-            data_hash: *data.hash(),
-            chunk: data.chunk().is_some(),
-        };
-        let proof = Proof::sign(Role::Origin.domain(), &transcript.digest(), signer, life);
-        Ok(Self {
-            destination,
-            tx_id,
-            sequence,
+        let mut transaction = Self::unsigned(terms, data, signer);
+        let digest = transaction.transcript(signer.delegation()).digest();
+        transaction.proof = Proof::sign(Role::Origin, &digest, signer, terms.life);
+        Ok(transaction)
+    }
+
+    pub(super) fn unsigned(terms: Terms, data: Data, signer: &Signer) -> Self {
+        Self {
+            destination: terms.destination,
+            tx_id: terms.tx_id,
+            sequence: terms.sequence,
             data,
-            proof,
-        })
+            proof: Proof::unsigned(signer, terms.life),
+        }
     }
 
     /// The destination.
@@ -166,6 +155,16 @@ impl Transaction {
 
 fn data_bytes(data: &Data) -> u64 {
     u64::try_from(data.signed_bytes).unwrap_or(u64::MAX)
+}
+
+/// Checks the limits of a hop's proof.
+pub(super) fn check_hop(relay: &RelayFields, life: Life) -> Result<(), SignError> {
+    check_ttl(life)?;
+    let (hops, bound) = (relay.hop_budget, HOP_BUDGET_MAX);
+    if hops > bound {
+        return Err(SignError::TooManyHops { hops, bound });
+    }
+    Ok(())
 }
 
 fn check_ttl(life: Life) -> Result<(), SignError> {
@@ -294,17 +293,13 @@ impl Payload {
         carrier: &Signer,
         life: Life,
     ) -> Result<Self, SignError> {
-        check_ttl(life)?;
-        let (hops, bound) = (relay.hop_budget, HOP_BUDGET_MAX);
-        if hops > bound {
-            return Err(SignError::TooManyHops { hops, bound });
-        }
+        check_hop(&relay, life)?;
         let origin = &transaction.proof.delegation;
         let unresolved = SignError::Unresolved(origin.digest());
         let delegation = origin.delegation().ok_or(unresolved)?;
         let digest = transaction.transcript(delegation).digest();
         let subject = HopSubject(digest, &relay);
-        let hop = Proof::sign(Role::Hop.domain(), &subject, carrier, life);
+        let hop = Proof::sign(Role::Hop, &subject, carrier, life);
         Ok(Self {
             transaction,
             relay,
@@ -325,6 +320,11 @@ impl Payload {
     /// The carrier's proof.
     pub fn hop_proof(&self) -> &Proof {
         &self.hop
+    }
+
+    /// Whether either proof [is in a run](Proof::is_in_run).
+    pub fn has_run(&self) -> bool {
+        self.transaction.proof.is_in_run() || self.hop.is_in_run()
     }
 
     /// Unwraps the transaction, so that it can be forwarded.
@@ -387,7 +387,8 @@ impl Payload {
     ) -> Result<Self, VerifyError> {
         let known = |bytes: &[u8]| {
             let known = known(DelegationDigest::of(bytes))?;
-            (to_vec(&**known) == bytes).then_some(known)
+            let mut writer = Writer::append(Vec::with_capacity(bytes.len()));
+            (writer.value(&**known).as_bytes() == bytes).then_some(known)
         };
         Self::read_frame(frame, Some(&known))
     }

@@ -2,11 +2,12 @@
 
 use super::error::{Role, VerifyError};
 use super::named::{NamedBy, reference};
+use crate::identity::run::RunSignature;
 use crate::identity::{
     Claim, Delegation, DelegationDigest, Life, Signature, Signer, Verified, Verifier,
     VerifyContext, transcript,
 };
-use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
+use crate::wire::cbor::{CborError, Decode, Encode, Kind, Reader, Writer};
 use std::sync::Arc;
 
 /// A proof's default lifetime: ten minutes.
@@ -87,24 +88,89 @@ impl<'a> Decode<'a> for DelegationRef {
     }
 }
 
+/// How a proof's statement is signed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum ProofSignature {
+    /// With a signature of its own.
+    Single(Signature),
+    /// As one of the statements of a run.
+    Run(Arc<RunSignature>),
+    /// A hop's statement is the sibling of the origin's in a run, so the origin's path proves both. It is encoded as null.
+    Sibling,
+}
+
+impl ProofSignature {
+    /// Whether this alone proves that the delegatee signed `statement`.
+    pub(super) fn covers(
+        &self,
+        verifier: &impl Verifier,
+        delegation: &Delegation,
+        statement: &[u8; 32],
+    ) -> bool {
+        match self {
+            Self::Single(signature) => delegation.covers(verifier, statement, signature),
+            Self::Run(run) => verifier.verify_run(delegation, statement, run),
+            Self::Sibling => false,
+        }
+    }
+}
+
+impl Encode for ProofSignature {
+    fn encode(&self, writer: &mut Writer) {
+        match self {
+            Self::Single(signature) => writer.value(signature),
+            Self::Run(run) => writer.value(&**run),
+            Self::Sibling => writer.null(),
+        };
+    }
+}
+
+impl<'a> Decode<'a> for ProofSignature {
+    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
+        match reader.peek()? {
+            Kind::Array => reader.value().map(Arc::new).map(Self::Run),
+            Kind::Null => reader.null().map(|()| Self::Sibling),
+            _ => reader.value().map(Self::Single),
+        }
+    }
+}
+
 /// `[delegation reference, issued_ms, ttl_ms, signature]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Proof {
     pub(super) delegation: DelegationRef,
     pub(super) life: Life,
-    pub(super) signature: Signature,
+    pub(super) signature: ProofSignature,
 }
 
 impl Proof {
-    /// Signs `subject` in `domain`.
-    pub(super) fn sign(domain: &str, subject: &impl Encode, signer: &Signer, life: Life) -> Self {
-        let delegation = signer.delegation();
-        let signed = Signed(subject, delegation.digest(), life);
+    /// A proof that is invalid until its signature is replaced.
+    pub(super) fn unsigned(signer: &Signer, life: Life) -> Self {
         Self {
-            delegation: DelegationRef::Known(Arc::clone(delegation)),
+            delegation: DelegationRef::Known(Arc::clone(signer.delegation())),
             life,
-            signature: signer.sign(&transcript(domain, &signed)),
+            signature: ProofSignature::Single(Signature([0; 64])),
         }
+    }
+
+    /// Gives `subject` a signature of its own.
+    pub(super) fn sign(role: Role, subject: &impl Encode, signer: &Signer, life: Life) -> Self {
+        let mut proof = Self::unsigned(signer, life);
+        proof.signature = ProofSignature::Single(signer.sign(&proof.statement(role, subject)));
+        proof
+    }
+
+    /// The transcript that the signature covers, directly or as a leaf of a run.
+    pub(super) fn statement(&self, role: Role, subject: &impl Encode) -> [u8; 32] {
+        transcript(
+            role.domain(),
+            &Signed(subject, self.delegation.digest(), self.life),
+        )
+    }
+
+    /// Whether it shares its signature with other proofs. Releases before 0.5.0 cannot read such a proof.
+    pub fn is_in_run(&self) -> bool {
+        !matches!(self.signature, ProofSignature::Single(_))
     }
 
     /// How it names its delegation.
@@ -117,13 +183,13 @@ impl Proof {
         self.life
     }
 
-    /// Checks the lifetime, delegation and signature, and returns the verified delegation.
+    /// Checks the lifetime, the delegation and, with `is_signed`, the signature. Returns the verified delegation.
     pub(super) fn check(
         &self,
         verifier: &impl Verifier,
         role: Role,
-        subject: &impl Encode,
         context: &VerifyContext,
+        is_signed: impl FnOnce(&Delegation) -> bool,
     ) -> Result<Arc<Verified<Delegation>>, VerifyError> {
         let digest = self.delegation.digest();
         let unknown = VerifyError::UnknownDelegation { role, digest };
@@ -140,7 +206,9 @@ impl Proof {
             .map_err(|error| VerifyError::Delegation { role, error })?;
         // Check this signature before the delegation's two, so that a forgery costs us the least
         // work.
-        self.check_signature(verifier, role, role.domain(), subject, delegation)?;
+        if !is_signed(delegation) {
+            return Err(VerifyError::BadSignature { role, did });
+        }
         match &self.delegation {
             DelegationRef::Known(known) => Ok(Arc::clone(known)),
             _ => Verified::verify_by(delegation.clone(), |it| it.check_by(verifier, context))
@@ -154,27 +222,34 @@ impl Proof {
         &self,
         verifier: &impl Verifier,
         role: Role,
-        domain: &str,
         subject: &impl Encode,
         delegation: &Delegation,
     ) -> Result<(), VerifyError> {
-        let signed = transcript(domain, &Signed(subject, delegation.digest(), self.life));
-        if delegation.covers(verifier, &signed, &self.signature) {
+        if self
+            .signature
+            .covers(verifier, delegation, &self.statement(role, subject))
+        {
             return Ok(());
         }
         let did = delegation.did();
         Err(VerifyError::BadSignature { role, did })
     }
 
-    /// The signature, for a later check.
+    /// The signature for a later check, if it is a single one.
     pub(super) fn claim(
         &self,
-        domain: &str,
+        role: Role,
         subject: &impl Encode,
         delegation: &Delegation,
-    ) -> Claim {
-        let signed = transcript(domain, &Signed(subject, delegation.digest(), self.life));
-        delegation.delegatee().claim(signed, self.signature)
+    ) -> Option<Claim> {
+        let ProofSignature::Single(signature) = self.signature else {
+            return None;
+        };
+        Some(
+            delegation
+                .delegatee()
+                .claim(self.statement(role, subject), signature),
+        )
     }
 }
 

@@ -5,12 +5,16 @@ use super::data::{Data, Message};
 use super::error::{Role, VerifyError};
 use super::header::SignedHeader;
 use super::payload::{HopSubject, Payload};
-use super::proof::DelegationRef;
+use super::proof::{DelegationRef, ProofSignature};
 use crate::identity::{
     Checked, Claim, Delegation, Strict, Verified, Verifier, VerifyContext, sealed,
 };
 use crate::ids::{Class, Did, StreamKey, TransactionDigest};
+use crate::wire::cbor::Writer;
 use std::sync::Arc;
+
+/// Room for a header with the longest path of a run.
+const HEADER_USUAL_BYTES: usize = 704;
 
 /// The facts that verifying a payload establishes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -71,7 +75,7 @@ impl Checked for Payload {
 }
 
 impl Payload {
-    /// The hop signature, if the frame's delegations are resolved.
+    /// The hop signature, if it is a single one and the frame's delegations are resolved.
     pub(super) fn hop_claim(&self) -> Option<Claim> {
         let origin = self.transaction.proof().delegation().delegation()?;
         let carrier = match self.hop.delegation.digest() {
@@ -79,7 +83,7 @@ impl Payload {
             _ => self.hop.delegation.delegation()?,
         };
         let subject = HopSubject(self.transaction.transcript(origin).digest(), &self.relay);
-        Some(self.hop.claim(Role::Hop.domain(), &subject, carrier))
+        self.hop.claim(Role::Hop, &subject, carrier)
     }
 
     pub(super) fn check_by(
@@ -100,16 +104,43 @@ impl Payload {
 
         // Check the hop's proof first. A failure there is the hop's own fault, while a later one
         // may be in data that it only forwarded.
-        let subject = HopSubject(digest, &self.relay);
+        let hop_statement = self
+            .hop
+            .statement(Role::Hop, &HopSubject(digest, &self.relay));
+        let origin_statement = proof.statement(Role::Origin, &digest);
+        let has_one_signer = self.hop.delegation.digest() == claimed.digest();
         let mut hop_proof = self.hop.clone();
-        if hop_proof.delegation.digest() == claimed.digest() {
+        if has_one_signer {
             hop_proof.delegation = claimed.clone();
         }
-        let hop = hop_proof.check(verifier, Role::Hop, &subject, context)?;
+        let shared_path = match (&proof.signature, &self.hop.signature) {
+            (ProofSignature::Run(run), ProofSignature::Sibling) if has_one_signer => Some(run),
+            _ => None,
+        };
+        let hop = hop_proof.check(
+            verifier,
+            Role::Hop,
+            context,
+            |delegation| match shared_path {
+                Some(run) => {
+                    run.has_sibling(&hop_statement)
+                        && verifier.verify_run(delegation, &origin_statement, run)
+                }
+                None => self
+                    .hop
+                    .signature
+                    .covers(verifier, delegation, &hop_statement),
+            },
+        )?;
         let mut proof = proof.clone();
-        // One delegation under both proofs is verified once.
+        // A delegation or a path that both proofs share is verified once.
         proof.delegation.resolve(&hop);
-        let origin = proof.check(verifier, Role::Origin, &digest, context)?;
+        let origin = proof.check(verifier, Role::Origin, context, |delegation| {
+            shared_path.is_some()
+                || proof
+                    .signature
+                    .covers(verifier, delegation, &origin_statement)
+        })?;
         Ok(PayloadFacts {
             stream: transcript.stream(),
             digest,
@@ -219,8 +250,18 @@ impl Verified<Payload> {
             data_hash: *self.transaction.data().hash(),
             delegation: Delegation::clone(&self.facts().origin),
             life: proof.life(),
-            signature: proof.signature,
+            signature: proof.signature.clone(),
         }
+    }
+
+    /// The encoding of [`header`](Self::header), without a copy of the delegation.
+    pub(crate) fn header_bytes(&self) -> Vec<u8> {
+        let (proof, origin) = (self.transaction.proof(), self.origin_delegation());
+        let mut writer = Writer::append(Vec::with_capacity(HEADER_USUAL_BYTES));
+        self.transaction
+            .transcript(origin)
+            .write_header(&mut writer, origin, proof);
+        writer.into_bytes()
     }
 
     /// The payload with both delegations marked as verified, ready for forwarding.

@@ -33,6 +33,12 @@ pub const CHUNK_FRAME_BYTES: usize = BATCH_MAX_BYTES;
 pub const CHUNKS_MAX: u32 = (MESSAGE_MAX_BYTES + PAYLOAD_OVERHEAD_MAX_BYTES)
     .div_ceil(CHUNK_FRAME_BYTES - PAYLOAD_OVERHEAD_MAX_BYTES) as u32;
 
+/// The most siblings in the path of a signed run.
+pub const RUN_DEPTH_MAX: usize = 7;
+
+/// The most payloads under one signature. Each has up to two statements, which take one level of the tree.
+pub const RUN_PAYLOADS_MAX: usize = 1 << (RUN_DEPTH_MAX - 1);
+
 /// The longest namespace of an application message.
 pub const NAMESPACE_MAX_BYTES: usize = 64;
 

@@ -9,11 +9,12 @@ use std::path::Path;
 
 type Harness = fn(&[u8]);
 
-const HARNESSES: [(&str, Harness); 5] = [
+const HARNESSES: [(&str, Harness); 6] = [
     ("cbor", harness::cbor),
     ("direct", harness::direct),
     ("link", harness::link),
     ("payload", harness::payload),
+    ("run", harness::run),
     ("tunnel", harness::tunnel),
 ];
 

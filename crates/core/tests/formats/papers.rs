@@ -179,6 +179,8 @@ fn the_protocol_page_lists_every_limit() {
                 PROOF_TTL_DEFAULT_MS,
                 PROOF_TTL_MAX_MS,
                 HOP_BUDGET_MAX,
+                RUN_DEPTH_MAX,
+                RUN_PAYLOADS_MAX,
             ],
         ),
         (

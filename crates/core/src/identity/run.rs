@@ -1,0 +1,318 @@
+//! Signed runs: one signature over the Merkle root of many statements.
+//!
+//! A statement is the transcript that a single signature would cover. Each proof carries the path from its
+//! statement to the root, so it verifies without the rest of its run.
+//!
+//! Invariant (run soundness): a run's signature verifies only for the statements that its signer put in the tree.
+//! Leaves, inner nodes, roots and single signatures are hashed in different domains, so none can stand for another.
+//!
+//! Invariant (transparent cache): [`VerifiedRoots`] changes no verdict. It belongs to one delegation, and so to one
+//! key, and holds each root with its signature. The path is hashed before every lookup.
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
+
+use super::{Delegation, Signature, Signer, Verifier, transcript};
+use crate::wire::bounds::RUN_DEPTH_MAX;
+use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
+
+const LEAF_DOMAIN: &str = "overlane run leaf";
+const NODE_DOMAIN: &str = "overlane run node";
+const ROOT_DOMAIN: &str = "overlane run root";
+
+/// The first item of an encoded [`RunSignature`].
+const VERSION: u64 = 1;
+
+/// How a decoding error names a malformed path.
+pub(crate) const MALFORMED_PATH: &str = "path of a signed run";
+
+/// The roots that one delegation remembers. The oldest is evicted, and a miss costs one signature check.
+const VERIFIED_ROOTS_MAX: usize = 16;
+
+const _: () = assert!(
+    RUN_DEPTH_MAX < u8::BITS as usize,
+    "one byte holds the side of each sibling"
+);
+
+// With a key derived once, each step of a path is a single compression.
+static LEAF_KEY: LazyLock<Hash> = LazyLock::new(|| blake3::derive_key(LEAF_DOMAIN, &[]));
+static NODE_KEY: LazyLock<Hash> = LazyLock::new(|| blake3::derive_key(NODE_DOMAIN, &[]));
+
+type Hash = [u8; 32];
+
+fn leaf(statement: &Hash) -> Hash {
+    blake3::keyed_hash(&LEAF_KEY, statement).into()
+}
+
+fn node(left: Hash, right: Hash) -> Hash {
+    blake3::keyed_hash(&NODE_KEY, [left, right].as_flattened()).into()
+}
+
+/// The siblings from a leaf up to the root.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+struct Path {
+    depth: usize,
+    /// Bit `n` is set if sibling `n` is the left child.
+    sides: u8,
+    siblings: [Hash; RUN_DEPTH_MAX],
+}
+
+impl Path {
+    fn push(&mut self, sibling: Hash, is_left: bool) {
+        if let Some(slot) = self.siblings.get_mut(self.depth) {
+            *slot = sibling;
+            self.sides |= u8::from(is_left) << self.depth;
+            self.depth += 1;
+        }
+    }
+
+    fn siblings(&self) -> &[Hash] {
+        self.siblings.get(..self.depth).unwrap_or_default()
+    }
+
+    fn root(&self, statement: &Hash) -> Hash {
+        let steps = self.siblings().iter().enumerate();
+        steps.fold(leaf(statement), |hash, (level, &sibling)| {
+            match self.sides >> level & 1 {
+                0 => node(hash, sibling),
+                _ => node(sibling, hash),
+            }
+        })
+    }
+}
+
+/// A statement that is being added to a run.
+pub(crate) struct Branch {
+    /// The hash of its leaf, or of the parent that it shares with a second statement.
+    hash: Hash,
+    path: Path,
+}
+
+impl Branch {
+    pub(crate) fn single(statement: &Hash) -> Self {
+        Self {
+            hash: leaf(statement),
+            path: Path::default(),
+        }
+    }
+
+    /// Makes two statements siblings, so that the path of the first proves both.
+    pub(crate) fn pair(first: &Hash, second: &Hash) -> Self {
+        let sibling = leaf(second);
+        let mut path = Path::default();
+        path.push(sibling, false);
+        Self {
+            hash: node(leaf(first), sibling),
+            path,
+        }
+    }
+}
+
+/// Builds a balanced tree, extends each branch's path to its root, and returns that root.
+fn join(branches: &mut [Branch]) -> Hash {
+    if let [] | [_] = branches {
+        return branches
+            .first()
+            .map_or_else(Hash::default, |only| only.hash);
+    }
+    let (left, right) = branches.split_at_mut(branches.len() / 2);
+    let left_hash = join(left);
+    let right_hash = join(right);
+    left.iter_mut()
+        .for_each(|branch| branch.path.push(right_hash, false));
+    right
+        .iter_mut()
+        .for_each(|branch| branch.path.push(left_hash, true));
+    node(left_hash, right_hash)
+}
+
+/// One statement's share of a run: `[version, sides, siblings, signature]`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct RunSignature {
+    path: Path,
+    pub(crate) signature: Signature,
+}
+
+impl RunSignature {
+    /// Signs up to [`RUN_PAYLOADS_MAX`](crate::wire::bounds::RUN_PAYLOADS_MAX) branches, and returns their shares.
+    pub(crate) fn sign(
+        mut branches: Vec<Branch>,
+        signer: &Signer,
+    ) -> impl Iterator<Item = Self> + use<> {
+        let signature = signer.sign(&transcript(ROOT_DOMAIN, &join(&mut branches)));
+        branches
+            .into_iter()
+            .map(move |Branch { path, .. }| Self { path, signature })
+    }
+
+    /// Whether the path's first sibling is the leaf of `statement`. That proves nothing until the path verifies.
+    pub(crate) fn has_sibling(&self, statement: &Hash) -> bool {
+        self.path.siblings().first() == Some(&leaf(statement))
+    }
+
+    /// Whether the path leads from `statement` to a root that the delegatee has signed.
+    pub(super) fn verifies(
+        &self,
+        verifier: &impl Verifier,
+        delegation: &Delegation,
+        statement: &Hash,
+    ) -> bool {
+        let signed = SignedRoot {
+            root: self.path.root(statement),
+            signature: self.signature,
+        };
+        if delegation.roots.lock().contains(&signed) {
+            return true;
+        }
+        let is_valid = delegation.covers(
+            verifier,
+            &transcript(ROOT_DOMAIN, &signed.root),
+            &signed.signature,
+        );
+        if is_valid {
+            let mut roots = delegation.roots.lock();
+            roots.truncate(VERIFIED_ROOTS_MAX - 1);
+            roots.push_front(signed);
+        }
+        is_valid
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Option<Self> {
+        reader.expect_array(4).ok()?;
+        reader.uint().ok().filter(|version| *version == VERSION)?;
+        let sides = reader.u8().ok()?;
+        let (siblings, rest) = reader.bytes().ok()?.as_chunks();
+        let mut path = Path {
+            depth: siblings.len(),
+            sides,
+            ..Path::default()
+        };
+        path.siblings
+            .get_mut(..siblings.len())?
+            .copy_from_slice(siblings);
+        let signature = reader.value().ok()?;
+        // A side without a sibling would give one proof several encodings.
+        (rest.is_empty() && path.depth > 0 && sides >> path.depth == 0)
+            .then_some(Self { path, signature })
+    }
+}
+
+impl Encode for RunSignature {
+    fn encode(&self, writer: &mut Writer) {
+        writer.array(4).uint(VERSION).value(&self.path.sides);
+        writer
+            .bytes(self.path.siblings().as_flattened())
+            .value(&self.signature);
+    }
+}
+
+impl<'a> Decode<'a> for RunSignature {
+    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
+        let at = reader.at();
+        Self::read(reader).ok_or(Reader::invalid(at, MALFORMED_PATH))
+    }
+}
+
+#[derive(PartialEq, Eq)]
+struct SignedRoot {
+    root: Hash,
+    signature: Signature,
+}
+
+/// The latest valid roots of one delegation, newest first. It is a cache, so a clone is empty and all compare equal.
+#[derive(Default)]
+pub(super) struct VerifiedRoots(Mutex<VecDeque<SignedRoot>>);
+
+impl VerifiedRoots {
+    fn lock(&self) -> MutexGuard<'_, VecDeque<SignedRoot>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Clone for VerifiedRoots {
+    fn clone(&self) -> Self {
+        Self::default()
+    }
+}
+
+impl PartialEq for VerifiedRoots {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for VerifiedRoots {}
+
+impl fmt::Debug for VerifiedRoots {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("VerifiedRoots")
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use zeroize::Zeroizing;
+
+    use super::super::{Account, Delegatee, Life, Strict, VerifyContext};
+    use super::*;
+    use crate::NetworkId;
+
+    pub(crate) const CONTEXT: VerifyContext = VerifyContext {
+        network: NetworkId(7),
+        now_ms: 1_800_000_000_000,
+    };
+
+    pub(crate) fn signer(number: u8) -> Signer {
+        let account = Account::ed25519(Zeroizing::new([number; 32])).unwrap();
+        let delegatee = Delegatee::from_seed(Zeroizing::new([!number; 32]));
+        let life = Life {
+            issued_ms: CONTEXT.now_ms,
+            ttl_ms: 86_400_000,
+        };
+        let delegation = Delegation::issue(&account, &delegatee, CONTEXT.network, life).unwrap();
+        Signer::new(delegatee, delegation.verify(&CONTEXT).unwrap()).unwrap()
+    }
+
+    fn first_of_four(signer: &Signer, first: u8) -> RunSignature {
+        let branches = (first..first + 4).map(|number| Branch::single(&[number; 32]));
+        RunSignature::sign(branches.collect(), signer)
+            .next()
+            .unwrap()
+    }
+
+    #[test]
+    fn law_leaves_nodes_roots_and_single_signatures_have_separate_domains() {
+        let signer = signer(1);
+        let delegation = signer.delegation();
+        let run = first_of_four(&signer, 0);
+        assert!(run.verifies(&Strict, delegation, &[0; 32]));
+
+        let mut shortened = RunSignature {
+            path: Path::default(),
+            ..run
+        };
+        shortened.path.push(run.path.siblings[1], false);
+        assert!(!shortened.verifies(&Strict, delegation, &node(leaf(&[0; 32]), leaf(&[1; 32]))));
+
+        let root = run.path.root(&[0; 32]);
+        assert!(!delegation.covers(&Strict, &root, &run.signature));
+        let single = RunSignature {
+            signature: signer.sign(&root),
+            ..run
+        };
+        assert!(!single.verifies(&Strict, delegation, &[0; 32]));
+    }
+
+    #[test]
+    fn the_cache_is_bounded_and_holds_only_valid_roots_of_its_own_key() {
+        let (own, other) = (signer(1), signer(2));
+        for first in 0..2 * VERIFIED_ROOTS_MAX as u8 {
+            let run = first_of_four(&own, first);
+            assert!(run.verifies(&Strict, own.delegation(), &[first; 32]));
+            assert!(!run.verifies(&Strict, other.delegation(), &[first; 32]));
+        }
+        assert_eq!(own.delegation().roots.lock().len(), VERIFIED_ROOTS_MAX);
+        assert!(other.delegation().roots.lock().is_empty());
+    }
+}

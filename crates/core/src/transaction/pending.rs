@@ -1,0 +1,170 @@
+//! Payloads that are signed only when a link is ready for them, so that those that wait together share a signature.
+
+use std::sync::Arc;
+
+use super::data::Data;
+use super::error::{Role, SignError};
+use super::payload::{HopSubject, Payload, RelayFields, Terms, Transaction, check_hop};
+use super::proof::{Proof, ProofSignature};
+use crate::identity::run::{Branch, RunSignature};
+use crate::identity::{Life, Signer, Verified};
+use crate::ids::TransactionDigest;
+use crate::wire::bounds::RUN_PAYLOADS_MAX;
+
+/// A payload whose content is final, and whose signatures can still be made or replaced.
+#[derive(Debug)]
+pub struct PendingPayload {
+    payload: Payload,
+    digest: TransactionDigest,
+    signer: Arc<Signer>,
+    /// Whether `signer` also makes the origin's proof.
+    is_own: bool,
+    is_signed: bool,
+}
+
+impl PendingPayload {
+    /// A new transaction of the signer's account, for its first hop.
+    ///
+    /// # Errors
+    /// The hop budget or the lifetime exceeds its limit.
+    pub fn new(
+        terms: Terms,
+        data: Data,
+        relay: RelayFields,
+        signer: Arc<Signer>,
+    ) -> Result<Self, SignError> {
+        check_hop(&relay, terms.life)?;
+        let transaction = Transaction::unsigned(terms, data, &signer);
+        let hop = Proof::unsigned(&signer, terms.life);
+        Ok(Self {
+            digest: transaction.transcript(signer.delegation()).digest(),
+            payload: Payload {
+                transaction,
+                relay,
+                hop,
+            },
+            signer,
+            is_own: true,
+            is_signed: false,
+        })
+    }
+
+    /// A received transaction, for its next hop. Its origin's proof stays as it is.
+    ///
+    /// # Errors
+    /// The hop budget or the lifetime exceeds its limit.
+    pub fn forward(
+        received: Verified<Payload>,
+        relay: RelayFields,
+        signer: Arc<Signer>,
+        life: Life,
+    ) -> Result<Self, SignError> {
+        check_hop(&relay, life)?;
+        let digest = received.digest();
+        let transaction = received.into_payload().into_transaction();
+        let hop = Proof::unsigned(&signer, life);
+        Ok(Self {
+            payload: Payload {
+                transaction,
+                relay,
+                hop,
+            },
+            digest,
+            signer,
+            is_own: false,
+            is_signed: false,
+        })
+    }
+
+    /// The transaction's digest, which no signature affects.
+    pub fn digest(&self) -> TransactionDigest {
+        self.digest
+    }
+
+    /// The payload with its latest signatures, if it has any.
+    pub fn signed(&self) -> Option<&Payload> {
+        self.is_signed.then_some(&self.payload)
+    }
+
+    /// Gives each proof a signature of its own, which every release accepts.
+    pub fn sign_singly(&mut self) -> &Payload {
+        self.sign_origin_singly();
+        self.payload.hop.signature =
+            ProofSignature::Single(self.signer.sign(&self.hop_statement()));
+        self.is_signed = true;
+        &self.payload
+    }
+
+    /// Signs the payloads in as few runs as their signers and [`RUN_PAYLOADS_MAX`] allow, and returns how many those
+    /// are. Their next hop must accept runs. An origin's proof joins a run only if that hop is its destination.
+    pub fn sign_runs(payloads: &mut [&mut Self]) -> usize {
+        let by_signer = payloads.chunk_by_mut(|one, next| Arc::ptr_eq(&one.signer, &next.signer));
+        let mut runs = 0;
+        for run in by_signer.flat_map(|payloads| payloads.chunks_mut(RUN_PAYLOADS_MAX)) {
+            Self::sign_run(run);
+            runs += 1;
+        }
+        runs
+    }
+
+    fn sign_run(run: &mut [&mut Self]) {
+        // A path would only make a lone statement larger.
+        if let [only] = run
+            && !only.is_direct()
+        {
+            only.sign_singly();
+            return;
+        }
+        let Some(first) = run.first() else { return };
+        let shares = RunSignature::sign(
+            run.iter().map(|pending| pending.branch()).collect(),
+            &first.signer,
+        );
+        for (pending, share) in run.iter_mut().zip(shares) {
+            let share = ProofSignature::Run(Arc::new(share));
+            if pending.is_direct() {
+                pending.payload.transaction.proof_mut().signature = share;
+                pending.payload.hop.signature = ProofSignature::Sibling;
+            } else {
+                pending.sign_origin_singly();
+                pending.payload.hop.signature = share;
+            }
+            pending.is_signed = true;
+        }
+    }
+
+    fn is_direct(&self) -> bool {
+        self.is_own && self.payload.relay.next_hop == self.payload.transaction.destination()
+    }
+
+    fn branch(&self) -> Branch {
+        if self.is_direct() {
+            Branch::pair(&self.origin_statement(), &self.hop_statement())
+        } else {
+            Branch::single(&self.hop_statement())
+        }
+    }
+
+    fn sign_origin_singly(&mut self) {
+        if self.is_own {
+            let signature = self.signer.sign(&self.origin_statement());
+            self.payload.transaction.proof_mut().signature = ProofSignature::Single(signature);
+        }
+    }
+
+    fn origin_statement(&self) -> [u8; 32] {
+        self.payload
+            .transaction
+            .proof()
+            .statement(Role::Origin, &self.digest)
+    }
+
+    fn hop_statement(&self) -> [u8; 32] {
+        self.payload
+            .hop
+            .statement(Role::Hop, &HopSubject(self.digest, &self.payload.relay))
+    }
+}
+
+#[cfg(test)]
+mod tests;
