@@ -164,6 +164,7 @@ impl WebRtc {
             progress_at,
             send_turn: tokio::sync::Mutex::default(),
             peer_listens_on_loopback: AtomicBool::new(false),
+            peer_accepts_runs: AtomicBool::new(false),
             peer_has_fast_path: AtomicBool::new(false),
             config: self.config.clone(),
             runtime,
@@ -505,6 +506,7 @@ pub(crate) struct Connection {
     send_turn: tokio::sync::Mutex<()>,
     peer_listens_on_loopback: AtomicBool,
     peer_has_fast_path: AtomicBool,
+    peer_accepts_runs: AtomicBool,
     config: ConnectionConfig,
     runtime: Arc<LinkRuntime>,
     far_host: Arc<OnceLock<IpAddr>>,
@@ -605,6 +607,10 @@ impl Transport for Connection {
 
     fn progress_at(&self) -> Option<Instant> {
         *lock(&self.progress_at)
+    }
+
+    fn accepts_runs(&self) -> bool {
+        self.peer_accepts_runs.load(Ordering::Acquire)
     }
 
     fn has_fast_path(&self) -> bool {

@@ -167,9 +167,9 @@ impl Link {
         self.disturbed.load(Ordering::Relaxed)
     }
 
-    pub(super) fn has_fast_path(&self) -> bool {
+    pub(super) fn has_feature(&self, has: impl FnOnce(&dyn Transport) -> bool) -> bool {
         let transport = self.transport.get().and_then(Weak::upgrade);
-        transport.is_some_and(|it| it.has_fast_path())
+        transport.is_some_and(|transport| has(&*transport))
     }
 
     /// Whether its transport is moving a backlog.

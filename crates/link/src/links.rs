@@ -245,7 +245,17 @@ impl LinkHandle {
 
     /// Whether the peer announced that it takes link frames and reused sealing contexts.
     pub fn has_fast_path(&self) -> bool {
-        self.0.has_fast_path()
+        self.0.has_feature(|transport| transport.has_fast_path())
+    }
+
+    /// Whether the peer announced that it verifies signed runs.
+    pub fn accepts_runs(&self) -> bool {
+        self.0.has_feature(|transport| transport.accepts_runs())
+    }
+
+    /// Whether both ends agreed to save traffic.
+    pub fn is_metered(&self) -> bool {
+        self.0.has_feature(|transport| transport.is_metered())
     }
 
     /// Whether the peer accepts offers at a known address.

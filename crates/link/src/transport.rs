@@ -20,6 +20,9 @@ use super::socket::SharedPort;
 
 pub use overlane_signal::transport::{Ended, TransportError};
 
+/// The line of a description by which an end announces version 1 of signed runs.
+pub(crate) const RUNS: &str = "a=x-overlane-runs:1";
+
 /// The unacknowledged bytes that a channel may hold before a send waits.
 pub const SEND_BUFFER_MAX_BYTES: usize = 256 * 1024;
 
@@ -107,6 +110,11 @@ pub trait Transport: fmt::Debug + Send + Sync + 'static {
 
     /// Whether the peer's description announced that it takes link frames and reused sealing contexts.
     fn has_fast_path(&self) -> bool {
+        false
+    }
+
+    /// Whether the peer's description announced that it verifies signed runs.
+    fn accepts_runs(&self) -> bool {
         false
     }
 

@@ -15,7 +15,7 @@ use crate::network::{is_loopback, route_source, wildcard};
 use crate::ports::bind_error;
 use crate::sdp::{self, Candidate, Description, Reach};
 use crate::socket::{CheckPacer, Flow, Keepalives, PeerPath};
-use crate::transport::TransportError;
+use crate::transport::{RUNS, TransportError};
 use crate::tried::Way;
 
 /// Offers version 1 of loss recovery. An answer with this line accepts it.
@@ -35,7 +35,9 @@ impl Connection {
         let offer = self.peer_connection.create_offer(None).await;
         let offer = offer.map_err(negotiation("create an offer"))?;
         let offer = self.gather(offer, &advertised, reach).await?;
-        Ok(format!("{offer}{FAST_PATH}\r\n{FLOW}\r\n{REORDER}\r\n"))
+        Ok(format!(
+            "{offer}{RUNS}\r\n{FAST_PATH}\r\n{FLOW}\r\n{REORDER}\r\n"
+        ))
     }
 
     pub(super) async fn make_answer(&self, offer: &str) -> Result<String, TransportError> {
@@ -48,8 +50,8 @@ impl Connection {
         let answer = answer.map_err(negotiation("create an answer"))?;
         let answer = self.gather(answer, &advertised, reach).await?;
         Ok(match self.runtime.has_flow() {
-            true => format!("{answer}{FAST_PATH}\r\n{FLOW}\r\n{REORDER}\r\n"),
-            false => format!("{answer}{FAST_PATH}\r\n"),
+            true => format!("{answer}{RUNS}\r\n{FAST_PATH}\r\n{FLOW}\r\n{REORDER}\r\n"),
+            false => format!("{answer}{RUNS}\r\n{FAST_PATH}\r\n"),
         })
     }
 
@@ -68,6 +70,8 @@ impl Connection {
         let has_fast_path = sdp.lines().any(|line| line == FAST_PATH);
         self.peer_has_fast_path
             .store(has_fast_path, Ordering::Release);
+        self.peer_accepts_runs
+            .store(sdp.lines().any(|line| line == RUNS), Ordering::Release);
         let reach = self.scope.select(&mut remote.candidates, answering)?;
         let addresses: Vec<_> = remote.candidates.iter().map(|it| it.address).collect();
         if addresses.iter().any(|it| !self.scope.is_own(it.ip())) {

@@ -239,6 +239,14 @@ async fn the_fast_path_leads_only_to_a_peer_that_announces_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn signed_runs_go_only_to_a_peer_that_announces_them() {
+    let accepted = |(a, b): (End, End)| [a, b].map(|end| end.connection.accepts_runs());
+    assert_eq!(accepted(connected_remotely(|offer| offer).await), [true; 2]);
+    let older = connected_remotely(|offer| offer.replace("a=x-overlane-runs:1\r\n", ""));
+    assert_eq!(accepted(older.await), [true, false]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn loss_recovery_delivers_over_a_lossy_path() {
     for mtu in [1_500, 700] {
         let (a, mut b) = connected_remotely(|it| it).await;

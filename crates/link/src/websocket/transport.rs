@@ -17,7 +17,7 @@ use super::activity::Activity;
 use super::pump::{Features, Liveness, Outgoing, Pump, State};
 use crate::driver::lock;
 use crate::links::Shared;
-use crate::transport::{EVENTS_MAX, Opened, Transport, TransportError, unless_stalled};
+use crate::transport::{EVENTS_MAX, Opened, RUNS, Transport, TransportError, unless_stalled};
 
 /// Frames in each queue for the socket. Each lane sends one at a time and the queue is fair, so lanes
 /// take turns when it is full.
@@ -40,7 +40,7 @@ pub(crate) fn open(shared: &Shared) -> Result<(Opened, Pump), TransportError> {
     let (events_tx, events) = mpsc::channel(EVENTS_MAX);
     let (state, state_rx) = watch::channel(State::Signalling);
     let transport = Arc::new(WebSocketTransport {
-        description: format!("{}{FAST_PATH}\r\n", keys.description()),
+        description: format!("{}{RUNS}\r\n{FAST_PATH}\r\n", keys.description()),
         asks_metered: shared.web.metered,
         control,
         data,
@@ -93,6 +93,7 @@ impl WebSocketTransport {
         let has = |attribute| description.lines().any(|line| line == attribute);
         let features = Features {
             has_fast_path: has(FAST_PATH),
+            accepts_runs: has(RUNS),
             is_metered: may_meter && has(METERED),
         };
         self.state
@@ -127,6 +128,10 @@ impl Transport for WebSocketTransport {
             );
         }
         Ok(())
+    }
+
+    fn accepts_runs(&self) -> bool {
+        self.features().accepts_runs
     }
 
     fn has_fast_path(&self) -> bool {
