@@ -72,7 +72,8 @@ pub use links::{BAD_ORIGINS, DELEGATIONS_MAX, SlotUse};
 pub use outbound::pace::{PACE, PIPE_BYTES, PIPE_FRAMES};
 pub use outbound::request::{Outgoing, Receipt, SendError};
 pub use outbound::{
-    LaneAnswer, PENDING_SENDS_MAX, PENDING_SENDS_MAX_BYTES, SIGNING_MAX, SIGNING_MAX_BYTES,
+    LaneAnswer, PENDING_SENDS_MAX, PENDING_SENDS_MAX_BYTES, RunCounts, SIGNING_MAX,
+    SIGNING_MAX_BYTES,
 };
 pub use overlane_core::replay::Now;
 pub use overlane_groups as groups;

@@ -35,6 +35,7 @@ pub struct SendBuilder<'n, What = NewMessage> {
 pub struct Single<'m> {
     message: Message<'m>,
     sealing: Sealing,
+    in_run: bool,
     progress: Option<watch::Sender<Progress>>,
 }
 
@@ -98,6 +99,7 @@ impl Node {
         let what = Single {
             message,
             sealing: Sealing::Sealed,
+            in_run: false,
             progress: None,
         };
         SendBuilder {
@@ -218,9 +220,25 @@ impl SendBuilder<'_, Single<'_>> {
         self
     }
 
+    /// Lets the transaction share one signature with the others that wait for its link, which makes a stream of them
+    /// much cheaper at both ends. It never waits for others, and an older node still gets single signatures.
+    ///
+    /// [`Receipt::signed`] may then be empty, so the transaction cannot be resent. [`sign`](Self::sign) and
+    /// [`or_hold`](Self::or_hold) need those bytes, and ignore this option.
+    pub fn in_run(mut self) -> Self {
+        self.what.in_run = true;
+        self
+    }
+
     fn outgoing(&self) -> Result<Outgoing, SendError> {
-        self.node
-            .outgoing(self.to, &self.what.message, self.what.sealing)
+        let outgoing = self
+            .node
+            .outgoing(self.to, &self.what.message, self.what.sealing)?;
+        Ok(if self.what.in_run {
+            outgoing.in_run()
+        } else {
+            outgoing
+        })
     }
 
     /// Waits for queue capacity and returns a cancellable handle.

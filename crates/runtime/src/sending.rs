@@ -203,6 +203,12 @@ impl Node {
         self.seen(|_| ()).await
     }
 
+    /// The runs that this node has signed, for benchmarks.
+    #[doc(hidden)]
+    pub async fn run_counts(&self) -> Result<overlane_peer::RunCounts, NodeError> {
+        self.seen(|peer| peer.run_counts()).await
+    }
+
     pub(crate) fn outgoing(
         &self,
         destination: Did,

@@ -366,6 +366,7 @@ impl World<'_> {
             running.host.link_up(&new, now);
             if has_queues(node) && far.is_some_and(has_queues) {
                 running.host.handle_fast_path(id);
+                running.host.handle_signed_runs(id, false);
             }
             self.dirty_nodes.insert(node);
         }

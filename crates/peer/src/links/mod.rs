@@ -1,7 +1,7 @@
 //! The table of admitted links, with the delegations verified on each.
 
 mod delegations;
-mod fast_path;
+pub(crate) mod fast_path;
 mod idle;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -70,6 +70,8 @@ pub(crate) struct Link {
     bad_origins: Bucket,
     known: Delegations<DELEGATIONS_MAX>,
     fast: FastPath,
+    /// The most payloads in a signed run, if its peer accepts runs.
+    pub(crate) run_max: Option<usize>,
 }
 
 impl LinkTable {
@@ -85,9 +87,16 @@ impl LinkTable {
             bad_origins: Bucket::full(&BAD_ORIGINS, steady_ms),
             known: Delegations::default(),
             fast: FastPath::default(),
+            run_max: None,
         };
         self.links.insert(link, state);
         self.by_peer.insert((peer, link));
+    }
+
+    pub(crate) fn allow_runs(&mut self, link: LinkId, payloads_max: usize) {
+        if let Some(link) = self.links.get_mut(&link) {
+            link.run_max = Some(payloads_max);
+        }
     }
 
     pub(crate) fn set_slot(&mut self, link: LinkId, slot: Slot) {

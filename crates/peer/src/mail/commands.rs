@@ -80,7 +80,9 @@ impl Peer {
     /// Like [`send`](Self::send), but [`Effect::Arrived`] then reports whether the destination
     /// admitted the message or other nodes hold it. Only a sealed message, or one to be sealed,
     /// within the size limit of mail can be held. Any other is delivered or fails.
-    pub fn send_or_hold(&mut self, id: SendId, outgoing: Outgoing, now: Now) {
+    pub fn send_or_hold(&mut self, id: SendId, mut outgoing: Outgoing, now: Now) {
+        // Holders get its signed bytes.
+        outgoing.in_run = false;
         self.mail_service(now).send_or_hold(id, outgoing);
     }
 

@@ -13,6 +13,7 @@ mod link_frames;
 pub(crate) mod pace;
 mod pipeline;
 pub(crate) mod request;
+mod runs;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -29,6 +30,8 @@ use crate::fair_share::Shares;
 use crate::ring::is_own;
 use crate::{LinkId, Outgoing, Receipt, SendId};
 use pace::{PIPE_BYTES, PIPE_FRAMES, Pace, PaceLimits};
+pub(crate) use runs::Deferred;
+pub use runs::RunCounts;
 
 /// The maximum number of sends that wait for pacing, a sequence or room in a lane. Each destination
 /// gets a fair share.
@@ -86,6 +89,7 @@ pub(crate) struct Outbound {
     /// Streams with waiting messages that have regained room between pacing and the lane.
     freed: BTreeSet<OutKey>,
     pending: Pending,
+    runs: RunCounts,
     /// The application's pending sends, if its driver limits them. They are only counted here.
     permitted: Option<Shares>,
     /// A send that is signed and queued, but that no lane may take yet.
@@ -132,11 +136,20 @@ struct OutStream {
     signing_bytes: u64,
 }
 
-/// A signed message that waits for room in a lane.
+/// A message that has its sequence, in the form in which it will wait in a [`LaneEntry`].
+struct Form {
+    receipt: Receipt,
+    cut: Option<Chunking>,
+    deferred: Option<Box<Deferred>>,
+}
+
+/// A message that waits for room in a lane.
 #[derive(Debug)]
 pub(crate) struct LaneEntry {
     pub(crate) id: SendId,
     pub(crate) receipt: Receipt,
+    /// The payload, if its lane signs it. The receipt then has no bytes.
+    pub(crate) deferred: Option<Box<Deferred>>,
     /// The inputs of its routing decision, kept in case it must be rerouted.
     pub(crate) course: RouteInput,
     /// The stream and bytes that pacing charged; `None` for a retransmitted or forwarded message.
@@ -185,7 +198,9 @@ impl Chunking {
 #[derive(Debug)]
 pub(crate) enum Next {
     /// A signed frame.
-    Frame(Bytes),
+    Frame(Vec<u8>),
+    /// The first message must be signed.
+    Unsigned,
     /// This chunk of the message with this digest, to be signed now.
     Chunk(Arc<Cutter<Bytes>>, u32, RelayFields, TransactionDigest),
 }
@@ -421,7 +436,10 @@ impl Outbound {
             return None;
         }
         let queue = self.lanes.get_mut(&lane)?;
-        if let Some(head) = queue.front().filter(|head| Some(head.id) == self.withheld) {
+        // A withheld message is signed while it waits.
+        let is_withheld =
+            |head: &&LaneEntry| Some(head.id) == self.withheld && !head.lacks_signature(lane.0);
+        if let Some(head) = queue.front().filter(is_withheld) {
             // Other streams do not wait for this node's disk.
             let other = queue
                 .iter()
@@ -430,9 +448,12 @@ impl Outbound {
             queue.push_front(other);
         }
         let entry = queue.front()?;
+        if entry.lacks_signature(lane.0) {
+            return Some(Next::Unsigned);
+        }
         let Some(cut) = &entry.cut else {
             self.with_driver.insert(lane);
-            return Some(Next::Frame(entry.receipt.signed.clone()));
+            return Some(Next::Frame(entry.frame()));
         };
         if let (true, Some((stream, bytes))) = (entry.is_last_chunk(), entry.paced)
             && let Some(stream) = self.streams.get_mut(&stream)

@@ -7,12 +7,14 @@ use bytes::Bytes;
 use overlane_core::identity::{DelegationReason, Life, LifeError};
 use overlane_core::replay::{self, Outcome, Reservation};
 use overlane_core::transaction::{
-    Cutter, PROOF_TTL_DEFAULT_MS, Payload, RelayFields, SignError, Terms, Transaction,
+    Cutter, PROOF_TTL_DEFAULT_MS, Payload, RelayFields, SignError, Terms, Transaction, VerifyError,
 };
 use overlane_core::wire::bounds::FRAME_MAX_BYTES;
 use overlane_core::{Class, Coded, Did, StreamKey};
 
-use super::{Chunking, FORWARDED, LaneEntry, LaneKey, Next, OutKey, Paced, Placed, RouteInput};
+use super::{
+    Chunking, FORWARDED, Form, LaneEntry, LaneKey, Next, OutKey, Paced, Placed, RouteInput,
+};
 use crate::counters::count;
 use crate::fair_share::Shares;
 use crate::ring::is_own;
@@ -87,6 +89,7 @@ impl Peer {
             id,
             receipt,
             course: RouteInput::own(relay),
+            deferred: None,
             paced: None,
             cut,
             bytes,
@@ -226,11 +229,12 @@ impl Peer {
                 || way.is_none() && self.services.mail.is_to_be_held(id))
         {
             let direct = RelayFields::direct(destination);
-            let signed = self.sign(outgoing, reservation, direct, now);
+            let terms = terms_of(&outgoing, reservation, now);
+            let signed = self.sign(outgoing, terms, direct);
             self.outbound
                 .end(id, destination, bytes, Some((stream, bytes)));
             return match signed {
-                Ok((receipt, _)) => {
+                Ok(Form { receipt, .. }) => {
                     self.note_send(id, &receipt, Step::Signed, now);
                     self.sent(id, Ok(receipt));
                 }
@@ -238,15 +242,29 @@ impl Peer {
             };
         }
         let signed = match (outcome, way) {
-            (Outcome::Reserved(reservation), Some((link, relay))) => self
-                .sign(outgoing, &reservation, relay, now)
-                .map(|receipt| (link, relay, receipt))
-                .map_err(SendError::Sign),
+            (Outcome::Reserved(reservation), Some((link, relay))) => {
+                let terms = terms_of(&outgoing, &reservation, now);
+                let form = if self.may_defer(id, &outgoing) {
+                    self.defer(outgoing, terms, relay)
+                } else {
+                    self.sign(outgoing, terms, relay)
+                };
+                form.map(|form| (link, relay, form))
+                    .map_err(SendError::Sign)
+            }
             (Outcome::Refused { refusal, .. }, _) => Err(SendError::Replay(refusal)),
             (_, _) => Err(SendError::Unreachable { destination }),
         };
         match signed {
-            Ok((link, relay, (receipt, cut))) => {
+            Ok((
+                link,
+                relay,
+                Form {
+                    receipt,
+                    cut,
+                    deferred,
+                },
+            )) => {
                 let next_hop = relay.next_hop;
                 self.note_sent(id, &receipt, next_hop);
                 self.note_send(id, &receipt, Step::Signed, now);
@@ -256,6 +274,7 @@ impl Peer {
                     id,
                     receipt,
                     course: RouteInput::own(relay),
+                    deferred,
                     paced: Some((stream, bytes)),
                     cut,
                     bytes,
@@ -349,10 +368,11 @@ impl Peer {
 
     /// Signs a new hop proof that sends the transaction to another neighbour. Returns whether that
     /// succeeded.
-    fn redirect(&mut self, entry: &mut LaneEntry, relay: RelayFields, now: Now) -> bool {
+    pub(super) fn redirect(&mut self, entry: &mut LaneEntry, relay: RelayFields, now: Now) -> bool {
         if !self.may_route(entry.id, entry.receipt.stream.destination, relay.next_hop) {
             return false;
         }
+        entry.sign_singly();
         if let Some(cut) = &mut entry.cut {
             (cut.relay, cut.next) = (relay, 0);
         } else if let Some(receipt) = self.sign_for_other_hop(&entry.receipt, relay, now) {
@@ -402,7 +422,10 @@ impl Peer {
                 self.outbound.queue_first(lane, entry);
                 return Some(lane);
             }
-            None if entry.id == FORWARDED => self.drop_forwarded(&entry.receipt, now),
+            None if entry.id == FORWARDED => {
+                entry.sign_singly();
+                self.drop_forwarded(&entry.receipt, now);
+            }
             // It is signed already, so it can be held as it is.
             None if self.services.mail.is_to_be_held(entry.id) => {
                 let to = entry.receipt.stream.destination;
@@ -453,32 +476,25 @@ impl Peer {
     fn sign(
         &self,
         outgoing: Outgoing,
-        reservation: &Reservation,
+        terms: Terms,
         relay: RelayFields,
-        now: Now,
-    ) -> Result<(Receipt, Option<Chunking>), SignError> {
-        let life = Life {
-            issued_ms: now.wall_ms,
-            ttl_ms: outgoing.ttl_ms,
-        };
-        let terms = Terms {
-            destination: outgoing.destination,
-            tx_id: outgoing.tx_id,
-            sequence: reservation.first(),
-            life,
-        };
+    ) -> Result<Form, SignError> {
         let transaction = Transaction::sign_data(terms, outgoing.data, &self.signer)?;
         let (stream, digest) = transaction.claims()?;
-        let payload = Payload::carry(transaction, relay, &self.signer, life)?;
+        let payload = Payload::carry(transaction, relay, &self.signer, terms.life)?;
         let signed = Bytes::from(payload.to_frame(|_| false));
         let cut = self.cut(&payload, &signed)?;
         let receipt = Receipt {
             stream,
-            sequence: reservation.first(),
+            sequence: terms.sequence,
             digest,
             signed,
         };
-        Ok((receipt, cut))
+        Ok(Form {
+            receipt,
+            cut,
+            deferred: None,
+        })
     }
 
     /// Prepares chunking, if the payload is too large for one frame.
@@ -508,6 +524,9 @@ impl Peer {
             false => Payload::from_frame(signed),
         };
         let transaction = read.map_err(SendError::NotSigned)?.into_transaction();
+        if transaction.proof().is_in_run() {
+            return Err(SendError::NotSigned(VerifyError::MISPLACED_RUN));
+        }
         let (stream, digest) = transaction.claims()?;
         let sequence = transaction.sequence();
         let destination = stream.destination;
@@ -541,12 +560,19 @@ impl Peer {
 
     /// Gives the driver the lane's next frame, one at a time.
     pub(crate) fn pump_out_lane(&mut self, lane: LaneKey, now: Now) {
-        if self.pump_link_frames(lane) {
-            return;
+        if !self.pump_link_frames(lane) {
+            self.pump_transactions(lane, now);
         }
+    }
+
+    fn pump_transactions(&mut self, lane: LaneKey, now: Now) {
         let (link, class) = lane;
         let frame = match self.outbound.next_frame(lane, now.steady_ms) {
-            Some(Next::Frame(frame)) => frame.to_vec(),
+            Some(Next::Frame(frame)) => frame,
+            Some(Next::Unsigned) => {
+                self.sign_waiting(lane);
+                return self.pump_transactions(lane, now);
+            }
             Some(Next::Chunk(cutter, index, relay, of)) => {
                 match self.chunk(&cutter, index, relay, now) {
                     Ok(chunk) => {
@@ -600,5 +626,17 @@ impl Peer {
             count(&mut self.counters.sends_refused, error.code());
         }
         self.route_result(id, result);
+    }
+}
+
+fn terms_of(outgoing: &Outgoing, reservation: &Reservation, now: Now) -> Terms {
+    Terms {
+        destination: outgoing.destination,
+        tx_id: outgoing.tx_id,
+        sequence: reservation.first(),
+        life: Life {
+            issued_ms: now.wall_ms,
+            ttl_ms: outgoing.ttl_ms,
+        },
     }
 }

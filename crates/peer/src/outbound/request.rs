@@ -29,6 +29,8 @@ pub struct Outgoing {
     pub in_session: bool,
     /// The size that limits charge it, if that differs from its data's size.
     pub(crate) counted_bytes: Option<u64>,
+    /// Whether its sender does without the signed bytes.
+    pub(crate) in_run: bool,
     /// A waypoint that overrides the ring's route.
     pub via: Option<Did>,
     /// The waypoint for replies.
@@ -47,6 +49,7 @@ impl Outgoing {
             seal: None,
             in_session: false,
             counted_bytes: None,
+            in_run: false,
             via: None,
             reply_via: None,
         }
@@ -63,6 +66,14 @@ impl Outgoing {
     #[must_use]
     pub fn in_session(mut self) -> Self {
         self.in_session = true;
+        self
+    }
+
+    /// Lets the message share a signature with others that wait for its link. [`Receipt::signed`] may then be empty.
+    /// It has no effect on a message that is only signed, or that may become mail.
+    #[must_use]
+    pub fn in_run(mut self) -> Self {
+        self.in_run = true;
         self
     }
 
@@ -96,7 +107,8 @@ pub struct Receipt {
     pub sequence: u64,
     /// The transaction's digest.
     pub digest: TransactionDigest,
-    /// The signed frame, which can be resent until its signature expires.
+    /// The signed frame, which can be resent until its signature expires. It may be empty if the sender asked for a
+    /// [run](Outgoing::in_run).
     pub signed: Bytes,
 }
 

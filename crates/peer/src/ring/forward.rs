@@ -7,17 +7,20 @@
 //! - **No hop waits for another.** If the next hop's lane is full, the message is dropped and
 //!   reported to its origin. The inbound lane continues.
 
+use std::sync::Arc;
+
+use bytes::Bytes;
 use overlane_core::identity::{Life, Verified};
 use overlane_core::ring::{Route, WhyUnreachable, is_progress};
 use overlane_core::transaction::{
-    PROOF_TTL_DEFAULT_MS, Payload, RelayFields, SignError, Transaction,
+    PROOF_TTL_DEFAULT_MS, Payload, PendingPayload, RelayFields, SignError, VerifyError,
 };
 use overlane_core::{Class, Coded, Did};
 
 use super::reports::Undelivered;
 use crate::counters::count;
 use crate::inbound::reorder::InboundLane;
-use crate::outbound::{FORWARDED, LaneEntry, RouteInput};
+use crate::outbound::{Deferred, FORWARDED, LaneEntry, RouteInput};
 use crate::trace::{Step, trace_key, trace_key_in};
 use crate::{LinkId, Now, Peer, Receipt, Refusal};
 
@@ -35,6 +38,10 @@ impl Peer {
         }
         if relay.destination == self.did && relay.hop_budget <= 1 {
             return Err(Refusal::WrongDestination { destination });
+        }
+        // A later hop may run an older release, which would close its link to the node that forwarded this.
+        if payload.transaction().proof().is_in_run() {
+            return Err(VerifyError::MISPLACED_RUN.into());
         }
         if relay.destination != self.did && !is_progress(payload.hop(), self.did, relay) {
             return Err(Refusal::NoProgress { destination });
@@ -98,12 +105,11 @@ impl Peer {
         now: Now,
     ) {
         let class = payload.class();
-        match self.sign_forwarded(payload, relay, now) {
-            Ok(receipt) => {
+        match self.forwarded_entry(payload, relay, course, now) {
+            Ok(entry) => {
                 let neighbour = relay.next_hop;
                 let step = Step::Way { neighbour, class };
-                self.note_step(trace_key_in(&receipt), step, now);
-                let entry = LaneEntry::forwarded(receipt, course);
+                self.note_step(trace_key_in(&entry.receipt), step, now);
                 self.outbound.queue((out, class), entry);
                 self.pump_out_lane((out, class), now);
             }
@@ -189,10 +195,14 @@ impl Peer {
         let payload = Payload::from_frame(&receipt.signed)
             .inspect_err(|error| tracing::error!(%error, "cannot decode a queued frame"))
             .ok()?;
-        let signed = self
-            .sign_hop(payload.into_transaction(), relay, now)
-            .inspect_err(|error| tracing::error!(%error, "cannot forward a queued frame"))
-            .ok()?;
+        let signed = Payload::carry(
+            payload.into_transaction(),
+            relay,
+            &self.signer,
+            hop_life(now),
+        )
+        .inspect_err(|error| tracing::error!(%error, "cannot forward a queued frame"))
+        .ok()?;
         Some(Receipt {
             signed: signed.to_frame(|_| false).into(),
             ..receipt.clone()
@@ -239,35 +249,31 @@ impl Peer {
         Ok(RouteInput { relay, around })
     }
 
-    fn sign_forwarded(
+    /// The queue entry of a forwarded message, which its lane will sign.
+    fn forwarded_entry(
         &self,
         payload: Verified<Payload>,
         relay: RelayFields,
+        course: RouteInput,
         now: Now,
-    ) -> Result<Receipt, SignError> {
-        let (stream, digest) = (payload.stream(), payload.digest());
-        let sequence = payload.sequence();
-        let transaction = payload.into_payload().into_transaction();
-        let payload = self.sign_hop(transaction, relay, now)?;
-        Ok(Receipt {
-            stream,
-            sequence,
-            digest,
-            signed: payload.to_frame(|_| false).into(),
-        })
-    }
-
-    fn sign_hop(
-        &self,
-        transaction: Transaction,
-        relay: RelayFields,
-        now: Now,
-    ) -> Result<Payload, SignError> {
-        let life = Life {
-            issued_ms: now.wall_ms,
-            ttl_ms: PROOF_TTL_DEFAULT_MS,
+    ) -> Result<LaneEntry, SignError> {
+        let receipt = Receipt {
+            stream: payload.stream(),
+            sequence: payload.sequence(),
+            digest: payload.digest(),
+            signed: Bytes::new(),
         };
-        Payload::carry(transaction, relay, &self.signer, life)
+        let payload =
+            PendingPayload::forward(payload, relay, Arc::clone(&self.signer), hop_life(now))?;
+        Ok(LaneEntry {
+            id: FORWARDED,
+            receipt,
+            deferred: Some(Deferred::new(payload)),
+            course,
+            paced: None,
+            cut: None,
+            bytes: 0,
+        })
     }
 
     /// Drops a forwarded message whose link closed and that has no other route, and reports that to
@@ -294,16 +300,9 @@ impl Peer {
     }
 }
 
-impl LaneEntry {
-    /// The queue entry of a forwarded message.
-    fn forwarded(receipt: Receipt, course: RouteInput) -> Self {
-        Self {
-            id: FORWARDED,
-            receipt,
-            course,
-            paced: None,
-            cut: None,
-            bytes: 0,
-        }
+fn hop_life(now: Now) -> Life {
+    Life {
+        issued_ms: now.wall_ms,
+        ttl_ms: PROOF_TTL_DEFAULT_MS,
     }
 }

@@ -378,18 +378,16 @@ impl Driver {
                     is_leaving: leaving,
                 };
                 self.host.link_up(&new, now);
-                if self
-                    .handles
-                    .get(&link)
-                    .is_some_and(LinkHandle::has_fast_path)
-                {
+                let Some(handle) = self.handles.get(&link) else {
+                    return;
+                };
+                if handle.has_fast_path() {
                     self.host.handle_fast_path(link);
                 }
-                if self
-                    .handles
-                    .get(&link)
-                    .is_some_and(LinkHandle::is_listening)
-                {
+                if handle.accepts_runs() {
+                    self.host.handle_signed_runs(link, handle.is_metered());
+                }
+                if handle.is_listening() {
                     self.note_neighbours();
                 }
             }

@@ -20,9 +20,9 @@ use super::*;
 use crate::refs::Block;
 use crate::{DISPATCH_QUEUE_MAX, Effect, LaneAnswer, Outgoing, Quota, SendId};
 
-const LINK: LinkId = LinkId(1);
+pub(crate) const LINK: LinkId = LinkId(1);
 
-const NOW: Now = Now {
+pub(crate) const NOW: Now = Now {
     wall_ms: 1_800_000_000_000,
     steady_ms: 0,
 };
@@ -39,7 +39,7 @@ fn account(number: u8) -> Account {
     Account::ed25519(Zeroizing::new([number; 32])).unwrap()
 }
 
-fn peer(number: u8) -> Peer {
+pub(crate) fn peer(number: u8) -> Peer {
     let (account, network, now_ms) = (account(number), NetworkId(7), NOW.wall_ms);
     let delegatee = Delegatee::from_seed(Zeroizing::new([number + 100; 32]));
     let life = Life {
@@ -57,7 +57,7 @@ fn peer(number: u8) -> Peer {
 }
 
 /// A sender and its linked receiver, which has this direct quota.
-fn pair(announced: bool, quota: Quota) -> (Peer, Peer) {
+pub(crate) fn pair(announced: bool, quota: Quota) -> (Peer, Peer) {
     let (mut from, mut to) = (peer(1), peer(2));
     from.learn(account(2).key(), NOW);
     from.handle_link_up(LINK, to.did(), None, NOW);
@@ -71,14 +71,14 @@ fn pair(announced: bool, quota: Quota) -> (Peer, Peer) {
 
 /// What a peer did until it was idle.
 #[derive(Default)]
-struct Done {
-    frames: Vec<(Class, Vec<u8>)>,
+pub(crate) struct Done {
+    pub(crate) frames: Vec<(Class, Vec<u8>)>,
     credits: usize,
     key_agreements: usize,
     cut: bool,
 }
 
-fn drain(peer: &mut Peer, answer: LaneAnswer, now: Now) -> Done {
+pub(crate) fn drain(peer: &mut Peer, answer: LaneAnswer, now: Now) -> Done {
     let mut done = Done::default();
     while let Some(effect) = peer.poll_effect() {
         match effect {
@@ -100,11 +100,11 @@ fn drain(peer: &mut Peer, answer: LaneAnswer, now: Now) -> Done {
     done
 }
 
-fn sent(peer: &mut Peer) -> Vec<(Class, Vec<u8>)> {
+pub(crate) fn sent(peer: &mut Peer) -> Vec<(Class, Vec<u8>)> {
     drain(peer, LaneAnswer::Placed, NOW).frames
 }
 
-fn deliver(to: &mut Peer, frames: &[(Class, Vec<u8>)]) -> Done {
+pub(crate) fn deliver(to: &mut Peer, frames: &[(Class, Vec<u8>)]) -> Done {
     for (class, frame) in frames {
         to.handle_frame(LINK, *class, frame, NOW);
     }

@@ -9,7 +9,10 @@ use crate::{Receipt, SendId};
 impl MailContext<'_> {
     /// Unless `live`, the transaction goes straight to the holders.
     pub(crate) fn deliver_or_hold(&mut self, id: SendId, signed: Bytes, live: bool) {
-        let receipt = Payload::from_frame(&signed).ok().and_then(|payload| {
+        let holdable = Payload::from_frame(&signed)
+            .ok()
+            .filter(|payload| !payload.has_run());
+        let receipt = holdable.and_then(|payload| {
             let (stream, digest) = payload.transaction().claims().ok()?;
             let sequence = payload.transaction().sequence();
             Some(Receipt {
