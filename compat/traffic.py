@@ -8,6 +8,7 @@ pump     a leaf; runs the same program as `hub`
 
 import os
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
@@ -115,7 +116,46 @@ def groups(hub: Home, peer: Home, sensor: Home, pump: Home) -> None:
         await_posts(home, counts)
 
 
+def ring(first: Program, second: Program) -> None:
+    """Four ring nodes and their leaves send to all others at once, so each program relays bursts of either."""
+    gateways = [Home(program, f"ring{number}") for number, program in enumerate((first, first, second, second))]
+    leaves = [Home(program, f"leaf{number}") for number, program in enumerate((first, second, first, second))]
+    homes = gateways + leaves
+    urls = [f"http://127.0.0.1:{port}" for port in PORTS.values()]
+    for gateway, leaf, url in zip(gateways, leaves, urls, strict=True):
+        gateway("init", "--listen", url.removeprefix("http://"))
+        gateway.start()
+        if url != urls[0]:
+            gateway("peer", "add", urls[0])
+        leaf("init", "--listen", "127.0.0.1:0")
+        leaf("config", "set", "role", "leaf")
+        leaf.start()
+        leaf("peer", "add", url)
+    # These fill several bundles, which then wait for their links together.
+    lines = [f"{number:0100}" for number in range(LINES)]
+    Path("burst.txt").write_text("".join(f"{line}\n" for line in lines))
+
+    def send_to_all(sender: Home) -> None:
+        for receiver in (home for home in homes if home is not sender):
+            sender.reach(receiver)
+            with Path("burst.txt").open() as source:
+                done = sender.run("send", receiver.key, "--lines", stdin=source.fileno())
+            expect(done.returncode, 0, f"exit code of {sender.name}'s send to {receiver.name} ({done.stderr})")
+
+    with ThreadPoolExecutor(len(homes)) as pool:
+        list(pool.map(send_to_all, homes))
+    for receiver in homes:
+        for sender in (home for home in homes if home is not receiver):
+            received = [message["text"] for message in receiver.drain(LINES, "--from", sender.did)]
+            expect(received, lines, f"messages from {sender.name} to {receiver.name}")
+        # A node closes a link on which it gets a signature that it cannot read.
+        expect(receiver("status")["counters"]["links_cut"], 0, f"links that {receiver.name} closed")
+    for home in reversed(homes):
+        home.stop()
+
+
 def exchange(first: Program, second: Program) -> None:
+    ring(first, second)
     homes = [Home(first, "hub"), Home(second, "peer"), Home(second, "sensor"), Home(first, "pump")]
     hub, peer, sensor, pump = homes
     Path("large.txt").write_text(LARGE_TEXT)
