@@ -111,27 +111,37 @@ fn durable(c: &mut Criterion) {
     }
 }
 
-/// A real node with one origin and with many, each after its baseline.
+/// A real node with one origin and with many, each after its baseline, with single signatures and with runs. Many
+/// origins always sign singly, and only their relays sign runs.
 fn real_node(c: &mut Criterion) {
     const ROUND: usize = 8_192;
     let count = |iters: u64| ROUND * iters as usize;
     let mut group = c.benchmark_group("admissions/node");
     group.sample_size(10).sampling_mode(SamplingMode::Flat);
     group.throughput(Throughput::Elements(ROUND as u64));
+    let mut run_length = None;
     for origins in [1, 4_096] {
         group.bench_function(BenchmarkId::new("two_strict_checks", origins), |bencher| {
             bencher.iter_custom(|iters| node::verify_strict(count(iters)));
         });
-        let scratch = Scratch::new();
-        let runtime = or_panic(Runtime::new().map_err(Into::into));
-        let mut loaded = None;
-        group.bench_function(BenchmarkId::new("origins", origins), |bencher| {
-            let home = scratch.path().join("home");
-            let start = || or_panic(runtime.block_on(Loaded::start(&home, origins)));
-            let loaded = loaded.get_or_insert_with(start);
-            bencher.iter_custom(|iters| or_panic(runtime.block_on(loaded.admit(count(iters)))));
-        });
-        runtime.block_on(async { drop(loaded) });
+        for (name, has_runs) in [("origins", false), ("origins_with_runs", true)] {
+            let scratch = Scratch::new();
+            let runtime = or_panic(Runtime::new().map_err(Into::into));
+            let measure_length = || {
+                let length = or_panic(runtime.block_on(node::real_run_length(scratch.path())));
+                eprintln!("\nA real sender signs runs of {length} transactions.");
+                length
+            };
+            let mut loaded = None;
+            group.bench_function(BenchmarkId::new(name, origins), |bencher| {
+                let home = scratch.path().join("home");
+                let length = has_runs.then(|| *run_length.get_or_insert_with(measure_length));
+                let start = || or_panic(runtime.block_on(Loaded::start(&home, origins, length)));
+                let loaded = loaded.get_or_insert_with(start);
+                bencher.iter_custom(|iters| or_panic(runtime.block_on(loaded.admit(count(iters)))));
+            });
+            runtime.block_on(async { drop(loaded) });
+        }
     }
     group.finish();
 }

@@ -4,6 +4,7 @@
 //! The transactions are signed before the clock starts. They are not sealed, and each has one
 //! message. Their senders' links run in this process, on the same cores.
 
+use std::collections::VecDeque;
 use std::hint::black_box;
 use std::path::Path;
 use std::sync::Arc;
@@ -16,8 +17,10 @@ use ed25519_dalek::{Signer as _, SigningKey};
 use futures_util::future::try_join_all;
 use overlane_core::identity::{Account, Delegatee, Delegation, Life, Signer, VerifyContext};
 use overlane_core::transaction::{
-    Draft, Message, Namespace, PROOF_TTL_DEFAULT_MS, Payload, RelayFields, Transaction,
+    Data, Message, Namespace, PROOF_TTL_DEFAULT_MS, Payload, PendingPayload, RelayFields, Terms,
+    Transaction,
 };
+use overlane_core::wire::cbor::to_vec;
 use overlane_core::{Class, Did, NetworkId, TxId};
 use overlane_node::delivery::{BATCH_MAX, Disposition};
 use overlane_node::link::{LinkConfig, LinkEvent, LinkHandle, LinkIdentity, Links};
@@ -97,7 +100,7 @@ impl LinkIdentity for Identity {
 
 /// A link to the node, without a node at this end.
 struct Sender {
-    signer: Signer,
+    signer: Arc<Signer>,
     link: LinkHandle,
     room: Arc<Notify>,
     _links: Links,
@@ -115,7 +118,7 @@ impl Sender {
         let room = Arc::new(Notify::new());
         tokio::spawn(listen(link.clone(), events, Arc::clone(&room)));
         Ok(Self {
-            signer,
+            signer: signer.into(),
             link,
             room,
             _links: links,
@@ -147,6 +150,8 @@ async fn listen(link: LinkHandle, mut events: mpsc::Receiver<LinkEvent>, room: A
 pub(crate) struct Loaded {
     node: Node,
     origins: Vec<Signer>,
+    /// The payloads under one signature, or `None` for single signatures.
+    run_length: Option<usize>,
     senders: Vec<Sender>,
     signed: usize,
 }
@@ -154,7 +159,11 @@ pub(crate) struct Loaded {
 impl Loaded {
     /// One origin uses its own link. More of them are forwarded by [`RELAYS`] links, for which the
     /// node's link limit is raised; all its other settings are the defaults.
-    pub(crate) async fn start(home: &Path, origins: usize) -> Result<Self> {
+    pub(crate) async fn start(
+        home: &Path,
+        origins: usize,
+        run_length: Option<usize>,
+    ) -> Result<Self> {
         let builder = NodeBuilder::open(home).await?;
         let (builder, hops) = match origins {
             1 => (builder, 0..1),
@@ -170,37 +179,62 @@ impl Loaded {
             node,
             origins: (0..origins).map(signer).collect::<Result<_>>()?,
             senders,
+            run_length,
             signed: 0,
         })
     }
 
     /// Signs the next `count` transactions, from each origin in turn. Returns each sender's frames.
     fn sign(&mut self, count: usize, to: Did) -> Result<Vec<Vec<Vec<u8>>>> {
-        let (mut frames, life) = (vec![Vec::new(); self.senders.len()], life());
+        let mut waiting = Vec::from_iter(self.senders.iter().map(|_| Vec::new()));
+        let (life, relay) = (life(), RelayFields::direct(to));
+        let context = VerifyContext {
+            network: NETWORK,
+            now_ms: life.issued_ms,
+        };
+        let data = Data::parse(to_vec(&message()))?;
         for number in self.signed..self.signed + count {
-            let origin = self.origins.get(number % self.origins.len());
+            let origin = self
+                .origins
+                .get(number % self.origins.len())
+                .context("no origin")?;
             let hop = number % self.senders.len();
-            let ((origin, sender), frames) = origin
-                .zip(self.senders.get(hop))
-                .zip(frames.get_mut(hop))
-                .context("no sender")?;
-            let draft = Draft {
+            let signer = Arc::clone(&self.senders.get(hop).context("no sender")?.signer);
+            let terms = Terms {
                 destination: to,
                 tx_id: TxId((number as u128).to_be_bytes()),
                 sequence: (number / self.origins.len()) as u64,
-                message: Message::Application {
-                    namespace: Namespace::default(),
-                    body: &[b'x'; 100],
-                },
                 life,
             };
-            let transaction = Transaction::sign(&draft, origin)?;
-            let payload =
-                Payload::carry(transaction, RelayFields::direct(to), &sender.signer, life);
-            frames.push(payload?.to_frame(|_| false));
+            let pending = if signer.did() == origin.did() {
+                PendingPayload::new(terms, data.clone(), relay, signer)?
+            } else {
+                let transaction = Transaction::sign_data(terms, data.clone(), origin)?;
+                let received =
+                    Payload::carry(transaction, relay, origin, life)?.verify(&context)?;
+                PendingPayload::forward(received, relay, signer, life)?
+            };
+            waiting.get_mut(hop).context("no sender")?.push(pending);
         }
         self.signed += count;
-        Ok(frames)
+        Ok(waiting
+            .into_iter()
+            .map(|payloads| self.frames(payloads))
+            .collect())
+    }
+
+    fn frames(&self, mut payloads: Vec<PendingPayload>) -> Vec<Vec<u8>> {
+        if let Some(length) = self.run_length {
+            for run in Vec::from_iter(&mut payloads).chunks_mut(length) {
+                PendingPayload::sign_runs(run);
+            }
+        } else {
+            for payload in &mut payloads {
+                payload.sign_singly();
+            }
+        }
+        let signed = payloads.iter().filter_map(PendingPayload::signed);
+        signed.map(|payload| payload.to_frame(|_| false)).collect()
     }
 
     /// The time until the consumer has `count` more messages.
@@ -209,20 +243,65 @@ impl Loaded {
         let started = Instant::now();
         let sends = self.senders.iter().zip(frames);
         let sends = try_join_all(sends.map(|(sender, frames)| sender.send(frames)));
-        let consume = async {
-            let (mut receiver, queue) = (self.node.receiver(), self.node.queue());
-            let (mut received, mut acks) = (0, Vec::new());
-            while received < count {
-                let messages = receiver.batch(BATCH_MAX, true).await?;
-                received += messages.len();
-                let ids = messages.iter().map(|it| it.id).collect();
-                acks.push(queue.settle(ids, Disposition::Ack));
-            }
-            let elapsed = started.elapsed();
-            try_join_all(acks).await?;
-            anyhow::Ok(elapsed)
-        };
+        let consume = consume(&self.node, count);
         let both = tokio::time::timeout(PATIENCE, async { tokio::try_join!(sends, consume) });
-        Ok(both.await.context("not every transaction was admitted")??.1)
+        Ok(both.await.context("not every transaction was admitted")??.1 - started)
     }
+}
+
+fn message() -> Message<'static> {
+    Message::Application {
+        namespace: Namespace::default(),
+        body: &[b'x'; 100],
+    }
+}
+
+/// Receives and acknowledges `count` messages. Returns when the last one was received.
+async fn consume(node: &Node, count: usize) -> Result<Instant> {
+    let (mut receiver, queue) = (node.receiver(), node.queue());
+    let (mut received, mut acks) = (0, Vec::new());
+    while received < count {
+        let messages = receiver.batch(BATCH_MAX, true).await?;
+        received += messages.len();
+        let ids = messages.iter().map(|message| message.id).collect();
+        acks.push(queue.settle(ids, Disposition::Ack));
+    }
+    let finished = Instant::now();
+    try_join_all(acks).await?;
+    Ok(finished)
+}
+
+/// The mean length of the runs that a real node signs while it streams transactions to another.
+pub(crate) async fn real_run_length(folder: &Path) -> Result<usize> {
+    const COUNT: usize = 16_384;
+    const IN_FLIGHT: usize = 512;
+    let from = Node::open(folder.join("from")).await?;
+    let to = Node::open(folder.join("to")).await?;
+    from.join_ticket(&to.own_ticket()?).await?;
+    let before = from.run_counts().await?;
+    let send = async {
+        let mut sending = VecDeque::new();
+        for _ in 0..COUNT {
+            sending.push_back(
+                from.transaction(to.did(), message())
+                    .in_run()
+                    .start()
+                    .await?,
+            );
+            if sending.len() > IN_FLIGHT
+                && let Some(oldest) = sending.pop_front()
+            {
+                oldest.await?;
+            }
+        }
+        anyhow::Ok(())
+    };
+    tokio::time::timeout(PATIENCE, async {
+        tokio::try_join!(send, consume(&to, COUNT))
+    })
+    .await??;
+    let length = from.run_counts().await?.mean_length_since(before) as usize;
+    from.shutdown().await;
+    to.shutdown().await;
+    Ok(length.max(1))
 }

@@ -51,14 +51,19 @@ impl<'a> Client<'a> {
         let body = Bytes::from(vec![0; self.args.size]);
         let large = Bytes::from(vec![0; THROUGHPUT_BODY_BYTES]);
         let links = self.node.links();
+        let latency = self.step("1/4 latency", self.latency(&body)).await?;
+        let runs_before = self.node.run_counts().await?;
+        let admissions = self.step("2/4 admissions", self.admissions(&body)).await?;
+        let run_length = self.node.run_counts().await?.mean_length_since(runs_before);
         Ok(Report {
             remote: self.args.peer.is_some(),
             transport: match links.iter().any(|it| self.node.is_websocket(it.link)) {
                 true => "websocket",
                 false => "webrtc",
             },
-            latency: self.step("1/4 latency", self.latency(&body)).await?,
-            admissions: self.step("2/4 admissions", self.admissions(&body)).await?,
+            latency,
+            admissions,
+            run_length,
             messages: self.step("3/4 messages", self.pipeline(&body)).await?,
             throughput: self.step("4/4 throughput", self.pipeline(&large)).await?,
         })
@@ -94,7 +99,8 @@ impl<'a> Client<'a> {
                 .map_err(|cause| Failure::new("cli/usage", Fault::Usage, cause.to_string()))?;
             let message = Message::Application { namespace, body };
             Ok::<_, Failure>(
-                unless_stalled(self.node.transaction(self.server, message).start()).await??,
+                unless_stalled(self.node.transaction(self.server, message).in_run().start())
+                    .await??,
             )
         };
         let window = (BATCH_BYTES / body.len().max(1)).clamp(1, TRANSACTIONS_IN_FLIGHT);

@@ -14,6 +14,8 @@ pub(super) struct Report {
     pub(super) transport: &'static str,
     pub(super) latency: Latency,
     pub(super) admissions: Rate,
+    /// The mean number of those transactions under one signature, or 0 if the other node accepts no runs.
+    pub(super) run_length: f64,
     pub(super) messages: Rate,
     pub(super) throughput: Rate,
 }
@@ -88,6 +90,10 @@ pub(super) fn describe(report: &Report) -> Text {
         }
         (true, _) => "To the peer over WebRTC, sealed and synced to disk at both ends:",
     });
+    let runs = match report.run_length {
+        ..1.0 => String::new(),
+        length => format!(", in runs of {length:.0}"),
+    };
     let (median, p99) = (latency.median_ms, latency.p99_ms);
     text.field(
         "latency",
@@ -96,7 +102,7 @@ pub(super) fn describe(report: &Report) -> Text {
     .field(
         "admissions",
         format_args!(
-            "{}/s, each a signed transaction of {body}",
+            "{}/s, each a signed transaction of {body}{runs}",
             rate(admissions)
         ),
     )
