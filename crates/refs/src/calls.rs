@@ -74,7 +74,9 @@ impl References {
         self.calls_of.insert(from, open + 1);
         self.calls.insert(id, OpenCall { row, begun: false });
         if self.attached.contains(&target) {
-            self.deliver_call(id, false);
+            let remote = self.remotes.get(id.link);
+            let again = remote.is_some_and(|remote| remote.may_repeat(id.epoch, id.seq));
+            self.deliver_call(id, again);
         }
     }
 

@@ -14,6 +14,8 @@
 //! - **Fails closed.** Nothing more is released after a failed commit.
 //! - **Answered once.** A committed call is redelivered to its service until it is answered, across
 //!   restarts too. Its answer and its removal share one commit.
+//! - **Repeats are flagged.** A call that an earlier process may have delivered is marked as such, even
+//!   if the store has gone back to before its arrival.
 //! - **Its own link alone.** A peer's protocol violation ends only the references shared with it.
 
 mod block;
@@ -26,6 +28,7 @@ mod epochs;
 mod error;
 #[doc(hidden)]
 pub mod files;
+mod notice;
 mod open;
 mod recovery;
 mod remotes;
@@ -36,6 +39,7 @@ mod rows;
 mod ticket;
 mod view;
 mod wire;
+mod witnesses;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -47,7 +51,7 @@ use overlane_policy::Policies;
 use overlane_relay::refs::table::{
     Counts, Event, LinkId, Local, LocalObject, Source, Step, Tables,
 };
-use overlane_relay::refs::wire::Reason;
+use overlane_relay::refs::wire::{Frame, Reason};
 use overlane_relay::refs::{Limits, LinkError};
 
 #[doc(hidden)]
@@ -55,12 +59,14 @@ pub use block::{BLOCKS_NAMESPACE, Block, BlockId};
 pub use call_error::CallError;
 pub use effect::{Ask, AskId, Call, Commit, CommitId, Effect, Handle, RefState, Reply, TakenBack};
 pub use error::ReferenceError;
+pub use notice::REVOCATIONS_MAX;
 pub use open::OpenError;
 pub use routes::ROUTE_IDLE_MS;
 pub use rows::{CallId, Token};
 pub use ticket::{BadTicket, TICKET_MAX_CHARS, TICKET_URL_MAX_BYTES, Ticket};
 pub use view::{FarView, KeptView, ReferenceCounters};
 pub use wire::{REFERENCES_NAMESPACE, RESERVED_NAMESPACES, SEALED_REFERENCES_NAMESPACE};
+pub use witnesses::{REVOCATIONS_NAMESPACE, WITNESSED_MAX, WITNESSES_MAX};
 
 #[doc(hidden)]
 pub use requests::ticket_digest;
@@ -140,6 +146,7 @@ pub struct References {
     linked: BTreeSet<Did>,
     remotes: Remotes,
     routes: routes::Routes,
+    witnesses: witnesses::Witnesses,
     strays: usize,
     numbers: Numbers,
     kept: BTreeMap<Token, KeptRow>,
@@ -202,6 +209,7 @@ impl References {
         let was_offline = self.linked.is_empty();
         self.linked.insert(peer);
         let now_ms = self.at(now);
+        self.witness_linked(peer, now_ms);
         if let Some(link) = self.remotes.link(peer)
             && let Some(remote) = self.remotes.get_mut(link)
         {
@@ -221,6 +229,7 @@ impl References {
     /// The last link to a node went down.
     pub fn handle_unlinked(&mut self, peer: Did, now: Now) {
         self.linked.remove(&peer);
+        self.witness_unlinked(peer);
         if let Some(link) = self.remotes.link(peer) {
             self.disconnect(link, self.at(now));
         }
@@ -229,6 +238,9 @@ impl References {
     /// A send to `peer` finished, successfully or not. A lost message is retransmitted if it
     /// matters.
     pub fn handle_said(&mut self, peer: Did) {
+        if self.witnesses.send_done(peer) {
+            return;
+        }
         match self
             .remotes
             .link(peer)
@@ -269,6 +281,7 @@ impl References {
             self.follow(step, now_ms);
         }
         self.retry_epochs(now_ms);
+        self.retry_reports(now_ms);
     }
 
     // Outputs.
@@ -311,6 +324,7 @@ impl References {
             self.tables.poll_timeout(),
             self.remotes.due_ms(),
             self.routes.due_ms(),
+            self.witnesses.due_ms(),
         ];
         let due_ms = due.into_iter().flatten().min()?;
         Some(due_ms.saturating_sub(self.base_ms))
@@ -332,9 +346,15 @@ impl References {
         };
         let overtaken = sequence <= remote.newest;
         remote.newest = remote.newest.max(sequence);
-        if overtaken && frame.get(1) == RESUME {
+        if frame.get(1) != RESUME {
+            return true;
+        }
+        if overtaken {
             self.counters.stale += 1;
             return false;
+        }
+        if let Ok(Frame::Resume(resume)) = Frame::from_bytes(frame) {
+            remote.note_resume(&resume);
         }
         true
     }

@@ -69,6 +69,7 @@ impl References {
             linked: BTreeSet::new(),
             remotes: Remotes::default(),
             routes: super::routes::Routes::default(),
+            witnesses: super::witnesses::Witnesses::default(),
             strays: 0,
             numbers: Numbers::default(),
             kept: BTreeMap::new(),
@@ -113,6 +114,9 @@ impl References {
                     self.said.insert(object, (*reason, said));
                 }
                 self.kept.insert(id, row);
+            }
+            Key::Revocations(owner) => {
+                self.witnesses.tags.insert(owner, from_slice(value)?);
             }
             Key::Call(id) => {
                 let row: super::rows::CallRow = from_slice(value)?;

@@ -5,6 +5,7 @@ use overlane_core::wire::cbor::from_slice;
 use overlane_relay::refs::store::Row;
 use overlane_relay::refs::table::{Change, Local, LocalObject};
 
+use super::notice::Tags;
 use super::rows::{KeptRow, Key, Numbers};
 use super::{Now, OpenError, References, Token, limits};
 
@@ -30,6 +31,7 @@ impl References {
     ///
     /// It keeps the token, note and tickets of each unrevoked reference whose note `is_own` accepts.
     /// A revocation is recorded in the same row as the tickets, so it cannot be lost without them.
+    /// It also keeps the revocations that it witnesses.
     /// Everything else is dropped, and peers begin a new epoch.
     ///
     /// # Errors
@@ -63,6 +65,7 @@ impl References {
                         kept += 1;
                     }
                 }
+                Some(Ok(Key::Revocations(_))) if from_slice::<Tags>(&value).is_ok() => continue,
                 _ => {}
             }
             changes.push(Change { key, value: None });

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use overlane_core::Did;
 use overlane_relay::refs::table::{LinkId, LocalObject};
-use overlane_relay::refs::wire::{Epoch, Seq};
+use overlane_relay::refs::wire::{Epoch, Resume, Seq};
 
 use super::{AskId, IN_HAND_MAX};
 
@@ -32,6 +32,10 @@ pub(super) struct Remote {
     pub(super) began_ms: Option<u64>,
     /// The highest sequence among its messages since this process started.
     pub(super) newest: u64,
+    /// The epoch that was loaded from the store.
+    inherited: Epoch,
+    /// The most frames that the node has reported as sent in that epoch.
+    resumed_at: Option<Seq>,
     queue: Queue,
     in_flight: usize,
 }
@@ -118,6 +122,8 @@ impl Remote {
             asked: None,
             began_ms: None,
             newest: 0,
+            inherited: floor,
+            resumed_at: None,
             queue: Queue::default(),
             in_flight: 0,
         }
@@ -125,6 +131,18 @@ impl Remote {
 
     pub(super) fn is_reachable(&self) -> bool {
         self.linked || self.relayed
+    }
+
+    pub(super) fn note_resume(&mut self, resume: &Resume) {
+        if resume.epoch == self.inherited {
+            self.resumed_at = self.resumed_at.max(Some(resume.sent));
+        }
+    }
+
+    /// Whether an earlier process may have received this frame. If its acknowledgement was lost and the store then went
+    /// back in time, neither node has a record of that.
+    pub(super) fn may_repeat(&self, epoch: Epoch, seq: Seq) -> bool {
+        epoch == self.inherited && self.resumed_at.is_none_or(|sent| seq <= sent)
     }
 
     /// Queues a message, if the node is reachable.

@@ -166,7 +166,7 @@ impl References {
         self.answer(call, outcome, now_ms)
     }
 
-    fn revoke(
+    pub(super) fn revoke(
         &mut self,
         object: LocalObject,
         hardness: Hardness,
@@ -175,6 +175,13 @@ impl References {
     ) -> Result<Reply, ReferenceError> {
         let text = text.as_bytes();
         let step = self.tables.revoke(object, hardness, reason, text, now_ms)?;
+        let kept = self
+            .kept
+            .iter()
+            .filter(|(_, row)| row.local == Local::Object(object));
+        for token in kept.map(|(token, _)| *token).collect::<Vec<_>>() {
+            self.note_revocation(token, now_ms);
+        }
         self.follow(step, now_ms);
         self.revoked(object, reason, &text.into());
         Ok(Reply::Done)
@@ -224,6 +231,10 @@ impl References {
             let holders = self.tables.importers(object).count();
             if holders > 0 {
                 return Err(ReferenceError::HeldElsewhere { holders });
+            }
+            // A witness would make this node revoke the object, also for its other stored references.
+            if self.kept.values().filter(|row| row.local == local).count() == 1 {
+                self.note_revocation(kept, now_ms);
             }
         }
         if let Some(row) = self.kept.remove(&kept) {

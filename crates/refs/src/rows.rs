@@ -31,6 +31,7 @@ pub(super) enum Key {
     Kept(Token),
     Remote(LinkId),
     Call(CallId),
+    Revocations(Did),
 }
 
 /// The node's counters and its bootstrap object.
@@ -105,6 +106,7 @@ impl Encode for Key {
             Self::Numbers => writer.array(1).uint(0),
             Self::Kept(Token(number)) => writer.array(2).uint(1).value(number),
             Self::Remote(link) => writer.array(2).uint(2).value(link),
+            Self::Revocations(owner) => writer.array(2).uint(4).value(owner),
             Self::Call(call) => writer
                 .array(5)
                 .uint(3)
@@ -130,6 +132,7 @@ impl<'a> Decode<'a> for Key {
                 seq: reader.value()?,
                 index: reader.value()?,
             })),
+            (4, 2) => reader.value().map(Self::Revocations),
             _ => Err(Reader::invalid(at, "key of a peer row")),
         }
     }

@@ -72,6 +72,11 @@ impl SealingSecret {
         self.key
     }
 
+    /// A symmetric key for the purpose that `context` names. It reveals nothing about the secret.
+    pub fn derive_key(&self, context: &str) -> Zeroizing<[u8; 32]> {
+        Zeroizing::new(blake3::derive_key(context, self.to_bytes().as_slice()))
+    }
+
     pub(super) fn secret(&self) -> &<X25519HkdfSha256 as Kem>::PrivateKey {
         &self.secret
     }

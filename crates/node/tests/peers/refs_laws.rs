@@ -4,6 +4,7 @@ mod fixture;
 mod promises;
 mod refs_bounds;
 mod refs_epochs;
+mod rollbacks;
 
 use overlane_core::Did;
 use overlane_host::Report;

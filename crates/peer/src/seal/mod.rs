@@ -104,6 +104,11 @@ impl Peer {
     /// delivered unopened.
     pub fn open_with(&mut self, secret: Arc<SealingSecret>) {
         self.sealing.secret = Some(secret);
+        self.share_secret_with_references();
+    }
+
+    pub(crate) fn account_secret(&self) -> Option<Arc<SealingSecret>> {
+        self.sealing.secret.clone()
     }
 
     /// Sets whether unsealed application messages are refused.

@@ -22,8 +22,8 @@ use super::context::{Context, Service};
 use super::{Inbound, SendResult, Services, namespace_of};
 use crate::inbound::reorder::InboundLane;
 use crate::refs::{
-    self, Ask, AskId, CommitId, REFERENCES_NAMESPACE, ReferenceError, References,
-    SEALED_REFERENCES_NAMESPACE,
+    self, Ask, AskId, CommitId, REFERENCES_NAMESPACE, REVOCATIONS_NAMESPACE, ReferenceError,
+    References, SEALED_REFERENCES_NAMESPACE,
 };
 use crate::{Effect, Peer, SendId};
 
@@ -65,6 +65,15 @@ impl Peer {
         self.services.references.seeds = SealSeeds(Zeroizing::new(seed));
         self.name_own_messages(seed);
         self.share_policy_with_references();
+        self.share_secret_with_references();
+    }
+
+    pub(crate) fn share_secret_with_references(&mut self) {
+        if let (Some(secret), Some(references)) =
+            (self.account_secret(), &mut self.services.references.machine)
+        {
+            references.set_account_secret(secret);
+        }
     }
 
     pub(crate) fn share_policy_with_references(&mut self) {
@@ -185,7 +194,7 @@ impl Service for ReferenceService {
         self.machine.is_some()
             && matches!(
                 namespace_of(message),
-                Some(REFERENCES_NAMESPACE | SEALED_REFERENCES_NAMESPACE)
+                Some(REFERENCES_NAMESPACE | SEALED_REFERENCES_NAMESPACE | REVOCATIONS_NAMESPACE)
             )
     }
 
@@ -195,13 +204,17 @@ impl Service for ReferenceService {
         let sealed = namespace_of(&message) == Some(SEALED_REFERENCES_NAMESPACE);
         let opened = sealed.then(|| cx.open(from, message.body())).flatten();
         let message = opened.as_ref().map_or(message, Data::message);
-        if namespace_of(&message) != Some(REFERENCES_NAMESPACE) {
+        let is_notice = namespace_of(&message) == Some(REVOCATIONS_NAMESPACE);
+        if !is_notice && namespace_of(&message) != Some(REFERENCES_NAMESPACE) {
             // It did not open, or held something else.
             cx.count_unclaimed();
             return cx.release(inbound.lane);
         }
         cx.state().slots.push_back(inbound.lane);
         if let Some(references) = &mut cx.state().machine {
+            if is_notice {
+                return references.handle_notice(from, message.body(), now);
+            }
             references.handle_message(from, payload.sequence(), message.body(), now);
             if sealed {
                 references.handle_reachable(from, now);

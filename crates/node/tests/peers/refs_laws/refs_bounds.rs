@@ -172,13 +172,13 @@ pub(crate) fn begin(epoch: u64) -> Vec<u8> {
     writer.into_bytes()
 }
 
-const NOW: Now = Now {
+pub(crate) const NOW: Now = Now {
     wall_ms: START_MS,
     steady_ms: 0,
 };
 
 /// References without a peer, which has fewer connection slots than they have room for nodes.
-fn alone(number: u8) -> References {
+pub(crate) fn alone(number: u8) -> References {
     References::open(did(number), Limits::default(), &[], NOW).unwrap()
 }
 

@@ -1,0 +1,13 @@
+//! Any bytes: a notice of revocations is refused, or encodes to the same bytes.
+#![no_main]
+
+#[path = "../../../refs/src/notice.rs"]
+mod notice;
+
+use overlane_core::wire::cbor::{from_slice, to_vec};
+
+libfuzzer_sys::fuzz_target!(|input: &[u8]| {
+    if let Ok(notice) = from_slice::<notice::Notice>(input) {
+        assert_eq!(to_vec(&notice), input);
+    }
+});

@@ -1,0 +1,78 @@
+//! The messages and rows with which peers keep each other's revocations.
+
+use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
+
+/// The most revocations of one owner that a node keeps. The oldest is dropped first.
+pub const REVOCATIONS_MAX: usize = 256;
+
+const VERSION: u8 = 1;
+
+/// Stands for a revoked reference. Only its owner can compute or recognise it.
+pub(crate) type Tag = [u8; 16];
+
+/// The revocations of one owner, oldest first: `[1, [tag, …]]`.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Tags(pub(crate) Vec<Tag>);
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Notice {
+    /// `[0, serial, the sender's revocations, the receiver's]`.
+    Report {
+        serial: u64,
+        senders: Tags,
+        receivers: Tags,
+    },
+    /// `[1, serial]`: that report is on disk.
+    Ack(u64),
+}
+
+impl Encode for Tags {
+    fn encode(&self, writer: &mut Writer) {
+        writer.array(2).value(&VERSION).list(&self.0);
+    }
+}
+
+impl<'a> Decode<'a> for Tags {
+    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
+        let at = reader.at();
+        reader.expect_array(2)?;
+        match reader.u8()? {
+            VERSION => reader.list(REVOCATIONS_MAX).map(Self),
+            _ => Err(Reader::invalid(at, "revocations: version")),
+        }
+    }
+}
+
+impl Encode for Notice {
+    fn encode(&self, writer: &mut Writer) {
+        match self {
+            Self::Report {
+                serial,
+                senders,
+                receivers,
+            } => writer
+                .array(4)
+                .uint(0)
+                .uint(*serial)
+                .value(senders)
+                .value(receivers),
+            Self::Ack(serial) => writer.array(2).uint(1).uint(*serial),
+        };
+    }
+}
+
+impl<'a> Decode<'a> for Notice {
+    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
+        let at = reader.at();
+        let fields = reader.array()?;
+        match (reader.u8()?, fields) {
+            (0, 4) => Ok(Self::Report {
+                serial: reader.uint()?,
+                senders: reader.value()?,
+                receivers: reader.value()?,
+            }),
+            (1, 2) => reader.uint().map(Self::Ack),
+            _ => Err(Reader::invalid(at, "revocation notice")),
+        }
+    }
+}

@@ -1,0 +1,270 @@
+//! Keeps revocations at other nodes, so that they survive a rollback of the owner's home.
+//!
+//! An owner reports a tag for each reference whose tickets it has ended to some linked peers, its **witnesses**. A
+//! witness reports the tags back on every new link, and the owner revokes the references that they stand for.
+//!
+//! Invariant: a peer can only repeat a revocation. A tag is a keyed hash of a ticket's digest, under a key that derives
+//! from the owner's account, so not even a holder of the ticket can compute it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use overlane_core::seal::SealingSecret;
+use overlane_core::transaction::{Data, Message, Namespace};
+use overlane_core::wire::cbor::{from_slice, to_vec};
+use overlane_core::{Backoff, Did};
+use overlane_relay::refs::wire::{Hardness, Reason};
+
+use super::notice::{Notice, REVOCATIONS_MAX, Tag, Tags};
+use super::rows::{KeptRow, Key};
+use super::{Effect, IN_HAND_MAX, Now, References, Token};
+
+/// The namespace of the notices. Releases before 0.5.0 drop them.
+pub const REVOCATIONS_NAMESPACE: &str = "overlane/refs/revoked/1";
+
+/// The most linked peers that an owner reports its revocations to.
+pub const WITNESSES_MAX: usize = 8;
+
+/// The most owners whose revocations a node keeps. At the limit, an unlinked one is evicted.
+pub const WITNESSED_MAX: usize = 1_024;
+
+/// The repeats of a report outlast the fence of a restored node.
+const RETRY: Backoff = Backoff::new(2_000, 256_000);
+const ATTEMPTS_MAX: u32 = 9;
+
+const TAG_CONTEXT: &str = "overlane reference revocation tag";
+
+const REVOKED_EARLIER: &str = "it was revoked before its owner's home went back in time";
+
+#[derive(Debug, Default)]
+pub(super) struct Witnesses {
+    secret: Option<Arc<SealingSecret>>,
+    /// The revocations of each owner, including this node.
+    pub(super) tags: BTreeMap<Did, Tags>,
+    /// The linked peers that this node reports its own to.
+    chosen: BTreeSet<Did>,
+    /// Counts the changes of its own.
+    serial: u64,
+    unacknowledged: BTreeMap<Did, Retry>,
+    in_flight: BTreeMap<Did, usize>,
+}
+
+#[derive(Debug, Default)]
+struct Retry {
+    due_ms: u64,
+    attempts: u32,
+}
+
+impl Witnesses {
+    pub(super) fn due_ms(&self) -> Option<u64> {
+        self.unacknowledged.values().map(|retry| retry.due_ms).min()
+    }
+
+    /// A send to `peer` has finished. Returns whether it counts as that of a notice.
+    pub(super) fn send_done(&mut self, peer: Did) -> bool {
+        let count = self.in_flight.remove(&peer).unwrap_or_default();
+        if count > 1 {
+            self.in_flight.insert(peer, count - 1);
+        }
+        count > 0
+    }
+
+    /// Every backup in which a reference has a ticket has its first one.
+    fn tag(&self, row: &KeptRow) -> Option<Tag> {
+        let ticket = row.tickets.first()?;
+        let key = self.secret.as_ref()?.derive_key(TAG_CONTEXT);
+        blake3::keyed_hash(&key, ticket)
+            .as_bytes()
+            .first_chunk()
+            .copied()
+    }
+
+    fn has(&self, owner: &Did, tag: &Tag) -> bool {
+        self.tags
+            .get(owner)
+            .is_some_and(|tags| tags.0.contains(tag))
+    }
+}
+
+impl References {
+    /// Lets this node have witnesses. `secret` must be the same in every run of its account.
+    #[doc(hidden)]
+    pub fn set_account_secret(&mut self, secret: Arc<SealingSecret>) {
+        self.witnesses.secret = Some(secret);
+    }
+
+    /// Whether `witness` has a revocation of this stored reference. For tests and the simulator.
+    #[doc(hidden)]
+    pub fn is_revoked_at(&self, token: Token, witness: &Self) -> bool {
+        let tag = self
+            .kept
+            .get(&token)
+            .and_then(|row| self.witnesses.tag(row));
+        tag.is_some_and(|tag| witness.witnesses.has(&self.did, &tag))
+    }
+
+    /// Like [`handle_message`](Self::handle_message), for a message in [`REVOCATIONS_NAMESPACE`].
+    #[doc(hidden)]
+    pub fn handle_notice(&mut self, from: Did, body: &[u8], now: Now) {
+        if self.failure.is_some() {
+            return self.out.push_back(Effect::Taken);
+        }
+        let now_ms = self.at(now);
+        match from_slice::<Notice>(body)
+            .ok()
+            .filter(|_| self.linked.contains(&from))
+        {
+            Some(Notice::Report {
+                serial,
+                senders,
+                receivers,
+            }) => {
+                self.revoke_again(&receivers, now_ms);
+                self.store_tags(from, &senders.0);
+                self.send_notice(from, &Notice::Ack(serial));
+            }
+            Some(Notice::Ack(serial)) => {
+                let was_awaited = self.witnesses.unacknowledged.remove(&from).is_some();
+                if was_awaited && serial != self.witnesses.serial {
+                    self.report_revocations(from, now_ms);
+                }
+            }
+            None => self.counters.stale += 1,
+        }
+        self.hold(Effect::Taken);
+    }
+
+    /// Records that the tickets of one of this node's own references no longer work.
+    pub(super) fn note_revocation(&mut self, token: Token, now_ms: u64) {
+        let row = self.kept.get(&token);
+        let tag = row.and_then(|row| self.witnesses.tag(row));
+        if !self.store_tags(self.did, tag.as_slice()) {
+            return;
+        }
+        self.witnesses.serial += 1;
+        for peer in self.witnesses.chosen.clone() {
+            if !self.witnesses.unacknowledged.contains_key(&peer) {
+                self.report_revocations(peer, now_ms);
+            }
+        }
+    }
+
+    pub(super) fn witness_linked(&mut self, peer: Did, now_ms: u64) {
+        if self.witnesses.chosen.len() < WITNESSES_MAX {
+            self.witnesses.chosen.insert(peer);
+        }
+        self.witnesses.unacknowledged.remove(&peer);
+        self.report_revocations(peer, now_ms);
+    }
+
+    /// Another linked peer takes the place of a witness, and gets the next report.
+    pub(super) fn witness_unlinked(&mut self, peer: Did) {
+        self.witnesses.unacknowledged.remove(&peer);
+        let chosen = &mut self.witnesses.chosen;
+        if chosen.remove(&peer) {
+            let next = self.linked.difference(chosen).next().copied();
+            chosen.extend(next);
+        }
+    }
+
+    pub(super) fn retry_reports(&mut self, now_ms: u64) {
+        let retries = self.witnesses.unacknowledged.iter();
+        let due = retries.filter(|(_, retry)| retry.due_ms <= now_ms);
+        for peer in due.map(|(peer, _)| *peer).collect::<Vec<_>>() {
+            self.report_revocations(peer, now_ms);
+        }
+    }
+
+    fn report_revocations(&mut self, peer: Did, now_ms: u64) {
+        let state = &mut self.witnesses;
+        let mut retry = state.unacknowledged.remove(&peer).unwrap_or_default();
+        let senders = state
+            .tags
+            .get(&self.did)
+            .filter(|_| state.chosen.contains(&peer));
+        let receivers = state.tags.get(&peer);
+        if senders.or(receivers).is_none()
+            || retry.attempts >= ATTEMPTS_MAX
+            || self.failure.is_some()
+        {
+            return;
+        }
+        let report = Notice::Report {
+            serial: state.serial,
+            senders: senders.cloned().unwrap_or_default(),
+            receivers: receivers.cloned().unwrap_or_default(),
+        };
+        retry.due_ms = now_ms.saturating_add(RETRY.next_ms(&mut retry.attempts));
+        state.unacknowledged.insert(peer, retry);
+        self.send_notice(peer, &report);
+    }
+
+    fn revoke_again(&mut self, reported: &Tags, now_ms: u64) {
+        let tags = reported.0.iter();
+        let unknown: BTreeSet<_> = tags
+            .filter(|tag| !self.witnesses.has(&self.did, tag))
+            .collect();
+        if unknown.is_empty() {
+            return;
+        }
+        let revived = self.offered().filter_map(|(token, object, _)| {
+            let tag = self.witnesses.tag(self.kept.get(&token)?)?;
+            unknown.contains(&tag).then_some((token, object))
+        });
+        for (token, object) in revived.collect::<Vec<_>>() {
+            let why = (Reason::FIRST_FREE, REVOKED_EARLIER);
+            if self.revoke(object, Hardness::Soft, why, now_ms).is_ok() {
+                tracing::warn!(
+                    number = token.0,
+                    "this home has gone back in time; revoked a reference again"
+                );
+            }
+        }
+    }
+
+    /// Returns whether any of the tags was new.
+    fn store_tags(&mut self, owner: Did, tags: &[Tag]) -> bool {
+        let new = tags.iter().filter(|tag| !self.witnesses.has(&owner, tag));
+        let new: Vec<Tag> = new.copied().collect();
+        if new.is_empty() || !self.make_room_for_owner(owner) {
+            return false;
+        }
+        let stored = self.witnesses.tags.entry(owner).or_default();
+        stored.0.extend(new);
+        stored
+            .0
+            .drain(..stored.0.len().saturating_sub(REVOCATIONS_MAX));
+        let change = Key::Revocations(owner).holds(stored);
+        self.change(change);
+        true
+    }
+
+    /// At the limit, evicts the unlinked owner with the fewest revocations.
+    fn make_room_for_owner(&mut self, owner: Did) -> bool {
+        let all = &self.witnesses.tags;
+        if owner == self.did || all.len() < WITNESSED_MAX || all.contains_key(&owner) {
+            return true;
+        }
+        let unlinked = all
+            .iter()
+            .filter(|(did, _)| **did != self.did && !self.linked.contains(did));
+        let Some((&evicted, _)) = unlinked.min_by_key(|(_, tags)| tags.0.len()) else {
+            return false;
+        };
+        self.witnesses.tags.remove(&evicted);
+        self.change(Key::Revocations(evicted).is_gone());
+        true
+    }
+
+    fn send_notice(&mut self, peer: Did, notice: &Notice) {
+        let namespace = Namespace::new(REVOCATIONS_NAMESPACE).unwrap_or_default();
+        let body = &to_vec(notice);
+        if let Ok(data) = Data::parse(to_vec(&Message::Application { namespace, body }))
+            && let in_flight = self.witnesses.in_flight.entry(peer).or_default()
+            && *in_flight < IN_HAND_MAX
+        {
+            *in_flight += 1;
+            self.hold(Effect::Say { peer, data });
+        }
+    }
+}
