@@ -231,6 +231,11 @@ impl<S: LogStore> Groups<S> {
     }
 
     pub(super) fn store_histories(&mut self, log: LogId) {
+        if let Some(group) = self.groups.get(&log) {
+            self.logs
+                .rules()
+                .set_removals(log, group.histories.merged.removals());
+        }
         let row = self.groups.get(&log).map(|it| to_vec(&it.histories));
         self.logs.put_row(key(HISTORY_ROWS, &log, &[]), row);
     }

@@ -5,6 +5,7 @@
 //! next sync sends the rest.
 
 use overlane_core::Did;
+use overlane_core::group::PostVerifier;
 use overlane_recon::{End, Report};
 use overlane_relay::log::{
     Entry, Frame, LogId, LogStore, LogsError, NOT_ITS_AUTHOR, Refused, is_evicted, is_passing,
@@ -56,27 +57,19 @@ impl<S: LogStore> Groups<S> {
         report: &Report,
         now: Now,
     ) -> Result<(), GroupsError> {
-        let mut newest = self
+        let newest = self
             .sync(&log, &host)
             .and_then(|sync| sync.give_back.newest);
-        // A host takes no post of a former member from a member.
-        let is_listed = |this: &Self, entry: &Entry| {
-            this.groups
-                .get(&log)
-                .is_some_and(|group| group.has(&entry.author))
-        };
-        newest.take_if(|entry| !is_listed(self, entry));
+        let mut newest = self.if_acceptable(log, newest)?;
         for refused in report
             .refused_by_peer
             .iter()
             .filter(|refused| refused.why == NOT_ITS_AUTHOR)
         {
             let entry = self.logs.entry_of(&log, &refused.id);
-            let entry = self.check(entry)?.filter(|entry| is_listed(self, entry));
-            newest = newest
-                .into_iter()
-                .chain(entry)
-                .max_by_key(|entry| entry.seq);
+            let is_newer = |entry: &Entry| newest.is_none_or(|newest| newest.seq < entry.seq);
+            let entry = self.check(entry)?.filter(is_newer);
+            newest = self.if_acceptable(log, entry)?.or(newest);
         }
         let Some(sync) = self.sync(&log, &host) else {
             return Ok(());
@@ -102,6 +95,29 @@ impl<S: LogStore> Groups<S> {
             self.send(host, &Said::Frames(vec![FrameBytes(&frame)]));
         }
         Ok(())
+    }
+
+    /// The post, if a host takes it from a member: its author is a member, or was one when it was written.
+    fn if_acceptable(
+        &mut self,
+        log: LogId,
+        entry: Option<Entry>,
+    ) -> Result<Option<Entry>, GroupsError> {
+        let is_former = |entry: &Entry| {
+            self.groups
+                .get(&log)
+                .is_none_or(|group| !group.has(&entry.author))
+        };
+        let Some(Entry { seq, author, .. }) = entry.filter(is_former) else {
+            return Ok(entry);
+        };
+        let envelope = self.logs.store().envelope(&log, seq);
+        let envelope = self.check(envelope.map_err(LogsError::Store))?;
+        let written_ms = envelope.and_then(|envelope| PostVerifier::claimed_ms(&envelope));
+        let rules = self.logs.rules();
+        Ok(written_ms
+            .filter(|written_ms| rules.predates_removal(&log, &author, *written_ms))
+            .and(entry))
     }
 
     /// Handles a frame if it answers an offer, and returns whether it did.

@@ -149,6 +149,16 @@ impl History {
         accounts.filter(move |it| self.has(it, role))
     }
 
+    /// When each account that is no member now was last removed.
+    pub(super) fn removals(&self) -> BTreeMap<Did, u64> {
+        let accounts = self.accounts.iter();
+        let removed =
+            accounts.filter(|(_, standing)| standing.removed_ms > 0 && standing.member_ms == 0);
+        removed
+            .map(|(account, standing)| (*account, standing.removed_ms))
+            .collect()
+    }
+
     /// Whether the roster gives this role to an account that has lost it.
     pub(super) fn forbids(&self, roster: &RosterSubject, role: Role) -> bool {
         let was_removed = |it: &Standing| it.removed_ms > 0 && it.since_ms(role) == 0;

@@ -202,6 +202,7 @@ fn read<S: LogStore>(
         let histories = store.rows(&super::rows::key(HISTORY_ROWS, log, &[]));
         for (key, value) in histories.map_err(unreadable)? {
             group.histories = from_slice(&value).map_err(|_| corrupt(&key))?;
+            rules.set_removals(*log, group.histories.merged.removals());
         }
         let shared = store.rows(&super::rows::key(super::rows::SHARED_KEY_ROWS, log, &[]));
         for (key, value) in shared.map_err(unreadable)? {

@@ -33,6 +33,8 @@ pub struct GroupRules {
     valid: [BTreeMap<[u8; 32], ValidPost>; 2],
     verified: u64,
     recovers_hosts: bool,
+    /// When each former member of a group was removed.
+    removals: BTreeMap<LogId, BTreeMap<Did, u64>>,
 }
 
 impl GroupRules {
@@ -47,6 +49,7 @@ impl GroupRules {
             valid: Default::default(),
             verified: 0,
             recovers_hosts: false,
+            removals: BTreeMap::new(),
         }
     }
 
@@ -113,6 +116,21 @@ impl GroupRules {
         self.recovers_hosts = true;
     }
 
+    /// Sets when a group's former members were removed, in Unix milliseconds. A host then also accepts their earlier
+    /// posts from a current member.
+    pub fn set_removals(&mut self, log: LogId, removals: BTreeMap<Did, u64>) {
+        self.removals.insert(log, removals);
+    }
+
+    /// Whether a post with this date is by a former member, and from before its removal.
+    pub fn predates_removal(&self, log: &LogId, author: &Did, written_ms: u64) -> bool {
+        let removed_ms = self
+            .removals
+            .get(log)
+            .and_then(|removals| removals.get(author));
+        removed_ms.is_some_and(|removed_ms| written_ms <= removed_ms.saturating_add(CLOCK_SKEW_MS))
+    }
+
     /// Accepts evicted posts again, as release 0.1.0 does. For tests and the simulator's broken variants.
     #[doc(hidden)]
     pub fn forget_evictions(&mut self) {
@@ -148,6 +166,7 @@ impl GroupRules {
 
     /// Forgets a group: it is neither served nor followed any more.
     pub fn forget(&mut self, log: &LogId) -> bool {
+        self.removals.remove(log);
         self.rosters.remove(log).is_some()
     }
 }
@@ -213,7 +232,13 @@ impl Rules for GroupRules {
         // Accept a former member's posts from earlier epochs if another holder forwards them, since
         // they may predate its removal.
         let left = post.epoch < roster.subject().epoch();
-        let handed_on = left && self.access(&log, from) == Access::Holder;
+        let handed_on = left
+            && match self.access(&log, from) {
+                Access::Holder => true,
+                // A member has it from a host, which may have lost it since.
+                Access::Member => self.predates_removal(&log, &author, post.written_ms),
+                Access::None => false,
+            };
         if !(handed_on || roster.subject().has(&author)) {
             return Err(Refusal::rules(&GroupError::NotAMember { group, author }));
         }
