@@ -11,7 +11,7 @@ use super::frame::{self, Named, Space, Turn};
 use super::id::{EnvelopeId, LogId, shared_place};
 use super::logs::{Closing, Logs, Result};
 use super::meta::Numbering;
-use super::outbox::{Misdated, Posting};
+use super::outbox::{Misdated, Posting, Waiting};
 use super::output::{Event, Failure, LogsError, NumberSource, Peer, Planned, QueuedFrame};
 use super::refusal::{NOT_ITS_AUTHOR, Refusal, is_numbered_anew, is_passing};
 use super::rules::Rules;
@@ -108,7 +108,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         }
         self.start_sync(log, with, now_ms)?;
         let mut plan = Planned::default();
-        for (_, _, envelope) in self.waiting_in_order(&log)? {
+        for Waiting { envelope, .. } in self.waiting_in_order(&log)? {
             plan.send += 1;
             plan.send_bytes += envelope.len() as u64;
         }

@@ -13,7 +13,7 @@ use super::frame::{Frame, Refused, Turn};
 use super::id::{EnvelopeId, LogId};
 use super::meta::{AUTHOR_ROWS, HANDOFF_SLOT, HEAD_ROWS, LogMeta, Numbering};
 use super::mutant::Mutant;
-use super::outbox::{Misdated, OUTBOX_ROWS, Outbox};
+use super::outbox::{Misdated, OUTBOX_ROWS, Outbox, PAGE_ROWS};
 use super::output::{
     Counters, Event, Failure, LogsError, NumberSource, Peer, PeerState, QueuedFrame,
 };
@@ -58,10 +58,11 @@ pub struct Logs<S: LogStore, R> {
 pub(super) const SLOT_ROWS: u8 = b'S';
 
 /// The row kinds whose keys start with a log ID.
-const LOG_ROWS: [u8; 6] = [
+const LOG_ROWS: [u8; 7] = [
     HEAD_ROWS,
     AUTHOR_ROWS,
     OUTBOX_ROWS,
+    PAGE_ROWS,
     TOMBSTONE_ROWS,
     SUMMARY_ROWS,
     FLOOR_ROWS,
@@ -188,6 +189,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         self.exchanges.retain(|(of, _), _| of != log);
         self.differences.retain(|(of, _), _| of != log);
         self.outboxes.remove(log);
+        self.stage.pages.retain(|(of, _), _| of != log);
         for kind in LOG_ROWS {
             let prefix: Vec<u8> = std::iter::once(kind).chain(log.0).collect();
             let rows = self.store.rows(&prefix).map_err(LogsError::Store)?;
@@ -476,6 +478,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                 self.stage.row(key, value);
             }
         }
+        self.stage_pages().map_err(|error| self.close(error))?;
         let changes = self.stage.take_changes();
         if !changes.is_empty() {
             if let Err(error) = self.store.commit(changes) {

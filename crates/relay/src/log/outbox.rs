@@ -7,6 +7,9 @@
 //! | key | value |
 //! |---|---|
 //! | `O`, log, envelope | a timestamp that strictly increases within the log, then the envelope |
+//! | `P`, log, page | `[1, [[timestamp, ID, envelope], …]]`: small envelopes that were written together |
+
+mod pages;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,6 +25,7 @@ use super::output::{Event, Failure, LogsError, NumberSource, Peer, QueuedFrame};
 use super::refusal::{Refusal, TOO_OLD};
 use super::rules::Rules;
 use super::store::LogStore;
+pub(super) use pages::{PAGE_ROWS, Page, Waiting};
 
 /// The size of the timestamp before an envelope in an outbox row.
 const WRITTEN_BYTES: usize = 8;
@@ -30,7 +34,7 @@ const WRITTEN_BYTES: usize = 8;
 /// to store it under its number. At the limit, all are dropped.
 const CACHED_MAX: usize = 4_096;
 
-/// Larger envelopes are not cached.
+/// Larger envelopes are not cached, and have a row of their own.
 const CACHED_ENVELOPE_MAX_BYTES: usize = 1_024;
 
 pub(super) const OUTBOX_ROWS: u8 = b'O';
@@ -64,8 +68,10 @@ impl Misdated {
 /// The state of one log's outbox. The envelopes themselves stay in the store.
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
-    /// The timestamp of every waiting envelope.
-    waiting: BTreeMap<EnvelopeId, u64>,
+    waiting: BTreeMap<EnvelopeId, Slot>,
+    /// How many envelopes wait in each page.
+    page_sizes: BTreeMap<u64, usize>,
+    last_page: u64,
     newest_ms: u64,
     unsent: BTreeSet<(u64, EnvelopeId)>,
     /// Sent, and not answered yet.
@@ -76,6 +82,14 @@ pub(super) struct Outbox {
     active_ms: u64,
     /// Whether sending waits for the next reconciliation.
     paused: bool,
+}
+
+/// When a waiting envelope was written, and where it is stored.
+#[derive(Debug, Clone, Copy)]
+struct Slot {
+    written_ms: u64,
+    /// `None` if it has a row of its own.
+    page: Option<u64>,
 }
 
 /// The first step of a reconciliation, which sends the outbox.
@@ -104,26 +118,35 @@ impl Outbox {
         self.waiting.contains_key(id)
     }
 
-    fn insert(&mut self, id: EnvelopeId, written_ms: u64) {
-        self.remove(&id);
-        self.waiting.insert(id, written_ms);
+    fn insert(&mut self, id: EnvelopeId, written_ms: u64, page: Option<u64>) {
+        self.waiting.insert(id, Slot { written_ms, page });
         self.unsent.insert((written_ms, id));
         self.newest_ms = self.newest_ms.max(written_ms);
+        if let Some(page) = page {
+            *self.page_sizes.entry(page).or_default() += 1;
+            self.last_page = self.last_page.max(page);
+        }
     }
 
-    fn remove(&mut self, id: &EnvelopeId) {
-        if let Some(written_ms) = self.waiting.remove(id) {
-            self.unsent.remove(&(written_ms, *id));
-            self.in_flight.remove(&(written_ms, *id));
-        }
+    /// Returns the page that held the envelope.
+    fn remove(&mut self, id: &EnvelopeId) -> Option<u64> {
+        let Slot { written_ms, page } = self.waiting.remove(id)?;
+        self.unsent.remove(&(written_ms, *id));
+        self.in_flight.remove(&(written_ms, *id));
         if self.waiting.is_empty() {
             self.newest_ms = 0;
         }
+        let page = page?;
+        match self.page_sizes.get_mut(&page) {
+            Some(size) if *size > 1 => *size -= 1,
+            _ => _ = self.page_sizes.remove(&page),
+        }
+        Some(page)
     }
 
     /// The host acknowledged or refused an envelope. `must_retry` says that it refused it for now.
     pub(super) fn answered(&mut self, id: &EnvelopeId, must_retry: bool, now_ms: u64) {
-        if let Some(written_ms) = self.waiting.get(id) {
+        if let Some(Slot { written_ms, .. }) = self.waiting.get(id) {
             self.in_flight.remove(&(*written_ms, *id));
             self.paused |= must_retry;
             self.active_ms = now_ms;
@@ -158,7 +181,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     /// # Errors
     /// The store fails.
     pub fn waiting(&mut self, log: &LogId) -> Closing<usize, S> {
-        if self.is_broken(Mutant::CountTheStored) {
+        if self.is_broken(Mutant::CountTheStored) && self.stage.pages.is_empty() {
             self.outboxes.remove(log);
         }
         Ok(self.outbox(log)?.waiting.len())
@@ -169,8 +192,13 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     pub(super) fn outbox(&mut self, log: &LogId) -> Closing<&mut Outbox, S> {
         if !self.outboxes.contains_key(log) {
             let mut outbox = Outbox::default();
-            for (written_ms, id, _) in self.waiting_in_order(log)? {
-                outbox.insert(id, written_ms);
+            for waiting in self.stored_singles(log, None)? {
+                outbox.insert(waiting.id, waiting.written_ms, None);
+            }
+            for (number, page) in self.stored_pages(log, None)? {
+                for waiting in page.0 {
+                    outbox.insert(waiting.id, waiting.written_ms, Some(number));
+                }
             }
             outbox.paused = !outbox.waiting.is_empty();
             self.outboxes.insert(*log, outbox);
@@ -188,24 +216,45 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     ) -> Closing<(), S> {
         let stamp_ms = self.stamp_ms(now_ms);
         let outbox = self.outbox(&log)?;
+        if outbox.contains(&id) {
+            return Ok(());
+        }
         let written_ms = stamp_ms.max(outbox.newest_ms.saturating_add(1));
-        outbox.insert(id, written_ms);
-        if self.cached_posts.len() >= CACHED_MAX {
-            self.cached_posts.clear();
-        }
-        if envelope.len() <= CACHED_ENVELOPE_MAX_BYTES {
-            self.cached_posts.insert(id, envelope.to_vec());
-        }
-        let row = [&written_ms.to_be_bytes()[..], envelope].concat();
-        self.stage.row(outbox_key(&log, Some(&id)), Some(row));
+        let envelope = envelope.to_vec();
+        self.stage_waiting(
+            log,
+            Waiting {
+                written_ms,
+                id,
+                envelope,
+            },
+        )
+    }
+
+    fn stage_waiting(&mut self, log: LogId, waiting: Waiting) -> Closing<(), S> {
+        let Waiting { written_ms, id, .. } = waiting;
+        let page = if waiting.envelope.len() <= CACHED_ENVELOPE_MAX_BYTES {
+            if self.cached_posts.len() >= CACHED_MAX {
+                self.cached_posts.clear();
+            }
+            self.cached_posts.insert(id, waiting.envelope.clone());
+            Some(self.add_to_page(log, waiting)?)
+        } else {
+            let row = [&written_ms.to_be_bytes()[..], &waiting.envelope].concat();
+            self.stage.row(outbox_key(&log, Some(&id)), Some(row));
+            None
+        };
+        self.outbox(&log)?.insert(id, written_ms, page);
         Ok(())
     }
 
     /// Removes an envelope from the outbox, once it has a number or can never get one.
     pub(super) fn remove_from_outbox(&mut self, log: &LogId, id: &EnvelopeId) -> Closing<(), S> {
-        self.outbox(log)?.remove(id);
         self.cached_posts.remove(id);
-        self.stage.row(outbox_key(log, Some(id)), None);
+        match self.outbox(log)?.remove(id) {
+            Some(page) => _ = self.stage.pages.entry((*log, page)).or_default(),
+            None => self.stage.row(outbox_key(log, Some(id)), None),
+        }
         Ok(())
     }
 
@@ -232,7 +281,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         outbox.unsent = outbox
             .waiting
             .iter()
-            .map(|(id, written_ms)| (*written_ms, *id))
+            .map(|(id, slot)| (slot.written_ms, *id))
             .collect();
         if let Some(peer) = self.peers.get_mut(&host) {
             peer.owed
@@ -299,7 +348,12 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         if self.meta(&log)?.numbering != Numbering::Own {
             return Ok(false);
         }
-        for (written_ms, id, envelope) in self.waiting_in_order(&log)? {
+        for Waiting {
+            written_ms,
+            id,
+            envelope,
+        } in self.waiting_in_order(&log)?
+        {
             if self.stage.is_full() {
                 return Ok(true);
             }
@@ -319,9 +373,14 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                 // The former host had numbered it, and it was evicted here since.
                 Err(Failure::Refused(refusal)) if refusal.code() == EVICTED => {}
                 Err(Failure::Refused(Refusal::Busy)) => {
-                    let row = [&written_ms.to_be_bytes()[..], &envelope].concat();
-                    self.stage.row(outbox_key(&log, Some(&id)), Some(row));
-                    self.outbox(&log)?.insert(id, written_ms);
+                    self.stage_waiting(
+                        log,
+                        Waiting {
+                            written_ms,
+                            id,
+                            envelope,
+                        },
+                    )?;
                     return Ok(true);
                 }
                 Err(Failure::Refused(refusal)) => {
@@ -353,7 +412,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     /// # Errors
     /// The store fails.
     pub fn give_up_waiting(&mut self, log: &LogId, before_ms: u64) -> Closing<(), S> {
-        for (written_ms, id, _) in self.waiting_in_order(log)? {
+        for Waiting { written_ms, id, .. } in self.waiting_in_order(log)? {
             if written_ms < before_ms {
                 let code = Refusal::TooOld { log: *log }.code().to_owned();
                 self.remove_from_outbox(log, &id)?;
@@ -364,21 +423,37 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(())
     }
 
-    /// The durable outbox in write order, as (timestamp, ID, envelope).
-    pub(super) fn waiting_in_order(
+    /// The durable outbox in write order.
+    pub(super) fn waiting_in_order(&mut self, log: &LogId) -> Closing<Vec<Waiting>, S> {
+        let mut all = self.stored_singles(log, None)?;
+        all.extend(
+            self.stored_pages(log, None)?
+                .into_iter()
+                .flat_map(|(_, page)| page.0),
+        );
+        all.sort_by_key(|waiting| waiting.written_ms);
+        Ok(all)
+    }
+
+    /// The durable envelopes that have a row of their own, or `only` one of them.
+    fn stored_singles(
         &mut self,
         log: &LogId,
-    ) -> Closing<Vec<(u64, EnvelopeId, Vec<u8>)>, S> {
-        let rows = self.store.rows(&outbox_key(log, None));
-        let rows = rows.map_err(LogsError::Store)?.into_iter();
-        let waits = |(key, row): (Vec<u8>, Vec<u8>)| {
-            let (written_ms, envelope) = row.split_first_chunk()?;
-            let written_ms = u64::from_be_bytes(*written_ms);
-            Some((written_ms, outbox_id(&key)?, envelope.to_vec()))
-        };
-        let mut waiting: Vec<_> = rows.filter_map(waits).collect();
-        waiting.sort_by_key(|it| it.0);
-        Ok(waiting)
+        only: Option<&EnvelopeId>,
+    ) -> Closing<Vec<Waiting>, S> {
+        let rows = self
+            .store
+            .rows(&outbox_key(log, only))
+            .map_err(LogsError::Store)?;
+        let singles = rows.iter().filter_map(|(key, row)| {
+            let (written_ms, envelope) = row.split_first_chunk::<WRITTEN_BYTES>()?;
+            Some(Waiting {
+                written_ms: u64::from_be_bytes(*written_ms),
+                id: outbox_id(key)?,
+                envelope: envelope.to_vec(),
+            })
+        });
+        Ok(singles.collect())
     }
 
     pub(super) fn in_outbox(
@@ -400,13 +475,12 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         log: &LogId,
         id: &EnvelopeId,
     ) -> Closing<Option<(u64, Vec<u8>)>, S> {
-        let key = outbox_key(log, Some(id));
-        let rows = self.store.rows(&key).map_err(LogsError::Store)?;
-        let row = rows.into_iter().find(|it| it.0 == key);
-        Ok(row.and_then(|(_, row)| {
-            let (written_ms, envelope) = row.split_first_chunk::<WRITTEN_BYTES>()?;
-            Some((u64::from_be_bytes(*written_ms), envelope.to_vec()))
-        }))
+        let stored = match self.outbox(log)?.waiting.get(id).and_then(|slot| slot.page) {
+            Some(page) => self.stored_page(log, page)?.0,
+            None => self.stored_singles(log, Some(id))?,
+        };
+        let found = stored.into_iter().find(|waiting| waiting.id == *id);
+        Ok(found.map(|waiting| (waiting.written_ms, waiting.envelope)))
     }
 }
 

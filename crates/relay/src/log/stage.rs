@@ -2,6 +2,7 @@
 
 use super::bounds::{STAGED_MAX, STAGED_MAX_BYTES};
 use super::id::{EnvelopeId, LogId};
+use super::outbox::Page;
 use super::output::{Event, QueuedFrame};
 use super::store::{Change, Entry};
 use overlane_core::Did;
@@ -17,6 +18,8 @@ pub(super) struct Stage {
     gone_ids: BTreeSet<(LogId, EnvelopeId)>,
     pub(super) tombstones: BTreeSet<(LogId, EnvelopeId)>,
     pub(super) metas: BTreeSet<LogId>,
+    /// The changed pages of outboxes.
+    pub(super) pages: BTreeMap<(LogId, u64), Page>,
     /// Frames to queue, in this order, once the transaction is durable.
     pub(super) owed: Vec<(Did, QueuedFrame)>,
     pub(super) events: Vec<Event>,
@@ -28,11 +31,16 @@ impl Stage {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.changes.is_empty() && self.owed.is_empty() && self.events.is_empty()
+        !self.has_changes() && self.owed.is_empty() && self.events.is_empty()
     }
 
     pub(super) fn has_changes(&self) -> bool {
-        !self.changes.is_empty()
+        !self.changes.is_empty() || !self.pages.is_empty()
+    }
+
+    /// Counts bytes that become a row at the commit.
+    pub(super) fn reserve(&mut self, bytes: usize) {
+        self.bytes += bytes;
     }
 
     /// The staged number of an envelope, or `Some(None)` if its removal is staged.
