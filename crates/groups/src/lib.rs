@@ -85,7 +85,9 @@ pub use idempotency::POST_KEY_KEPT_MS;
 pub use invitation::Admissions;
 pub use leaving::{LEAVING_MAX, LEAVING_MS};
 pub use open::{OpenError, Own};
-pub use order::{GAP_WAIT_MAX_MS, GAP_WAIT_MS, Gap};
+pub use order::{
+    BadGroupCursor, CURSOR_SPANS_MAX, CursorPage, GAP_WAIT_MAX_MS, GAP_WAIT_MS, Gap, GroupCursor,
+};
 pub use overlane_relay::log::group::GROUPS_MAX;
 pub use past_rosters::{EARLIER_MAX, EARLIER_MAX_BYTES};
 pub use quiet::{QUIET_SYNC_MS, REMINDERS_MAX};

@@ -5,7 +5,9 @@ use overlane_relay::log::{Entry, LogId, LogStore, LogsError};
 
 use super::order::Run;
 use super::state::Group;
-use super::{EVERY_MS, Groups, GroupsError, Now, PAGE_MAX, Page, PostView};
+use super::{
+    CursorPage, EVERY_MS, GroupCursor, Groups, GroupsError, Now, PAGE_MAX, Page, PostView,
+};
 
 /// A page ends once its posts exceed this size.
 const PAGE_BYTES: usize = 4 * 1024 * 1024;
@@ -20,7 +22,43 @@ pub struct Backlog {
     pub posts: u64,
 }
 
+/// A page, and the nonce of each of its posts.
+pub(super) struct StoredPage {
+    pub(super) page: Page,
+    nonces: Vec<Option<[u8; 24]>>,
+}
+
 impl<S: LogStore> Groups<S> {
+    /// Reads up to `most` posts after a cursor. A page can be empty although more posts follow.
+    ///
+    /// # Errors
+    /// The group is unknown or not the cursor's, or the store fails.
+    pub fn read_after(
+        &mut self,
+        group: GroupId,
+        mut cursor: GroupCursor,
+        most: usize,
+        now: Now,
+    ) -> Result<CursorPage, GroupsError> {
+        self.note(now);
+        if let Some(other) = cursor.group().filter(|other| *other != group) {
+            return Err(GroupsError::NotKnown { group: other });
+        }
+        let (own, to) = (self.did, cursor.number().saturating_add(PAGE_MAX as u64));
+        cursor.align(group, own, &self.number_up_to(group, to, now)?.order);
+        let StoredPage { page, nonces } = self.page(group, cursor.number(), most, true, now)?;
+        let mut read = CursorPage {
+            posts: Vec::with_capacity(page.posts.len()),
+            cursor,
+            missed: 0,
+            has_more: page.next.is_some(),
+        };
+        for (post, nonce) in page.posts.into_iter().zip(nonces) {
+            read.pass(post, nonce);
+        }
+        Ok(read)
+    }
+
     /// Counts the posts from number `from` on, without reading them.
     ///
     /// # Errors
@@ -59,7 +97,7 @@ impl<S: LogStore> Groups<S> {
         most: usize,
         complete: bool,
         now: Now,
-    ) -> Result<Page, GroupsError> {
+    ) -> Result<StoredPage, GroupsError> {
         let (log, most) = (LogId::group(group), most.clamp(1, PAGE_MAX));
         if let Some(known) = self.groups.get_mut(&log) {
             known.order.note_reader(from, now.wall_ms);
@@ -74,6 +112,7 @@ impl<S: LogStore> Groups<S> {
         }
         let mut next = entries.get(most).map(|(number, _)| *number).or(unnumbered);
         let mut posts = Vec::with_capacity(entries.len());
+        let mut nonces = Vec::with_capacity(entries.len());
         let mut bytes = 0;
         for (number, entry) in entries.iter().take(most) {
             if bytes > PAGE_BYTES {
@@ -87,14 +126,17 @@ impl<S: LogStore> Groups<S> {
             };
             let known = self.groups.get(&log);
             let known = known.ok_or(GroupsError::NotKnown { group })?;
-            let post = view_post(known, *number, entry, &envelope);
+            let stored = StoredPost::read(&envelope).ok();
+            let post = view_post(known, *number, entry, stored);
             if complete && self.awaits_roster(known, &post, entry, now) {
                 next = None;
                 break;
             }
             posts.push(post);
+            nonces.push(stored.map(|stored| *stored.nonce()));
         }
-        Ok(Page { posts, next })
+        let page = Page { posts, next };
+        Ok(StoredPage { page, nonces })
     }
 
     /// Finishes the numbering of stored posts, as far as number `to`.
@@ -190,8 +232,7 @@ impl<S: LogStore> Groups<S> {
 }
 
 /// Decrypts a stored post. Its signatures were verified when it arrived.
-fn view_post(known: &Group, number: u64, entry: &Entry, envelope: &[u8]) -> PostView {
-    let post = StoredPost::read(envelope).ok();
+fn view_post(known: &Group, number: u64, entry: &Entry, post: Option<StoredPost<'_>>) -> PostView {
     let open = |post: StoredPost<'_>| post.open(entry.author, known.keys.get(&post.epoch())?).ok();
     PostView {
         seq: number,

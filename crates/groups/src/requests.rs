@@ -49,7 +49,7 @@ impl<S: LogStore> Groups<S> {
                 from,
                 most,
                 complete,
-            } => Reply::Page(self.page(group, from, most, complete, now)?),
+            } => Reply::Page(self.page(group, from, most, complete, now)?.page),
             Ask::Numbers => Reply::Numbers(self.numbers()),
             Ask::Sync { group, with } => {
                 self.check_waiting()?;
@@ -212,7 +212,10 @@ impl<S: LogStore> Groups<S> {
             let id = self.post_with_room(log, envelope, now)?;
             self.wrote(&log, mark);
             record(self, id);
-            posted.push(self.posted(&log, id)?);
+            posted.push(match own {
+                true => self.posted(&log, id)?,
+                false => Posted { id, seq: None },
+            });
         }
         if !hosts {
             self.sync_soon(&log, now);

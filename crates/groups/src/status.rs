@@ -35,6 +35,8 @@ pub struct GroupStatus {
     pub held_since_ms: Option<u64>,
     /// The latest gaps that were skipped, oldest first.
     pub gaps: Vec<Gap>,
+    /// The accounts that have posted, with release 0.5.0 or later.
+    pub authors: Vec<Did>,
 }
 
 /// The count of a member's unconfirmed posts within a range of its log.
@@ -74,6 +76,7 @@ impl<S: LogStore> Groups<S> {
             held,
             held_since_ms: waited_ms.map(|waited_ms| now.wall_ms.saturating_sub(waited_ms)),
             gaps: known.order.gaps().to_vec(),
+            authors: known.order.authors(),
         })
     }
 

@@ -17,7 +17,7 @@ use overlane_core::identity::AccountKey;
 use overlane_core::seal::SealingKey;
 use overlane_peer::groups::{Ask, Reply};
 use tokio::sync::broadcast;
-use tokio::time::{Duration, timeout};
+use tokio::time::{Duration, Instant, timeout};
 
 pub use invitation::GroupInvitation;
 pub use overlane_core::group::{GROUP_HOSTS_MAX, GROUP_MEMBERS_MAX, GroupId, POST_BODY_MAX_BYTES};
@@ -32,7 +32,9 @@ pub use overlane_peer::groups::{
 
 pub use follow::Follow;
 pub use overlane_delivery::{SUBSCRIPTION_MAX_BYTES, SUBSCRIPTION_WINDOW, SUBSCRIPTIONS_MAX};
-pub use overlane_peer::groups::{Backlog, Gap, GroupStatus};
+pub use overlane_peer::groups::{
+    Backlog, BadGroupCursor, CursorPage, Gap, GroupCursor, GroupStatus,
+};
 pub use posting::{PostOptions, PostedBatch};
 pub(crate) use subscriptions::feed_subscriptions;
 pub use subscriptions::{
@@ -253,6 +255,38 @@ impl Group {
         self.page(from, most).await
     }
 
+    /// Like [`read`](Self::read), from a cursor, which stays valid if this node goes back in time. Store the page's
+    /// cursor together with the effects of its posts. The page is empty only if no post comes within `wait`.
+    ///
+    /// # Errors
+    /// [`GroupsError::NotKnown`] if the node has left the group, or the cursor is of another group.
+    pub async fn read_after(
+        &self,
+        mut cursor: GroupCursor,
+        most: usize,
+        wait: Duration,
+    ) -> Result<CursorPage, GroupsError> {
+        let started = Instant::now();
+        loop {
+            let mut events = self.node.group_events();
+            let mut page = self
+                .node
+                .parts()
+                .groups
+                .read_after(self.id, cursor, most)
+                .await?;
+            let left = wait.saturating_sub(started.elapsed());
+            if !page.posts.is_empty() || !page.has_more && left.is_zero() {
+                self.hide_refused(&mut page.posts);
+                return Ok(page);
+            }
+            if !page.has_more {
+                let _ = timeout(left, subscriptions::changed(&mut events, self.id)).await;
+            }
+            cursor = page.cursor;
+        }
+    }
+
     /// Streams stored posts and then new ones, starting at number `from`, in the order of
     /// [`read`](Self::read).
     pub fn follow(&self, from: u64) -> Follow {
@@ -344,14 +378,18 @@ impl Group {
         };
         match self.asked(ask).await? {
             Reply::Page(mut page) => {
-                // A hidden post keeps its number, and is readable once its author is accepted.
-                let contacts = self.node.contacts().list();
-                for post in &mut page.posts {
-                    post.body.take_if(|_| !contacts.shows_posts(post.author));
-                }
+                self.hide_refused(&mut page.posts);
                 Ok(page)
             }
             _ => Err(GroupsError::Closed),
+        }
+    }
+
+    /// A hidden post keeps its number, and is readable once its author is accepted.
+    fn hide_refused(&self, posts: &mut [PostView]) {
+        let contacts = self.node.contacts().list();
+        for post in posts {
+            post.body.take_if(|_| !contacts.shows_posts(post.author));
         }
     }
 

@@ -23,6 +23,8 @@ pub(super) struct Author {
     pub(super) horizon: Place,
     /// The highest place that any post waits for.
     pub(super) highest: Place,
+    /// The highest place that was passed without all of the posts before it.
+    pub(super) skipped_to: Place,
     /// Whether the current wait is over, and its gaps are being skipped.
     pub(super) is_overdue: bool,
 }
@@ -41,6 +43,13 @@ impl Author {
             self.streams.remove(0);
         }
         self.streams.push(Place { count, ..place });
+    }
+
+    /// Records that the posts which are missing before `place` will be out of order if they arrive.
+    pub(super) fn skip_to(&mut self, place: Place) {
+        if self.missing_before(place) > 0 {
+            self.skipped_to = self.skipped_to.max(place);
+        }
     }
 
     /// Counts a post that waits for `place`. One that narrows a gap restarts the wait.

@@ -10,7 +10,7 @@
 //! - **In the author's order.** A post that arrives before its predecessor is held. Other authors
 //!   are not delayed.
 //! - **No endless wait.** A gap that stays open is skipped and recorded. A post that fills it later
-//!   gets the next number.
+//!   gets the next number, and is counted as late.
 //! - **Durable with the log.** The state changes only in the log's own transactions.
 //! - **No cost per post.** Posts that arrive in order take no memory and no row.
 //!
@@ -18,6 +18,7 @@
 //! followers thus compute the same ones.
 
 mod author;
+mod cursor;
 mod mark;
 mod numbers;
 mod pass;
@@ -36,6 +37,7 @@ use overlane_relay::log::{EnvelopeId, LogId, LogStore, Numbering};
 use super::state::Stage;
 use super::{EVERY_MS, Effect, GroupEvent, Groups, GroupsError, Now};
 use author::Author;
+pub use cursor::{BadGroupCursor, CURSOR_SPANS_MAX, CursorPage, GroupCursor};
 use mark::{Marker, Place};
 use numbers::Numbers;
 pub(super) use numbers::Run;
@@ -66,6 +68,8 @@ pub struct Gap {
     pub missing: u64,
     /// When the node stopped waiting, in Unix milliseconds.
     pub skipped_ms: u64,
+    /// How many of the posts have arrived since, and were read after later ones.
+    pub late: u64,
 }
 
 /// The reading order of one log.
@@ -97,6 +101,8 @@ pub(super) struct Order {
     was_reverted: bool,
 
     // The rest is not stored.
+    /// The term of this run, once it is drawn.
+    term: Option<u64>,
     /// Whether this process created or joined the group.
     is_new: bool,
     is_changed: bool,
@@ -130,6 +136,7 @@ impl Default for Order {
             copy: 0,
             restored_ms: 0,
             was_reverted: false,
+            term: None,
             is_new: true,
             is_changed: true,
             changed_authors: BTreeSet::new(),
@@ -162,6 +169,11 @@ impl Order {
         let waiting = || self.authors.values().filter(|author| author.held > 0);
         let waited_ms = waiting().map(|author| now_ms.saturating_sub(author.since_ms));
         (waiting().map(|author| author.held).sum(), waited_ms.max())
+    }
+
+    /// The authors of the stored posts that carry a mark.
+    pub(super) fn authors(&self) -> Vec<Did> {
+        self.authors.keys().copied().collect()
     }
 
     pub(super) fn gaps(&self) -> &[Gap] {
@@ -227,7 +239,20 @@ impl Order {
             author,
             missing,
             skipped_ms,
+            late: 0,
         });
+    }
+
+    /// Counts a post that is read after a later one of its author. Its gap has no record yet if the post was taken for
+    /// evicted.
+    fn record_late(&mut self, log: &LogId, author: Did, now_ms: u64) {
+        let has_room = |gap: &Gap| gap.author == author && gap.late < gap.missing;
+        if !self.gaps.iter().any(has_room) {
+            self.record_gap(log, author, 1, now_ms);
+        }
+        if let Some(gap) = self.gaps.iter_mut().rfind(|gap| has_room(gap)) {
+            gap.late += 1;
+        }
     }
 }
 
@@ -281,6 +306,10 @@ impl<S: LogStore> Groups<S> {
     fn advance_order(&mut self, log: LogId, staged: &[Arrival], now: Now) -> pass::Passed<(), S> {
         self.restart_if_emptied(&log)?;
         let (follows, limit) = self.scan_limit(&log)?;
+        let Some(group) = self.groups.get_mut(&log) else {
+            return Ok(());
+        };
+        let order = &mut group.order;
         let context = Context {
             log,
             own: self.did,
@@ -288,11 +317,10 @@ impl<S: LogStore> Groups<S> {
             limit,
             now_ms: self.logs.stamp_ms(now.wall_ms),
             wall_ms: now.wall_ms,
+            term: *order
+                .term
+                .get_or_insert_with(|| new_term(&self.seed, self.drawn, now.wall_ms)),
         };
-        let Some(group) = self.groups.get_mut(&log) else {
-            return Ok(());
-        };
-        let order = &mut group.order;
         order.note_store(self.copy, self.restored_ms);
         let outcome = Pass::new(order, self.logs.store(), context).run(staged)?;
         let is_syncing = group
@@ -355,4 +383,10 @@ impl<S: LogStore> Groups<S> {
             .or_else(expected)
             .unwrap_or(seq)
     }
+}
+
+/// A snapshot of the memory repeats the seed, but not the time.
+fn new_term(seed: &[u8; 32], drawn: u64, wall_ms: u64) -> u64 {
+    let hash = blake3::keyed_hash(seed, [drawn, wall_ms].map(u64::to_be_bytes).as_flattened());
+    u64::from_be_bytes(hash.as_bytes().first_chunk().copied().unwrap_or_default())
 }

@@ -10,7 +10,18 @@ pub(super) const RUNS_PER_ROW: usize = 64;
 const NUMBERS_PER_MS: u64 = 1_000;
 
 /// The size of a jump if the clock is behind.
-const JUMP_MIN: u64 = 1_000_000_000;
+pub(super) const JUMP_MIN: u64 = 1_000_000_000;
+
+/// The most terms that a log remembers.
+pub(super) const TERMS_MAX: usize = 32;
+
+/// The numbers that one run of the node has given. See [`cursor`](super::cursor).
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Term {
+    /// Random.
+    pub(super) id: u64,
+    pub(super) first: u64,
+}
 
 /// `len` posts whose numbers start at `number`, and which the log stores from `seq` on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,6 +74,8 @@ pub(super) struct Numbers {
     pub(super) sealed_to: u64,
     /// Whether any post has a number that differs from its place in the log.
     pub(super) is_shifted: bool,
+    /// Oldest first.
+    pub(super) terms: Vec<Term>,
 }
 
 impl Default for Numbers {
@@ -72,11 +85,26 @@ impl Default for Numbers {
             open: Vec::new(),
             sealed_to: 0,
             is_shifted: false,
+            terms: Vec::new(),
         }
     }
 }
 
 impl Numbers {
+    /// Makes the next numbers belong to this term.
+    pub(super) fn enter_term(&mut self, id: u64) {
+        if self.terms.last().is_some_and(|term| term.id == id) {
+            return;
+        }
+        if self.terms.len() >= TERMS_MAX {
+            self.terms.remove(0);
+        }
+        self.terms.push(Term {
+            id,
+            first: self.next,
+        });
+    }
+
     /// Gives the next number to the post at `seq`. Returns the runs that must now get their own row.
     pub(super) fn push(&mut self, seq: u64) -> Option<Vec<Run>> {
         let number = self.next;

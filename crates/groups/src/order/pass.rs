@@ -51,6 +51,8 @@ pub(super) struct Context {
     /// The store's time.
     pub(super) now_ms: u64,
     pub(super) wall_ms: u64,
+    /// The term of the numbers that it gives.
+    pub(super) term: u64,
 }
 
 /// What a pass did.
@@ -179,6 +181,9 @@ impl<'a, S: LogStore> Pass<'a, S> {
             self.outcome.has_held = true;
             return Ok(None);
         }
+        if !is_inherited {
+            author.skip_to(mark.after);
+        }
         let number = self.release(post);
         self.release_followers()?;
         Ok(Some(number))
@@ -189,6 +194,9 @@ impl<'a, S: LogStore> Pass<'a, S> {
         if order.was_reverted && seq >= order.inherited_below {
             order.was_reverted = false;
             order.numbers.jump(self.context.wall_ms);
+        }
+        if order.numbers.next >= order.inherited_below {
+            order.numbers.enter_term(self.context.term);
         }
         let number = order.numbers.next;
         let sealed = order.numbers.push(seq);
@@ -207,8 +215,13 @@ impl<'a, S: LogStore> Pass<'a, S> {
         let author = self.order.author(post.author);
         author.reach(end);
         author.last_seq = author.last_seq.max(post.seq);
+        let is_late = end <= author.skipped_to;
         if author.held > 0 {
             self.unblock(post.author, end);
+        }
+        if is_late {
+            self.order
+                .record_late(&self.context.log, post.author, self.context.wall_ms);
         }
         self.number(post.seq)
     }
@@ -264,6 +277,7 @@ impl<'a, S: LogStore> Pass<'a, S> {
                     break;
                 };
                 let missing = author.missing_before(post.mark.after);
+                author.skip_to(post.mark.after);
                 author.reach(post.mark.after);
                 self.order
                     .record_gap(&log, did, missing.into(), self.context.wall_ms);

@@ -6,7 +6,7 @@ use overlane_relay::log::{LogId, LogStore, LogsError, Row};
 
 use super::author::{Author, STREAMS_MAX};
 use super::mark::{Mark, Marker, Place};
-use super::numbers::{Numbers, RUNS_PER_ROW, Run};
+use super::numbers::{Numbers, RUNS_PER_ROW, Run, TERMS_MAX, Term};
 use super::pass::Passed;
 use super::{BRANCH_DEPTH_MAX, GAPS_MAX, Gap, Order};
 use crate::rows::{AUTHOR_ORDER_ROWS, HELD_ROWS, ORDER_ROWS, RUN_ROWS, key, of_key};
@@ -147,11 +147,14 @@ impl Encode for Order {
     fn encode(&self, writer: &mut Writer) {
         let numbers = &self.numbers;
         writer
-            .array(17)
+            .array(18)
             .value(&ROW_VERSION)
             .uint(numbers.next)
             .list(&numbers.open);
-        writer.uint(numbers.sealed_to).boolean(numbers.is_shifted);
+        writer
+            .uint(numbers.sealed_to)
+            .boolean(numbers.is_shifted)
+            .list(&numbers.terms);
         writer
             .uint(self.scanned)
             .uint(self.inherited_below)
@@ -174,13 +177,14 @@ impl Encode for Order {
 
 impl<'a> Decode<'a> for Order {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        expect_row(reader, 16)?;
+        expect_row(reader, 17)?;
         Ok(Self {
             numbers: Numbers {
                 next: reader.uint()?,
                 open: reader.list(RUNS_PER_ROW)?,
                 sealed_to: reader.uint()?,
                 is_shifted: reader.boolean()?,
+                terms: reader.list(TERMS_MAX)?,
             },
             scanned: reader.uint()?,
             inherited_below: reader.uint()?,
@@ -220,7 +224,7 @@ impl<'a> Decode<'a> for Unblocked {
 impl Encode for Author {
     fn encode(&self, writer: &mut Writer) {
         writer
-            .array(7)
+            .array(8)
             .value(&ROW_VERSION)
             .list(&self.streams)
             .uint(self.last_seq);
@@ -228,13 +232,14 @@ impl Encode for Author {
             .uint(self.held)
             .uint(self.since_ms)
             .value(&self.horizon)
-            .value(&self.highest);
+            .value(&self.highest)
+            .value(&self.skipped_to);
     }
 }
 
 impl<'a> Decode<'a> for Author {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        expect_row(reader, 6)?;
+        expect_row(reader, 7)?;
         Ok(Self {
             streams: reader.list(STREAMS_MAX)?,
             last_seq: reader.uint()?,
@@ -242,6 +247,7 @@ impl<'a> Decode<'a> for Author {
             since_ms: reader.uint()?,
             horizon: reader.value()?,
             highest: reader.value()?,
+            skipped_to: reader.value()?,
             is_overdue: false,
         })
     }
@@ -284,23 +290,41 @@ impl<'a> Decode<'a> for Run {
     }
 }
 
+impl Encode for Term {
+    fn encode(&self, writer: &mut Writer) {
+        writer.array(2).uint(self.id).uint(self.first);
+    }
+}
+
+impl<'a> Decode<'a> for Term {
+    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
+        reader.expect_array(2)?;
+        Ok(Self {
+            id: reader.uint()?,
+            first: reader.uint()?,
+        })
+    }
+}
+
 impl Encode for Gap {
     fn encode(&self, writer: &mut Writer) {
         writer
-            .array(3)
+            .array(4)
             .value(&self.author)
             .uint(self.missing)
-            .uint(self.skipped_ms);
+            .uint(self.skipped_ms)
+            .uint(self.late);
     }
 }
 
 impl<'a> Decode<'a> for Gap {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(3)?;
+        reader.expect_array(4)?;
         Ok(Self {
             author: reader.value()?,
             missing: reader.uint()?,
             skipped_ms: reader.uint()?,
+            late: reader.uint()?,
         })
     }
 }

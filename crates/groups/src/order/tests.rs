@@ -99,6 +99,7 @@ impl Reader {
             limit: self.last_seq + 1,
             now_ms: NOW_MS,
             wall_ms: NOW_MS,
+            term: self.last_seq,
         };
         let outcome = Pass::new(order, &mut self.store, context)
             .run(staged)
@@ -270,6 +271,7 @@ fn a_gap_holds_only_its_author_and_is_then_reported() {
         author: ANN,
         missing: 4,
         skipped_ms: NOW_MS,
+        late: 1,
     };
     assert_eq!(
         (reader.order().gaps(), reader.order().held(NOW_MS).0),
@@ -292,6 +294,16 @@ fn a_follower_does_not_wait_for_what_its_host_has_evicted() {
         (11..).zip(written[10..].to_vec()).collect::<Vec<_>>()
     );
     assert_eq!(reader.order().gaps(), []);
+    // Another host still had two of them.
+    reader.receive(ANN, &written[8..10]);
+    assert!(matches!(
+        reader.order().gaps(),
+        [Gap {
+            missing: 2,
+            late: 2,
+            ..
+        }]
+    ));
     // In a log that is out of order, the first post seen need not be the oldest.
     let mut reader = late_joiner();
     reader.receive(ANN, &shuffled(&written[10..], 1));
@@ -314,4 +326,55 @@ fn posts_that_were_readable_before_an_upgrade_keep_their_numbers() {
     );
     reader.receive(ANN, &[&old[..], &[written[11], written[10]]].concat());
     assert_eq!(reader.read(), [&old[..], &written[10..]].concat());
+}
+
+#[test]
+fn golden_a_cursor_keeps_its_encoding_and_refuses_another_version() {
+    assert_eq!(GroupCursor::at(258).to_string(), "8401190102f680");
+    let used = format!(
+        "840105835820{}54{}8107818448{}010209",
+        "aa".repeat(32),
+        "bb".repeat(20),
+        "cc".repeat(8)
+    );
+    let cursor: GroupCursor = used.parse().unwrap();
+    assert_eq!(
+        (cursor.number(), cursor.group()),
+        (5, Some(GroupId([0xaa; 32])))
+    );
+    assert_eq!(cursor.to_string(), used);
+    for invalid in ["", "17", "8402190102f680", &used[..40]] {
+        assert_eq!(invalid.parse::<GroupCursor>(), Err(BadGroupCursor));
+    }
+}
+
+#[test]
+fn a_cursor_recognises_the_posts_of_its_latest_streams() {
+    let mut page = CursorPage {
+        posts: Vec::new(),
+        cursor: GroupCursor::default(),
+        missed: 0,
+        has_more: false,
+    };
+    let mut is_new = |mark: &Mark, written_ms| {
+        let post = crate::PostView {
+            seq: 1,
+            id: address(&[]),
+            author: ANN,
+            written_ms,
+            epoch: 1,
+            body: None,
+        };
+        page.pass(post, Some(mark.to_nonce(&random(0))));
+        page.posts.pop().is_some()
+    };
+    let written = write(&mut Marker::default(), 100 * CURSOR_SPANS_MAX as u64 + 1, 0);
+    assert!(written.iter().all(|mark| is_new(mark, NOW_MS)));
+    assert!(!written[100..300].iter().any(|mark| is_new(mark, NOW_MS)));
+    assert!(
+        is_new(&written[100], NOW_MS + 1),
+        "another post in the same place"
+    );
+    assert!(is_new(&written[99], NOW_MS), "its span was dropped");
+    assert!(page.cursor.to_bytes().len() < 7_000);
 }

@@ -44,6 +44,7 @@ impl Order {
             ..Self::default()
         };
         order.numbers.next = self.numbers.next;
+        order.numbers.terms.clone_from(&self.numbers.terms);
         order
     }
 }

@@ -58,11 +58,11 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    /// Makes each group's next post begin a stream. A machine that resumes from a snapshot of its
-    /// memory sees its clock step, and must not continue a stream that it may have continued before.
+    /// Makes each group's next post begin a stream and a term. A machine that resumes from a snapshot of its
+    /// memory sees its clock step, and must not continue what it may have continued before.
     pub(crate) fn close_streams(&mut self) {
         for group in self.groups.values_mut() {
-            group.order.marker.is_open = false;
+            (group.order.marker.is_open, group.order.term) = (false, None);
         }
     }
 

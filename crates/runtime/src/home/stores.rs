@@ -37,7 +37,7 @@ impl Home {
                 let store = Box::new(still.keep(home.open_groups()?));
                 Ok(opens_copy(
                     HomeLogs::Embedded(store),
-                    copy_of(&home.groups_path().join("database")),
+                    copy_of(&home.groups_path()),
                 ))
             }),
             queues: self.opener(StoreName::Queues, still, move |home, still| {
@@ -68,8 +68,9 @@ impl Home {
     }
 }
 
-/// Tells a file from its copies, by its creation time or else its inode. Both survive a rename.
-fn copy_of(file: &Path) -> Option<u64> {
+/// Tells a store from its copies, by its database's creation time or else its inode. Both survive a rename.
+fn copy_of(store: &Path) -> Option<u64> {
+    let file = &store.join("database");
     let metadata = std::fs::metadata(file).ok()?;
     let created = metadata
         .created()
@@ -77,9 +78,15 @@ fn copy_of(file: &Path) -> Option<u64> {
         .and_then(|time| time.duration_since(UNIX_EPOCH).ok());
     let created_ns = created.and_then(|since| u64::try_from(since.as_nanos()).ok());
     let inode = || overlane_os::file_id_at(file, &metadata).1;
-    Some(
-        created_ns
-            .filter(|created_ns| *created_ns > 0)
-            .unwrap_or_else(inode),
-    )
+    let identity = created_ns
+        .filter(|created_ns| *created_ns > 0)
+        .unwrap_or_else(inode);
+    // A copy over the existing files keeps both, but also writes to a file that the node leaves alone.
+    #[cfg(unix)]
+    let identity = {
+        use std::os::unix::fs::MetadataExt;
+        let kind = std::fs::metadata(store.join("kind")).ok()?;
+        identity.wrapping_add_signed((kind.ctime() << 30) | kind.ctime_nsec())
+    };
+    Some(identity)
 }

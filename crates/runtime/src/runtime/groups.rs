@@ -8,8 +8,8 @@ use overlane_core::group::GroupId;
 use overlane_core::identity::Signer;
 use overlane_host::{Report, feed_groups};
 use overlane_peer::groups::{
-    ASKS_WAITING_MAX, Admissions, Ask, AskId, Backlog, Effect, GONE_MS, GroupEvent, GroupStatus,
-    Groups, GroupsError, Own, RefusedPost, Reply, Workers,
+    ASKS_WAITING_MAX, Admissions, Ask, AskId, Backlog, CursorPage, Effect, GONE_MS, GroupCursor,
+    GroupEvent, GroupStatus, Groups, GroupsError, Own, RefusedPost, Reply, Workers,
 };
 use overlane_peer::membership::{Gate, Removals};
 use overlane_peer::{Heard, Now};
@@ -35,6 +35,13 @@ pub(crate) enum GroupInput {
     Ask(GroupAsk),
     /// A request for the posts of a group from a number on.
     Backlog(GroupId, u64, oneshot::Sender<Result<Backlog, GroupsError>>),
+    /// A request for the posts after a cursor.
+    ReadAfter {
+        group: GroupId,
+        cursor: GroupCursor,
+        most: usize,
+        reply: oneshot::Sender<Result<CursorPage, GroupsError>>,
+    },
     /// A request for the status of every group.
     Statuses(oneshot::Sender<Result<Vec<GroupStatus>, GroupsError>>),
     /// A request to add several accounts to a group.
@@ -188,6 +195,21 @@ impl GroupClient {
             .await
     }
 
+    pub(crate) async fn read_after(
+        &self,
+        group: GroupId,
+        cursor: GroupCursor,
+        most: usize,
+    ) -> Result<CursorPage, GroupsError> {
+        self.request(|reply| GroupInput::ReadAfter {
+            group,
+            cursor,
+            most,
+            reply,
+        })
+        .await
+    }
+
     pub(crate) async fn statuses(&self) -> Result<Vec<GroupStatus>, GroupsError> {
         self.request(GroupInput::Statuses).await
     }
@@ -224,6 +246,7 @@ pub(super) fn stand_in(failure: &Failure) -> BoxMachine<GroupInput> {
         }
         GroupInput::Ask(GroupAsk { reply, .. }) => refuse(reply, &cause),
         GroupInput::Backlog(_, _, reply) => refuse(reply, &cause),
+        GroupInput::ReadAfter { reply, .. } => refuse(reply, &cause),
         GroupInput::Statuses(reply) => refuse(reply, &cause),
         GroupInput::Refused(_, reply) => refuse(reply, &cause),
         GroupInput::Invite(_, _, reply) => refuse(reply, &cause),
@@ -293,6 +316,12 @@ impl<S: LogStore> Machine for GroupMachine<S> {
             GroupInput::Backlog(group, from, reply) => {
                 let _ = reply.send(self.groups.backlog(group, from, now));
             }
+            GroupInput::ReadAfter {
+                group,
+                cursor,
+                most,
+                reply,
+            } => drop(reply.send(self.groups.read_after(group, cursor, most, now))),
             GroupInput::Statuses(reply) => drop(reply.send(self.groups.statuses(now))),
             GroupInput::Invite(group, admissions, reply) => {
                 let id = AskId(self.next_ask);

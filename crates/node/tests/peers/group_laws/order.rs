@@ -4,7 +4,9 @@ use std::ops::Range;
 
 use overlane_core::Coded;
 use overlane_core::group::GroupId;
-use overlane_node::peer::groups::{Ask, EVERY_MS, GAP_WAIT_MS, GroupStatus, MAINTAIN_MS, Reply};
+use overlane_node::peer::groups::{
+    Ask, EVERY_MS, GAP_WAIT_MS, GroupCursor, GroupStatus, MAINTAIN_MS, Reply,
+};
 use overlane_relay::log::group::POST_AGE_MAX_MS;
 use overlane_relay::log::{Change, Frame, LogId, LogStore, Retention};
 
@@ -248,4 +250,141 @@ fn law_group_an_upgrade_keeps_the_numbers_of_the_log() {
     post(&mut net, 0, group, 1_200..1_201);
     net.run_for(EVERY_MS);
     assert_eq!(resumed(&mut net, 2, group, 1_201), ["1200"]);
+}
+
+/// The bodies after a cursor, which moves past them.
+fn after(net: &mut Net, node: usize, group: GroupId, cursor: &mut GroupCursor) -> Vec<String> {
+    let mut bodies = Vec::new();
+    loop {
+        let now = net.groups_now(node);
+        let page = net
+            .groups(node)
+            .read_after(group, cursor.clone(), 7, now)
+            .unwrap();
+        assert_eq!(page.missed, 0);
+        *cursor = page.cursor.to_string().parse().unwrap();
+        bodies.extend(
+            page.posts
+                .into_iter()
+                .map(|post| String::from_utf8(post.body.unwrap()).unwrap()),
+        );
+        if !page.has_more {
+            return bodies;
+        }
+    }
+}
+
+#[test]
+fn law_group_a_cursor_neither_skips_nor_repeats_after_any_rollback() {
+    for (reader, is_noticed, lost_runs) in [
+        (0, false, 0),
+        (0, true, 0),
+        (0, false, 2),
+        (0, false, 40),
+        (1, false, 1),
+        (1, true, 1),
+    ] {
+        let mut net = Net::linked(2, 7);
+        let (group, mut cursor) = (net.team(), GroupCursor::default());
+        post(&mut net, 0, group, 0..3);
+        net.run_until_all_hold(&[0, 1], group, 3);
+        let copy = net.copied(reader);
+        post(&mut net, 0, group, 3..20);
+        let end = 20 + lost_runs;
+        for number in 20..end {
+            net.crash(reader);
+            net.start(reader);
+            post(&mut net, 0, group, number..number + 1);
+        }
+        net.run_until_all_hold(&[0, 1], group, end);
+        assert_eq!(after(&mut net, reader, group, &mut cursor), texts(0..end));
+
+        // The node writes before any other can tell it what it has lost.
+        net.unlink(0, 1);
+        net.put_back(reader, copy);
+        if is_noticed {
+            let now_ms = net.now().wall_ms;
+            net.groups(reader).set_restored_ms(now_ms);
+        }
+        let mut early = cursor.clone();
+        assert!(after(&mut net, reader, group, &mut early).is_empty());
+        post(&mut net, reader, group, 100..105);
+        net.link(0, 1);
+        net.run_for(3 * EVERY_MS);
+        assert_eq!(net.held(reader, group), end + 5);
+        for (node, mut cursor) in [
+            (reader, early),
+            (reader, cursor.clone()),
+            (1 - reader, cursor),
+        ] {
+            assert_eq!(after(&mut net, node, group, &mut cursor), texts(100..105));
+        }
+    }
+}
+
+#[test]
+fn law_group_members_give_back_only_what_a_removed_member_wrote_before() {
+    let mut net = Net::linked(3, 8);
+    let group = net.team();
+    let (log, copy) = (LogId::group(group), net.copied(0));
+    post(&mut net, 2, group, 0..300);
+    net.run_until_all_hold(&[0, 1, 2], group, 300);
+    (0..2).for_each(|other| net.unlink(other, 2));
+    let account = net.nodes[2].did;
+    net.asked(0, Ask::Remove { group, account }).unwrap();
+    net.run_for(EVERY_MS);
+    net.put_back(0, copy);
+    net.run_for(6 * EVERY_MS);
+    assert!(!view(&mut net, 0).members.contains(&account));
+    assert_eq!(net.bodies(0, group), texts(0..300));
+
+    net.groups(2).logs().hold(log).unwrap();
+    post(&mut net, 2, group, 300..301);
+    let envelope = &net
+        .groups(2)
+        .logs()
+        .store()
+        .envelope(&log, 301)
+        .unwrap()
+        .unwrap();
+    let refused = net.groups(0).logs().counters().refused;
+    say(
+        &mut net,
+        1,
+        0,
+        &frames(&[&Frame::Send { log, envelope }.to_bytes()]),
+    );
+    net.run_for(EVERY_MS);
+    assert_eq!(
+        (net.held(0, group), net.groups(0).logs().counters().refused),
+        (300, refused + 1)
+    );
+}
+
+#[test]
+fn law_group_waiting_posts_share_rows_and_survive_a_partial_acknowledgement() {
+    let mut net = Net::linked(2, 9);
+    let group = net.team();
+    let rows = |net: &mut Net| {
+        [b"O", b"P"].map(|kind| net.groups(1).logs().store().rows(kind).unwrap().len())
+    };
+    net.unlink(0, 1);
+    let written = [texts(0..500), vec!["large".repeat(400)], texts(500..1_000)].concat();
+    let bodies = written.iter().cloned().map(String::into_bytes).collect();
+    net.asked(1, Ask::Post { group, bodies }).unwrap();
+    assert!(matches!(rows(&mut net), [1, 1..30]));
+    net.link(0, 1);
+    net.run_until(|net| net.held(1, group) > 0);
+    net.flush_groups(1);
+    net.unlink(0, 1);
+    net.crash(1);
+    net.start(1);
+    let waiting = status(&mut net, 1).unsent;
+    assert!(
+        waiting > 0 && waiting + net.held(1, group) as usize == written.len(),
+        "{waiting}"
+    );
+    net.link(0, 1);
+    net.run_until_all_hold(&[0, 1], group, 1_001);
+    assert_eq!((net.bodies(0, group), rows(&mut net)), (written, [0, 0]));
 }

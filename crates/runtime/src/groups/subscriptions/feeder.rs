@@ -7,10 +7,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use overlane_core::group::GroupId;
 use overlane_delivery::{DeliveryError, Feed, FeedPost, SubscriptionRequest, SubscriptionState};
-use overlane_peer::groups::{Ask, Reply};
 use tokio::sync::broadcast::{self, error::RecvError};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -18,51 +16,14 @@ use tokio::time::sleep;
 use crate::Node;
 use crate::contacts::Contacts;
 use crate::delivery::QueueClient;
-use crate::groups::{EnvelopeId, GroupEvent, GroupsError, PAGE_MAX, PostView};
+use crate::groups::{GroupCursor, GroupEvent, GroupsError, PAGE_MAX, PostView};
 use crate::runtime::GroupClient;
 
 /// How often a failed store is tried again.
 const FAILED_RETRY: Duration = Duration::from_secs(1);
 
-/// Numbers jump by more than this after a restore, which passes no post.
-const EVICTED_MAX: u64 = 1 << 40;
-
-const CURSOR_VERSION: u8 = 1;
-
 /// The problem of a subscription whose cursor has a later version.
 pub(super) const UNREADABLE_CURSOR: &str = "subscription/invalid";
-
-/// A position in a group's log. It is stored as its version, `next` in big-endian order, and `last` if there is one.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Cursor {
-    /// The first number to read.
-    pub(super) next: u64,
-    /// The post before it. A log with another post there was numbered again, because the node left and rejoined.
-    last: Option<EnvelopeId>,
-}
-
-impl Cursor {
-    pub(super) fn at(next: u64) -> Self {
-        Self { next, last: None }
-    }
-
-    pub(super) fn encode(&self) -> Bytes {
-        let last = self.last.as_ref().map_or(&[][..], |id| &id.0);
-        [&[CURSOR_VERSION][..], &self.next.to_be_bytes(), last]
-            .concat()
-            .into()
-    }
-
-    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        let (next, last) = bytes.strip_prefix(&[CURSOR_VERSION])?.split_first_chunk()?;
-        let last = match last {
-            [] => None,
-            id => Some(overlane_recon::Id(id.try_into().ok()?)),
-        };
-        let next = u64::from_be_bytes(*next);
-        Some(Self { next, last })
-    }
-}
 
 /// Starts feeding the node's present and future subscriptions. The tasks do not keep the node alive, and end with it.
 pub(crate) fn feed_subscriptions(node: &Node) {
@@ -113,7 +74,7 @@ impl Feeder {
     async fn run(self, key: u64, group: GroupId) -> Option<()> {
         loop {
             let state = self.ask(SubscriptionRequest::AwaitRoom(key)).await?.pop()?;
-            let cursor = Cursor::decode(&state.spec.cursor)?;
+            let cursor = GroupCursor::from_bytes(&state.spec.cursor).ok()?;
             // Subscribed before the read, so that no post can arrive unnoticed between the two.
             let mut events = self.groups.events();
             match self.read(group, cursor, state.spec.since_ms).await {
@@ -131,33 +92,20 @@ impl Feeder {
     async fn read(
         &self,
         group: GroupId,
-        from: Cursor,
+        from: GroupCursor,
         since_ms: Option<u64>,
     ) -> Result<Feed, GroupsError> {
-        let (mut feed, mut cursor) = (Feed::default(), from);
-        feed.from = from.encode();
-        let posts = self
-            .page(group, from.next.saturating_sub(from.last.is_some().into()))
-            .await?;
-        let is_renumbered = match posts.first() {
-            Some(first) => first.seq < from.next && Some(first.id) != from.last,
-            None => self.groups.backlog(group, from.next).await?.end < from.next,
-        };
-        if is_renumbered {
-            tracing::warn!(%group, "the group's log was numbered again; a subscription restarts at its beginning");
-            feed.to = Cursor::default().encode();
-            return Ok(feed);
+        let mut feed = Feed::default();
+        feed.from = from.to_bytes().into();
+        let page = self.groups.read_after(group, from, PAGE_MAX).await?;
+        let is_wanted =
+            |post: &PostView| since_ms.is_none_or(|since_ms| post.written_ms >= since_ms);
+        if page.posts.first().is_some_and(is_wanted) {
+            feed.missed = page.missed;
         }
         let contacts = self.contacts.list();
-        for post in posts.into_iter().filter(|post| post.seq >= from.next) {
-            let is_wanted = since_ms.is_none_or(|since_ms| post.written_ms >= since_ms);
-            let passed = post.seq.saturating_sub(cursor.next);
-            if is_wanted && cursor.next > 0 && passed < EVICTED_MAX {
-                feed.missed += passed;
-            }
-            (cursor.next, cursor.last) = (post.seq.saturating_add(1), Some(post.id));
+        for post in page.posts.into_iter().filter(is_wanted) {
             match post.body.filter(|_| contacts.shows_posts(post.author)) {
-                _ if !is_wanted => {}
                 None => feed.skipped += 1,
                 Some(body) => feed.posts.push(FeedPost {
                     id: post.id.0,
@@ -167,21 +115,8 @@ impl Feeder {
                 }),
             }
         }
-        feed.to = cursor.encode();
+        feed.to = page.cursor.to_bytes().into();
         Ok(feed)
-    }
-
-    async fn page(&self, group: GroupId, from: u64) -> Result<Vec<PostView>, GroupsError> {
-        let ask = Ask::Read {
-            group,
-            from,
-            most: PAGE_MAX,
-            complete: true,
-        };
-        match self.groups.ask(ask).await? {
-            Reply::Page(page) => Ok(page.posts),
-            _ => Err(GroupsError::Closed),
-        }
     }
 }
 
@@ -201,31 +136,6 @@ pub(in crate::groups) async fn changed(
             ) if group != id => {}
             Ok(_) | Err(RecvError::Lagged(_)) => return Some(()),
             Err(RecvError::Closed) => return None,
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn golden_a_cursor_keeps_its_encoding_and_refuses_another_version() {
-        let plain = [1, 0, 0, 0, 0, 0, 0, 1, 2];
-        assert_eq!(Cursor::at(258).encode(), plain[..]);
-        let anchored = [&plain[..], &[7; 32]].concat();
-        let cursor = Cursor::decode(&anchored).unwrap();
-        assert_eq!(
-            (cursor.next, cursor.last.map(|id| id.0)),
-            (258, Some([7; 32]))
-        );
-        assert_eq!(cursor.encode(), anchored);
-        for invalid in [
-            &[2, 0, 0, 0, 0, 0, 0, 1, 2][..],
-            &plain[..8],
-            &anchored[..20],
-        ] {
-            assert_eq!(Cursor::decode(invalid), None);
         }
     }
 }

@@ -9,10 +9,9 @@ use overlane_core::{Coded, Fault};
 use overlane_delivery::{DeliveryError, SubscriptionRequest, SubscriptionSpec, SubscriptionState};
 use tokio::time::timeout;
 
-use super::{End, Group, GroupsError};
+use super::{End, Group, GroupCursor, GroupsError};
 use crate::Node;
 use crate::delivery::Receiver;
-use feeder::Cursor;
 pub(super) use feeder::changed;
 pub(crate) use feeder::feed_subscriptions;
 
@@ -95,11 +94,11 @@ impl SubscriptionStatus {
     async fn of(node: &Node, state: SubscriptionState) -> Self {
         let SubscriptionState { spec, totals, .. } = state;
         let group = GroupId(spec.group);
-        let unread = match Cursor::decode(&spec.cursor) {
+        let unread = match GroupCursor::from_bytes(&spec.cursor).ok() {
             Some(cursor) => node
                 .parts()
                 .groups
-                .backlog(group, cursor.next)
+                .backlog(group, cursor.number())
                 .await
                 .map_err(|error| error.code()),
             None => Err(feeder::UNREADABLE_CURSOR),
@@ -157,7 +156,7 @@ impl Group {
     ) -> Result<Subscription, SubscriptionError> {
         let (node, name) = (self.node.clone(), name.trim().to_owned());
         let queues = node.queues();
-        let mut spec = SubscriptionSpec::new(&name, self.id.0, Cursor::default().encode());
+        let mut spec = SubscriptionSpec::new(&name, self.id.0, GroupCursor::default().to_bytes());
         let all = queues.subscriptions(SubscriptionRequest::List).await?;
         if all.iter().all(|state| state.spec.name != name) {
             self.position(&mut spec, start).await?;
@@ -189,9 +188,9 @@ impl Group {
                         .iter()
                         .all(|course| course.settled_ms.is_some());
                 if is_current || self.catches_up().await {
-                    spec.cursor =
-                        Cursor::at(self.node.parts().groups.backlog(self.id, 0).await?.end)
-                            .encode();
+                    spec.cursor = GroupCursor::at(self.backlog(0).await?.end)
+                        .to_bytes()
+                        .into();
                 } else {
                     spec.since_ms = Some(now_ms);
                 }
