@@ -45,6 +45,9 @@ pub struct PostGapReport {
     pub missing: u64,
     /// When the node stopped waiting, in Unix milliseconds.
     pub skipped_ms: u64,
+    /// How many of the posts have arrived since, and were read after later ones.
+    #[serde(default)]
+    pub late: u64,
 }
 
 impl FullGroupsReport {
@@ -69,5 +72,6 @@ fn gap_report(gap: &Gap) -> PostGapReport {
         author: gap.author.to_string(),
         missing: gap.missing,
         skipped_ms: gap.skipped_ms,
+        late: gap.late,
     }
 }

@@ -1,5 +1,6 @@
 //! The `group` commands: logs that several accounts write and read.
 
+mod cursor_file;
 mod invite;
 mod log;
 mod post;
@@ -117,13 +118,17 @@ pub(super) fn groups(home: &Home, asked: Groups, output: &Output) -> Result<Done
             from,
             count,
             follow,
+            cursor_file,
         } => {
             let asked = ReadGroupRequest {
                 group,
                 from,
                 most: None,
             };
-            return log::log(home, asked, count, follow, output);
+            return match cursor_file {
+                Some(path) => log::resume(home, asked, &path, count, follow, output),
+                None => log::log(home, asked, count, follow, output),
+            };
         }
         Groups::Subscribe(asked) => return subscriptions::subscribe(home, &asked, output),
         Groups::Subscriptions { group } => {

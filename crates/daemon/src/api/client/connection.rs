@@ -146,6 +146,18 @@ impl Connection {
         Box::pin(self.send(Call::post("/v1/groups/read").json(asked)))
     }
 
+    /// Like [`read_posts`](Self::read_posts), after a cursor.
+    #[doc(hidden)]
+    pub fn read_posts_after(
+        &mut self,
+        asked: &ReadGroupRequest,
+        cursor: &str,
+        wait: Option<Duration>,
+    ) -> BoxFuture<'_, Result<NamedPage, ClientError>> {
+        let call = Call::post("/v1/groups/read").param("cursor", cursor);
+        Box::pin(self.send(call.duration("wait", wait).json(asked)))
+    }
+
     /// Sends a request and reads its JSON response.
     ///
     /// # Errors

@@ -9,7 +9,9 @@ use axum::response::Response;
 use data_encoding::HEXLOWER;
 use overlane_batch::cbor::from_cbor;
 use overlane_runtime::contacts::ContactList;
-use overlane_runtime::groups::{GroupsError, POST_BODY_MAX_BYTES, PostOptions, PostView};
+use overlane_runtime::groups::{
+    CursorPage, Group, GroupCursor, GroupsError, POST_BODY_MAX_BYTES, PostOptions, PostView,
+};
 use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -27,6 +29,9 @@ use crate::api::state::Shared;
 
 /// A request that waits for room notices a shutdown within this time.
 const STOP_CHECK: Duration = Duration::from_millis(500);
+
+/// A read waits at most this long, so that it outlasts neither a shutdown nor its token by more.
+const READ_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Room for the fields of a post in a response, apart from its body.
 const DESCRIPTION_BYTES: usize = 256;
@@ -189,6 +194,8 @@ pub(in crate::api) async fn post(
 pub struct NamedPage<B = String> {
     pub posts: Vec<NamedPost<B>>,
     pub next: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cursor: Option<String>,
 }
 
 /// A post of a [`NamedPage`].
@@ -238,38 +245,97 @@ fn named_posts<B>(
     posts.into_iter().map(name).collect()
 }
 
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(in crate::api) struct ReadParams {
+    /// The `cursor` of the previous page, or `new` to begin at `from`. The response then has a `cursor`, which stays
+    /// valid if the node goes back in time.
+    cursor: Option<String>,
+    /// With `cursor`: how long to wait for a post, up to a second. The default is not to wait.
+    #[param(value_type = Option<String>)]
+    wait: Option<Period>,
+}
+
+async fn read_after(
+    group: &Group,
+    cursor: &str,
+    asked: &ReadGroupRequest,
+    wait: Duration,
+) -> Result<CursorPage, ApiError> {
+    let cursor = match cursor {
+        "new" => GroupCursor::at(asked.from),
+        text => text
+            .parse::<GroupCursor>()
+            .map_err(|error| bad_request(error.to_string()))?,
+    };
+    if cursor.group().is_some_and(|other| other != group.id()) {
+        return Err(bad_request(
+            "the cursor belongs to another group: keep one for each group",
+        ));
+    }
+    let most = asked.most.unwrap_or(usize::MAX);
+    Ok(group
+        .read_after(cursor, most, wait.min(READ_WAIT_MAX))
+        .await?)
+}
+
 /// Reads a page of locally stored posts.
 ///
 /// With `Accept: application/cbor`, each `body` is a byte string and `text` is null.
-#[utoipa::path(post, path = "/v1/groups/read", request_body = ReadGroupRequest,
+#[utoipa::path(post, path = "/v1/groups/read", request_body = ReadGroupRequest, params(ReadParams),
     responses((status = 200, description = "success", body = PageReport), Refused))]
 pub(in crate::api) async fn read(
     State(daemon): Shared,
     format: Format,
+    params: Params<ReadParams>,
     asked: JsonRequest<ReadGroupRequest>,
 ) -> Result<Response, ApiError> {
-    let Json(Object(ReadGroupRequest { group, from, most })) = asked?;
-    let (group, _) = named(&daemon.node, &group).await?;
-    let page = group.read(from, most.unwrap_or(usize::MAX)).await?;
-    let (contacts, next) = (daemon.node.contacts().list(), page.next);
-    let sizes = page
-        .posts
+    let (Json(Object(asked)), Query(params)) = (asked?, params?);
+    let (group, _) = named(&daemon.node, &asked.group).await?;
+    let (posts, next, cursor) = match &params.cursor {
+        Some(cursor) => {
+            let page =
+                read_after(&group, cursor, &asked, params.wait.unwrap_or_default().0).await?;
+            let next = page.has_more.then_some(page.cursor.number());
+            (page.posts, next, Some(page.cursor.to_string()))
+        }
+        None => {
+            let page = group
+                .read(asked.from, asked.most.unwrap_or(usize::MAX))
+                .await?;
+            (page.posts, page.next, None)
+        }
+    };
+    let contacts = daemon.node.contacts().list();
+    let sizes = posts
         .iter()
         .map(|post| post.body.as_ref().map_or(0, Vec::len));
-    let bytes = sizes.sum::<usize>() + page.posts.len() * DESCRIPTION_BYTES;
+    let bytes = sizes.sum::<usize>() + posts.len() * DESCRIPTION_BYTES;
     Ok(match format {
         Format::Cbor => {
-            let posts = named_posts(page.posts, &contacts, |body| {
-                (None, ByteString(body.into()))
-            });
-            format.respond(&NamedPage { posts, next }, bytes)
+            let posts = named_posts(posts, &contacts, |body| (None, ByteString(body.into())));
+            format.respond(
+                &NamedPage {
+                    posts,
+                    next,
+                    cursor,
+                },
+                bytes,
+            )
         }
         Format::Json => {
-            let posts = named_posts(page.posts, &contacts, |body| {
+            let posts = named_posts(posts, &contacts, |body| {
                 let hex = HEXLOWER.encode(&body);
                 (String::from_utf8(body).ok(), hex)
             });
-            format.respond(&NamedPage { posts, next }, 2 * bytes)
+            format.respond(
+                &NamedPage {
+                    posts,
+                    next,
+                    cursor,
+                },
+                2 * bytes,
+            )
         }
     })
 }

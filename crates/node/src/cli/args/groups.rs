@@ -67,7 +67,9 @@ pub(in crate::cli) enum Groups {
     )]
     Post(Post),
     /// Print a group's posts in order
-    #[command(after_help = "Example: overlane group log team --follow")]
+    #[command(
+        after_help = "Example: overlane group log team --follow\n         overlane group log team --cursor-file team.cursor"
+    )]
     Log {
         /// The group's local name or ID
         group: String,
@@ -80,6 +82,9 @@ pub(in crate::cli) enum Groups {
         /// Keep printing new posts; fails if the node stops
         #[arg(long)]
         follow: bool,
+        /// Resume at the position in this file, and update it; unlike a number, it survives a rollback of the node
+        #[arg(long, value_name = "FILE")]
+        cursor_file: Option<PathBuf>,
     },
     /// Feed a group's posts into the receive queue, under a durable name
     ///

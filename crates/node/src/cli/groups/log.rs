@@ -1,8 +1,14 @@
 //! `group log`: prints a group's posts.
 
+use std::path::Path;
+use std::time::Duration;
+
+use overlane_core::Fault;
 use overlane_node::api::{Client, FollowLine, NamedPage, NamedPost, PostReport, ReadGroupRequest};
+use overlane_node::groups::GroupCursor;
 use overlane_node::home::Home;
 
+use super::cursor_file;
 use crate::cli::ask;
 use crate::cli::delivery::{interrupted, stopped, stopped_early};
 use crate::cli::output::{Done, Failure, Output, names};
@@ -20,6 +26,45 @@ pub(super) fn log(
         true => ask(print_stream(client, asked, count, output)),
         false => print_pages(client, asked, count, output),
     }
+}
+
+/// Like [`log`], from the position in a file, which it updates after each printed page.
+pub(super) fn resume(
+    home: &Home,
+    mut asked: ReadGroupRequest,
+    path: &Path,
+    count: Option<u64>,
+    follow: bool,
+    output: &Output,
+) -> Result<Done, Failure> {
+    let mut cursor = cursor_file::load(path)?
+        .unwrap_or_else(|| GroupCursor::at(asked.from))
+        .to_string();
+    // Nothing is printed unless the position can be kept.
+    cursor_file::save(path, &cursor)?;
+    let (mut connection, mut left) = (Client::of(home).connection(), count.unwrap_or(u64::MAX));
+    let wait = follow.then_some(Duration::from_secs(1));
+    ask(async {
+        while left > 0 {
+            asked.most = usize::try_from(left).ok();
+            let page = connection.read_posts_after(&asked, &cursor, wait).await;
+            let page = page.map_err(|error| Failure::of_daemon(&error))?;
+            let Some(after) = page.cursor else {
+                let message =
+                    "the running node is older than this program, and has no cursors: restart it";
+                return Err(Failure::new("api/bad_request", Fault::Usage, message));
+            };
+            output.named_answers(&page.posts, NamedPost::to_json, stored_line)?;
+            if after != cursor {
+                cursor_file::save(path, &after)?;
+            }
+            (cursor, left) = (after, left.saturating_sub(page.posts.len() as u64));
+            if page.next.is_none() && !follow {
+                break;
+            }
+        }
+        Ok(Done::Yes)
+    })
 }
 
 async fn print_stream(
@@ -55,7 +100,9 @@ fn print_pages(
         loop {
             asked.most = usize::try_from(left).ok();
             let page = connection.read_posts(&asked).await;
-            let NamedPage { mut posts, next } = page.map_err(|error| Failure::of_daemon(&error))?;
+            let NamedPage {
+                mut posts, next, ..
+            } = page.map_err(|error| Failure::of_daemon(&error))?;
             posts.truncate(asked.most.unwrap_or(usize::MAX));
             left -= posts.len() as u64;
             match (sender.send(posts), next) {
@@ -102,7 +149,9 @@ fn body_text(text: Option<&str>, hex: Option<&str>, hidden: bool, epoch: u64) ->
     match (text, hex) {
         (Some(text), _) => text.to_owned(),
         (None, Some(hex)) => format!("0x{hex}"),
-        (None, None) if hidden => "(hidden; the author is blocked or not a contact)".to_owned(),
+        (None, None) if hidden => {
+            "(hidden; the author is blocked or not a contact, or this node is confined)".to_owned()
+        }
         (None, None) => format!("(encrypted; this node has no key for epoch {epoch})"),
     }
 }

@@ -1,0 +1,54 @@
+//! The file in which `group log --cursor-file` keeps its position.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::Path;
+
+use overlane_core::Fault;
+use overlane_node::groups::GroupCursor;
+
+use crate::cli::files;
+use crate::cli::output::Failure;
+
+/// More than the text of any cursor.
+const FILE_MAX_BYTES: usize = 32 << 10;
+
+/// `None` if the file is missing or empty.
+pub(super) fn load(path: &Path) -> Result<Option<GroupCursor>, Failure> {
+    let invalid = || {
+        let message = format!(
+            "{} is not a cursor file: name one that this command wrote, or a new file",
+            path.display()
+        );
+        Failure::new("cli/read", Fault::Usage, message)
+    };
+    match fs::metadata(path) {
+        _ if files::is_standard(path) => Err(invalid()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Ok(metadata) if !metadata.is_file() => Err(invalid()),
+        Ok(metadata) if metadata.len() == 0 => Ok(None),
+        _ => {
+            let bytes = files::read_limited(path, FILE_MAX_BYTES)?;
+            String::from_utf8_lossy(&bytes)
+                .parse()
+                .map(Some)
+                .map_err(|_| invalid())
+        }
+    }
+}
+
+/// Replaces the file atomically.
+pub(super) fn save(path: &Path, cursor: &str) -> Result<(), Failure> {
+    let mut temporary = path.as_os_str().to_owned();
+    temporary.push(".overlane-new");
+    let write = || {
+        let mut file = File::create(&temporary)?;
+        writeln!(file, "{cursor}")?;
+        overlane_os::flush_file(&file)?;
+        fs::rename(&temporary, path)
+    };
+    write().map_err(|cause: io::Error| {
+        let message = format!("cannot write {}: {cause}", path.display());
+        Failure::new("cli/write", Fault::Usage, message)
+    })
+}
