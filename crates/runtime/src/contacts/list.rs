@@ -96,6 +96,11 @@ impl ContactList {
         self.accepts(did) || self.has_unconfined_posts && self.is_welcome(did)
     }
 
+    /// Whether the node hides this account's posts only because it is confined.
+    pub fn confines_posts(&self, did: Did) -> bool {
+        self.is_welcome(did) && !self.shows_posts(did)
+    }
+
     /// Whether the list itself, without the overlay, accepts the account.
     fn is_welcome(&self, did: Did) -> bool {
         self.get(did)

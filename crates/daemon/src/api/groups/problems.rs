@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use overlane_runtime::Node;
+use overlane_runtime::contacts::ContactList;
 use overlane_runtime::groups::{GroupStatus, GroupView, SubscriptionStatus};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -37,6 +38,8 @@ pub enum GroupProblemKind {
     Held,
     /// Readers have skipped posts that could not be fetched.
     Gap,
+    /// This node is confined, and hides the posts of other members.
+    Confined,
     /// A subscription gets no posts.
     SubscriptionStuck,
     /// A subscription has missed posts, because they were evicted or could not be read.
@@ -75,6 +78,7 @@ pub(in crate::api) async fn of_node(node: &Node) -> Vec<GroupProblem> {
         if let Some(status) = statuses.iter().find(|status| status.group == view.group) {
             problems.extend(of_posting(view, status));
             problems.extend(of_reading(view, status, now_ms));
+            problems.extend(confined(view, status, &node.contacts().list()));
         }
     }
     problems.extend(subscriptions.iter().flat_map(of_subscription));
@@ -163,14 +167,34 @@ fn of_reading(view: &GroupView, status: &GroupStatus, now_ms: u64) -> Vec<GroupP
         let missing = recent
             .iter()
             .fold(0, |sum: u64, gap| sum.saturating_add(gap.missing));
+        let late = match recent.iter().map(|gap| gap.late).sum::<u64>() {
+            0 => String::new(),
+            late => format!("; {late} came later, out of order"),
+        };
         let found = format!(
-            "readers skipped a gap of {} that no host has, most recently by {}",
+            "readers skipped a gap of {}, most recently by {}{late}",
             counted(missing, "post"),
             latest.author
         );
         problems.push(problem(view, GroupProblemKind::Gap, &found));
     }
     problems
+}
+
+fn confined(
+    view: &GroupView,
+    status: &GroupStatus,
+    contacts: &ContactList,
+) -> Option<GroupProblem> {
+    let is_hidden = |author: &&overlane_core::Did| {
+        view.members.contains(author) && contacts.confines_posts(**author)
+    };
+    let hidden = status.authors.iter().filter(is_hidden).count();
+    let found = format!(
+        "this node is confined, and hides the posts of {}",
+        counted(hidden, "member")
+    );
+    (hidden > 0 && view.member).then(|| problem(view, GroupProblemKind::Confined, &found))
 }
 
 fn of_subscription(status: &SubscriptionStatus) -> impl Iterator<Item = GroupProblem> {

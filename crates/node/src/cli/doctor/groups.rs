@@ -50,6 +50,10 @@ fn step(problem: &GroupProblem, overlane: &str) -> Option<Step> {
             "the missing posts were evicted or refused, or only an offline node has them",
             Some("bring the author online, or raise the hosts' `groups.keep_posts`, `groups.keep_max_bytes` or `groups.keep_ms`".to_owned()),
         ),
+        GroupProblemKind::Confined => (
+            "readers and subscriptions get only the posts of the overlay's owner and administrators",
+            Some(format!("if it should read other devices, `{overlane} config set groups.confined off` and restart it")),
+        ),
         GroupProblemKind::SubscriptionStuck => (
             "its consumers get no new posts",
             remedy.map(|remedy| format!("{remedy}; or delete it with `{overlane} group unsubscribe {name}`")),

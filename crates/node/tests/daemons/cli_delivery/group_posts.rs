@@ -5,6 +5,8 @@ use std::process::Stdio;
 
 use ciborium::Value as Cbor;
 use overlane_node::groups::{POST_BODY_MAX_BYTES, POSTS_WAITING_MAX, SUBSCRIPTION_WINDOW};
+use overlane_relay::log::{Change, LogStore};
+use overlane_storage_native::LogsStore;
 use serde_json::{Value, json};
 
 use super::delivery_http::post;
@@ -249,4 +251,119 @@ fn posts_are_text_or_bytes_over_http() {
         bodies.collect::<Vec<_>>(),
         ["é".as_bytes(), b"{}", &[0, 255], &[255]]
     );
+}
+
+#[cfg(unix)]
+#[test]
+fn cli_readers_outlast_a_group_store_that_is_overwritten_in_place() {
+    let (host, mut up, mut members) = group_of(1);
+    let (ben, mut ben_up) = members.remove(0);
+    let read = |options: &str| -> String {
+        let posts = objects(&host, &format!("group log team {options}"));
+        posts
+            .iter()
+            .map(|post| format!("{}\n", text(&post["text"])))
+            .collect()
+    };
+    out(&host, "group subscribe team all");
+    import(&host, &lines(0..2), "");
+    up.running.kill();
+    let files = ["database", "kind"].map(|name| host.home().join("groups").join(name));
+    let saved = files.clone().map(|file| std::fs::read(file).expect("read"));
+    up = host.daemon();
+    import(&host, &lines(2..6), "");
+    assert_eq!(
+        read("--from 3 --count 1"),
+        "2\n",
+        "a restart makes no number jump"
+    );
+    assert_eq!(read("--from 7"), "");
+    assert_eq!(read("--cursor-file at --count 4"), lines(0..4));
+    assert_eq!(read("--cursor-file at"), lines(4..6));
+    assert_eq!(recv(&host, "all", 6), lines(0..6));
+    eventually(|| team(&ben)["posts"] == 6);
+
+    ben_up.running.kill();
+    up.running.kill();
+    for (file, bytes) in files.iter().zip(saved) {
+        std::fs::write(file, bytes).expect("written");
+    }
+    let _up = host.daemon();
+    import(&host, "6\n", "");
+    assert_eq!(read("--from 7"), "6\n");
+    let _ben_up = ben.daemon();
+    eventually(|| team(&host)["posts"] == 7);
+    import(&ben, "7\n", "");
+    assert_eq!(read("--cursor-file at --follow --count 2"), lines(6..8));
+    assert_eq!(recv(&host, "all", 2), lines(6..8));
+    assert_eq!(subscription(&host, "all")["missed"], 0);
+
+    out(&host, "group create other");
+    run(&host, "group log other --cursor-file at --json").is_refused(2, "api/bad_request");
+    run(&host, "group log team --cursor-file input --json").is_refused(2, "cli/read");
+}
+
+/// These states take minutes or weeks to arise, so the test writes their rows. The group laws show how they arise.
+#[test]
+fn cli_health_and_doctor_report_refused_and_held_posts_and_recent_gaps() {
+    let (host, mut up, _) = group_of(0);
+    out(&host, "group post team first");
+    let now_ms = object(&host, "group log team")["written_ms"]
+        .as_u64()
+        .expect("a time");
+    up.running.kill();
+    let mut store = LogsStore::open(&host.home().join("groups")).expect("opened");
+    let [(order_key, mut order), (author_key, mut author)] = [0x9c, 0x9d].map(|kind| {
+        let (key, value) = store.rows(&[kind]).expect("read").remove(0);
+        (
+            key,
+            ciborium::from_reader::<Vec<Cbor>, _>(&value[..]).expect("CBOR"),
+        )
+    });
+    let gap = |missing: u64, skipped_ms: u64| {
+        Cbor::Array(vec![
+            Cbor::Bytes(vec![7; 20]),
+            missing.into(),
+            skipped_ms.into(),
+            1.into(),
+        ])
+    };
+    order[11] = Cbor::Array(vec![gap(100, now_ms - 8 * 24 * 3_600_000), gap(3, now_ms)]);
+    (author[3], author[4]) = (2.into(), (now_ms - 31_000).into());
+    let refused_key = [&[0x99], &order_key[1..], &[5; 32]].concat();
+    let refused = vec![1.into(), now_ms.into(), "log/too_old".into()];
+    for (key, fields) in [
+        (order_key, order),
+        (author_key, author),
+        (refused_key, refused),
+    ] {
+        let mut value = Vec::new();
+        ciborium::into_writer(&fields, &mut value).expect("encoded");
+        store
+            .commit(vec![Change::Row {
+                key,
+                value: Some(value),
+            }])
+            .expect("written");
+    }
+    drop(store);
+
+    let _up = host.daemon();
+    let (health, doctor) = (object(&host, "health"), run(&host, "doctor").out);
+    for (index, kind, found, remedy) in [
+        (0, "refused", "1 refused post", "group refused team"),
+        (1, "held", "holds back 2 posts", "the other hosts online"),
+        (2, "gap", "a gap of 3 posts", "groups.keep_posts"),
+        (2, "gap", "1 came later", "bring the author online"),
+    ] {
+        let problem = &health["group_problems"][index];
+        assert!(
+            problem["kind"] == kind && text(&problem["message"]).contains(found),
+            "{health}"
+        );
+        assert!(
+            doctor.contains(found) && doctor.contains(remedy),
+            "{doctor}"
+        );
+    }
 }

@@ -6,6 +6,15 @@ use super::{Machine, OWNER};
 use crate::support::{eventually, host, lines, text};
 
 impl Machine {
+    /// The message with which `health` reports a kind of problem, or null.
+    fn problem(&self, kind: &str) -> Value {
+        let health = self.try_run("health").json();
+        let mut problems = health["group_problems"].as_array().into_iter().flatten();
+        problems
+            .find(|problem| problem["kind"] == kind)
+            .map_or(Value::Null, |problem| problem["message"].clone())
+    }
+
     /// The text of each post, or null where this node cannot read it.
     fn posts(&self) -> Value {
         let log = lines(&self.try_run("group log team"));
@@ -43,6 +52,16 @@ fn cli_tagged_devices_join_a_group_with_its_history() {
     eventually(|| valve.posts() == json!(["early", "pressure"]));
     valve.run("group post team open");
     eventually(|| pump.posts() == json!(["early", "pressure", null]));
+    assert_eq!(
+        pump.problem("confined"),
+        "group team: this node is confined, and hides the posts of 1 member"
+    );
+    assert!(
+        pump.try_run("doctor")
+            .out
+            .contains("config set groups.confined off")
+    );
+    assert_eq!(valve.problem("confined"), Value::Null);
 }
 
 #[test]
