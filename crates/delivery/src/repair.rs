@@ -5,6 +5,7 @@ use overlane_core::replay::Now;
 use overlane_core::store::StoreError;
 
 use crate::rows::{Rows, Table};
+use crate::subscriptions::Subscriptions;
 use crate::{MessageId, QueueStore, outbox, queue};
 
 /// Says whether a row with a key in `from..=to` may have been lost.
@@ -24,6 +25,8 @@ pub struct QueueLosses {
     pub may_duplicate: bool,
     /// Whether declarations of applications may be gone.
     pub may_lack_apps: bool,
+    /// Whether subscriptions may be gone.
+    pub may_lack_subscriptions: bool,
 }
 
 impl QueueLosses {
@@ -72,6 +75,13 @@ impl QueueLosses {
         if self.may_lack_apps {
             notes.push(
                 "An application may be gone, with its token and its list of senders. See `app list`."
+                    .to_owned(),
+            );
+        }
+        if self.may_lack_subscriptions {
+            notes.push(
+                "A subscription may be gone, so that its consumers get no more posts. See `group subscriptions`, and \
+                 subscribe again; the posts are still in the group."
                     .to_owned(),
             );
         }
@@ -143,6 +153,7 @@ impl QueueRepair {
         let last_app = Table::LastApp.key(&[]);
         let may_lack_apps = lost_in(Table::App, &[], lost)
             && (rows.get::<u64>(&last_app)?.is_some() || lost(&last_app, &last_app));
+        let may_lack_subscriptions = Subscriptions::repair(&mut rows, lost, lost_keys)?;
         // A key counts only while its fan-out exists.
         let may_lack_fanouts =
             lost_in(Table::Fanout, &[], lost) && rows.first_key(Table::Key)?.is_some();
@@ -152,6 +163,7 @@ impl QueueRepair {
             parked,
             outgoing,
             may_lack_apps,
+            may_lack_subscriptions,
             may_duplicate: may_lack_fanouts
                 || [
                     Table::Incoming,

@@ -13,6 +13,7 @@ use overlane_core::store::StoreError;
 
 use crate::apps::is_name;
 use crate::codec::{Field, record};
+use crate::repair::{MayHaveLost, lost_in};
 use crate::rows::{Rows, Stored, Table, corrupt};
 use crate::wire::check_namespace;
 use crate::{DeliveryError, NewMessage, RequestId};
@@ -248,6 +249,27 @@ impl Subscriptions {
             subscriptions.insert(row.key, spec, totals.unwrap_or_default());
         }
         Ok(subscriptions)
+    }
+
+    /// Deletes the counts of lost subscriptions. Returns whether any subscription may be lost.
+    pub(crate) fn repair(
+        rows: &mut Rows,
+        lost: MayHaveLost<'_>,
+        lost_keys: &[Vec<u8>],
+    ) -> Stored<bool> {
+        let surviving = rows.keys(Table::Subscription)?;
+        // The rows of one subscription differ only in their table.
+        let is_gone = |key: &Vec<u8>| surviving.iter().all(|row| row.get(1..) != key.get(1..));
+        let mut orphans = rows.keys(Table::SubscriptionTotals)?;
+        orphans.retain(is_gone);
+        let is_lost = !orphans.is_empty()
+            || lost_keys
+                .iter()
+                .any(|key| Table::Subscription.owns(key) && is_gone(key))
+            || lost_in(Table::Subscription, &[], lost)
+                && lost_in(Table::SubscriptionTotals, &[], lost);
+        orphans.into_iter().for_each(|key| rows.delete(key));
+        Ok(is_lost)
     }
 
     fn insert(

@@ -274,3 +274,34 @@ fn a_repair_recounts_a_subscription_and_a_later_format_is_refused() {
     );
     assert!(later.unwrap_err().to_string().contains("format version 2"));
 }
+
+#[test]
+fn a_repair_reports_a_lost_subscription() {
+    for (tables, is_known) in [(&[][..], false), (&[100], false), (&[100, 101], true)] {
+        let mut node = node();
+        let key = subscribe(&mut node, "audit");
+        node.ask(posts(key, 0..3, 1)).unwrap();
+        let row = |table: u8| [&[table][..], &key.to_be_bytes()].concat();
+        for table in tables {
+            node.store
+                .0
+                .lock()
+                .unwrap()
+                .rows
+                .remove(&row(*table))
+                .unwrap();
+        }
+        let lost =
+            |from: &[u8], to: &[u8]| is_known && from <= &row(101)[..] && &row(100)[..] <= to;
+        let losses = repair(Box::new(node.store.clone()), B, &lost, node.now).unwrap();
+        assert_eq!(
+            losses
+                .describe()
+                .concat()
+                .contains("A subscription may be gone"),
+            !tables.is_empty()
+        );
+        node.restart();
+        assert_eq!(texts(&drain(&mut node, "audit")), ["0", "1", "2"]);
+    }
+}
