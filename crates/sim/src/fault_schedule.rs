@@ -339,14 +339,19 @@ impl World<'_> {
                     self.now_ms >= *self.first_read_ms.get_or_insert(self.now_ms) + READ_MS;
                 let (owed, lack) = (self.mail_owed(), self.missing_post());
                 let undelivered = self.checks.undelivered() + self.sent_later;
-                let delivered = undelivered == 0 && owed == 0 && lack.is_none();
-                let within_ms = match (owed, &lack) {
+                let revived = self.revived_share();
+                let delivered =
+                    undelivered == 0 && owed == 0 && lack.is_none() && revived.is_none();
+                let within_ms = match (owed, lack.as_ref().or(revived.as_ref())) {
                     (0, None) => DELIVER_WITHIN_MS,
                     _ => REPLICATE_WITHIN_MS,
                 };
                 if for_ms >= DELIVER_WITHIN_MS / 3 && delivered && self.all_settled().is_ok() {
                     self.phase = Phase::Over;
                 } else if for_ms > within_ms && has_read {
+                    if let Some(words) = revived {
+                        self.record_violation("nothing is served once it was taken back", words);
+                    }
                     if let Some(words) = lack {
                         self.record_violation(GroupChecker::completeness_invariant(), words);
                     }

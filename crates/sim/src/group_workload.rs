@@ -306,6 +306,7 @@ impl World<'_> {
             (GroupRequest::Access, Ok(reply)) => _ = self.access_answered(node, reply),
             (GroupRequest::Follow(number), Ok(Reply::Page(page))) => {
                 self.followed(node, number, &page.posts);
+                self.read_with_cursor(node, number);
             }
             (GroupRequest::List, Ok(Reply::Groups(views))) => {
                 self.note_gaps(node);
@@ -422,11 +423,9 @@ impl World<'_> {
                     self.record_violation(law, words);
                 }
                 if let Some((number, did)) = number.zip(did)
-                    && let Some(group) = self.groups.get(number)
                     && !self.hostile.contains(&node)
                 {
-                    let is_host = group.host == node || group.members.first() == Some(&node);
-                    self.group_checker.stored(number, did, id, is_host);
+                    self.group_checker.stored(number, did, id);
                 }
                 let posted = number.and_then(|it| self.groups.get(it)?.posted_ms.get(&id).copied());
                 if did != Some(author) {

@@ -40,20 +40,28 @@ impl World<'_> {
     ) -> Option<()> {
         let did = self.nodes.get(node).filter(|_| !posts.is_empty())?.did;
         self.note_gaps(node);
-        // A reader does not wait for a post that its host has evicted, or pretends to have. The other
-        // host may still bring that post.
-        let keeps_all =
-            self.tiny.is_none() && !self.hostile.contains(&self.groups.get(number)?.host);
         for post in posts {
             let once = self.reader_checker.read(number, did, post.seq, post.id);
-            let body = post.body.as_ref().filter(|_| keeps_all);
-            let order = body.map_or(Ok(()), |body| {
+            let order = post.body.as_ref().map_or(Ok(()), |body| {
                 self.reader_checker
                     .read_body(number, did, post.author, body)
             });
             for (law, text) in [once.err(), order.err()].into_iter().flatten() {
                 self.record_violation(law, text);
             }
+        }
+        Some(())
+    }
+
+    /// A second reader keeps a cursor outside its node, and so never goes back with it.
+    pub(super) fn read_with_cursor(&mut self, node: usize, number: usize) -> Option<()> {
+        let (did, now) = (self.nodes.get(node)?.did, self.now_at(node));
+        let group = self.groups.get(number)?.ticket.as_ref()?.group;
+        let cursor = self.reader_checker.outside(number, did).cursor.clone();
+        let groups = &mut self.running(node)?.groups.as_mut()?.groups;
+        let page = groups.read_after(group, cursor, PAGE_MAX, now).ok()?;
+        if let Err((law, text)) = self.reader_checker.outside(number, did).read(page) {
+            self.record_violation(law, format!("node {node}, group {number}: {text}"));
         }
         Some(())
     }
@@ -65,7 +73,13 @@ impl World<'_> {
         for status in statuses.ok()? {
             let number = self.group_of(status.group);
             for (number, gap) in status.gaps.iter().filter_map(|gap| Some((number?, gap))) {
-                self.reader_checker.reported_gap(number, did, gap.author);
+                self.reader_checker.reported_late(
+                    number,
+                    did,
+                    gap.author,
+                    gap.skipped_ms,
+                    gap.late,
+                );
                 self.group_checker.numbers_alone(number, did);
             }
         }

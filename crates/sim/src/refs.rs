@@ -368,6 +368,7 @@ impl World<'_> {
             Effect::Call(call) => self.called(node, &call),
             Effect::Became { promise, outcome } => self.promise_resolved(node, promise, outcome),
             Effect::State { object, state } if state != RefState::Live => {
+                self.note_revoked_again(node, object);
                 // Release a reference that is no longer live.
                 let local = Local::Object(object);
                 let worker = self.running(node).and_then(|it| it.refs.as_ref());
@@ -385,6 +386,39 @@ impl World<'_> {
             | Effect::Say { .. }
             | Effect::Taken => {}
         }
+    }
+
+    /// An owner's application learns that its node has repeated a revocation.
+    fn note_revoked_again(&mut self, node: usize, object: LocalObject) -> Option<()> {
+        let of = *self.running(node)?.refs.as_ref()?.objects.get(&object)?;
+        if self.checks.references.is_revived(of) {
+            self.checks.references.revoked(of);
+            self.shared_object(of)?.is_revoked = true;
+            self.trace.note(self.now_ms, &[b"revoked again"], || {
+                format!("node {node} revoked again what it shared as {}", of.number)
+            });
+        }
+        Some(())
+    }
+
+    /// Describes a revoked object that its owner serves again, although a linked peer knows better.
+    pub(super) fn revived_share(&self) -> Option<String> {
+        let references = |node: usize| self.nodes.get(node)?.running.as_ref()?.host.references();
+        let objects = self.nodes.iter().flat_map(|state| &state.offered);
+        let mut revived = objects.filter(|object| self.checks.references.is_revived(object.number));
+        revived.find_map(|object| {
+            let (of, token) = (object.number, object.token?);
+            let (owner, linked) = (references(of.node)?, self.nodes.get(of.node)?.linked());
+            owner.offered().find(|(offered, ..)| *offered == token)?;
+            let (witness, _) = self.nodes.iter().enumerate().find(|(node, state)| {
+                linked.contains(&state.did)
+                    && !self.hostile.contains(node)
+                    && references(*node).is_some_and(|witness| owner.is_revoked_at(token, witness))
+            })?;
+            Some(format!(
+                "{of:?} works again, although node {witness} has its revocation"
+            ))
+        })
     }
 
     fn replied(&mut self, node: usize, asked: Purpose, reply: Reply) {

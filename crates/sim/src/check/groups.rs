@@ -9,8 +9,8 @@
 //! **A post is its author's**: every readable post was written by the application of its named author. A
 //! hostile host may forward posts by non-members in past epochs, but nobody can read those.
 //!
-//! A removed member's post counts like any other once an honest host has it. A post that reached none
-//! before the removal must still be with its author, or be reported as refused.
+//! A removed member's post counts like any other once another honest node has it. A post that reached
+//! none before the removal must still be with its author, or be reported as refused.
 //!
 //! A post whose author has gone back to before it must reach the members if one of them, or an honest
 //! host, still has it.
@@ -65,7 +65,6 @@ struct Durable {
 struct Stored {
     /// When it was stored, counted in events.
     event: u64,
-    is_at_host: bool,
 }
 
 /// All posts that one member read, in order.
@@ -103,14 +102,10 @@ impl Group {
     /// Whether a post must reach the members.
     fn is_due(&self, id: &EnvelopeId) -> bool {
         let mut copies = self.copies.get(id).into_iter().flatten();
-        self.posted
-            .get(id)
-            .is_some_and(|post| match self.removed == Some(post.by) {
-                true => copies.any(|(_, copy)| copy.is_at_host),
-                false => {
-                    post.event.is_some() || copies.any(|(node, _)| self.removed != Some(*node))
-                }
-            })
+        self.posted.get(id).is_some_and(|post| {
+            let is_with_author = post.event.is_some() && self.removed != Some(post.by);
+            is_with_author || copies.any(|(node, _)| self.removed != Some(*node))
+        })
     }
 
     /// An author signs a post again if a wrong clock dated it. All members then need it under its new id.
@@ -272,7 +267,7 @@ impl GroupChecker {
     }
 
     /// Records that an honest node has stored a post.
-    pub(crate) fn stored(&mut self, group: usize, by: Did, id: EnvelopeId, is_at_host: bool) {
+    pub(crate) fn stored(&mut self, group: usize, by: Did, id: EnvelopeId) {
         self.events += 1;
         let copies = self
             .groups
@@ -281,13 +276,7 @@ impl GroupChecker {
             .copies
             .entry(id)
             .or_default();
-        copies.insert(
-            by,
-            Stored {
-                event: self.events,
-                is_at_host,
-            },
-        );
+        copies.insert(by, Stored { event: self.events });
     }
 
     pub(crate) fn events(&self) -> u64 {
@@ -502,7 +491,7 @@ mod tests {
         assert!(lacks(&checker), "its author has lost it");
         checker.waiting(0, author, 1);
         assert!(!lacks(&checker));
-        checker.stored(0, Did([3; 20]), post.id, true);
+        checker.stored(0, Did([3; 20]), post.id);
         assert!(lacks(&checker), "a host has accepted it");
         checker.read(0, member, vec![post], None).unwrap();
         assert!(!lacks(&checker));

@@ -1,15 +1,17 @@
 //! Invariants of a reader that resumes after the last number that it read.
 //!
 //! **Readers see each post once.** If a node is restored and its reader is not, the reader may see
-//! again what it read since the backup. It never misses a post.
+//! again what it read since the backup. It never misses a post. A reader with a cursor neither
+//! misses nor repeats one, however its node goes back in time.
 //!
-//! **Posts are read in their author's order**, unless the reader's node has reported a gap in that
-//! author's posts. The posts that a reverted author had forgotten precede none of its later ones.
+//! **Posts are read in their author's order**, except for as many as the reader's node has reported
+//! as late. The posts that a reverted author had forgotten precede none of its later ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use overlane_core::Did;
+use overlane_peer::groups::{CursorPage, GroupCursor};
 use overlane_relay::log::EnvelopeId;
 
 pub(crate) const ONCE: &str = "readers see each post once";
@@ -26,6 +28,31 @@ struct Reader {
     may_repeat: BTreeSet<EnvelopeId>,
     /// The authors and serial numbers of the bodies that it has read.
     bodies: BTreeSet<(Did, u64)>,
+    /// The late posts that its node has reported, by the author and the time of their gap.
+    reported_late: BTreeMap<(Did, u64), u64>,
+    /// How many posts of each author it has read out of order.
+    read_late: BTreeMap<Did, u64>,
+}
+
+/// A reader whose state is not in its node's home.
+#[derive(Debug, Default)]
+pub(crate) struct OutsideReader {
+    pub(crate) cursor: GroupCursor,
+    seen: BTreeSet<EnvelopeId>,
+}
+
+impl OutsideReader {
+    pub(crate) fn read(&mut self, page: CursorPage) -> Result<(), Failure> {
+        self.cursor = page.cursor;
+        let mut result = Ok(());
+        for post in page.posts {
+            // A hostile host's inventions have no body, and no place in an author's order.
+            if !self.seen.insert(post.id) && post.body.is_some() {
+                result = Err((ONCE, format!("a cursor repeats post {}", post.id)));
+            }
+        }
+        result
+    }
 }
 
 /// The readers of one node at the time of a backup.
@@ -43,8 +70,8 @@ pub(crate) struct ReaderChecker {
     serials: BTreeMap<Vec<u8>, u64>,
     /// The serial numbers that each author wrote and then forgot in a revert.
     forgotten: BTreeMap<Did, Vec<Range<u64>>>,
-    /// The group, the reader and the author of each reported gap.
-    gaps: BTreeSet<(usize, Did, Did)>,
+    /// By group and node.
+    outside: BTreeMap<(usize, Did), OutsideReader>,
     /// The bodies of the posts that were reported as refused. Later posts do not wait for them.
     refused: BTreeSet<u64>,
 }
@@ -60,8 +87,25 @@ impl ReaderChecker {
         self.refused.extend(self.serials.get(body));
     }
 
-    pub(crate) fn reported_gap(&mut self, group: usize, by: Did, author: Did) {
-        self.gaps.insert((group, by, author));
+    pub(crate) fn reported_late(
+        &mut self,
+        group: usize,
+        by: Did,
+        author: Did,
+        skipped_ms: u64,
+        late: u64,
+    ) {
+        let reader = self
+            .readers
+            .entry(by)
+            .or_default()
+            .entry(group)
+            .or_default();
+        reader.reported_late.insert((author, skipped_ms), late);
+    }
+
+    pub(crate) fn outside(&mut self, group: usize, by: Did) -> &mut OutsideReader {
+        self.outside.entry((group, by)).or_default()
     }
 
     /// The number at which a reader resumes.
@@ -69,9 +113,14 @@ impl ReaderChecker {
         self.reader(group, by).map_or(0, |reader| reader.from)
     }
 
+    /// Whether both readers of a node have had a post.
     pub(crate) fn has_seen(&self, group: usize, by: Did, id: &EnvelopeId) -> bool {
         self.reader(group, by)
             .is_some_and(|reader| reader.seen.contains(id))
+            && self
+                .outside
+                .get(&(group, by))
+                .is_some_and(|reader| reader.seen.contains(id))
     }
 
     /// Records that a reader got a post under the number `seq`.
@@ -116,7 +165,7 @@ impl ReaderChecker {
             .entry(group)
             .or_default();
         let is_new = reader.bodies.insert((author, serial));
-        if !is_new || self.refused.contains(&serial) || self.gaps.contains(&(group, by, author)) {
+        if !is_new || self.refused.contains(&serial) {
             return Ok(());
         }
         let branches = self.forgotten.get(&author).into_iter().flatten();
@@ -126,16 +175,20 @@ impl ReaderChecker {
         let mut later = reader
             .bodies
             .range((author, serial + 1)..(author, ends.min().unwrap_or(u64::MAX)));
-        match later.next() {
-            None => Ok(()),
-            Some(_) => {
-                let body = String::from_utf8_lossy(body);
-                Err((
-                    ORDER,
-                    format!("{by} reads {body} after a later post of {author}"),
-                ))
-            }
+        if later.next().is_none() {
+            return Ok(());
         }
+        let read_late = reader.read_late.entry(author).or_default();
+        *read_late += 1;
+        let reported = reader.reported_late.range((author, 0)..=(author, u64::MAX));
+        if *read_late <= reported.map(|(_, late)| late).sum::<u64>() {
+            return Ok(());
+        }
+        let body = String::from_utf8_lossy(body);
+        Err((
+            ORDER,
+            format!("{by} reads {body} after a later post of {author}"),
+        ))
     }
 
     pub(crate) fn save(&self, node: Did) -> SavedReaders {
@@ -157,6 +210,9 @@ impl ReaderChecker {
         for (group, reader) in readers {
             let earlier = saved.by_group.remove(group).unwrap_or_default();
             reader.may_repeat = &(&reader.seen - &earlier.seen) | &earlier.may_repeat;
+            // The node orders and counts the posts since the backup again.
+            (reader.bodies, reader.read_late) = (earlier.bodies, earlier.read_late);
+            reader.reported_late = earlier.reported_late;
         }
     }
 
@@ -181,7 +237,7 @@ mod tests {
         checker.revert(AUTHOR, saved, false);
         checker.submitted(&[vec![2]]);
         if reports_gap {
-            checker.reported_gap(0, READER, AUTHOR);
+            checker.reported_late(0, READER, AUTHOR, 0, 1);
         }
         bodies
             .iter()
@@ -193,6 +249,15 @@ mod tests {
         assert!(is_in_order([0, 1, 2], false) && is_in_order([0, 2, 1], false));
         assert!(!is_in_order([1, 0, 2], false) && !is_in_order([2, 0, 1], false));
         assert!(is_in_order([1, 0, 2], true));
+    }
+
+    #[test]
+    fn a_report_excuses_only_as_many_posts_as_it_counts() {
+        let mut checker = ReaderChecker::default();
+        checker.submitted(&[vec![0], vec![1], vec![2]]);
+        checker.reported_late(0, READER, AUTHOR, 0, 1);
+        let judged = [2, 0, 1].map(|body| checker.read_body(0, READER, AUTHOR, &[body]).is_ok());
+        assert_eq!(judged, [true, true, false]);
     }
 
     #[test]

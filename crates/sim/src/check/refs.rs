@@ -3,6 +3,8 @@
 //! **Nothing is served once it was taken back**: a revocation holds across restarts of the owner. **A
 //! call is served once**, and again only after a restart. **An answer is its call's**: calls and answers
 //! are never mismatched.
+//!
+//! An owner whose store goes back to before a revocation must repeat it once it is linked to a witness.
 
 use std::collections::BTreeSet;
 
@@ -29,6 +31,8 @@ const ANSWER: &str = "an answer is its call's";
 pub(crate) struct ReferenceChecker {
     /// Objects whose revocation was confirmed to their owner.
     revoked: BTreeSet<Shared>,
+    /// Objects whose owner has gone back to before their revocation, and has not repeated it yet.
+    revived: BTreeSet<Shared>,
     called: Map<u64, Shared>,
     served: BTreeSet<u64>,
 }
@@ -37,6 +41,11 @@ impl ReferenceChecker {
     /// Records a confirmed revocation.
     pub(crate) fn revoked(&mut self, of: Shared) {
         self.revoked.insert(of);
+        self.revived.remove(&of);
+    }
+
+    pub(crate) fn is_revived(&self, of: Shared) -> bool {
+        self.revived.contains(&of)
     }
 
     /// The confirmed revocations of one owner.
@@ -50,8 +59,9 @@ impl ReferenceChecker {
 
     /// An owner's store goes back to when it had made only these revocations.
     pub(crate) fn revert(&mut self, node: usize, revoked: Vec<Shared>) {
+        self.revived.extend(self.revoked_by(node));
         self.revoked.retain(|of| of.node != node);
-        self.revoked.extend(revoked);
+        revoked.into_iter().for_each(|of| self.revoked(of));
     }
 
     pub(crate) fn is_revoked(&self, of: Shared) -> bool {
