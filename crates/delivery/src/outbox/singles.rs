@@ -71,7 +71,8 @@ pub(super) struct Singles {
     cautious: bool,
     /// Pings in a row that the destination has answered.
     answers: u32,
-    /// A message that the destination did not confirm although it answers, and how often.
+    /// The latest message that the destination did not confirm although it answers, and how often. It has passed
+    /// all earlier ones.
     unconfirmed: (u64, u32),
     /// Whether a message waits that only a bundle can bring to an offline destination.
     pub(super) needs_bundle: bool,
@@ -545,11 +546,14 @@ impl Conversation {
                 let singles = &mut self.tx.singles;
                 let (offset, tries) = singles.unconfirmed;
                 let tries = if offset == span.first { tries + 1 } else { 1 };
-                if signed && singles.answers > 0 {
+                let is_passed = signed && span.first < offset;
+                if signed && !is_passed && singles.answers > 0 {
                     singles.unconfirmed = (span.first, tries.min(TRIES_MAX));
                 }
                 singles.cautious |= signed;
-                if singles.unconfirmed == (span.first, TRIES_MAX) && singles.answers > 0 {
+                if (is_passed || singles.unconfirmed == (span.first, TRIES_MAX))
+                    && singles.answers > 0
+                {
                     // Its sequence may have left the destination's replay window for good.
                     (self.tx.cursor, self.tx.problem) = (span.end, Some(UNCONFIRMED));
                 } else {

@@ -463,3 +463,13 @@ fn a_first_message_that_a_linked_node_refuses_goes_as_a_bundle() {
     assert_eq!(pair.a.status(id).state, SendState::Delivered);
     assert_eq!(pair.b.drain().len(), 1);
 }
+
+#[test]
+fn several_messages_that_an_old_node_never_confirms_do_not_stop_later_ones() {
+    let mut pair = Pair::strangers();
+    (pair.old_node, pair.faults) = (Some(Vec::new()), 100);
+    let bodies = ["one", "two", "three", "four"];
+    pair.send(bodies);
+    pair.run(120);
+    assert_eq!(pair.old_node.unwrap(), bodies);
+}
