@@ -3,6 +3,12 @@
 //! The top 16 bits of a probe's nonce are the sender's features. An older node echoes the nonce in
 //! an ordinary acknowledgement, and a newer one answers with a [`Report`]. So no node is sent a
 //! frame of a kind that it does not know, and every probe corrects what the sender believes.
+//!
+//! A node's daily card names its features too, so a sender knows them before its first message, and while the
+//! node is offline. They are the milliseconds by which the card's lifetime falls short of the maximum. That number
+//! is signed, and older nodes accept, store and forward it.
+
+use overlane_core::seal::CARD_TTL_MAX_MS;
 
 use crate::codec::record;
 use crate::wire::Ack;
@@ -15,6 +21,15 @@ pub(crate) const LINEAGE: u64 = 2;
 
 /// This node's features.
 pub(crate) const OWN: u64 = EXTENSIONS | LINEAGE;
+
+/// The lifetime of this node's daily cards, which announces its features.
+pub const CARD_TTL_MS: u64 = CARD_TTL_MAX_MS - OWN;
+
+/// The features that a daily card with this lifetime announces. Every release with such cards accepts headers.
+pub fn card_features(ttl_ms: u64) -> u64 {
+    let announced = u16::try_from(CARD_TTL_MAX_MS.saturating_sub(ttl_ms)).unwrap_or(0);
+    EXTENSIONS | u64::from(announced)
+}
 
 /// The position of the features in a nonce. Older nodes' nonces have 33 bits.
 pub(crate) const NONCE_SHIFT: u32 = 48;

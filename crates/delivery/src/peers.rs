@@ -1,7 +1,7 @@
 //! What the outbox and the receive queue have learned about other nodes. Each set holds at most
 //! [`CONVERSATIONS_MAX`] nodes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use overlane_core::Did;
 
@@ -10,6 +10,8 @@ use crate::{CONVERSATIONS_MAX, QueueStats};
 #[derive(Default)]
 pub(crate) struct Peers {
     with_lineage: BTreeSet<Did>,
+    /// The features in their cards, less those that a later answer lacked.
+    announced: BTreeMap<Did, u64>,
     /// Those whose history shows that this home went back in time.
     witnesses: BTreeSet<Did>,
     /// Those whose own home did.
@@ -22,6 +24,21 @@ fn add(nodes: &mut BTreeSet<Did>, node: Did) -> bool {
 }
 
 impl Peers {
+    pub(crate) fn announced(&self, node: Did) -> Option<u64> {
+        self.announced.get(&node).copied()
+    }
+
+    pub(crate) fn set_announced(&mut self, node: Did, features: u64) {
+        self.announced.remove(&node);
+        if features != 0 {
+            if self.announced.len() >= CONVERSATIONS_MAX {
+                // The transport reports a card again when it is needed.
+                self.announced.pop_first();
+            }
+            self.announced.insert(node, features);
+        }
+    }
+
     pub(crate) fn has_lineage(&self, node: Did) -> bool {
         self.with_lineage.contains(&node)
     }

@@ -81,6 +81,8 @@ pub enum Input {
         /// Whether the holder claims that the destination fetched it.
         taken: bool,
     },
+    /// A node's daily card announces these features, and so a receive queue. Zero if it has no card any more.
+    Features(Did, u64),
 }
 
 /// The one result of an action with a token.

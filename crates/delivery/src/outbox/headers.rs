@@ -1,6 +1,6 @@
 //! Sends headers only to a destination that accepts them, and remembers where they were dropped.
 //!
-//! A destination that is online is asked first. For an offline one whose features are unknown, each
+//! Its card usually says so. Otherwise a destination that is online is asked first, and for an offline one each
 //! mail has a *twin* that goes ahead of it with the headers. Release 0.2.0 discards the twin. A newer
 //! node stores it, discards the stripped copy as a duplicate, and reports the offsets as intact.
 //! Requests and replies are never stripped.
@@ -8,6 +8,7 @@
 use super::Outbox;
 use super::bundles::Draft;
 use super::conversation::Conversation;
+use super::transmit::Mode;
 use crate::features::{EXTENSIONS, LINEAGE, Report, is_asked};
 use crate::label::Role;
 use crate::machine::Context;
@@ -41,6 +42,8 @@ impl Outbox {
         if is_asked(ack) {
             let features = report.as_ref().map_or(0, |report| report.features);
             cx.peers.set_lineage(source.from, features & LINEAGE != 0);
+            let announced = cx.peers.announced(source.from).unwrap_or(0);
+            cx.peers.set_announced(source.from, announced & features);
         }
         let Some(report) = report else {
             if is_asked(ack) {
@@ -63,6 +66,31 @@ impl Conversation {
         if self.features.replace(features) != Some(features) {
             let key = Table::Features.key(&self.id);
             cx.rows.lazily(|rows| rows.put(key, &features));
+        }
+    }
+
+    /// Takes the features in the destination's card, unless the destination has named them itself.
+    pub(super) fn adopt_card(&mut self, cx: &mut Context) {
+        let to = self.head.to;
+        if self.progress().capable && self.features.is_some() {
+            return;
+        }
+        let Some(features) = cx.peers.announced(to) else {
+            return;
+        };
+        self.set_features(cx, features);
+        if features & LINEAGE != 0 {
+            cx.peers.set_lineage(to, true);
+        }
+        if !self.progress().capable {
+            self.become_capable();
+            // Unlike bundles, the single transactions that holders keep need not be consecutive.
+            self.forget_deposits();
+            self.tx.reset(&self.head.progress);
+            if self.progress().sent == 0 {
+                // Nothing has left, so no probe has to find out where to resume.
+                (self.tx.mode, self.tx.due_ms, self.tx.delayed_to) = (Mode::Open, None, 0);
+            }
         }
     }
 

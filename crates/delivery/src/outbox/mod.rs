@@ -408,6 +408,10 @@ impl Outbox {
                 }
                 to
             }
+            Input::Features(to, features) => {
+                cx.peers.set_announced(to, features);
+                to
+            }
             Input::Unlinked(to) => {
                 cx.linked.remove(&to);
                 to
@@ -445,6 +449,10 @@ impl Outbox {
             };
             if matches!(input, Input::Linked(_)) {
                 conversation.compare_histories(cx);
+            }
+            if matches!(input, Input::Features(..)) {
+                conversation.adopt_card(cx);
+                self.touched.insert(to);
             }
             if conversation.copies.handle(cx, input) {
                 self.touched.insert(to);

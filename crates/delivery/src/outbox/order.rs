@@ -192,7 +192,9 @@ impl Outbox {
         if self.conversations.len() >= CONVERSATIONS_MAX {
             self.evict_idle(cx, to)?;
         }
-        Ok(self.insert(Conversation::new(cx.own, head)))
+        let mut conversation = Conversation::new(cx.own, head);
+        conversation.adopt_card(cx);
+        Ok(self.insert(conversation))
     }
 
     fn stop_following(&mut self, cx: &mut Context, id: ConversationId, earlier: ConversationId) {

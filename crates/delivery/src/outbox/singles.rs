@@ -3,7 +3,7 @@
 //! Such a node can only recognise a transaction that it has admitted before. So each message is
 //! signed once, as an ordinary transaction, and stored before it leaves; a retry offers the same
 //! bytes. One message is in flight at a time, which keeps the order. The first acknowledgement
-//! switches the conversation to bundles.
+//! switches the conversation to bundles, and so does the destination's [card](crate::features).
 //!
 //! Some messages cannot wait as a single transaction: a large one, a file, or one whose signature
 //! and mail have expired. For those one bundle is mailed, which any newer node acknowledges.

@@ -128,6 +128,10 @@ impl DeliveryContext<'_> {
     }
 
     fn handle_action(&mut self, action: Action) {
+        // These show that the outbox knows no card, as after its store was reopened.
+        if let Action::Sign { to, .. } | Action::Offer { to, .. } | Action::Ping(to) = action {
+            self.report_features(to);
+        }
         match action {
             Action::Send {
                 route: Route::Control,

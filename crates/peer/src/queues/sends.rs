@@ -41,6 +41,13 @@ enum Step {
 }
 
 impl QueuePort {
+    /// Whether a single transaction to this node waits for its signature.
+    pub(crate) fn is_signing_for(&self, to: Did) -> bool {
+        self.sends
+            .values()
+            .any(|send| send.to == to && matches!(send.step, Step::Signing))
+    }
+
     /// Whether a send carries a message of the application.
     pub(crate) fn carries_message(&self, id: SendId) -> bool {
         let step = self.sends.get(&id).map(|it| it.step);

@@ -13,10 +13,10 @@ use overlane_core::Did;
 use overlane_core::identity::Life;
 use overlane_core::replay::DELIVERY_NAMESPACE;
 use overlane_core::ring::RequestId;
-use overlane_core::seal::{CARD_TTL_MAX_MS, DailyCard, DailySubject, SealingKey};
+use overlane_core::seal::{DailyCard, DailySubject, SealingKey};
 use overlane_core::transaction::Message;
 use overlane_core::wire::cbor::{from_slice, to_vec};
-use overlane_delivery::Input;
+use overlane_delivery::{CARD_TTL_MS, Input};
 
 use super::daily_keys::DAILY_KEY_MS;
 use super::key_lookup::Wanted;
@@ -71,8 +71,10 @@ impl Peer {
         if age_ms < interval_ms {
             return false;
         }
-        // A link has forward secrecy of its own.
-        self.start_check(to, now) && age_ms >= 2 * CHECK_AGAIN_MS && self.links.to(to).is_none()
+        // A link has forward secrecy of its own, but the card can spare the outbox a single transaction.
+        self.start_check(to, now)
+            && age_ms >= 2 * CHECK_AGAIN_MS
+            && (self.links.to(to).is_none() || self.services.delivery.is_signing_for(to))
     }
 
     /// Like [`check_card`](Self::check_card), and resumes the messages when the wait ends.
@@ -161,21 +163,35 @@ impl Peer {
             return false;
         };
         self.sealing.keys.learn(of, card.delegation().account());
+        let features = self.sealing.keys.features(of);
         let before = self.sealing.keys.learn_daily(&card, is_direct, now.wall_ms);
-        self.note_daily_change(of, before);
+        self.note_daily_change(of, before, features);
         true
     }
 
     /// `of` answered that it has no daily key: it runs an older release now, or without its home.
     pub(super) fn forget_daily(&mut self, of: Did) {
+        let features = self.sealing.keys.features(of);
         let before = self.sealing.keys.forget_daily(of);
-        self.note_daily_change(of, before);
+        self.note_daily_change(of, before, features);
     }
 
-    fn note_daily_change(&mut self, of: Did, before: Option<SealingKey>) {
+    /// Gives the outbox the features in a node's card, if one is cached.
+    pub(crate) fn report_features(&mut self, of: Did) {
+        let features = self.sealing.keys.features(of);
+        if features != 0 {
+            self.services.delivery.report(Input::Features(of, features));
+        }
+    }
+
+    fn note_daily_change(&mut self, of: Did, before: Option<SealingKey>, features_before: u64) {
         let after = self.sealing.keys.cached_daily(of);
+        let features = self.sealing.keys.features(of);
         if let Some(rotation) = &mut self.sealing.rotation {
-            rotation.has_changes |= after != before;
+            rotation.has_changes |= after != before || features != features_before;
+        }
+        if features != features_before {
+            self.services.delivery.report(Input::Features(of, features));
         }
         if before.is_some() && after != before {
             self.report_new_key(of, after.is_some());
@@ -207,7 +223,7 @@ impl Peer {
         };
         let life = Life {
             issued_ms: now.wall_ms,
-            ttl_ms: CARD_TTL_MAX_MS,
+            ttl_ms: CARD_TTL_MS,
         };
         let card = DailyCard::sign(subject, &self.signer, life).ok()?;
         Some(to_vec(&card))

@@ -55,6 +55,11 @@ impl World<'_> {
     /// Applies the broken variants of the transport. `None` if the input is lost.
     fn tamper(&mut self, node: usize, input: &mut Input) -> Option<()> {
         match (self.delivery.config.broken, input) {
+            // These variants break what a sender does without its destination's card.
+            (
+                Some(BrokenDelivery::HolderConfirms | BrokenDelivery::PositionalAcks),
+                Input::Features(..),
+            ) => return None,
             (
                 Some(BrokenDelivery::HolderConfirms),
                 Input::Result(_, _, outcome @ Outcome::Held(..)),

@@ -95,6 +95,10 @@ impl DeliveryContext<'_> {
         self.peer.note_delegation(delegation, self.now);
     }
 
+    pub(crate) fn report_features(&mut self, of: Did) {
+        self.peer.report_features(of);
+    }
+
     pub(crate) fn has_daily_keys(&self) -> bool {
         self.peer.has_daily_keys()
     }
