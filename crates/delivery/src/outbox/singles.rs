@@ -21,7 +21,7 @@ use super::conversation::{Conversation, Deposit};
 use super::shared;
 use super::transmit::{ANSWER_MS, Mode, OFFLINE, Span, problem_of};
 use crate::codec::record;
-use crate::machine::{Context, UNTRACKED};
+use crate::machine::Context;
 use crate::rows::{Stored, Table, corrupt};
 use crate::wire::{Position, Record, split_label};
 use crate::{Action, Carrier, Input, MAIL_BUNDLE_BYTES, Outcome, PART_BYTES, Route, SendState};
@@ -80,6 +80,8 @@ pub(super) struct Singles {
     mails_if_absent: bool,
     /// That ping has failed.
     absent: bool,
+    /// The end of the twins that were sent live since the last start from the oldest message.
+    live_twinned_to: u64,
     /// Whether `busy` is a twin on its way to the holders.
     twin: bool,
     /// Messages with headers that have a receipt, and until when they wait for a report on those.
@@ -216,6 +218,7 @@ impl Conversation {
                 // Start over: a mail may have been lost, and the destination may be back.
                 (self.tx.mode, self.tx.cursor, self.tx.singles.online) = (Mode::Open, 0, false);
                 (self.tx.probed_ms, self.tx.singles.needs_bundle) = (cx.now.steady_ms, false);
+                self.tx.singles.live_twinned_to = 0;
                 self.tx.singles.absent = false;
                 cx.act(Action::Ping(self.head.to));
             }
@@ -278,6 +281,22 @@ impl Conversation {
         // A signed transaction would be one more copy of a shared body, so a linked node is asked first.
         let asks_first = record.is_stub() && self.linked && !self.is_older(cx)?;
         let signed = cx.rows.get::<Signed>(&Table::Signed.at(&self.id, first))?;
+        // Only a bundle can say that the messages between this one and the held one before it have ended.
+        let held = self.progress().deposits.iter().map(|deposit| deposit.end);
+        if let Some(held_to) = held.filter(|held_to| *held_to <= first).max()
+            && held_to < first
+            && holdable
+            && !record.is_call()
+            && !online
+            && self.tx.singles.answers == 0
+            && self
+                .record(cx, held_to)?
+                .is_some_and(|next| next.offset == first)
+            && !self.is_older(cx)?
+            && self.mail_twin(cx, held_to, first)?
+        {
+            return Ok(());
+        }
         if record.is_extended()
             && (signed.as_ref()).is_none_or(|it| it.is_valid_at(cx.now.wall_ms))
             && !self.prepare_stripped(cx, record, holdable)?
@@ -359,31 +378,49 @@ impl Conversation {
         }
         let (older, answer_ms) = (self.is_older(cx)?, self.tx.probed_ms + ANSWER_MS);
         if record.is_call() {
-            match older || answer_ms <= cx.now.steady_ms {
-                true => self.finish_one(cx, first, SendState::Rejected)?,
-                false => (self.tx.mode, self.tx.due_ms) = (Mode::Probing, Some(answer_ms)),
+            if !older && cx.now.steady_ms < answer_ms {
+                (self.tx.mode, self.tx.due_ms) = (Mode::Probing, Some(answer_ms));
+            } else if older || self.tx.singles.answers > 0 {
+                self.finish_one(cx, first, SendState::Rejected)?;
+            } else {
+                // It has only linked. Silence says nothing about its release.
+                self.tx.singles.online = false;
+                self.ping(cx);
             }
             return Ok(false);
         }
-        let admits = |it: &Record| !it.is_call() && (online || it.is_mailable());
         // A node without a queue would show a mailed twin to its user.
-        if first >= self.tx.twinned_to
+        if !online && !older && self.mail_twin(cx, first, first)? {
+            return Ok(false);
+        }
+        // The destination may only be slow, and the stripped copy would then overtake a mailed twin.
+        let admits = |next: &Record| !next.is_call() && (online || next.is_mailable());
+        if (online || !cx.linked.is_empty())
             && !older
+            && first >= self.tx.singles.live_twinned_to
             && let Some(twin) = self.bundle(cx, first, MAIL_BUNDLE_BYTES, admits)?
         {
-            let span = twin.span;
-            if !online {
-                let token = cx.token();
-                self.send_bundle(cx, twin, token, Route::Mail);
-                (self.tx.singles.busy, self.tx.singles.twin) = (Some((token, span)), true);
-                return Ok(false);
-            }
-            // The answer to the probe may only be slow.
-            self.send_bundle(cx, twin, UNTRACKED, Route::Live);
-            self.tx.twinned_to = span.end;
+            self.tx.singles.live_twinned_to = twin.span.end;
+            let token = cx.token();
+            self.send_bundle(cx, twin, token, Route::Live);
         }
         self.strip(cx, &mut [record.clone()])?;
         Ok(true)
+    }
+
+    /// Mails a bundle from offset `from` ahead of the single transaction at offset `first`, unless holders have
+    /// one. Returns whether that transaction must wait for it.
+    fn mail_twin(&mut self, cx: &mut Context, from: u64, first: u64) -> Stored<bool> {
+        let admits = |record: &Record| !record.is_call() && record.is_mailable();
+        if first >= self.tx.twinned_to
+            && let Some(twin) = self.bundle(cx, from, MAIL_BUNDLE_BYTES, admits)?
+        {
+            let token = cx.token();
+            (self.tx.singles.busy, self.tx.singles.twin) = (Some((token, twin.span)), true);
+            self.send_bundle(cx, twin, token, Route::Mail);
+            return Ok(true);
+        }
+        Ok(false)
     }
 
     /// The transport sends only a few pings at once, so a linked destination is also probed.
