@@ -309,10 +309,7 @@ impl MailContext<'_> {
         };
         if let Err(error) = holdable {
             let id = sending.id;
-            self.state().sender.sending.remove(&digest);
-            self.state().counters.not_held += 1;
-            let code = error.code();
-            self.note_later(digest, Step::NotHeld { code });
+            self.end_without_holders(digest, error.code());
             return self.arrived(id, Err(InboxError::NotHoldable { destination, error }));
         }
         // If the lookup queue is full, the timeout retries it.
@@ -460,10 +457,19 @@ impl MailContext<'_> {
             return self.look_for_holders(digest);
         }
         let id = sending.id;
-        self.state().sender.sending.remove(&digest);
+        self.end_without_holders(digest, code);
+        self.arrived(id, Err(InboxError::NoHolder { destination, code }));
+    }
+
+    /// Stops tracking a message that cannot be deposited. The outbox learns if no holder has seen it.
+    fn end_without_holders(&mut self, digest: TransactionDigest, code: &'static str) {
+        if let Some(ended) = self.state().sender.sending.remove(&digest)
+            && ended.asked.is_empty()
+        {
+            self.queues_mut().note_deposited_locally(ended.id);
+        }
         self.state().counters.not_held += 1;
         self.note_later(digest, Step::NotHeld { code });
-        self.arrived(id, Err(InboxError::NoHolder { destination, code }));
     }
 
     /// Ends a deposit attempt once all holders have answered or timed out.

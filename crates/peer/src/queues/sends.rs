@@ -76,7 +76,12 @@ impl QueuePort {
             Err(error) => {
                 let stayed = match tracked.step {
                     Step::Sending(Route::Live | Route::Receiptable) => {
-                        matches!(error, SendError::Unreachable { .. })
+                        matches!(
+                            error,
+                            SendError::Unreachable { .. }
+                                | SendError::NoKey { .. }
+                                | SendError::KeysAsked
+                        )
                     }
                     step => matches!(step, Step::Sending(Route::Mail)),
                 };

@@ -35,6 +35,9 @@ impl MailContext<'_> {
                 Some(receipt) => self.sent(id, Ok(receipt)),
                 None => self.offer_again(id, &signed),
             }
+            if !live && !twice {
+                self.queues_mut().note_deposited_locally(id);
+            }
             return self.arrived(id, Err(refused));
         }
         self.state().sender.asked.insert(id);
