@@ -120,10 +120,17 @@ impl ReceiveQueue {
             // so that it is discarded and the sender retransmits only the records still pending.
             bundle.from = u64::MAX;
         }
+        // Only mail and first contacts have copies without headers. Other records need no report, which could not
+        // travel as a link frame.
+        let is_prompt = !bundle.delayed && arrival.source.mail.is_none();
+        let stripped_to = lineage
+            .filter(|_| is_prompt)
+            .map_or(u64::MAX, |lineage| lineage.plain_to);
         self.store_bundle(cx, arrival, bundle, lineage)?;
         let end = self.intake.next(key);
         new.retain(|it| it.offset < end);
         let first = new.iter().find(|it| !it.is_call()).map(|it| it.offset);
+        let first = first.filter(|offset| *offset < stripped_to);
         self.intact
             .update(cx, key, acked, first.map(|it| (it, end)));
         for record in &new {
