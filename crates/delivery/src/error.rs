@@ -4,6 +4,7 @@ use overlane_core::store::StoreError;
 use overlane_core::wire::bounds::NAMESPACE_MAX_BYTES;
 use overlane_core::{Coded, Did, Fault};
 
+use crate::outbox::OFFLINE;
 use crate::{
     BODY_MAX_BYTES, CONVERSATIONS_MAX, KEY_MAX_BYTES, MessageId, RECIPIENTS_MAX, SendState,
 };
@@ -289,7 +290,9 @@ impl Coded for DeliveryError {
 #[non_exhaustive]
 pub enum RequestError {
     /// The destination did not acknowledge the request. It is withdrawn, but a copy may have arrived.
-    #[error("the destination is offline: it did not acknowledge the request")]
+    #[error(
+        "the destination is offline: it did not acknowledge the request; the handler may have run"
+    )]
     Offline,
     /// The destination deleted the request unread.
     #[error("the destination has no consumer for the namespace {namespace:?}")]
@@ -298,11 +301,13 @@ pub enum RequestError {
         namespace: String,
     },
     /// The destination stored the request, and a consumer may have processed it.
-    #[error("the request timed out: it was delivered, but no reply came")]
+    #[error("the request timed out: it was delivered, but no reply came; the handler may have run")]
     TimedOut,
     /// The destination is online but did not store the request in time. It has the code of
     /// [`TimedOut`](Self::TimedOut).
-    #[error("the request timed out before it was delivered ({problem})")]
+    #[error(
+        "the request timed out before its delivery was confirmed ({problem}); the handler may have run"
+    )]
     Undelivered {
         /// Why it waited, as an error code.
         problem: &'static str,
@@ -334,14 +339,42 @@ pub enum RequestError {
         /// The destination's text, which may have control characters.
         reason: String,
     },
+    /// The request never left this node. With [`reports_unsent`](crate::NewMessage::reports_unsent), this replaces
+    /// [`Offline`](Self::Offline) or [`Undelivered`](Self::Undelivered), and has the same code.
+    #[error("{}; the handler has not run", unsent_cause(problem))]
+    NotSent {
+        /// Why it waited, as an error code.
+        problem: &'static str,
+    },
+}
+
+fn unsent_cause(problem: &str) -> String {
+    match problem {
+        OFFLINE => "the destination is offline: the request was not sent".to_owned(),
+        _ => format!("the request timed out before it was sent ({problem})"),
+    }
+}
+
+impl RequestError {
+    /// Whether a handler may have got the request. If not, sending it again cannot repeat an action.
+    pub fn may_have_run(&self) -> bool {
+        matches!(
+            self,
+            Self::Offline
+                | Self::TimedOut
+                | Self::Undelivered { .. }
+                | Self::Repeated
+                | Self::Failed { .. }
+        )
+    }
 }
 
 impl Coded for RequestError {
     fn code(&self) -> &'static str {
         match self {
-            Self::Offline => "request/offline",
+            Self::Offline | Self::NotSent { problem: OFFLINE } => "request/offline",
             Self::NoConsumer { .. } => "request/no_consumer",
-            Self::TimedOut | Self::Undelivered { .. } => "request/timed_out",
+            Self::TimedOut | Self::Undelivered { .. } | Self::NotSent { .. } => "request/timed_out",
             Self::Unsupported => "request/unsupported",
             Self::Refused => crate::REFUSED,
             Self::TooLarge => "request/too_large",
@@ -355,7 +388,7 @@ impl Coded for RequestError {
 
     fn fault(&self) -> Fault {
         match self {
-            Self::Offline => Fault::Unreachable,
+            Self::Offline | Self::NotSent { problem: OFFLINE } => Fault::Unreachable,
             Self::BadTimeout | Self::Repeated => Fault::Usage,
             _ => Fault::RefusedByBound,
         }

@@ -241,6 +241,12 @@ pub(crate) fn digest(term: u64, body: &[u8]) -> Option<u64> {
     (term > LEGACY).then(|| derive(1, term, body))
 }
 
+/// How a reply names the term of its request, given the term's [`name`]. It takes the place of a file name, which
+/// older callers ignore.
+pub(crate) fn reply_tag(name: u64) -> Option<String> {
+    (name > LEGACY).then(|| format!("{name:x}"))
+}
+
 /// Identifies a record that came without a term.
 pub(crate) fn fingerprint(offset: u64, body: &[u8]) -> u64 {
     derive(4, offset, body)

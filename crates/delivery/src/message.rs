@@ -37,6 +37,8 @@ pub struct NewMessage {
     /// Sealed with the body. A destination older than 0.3.0 gets only the body: see
     /// [`SendStatus::headers_dropped`].
     pub headers: Headers,
+    /// For a request: fail with [`RequestError::NotSent`](crate::RequestError::NotSent) if it never left this node.
+    pub reports_unsent: bool,
     pub(crate) role: Role,
     pub(crate) is_failure: bool,
 }
@@ -54,6 +56,7 @@ impl NewMessage {
             headers: Headers::new(),
             role: Role::Message,
             is_failure: false,
+            reports_unsent: false,
         }
     }
 

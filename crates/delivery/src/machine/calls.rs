@@ -71,7 +71,8 @@ impl Queues {
             return Ok(vec![self.outbox.repeated(&mut self.cx, earlier)?]);
         }
         let key = message.key.clone().map(Bytes::from);
-        let (sender, reply) = self.queue.requests.address(&self.cx, to, message)?;
+        let (sender, mut reply) = self.queue.requests.address(&self.cx, to, message)?;
+        reply.file_name = self.queue.tag_for(&mut self.cx, sender, to.0)?;
         let statuses = self
             .outbox
             .accept(&mut self.cx, sender, vec![reply], true)?;

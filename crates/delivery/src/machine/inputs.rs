@@ -128,7 +128,7 @@ impl Queues {
             *tag = LINK_LOCAL_TAG;
         }
         for reply in self.queue.take_bundle(cx, &arrival, bundle, lineage)? {
-            self.outbox.handle_reply(cx, from, &reply);
+            self.outbox.handle_reply(cx, from, &reply)?;
         }
         cx.staged.retain(|output| {
             !matches!(output, Output::Action(Action::Stored { ticket, .. }) if *ticket == arrival.ticket)
@@ -186,7 +186,7 @@ impl Queues {
                         .take_bundle(cx, &arrival, bundle, lineage.as_ref())?,
                 };
                 for reply in replies {
-                    self.outbox.handle_reply(cx, from, &reply);
+                    self.outbox.handle_reply(cx, from, &reply)?;
                 }
             }
             Some(Parsed::Probe(probe)) => self.queue.handle_probe(cx, &arrival, probe)?,

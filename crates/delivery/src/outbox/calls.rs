@@ -2,8 +2,12 @@
 //!
 //! A call lives in memory, like the program that waits for it. A reply goes straight to its call,
 //! and is discarded if that has ended.
+//!
+//! Invariant: a call gets only the reply to its own request, although a home that went back in time reuses ids. The
+//! reply counts once the destination has proved that it stored this request under the id that the reply names. A
+//! destination can go back too, so its reply also names the request's [term](crate::lineage).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
 use overlane_core::Did;
@@ -11,30 +15,45 @@ use overlane_core::Did;
 use super::Outbox;
 use super::transmit::{NO_ANSWER, OFFLINE};
 use crate::label::{Answer, Extension, Role, split_label};
+use crate::lineage::{name, reply_tag};
 use crate::machine::Context;
 use crate::rows::Stored;
 use crate::wire::Record;
 use crate::{
     CALLS_MAX, DeliveryError, MessageId, NewMessage, PART_BYTES, REFUSED, REQUEST_TIMEOUT_MAX_MS,
-    Reply, RequestError, RequestId, Response, SendState, Until,
+    Reply, RequestError, RequestId, Response, SendState, SendStatus, Until,
 };
 
 /// How often the outbox is asked about requests that are not delivered yet.
 const CHECK_MS: u64 = 100;
 
-/// A call fails as offline after this long at the earliest, so that it survives a reconnection.
+/// A call fails as offline only after this long without a link, so that it survives a reconnection.
 const OFFLINE_AFTER_MS: u64 = 2_000;
 
 struct Call {
     request: RequestId,
     to: Did,
     started_ms: u64,
+    /// The start, or the last check at which the destination was linked.
+    linked_ms: u64,
+    /// What [`reply_tag`] gives for its request.
+    tag: Option<String>,
+    reports_unsent: bool,
     /// A stamp.
     deadline: u64,
     delivered: bool,
     problem: Option<&'static str>,
-    /// The parts of the reply so far.
+    /// By the id that they name. A request has a bounded number of ids.
+    replies: BTreeMap<MessageId, Candidate>,
+}
+
+/// A reply that may be to another request with the same id.
+#[derive(Default)]
+struct Candidate {
+    /// The parts so far.
     body: Vec<u8>,
+    /// Set once it is complete.
+    result: Option<Result<Reply, RequestError>>,
 }
 
 #[derive(Default)]
@@ -42,6 +61,8 @@ pub(super) struct Calls {
     waiting: BTreeMap<MessageId, Call>,
     /// The requests of calls that have ended, which are withdrawn.
     abandoned: Vec<MessageId>,
+    /// The calls with a reply that has come before their request's acknowledgement.
+    unproved: BTreeSet<MessageId>,
     pub(super) due_ms: Option<u64>,
 }
 
@@ -69,10 +90,13 @@ impl Outbox {
             return Err(RequestError::Busy.into());
         }
         message.role = Role::Request;
+        let reports_unsent = message.reports_unsent;
         for status in self.accept(cx, to, vec![message], capable)? {
             if status.duplicate {
                 return Err(RequestError::Repeated.into());
             }
+            let conversation = self.conversations.get(&status.id.conversation);
+            let term = conversation.map(|conversation| conversation.terms.at(status.id.offset).0);
             let call = Call {
                 request,
                 to,
@@ -80,7 +104,10 @@ impl Outbox {
                 deadline: cx.clock.after(timeout_ms),
                 delivered: false,
                 problem: None,
-                body: Vec::new(),
+                linked_ms: cx.now.steady_ms,
+                tag: term.map(name).and_then(reply_tag),
+                reports_unsent,
+                replies: BTreeMap::new(),
             };
             self.calls.waiting.insert(status.id, call);
             self.calls.check_within(cx, timeout_ms);
@@ -111,52 +138,107 @@ impl Outbox {
     }
 
     /// Takes one record of a reply.
-    pub(crate) fn handle_reply(&mut self, cx: &mut Context, from: Did, record: &Record) {
+    pub(crate) fn handle_reply(&mut self, cx: &mut Context, from: Did, record: &Record) -> Stored {
         let extension = Extension::of(&record.namespace);
         let Some((named, answer)) = extension.reply else {
-            return;
+            return Ok(());
         };
         let id = super::original_id(cx, self.to(from), named.with_failure(false));
-        let Some(call) = self.calls.waiting.get_mut(&id).filter(|it| it.to == from) else {
-            return;
+        let Some(call) = self
+            .calls
+            .waiting
+            .get_mut(&id)
+            .filter(|call| call.to == from)
+        else {
+            return Ok(());
         };
+        let (namespace, tag) = split_label(&record.namespace);
+        if tag.is_some() && tag != call.tag.as_deref().map(str::as_bytes) {
+            return Ok(());
+        }
+        let Candidate { body, result } = call.replies.entry(named.with_failure(false)).or_default();
         if record.part == 0 {
-            call.body.clear();
+            body.clear();
         }
-        if call.body.len() != record.part as usize * PART_BYTES {
-            return;
+        if body.len() != record.part as usize * PART_BYTES {
+            return Ok(());
         }
-        call.body.extend_from_slice(&record.body);
+        body.extend_from_slice(&record.body);
         if !record.is_last() {
-            return;
+            return Ok(());
         }
-        match answer {
+        *result = Some(match answer {
             Answer::Consumer if named == named.with_failure(true) => {
-                call.body.truncate(crate::REASON_MAX_BYTES);
-                let reason = String::from_utf8_lossy(&call.body).into_owned();
-                cx.refuse(call.request, RequestError::Failed { reason }.into());
+                body.truncate(crate::REASON_MAX_BYTES);
+                let reason = String::from_utf8_lossy(body).into_owned();
+                Err(RequestError::Failed { reason })
             }
-            Answer::Consumer => {
-                let (body, headers) = (take(&mut call.body).into(), extension.headers());
-                cx.respond(call.request, Response::Reply(Reply { id, body, headers }));
-            }
-            Answer::NoConsumer => {
-                let namespace = String::from_utf8_lossy(split_label(&record.namespace).0).into();
-                cx.refuse(call.request, RequestError::NoConsumer { namespace }.into());
-            }
-            Answer::Busy => cx.refuse(call.request, RequestError::Busy.into()),
-        }
-        self.calls.waiting.remove(&id);
+            Answer::Consumer => Ok(Reply {
+                id,
+                body: take(body).into(),
+                headers: extension.headers(),
+            }),
+            Answer::NoConsumer => Err(RequestError::NoConsumer {
+                namespace: String::from_utf8_lossy(namespace).into(),
+            }),
+            Answer::Busy => Err(RequestError::Busy),
+        });
+        self.answer_call(cx, id)
     }
 
-    /// Ends the calls that have failed. It must run while every page is sealed.
+    /// Gives a call its reply, if that has come and the request's delivery is proved.
+    fn answer_call(&mut self, cx: &mut Context, id: MessageId) -> Stored {
+        let conversation = self.conversations.get(&id.conversation);
+        let Some((call, conversation)) = self.calls.waiting.get_mut(&id).zip(conversation) else {
+            return Ok(());
+        };
+        if conversation.state(cx, id.offset)? != Some(SendState::Delivered) {
+            self.calls.unproved.insert(id);
+            return Ok(());
+        }
+        let reply = call
+            .replies
+            .get_mut(&conversation.moved_id(cx, id.offset).unwrap_or(id));
+        match reply.and_then(|reply| reply.result.take()) {
+            Some(Ok(reply)) => cx.respond(call.request, Response::Reply(reply)),
+            Some(Err(error)) => cx.refuse(call.request, error.into()),
+            None => return Ok(()),
+        }
+        self.calls.waiting.remove(&id);
+        Ok(())
+    }
+
+    /// Withdraws a request, and returns whether it is certain never to arrive.
+    fn withdraw_request(&mut self, cx: &mut Context, id: MessageId) -> Stored<bool> {
+        match self.cancel(cx, id) {
+            Ok(SendStatus { state, .. }) | Err(DeliveryError::NotPending { state, .. }) => {
+                Ok(state.never_arrives())
+            }
+            Err(DeliveryError::StoreFailed(error)) => Err(error),
+            Err(_) => Ok(false),
+        }
+    }
+
+    /// Ends the calls that are answered or have failed. It must run while every page is sealed.
     pub(crate) fn check_calls(&mut self, cx: &mut Context) -> Stored {
+        for id in take(&mut self.calls.unproved) {
+            self.answer_call(cx, id)?;
+        }
         let due = self.calls.due_ms.take_if(|it| *it <= cx.now.steady_ms);
         if due.is_some() {
             for (id, mut call) in take(&mut self.calls.waiting) {
                 if let Some(error) = self.check_call(cx, id, &mut call)? {
+                    let is_unsent = self.withdraw_request(cx, id)? && call.reports_unsent;
+                    let error = match error {
+                        RequestError::Offline if is_unsent => {
+                            RequestError::NotSent { problem: OFFLINE }
+                        }
+                        RequestError::Undelivered { problem } if is_unsent => {
+                            RequestError::NotSent { problem }
+                        }
+                        error => error,
+                    };
                     cx.refuse(call.request, error.into());
-                    self.calls.abandoned.push(id);
                 } else {
                     let left_ms = cx.clock.until_ms(call.deadline);
                     self.calls.check_within(cx, left_ms);
@@ -165,9 +247,7 @@ impl Outbox {
             }
         }
         for id in take(&mut self.calls.abandoned) {
-            if let Err(DeliveryError::StoreFailed(error)) = self.cancel(cx, id) {
-                return Err(error);
-            }
+            self.withdraw_request(cx, id)?;
         }
         Ok(())
     }
@@ -198,13 +278,19 @@ impl Outbox {
             _ => {}
         }
         let over = cx.clock.until_ms(call.deadline) == 0;
-        let overdue = over || cx.now.steady_ms >= call.started_ms + OFFLINE_AFTER_MS;
+        let is_linked = cx.linked.contains(&call.to);
+        if is_linked {
+            call.linked_ms = cx.now.steady_ms;
+            call.problem
+                .take_if(|problem| matches!(*problem, OFFLINE | NO_ANSWER | crate::BEHIND_SHARED));
+        }
+        let overdue = over || cx.now.steady_ms >= call.linked_ms + OFFLINE_AFTER_MS;
         Ok(match call.problem {
             _ if call.delivered => over.then_some(RequestError::TimedOut),
             Some(OFFLINE | NO_ANSWER | crate::BEHIND_SHARED) => {
                 overdue.then_some(RequestError::Offline)
             }
-            None if over && !self.has_answered(call.to, call.started_ms) => {
+            None if over && !is_linked && !self.has_answered(call.to, call.started_ms) => {
                 Some(RequestError::Offline)
             }
             problem => over.then_some(RequestError::Undelivered {

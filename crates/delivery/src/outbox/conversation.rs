@@ -609,6 +609,7 @@ impl Conversation {
             namespace: String::from_utf8_lossy(split_label(&record.namespace).0).into_owned(),
             file_name: split_label(&record.namespace)
                 .1
+                .filter(|_| !matches!(record.role(), Role::Reply(..)))
                 .map(|it| String::from_utf8_lossy(it).into_owned()),
             bytes: record.total_bytes.into(),
             acked_bytes: self

@@ -54,7 +54,7 @@ pub use fanout::{BACKLOG_FULL, BEHIND_SHARED};
 pub use headers::HEADERS_DROPPED;
 use page::Page;
 pub(crate) use repair::repair;
-pub(crate) use transmit::REDEPOSIT;
+pub(crate) use transmit::{OFFLINE, REDEPOSIT};
 
 /// An expiry that waits for the mail store is looked at this often.
 const RECALL_CHECK_MS: u64 = 250;

@@ -60,7 +60,7 @@ pub(super) const RETRANSMITTING: &str = "delivery/retransmitting";
 /// and the mail would share it.
 const LINKED_MAIL_MAX_BYTES: u64 = 4_096;
 
-pub(super) const OFFLINE: &str = "delivery/offline";
+pub(crate) const OFFLINE: &str = "delivery/offline";
 
 /// Stands for [`OFFLINE`] while the destination has a link to this node.
 pub(super) const NO_ANSWER: &str = "delivery/no_answer";

@@ -11,7 +11,6 @@ use std::collections::BTreeMap;
 
 use overlane_core::Did;
 
-use crate::Source;
 use crate::codec::record;
 use crate::id::{ConversationId, conversation_id};
 use crate::lineage::{
@@ -21,6 +20,7 @@ use crate::lineage::{
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
 use crate::wire::{Bundle, Record};
+use crate::{MessageId, Source};
 
 /// Extents of one conversation. Beyond this, the oldest is evicted.
 const HISTORY_MAX: u64 = 4_096;
@@ -431,6 +431,17 @@ impl Histories {
     pub(super) fn admits_plain(&self, key: Key, bundle: &Bundle) -> bool {
         let last = bundle.records.last().map_or(0, |last| last.offset);
         (self.all.get(&key)).is_none_or(|history| history.base.is_none() || last < history.plain_to)
+    }
+
+    /// The name of the term that a sender's message was stored under.
+    pub(super) fn term_of(&self, cx: &mut Context, from: Did, id: MessageId) -> Stored<u64> {
+        let mut of_sender = self.all.range((from, 0)..=(from, u64::MAX));
+        match of_sender.find(|(_, history)| history.id == id.conversation) {
+            Some((_, history)) if id.offset < history.tip.end => {
+                Ok(history.at(cx, id.offset)?.term)
+            }
+            _ => Ok(UNKNOWN),
+        }
     }
 
     pub(super) fn rejected_bytes(&self, key: Key) -> Option<u64> {

@@ -20,7 +20,7 @@ use crate::apps::UNDECLARED;
 use crate::codec::record;
 use crate::features::{LINEAGE, NONCE_SHIFT};
 use crate::id::{ConversationId, conversation_id};
-use crate::lineage::{ANNOUNCEMENT, Extent, Fate, Lineage, Proof};
+use crate::lineage::{ANNOUNCEMENT, Extent, Fate, Lineage, Proof, reply_tag};
 use crate::machine::{Context, UNTRACKED};
 use crate::rows::{Stored, Table};
 use crate::skip::Skip;
@@ -371,6 +371,16 @@ impl ReceiveQueue {
             .receiptable
             .unwritten
             .push((arrival.source.from, arrival.source.carrier.digest));
+    }
+
+    /// The [`reply_tag`] for a request in the queue.
+    pub(crate) fn tag_for(
+        &self,
+        cx: &mut Context,
+        from: Did,
+        id: MessageId,
+    ) -> Stored<Option<String>> {
+        self.intake.histories.term_of(cx, from, id).map(reply_tag)
     }
 
     pub(crate) fn handle_probe(

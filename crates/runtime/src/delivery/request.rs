@@ -77,6 +77,13 @@ impl RequestBuilder {
         self
     }
 
+    /// Fails with [`NotSent`](super::RequestError::NotSent) if the request never left this node, so that
+    /// [`may_have_run`](super::RequestError::may_have_run) is false for it.
+    pub fn report_unsent(mut self) -> Self {
+        self.message.reports_unsent = true;
+        self
+    }
+
     /// Sets a header.
     pub fn header(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         self.message.headers.insert(name.into(), value.into());

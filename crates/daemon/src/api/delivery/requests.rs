@@ -63,6 +63,7 @@ pub(super) async fn send_request(
     let waited = Duration::from_millis(u64::try_from(waited_ms).unwrap_or_default());
     let mut request = (daemon.node.outbox().request(to, message.body))
         .namespace(message.namespace)
+        .report_unsent()
         .timeout(timeout.saturating_sub(waited));
     for (name, value) in headers {
         request = request.header(name, value);
