@@ -40,6 +40,7 @@ mod serialise;
 mod skip;
 mod stats;
 mod subscriptions;
+mod verdict;
 pub mod wire;
 
 pub use apps::{

@@ -13,6 +13,7 @@ use super::{expired, shared};
 use crate::lineage::{Extent, Fate, Proof, UNKNOWN, digest, name};
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
+use crate::verdict::{Evidence, Identity, SenderView, Verdict, judge};
 use crate::wire::Ack;
 use crate::{MessageId, SendState};
 
@@ -26,17 +27,6 @@ pub(super) enum Standing {
     /// It is about another history, and the conversation has left that epoch.
     Parted,
 }
-
-/// What an extent means for the pending messages of one term.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Verdict {
-    Ended(SendState),
-    /// The destination has other messages at their offsets.
-    Parted,
-}
-
-const DELIVERED: Verdict = Verdict::Ended(SendState::Delivered);
-const UNCONFIRMED: Verdict = Verdict::Ended(SendState::Unconfirmed);
 
 impl Conversation {
     /// Whether it comes from a backup, and so does not know what it has sent.
@@ -84,8 +74,9 @@ impl Conversation {
                 let ((term, term_end), plain_to) = (self.terms.at(at), self.plain_to());
                 let limit = if at < plain_to { plain_to } else { u64::MAX };
                 let end = extent.end.min(term_end).min(limit);
-                let named = extent.term != UNKNOWN && term != UNKNOWN;
-                if named && extent.term != name(term) {
+                let identity = Identity::of(extent, term);
+                let named = identity == Identity::Same;
+                if identity == Identity::OtherTerm {
                     return Ok(self.part(cx, term));
                 }
                 if matches!(extent.fate, Fate::Stored | Fate::Fingerprinted)
@@ -95,12 +86,11 @@ impl Conversation {
                     self.correct_states(cx, &proof, at..end, named)?;
                 }
                 if end > self.progress().low {
-                    let verdict = match named {
-                        true => self.judge(cx, extent, at)?,
-                        false => self.judge_position(cx, (ack, &proof), extent, at)?,
-                    };
-                    let Verdict::Ended(state) = verdict else {
-                        return Ok(self.part(cx, term));
+                    let state = match self.judge_extent(cx, (ack, &proof), extent, at)? {
+                        Verdict::Delivered => SendState::Delivered,
+                        Verdict::Expired => SendState::Expired,
+                        Verdict::Unconfirmed => SendState::Unconfirmed,
+                        Verdict::Move => return Ok(self.part(cx, term)),
                     };
                     if let Some(offset) =
                         ack.too_large().filter(|offset| (at..end).contains(offset))
@@ -111,7 +101,7 @@ impl Conversation {
                         self.note_stored_in(cx, at..end, epoch);
                     }
                     self.finish(cx, 0, state, |record| record.end() <= end)?;
-                    resumable = verdict == DELIVERED && (named || at < plain_to);
+                    resumable = state == SendState::Delivered && (named || at < plain_to);
                 }
                 (at, self.terms.proved_to) = (end, end.max(self.terms.proved_to));
             }
@@ -173,22 +163,6 @@ impl Conversation {
         Ok(())
     }
 
-    /// Judges the messages from offset `at` by an extent of their own term.
-    fn judge(&self, cx: &mut Context, extent: &Extent, at: u64) -> Stored<Verdict> {
-        let (term, term_end) = self.terms.at(at);
-        // Only a process that has resumed from a memory snapshot does not know all of its own term.
-        let overrun = self.terms.is_own(at) && extent.end > term_end.min(self.progress().next);
-        Ok(match extent.fate {
-            Fate::Stored if !overrun && !self.contradicts(cx, extent, term)? => DELIVERED,
-            Fate::Expired => Verdict::Ended(SendState::Expired),
-            // They have ended in a lost history, perhaps by being cancelled.
-            _ => {
-                self.note_rollback(cx);
-                UNCONFIRMED
-            }
-        })
-    }
-
     /// Whether an extent's last record is pending here with another body.
     fn contradicts(&self, cx: &mut Context, extent: &Extent, term: u64) -> Stored<bool> {
         let last = extent.end - 1;
@@ -206,50 +180,53 @@ impl Conversation {
         Ok(false)
     }
 
-    /// Judges the messages from offset `at` by an extent without a term. A message that a lost
-    /// history may have sent is neither called delivered nor sent twice.
-    fn judge_position(
+    /// Collects what is known of the messages from offset `at`, and judges them.
+    fn judge_extent(
         &self,
         cx: &mut Context,
         (ack, proof): (&Ack, &Proof),
         extent: &Extent,
         at: u64,
     ) -> Stored<Verdict> {
-        let (sent, own, plain) = (
-            self.progress().sent,
-            self.terms.is_own(at),
-            at < self.plain_to(),
-        );
-        let is_shared =
-            |later: &Extent| later.first > at && later.term == name(self.terms.at(later.first).0);
-        let has_later_message = |later: &Extent| later.fate == Fate::Stored && is_shared(later);
-        // Another term beyond the end of this message's own says nothing about the message.
-        let term_end = self.terms.at(at).1.min(self.progress().next);
-        let is_foreign = |later: &Extent| {
-            (at + 1..term_end).contains(&later.first)
-                && ![UNKNOWN, name(self.terms.at(later.first).0)].contains(&later.term)
+        let (term, term_end) = self.terms.at(at);
+        let term_end = term_end.min(self.progress().next);
+        let mut evidence = Evidence {
+            identity: Identity::of(extent, term),
+            fate: extent.fate,
+            is_newer: false,
         };
-        let verdict = match extent.fate {
-            Fate::Stored if self.is_restored() || (plain && extent.end <= sent) => DELIVERED,
-            Fate::Unknown if ack.next <= sent => {
-                // After a restore, the destination may have skipped what it had passed at first.
-                let trusted = plain && (self.terms.probed || !self.is_restored());
-                return Ok(if trusted { DELIVERED } else { UNCONFIRMED });
-            }
-            Fate::Unknown if self.was_accepted_after(cx, at, proof.evicted_ms)? => Verdict::Parted,
-            // Moving this message would send a later one twice.
-            _ if proof.extents.iter().any(has_later_message) => UNCONFIRMED,
-            Fate::Fingerprinted => Verdict::Parted,
-            Fate::Skipped if self.was_accepted_after(cx, at, proof.skipped_ms)? => Verdict::Parted,
-            // The history that skipped it had this message too, and moving it would reorder it.
-            Fate::Skipped if !own && proof.extents.iter().any(is_shared) => UNCONFIRMED,
-            Fate::Skipped if !self.is_restored() && proof.extents.iter().any(is_foreign) => {
-                Verdict::Parted
-            }
-            _ if own => Verdict::Parted,
-            _ => UNCONFIRMED,
+        let mut sender = SenderView {
+            is_own: self.terms.is_own(at),
+            is_restored: self.is_restored(),
+            is_probed: self.terms.probed,
+            left_plain: at < self.plain_to(),
+            sent_extent: extent.end <= self.progress().sent,
+            sent_all: ack.next <= self.progress().sent,
+            ..SenderView::default()
         };
-        if verdict != DELIVERED {
+        if evidence.identity == Identity::Same {
+            // Only a process that has resumed from a memory snapshot does not know all of its own term.
+            sender.is_contradicted =
+                (sender.is_own && extent.end > term_end) || self.contradicts(cx, extent, term)?;
+        } else {
+            evidence.is_newer = match extent.fate {
+                Fate::Unknown if !sender.sent_all => {
+                    self.was_accepted_after(cx, at, proof.evicted_ms)?
+                }
+                Fate::Skipped => self.was_accepted_after(cx, at, proof.skipped_ms)?,
+                _ => false,
+            };
+            for later in proof.extents.iter().filter(|later| later.first > at) {
+                let is_shared = later.term == name(self.terms.at(later.first).0);
+                sender.later_shared |= is_shared;
+                sender.later_stored |= is_shared && later.fate == Fate::Stored;
+                sender.later_foreign |=
+                    !is_shared && later.term != UNKNOWN && later.first < term_end;
+            }
+        }
+        let verdict = judge(evidence, sender);
+        // A destination that has no record of a possible position shows no rollback.
+        if verdict == Verdict::Unconfirmed && !(extent.fate == Fate::Unknown && sender.sent_all) {
             self.note_rollback(cx);
         }
         Ok(verdict)

@@ -2,29 +2,39 @@
 //!
 //! Its sender moves such messages once it reads a proof. But it may be offline until they expire, or
 //! start from its image again and forget them. So the destination derives the same branch itself.
-//! Wherever the sender could decide otherwise, the mail is left to the sender.
+//! It uses the sender's own [rule](crate::verdict). Mail that only the sender can judge is left to it.
 
 use overlane_core::identity::CLOCK_SKEW_MS;
 
 use super::{Histories, History, Key};
-use crate::lineage::{Fate, LEGACY, Lineage, UNKNOWN, branch_epoch, name};
+use crate::lineage::{Fate, LEGACY, Lineage, branch_epoch, name};
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
+use crate::verdict::{Evidence, Identity, SenderView, Verdict, judge};
 use crate::wire::Bundle;
 
 impl History {
     /// The first offset below `end` that has another term in a lineage. `None` if there is none,
     /// or if a pending message before it cannot be compared.
-    fn parting(&self, cx: &mut Context, lineage: &Lineage, end: u64) -> Stored<Option<u64>> {
+    fn parting(
+        &self,
+        cx: &mut Context,
+        bundle: &Bundle,
+        lineage: &Lineage,
+        end: u64,
+    ) -> Stored<Option<u64>> {
         let mut offset = lineage.terms.first().map_or(end, |&(start, _)| start);
         while offset < end.min(self.tip.end) {
             let (extent, (term, term_end)) = (self.at(cx, offset)?, lineage.term_at(offset));
-            let named = extent.term != UNKNOWN && term != UNKNOWN;
-            if named && extent.term != name(term) {
+            let identity = Identity::of(&extent, term);
+            if identity == Identity::OtherTerm {
                 return Ok(Some(offset));
             }
+            // The bundle's own records were compared with their fingerprints, and all histories share the first one.
+            let is_compared = extent.fate == Fate::Fingerprinted
+                && (offset == 0 || (offset >= bundle.from && !self.contact.contested));
             offset = extent.end.min(term_end);
-            if !named && offset > lineage.low {
+            if identity != Identity::Same && !is_compared && offset > lineage.low {
                 break;
             }
         }
@@ -44,10 +54,12 @@ impl History {
             return Ok(false);
         }
         let extent = self.at(cx, offset)?;
-        Ok(match (extent.term, extent.fate) {
-            (UNKNOWN, Fate::Skipped) => self.skipped_ms.is_none_or(precedes),
-            (term, _) => term == UNKNOWN || term == name(lineage.term_at(offset).0),
-        })
+        let evidence = Evidence {
+            identity: Identity::of(&extent, lineage.term_at(offset).0),
+            fate: extent.fate,
+            is_newer: extent.fate == Fate::Skipped && !self.skipped_ms.is_none_or(precedes),
+        };
+        Ok(judge(evidence, SenderView::default()) != Verdict::Move)
     }
 }
 
@@ -97,7 +109,7 @@ impl Histories {
             return Ok(None);
         };
         let root = (key.0, *lineage.root.get_or_insert(key.1));
-        let epoch = match history.parting(cx, &lineage, last.offset + 1)? {
+        let epoch = match history.parting(cx, &bundle, &lineage, last.offset + 1)? {
             Some(offset) if offset >= bundle.from => {
                 bundle.records.retain(|record| record.offset >= offset);
                 (bundle.from, lineage.low) = (0, lineage.low.max(offset));
