@@ -8,15 +8,15 @@
 //! Both travel as the *annex* of a frame, which only a node with
 //! [`LINEAGE`](crate::features::LINEAGE) is sent.
 //!
-//! Until its destination has answered, a sender cannot know that, and sends no terms. The destination
+//! Without its destination's card or answer, a sender cannot know that, and sends no terms. The destination
 //! keeps a [`fingerprint`] of each record of such a *first contact*, and confirms it by that.
 
 use overlane_core::identity::CLOCK_SKEW_MS;
 
-use crate::Source;
 use crate::codec::{numbered, record};
 use crate::skip::Skip;
 use crate::wire::{POSITION_END, Record};
+use crate::{Carrier, Source};
 
 /// Stands for the term of offsets that came without one.
 pub(crate) const UNKNOWN: u64 = 0;
@@ -144,7 +144,8 @@ record! {
         pub(crate) fate: Fate,
         /// The [`digest`] of the last record.
         pub(crate) digest: Option<u64>,
-        /// The epoch that has stored these messages, if that is another one of their conversation.
+        /// The epoch that has stored these messages, if that is another one of their conversation. For a
+/// fingerprinted record that came as a single transaction, its [`mark`] instead.
         pub(crate) stored_in: Option<u64>,
     }
 }
@@ -250,6 +251,11 @@ pub(crate) fn reply_tag(name: u64) -> Option<String> {
 /// Identifies a record that came without a term.
 pub(crate) fn fingerprint(offset: u64, body: &[u8]) -> u64 {
     derive(4, offset, body)
+}
+
+/// Tells apart the single transactions of two messages with equal bodies. A history signs each message once.
+pub(crate) fn mark(carrier: Carrier) -> u64 {
+    u64::from_be_bytes(carrier.digest.0.first_chunk().copied().unwrap_or_default())
 }
 
 /// Hides a fingerprint from relays, which could test a guess of the body against it.

@@ -5,7 +5,7 @@ use super::page::Page;
 use super::shared;
 use crate::codec::record;
 use crate::lineage::{
-    CHECKSUM_BIT, Extent, FINGERPRINTS_MAX, Fate, LEGACY, Proof, blind, fingerprint, name,
+    CHECKSUM_BIT, Extent, FINGERPRINTS_MAX, Fate, LEGACY, Proof, blind, fingerprint, mark, name,
 };
 use crate::machine::Context;
 use crate::rows::Stored;
@@ -87,7 +87,12 @@ impl Conversation {
         if ack.next > self.plain_to() || self.is_restored() {
             return Ok(false);
         }
-        if let Some(checksum) = ack.too_large().filter(|sum| *sum >= CHECKSUM_BIT) {
+        // A checksum covers only bodies, and a lost history may have had equal ones where this run has added its own.
+        let may_be_other = !self.terms.is_own(0) && self.terms.is_own(ack.next.saturating_sub(1));
+        if let Some(checksum) = ack
+            .too_large()
+            .filter(|sum| *sum >= CHECKSUM_BIT && !may_be_other)
+        {
             let pending = self.fingerprints(cx, ack.next)?.into_iter();
             if self
                 .terms
@@ -105,8 +110,21 @@ impl Conversation {
         Ok(self.terms.is_own(0) || self.terms.at(self.progress().low).0 == LEGACY)
     }
 
-    /// Gives the fingerprinted extents that match a pending record that record's term. The others
-    /// get no term, and the proof ends at one that cannot be compared.
+    /// Whether an extent with the body of a pending record is that record, and not an equal one of a lost history.
+    fn is_same_record(&self, cx: &mut Context, extent: &Extent) -> Stored<bool> {
+        let start = self
+            .record(cx, extent.first)?
+            .map_or(extent.first, |record| record.start());
+        Ok(match extent.stored_in {
+            // All histories share the first message, and a restored conversation has taken no new ones.
+            _ if start == 0 || self.is_restored() => true,
+            Some(single) => self.signed_carrier(cx, start)?.map(mark) == Some(single),
+            None => start < self.plain_to() || !self.terms.is_own(start),
+        })
+    }
+
+    /// Gives the fingerprinted extents that are a pending record that record's term. The others get no term, and
+    /// keep their digest only if the bodies are equal. The proof ends at one that cannot be compared.
     pub(super) fn resolve_fingerprints(&self, cx: &mut Context, proof: &mut Proof) -> Stored {
         let Some(last) = proof
             .extents
@@ -119,19 +137,26 @@ impl Conversation {
             self.fingerprints(cx, last.end)?,
             self.terms.named(last.term),
         );
-        let resolve = |extent: &Extent| {
-            if extent.fate != Fate::Fingerprinted {
-                return Some(*extent);
+        for mut extent in std::mem::take(&mut proof.extents) {
+            if extent.fate == Fate::Fingerprinted {
+                let mut resolved = Extent::without_term(extent.first, extent.end, extent.fate);
+                if let Some(&(offset, own)) = pending.iter().find(|record| record.0 == extent.first)
+                {
+                    let Some(blinding) = blinding else {
+                        break;
+                    };
+                    let is_equal = blind(blinding, own) == extent.digest;
+                    if is_equal && self.is_same_record(cx, &extent)? {
+                        (resolved.term, resolved.fate) =
+                            (name(self.terms.at(offset).0), Fate::Stored);
+                    } else if is_equal {
+                        resolved.digest = extent.digest;
+                    }
+                }
+                extent = resolved;
             }
-            let mut resolved = Extent::without_term(extent.first, extent.end, extent.fate);
-            if let Some(&(offset, own)) = pending.iter().find(|record| record.0 == extent.first)
-                && blind(blinding?, own) == extent.digest
-            {
-                (resolved.term, resolved.fate) = (name(self.terms.at(offset).0), Fate::Stored);
-            }
-            Some(resolved)
-        };
-        proof.extents = proof.extents.iter().map_while(resolve).collect();
+            proof.extents.push(extent);
+        }
         Ok(())
     }
 }

@@ -602,6 +602,12 @@ impl Conversation {
         Ok(())
     }
 
+    /// The transaction that this history has signed for the message at an offset.
+    pub(super) fn signed_carrier(&self, cx: &mut Context, offset: u64) -> Stored<Option<Carrier>> {
+        let signed = cx.rows.get::<Signed>(&Table::Signed.at(&self.id, offset))?;
+        Ok(signed.map(|signed| signed.carrier))
+    }
+
     fn find_signed(
         &self,
         cx: &mut Context,

@@ -274,8 +274,12 @@ pub(super) fn is_first_contact(bundle: &Bundle) -> bool {
             .is_some_and(|first| first.offset < FINGERPRINTS_MAX)
 }
 
-/// Like [`extents_of`], for a first contact.
-pub(super) fn fingerprints_of(records: &[Record], mut next: u64) -> Vec<Extent> {
+/// Like [`extents_of`], for a first contact. `single` is the mark of its single transaction.
+pub(super) fn fingerprints_of(
+    records: &[Record],
+    single: Option<u64>,
+    mut next: u64,
+) -> Vec<Extent> {
     let mut extents = Vec::new();
     for record in records
         .iter()
@@ -286,6 +290,7 @@ pub(super) fn fingerprints_of(records: &[Record], mut next: u64) -> Vec<Extent> 
             next = record.offset + 1;
             extents.push(Extent {
                 digest: Some(fingerprint(record.offset, &record.body)),
+                stored_in: single,
                 ..Extent::without_term(record.offset, next, Fate::Fingerprinted)
             });
         }
@@ -416,6 +421,32 @@ impl Histories {
             Ok(!(has_term || history.contact.contested || history.is_contested_by(cx, bundle)?))
         })?;
         Ok(agrees == Some(true) && !self.has_branch(of.0))
+    }
+
+    /// Whether the record at an offset came in another single transaction than the one with this mark. Their
+    /// bodies may be equal, so from now on the checksum confirms nothing, and the sender needs a proof.
+    pub(super) fn has_other_single(
+        &mut self,
+        cx: &mut Context,
+        key: Key,
+        offset: u64,
+        single: u64,
+    ) -> Stored<bool> {
+        let Some(history) = self
+            .all
+            .get_mut(&key)
+            .filter(|history| (1..history.tip.end).contains(&offset))
+        else {
+            return Ok(false);
+        };
+        let extent = history.at(cx, offset)?;
+        let is_other = extent.fate == Fate::Fingerprinted
+            && extent.stored_in.is_some_and(|stored| stored != single);
+        if is_other {
+            history.contact.checksum = cx.random();
+            cx.rows.put(Table::History.key(&history.id), history);
+        }
+        Ok(is_other)
     }
 
     /// Confirms a first contact to a sender that may be unable to read a proof. It must be sealed.

@@ -20,7 +20,7 @@ use crate::apps::UNDECLARED;
 use crate::codec::record;
 use crate::features::{LINEAGE, NONCE_SHIFT};
 use crate::id::{ConversationId, conversation_id};
-use crate::lineage::{ANNOUNCEMENT, Extent, Fate, Lineage, Proof, reply_tag};
+use crate::lineage::{ANNOUNCEMENT, Extent, Fate, Lineage, Proof, mark, reply_tag};
 use crate::machine::{Context, UNTRACKED};
 use crate::rows::{Stored, Table};
 use crate::skip::Skip;
@@ -239,10 +239,17 @@ impl Intake {
         }
         match self.conversations.get(&key) {
             Some(incoming) if is_contact => {
-                Ok(self
+                let agrees = self
                     .histories
-                    .admits_contact(cx, incoming.position(), bundle)?
-                    || live)
+                    .admits_contact(cx, incoming.position(), bundle)?;
+                if let Some((single, first)) = single_mark(arrival).zip(bundle.records.first())
+                    && agrees
+                {
+                    return Ok(!self
+                        .histories
+                        .has_other_single(cx, key, first.offset, single)?);
+                }
+                Ok(agrees || live)
             }
             _ => Ok(self.histories.admits_plain(key, bundle)),
         }
@@ -288,6 +295,11 @@ impl Intake {
         };
         Ok((ack, proof))
     }
+}
+
+/// The [`mark`] of an arrival, unless it is a bundle.
+fn single_mark(arrival: &Arrival) -> Option<u64> {
+    (arrival.namespace != DELIVERY_NAMESPACE).then(|| mark(arrival.source.carrier))
 }
 
 /// The record that stands for a large message in its page.
@@ -492,7 +504,8 @@ impl ReceiveQueue {
                     before,
                 ))
             }
-            None => is_first_contact(&bundle).then(|| fingerprints_of(&bundle.records, before)),
+            None => is_first_contact(&bundle)
+                .then(|| fingerprints_of(&bundle.records, single_mark(arrival), before)),
         };
         let is_dropped = |record: &Record| {
             inherited.contains_key(&record.start())
