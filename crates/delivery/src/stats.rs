@@ -60,6 +60,8 @@ pub struct QueueCounters {
     pub redelivered: u64,
     /// Malformed frames, and acknowledgements in conversations that this node never began.
     pub invalid_frames: u64,
+    /// Mails that were discarded because they did not follow the stored messages of their conversation.
+    pub unplaced_mails: u64,
     /// Conversations in which this node had acknowledged more than its restored store knows.
     pub restore_gaps: u64,
     /// Messages that expired after a downtime which began before any peer had confirmed the clock.
@@ -91,6 +93,8 @@ pub struct QueueStats {
     pub blocked_senders: Vec<Did>,
     /// Those of them that are held back in undeclared namespaces.
     pub blocked_undeclared: Vec<Did>,
+    /// Senders of [discarded mail](QueueCounters::unplaced_mails) that have not sent it again.
+    pub unplaced_mail_senders: Vec<Did>,
     /// Senders whose [restore gaps](QueueCounters::restore_gaps) were found since the node started.
     pub restore_gap_senders: Vec<Did>,
     /// Destinations that have shown, since the node started, that this home was reverted or copied.

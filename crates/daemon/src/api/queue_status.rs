@@ -62,6 +62,9 @@ pub struct DeliveryReport {
     /// Those of them that wait in namespaces of no application.
     #[serde(default)]
     pub blocked_undeclared: Vec<String>,
+    /// Senders whose mail could not be queued since the node started, and that have not sent it again.
+    #[serde(default)]
+    pub unplaced_mail_senders: Vec<String>,
     /// Senders whose messages a restore has lost, as found since the node started.
     #[serde(default)]
     pub restore_gap_senders: Vec<String>,
@@ -235,6 +238,7 @@ impl From<QueueStats> for DeliveryReport {
             ("acked", counts.acked),
             ("redelivered", counts.redelivered),
             ("invalid_frames", counts.invalid_frames),
+            ("unplaced_mails", counts.unplaced_mails),
             ("restore_gaps", counts.restore_gaps),
             ("expired_undated", counts.expired_undated),
         ];
@@ -259,6 +263,7 @@ impl From<QueueStats> for DeliveryReport {
             parked: stats.parked,
             blocked_senders: texts(&stats.blocked_senders),
             blocked_undeclared: texts(&stats.blocked_undeclared),
+            unplaced_mail_senders: texts(&stats.unplaced_mail_senders),
             restore_gap_senders: texts(&stats.restore_gap_senders),
             rollback_witnesses: texts(&stats.rollback_witnesses),
             rolled_back_peers: texts(&stats.rolled_back_peers),

@@ -130,6 +130,7 @@ impl Queues {
         for reply in self.queue.take_bundle(cx, &arrival, bundle, lineage)? {
             self.outbox.handle_reply(cx, from, &reply)?;
         }
+        self.queue.report_unplaced(cx);
         cx.staged.retain(|output| {
             !matches!(output, Output::Action(Action::Stored { ticket, .. }) if *ticket == arrival.ticket)
         });
@@ -185,6 +186,7 @@ impl Queues {
                         .queue
                         .take_bundle(cx, &arrival, bundle, lineage.as_ref())?,
                 };
+                self.queue.report_unplaced(cx);
                 for reply in replies {
                     self.outbox.handle_reply(cx, from, &reply)?;
                 }

@@ -464,6 +464,15 @@ impl Histories {
         (self.all.get(&key)).is_none_or(|history| history.base.is_none() || last < history.plain_to)
     }
 
+    /// Whether a bundle without a lineage can be a late copy of records that are stored.
+    pub(super) fn may_be_copy(&self, key: Key, bundle: &Bundle) -> bool {
+        self.admits_plain(key, bundle)
+            && self
+                .all
+                .get(&key)
+                .is_none_or(|history| !history.contact.contested)
+    }
+
     /// The name of the term that a sender's message was stored under.
     pub(super) fn term_of(&self, cx: &mut Context, from: Did, id: MessageId) -> Stored<u64> {
         let mut of_sender = self.all.range((from, 0)..=(from, u64::MAX));

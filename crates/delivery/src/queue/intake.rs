@@ -3,6 +3,7 @@
 pub(crate) mod dormant;
 mod mail;
 mod records;
+mod unplaced;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
@@ -131,6 +132,7 @@ pub(super) struct Intake {
     owed: BTreeMap<Key, (Did, Option<u64>)>,
     refusals: Refusals,
     histories: Histories,
+    pub(super) unplaced: unplaced::Unplaced,
     /// Conversations that a bundle has extended in this round.
     extended: BTreeSet<Key>,
     /// Single transactions that were stored beyond their sender's share and hold it back.
@@ -465,7 +467,13 @@ impl ReceiveQueue {
         }
         intake.owed.entry(key).or_insert((via, None));
         let has_siblings = intake.epochs(from) > 1;
+        let mailed = arrival
+            .source
+            .mail
+            .and(bundle.records.last())
+            .map(|last| (key, last.offset + 1));
         let Some(incoming) = intake.conversations.get_mut(&key) else {
+            intake.unplaced.current = mailed;
             return Ok(());
         };
         if arrival.source.mail.is_some() {
@@ -480,6 +488,8 @@ impl ReceiveQueue {
                     .all(|record| record.offset < incoming.next);
             cx.counters.duplicates += u64::from(is_old);
             intake.gaps.extend((!is_old).then_some(key));
+            intake.unplaced.current =
+                mailed.filter(|_| !is_old || !intake.histories.may_be_copy(key, &bundle));
             return Ok(());
         }
         incoming.report_loss(cx, bundle.acked, &mut intake.restore_gaps);
@@ -530,6 +540,9 @@ impl ReceiveQueue {
         if incoming.next > before {
             intake.extended.extend(source.mail.is_none().then_some(key));
             intake.gaps.remove(&key);
+            intake
+                .unplaced
+                .note_progress(key, incoming.next, source.mail.is_none());
             intake.blocked.remove(&key);
         }
         intake.blocked.extend(taken.needed.map(|it| (key, it)));

@@ -174,6 +174,7 @@ impl ReceiveQueue {
         stats.parked = self.pages.totals.parked;
         stats.blocked_senders = self.intake.blocked_senders().into_iter().collect();
         stats.restore_gap_senders = self.intake.restore_gaps.iter().copied().collect();
+        stats.unplaced_mail_senders = self.intake.unplaced.senders();
         stats.conversations = self.intake.len() as u64;
     }
 }

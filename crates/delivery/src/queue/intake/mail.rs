@@ -8,6 +8,11 @@ use crate::rows::Stored;
 use crate::wire::{Bundle, Record};
 
 impl ReceiveQueue {
+    /// Reports the latest bundle if it was mail that no epoch has taken.
+    pub(crate) fn report_unplaced(&mut self, cx: &mut Context) {
+        self.intake.unplaced.conclude(cx);
+    }
+
     /// Like [`take_bundle`](Self::take_bundle). Each epoch that the mail passes through
     /// acknowledges it, so its sender makes the same moves.
     pub(crate) fn take_mail(
@@ -20,6 +25,7 @@ impl ReceiveQueue {
         for _ in 0..=BRANCHES_MAX {
             let (bundle, lineage) = &mail;
             let key = (arrival.source.from, bundle.epoch);
+            self.intake.unplaced.current = None;
             replies.extend(self.take_bundle(cx, arrival, bundle.clone(), Some(lineage))?);
             // Its sender may have reported refused messages as rejected.
             let refused =

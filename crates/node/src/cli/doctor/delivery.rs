@@ -93,6 +93,7 @@ fn steps(report: &DeliveryReport, overlane: &str) -> Vec<Step> {
     steps.extend(blocked(report, overlane));
     steps.extend(report.apps.iter().map(|it| app(it, overlane)));
     steps.extend(parked(report, overlane));
+    steps.extend(unplaced_mail(report));
     steps.extend(restore_gaps(report));
     steps.extend(undated_expiries(report, overlane));
     steps.extend(rollbacks(report, overlane));
@@ -300,6 +301,16 @@ fn rollbacks(report: &DeliveryReport, overlane: &str) -> impl Iterator<Item = St
             .to_owned(),
     );
     own.into_iter().chain(others)
+}
+
+fn unplaced_mail(report: &DeliveryReport) -> Option<Step> {
+    let senders = &report.unplaced_mail_senders;
+    let found = format!("mail from {} was discarded", list(senders.clone(), ", "));
+    let step = Step::good("unplaced", "look for mail that could not be queued", found);
+    let meaning = "an earlier mail is missing, or its sender's home was reverted";
+    let next = "bring the sender online before it is reverted again; it then sends those messages"
+        .to_owned();
+    (!senders.is_empty()).then(|| step.but(Finding::Warning, meaning, next))
 }
 
 fn restore_gaps(report: &DeliveryReport) -> Option<Step> {
