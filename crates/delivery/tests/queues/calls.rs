@@ -322,3 +322,79 @@ fn a_node_sends_to_itself_without_a_transport() {
     let traced = |it: &Action| matches!(it, Action::Consumed(..));
     assert!(node.actions.iter().all(traced), "{:?}", node.actions);
 }
+
+#[test]
+fn a_reverted_caller_gets_only_its_own_reply() {
+    for both in [false, true] {
+        let mut pair = Pair::acquainted();
+        let (caller, destination) = (pair.a.backup(), pair.b.backup());
+        call_to(&mut pair.a, B, "alice", 60_000);
+        let request = deliver(&mut pair).remove(0);
+        reply(&mut pair.b, &request, "about alice").unwrap();
+        let late = std::mem::take(&mut pair.b.actions);
+        pair.a.revert(caller);
+        let call = call_to(&mut pair.a, B, "bob", 60_000);
+        let mut requests = Vec::new();
+        if both {
+            pair.b.revert(destination);
+            requests = deliver(&mut pair);
+            assert_eq!(requests[0].id, request.id);
+        }
+        for action in late {
+            pair.act(B, action);
+        }
+        requests.extend(deliver(&mut pair));
+        reply(&mut pair.b, &requests[0], "about bob").unwrap();
+        pair.run(3);
+        assert_eq!(result(&mut pair.a, call).unwrap(), "about bob");
+    }
+}
+
+#[test]
+fn a_reply_that_overtakes_its_acknowledgement_counts() {
+    let mut pair = Pair::introduced();
+    let call = call(&mut pair, "job");
+    for action in std::mem::take(&mut pair.a.actions) {
+        pair.act(A, action);
+    }
+    pair.b.actions.clear();
+    let request = take(&mut pair.b).remove(0);
+    reply(&mut pair.b, &request, "done").unwrap();
+    pair.run(2);
+    assert_eq!(result(&mut pair.a, call).unwrap(), "done");
+}
+
+#[test]
+fn a_request_waits_for_a_linked_destination_that_is_silent() {
+    let mut pair = Pair::introduced();
+    pair.link(true);
+    pair.rate = Some(0);
+    let [short, long] =
+        [10_000, 35_000].map(|timeout_ms| call_to(&mut pair.a, B, "job", timeout_ms));
+    pair.run(20);
+    assert_eq!(result(&mut pair.a, short), Err("request/timed_out"));
+    pair.rate = Some(1 << 20);
+    let request = deliver(&mut pair).remove(0);
+    reply(&mut pair.b, &request, "done").unwrap();
+    pair.run(1);
+    assert_eq!(result(&mut pair.a, long).unwrap(), "done");
+}
+
+#[test]
+fn an_error_says_whether_the_handler_may_have_run() {
+    for leaves in [false, true] {
+        let mut pair = Pair::introduced();
+        (pair.linked, pair.holder, pair.rate) = (leaves, A, Some(0));
+        let mut message = NewMessage::new("job");
+        (message.ttl_ms, message.reports_unsent) = (5_000, true);
+        let call = pair.a.submit(Request::Call(B, message));
+        pair.run(6);
+        let Some(Err(DeliveryError::Request(error))) = pair.a.responses.remove(&call) else {
+            panic!("no error")
+        };
+        assert_eq!(
+            (error.code(), error.may_have_run()),
+            ("request/offline", leaves)
+        );
+    }
+}

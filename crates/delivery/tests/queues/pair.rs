@@ -67,6 +67,17 @@ impl Pair {
         }
     }
 
+    /// Two strangers, of which the sender has the other's card.
+    pub(crate) fn introduced() -> Self {
+        let mut pair = Self::strangers();
+        pair.show_card();
+        pair
+    }
+
+    pub(crate) fn show_card(&mut self) {
+        self.a.input(Input::Features(B, card_features(CARD_TTL_MS)));
+    }
+
     /// Two nodes that have exchanged a message.
     pub(crate) fn acquainted() -> Self {
         Self::acquaint(Self::strangers())

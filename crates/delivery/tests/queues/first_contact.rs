@@ -1,0 +1,156 @@
+//! The first messages to a destination, with and without its card.
+
+use overlane_core::seal::CARD_TTL_MAX_MS;
+use overlane_delivery::*;
+
+use crate::node::texts;
+use crate::pair::{A, B, HOLDER, Pair};
+use crate::rollbacks::{assert_states, settle};
+
+fn send_with_header(pair: &mut Pair) -> MessageId {
+    let mut message = NewMessage::new("21");
+    message.headers = [("unit".to_owned(), "C".to_owned())].into();
+    pair.a.statuses(Request::Send(B, vec![message])).unwrap()[0].id
+}
+
+fn mail(pair: &mut Pair, body: &'static str) -> MessageId {
+    pair.linked = false;
+    let id = pair.send([body])[0];
+    pair.run(6);
+    assert_states(pair, &[id], SendState::Held);
+    id
+}
+
+#[test]
+fn a_card_gives_the_first_mail_its_headers_and_only_the_features_that_it_names() {
+    for (ttl_ms, has_terms) in [(CARD_TTL_MS, true), (CARD_TTL_MAX_MS, false)] {
+        let mut pair = Pair::strangers();
+        pair.linked = false;
+        let id = send_with_header(&mut pair);
+        pair.a.input(Input::Features(B, card_features(ttl_ms)));
+        pair.run(2);
+        assert!(!pair.a.status(id).headers_in_doubt);
+        assert_eq!(pair.mails[&B].len(), 1);
+        assert_eq!(wire::Frame::has_annex(&pair.mails[&B][0].body), has_terms);
+        pair.fetch(B);
+        assert_eq!(pair.b.drain()[0].header("unit").as_deref(), Some("C"));
+    }
+}
+
+#[test]
+fn a_stalled_destination_gets_the_headers_of_its_first_message() {
+    for mut pair in [Pair::introduced(), Pair::strangers()] {
+        pair.a.input(Input::Linked(HOLDER));
+        pair.rate = Some(0);
+        let id = send_with_header(&mut pair);
+        for _ in 0..80 {
+            pair.a
+                .actions
+                .retain(|action| !matches!(action, Action::Ping(_)));
+            pair.step();
+        }
+        pair.rate = Some(1 << 20);
+        pair.run(5);
+        assert_eq!(pair.b.drain()[0].header("unit").as_deref(), Some("C"));
+        assert!(!pair.a.status(id).headers_dropped);
+    }
+}
+
+#[test]
+fn a_live_header_is_acknowledged_by_a_frame_that_fits_a_link() {
+    let mut pair = Pair::introduced();
+    send_with_header(&mut pair);
+    for action in std::mem::take(&mut pair.a.actions) {
+        pair.act(A, action);
+    }
+    assert!(pair.b.actions.iter().any(|action| match action {
+        Action::Send { frame, .. } => matches!(wire::Frame::decode(frame), Ok(wire::Frame::Ack(_))),
+        _ => false,
+    }));
+}
+
+#[test]
+fn held_mail_arrives_behind_a_cancelled_message() {
+    for mut pair in [Pair::introduced(), Pair::strangers()] {
+        mail(&mut pair, "first");
+        pair.holds = false;
+        let file = pair.send([vec![0; 200_000]])[0];
+        pair.run(1);
+        pair.a.ask(Request::Cancel(file)).unwrap();
+        pair.holds = true;
+        mail(&mut pair, "second");
+        pair.fetch(B);
+        assert_eq!(texts(&pair.b.drain()), ["first", "second"]);
+    }
+}
+
+#[test]
+fn an_equal_reading_of_a_lost_history_confirms_nothing() {
+    for begin in [Pair::introduced, Pair::strangers] {
+        for (live, restarts) in [(false, false), (true, false), (false, true), (true, true)] {
+            let mut pair = begin();
+            mail(&mut pair, "selftest");
+            let image = pair.a.backup();
+            mail(&mut pair, "1");
+            pair.fetch(B);
+            assert_eq!(pair.b.drain().len(), 2);
+            pair.a.revert(image);
+            let id = mail(&mut pair, "1");
+            if restarts {
+                pair.mails.remove(&A);
+                pair.a.restart();
+            }
+            pair.linked = live;
+            settle(&mut pair);
+            let outcome = (pair.a.status(id).state, pair.b.drain().len());
+            let expected = match restarts && !pair.signed.is_empty() {
+                true => (SendState::Unconfirmed, 0),
+                false => (SendState::Delivered, 1),
+            };
+            assert_eq!(outcome, expected, "{live} {restarts}");
+        }
+    }
+}
+
+#[test]
+fn an_image_with_its_first_mail_pending_delivers_by_mail() {
+    for mut pair in [Pair::introduced(), Pair::strangers()] {
+        mail(&mut pair, "selftest");
+        let image = pair.a.backup();
+        pair.fetch(B);
+        pair.link(true);
+        pair.run(1);
+        pair.send(["live"]);
+        pair.run(1);
+        assert_eq!(pair.b.drain().len(), 2);
+        for reading in ["one", "two"] {
+            pair.a.revert(image.clone());
+            pair.show_card();
+            mail(&mut pair, reading);
+        }
+        pair.fetch(B);
+        assert_eq!(texts(&pair.b.drain()), ["one", "two"]);
+        assert_eq!(pair.b.stats().counters.unplaced_mails, 0);
+    }
+}
+
+#[test]
+fn discarded_mail_is_reported_until_its_messages_arrive() {
+    for mut pair in [Pair::introduced(), Pair::strangers()] {
+        mail(&mut pair, "evicted");
+        mail(&mut pair, "discarded");
+        pair.mails.get_mut(&B).unwrap().remove(0);
+        pair.fetch(B);
+        assert_eq!(pair.b.stats().unplaced_mail_senders, [A]);
+        settle(&mut pair);
+        assert_eq!(pair.b.drain().len(), 2);
+        let stats = pair.b.stats();
+        assert_eq!(
+            (
+                stats.unplaced_mail_senders.len(),
+                stats.counters.unplaced_mails
+            ),
+            (0, 1)
+        );
+    }
+}
