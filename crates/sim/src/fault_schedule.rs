@@ -29,7 +29,7 @@ pub(super) const DELIVER_WITHIN_MS: u64 = 90_000;
 
 /// The deadline after healing for mail to be taken and posts to arrive. Inbox polls, group polls and
 /// holder reconciliation each run once a minute, and a new holder is polled only after that.
-const REPLICATE_WITHIN_MS: u64 = 5 * 60_000;
+pub(super) const REPLICATE_WITHIN_MS: u64 = 5 * 60_000;
 
 /// The time for members to answer a read. The delivery stages can use up the limits above.
 const READ_MS: u64 = 10_000;

@@ -22,6 +22,8 @@ pub(super) struct RingChecker {
     disturbed_until_ms: u64,
     /// Each node's neighbour change counter at its last check.
     changes: BTreeMap<usize, u64>,
+    /// The length of each node's successor list at its last check.
+    lengths: BTreeMap<usize, usize>,
     /// Nodes that have had a successor in their current incarnation.
     placed: BTreeSet<usize>,
 }
@@ -100,8 +102,24 @@ impl World<'_> {
             return;
         };
         let changes = ring.counters().changes;
-        if self.ring_checker.changes.insert(number, changes) == Some(changes) {
+        let before = self.ring_checker.changes.insert(number, changes);
+        if before == Some(changes) {
             return;
+        }
+        // A failure removes one successor. Unlike Zave's invariants, that holds under every fault.
+        let length = ring.members().successors().len();
+        let had = self
+            .ring_checker
+            .lengths
+            .insert(number, length)
+            .unwrap_or(0);
+        let is_leaving = node.is_some_and(|running| running.leaving);
+        if length == 0
+            && !is_leaving
+            && before.is_some_and(|before| changes.saturating_sub(before) < had as u64)
+        {
+            let words = format!("node {number} has dropped {had} successors for fewer failures");
+            self.record_violation("one ordered ring", words);
         }
         let mine = self.nodes.get(number).and_then(member);
         if let Some(mine) = mine.as_ref().filter(|mine| !mine.is_ordered()) {

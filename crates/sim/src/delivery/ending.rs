@@ -6,7 +6,7 @@ use overlane_delivery::{Request, Until};
 use super::worker::Purpose;
 use crate::Condition;
 use crate::check::queues::{EXPIRY, FULL_MEANS_WAIT, Observed, PROGRESS, STALL, Sent, Serial};
-use crate::fault_schedule::DELIVER_WITHIN_MS;
+use crate::fault_schedule::{DELIVER_WITHIN_MS, REPLICATE_WITHIN_MS};
 use crate::world::World;
 
 /// The time for one stage: several probes at their longest backoff.
@@ -113,6 +113,7 @@ impl World<'_> {
             return false;
         }
         let elapsed_ms = self.now_ms - *self.delivery.ending.since_ms.get_or_insert(self.now_ms);
+        let mut limit_ms = STAGE_MS;
         let (invariant, obstacle, next) = match stage {
             // The other workloads still send for a while.
             Stage::Drain if elapsed_ms < 25_000 => return true,
@@ -133,12 +134,13 @@ impl World<'_> {
                     .or_else(|| self.delivery.checks.unacknowledged()),
                 Stage::Done,
             ),
-            // Leftover mail would share the slow line.
-            Stage::Drain
-                if elapsed_ms < DELIVER_WITHIN_MS
-                    && self.has_condition(Condition::SlowLines)
-                    && self.mail_owed() > 0 =>
+            // Later stages skip days, which would excuse stranded mail as expired. It would also share the slow line.
+            Stage::Drain | Stage::Audit
+                if self.is_disturbed_after(stage)
+                    && self.mail_owed() > 0
+                    && self.backlog().is_none() =>
             {
+                limit_ms = REPLICATE_WITHIN_MS;
                 (PROGRESS, Some("mail is not fetched".to_owned()), stage)
             }
             Stage::Drain => (
@@ -175,7 +177,7 @@ impl World<'_> {
         let is_renewed = self.delivery.ending.since_ms == Some(self.now_ms);
         match obstacle {
             None => self.enter(next),
-            Some(text) if elapsed_ms > STAGE_MS && !is_renewed => {
+            Some(text) if elapsed_ms > limit_ms && !is_renewed => {
                 self.record_violation(invariant, text);
                 self.delivery.ending.stage = Stage::Done;
             }
@@ -186,6 +188,16 @@ impl World<'_> {
             self.request(node, Request::Stats, Purpose::Stats);
         }
         true
+    }
+
+    /// Whether a slow line or a jump in time follows this stage.
+    fn is_disturbed_after(&self, stage: Stage) -> bool {
+        match stage {
+            Stage::Drain => {
+                self.has_condition(Condition::SlowLines) || self.has_condition(Condition::Turns)
+            }
+            _ => self.has_condition(Condition::ShortWakes),
+        }
     }
 
     fn enter(&mut self, stage: Stage) {
