@@ -404,7 +404,7 @@ impl World<'_> {
                         peer,
                         class,
                         refusal: &refusal,
-                        wrong_clock: self.clocks_were_wrong(),
+                        wrong_clock: self.clock_explains_refusal(node, &refusal),
                         store_failed: state.is_some_and(|it| it.store_failed),
                         restarted: state.is_some_and(|it| it.incarnation > 1),
                         restored: state.is_some_and(|it| it.restored),

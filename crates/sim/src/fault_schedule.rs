@@ -258,11 +258,6 @@ impl World<'_> {
         self.after(for_ms, Event::Fault(FaultEvent::CorrectClock(node)));
     }
 
-    /// Whether any clock has exceeded the allowed skew during this run.
-    pub(super) fn clocks_were_wrong(&self) -> bool {
-        self.clocks_wrong
-    }
-
     // Healing.
 
     fn heal(&mut self) {

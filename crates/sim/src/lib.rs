@@ -47,6 +47,7 @@ mod store;
 mod tiny;
 mod trace;
 mod world;
+mod wrong_clocks;
 
 pub use access::{ACCESS_NODES_MIN, Access, AccessError};
 pub use apps::{APPLICATIONS_NAMESPACE, Application, Outbox};

@@ -284,7 +284,7 @@ impl World<'_> {
         }
         self.skipped_ms += for_ms;
         // Resent messages from before the outage have expired.
-        self.clocks_wrong = true;
+        self.wrong_clocks.outage_ms = Some(self.now_ms);
     }
 
     /// Schedules a power cut during a write, if the node is doomed.

@@ -409,7 +409,8 @@ impl World<'_> {
                     *self.counts.mail.lost.entry(code).or_default() += 1;
                     return;
                 }
-                let (wrong, signed) = (self.clocks_were_wrong(), self.mails.get(&digest).copied());
+                let signed = self.mails.get(&digest).copied();
+                let wrong = signed.is_some_and(|mail| self.clock_explains_loss(mail.stream));
                 let of = signed.map(|it| (it.stream, it.sequence, digest));
                 let lost = self.checks.mail.as_mut().zip(of);
                 match lost.map(|(mails, of)| mails.lost(of, code, wrong)) {

@@ -43,6 +43,7 @@ use super::ring::RingChecker;
 use super::signalling::RoutedOffer;
 use super::tiny::Tiny;
 use super::trace::Trace;
+use super::wrong_clocks::WrongClocks;
 
 /// One incarnation of a node: the process between a start and the next stop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -199,8 +200,7 @@ pub(super) struct World<'t> {
     pub(super) applications: Applications<'t>,
     pub(super) counts: Counts,
     pub(super) phase: Phase,
-    /// Whether any wall clock has exceeded the allowed skew.
-    pub(super) clocks_wrong: bool,
+    pub(super) wrong_clocks: WrongClocks,
     /// When all links had recovered, and how long after the fault phase that was.
     pub(super) healed_ms: Option<u64>,
     pub(super) healed_after_ms: Option<u64>,
@@ -260,7 +260,7 @@ impl<'t> World<'t> {
             applications: Applications::default(),
             counts: Counts::default(),
             phase: Phase::Faults,
-            clocks_wrong: false,
+            wrong_clocks: WrongClocks::default(),
             healed_ms: None,
             healed_after_ms: None,
             first_read_ms: None,

@@ -96,7 +96,14 @@ impl World<'_> {
         if wrong_by_ms != 0 {
             self.checks.sequences.misdated.insert(state.did);
         }
-        self.clocks_wrong |= wrong_by_ms != 0;
+        if wrong_by_ms != before_ms {
+            let until_ms = if wrong_by_ms == 0 {
+                self.now_ms
+            } else {
+                u64::MAX
+            };
+            self.wrong_clocks.until_ms.insert(state.did, until_ms);
+        }
         let step_ms = wrong_by_ms.abs_diff(before_ms);
         if step_ms > 0 {
             self.after(CLOCK_CHECK_MS, Event::ReadClock(node));

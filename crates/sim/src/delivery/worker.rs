@@ -153,6 +153,7 @@ impl World<'_> {
     /// Shows the checkers which rollbacks and early expiries a node reports. Its next start forgets them.
     pub(crate) fn collect_rollback_reports(&mut self, node: usize) -> Option<()> {
         let stats = self.worker(node)?.queues.stats();
+        let is_settled = self.worker(node)?.is_at_rest();
         let reports = &mut self.delivery.checks.reports;
         reports
             .undated
@@ -161,7 +162,9 @@ impl World<'_> {
         let senders = stats.restore_gap_senders.iter().filter_map(number);
         reports.gaps.extend(senders.map(|from| (from, node)));
         let witnesses = stats.rollback_witnesses.iter().filter_map(number);
-        reports.reuses.extend(witnesses.map(|to| (node, to)));
+        for to in witnesses {
+            self.delivery.checks.note_reuse((node, to), is_settled);
+        }
         Some(())
     }
 
@@ -338,6 +341,11 @@ impl World<'_> {
             }
             (Purpose::Status(serial, _), Ok(Response::Statuses(statuses))) => {
                 for status in statuses {
+                    self.delivery
+                        .checks
+                        .reports
+                        .named
+                        .extend(status.retried_as.map(|id| (serial, id)));
                     self.status_reported(node, serial, status.state);
                 }
             }

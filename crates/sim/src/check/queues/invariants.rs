@@ -310,9 +310,13 @@ impl Invariant for Final {
         let both = match observed {
             // The first report of this state was judged.
             Observed::State(..) if sent.ended.is_some() => false,
-            // Its sender cannot know what the lost history did with it. `unreported_exception`
-            // demands its report.
-            Observed::State(_, SendState::Cancelled | SendState::Expired) if sent.reverted => false,
+            // Until the destination answers, its sender cannot know what the lost history did with it.
+            // `unreported_exception` demands its report.
+            Observed::State(_, SendState::Cancelled | SendState::Expired)
+                if sent.reverted && !sent.answered =>
+            {
+                false
+            }
             Observed::Refused(_)
             | Observed::State(_, SendState::Cancelled | SendState::Expired | SendState::Rejected) => {
                 self.refused.insert(serial) && self.arrived.contains(&serial)

@@ -78,6 +78,8 @@ pub(crate) struct Sent {
     pub(crate) restores: u32,
     /// Whether its sender returned to such a copy without being told.
     pub(crate) reverted: bool,
+    /// Whether its destination has answered its sender since then, while it was pending.
+    pub(crate) answered: bool,
     /// Whether it has ended in a state in which the outbox keeps its body for a retry.
     pub(crate) retryable: bool,
     /// Numbers the send requests in their order.
@@ -280,6 +282,22 @@ impl QueueChecks {
         self.sent.values_mut().filter(move |it| it.from == node)
     }
 
+    /// The sender of a flow reports the rollback that an answer has revealed. `is_settled` if it has also reported
+    /// every state that it has decided.
+    pub(crate) fn note_reuse(&mut self, flow: Flow, is_settled: bool) {
+        self.reports.reuses.insert(flow);
+        for (serial, sent) in self
+            .sent
+            .iter_mut()
+            .filter(|(_, sent)| (sent.from, sent.to) == flow)
+        {
+            sent.answered |= is_settled
+                && sent.is_pending()
+                && sent.stored
+                && !self.reports.erased.contains(serial);
+        }
+    }
+
     /// Describes a message that [`Observed::End`] would find in progress.
     pub(crate) fn unacknowledged(&mut self) -> Option<String> {
         let mut invariants = self.invariants.iter_mut();
@@ -327,6 +345,7 @@ impl QueueChecks {
                 sent.id = sent.id_in_other_copy.take();
             }
             sent.ended = history.ended.get(serial).copied().or(sent.ended);
+            sent.answered &= sent.from != node;
             sent.reverted |= sent.from == node && sent.ended.is_none() && !sent.forgotten;
         }
         self.reports

@@ -21,6 +21,8 @@ pub(crate) struct Reports {
     pub(super) expired_early: BTreeSet<usize>,
     /// The ids under which consumers got each message.
     pub(super) ids: BTreeMap<Serial, BTreeSet<MessageId>>,
+    /// The other ids that senders have given for their messages.
+    pub(crate) named: BTreeSet<(Serial, MessageId)>,
     /// The nodes that have gone back in time.
     pub(super) reverted: BTreeSet<usize>,
     /// The messages that their destination has stored, but not in its current history.
@@ -40,6 +42,16 @@ impl QueueChecks {
         }
         self.sent.iter().find_map(|(serial, sent)| {
             let (ids, flow @ (from, to)) = (reports.ids.get(serial)?, (sent.from, sent.to));
+            // A sender that has had the message in only one history must name its new id.
+            let is_named = |id: &MessageId| reports.named.contains(&(*serial, *id));
+            let is_remembered = !sent.forgotten
+                && !reports.erased.contains(serial)
+                && sent.ended == Some(SendState::Delivered);
+            if ids.len() > 1 && is_remembered && !ids.iter().any(is_named) && sent.restores == 0 {
+                return Some(format!(
+                    "node {from} does not name the second id of message {serial}"
+                ));
+            }
             if reports.reuses.contains(&flow) || is_restored(from) {
                 return None;
             }
