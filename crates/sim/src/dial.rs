@@ -57,6 +57,11 @@ impl World<'_> {
             Topology::Ring if node == 0 => vec![1],
             Topology::Ring => vec![self.any_of(node), self.any_of(node)],
         };
+        for to in &mut wanted {
+            if self.leaf(node).or(self.leaf(*to)).is_some() {
+                *to = crate::delivery::COLLECTOR;
+            }
+        }
         wanted.retain(|&to| to != node);
         if let Some(state) = self.nodes.get_mut(node) {
             state.wanted = wanted

@@ -393,6 +393,7 @@ impl World<'_> {
                     && !self.involves_hostile(node, peer, &refusal)
                     && !self.is_caused_by_tiny_table(node, &refusal)
                     && !self.is_caused_by_access(&refusal)
+                    && !self.is_caused_by_confinement(node, &refusal)
                 {
                     let state = self.nodes.get(node);
                     let ring = state.and_then(|it| it.running.as_ref()?.host.ring());

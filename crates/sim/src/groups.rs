@@ -178,12 +178,16 @@ impl World<'_> {
         }
         for number in 0..self.config.groups {
             let mut participants = Vec::new();
-            let honest = self.nodes.len() - self.hostile.len();
+            let ring = (0..self.nodes.len()).filter(|&node| self.leaf(node).is_none());
+            let honest = ring.count() - self.hostile.len();
             let lies = self.config.hostile.has(Act::Hosts);
             let hosts = usize::from(!lies);
             while participants.len() < honest.min(MEMBERS + hosts) {
                 let drawn = self.any_of(self.nodes.len());
-                if !participants.contains(&drawn) && !self.hostile.contains(&drawn) {
+                if !participants.contains(&drawn)
+                    && !self.hostile.contains(&drawn)
+                    && self.leaf(drawn).is_none()
+                {
                     participants.push(drawn);
                 }
             }

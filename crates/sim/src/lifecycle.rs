@@ -9,6 +9,7 @@ use overlane_host::parts::{
 };
 use overlane_peer::{Limits, Relaying};
 
+use super::delivery::Leaf;
 use super::entropy;
 use super::fault_schedule::FaultEvent;
 use super::names::{Broken, Fault, Topology};
@@ -155,8 +156,12 @@ impl World<'_> {
             queues,
             stores,
             policy: Policy {
-                hooks: self.policies_of(number, crate::BrokenAccess::OpenGate),
+                hooks: self.confine(
+                    number,
+                    self.policies_of(number, crate::BrokenAccess::OpenGate),
+                ),
                 role: match self.config.topology {
+                    Topology::Ring if self.leaf(number).is_some() => Role::Leaf,
                     Topology::Ring => Role::Ring,
                     Topology::Mesh => Role::Unrouted,
                 },
@@ -170,9 +175,12 @@ impl World<'_> {
                 delegating: Delegating::default(),
             },
         };
-        self.nodes
-            .get_mut(number)?
-            .start(Host::build(parts, now), signer);
+        if parts.policy.role == Role::Leaf {
+            self.checks.note_leaf(signer.did());
+        }
+        let mut host = Host::build(parts, now);
+        host.set_metered(self.leaf(number) != Some(Leaf::Default));
+        self.nodes.get_mut(number)?.start(host, signer);
         self.running(number)
     }
 

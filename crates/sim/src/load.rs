@@ -115,6 +115,9 @@ impl World<'_> {
         let Some(&number) = self.by_did.get(&to) else {
             return;
         };
+        if self.is_shut_out(from, number) {
+            return;
+        }
         let name = [self.rng.next_u64(), self.rng.next_u64()];
         let now = self.now_at(from);
         let Some(node) = self.nodes.get_mut(from) else {

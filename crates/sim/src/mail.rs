@@ -107,7 +107,7 @@ impl World<'_> {
             0..90 => self.between(16, 400),
             _ => self.between(2_000, 30_000),
         };
-        if to != node {
+        if to != node && !self.is_shut_out(node, to) {
             self.send_one(node, to, size_bytes);
         }
     }

@@ -38,7 +38,7 @@ const FORGOTTEN_WITHIN_MS: u64 = 2 * (LINK_DEAD_WITHIN_MS + REQUEST_MS * NEIGHBO
 impl World<'_> {
     /// Tells the ring checker that a node has started, and gives its ring any deliberate defect.
     pub(super) fn join(&mut self, number: usize) {
-        if self.config.topology != Topology::Ring {
+        if self.config.topology != Topology::Ring || self.leaf(number).is_some() {
             return;
         }
         let (seed, now) = (*seed_of(&mut self.rng), self.now_at(number));
@@ -98,6 +98,7 @@ impl World<'_> {
     /// Checks the ring if this node's neighbours have changed.
     pub(super) fn check_neighbours(&mut self, number: usize) {
         let node = self.nodes.get(number).and_then(|it| it.running.as_ref());
+        let node = node.filter(|running| !running.host.is_leaf());
         let Some(ring) = node.and_then(|it| it.host.ring()) else {
             return;
         };
@@ -190,6 +191,7 @@ impl World<'_> {
         }
         let members = self.members();
         let mut lacks = is_ideal(&members);
+        lacks.extend(self.unregistered_leaves());
         for node in &self.nodes {
             let linked = node.linked();
             let Some(member) = members.get(&node.did) else {
@@ -212,7 +214,10 @@ impl World<'_> {
 }
 
 fn member(node: &SimNode) -> Option<Member> {
-    let running = node.running.as_ref().filter(|it| !it.leaving)?;
+    let running = node
+        .running
+        .as_ref()
+        .filter(|running| !running.leaving && !running.host.is_leaf())?;
     let members = running.host.ring()?.members();
     Some(Member {
         did: node.did,

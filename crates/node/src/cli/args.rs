@@ -430,6 +430,9 @@ pub(super) struct Sim {
     /// [default: all with --deliveries, unless --faults is limited]
     #[arg(long, value_name = "CONDITIONS")]
     pub(super) conditions: Option<overlane_node::sim::Conditions>,
+    /// With --deliveries, run a collector with leaves, headers, requests and sends to many
+    #[arg(long)]
+    pub(super) fleet: bool,
     /// Draw tiny limits for every store from the seed, and skip months ahead
     #[arg(long)]
     pub(super) tiny_limits: bool,

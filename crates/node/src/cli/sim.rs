@@ -102,6 +102,7 @@ fn run(config: SimConfig, asked: &args::Sim, output: &Output) -> Result<Report, 
         None => Conditions::none(),
     };
     let mut deliveries = Deliveries::new(asked.deliveries).with_conditions(&conditions);
+    deliveries.fleet = asked.fleet;
     if let Some(Defect::Delivery(broken)) = asked.broken {
         deliveries.broken = Some(broken);
     }
@@ -294,6 +295,7 @@ fn deliveries_json(counts: &DeliveryCounts) -> Value {
         "mailed": counts.mailed,
         "interrupted_commits": counts.interrupted_commits,
         "conditions": counts.conditions,
+        "fleet": counts.fleet,
     })
 }
 

@@ -132,6 +132,7 @@ pub(super) struct Checks {
     by_law: BTreeMap<&'static str, u64>,
     healed_ms: Option<u64>,
     delivery: delivery::Delivery,
+    routes: route::Routes,
     pub(super) sequences: sequence::Sequence,
     /// Present if the run has mail.
     pub(super) mail: Option<MailChecker>,
@@ -147,8 +148,8 @@ impl Checks {
                 Box::new(once::Once::default()),
                 Box::new(order::Order::default()),
                 Box::new(honest::Honest::new(routes, storage_workers)),
-                Box::new(route::Routes::default()),
             ],
+            routes: route::Routes::default(),
             violations: 0,
             kept: Vec::new(),
             by_law: BTreeMap::new(),
@@ -160,12 +161,19 @@ impl Checks {
         }
     }
 
+    pub(super) fn note_leaf(&mut self, leaf: overlane_core::Did) {
+        self.routes.leaves.insert(leaf);
+    }
+
     pub(super) fn check(&mut self, at_ms: u64, observation: &Observation<'_>) {
         let mut found = Vec::new();
         for checker in &mut self.checkers {
             if let Err(words) = checker.check(at_ms, observation) {
                 found.push((checker.law(), words));
             }
+        }
+        if let Err(words) = self.routes.check(at_ms, observation) {
+            found.push((self.routes.law(), words));
         }
         if let Err(words) = self.delivery.check(at_ms, observation) {
             found.push((self.delivery.law(), words));

@@ -1,9 +1,9 @@
 //! Invariant **a route ends**: each hop decrements the hop budget and moves the message closer to its
 //! destination. One hop may overshoot, and must then mark the message as handed off.
 
-use overlane_core::TransactionDigest;
 use overlane_core::ring::Distance;
 use overlane_core::transaction::{HOP_BUDGET_MAX, RelayFields};
+use overlane_core::{Did, TransactionDigest};
 
 use super::{Checker, Map, Observation, Set};
 
@@ -16,6 +16,8 @@ pub(super) struct Routes {
     last: Map<TransactionDigest, (u64, RelayFields)>,
     /// Messages that were offered again, whose copies take independent routes.
     again: Set<TransactionDigest>,
+    /// They are outside the ring, so a route through it starts or ends at their gateway.
+    pub(super) leaves: Set<Did>,
 }
 
 impl Routes {
@@ -43,8 +45,20 @@ impl Checker for Routes {
                 ..
             } if !self.again.contains(&signed.digest) => {
                 self.forget(at_ms);
-                let before = self.last.insert(signed.digest, (at_ms, relay));
-                let at = before.map(|(_, relay)| relay.next_hop);
+                let at = self
+                    .last
+                    .get(&signed.digest)
+                    .map(|(_, relay)| relay.next_hop);
+                let sender = at
+                    .filter(|_| relay.hop_budget < HOP_BUDGET_MAX)
+                    .unwrap_or(signed.stream.origin);
+                // A gateway clears the mark in the messages that its leaves send or return.
+                let from_leaf = self.leaves.contains(&sender);
+                let received = RelayFields {
+                    handed_off: relay.handed_off && !from_leaf,
+                    ..relay
+                };
+                let before = self.last.insert(signed.digest, (at_ms, received));
                 // A full budget marks the start of a route.
                 if relay.hop_budget == HOP_BUDGET_MAX {
                     return Ok(());
@@ -52,6 +66,9 @@ impl Checker for Routes {
                 let Some((_, before)) = before else {
                     return Ok(());
                 };
+                if from_leaf && relay.hop_budget < before.hop_budget {
+                    return Ok(());
+                }
                 check_hop(&before, &relay).map_err(|words| {
                     let (sequence, stream) = (signed.sequence, signed.stream);
                     format!("node {node} passed on sequence {sequence} of {stream} {words}: {at:?}")
@@ -90,7 +107,6 @@ fn check_hop(before: &RelayFields, now: &RelayFields) -> Result<(), &'static str
 
 #[cfg(test)]
 mod tests {
-    use overlane_core::Did;
 
     use super::*;
 

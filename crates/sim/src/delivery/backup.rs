@@ -124,6 +124,7 @@ impl World<'_> {
             .extend(arrived.unwrap_or_default());
         // The keys of these requests may be forgotten, so a retry would be unsafe.
         self.delivery.unanswered.retain(|pair, _| pair.0 != node);
+        self.delivery.control.note_rollback(node);
         self.delivery.checks.restore(node)
     }
 }

@@ -57,12 +57,13 @@ impl World<'_> {
         self.after(wait_ms, Event::Condition(change));
     }
 
-    /// Two different nodes with queues.
+    /// Two different nodes with queues that accept each other's messages.
     pub(super) fn any_pair(&mut self) -> (usize, usize) {
         let mut nodes: Vec<_> = (0..self.nodes.len())
             .filter(|&node| has_queues(node))
             .collect();
         let one = nodes.swap_remove(self.any_of(nodes.len()));
+        nodes.retain(|&other| !self.is_shut_out(one, other) && !self.is_shut_out(other, one));
         (one, nodes.swap_remove(self.any_of(nodes.len())))
     }
 

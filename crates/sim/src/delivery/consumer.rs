@@ -95,6 +95,11 @@ impl World<'_> {
             messages.reverse();
         }
         for message in &messages {
+            self.handle_control(node, message);
+        }
+        // The reply acknowledges a request.
+        messages.retain(|message| !message.is_request());
+        for message in &messages {
             self.delivery.counts.redelivered += u64::from(message.attempt > 1);
             self.note_delivery(
                 node,
@@ -102,6 +107,12 @@ impl World<'_> {
             );
             self.observe(&Observed::Leased(node, message));
             for serial in serials_in(&message.body) {
+                if message.headers() != self.headers_of(serial) {
+                    self.record_violation(
+                        "headers arrive",
+                        format!("message {serial} has lost its headers"),
+                    );
+                }
                 self.end_glance(node, serial);
             }
         }

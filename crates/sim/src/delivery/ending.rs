@@ -354,7 +354,9 @@ impl World<'_> {
     fn backlog(&self) -> Option<String> {
         let unanswered = self.delivery.unanswered.keys().next();
         let unanswered = unanswered.map(|(node, _)| format!("node {node} has not answered a send"));
-        unanswered.or_else(|| self.pending(|it| it.queued))
+        unanswered
+            .or_else(|| self.pending(|it| it.queued))
+            .or_else(|| self.delivery.control.missing_command())
     }
 
     fn unconsumed(&mut self) -> Option<String> {

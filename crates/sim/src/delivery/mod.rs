@@ -6,8 +6,10 @@
 mod backup;
 mod conditions;
 mod consumer;
+mod control;
 mod disk;
 mod ending;
+mod fleet;
 mod producer;
 mod rollback;
 mod transport;
@@ -22,9 +24,10 @@ use overlane_core::TransactionDigest;
 
 use crate::check::queues::{Observed, QueueChecks, Serial};
 use crate::world::{Incarnation, World};
-use crate::{BrokenDelivery, Condition, Conditions, SimConfig, Topology};
+use crate::{Acts, BrokenDelivery, Condition, Conditions, SimConfig, Topology};
 pub(crate) use conditions::Change;
 pub(crate) use disk::Rows;
+pub(crate) use fleet::{COLLECTOR, Leaf};
 pub(crate) use worker::Worker;
 
 /// The most send requests of one node in a simulated minute.
@@ -57,6 +60,8 @@ pub struct Deliveries {
     pub per_minute: u64,
     /// The defect that the checkers must find.
     pub broken: Option<BrokenDelivery>,
+    /// Whether node 0 is a collector with leaves, and nodes also use an application, headers, requests and sends to many.
+    pub fleet: bool,
     /// One bit for each [`Condition`].
     conditions: u32,
 }
@@ -67,6 +72,7 @@ impl Deliveries {
         Self {
             per_minute,
             broken: None,
+            fleet: false,
             conditions: 0,
         }
     }
@@ -97,6 +103,9 @@ impl Deliveries {
             let (rate, conditions) = (self.per_minute, self.conditions());
             command += &format!(" --deliveries {rate} --conditions {conditions}");
         }
+        if self.fleet {
+            command += " --fleet";
+        }
         if let Some(broken) = self.broken {
             command += &format!(" --broken {broken}");
         }
@@ -105,6 +114,14 @@ impl Deliveries {
 
     pub(crate) fn check(&self, config: &SimConfig) -> Result<(), DeliveriesError> {
         match (self.per_minute, self.broken) {
+            (rate, _)
+                if self.fleet
+                    && (rate == 0
+                        || config.nodes < fleet::FLEET_NODES_MIN
+                        || config.hostile != Acts::none()) =>
+            {
+                Err(DeliveriesError::Fleet)
+            }
             (0, None) if self.conditions != 0 => Err(DeliveriesError::ConditionsWithoutWorkload),
             (0, None) => Ok(()),
             (0, Some(broken)) => Err(DeliveriesError::NoWorkload(broken)),
@@ -133,6 +150,12 @@ pub enum DeliveriesError {
     /// The workload is off, so its conditions would have no effect.
     #[error("conditions apply to the delivery workload, which is off: add --deliveries 20")]
     ConditionsWithoutWorkload,
+    /// A fleet lacks the workload or its leaves, or has hostile nodes.
+    #[error(
+        "a fleet needs --deliveries, at least {} nodes and no hostile ones",
+        fleet::FLEET_NODES_MIN
+    )]
+    Fleet,
 }
 
 /// What the delivery workload did.
@@ -155,6 +178,8 @@ pub struct DeliveryCounts {
     pub interrupted_commits: u64,
     /// How often each [`Condition`] occurred, by its name.
     pub conditions: BTreeMap<&'static str, u64>,
+    /// A fleet's `commands` and `replies`, and its failed requests by error code.
+    pub fleet: BTreeMap<&'static str, u64>,
 }
 
 /// An event of the workload at one node.
@@ -177,6 +202,7 @@ pub(crate) struct Workload {
     pub(crate) counts: DeliveryCounts,
     budgets: Budgets,
     checks: QueueChecks,
+    control: control::Control,
     disks: BTreeMap<usize, disk::Disk>,
     /// The request without a definite answer, by sender and destination. With only one at a time,
     /// the order of serials is the order of acceptance.
@@ -215,6 +241,7 @@ impl Workload {
     /// Months pass: every message so far expires, and the outboxes forget its key.
     pub(crate) fn outlive_all(&mut self) {
         self.unanswered.clear();
+        self.control.outlive();
         for sent in self.checks.sent.values_mut() {
             (sent.outlived, sent.keyed) = (true, false);
         }

@@ -2,7 +2,7 @@
 
 use overlane_core::Coded;
 use overlane_delivery::{
-    DeliveryError, NewMessage, PART_BYTES, Request, SendState, SendStatus, Until,
+    DeliveryError, Headers, NewMessage, PART_BYTES, Request, SendState, SendStatus, Until,
 };
 
 use super::Step;
@@ -74,11 +74,16 @@ impl World<'_> {
             self.revisit(node);
         }
         self.send_random_batch(node);
+        if self.delivery.config.fleet {
+            self.send_control(node);
+        }
     }
 
     pub(super) fn send_random_batch(&mut self, node: usize) {
         let to = (node + 1 + self.any_of(self.nodes.len() - 1)) % self.nodes.len();
-        if self.are_strangers(node, to) {
+        let reports = self.leaf(node).is_some() && self.permille(600);
+        let to = if reports { super::COLLECTOR } else { to };
+        if self.are_strangers(node, to) || self.is_shut_out(node, to) {
             return;
         }
         let queued = has_queues(to);
@@ -178,6 +183,18 @@ impl World<'_> {
         self.submit(&serials, Purpose::Send(pair.1))
     }
 
+    /// In a fleet, every other message to a node with queues has a header.
+    pub(super) fn headers_of(&self, serial: Serial) -> Headers {
+        let is_queued = self
+            .delivery
+            .checks
+            .sent
+            .get(&serial)
+            .is_some_and(|sent| sent.queued);
+        let has_header = self.delivery.config.fleet && is_queued && serial.is_multiple_of(2);
+        Headers::from_iter(has_header.then(|| ("serial".to_owned(), serial.to_string())))
+    }
+
     fn submit(&mut self, serials: &[Serial], purpose: Purpose) -> Option<()> {
         let &Sent { from, to, .. } = self.delivery.checks.sent.get(serials.first()?)?;
         let mut messages = Vec::new();
@@ -190,6 +207,7 @@ impl World<'_> {
             let keyed = sent.keyed && !self.delivery.is_broken(BrokenDelivery::DroppedKey);
             message.key = keyed.then(|| serial.to_string());
             message.alone = sent.alone;
+            message.headers = self.headers_of(serial);
             message.ttl_ms = match (sent.ttl_ms, self.delivery.config.broken) {
                 (None, _) | (_, Some(BrokenDelivery::NoExpiry)) => message.ttl_ms,
                 (Some(ttl_ms), Some(BrokenDelivery::EarlyExpiry)) => ttl_ms.div_ceil(2),

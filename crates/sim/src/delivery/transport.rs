@@ -17,6 +17,12 @@ use crate::{APPLICATIONS_NAMESPACE, BrokenDelivery};
 /// The bits of a probe's nonce that announce its sender's features.
 const FEATURE_BITS: u64 = u64::MAX << 48;
 
+/// Also true for a report, which is the acknowledgement of kind 40.
+fn is_acknowledgement(frame: &Bytes) -> bool {
+    matches!(**frame, [0x83 | 0x84, 1, 0x18, 40, ..])
+        || matches!(Frame::decode(frame), Ok(Frame::Ack(_)))
+}
+
 /// A frame without its bodies, for the trace.
 fn describe(frame: &Bytes) -> String {
     match Frame::decode(frame) {
@@ -121,7 +127,7 @@ impl World<'_> {
             }
             self.note_access_dispatched(node, signed);
         } else {
-            if source.sealed && matches!(Frame::decode(&arrival.body), Ok(Frame::Ack(_))) {
+            if source.sealed && is_acknowledgement(&arrival.body) {
                 // It was signed first and offered afterwards, so later frames may overtake it.
                 self.check(&Observation::OfferedAgain(digest));
             }

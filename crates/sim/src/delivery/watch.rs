@@ -122,6 +122,9 @@ impl World<'_> {
         // A node that never saw the right time gets the same inputs as after a real downtime.
         let is_undated = self.delivery.always_behind.contains(&node);
         if wrong_by_ms > before_ms {
+            if is_undated && node == super::COLLECTOR {
+                self.delivery.control.outlive();
+            }
             for sent in self.delivery.checks.sent_by(node) {
                 if step_ms <= DOWNTIME_TRUSTED_MS {
                     sent.stepped_ms += step_ms;

@@ -30,6 +30,10 @@ pub(super) enum Purpose {
     ReuseKey(Serial),
     Status(Serial, MessageId),
     Receive(u64),
+    /// The fleet's request with this number.
+    Call(u64),
+    /// The fleet's send to many with this number.
+    Command(u64),
     Ack(Vec<MessageId>),
     ListParked,
     Stats,
@@ -145,6 +149,9 @@ impl World<'_> {
             sent.restarted = true;
         }
         self.limit_turn(node);
+        if self.delivery.config.fleet {
+            self.declare_control(node);
+        }
         self.start_producer(node);
         self.start_consumers(node);
         self.schedule_worker(node)
@@ -326,6 +333,8 @@ impl World<'_> {
             return;
         }
         match (purpose, response) {
+            (Purpose::Call(number), response) => self.call_answered(number, response),
+            (Purpose::Command(number), response) => self.command_answered(number, response),
             (Purpose::Send(to), Ok(Response::Statuses(statuses))) => {
                 self.batch_accepted(node, to, statuses)
             }
