@@ -206,7 +206,9 @@ impl History {
             }
             let same = extent.term == name(term);
             let differs = |record: &Record| {
-                record.offset + 1 == extent.end && extent.digest != digest(term, &record.body)
+                record.offset + 1 == extent.end
+                    && lineage.term_at(record.offset).0 == term
+                    && extent.digest != digest(term, &record.body)
             };
             self.closed |= same && extent.digest.is_some() && bundle.records.iter().any(differs);
             if !same || self.closed {
