@@ -145,7 +145,7 @@ record! {
         /// The [`digest`] of the last record.
         pub(crate) digest: Option<u64>,
         /// The epoch that has stored these messages, if that is another one of their conversation. For a
-/// fingerprinted record that came as a single transaction, its [`mark`] instead.
+/// fingerprinted record that came as a single transaction, its [`Mark`] instead.
         pub(crate) stored_in: Option<u64>,
     }
 }
@@ -253,9 +253,25 @@ pub(crate) fn fingerprint(offset: u64, body: &[u8]) -> u64 {
     derive(4, offset, body)
 }
 
-/// Tells apart the single transactions of two messages with equal bodies. A history signs each message once.
-pub(crate) fn mark(carrier: Carrier) -> u64 {
-    u64::from_be_bytes(carrier.digest.0.first_chunk().copied().unwrap_or_default())
+/// Tells apart the single transactions of two messages with equal bodies. It has the Unix second at which a holder
+/// or the destination got the transaction, and then 32 bits of its digest.
+#[derive(Clone, Copy)]
+pub(crate) struct Mark(pub(crate) u64);
+
+impl Mark {
+    pub(crate) fn new(carrier: Carrier, seen_ms: u64) -> Self {
+        let digest =
+            u64::from_be_bytes(carrier.digest.0.first_chunk().copied().unwrap_or_default());
+        Self(((seen_ms / 1_000) << 32) | (digest & u64::from(u32::MAX)))
+    }
+
+    pub(crate) fn is_of(self, carrier: Carrier) -> bool {
+        self.0 & u64::from(u32::MAX) == Self::new(carrier, 0).0
+    }
+
+    pub(crate) fn precedes(self, wall_ms: u64) -> bool {
+        self.0 >> 32 < wall_ms / 1_000
+    }
 }
 
 /// Hides a fingerprint from relays, which could test a guess of the body against it.

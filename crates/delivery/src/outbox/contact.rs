@@ -5,7 +5,7 @@ use super::page::Page;
 use super::shared;
 use crate::codec::record;
 use crate::lineage::{
-    CHECKSUM_BIT, Extent, FINGERPRINTS_MAX, Fate, LEGACY, Proof, blind, fingerprint, mark, name,
+    CHECKSUM_BIT, Extent, FINGERPRINTS_MAX, Fate, LEGACY, Mark, Proof, blind, fingerprint, name,
 };
 use crate::machine::Context;
 use crate::rows::Stored;
@@ -115,10 +115,16 @@ impl Conversation {
         let start = self
             .record(cx, extent.first)?
             .map_or(extent.first, |record| record.start());
-        Ok(match extent.stored_in {
+        let signed = self.signed_carrier(cx, start)?;
+        Ok(match extent.stored_in.map(Mark) {
             // All histories share the first message, and a restored conversation has taken no new ones.
             _ if start == 0 || self.is_restored() => true,
-            Some(single) => self.signed_carrier(cx, start)?.map(mark) == Some(single),
+            Some(mark) if signed.is_some_and(|carrier| mark.is_of(carrier)) => true,
+            // A copy of the home can have signed this message too, but only after it was accepted.
+            Some(mark) => {
+                let page = self.page(cx, start)?.filter(|_| !self.terms.is_own(start));
+                page.is_some_and(|(_, page)| !mark.precedes(cx.clock.to_wall_ms(page.accepted)))
+            }
             None => start < self.plain_to() || !self.terms.is_own(start),
         })
     }

@@ -14,13 +14,13 @@ use overlane_core::Did;
 use crate::codec::record;
 use crate::id::{ConversationId, conversation_id};
 use crate::lineage::{
-    CHECKSUM_BIT, EXTENTS_MAX, Extent, FINGERPRINTS_MAX, Fate, Lineage, Proof, UNKNOWN, digest,
-    fingerprint, name,
+    CHECKSUM_BIT, EXTENTS_MAX, Extent, FINGERPRINTS_MAX, Fate, Lineage, Mark, Proof, UNKNOWN,
+    digest, fingerprint, name,
 };
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
 use crate::wire::{Bundle, Record};
-use crate::{MessageId, Source};
+use crate::{Carrier, MessageId, Source};
 
 /// Extents of one conversation. Beyond this, the oldest is evicted.
 const HISTORY_MAX: u64 = 4_096;
@@ -279,7 +279,7 @@ pub(super) fn is_first_contact(bundle: &Bundle) -> bool {
 /// Like [`extents_of`], for a first contact. `single` is the mark of its single transaction.
 pub(super) fn fingerprints_of(
     records: &[Record],
-    single: Option<u64>,
+    single: Option<Mark>,
     mut next: u64,
 ) -> Vec<Extent> {
     let mut extents = Vec::new();
@@ -292,7 +292,7 @@ pub(super) fn fingerprints_of(
             next = record.offset + 1;
             extents.push(Extent {
                 digest: Some(fingerprint(record.offset, &record.body)),
-                stored_in: single,
+                stored_in: single.map(|mark| mark.0),
                 ..Extent::without_term(record.offset, next, Fate::Fingerprinted)
             });
         }
@@ -425,14 +425,14 @@ impl Histories {
         Ok(agrees == Some(true) && !self.has_branch(of.0))
     }
 
-    /// Whether the record at an offset came in another single transaction than the one with this mark. Their
+    /// Whether the record at an offset came in another single transaction than this one. Their
     /// bodies may be equal, so from now on the checksum confirms nothing, and the sender needs a proof.
     pub(super) fn has_other_single(
         &mut self,
         cx: &mut Context,
         key: Key,
         offset: u64,
-        single: u64,
+        single: Carrier,
     ) -> Stored<bool> {
         let Some(history) = self
             .all
@@ -443,7 +443,9 @@ impl Histories {
         };
         let extent = history.at(cx, offset)?;
         let is_other = extent.fate == Fate::Fingerprinted
-            && extent.stored_in.is_some_and(|stored| stored != single);
+            && extent
+                .stored_in
+                .is_some_and(|stored| !Mark(stored).is_of(single));
         if is_other {
             history.contact.checksum = cx.random();
             cx.rows.put(Table::History.key(&history.id), history);

@@ -21,7 +21,7 @@ use crate::apps::UNDECLARED;
 use crate::codec::record;
 use crate::features::{LINEAGE, NONCE_SHIFT};
 use crate::id::{ConversationId, conversation_id};
-use crate::lineage::{ANNOUNCEMENT, Extent, Fate, Lineage, Proof, mark, reply_tag};
+use crate::lineage::{ANNOUNCEMENT, Extent, Fate, Lineage, Mark, Proof, reply_tag};
 use crate::machine::{Context, UNTRACKED};
 use crate::rows::{Stored, Table};
 use crate::skip::Skip;
@@ -244,9 +244,11 @@ impl Intake {
                 let agrees = self
                     .histories
                     .admits_contact(cx, incoming.position(), bundle)?;
-                if let Some((single, first)) = single_mark(arrival).zip(bundle.records.first())
+                if let Some(first) = bundle.records.first()
                     && agrees
+                    && arrival.namespace != DELIVERY_NAMESPACE
                 {
+                    let single = arrival.source.carrier;
                     return Ok(!self
                         .histories
                         .has_other_single(cx, key, first.offset, single)?);
@@ -299,9 +301,13 @@ impl Intake {
     }
 }
 
-/// The [`mark`] of an arrival, unless it is a bundle.
-fn single_mark(arrival: &Arrival) -> Option<u64> {
-    (arrival.namespace != DELIVERY_NAMESPACE).then(|| mark(arrival.source.carrier))
+/// `None` for a bundle.
+fn single_mark(cx: &Context, arrival: &Arrival) -> Option<Mark> {
+    let seen_ms = arrival
+        .source
+        .mail
+        .map_or(cx.now.wall_ms, |mail| mail.held_ms);
+    (arrival.namespace != DELIVERY_NAMESPACE).then(|| Mark::new(arrival.source.carrier, seen_ms))
 }
 
 /// The record that stands for a large message in its page.
@@ -515,7 +521,7 @@ impl ReceiveQueue {
                 ))
             }
             None => is_first_contact(&bundle)
-                .then(|| fingerprints_of(&bundle.records, single_mark(arrival), before)),
+                .then(|| fingerprints_of(&bundle.records, single_mark(cx, arrival), before)),
         };
         let is_dropped = |record: &Record| {
             inherited.contains_key(&record.start())
