@@ -702,3 +702,24 @@ fn a_skip_does_not_hide_what_its_destination_has_lost() {
         assert_eq!(pair.b.stats().restore_gap_senders.contains(&A), reverts);
     }
 }
+
+#[test]
+fn a_copy_gives_back_once_what_its_destination_lost_of_an_earlier_epoch() {
+    let mut pair = Pair::acquainted();
+    let ids = pair.send(["lost with the tail"]);
+    let (copy, destination) = (pair.a.backup(), pair.b.backup());
+    pair.run(1);
+    pair.a.restore(pair.a.backup());
+    pair.b.revert(destination);
+    pair.send(["of the other copy"]);
+    pair.run(1);
+    for _ in 0..2 {
+        pair.a.revert(copy.clone());
+        settle(&mut pair);
+        assert_states(&mut pair, &ids, SendState::Delivered);
+    }
+    assert_eq!(
+        texts(&pair.b.drain()),
+        ["of the other copy", "lost with the tail"]
+    );
+}
