@@ -256,3 +256,34 @@ fn a_workload_that_cannot_run_is_refused() {
         assert_eq!(check(Deliveries::default(), &config), Ok(()));
     }
 }
+
+#[test]
+fn sim_a_fleet_gets_its_replies_and_commands_through_rollbacks() {
+    let config = SimConfig {
+        nodes: 7,
+        messages_per_minute: 1,
+        ..config(2)
+    };
+    let mut deliveries =
+        Deliveries::new(8).with_conditions(&"rollbacks,clones,restores".parse().unwrap());
+    deliveries.fleet = true;
+    let sim = Sim::new(config).unwrap().with_deliveries(deliveries);
+    let (report, counts) = sim.unwrap().run_with_delivery_counts(|_| ());
+    assert_eq!(report.first, [], "{}", deliveries.command(&report.config));
+    assert!(counts.fleet.contains_key("replies") && counts.fleet.contains_key("commands"));
+}
+
+#[test]
+fn sim_a_ring_that_drops_its_successors_is_caught_under_every_fault() {
+    catch("no-successors", 1, &["one ordered ring"], |seed| {
+        let broken = Some(overlane_sim::Broken::NoSuccessors);
+        Sim::new(SimConfig {
+            nodes: 8,
+            messages_per_minute: 0,
+            mails_per_minute: 0,
+            broken,
+            ..config(seed)
+        })
+        .unwrap()
+    });
+}
