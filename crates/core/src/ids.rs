@@ -6,6 +6,7 @@ use std::str::FromStr;
 
 /// The network a node belongs to. Signed into every delegation, transaction and offer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "inspect", derive(serde::Serialize, serde::Deserialize))]
 pub struct NetworkId(pub u32);
 
 impl fmt::Display for NetworkId {
@@ -57,21 +58,6 @@ macro_rules! hex_text {
                 parse_hex(text)
                     .map(Self)
                     .ok_or(NotHex { digits: 2 * $bytes })
-            }
-        }
-
-        #[cfg(feature = "inspect")]
-        impl serde::Serialize for $name {
-            fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-                serializer.collect_str(self)
-            }
-        }
-
-        #[cfg(feature = "inspect")]
-        impl<'de> serde::Deserialize<'de> for $name {
-            fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-                let text = <String as serde::Deserialize>::deserialize(deserializer)?;
-                text.parse().map_err(serde::de::Error::custom)
             }
         }
     };
@@ -130,6 +116,11 @@ pub(crate) fn parse_hex<const N: usize>(text: &str) -> Option<[u8; N]> {
 /// The traffic class of a message, derived from its signed data on both sides. Each class has
 /// its own lane, its own data channel and its own streams.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(
+    feature = "inspect",
+    derive(serde::Serialize),
+    serde(rename_all = "snake_case")
+)]
 #[repr(u8)]
 pub enum Class {
     /// DHT control.

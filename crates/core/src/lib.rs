@@ -22,6 +22,8 @@ pub mod replay;
 pub mod ring;
 pub mod seal;
 mod seeded;
+#[cfg(feature = "inspect")]
+mod serialise;
 pub mod signal;
 pub mod store;
 pub mod transaction;

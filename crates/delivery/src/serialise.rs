@@ -1,7 +1,6 @@
 //! Serde support: ids and states are strings, as on the command line, and bodies can be JSON.
 
 use bytes::Bytes;
-use overlane_core::store::StoreError;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::{LeaseToken, MessageId, QueuedMessage, Reply, SendState};
@@ -35,23 +34,7 @@ impl Reply {
     }
 }
 
-macro_rules! as_text {
-    ($($id:ty),*) => {$(
-        impl Serialize for $id {
-            fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-                serializer.collect_str(self)
-            }
-        }
-
-        impl<'de> Deserialize<'de> for $id {
-            fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-                String::deserialize(deserializer)?.parse().map_err(serde::de::Error::custom)
-            }
-        }
-    )*};
-}
-
-as_text!(MessageId, LeaseToken);
+overlane_core::serde_as_text!(MessageId, LeaseToken);
 
 impl Serialize for SendState {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -78,14 +61,4 @@ impl<'de> Deserialize<'de> for SendState {
             serde::de::Error::custom(format_args!("{name:?} is not the state of a message"))
         })
     }
-}
-
-pub(crate) fn failure<S: Serializer>(
-    error: &Option<StoreError>,
-    serializer: S,
-) -> Result<S::Ok, S::Error> {
-    error
-        .as_ref()
-        .map(StoreError::to_string)
-        .serialize(serializer)
 }

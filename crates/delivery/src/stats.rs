@@ -110,6 +110,5 @@ pub struct QueueStats {
     /// Counts since the node started.
     pub counters: QueueCounters,
     /// Why the store failed. Both queues then refuse everything until the store is reopened.
-    #[cfg_attr(feature = "serde", serde(serialize_with = "crate::serialise::failure"))]
     pub failure: Option<StoreError>,
 }

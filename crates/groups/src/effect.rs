@@ -117,7 +117,7 @@ pub enum Reply {
 }
 
 /// A post that this node wrote.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
 pub struct Posted {
     /// The post id.
     pub id: EnvelopeId,
@@ -151,6 +151,26 @@ pub struct PostView {
     pub body: Option<Vec<u8>>,
 }
 
+impl PostView {
+    /// The body, if this node can read it and it is UTF-8.
+    pub fn text(&self) -> Option<&str> {
+        str::from_utf8(self.body.as_deref()?).ok()
+    }
+
+    /// Decodes the body as JSON.
+    ///
+    /// # Errors
+    /// This node cannot read the body, or it is not the JSON of a `T`.
+    pub fn json<'a, T: serde::Deserialize<'a>>(&'a self) -> serde_json::Result<T> {
+        match &self.body {
+            Some(body) => serde_json::from_slice(body),
+            None => Err(serde::de::Error::custom(
+                "this node has no key for the post",
+            )),
+        }
+    }
+}
+
 /// The estimated cost of a sync.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PlanView {
@@ -177,7 +197,7 @@ pub struct PlanView {
 }
 
 /// This node's view of a group.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 pub struct GroupView {
     /// The group.
     pub group: GroupId,
@@ -221,7 +241,7 @@ pub struct GroupView {
 }
 
 /// The sync state for one host.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 pub struct CourseView {
     /// The host.
     pub with: Did,

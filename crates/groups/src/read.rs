@@ -13,7 +13,7 @@ use super::{
 const PAGE_BYTES: usize = 4 * 1024 * 1024;
 
 /// The posts that a reader has yet to read.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
 #[non_exhaustive]
 pub struct Backlog {
     /// The number from which only future posts are read.

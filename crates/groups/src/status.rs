@@ -14,7 +14,7 @@ const COUNTED_PER_READ: usize = 1_024;
 const ROW_VERSION: u8 = 1;
 
 /// The problems of one group on this node.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 #[non_exhaustive]
 pub struct GroupStatus {
     /// The group.

@@ -51,6 +51,8 @@ pub struct GroupTicket {
 #[error("invalid or incomplete group ticket: copy all of it, starting with \"group:\"")]
 pub struct BadGroupTicket;
 
+overlane_core::serde_as_text!(GroupTicket);
+
 impl fmt::Display for GroupTicket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut bytes = to_vec(self);

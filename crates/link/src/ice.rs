@@ -165,7 +165,8 @@ impl fmt::Debug for IceServer {
 }
 
 /// The result of the last request to a server.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
+#[serde(rename_all = "snake_case")]
 pub enum IceServerState {
     /// It has not been contacted yet.
     Unasked,

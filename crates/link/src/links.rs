@@ -120,7 +120,7 @@ pub struct LinkUp {
 }
 
 /// A link's status, for operators.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, serde::Serialize)]
 pub struct LinkStatus {
     /// The link.
     pub link: LinkId,

@@ -12,7 +12,7 @@ use super::ice::LinkPath;
 pub const ATTEMPTS_KEPT_MAX: usize = 8;
 
 /// A candidate address that a peer offered.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
 pub struct Way {
     /// The candidate's type: [`LinkPath::Host`] for the peer's own address, [`LinkPath::Reflexive`]
     /// for its NAT's, and [`LinkPath::Relayed`] for a TURN server's.
@@ -35,7 +35,8 @@ impl Way {
 }
 
 /// The result of a connection attempt.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
+#[serde(rename_all = "snake_case")]
 pub enum AttemptEnd {
     /// It connected, over this path if that is known.
     Connected(Option<LinkPath>),
@@ -65,9 +66,10 @@ impl AttemptEnd {
 }
 
 /// One connection attempt.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 pub struct Attempt {
     /// When it ended or came up.
+    #[serde(rename = "ago_ms", serialize_with = "serialize_age")]
     pub at: Instant,
     /// The result.
     pub end: AttemptEnd,
@@ -75,8 +77,13 @@ pub struct Attempt {
     pub ways: Vec<Way>,
 }
 
+fn serialize_age<S: serde::Serializer>(at: &Instant, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_u64(u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX))
+}
+
 /// The type of NAT in front of this node, as STUN servers observe it.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Nat {
     /// No server was asked, or none answered.
     #[default]

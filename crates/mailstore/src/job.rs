@@ -160,7 +160,7 @@ pub enum Told {
 }
 
 /// A summary of the mail that a node holds for others.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize)]
 pub struct Holdings {
     /// The number of mails by recipient, including inboxes that are now empty.
     pub inboxes: BTreeMap<Did, u64>,

@@ -29,7 +29,7 @@ pub const ASKED_AFTER_MS: u64 = OUTCOME_LIFE_MS;
 pub const SILENT_FOR_MS: u64 = 10 * 60 * 1_000;
 
 /// A mail from this node that other nodes hold.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 pub struct HeldElsewhere {
     /// Its transaction.
     pub digest: TransactionDigest,
@@ -42,7 +42,7 @@ pub struct HeldElsewhere {
 }
 
 /// The outcome of a held mail.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
 pub struct MailEnd {
     /// The kind of outcome.
     pub kind: OutcomeKind,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 /// Monotonic counters since the node started. The replay engine counts its own verdicts and
 /// batches.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize)]
 pub struct Counters {
     /// Payload frames that arrived on links.
     pub frames_received: u64,

@@ -249,6 +249,8 @@ impl std::str::FromStr for Token {
     }
 }
 
+overlane_core::serde_as_text!(Token);
+
 impl std::fmt::Display for Token {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         self.0.fmt(f)

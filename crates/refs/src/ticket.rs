@@ -51,6 +51,8 @@ impl Ticket {
 #[error("invalid or incomplete ticket: copy all of it, starting with \"ref:\"")]
 pub struct BadTicket;
 
+overlane_core::serde_as_text!(Ticket);
+
 impl fmt::Display for Ticket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut bytes = to_vec(self);

@@ -8,7 +8,7 @@ use overlane_relay::refs::table::{LinkView, Local, ObjectState};
 use super::{RefState, References, Token};
 
 /// Reference event counts since the node started.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize)]
 pub struct ReferenceCounters {
     /// Commits that became durable.
     pub commits: u64,
@@ -70,7 +70,7 @@ pub struct KeptView {
 }
 
 /// A node that references are shared with.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
 pub struct FarView {
     /// The node.
     pub did: Did,

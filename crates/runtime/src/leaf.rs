@@ -10,7 +10,7 @@ use crate::{Node, NodeBuilder, NodeError};
 const REFUSAL_LIFE: Duration = Duration::from_secs(90);
 
 /// A node's role in the overlay, and the leaves that it is linked to.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 #[non_exhaustive]
 pub struct RoleStatus {
     /// This node's state as a leaf; `None` on a ring node.

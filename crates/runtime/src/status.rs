@@ -12,7 +12,7 @@ use overlane_peer::{Counters, NeighbourStatus, Peer, SlotUse};
 use crate::store_times::StoreTimes;
 
 /// A snapshot of a node's state.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, serde::Serialize)]
 pub struct Status {
     /// The account's DID, which is its address on the ring.
     pub did: Did,
@@ -68,7 +68,8 @@ pub struct Status {
 }
 
 /// The state of a node's replay store.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
+#[serde(rename_all = "snake_case")]
 pub enum StoreStatus {
     /// There is no store, so all sends and admissions are refused.
     Absent,
@@ -89,7 +90,7 @@ impl StoreStatus {
 }
 
 /// A configured peer.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 pub struct PeerStatus {
     /// Its URL.
     pub url: String,
@@ -106,7 +107,8 @@ pub struct PeerStatus {
 }
 
 /// The state of the link to a configured peer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
+#[serde(rename_all = "snake_case")]
 pub enum PeerState {
     /// Being dialled.
     Dialing,
@@ -117,7 +119,7 @@ pub enum PeerState {
 }
 
 /// The queue of admitted messages in one traffic class.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
 pub struct QueueStatus {
     /// The class.
     pub class: Class,

@@ -15,7 +15,7 @@ const MICROS: &[u64] = &[
 ];
 
 /// A histogram of values since the node started.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 pub struct Distribution {
     /// The sum of all values.
     pub sum: u64,
@@ -44,7 +44,7 @@ impl Distribution {
 }
 
 /// Histograms of replay store batches.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 pub struct StoreTimes {
     /// Operations per batch.
     pub batch_answers: Distribution,

@@ -14,7 +14,7 @@ use crate::status::StoreStatus;
 
 /// The health of a node's stores. A failed store of a home is reopened automatically unless it is
 /// damaged. A store given to the builder stays failed until the node restarts.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 pub struct Health {
     /// The replay store. Unless it accepts writes, all sends and admissions are refused.
     pub store: StoreStatus,
@@ -38,7 +38,7 @@ impl Health {
 }
 
 /// Counts of unread messages and pending sends.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize)]
 pub struct Waiting {
     /// Admitted messages that the application has not read.
     pub messages: usize,

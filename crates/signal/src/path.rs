@@ -1,7 +1,8 @@
 //! The kinds of path that a link can take.
 
 /// The path of a link's datagrams, according to the candidates of its two ends.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
+#[serde(rename_all = "snake_case")]
 pub enum LinkPath {
     /// From socket to socket.
     Host,

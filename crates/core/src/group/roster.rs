@@ -5,7 +5,7 @@ use super::key::{GroupKey, WRAPPED_KEY_MAX_BYTES};
 use crate::identity::{
     DELEGATION_TTL_MAX_MS, Statement, Subject, Verified, VerifyContext, sealed, transcript,
 };
-use crate::ids::{Did, NetworkId};
+use crate::ids::{Did, NetworkId, NotHex, parse_hex};
 use crate::seal::SealingSecret;
 use crate::wire::cbor::{
     CborError, CborReason, Decode, Encode, Reader, Writer, from_slice, to_vec,
@@ -267,6 +267,14 @@ impl Encode for Named<'_> {
 impl fmt::Display for GroupId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+    }
+}
+
+impl std::str::FromStr for GroupId {
+    type Err = NotHex;
+
+    fn from_str(text: &str) -> Result<Self, NotHex> {
+        parse_hex(text).map(Self).ok_or(NotHex { digits: 64 })
     }
 }
 

@@ -5,6 +5,7 @@ use crate::ids::Class;
 
 /// One value for each class's lane, in channel order.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "inspect", derive(serde::Serialize))]
 pub struct PerLane<T>(pub [T; LANES]);
 
 impl<T> PerLane<T> {

@@ -114,6 +114,11 @@ pub enum SessionEvent {
 
 /// The lifecycle phase of a session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[cfg_attr(
+    feature = "inspect",
+    derive(serde::Serialize),
+    serde(rename_all = "snake_case")
+)]
 pub enum Phase {
     /// HELLOs are being exchanged.
     Opening,

@@ -5,6 +5,7 @@ use super::session::Phase;
 
 /// One lane of a link, both directions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "inspect", derive(serde::Serialize))]
 pub struct LaneStatus {
     /// Frames queued for sending.
     pub queued: usize,
@@ -24,6 +25,7 @@ pub struct LaneStatus {
 
 /// Queues, windows and counters of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[cfg_attr(feature = "inspect", derive(serde::Serialize))]
 pub struct SessionStatus {
     /// The current phase.
     pub phase: Phase,
@@ -43,6 +45,7 @@ pub struct SessionStatus {
 
 /// Event counts since the link was created.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "inspect", derive(serde::Serialize))]
 pub struct Counters {
     /// Messages received, of any kind.
     pub messages_received: u64,

@@ -12,6 +12,7 @@ use super::volatile::{DELEGATING_NAMESPACES, VOLATILE_STREAMS};
 
 /// One limit and its usage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[cfg_attr(feature = "inspect", derive(serde::Serialize))]
 pub struct Bound {
     /// The limit's stable name.
     pub name: &'static str,

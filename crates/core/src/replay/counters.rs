@@ -10,6 +10,7 @@ macro_rules! counters {
         /// Event counts since the process started. An event is counted once it is durable, so the
         /// effects of a failed batch are not counted.
         #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+        #[cfg_attr(feature = "inspect", derive(serde::Serialize))]
         pub struct Counters {
             $($(#[$doc])* pub $name: u64,)*
         }

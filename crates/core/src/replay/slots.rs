@@ -64,6 +64,7 @@ pub const fn slot_count(successors: u16) -> u16 {
 
 /// The accounting slot of a connection. Slot numbers are local to this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "inspect", derive(serde::Serialize))]
 pub struct Slot(u16);
 
 impl Slot {

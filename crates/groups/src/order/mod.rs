@@ -59,7 +59,7 @@ const GAPS_MAX: usize = 16;
 const BRANCH_DEPTH_MAX: usize = 64;
 
 /// Posts that never arrived, so that their author's later posts were released without them.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
 #[non_exhaustive]
 pub struct Gap {
     /// The author.

@@ -43,7 +43,7 @@ pub(crate) struct LinkTable {
 }
 
 /// The connection slot of a link.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
 pub struct SlotUse {
     /// The slot.
     pub slot: Slot,

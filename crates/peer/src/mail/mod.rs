@@ -80,7 +80,7 @@ pub const ADMITTED_KEPT: usize = 4_096;
 pub const ASKED_MAX: usize = 1_024;
 
 /// Mail counters since the node started.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize)]
 pub struct MailCounters {
     /// Messages whose destination confirmed their admission.
     pub delivered: u64,

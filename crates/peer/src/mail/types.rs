@@ -191,7 +191,7 @@ impl Coded for InboxError {
 }
 
 /// An unread mail.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 pub struct WaitingMail {
     /// Its transaction.
     pub digest: TransactionDigest,
@@ -208,7 +208,7 @@ pub struct WaitingMail {
 }
 
 /// A snapshot of a node's mail.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize)]
 pub struct MailStatus {
     /// Whether the node has a mail store.
     pub has_store: bool,

@@ -3,7 +3,7 @@
 use overlane_core::Did;
 
 /// A ring neighbour.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
 pub struct NeighbourStatus {
     /// The node.
     pub did: Did,
@@ -16,7 +16,8 @@ pub struct NeighbourStatus {
 }
 
 /// A neighbour's role in the Chord ring.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Role {
     /// One of the next nodes on the ring.
     Successor,

@@ -5,6 +5,11 @@ use overlane_core::{Did, TransactionDigest};
 
 /// How a mail left its holder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Serialize),
+    serde(rename_all = "snake_case")
+)]
 pub enum OutcomeKind {
     /// Its destination took it and signed a removal.
     Taken,

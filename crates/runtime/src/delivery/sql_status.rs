@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::ReceiveQueue;
 
 /// The state of sending and receiving in SQL. The counts are at most a few seconds old.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize)]
 #[non_exhaustive]
 pub struct SqlStatus {
     /// Why no send moves from SQL into the outbox.
@@ -30,7 +30,7 @@ pub struct SqlStatus {
 }
 
 /// A failure or a warning.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 #[non_exhaustive]
 pub struct SqlProblem {
     /// A code of `overlane explain`.

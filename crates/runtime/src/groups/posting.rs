@@ -25,13 +25,36 @@ pub struct PostOptions {
     pub wait: Duration,
 }
 
+impl PostOptions {
+    /// Sets the idempotency key.
+    #[must_use]
+    pub fn key(mut self, key: impl Into<String>) -> Self {
+        self.key = Some(key.into());
+        self
+    }
+
+    /// Gives each post a key of its own, counting from this number.
+    #[must_use]
+    pub fn first(mut self, number: u64) -> Self {
+        self.first = Some(number);
+        self
+    }
+
+    /// Sets how long to wait for room.
+    #[must_use]
+    pub fn wait(mut self, wait: Duration) -> Self {
+        self.wait = wait;
+        self
+    }
+}
+
 /// The result of [`Group::post_with`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PostedBatch {
     /// The posts, in the order of their bodies.
     pub posts: Vec<Posted>,
-    /// With [`PostOptions::first`], how many of them were posted before.
+    /// With [`PostOptions::first()`], how many of them were posted before.
     pub duplicates: usize,
 }
 

@@ -32,7 +32,7 @@ const LEAF_REFUSAL_LIFE: Duration = Duration::from_secs(3_600);
 pub struct Members(Node);
 
 /// The owner, a member or a removed member.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 #[non_exhaustive]
 pub struct MemberStatus {
     /// The account.

@@ -60,7 +60,7 @@ impl Coded for RedeemError {
 }
 
 /// A snapshot of a node's references.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, serde::Serialize)]
 pub struct ReferenceStatus {
     /// `None` if there is no reference store, and the error if it has failed.
     pub store: Option<Result<(), String>>,

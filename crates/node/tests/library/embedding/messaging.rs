@@ -4,9 +4,11 @@ use std::error::Error;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use futures_util::{StreamExt, TryStreamExt};
 use overlane_node::delivery::{
     DeliveryError, Filter, MessageId, NewMessage, QueueLimits, SendState,
 };
+use overlane_node::groups::{EnvelopeId, GroupId, PostOptions, Start};
 use overlane_node::prelude::*;
 use overlane_node::testing::{linked, linked_with};
 use serde_json::{from_value, json, to_value};
@@ -63,6 +65,86 @@ async fn ids_and_statuses_serialise() -> Result<()> {
     );
     assert!(from_value::<Did>(json!("ben")).is_err());
     assert_eq!(to_value(node.queue_stats().await?)?["queue"]["messages"], 1);
+    Ok(())
+}
+
+fn assert_serialises_as_text<T>(id: &T) -> Result<()>
+where
+    T: serde::Serialize + serde::de::DeserializeOwned + std::fmt::Display,
+{
+    let text = id.to_string();
+    assert_eq!(to_value(id)?, text);
+    assert_eq!(from_value::<T>(json!(text))?.to_string(), text);
+    assert!(from_value::<T>(json!("é")).is_err());
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_ids_and_tickets_of_groups_and_invitations_serialise() -> Result<()> {
+    let hub = NodeBuilder::in_memory()?.private().spawn().await?;
+    let invitation = hub.invite(InviteOptions::default().uses(5)).await?;
+    assert_serialises_as_text(&invitation)?;
+    assert_serialises_as_text(&invitation.id())?;
+    assert_serialises_as_text(&hub.account())?;
+    let group = hub.create_group("team", &[]).await?;
+    assert_serialises_as_text(&group.id())?;
+    assert_serialises_as_text(&group.post(vec![b"hello".to_vec()]).await?[0].id)?;
+    assert_serialises_as_text(&group.invite_host(NOBODY).await?)?;
+    assert!(from_value::<GroupId>(json!(NOBODY)).is_err());
+    assert!(from_value::<EnvelopeId>(json!(NOBODY)).is_err());
+
+    let subscription = group.subscribe("billing", Start::Beginning).await?;
+    for status in [
+        to_value(group.view().await?)?,
+        to_value(group.status().await?)?,
+        to_value(subscription.status().await?)?,
+    ] {
+        assert_eq!(status["group"], group.id().to_string());
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_statuses_of_a_linked_node_serialise() -> Result<()> {
+    let [ann, ben] = linked(["ann", "ben"]).await?;
+    let status: serde_json::Value = serde_json::from_slice(&to_json(&ann.status().await?)?)?;
+    assert_eq!(status["did"], json!(ann.did()));
+    assert_eq!(status["store"], "durable");
+    assert_eq!(status["links"][0][1], json!(ben.did()));
+    assert_eq!(to_value(ann.links())?[0]["peer"], json!(ben.did()));
+    assert_eq!(to_value(ann.role().await?)?["leaves"], json!([]));
+    assert_eq!(to_value(ann.mail().await?)?["custody"], 0);
+    assert_eq!(to_value(ann.references().await?)?["exports"], 0);
+    assert_eq!(to_value(&*ann.watch_health().borrow())?["store"], "durable");
+    Ok(())
+}
+
+#[tokio::test]
+async fn posts_are_a_stream_of_text_or_json() -> Result<()> {
+    let node = Node::in_memory().await?;
+    let group = node.create_group("team", &[]).await?;
+    let options = PostOptions::default().key("lines").first(0).wait(PATIENCE);
+    let bodies = [b"7".to_vec(), b"seven".to_vec(), vec![0xff]];
+    group.post_with(&bodies[..2], &options).await?;
+    assert_eq!(group.post_with(&bodies, &options).await?.duplicates, 2);
+    let posts: Vec<_> = group.follow(0).take(3).try_collect().await?;
+    let read: Vec<_> = posts
+        .iter()
+        .map(|post| (post.text(), post.json::<u8>().ok()))
+        .collect();
+    assert_eq!(
+        read,
+        [(Some("7"), Some(7)), (Some("seven"), None), (None, None)]
+    );
+    Ok(())
+}
+
+/// Released programs rely on this, so `message` cannot be generic over its destination.
+#[tokio::test]
+async fn the_destination_of_a_message_is_inferred() -> Result<()> {
+    let node = Node::in_memory().await?;
+    let sent = node.message(NOBODY.to_string().parse()?, "hello").await?;
+    assert_eq!(sent.status().await?.to, NOBODY);
     Ok(())
 }
 

@@ -38,7 +38,7 @@ const UNSUPPORTED_RETRY_MS: u64 = 300_000;
 const REFUSED_RETRY: Backoff = Backoff::new(8_000, 30_000);
 
 /// A leaf's connection to the overlay.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize)]
 #[non_exhaustive]
 pub struct LeafStatus {
     /// The ring node that accepted this leaf and carries its traffic.

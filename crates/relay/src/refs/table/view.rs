@@ -30,6 +30,7 @@ pub enum PromiseState {
 
 /// A link's statistics, for metrics and operators.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct LinkView {
     /// Its epoch.
     pub epoch: Epoch,

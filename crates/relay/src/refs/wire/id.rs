@@ -6,10 +6,12 @@ use std::fmt;
 /// The number of a frame in one direction of a link, counted from 1 in each epoch.
 /// Zero stands for "none yet".
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct Seq(pub u64);
 
 /// One lifetime of the tables that two nodes share. Wire ids are valid only within their epoch.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct Epoch(pub u64);
 
 /// The type of a reference.

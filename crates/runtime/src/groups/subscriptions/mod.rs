@@ -60,7 +60,7 @@ impl Coded for SubscriptionError {
 }
 
 /// The progress of a subscription.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 #[non_exhaustive]
 pub struct SubscriptionStatus {
     /// Its name, which is also the namespace of its posts.
