@@ -64,6 +64,8 @@ pub struct NodeBuilder {
     pub(crate) listen: Option<SocketAddr>,
     /// Already bound in place of `listen`.
     pub(crate) listener: Option<(tokio::net::TcpListener, SocketAddr)>,
+    /// The home's record of the port that the node last chose.
+    pub(crate) last_port: Option<std::path::PathBuf>,
     pub(crate) peers: Vec<String>,
     pub(crate) neighbours: Option<(Vec<Neighbour>, Option<Keep>)>,
     pub(crate) delegation_ttl_ms: u64,
@@ -112,6 +114,7 @@ impl NodeBuilder {
             quotas: crate::Quotas::default(),
             listen: Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))),
             listener: None,
+            last_port: None,
             peers: Vec::new(),
             neighbours: None,
             delegation_ttl_ms: overlane_core::identity::DELEGATION_TTL_DEFAULT_MS,
@@ -372,8 +375,8 @@ impl NodeBuilder {
 
     async fn start(mut self) -> Result<Node, NodeError> {
         let plan = std::mem::take(&mut self.plan);
-        if let Some((hosted, address)) = plan.home.as_ref().zip(self.listen) {
-            self.listener = crate::home::bind_last_port(&hosted.home, address).await;
+        if let Some((path, address)) = self.last_port.take().zip(self.listen) {
+            self.listener = crate::home::bind_last_port(path, address).await;
         }
         let (restore_shares, share_indexes) = (self.restore_shares, self.share_indexes.clone());
         #[cfg(feature = "postgres")]

@@ -202,7 +202,7 @@ pub const KEYS: &[KeySpec] = &[
         unit: "",
         what: "The TCP address on which the node accepts links from other nodes. A loopback address \
              accepts only programs on this machine, and the web pages in http.allowed_origins. Port \
-             0 picks a free port.",
+             0 picks a free port, and the same one at later starts if it is still free.",
     },
     KeySpec {
         key: Key::Metrics,

@@ -293,6 +293,7 @@ async fn cli_mail_between_two_nodes_is_held_by_its_sender() {
     // The sender has no configured peer and a new address. It finds the other node at its last
     // known address.
     sender.stop();
+    std::fs::remove_file(sender.place.home().join("last-port")).expect("removed");
     sender.start().await;
     sender.until(|seen| seen.holders == [did.clone()]).await;
     let told = words(

@@ -48,7 +48,7 @@ impl Network {
         network
     }
 
-    /// Links a node that has just started, and so listens on a new port, with the relay.
+    /// Links a node that has just started, and so may listen on a new port, with the relay.
     fn link(&self, started: usize) {
         for role in [SENDER, RECEIVER, HOLDER]
             .into_iter()

@@ -1,12 +1,12 @@
-//! The port of an embedded node that may listen on any. Tickets and peers name it, so it should outlast a restart.
+//! The port of a node that may listen on any. Tickets and peers name it, so it should outlast a restart.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 
 use overlane_home::internal::save_locally;
 use tokio::net::TcpListener;
 use tokio::task::spawn_blocking;
 
-use super::Home;
 use crate::runtime::listen;
 
 /// The file is this version, a space and the port.
@@ -15,13 +15,12 @@ const VERSION: &str = "1";
 /// Listens on the home's last port, or else on a free one, which it saves. `None` if `address` names a port or cannot
 /// be bound. The file is only a hint, so no fault of it stops the node.
 pub(crate) async fn bind_last_port(
-    home: &Home,
+    path: PathBuf,
     address: SocketAddr,
 ) -> Option<(TcpListener, SocketAddr)> {
     if address.port() != 0 {
         return None;
     }
-    let path = home.dir().join("last-port");
     let saved = path.clone();
     let text = spawn_blocking(move || std::fs::read_to_string(saved)).await;
     if let Some(port) = text.ok().and_then(|text| parse(&text.ok()?)) {

@@ -88,6 +88,14 @@ async fn the_daemon_and_a_program_take_turns_on_one_home() {
 }
 
 #[tokio::test]
+async fn the_daemon_and_a_program_reuse_the_last_port() {
+    let place = Place::with_node();
+    let url = place.daemon().url().to_owned();
+    assert_eq!(place.daemon().url(), url);
+    assert_eq!(open(&place).await.url(), Some(url.as_str()));
+}
+
+#[tokio::test]
 async fn the_configuration_applies_unless_the_builder_overrides_it() {
     let place = Place::new();
     let made =
