@@ -58,6 +58,11 @@ pub const ENTRIES: &[Entry] = &[
         "use the member's did:key or peer ID, which `overlane id` prints on that node",
     ),
     entry(
+        "api/no_log",
+        "The node runs inside a program whose log the local API cannot reach.",
+        "read that program's log, or add `Logs::layer` to its `tracing` subscriber",
+    ),
+    entry(
         "api/no_randomness",
         "The system's random number generator failed while creating the API token.",
         RANDOM,

@@ -1,14 +1,16 @@
 //! The local API of a node that a program embeds.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::UNIX_EPOCH;
 
 use futures_util::future::BoxFuture;
 use overlane_runtime::{Node, NodeBuilder, NodeError};
 use tokio::net::TcpListener;
 
+use super::state::Renewal;
 use super::{Gate, LocalApi, OpenedStore, bind};
-use crate::home::{HomeError, Hosted};
-use crate::logs::Logs;
+use crate::home::{Config, Home, HomeError, Hosted};
 
 /// Adds [`serve_api`](Self::serve_api) to [`NodeBuilder`].
 pub trait ServeApi {
@@ -16,8 +18,9 @@ pub trait ServeApi {
     /// with `status`, `doctor`, `dashboard`, `metrics`, `backup` and the other commands then reach this node.
     /// The keys `api.*` and `metrics` of the home's `config.toml` apply.
     ///
-    /// Logging stays the program's own, so `overlane log` has no effect. `overlane stop` sends SIGTERM to the
-    /// program. A node without a home fails to start, with [`NodeError::NoHome`].
+    /// `overlane log` works if the program's subscriber has [`Logs::layer`](crate::logs::Logs::layer), and fails with
+    /// `api/no_log` otherwise. `overlane stop` sends SIGTERM to the program.
+    /// A node without a home fails to start, with [`NodeError::NoHome`].
     ///
     /// ```
     /// # use overlane_daemon::api::ServeApi;
@@ -67,7 +70,8 @@ fn start(node: Node, hosted: Hosted) -> Result<BoxFuture<'static, ()>, NodeError
         path: hosted.store_path.display().to_string(),
         still: hosted.stillness,
     };
-    let api = LocalApi::serve(listener, node, home, store, Logs::detached());
+    let api = LocalApi::start(listener, node, home.clone(), store, None);
+    api.renew_by(renewal(home, config));
     if let Some((listener, gate)) = tcp {
         api.serve_tcp(listener, gate);
     }
@@ -80,6 +84,18 @@ fn start(node: Node, hosted: Hosted) -> Result<BoxFuture<'static, ()>, NodeError
         let _ = std::fs::remove_file(socket);
         drop(lock);
     }))
+}
+
+/// Loads the delegation that `overlane key accept` has installed.
+fn renewal(home: Home, config: &Config) -> Renewal {
+    let (key, network) = (config.key.clone(), config.network);
+    Arc::new(move || {
+        let lock = home.configured_key_lock(&key)?;
+        home.sync_delegation(&lock)?;
+        let now_ms =
+            u64::try_from(UNIX_EPOCH.elapsed().unwrap_or_default().as_millis()).unwrap_or(u64::MAX);
+        Ok(home.delegated(&lock)?.signer(network, now_ms)?)
+    })
 }
 
 fn listen(address: SocketAddr) -> Result<(TcpListener, SocketAddr), NodeError> {

@@ -97,6 +97,9 @@ pub enum ApiError {
         /// What it is waiting for.
         why: String,
     },
+    /// The program that embeds the node has not set up the daemon's log.
+    #[error("the program that runs this node does its own logging")]
+    NoLog,
     /// The log filter is invalid.
     #[error("{cause}")]
     BadLogFilter {
@@ -238,6 +241,7 @@ impl Coded for ApiError {
             Self::NotWatching => "api/not_watching",
             Self::Stopping => "api/stopping",
             Self::Standby { .. } => "api/standby",
+            Self::NoLog => "api/no_log",
             Self::BadLogFilter { .. } => "api/bad_log_filter",
             Self::RelativePath { .. } => "api/relative_path",
             Self::PrivatePath { .. } => "api/private_path",
@@ -280,6 +284,7 @@ impl Coded for ApiError {
             | Self::NoSuchGroup { .. }
             | Self::NoKey { .. }
             | Self::GroupOfOtherNetwork { .. }
+            | Self::NoLog
             | Self::BadLogFilter { .. }
             | Self::RelativePath { .. }
             | Self::PrivatePath { .. }

@@ -80,9 +80,10 @@ pub(super) async fn health(State(daemon): Shared) -> Answer<FullHealthReport> {
 #[utoipa::path(get, path = "/v1/log",
     responses((status = 200, description = "success", body = LogReport), Refused))]
 pub(super) async fn log(State(daemon): Shared) -> Answer<LogReport> {
+    let logs = daemon.logs()?;
     Ok(Json(LogReport {
-        filter: daemon.logs.filter().text().to_owned(),
-        lines: daemon.logs.kept(),
+        filter: logs.filter().text().to_owned(),
+        lines: logs.kept(),
     }))
 }
 
@@ -94,7 +95,7 @@ pub(super) async fn set_log(state: Shared, asked: JsonRequest<LogRequest>) -> An
     let filter = filter
         .parse()
         .map_err(|cause| ApiError::BadLogFilter { cause })?;
-    state.logs.set(filter);
+    state.logs()?.set(filter);
     log(state).await
 }
 

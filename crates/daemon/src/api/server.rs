@@ -77,6 +77,16 @@ impl LocalApi {
         store: OpenedStore,
         logs: Logs,
     ) -> Self {
+        Self::start(listener, node, home, store, Some(logs))
+    }
+
+    pub(super) fn start(
+        listener: LocalListener,
+        node: Node,
+        home: Home,
+        store: OpenedStore,
+        logs: Option<Logs>,
+    ) -> Self {
         let (stop, stopping) = watch::channel(false);
         let daemon = Daemon {
             node,
@@ -152,7 +162,7 @@ impl LocalApi {
         serve_tcp(&self.daemon, listener, gate);
     }
 
-    /// Uses `check` for `GET /v1/problems`, which otherwise reports only failed stores.
+    /// Uses `check` for `GET /v1/problems`, which otherwise reports what the node's status shows.
     pub fn check_problems_by(&self, check: ProblemCheck) {
         let _ = self.daemon.dashboard.check.set(check);
     }

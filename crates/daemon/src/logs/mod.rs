@@ -27,6 +27,9 @@ pub const LINES_KEPT_MAX: usize = 1_000;
 /// The maximum total size of those lines.
 pub const LINES_KEPT_MAX_BYTES: usize = 256 * 1024;
 
+/// The log that this process has set up last, for the nodes that it embeds.
+static INSTALLED: Mutex<Option<Logs>> = Mutex::new(None);
+
 /// The log of this process.
 #[derive(Clone)]
 pub struct Logs {
@@ -66,18 +69,48 @@ impl Logs {
     /// Installs the process's log. If one is already installed, it stays, and this one receives
     /// nothing.
     pub fn start(filter: &LogFilter, config: LogsConfig) -> Self {
-        let (logs, subscriber) = Self::new(filter, config);
-        let _ = subscriber.try_init();
+        let (logs, layer) = Self::new(filter, config);
+        if tracing_subscriber::registry()
+            .with(layer)
+            .try_init()
+            .is_ok()
+        {
+            *held(&INSTALLED) = Some(logs.clone());
+        }
         logs
     }
 
-    /// A log that receives nothing, for a node in a program that does its own logging.
-    #[doc(hidden)]
-    pub fn detached() -> Self {
-        Self::new(&LogFilter::default(), LogsConfig::default()).0
+    /// The daemon's log as the first layer of a program's own subscriber. It writes to standard error, and
+    /// `overlane log` shows its lines and changes its filter if the node [serves the API](crate::api::ServeApi).
+    ///
+    /// A level without a target applies only to Overlane, so name the program's own targets. The filter does not
+    /// affect other layers.
+    ///
+    /// ```
+    /// # use overlane_daemon::logs::Logs;
+    /// use tracing_subscriber::prelude::*;
+    ///
+    /// let log = Logs::layer(&"warn,shop=info".parse()?, Default::default());
+    /// tracing_subscriber::registry().with(log).init();
+    /// # Ok::<(), String>(())
+    /// ```
+    #[must_use]
+    pub fn layer(filter: &LogFilter, config: LogsConfig) -> Box<dyn Layer<Registry> + Send + Sync> {
+        let (logs, layer) = Self::new(filter, config);
+        *held(&INSTALLED) = Some(logs);
+        layer
     }
 
-    fn new(filter: &LogFilter, config: LogsConfig) -> (Self, impl SubscriberInitExt + use<>) {
+    /// The log of [`start`](Self::start) or [`layer`](Self::layer), unless its layer was dropped.
+    pub(crate) fn installed() -> Option<Self> {
+        let logs = held(&INSTALLED).clone();
+        logs.filter(|logs| logs.reload.with_current(|_| ()).is_ok())
+    }
+
+    fn new(
+        filter: &LogFilter,
+        config: LogsConfig,
+    ) -> (Self, Box<dyn Layer<Registry> + Send + Sync>) {
         let (level, reload) = reload::Layer::new(filter.targets());
         let mut key = [0; 32];
         let key = getrandom::fill(&mut key).is_ok().then_some(key);
@@ -97,14 +130,13 @@ impl Logs {
             let lines = lines.fmt_fields(EscapedFields);
             lines.with_ansi(io::stderr().is_terminal()).boxed()
         };
-        let log = tracing_subscriber::registry().with(lines.with_filter(level));
         let logs = Self {
             reload,
             filter: Arc::new(Mutex::new(filter.clone())),
             kept,
             redactor,
         };
-        (logs, log)
+        (logs, lines.with_filter(level).boxed())
     }
 
     /// The current filter.

@@ -55,7 +55,10 @@ fn collected(home: &Home, output: &Output) -> Result<Value, Failure> {
     let asked = ask(async {
         let status = only_if_running(client.get::<FullStatusReport>("/v1/status").await)?;
         let bounds = only_if_running(client.get::<BoundsReport>("/v1/bounds").await)?;
-        let log = only_if_running(client.get::<LogReport>("/v1/log").await)?;
+        let log = match client.get::<LogReport>("/v1/log").await {
+            Err(error) if error.code() == "api/no_log" => None,
+            answer => only_if_running(answer)?,
+        };
         Ok((status, bounds, log))
     });
     // An unresponsive node may be the very problem, so record the error and continue.

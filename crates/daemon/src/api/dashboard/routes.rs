@@ -21,7 +21,6 @@ use crate::api::extract::{Answer, JsonRequest};
 use crate::api::gate::Gate;
 use crate::api::json::Json;
 use crate::api::object::Object;
-use crate::api::report;
 use crate::api::state::dashboard::Problem;
 use crate::api::state::history::{HistoryReport, SPAN};
 use crate::api::state::{Daemon, Shared, stopped};
@@ -97,17 +96,10 @@ pub(in crate::api) async fn problems(State(daemon): Shared) -> Answer<ProblemsRe
         Some(check) => spawn_blocking(move || check()).await.ok().flatten(),
         None => None,
     };
-    if let Some(problems) = problems {
-        return Ok(Json(ProblemsReport { problems }));
-    }
-    // Without the checks, a failed store is still reported.
-    let health = report::health(&daemon.full_status().await?);
-    let problems = Vec::from_iter((!health.healthy).then(|| Problem {
-        severity: "bad".to_owned(),
-        summary: health.why,
-        explanation: None,
-        remedy: Some("run `overlane doctor`".to_owned()),
-    }));
+    let problems = match problems {
+        Some(problems) => problems,
+        None => super::problems::of_node(&daemon).await?,
+    };
     Ok(Json(ProblemsReport { problems }))
 }
 

@@ -68,7 +68,8 @@ pub(super) struct Daemon {
     pub(super) node: Node,
     pub(super) home: Home,
     pub(super) store: OpenedStore,
-    pub(super) logs: Logs,
+    /// `None` in a program, which may set up its log at any time or never.
+    pub(super) logs: Option<Logs>,
     pub(super) stopping: watch::Receiver<bool>,
     pub(super) watching: Watching,
     pub(super) consumers: Consumers,
@@ -120,6 +121,13 @@ impl Daemon {
             renewal: OnceLock::new(),
             serve_tcp: self.serve_tcp,
         }
+    }
+
+    pub(super) fn logs(&self) -> Result<Logs, ApiError> {
+        self.logs
+            .clone()
+            .or_else(Logs::installed)
+            .ok_or(ApiError::NoLog)
     }
 
     /// The account that a request identifies.

@@ -4,11 +4,14 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use overlane_node::api::ServeApi;
-use overlane_node::home::KeyLock;
+use overlane_node::api::{Client, ServeApi};
+use overlane_node::home::{Home, KeyLock};
+use overlane_node::logs::Logs;
 use overlane_node::{Coded, Event, Message, Namespace, NetworkId, Node, NodeBuilder, share};
+use serde_json::Value;
+use tracing_subscriber::layer::SubscriberExt;
 
-use crate::support::Place;
+use crate::support::{Place, eventually, run_text, text};
 
 async fn open(place: &Place) -> Node {
     // Spawning also checks that the future is `Send`.
@@ -212,4 +215,67 @@ async fn commands_reach_a_node_that_serves_the_api() {
         .spawn()
         .await;
     assert_eq!(homeless.expect_err("no socket").code(), "node/no_home");
+}
+
+async fn serve(place: &Place) -> Node {
+    let builder = NodeBuilder::open(place.home()).await.expect("opened");
+    builder.serve_api().spawn().await.expect("started")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_log_command_reaches_a_program_or_says_why_not() {
+    let place = Place::new();
+    let _node = serve(&place).await;
+    place
+        .overlane(["log", "debug", "--json"])
+        .is_refused(2, "api/no_log");
+
+    let layer = Logs::layer(&"warn".parse().expect("a filter"), Default::default());
+    let _logging = tracing::subscriber::set_default(tracing_subscriber::registry().with(layer));
+    tracing::info!(target: "shop", "too early");
+    run_text(&place, &["log", "warn,shop=info"]);
+    tracing::info!(target: "shop", "now visible");
+    let lines = run_text(&place, &["log", "--lines"]);
+    assert!(
+        lines.contains("now visible") && !lines.contains("too early"),
+        "{lines}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_dashboard_lists_the_problems_of_an_embedded_node() {
+    let place = Place::new();
+    let (node, other) = (
+        serve(&place).await,
+        Node::in_memory().await.expect("a node"),
+    );
+    let client = Client::of(&Home::at(place.home()));
+    let problems = async || {
+        let report: Value = client.get("/v1/problems").await.expect("a report");
+        let label = |problem: &Value| {
+            let (label, _) = text(&problem["summary"]).split_once(':').expect("a label");
+            format!("{} {label}", text(&problem["severity"]))
+        };
+        Vec::from_iter(
+            report["problems"]
+                .as_array()
+                .expect("a list")
+                .iter()
+                .map(label),
+        )
+    };
+    node.join_ticket(&other.own_ticket().expect("a ticket"))
+        .await
+        .expect("joined");
+    assert_eq!(problems().await, [""; 0]);
+
+    node.message_to("self", "malformed").await.expect("sent");
+    let message = node.receiver().recv().await.expect("a message");
+    message.park("not an order").await.expect("parked");
+    other.shutdown().await;
+    eventually(|| node.links().is_empty() && node.peers()[0].last_error.is_some());
+    assert_eq!(
+        problems().await,
+        ["bad peers", "warning links", "warning parked"]
+    );
 }
