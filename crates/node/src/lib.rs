@@ -82,7 +82,7 @@
 //! - [`testing::linked`] starts linked nodes in memory. Its module gives the profile that makes debug builds fast.
 //! - `NodeBuilder::open(path).await?.serve_api()` lets `overlane --home PATH doctor`, the dashboard and the metrics
 //!   reach the node. It is a method of `api::ServeApi`, which the prelude has with the feature `daemon`.
-//!   `doctor` can warn of "no mail holders" in the first seconds after a node joins.
+//!   `overlane log` also needs `logs::Logs::layer` in the program's subscriber.
 //! - Ids such as [`Did`] and [`MessageId`](delivery::MessageId) serialise with serde, as do
 //!   [`SendStatus`](delivery::SendStatus) and [`QueueStats`](delivery::QueueStats).
 //!

@@ -1,5 +1,7 @@
 //! Checks of mail: its store, its holders, custody, and an end-to-end probe.
 
+use std::time::{Duration, Instant};
+
 use axum::http::Method;
 use overlane_node::api::{Client, FullPeersReport, InboxReport, ProbeReport};
 use overlane_node::home::Home;
@@ -10,8 +12,38 @@ use super::super::{ask, only_if_running, request};
 use super::{Finding, Step};
 use overlane_node::api::counted;
 
+/// How long a linked node may take to find its holders and ask them for mail.
+const HOLDERS_WAIT: Duration = Duration::from_secs(5);
+
+/// Lets a node that has just linked take its place in the ring, so that the checks report no passing state.
+pub(super) fn await_holders(home: &Home) {
+    let (client, started) = (Client::of(home), Instant::now());
+    let is_joining = || {
+        let report = ask(async { only_if_running(client.get::<InboxReport>("/v1/inbox").await) });
+        let report = report
+            .ok()?
+            .filter(|report| report.has_store && report.failed.is_none())?;
+        let is_settled = match report.holders.as_slice() {
+            [] => serves_only_leaves(&client),
+            holders => is_full(&report) || holders.iter().all(|holder| holder.drained),
+        };
+        Some(
+            !is_settled
+                && super::running_status(home)
+                    .ok()??
+                    .links
+                    .iter()
+                    .any(|link| link.up),
+        )
+    };
+    while is_joining() == Some(true) && started.elapsed() < HOLDERS_WAIT {
+        std::thread::sleep(super::HEALTH_EVERY);
+    }
+}
+
 /// Checks the mail of a running daemon.
 pub(super) fn steps(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
+    await_holders(home);
     let client = Client::of(home);
     let report = ask(async { only_if_running(client.get::<InboxReport>("/v1/inbox").await) })?;
     let Some(report) = report else {

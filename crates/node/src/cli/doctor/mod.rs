@@ -270,10 +270,12 @@ fn settled_status(home: &Home, output: &Output) -> Result<Option<StatusReport>, 
             await_peers(home, DIAL_WAIT, output, |peers| {
                 peers.iter().any(is_linked) || peers.iter().all(has_failed)
             })?;
-            running_status(home)
         }
-        status => Ok(status),
+        Some(_) => {}
+        None => return Ok(None),
     }
+    mail::await_holders(home);
+    running_status(home)
 }
 
 /// The daemon's own observations. A daemon of an older release has none.

@@ -279,3 +279,20 @@ async fn the_dashboard_lists_the_problems_of_an_embedded_node() {
         ["bad peers", "warning links", "warning parked"]
     );
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn doctor_finds_the_mail_holders_right_after_a_join() {
+    let place = Place::new();
+    let (node, other) = (
+        serve(&place).await,
+        Node::in_memory().await.expect("a node"),
+    );
+    node.join_ticket(&other.own_ticket().expect("a ticket"))
+        .await
+        .expect("joined");
+    let report = run_text(&place, &["doctor"]);
+    assert!(
+        report.contains("1 mail holder; all mail is collected"),
+        "{report}"
+    );
+}
