@@ -98,6 +98,7 @@ mod mode;
 mod names;
 mod openapi;
 mod overlay;
+mod probes;
 mod queue_status;
 mod references;
 mod report;

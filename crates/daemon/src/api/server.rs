@@ -32,6 +32,7 @@ use super::extract::REQUEST_MAX_BYTES;
 use super::gate::{self, Gate, Guard, by_address};
 use super::json::Json;
 use super::openapi::{ApiDoc, complete};
+use super::probes::ProbeDetector;
 use super::socket::{LocalListener, client_process_id};
 use super::state::admissions::Admissions;
 use super::state::capacity::Capacity;
@@ -58,6 +59,7 @@ const STOP_WITHIN: Duration = Duration::from_secs(2);
 pub struct LocalApi {
     stop: watch::Sender<bool>,
     server: JoinHandle<()>,
+    last_prober: watch::Receiver<Option<i32>>,
     daemon: Arc<Daemon>,
 }
 
@@ -121,16 +123,19 @@ impl LocalApi {
             }
         });
         let (served, router) = (Arc::clone(&daemon), router(Arc::clone(&daemon)));
+        let (probers, last_prober) = watch::channel(None);
         let accept = move |stream: &_| {
             let caller = Caller {
                 pid: client_process_id(stream),
             };
-            on_socket(Arc::clone(&served), router.clone(), caller)
+            let detector = ProbeDetector::new(caller.pid, probers.clone());
+            on_socket(Arc::clone(&served), router.clone(), caller, detector)
         };
         let server = tokio::spawn(keep_alive::serve(listener, accept, stopped(stopping)));
         Self {
             stop,
             server,
+            last_prober,
             daemon,
         }
     }
@@ -180,6 +185,12 @@ impl LocalApi {
         starter_gone: F,
     ) -> impl Future<Output = ()> + use<F> {
         self.daemon.attachments.unused(starter_gone)
+    }
+
+    /// The last process that connected to the socket and left without a request.
+    #[doc(hidden)]
+    pub fn last_prober(&self) -> watch::Receiver<Option<i32>> {
+        self.last_prober.clone()
     }
 
     /// Lets open consumers settle their messages. Then stops accepting requests, ends streaming
@@ -327,9 +338,15 @@ fn router(daemon: Arc<Daemon>) -> Router {
 }
 
 /// Calls the handlers that every message passes directly, because the router costs more than they do.
-fn on_socket(daemon: Arc<Daemon>, router: Router, caller: Caller) -> keep_alive::Handler {
+fn on_socket(
+    daemon: Arc<Daemon>,
+    router: Router,
+    caller: Caller,
+    detector: ProbeDetector,
+) -> keep_alive::Handler {
     let routed = keep_alive::routed(router);
     Box::new(move |mut request| {
+        detector.note_request();
         let direct = delivery::direct(&request);
         let Some(handler) = direct.filter(|_| gate::app_token(request.headers()).is_none()) else {
             request.extensions_mut().insert(ConnectInfo(caller));
