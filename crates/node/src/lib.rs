@@ -42,6 +42,8 @@
 //!
 //! A [`Worker`](delivery::Worker) runs a handler for each message. `Ok` acknowledges it and answers a request. `?` on
 //! an error, `anyhow`'s too, retries it with backoff, and [`park`](delivery::HandlerError::park) gives up at once.
+//! A handler with an error type of its own, such as `Box<dyn Error + Send + Sync>`, goes through
+//! [`retry_on_error`](delivery::retry_on_error).
 //!
 //! ```
 //! # use overlane_node::prelude::*;
@@ -83,8 +85,8 @@
 //! - `NodeBuilder::open(path).await?.serve_api()` lets `overlane --home PATH doctor`, the dashboard and the metrics
 //!   reach the node. It is a method of `api::ServeApi`, which the prelude has with the feature `daemon`.
 //!   `overlane log` also needs `logs::Logs::layer` in the program's subscriber.
-//! - Ids such as [`Did`] and [`MessageId`](delivery::MessageId) serialise with serde, as do
-//!   [`SendStatus`](delivery::SendStatus) and [`QueueStats`](delivery::QueueStats).
+//! - Ids such as [`Did`] and [`GroupId`](groups::GroupId), and tickets, are text in serde. Statuses such as [`Status`],
+//!   [`SendStatus`](delivery::SendStatus) and [`QueueStats`](delivery::QueueStats) serialise too.
 //!
 //! The node logs through `tracing`. WebRTC warns about conditions that the node handles, so use this filter, in code
 //! or in `RUST_LOG`. `Targets` works with the default features of `tracing-subscriber`; `EnvFilter` needs `env-filter`.

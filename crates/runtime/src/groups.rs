@@ -47,6 +47,11 @@ use crate::node::Node;
 const LINK_WITHIN: Duration = Duration::from_secs(2);
 
 /// A handle to one of a node's groups. Dropping it does not leave the group.
+///
+/// # Cancel safety
+/// A change that has reached the node completes, whether or not its future is dropped. Repeat a cancelled post with
+/// [`post_once`](Self::post_once), which adds no duplicate. Invitations, syncs and subscriptions are safe to repeat. A
+/// cancelled read has no effect, and [`Follow`] keeps its progress.
 #[derive(Debug, Clone)]
 pub struct Group {
     node: Node,
@@ -56,6 +61,9 @@ pub struct Group {
 impl Node {
     /// Creates a group that this node owns and hosts. `hosts` are additional hosts, which must
     /// still join it.
+    ///
+    /// # Cancel safety
+    /// The group may be created anyway. Its name is then taken, and [`groups`](Self::groups) lists it.
     ///
     /// # Errors
     /// [`GroupsError`] if the name is invalid or taken, or a limit is reached.
@@ -71,6 +79,10 @@ impl Node {
     ///
     /// Returns once the roster has arrived or every host has been tried. In the second case, the
     /// node keeps retrying in the background.
+    ///
+    /// # Cancel safety
+    /// A join that is past its dial goes on in the background, and [`groups`](Self::groups) lists the group. A repeat
+    /// dials anew, so pin the future outside a `select!` loop.
     ///
     /// # Errors
     /// [`GroupsError`]
@@ -289,6 +301,16 @@ impl Group {
 
     /// Streams stored posts and then new ones, starting at number `from`, in the order of
     /// [`read`](Self::read).
+    ///
+    /// ```
+    /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let node = overlane_runtime::Node::in_memory().await?;
+    /// let group = node.create_group("chat", &[]).await?;
+    /// group.post(vec!["hello".into()]).await?;
+    /// let mut posts = group.follow(0);
+    /// assert_eq!(posts.next().await?.text(), Some("hello"));
+    /// # Ok(()) }
+    /// ```
     pub fn follow(&self, from: u64) -> Follow {
         Follow::new(self.clone(), from)
     }

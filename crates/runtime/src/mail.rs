@@ -50,6 +50,9 @@ impl Node {
     /// Takes the oldest unread mail, or the one with this digest. Each mail is returned at most
     /// once, even across a crash, and its holders are asked to delete it.
     ///
+    /// # Cancel safety
+    /// The mail of a cancelled call stays in the receive queue. A node without a queue store may lose it.
+    ///
     /// # Errors
     /// [`InboxError`] if there is no such mail.
     pub async fn take_mail(

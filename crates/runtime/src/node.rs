@@ -53,6 +53,10 @@ const UP_WITHIN: Duration = Duration::from_secs(5);
 /// node.shutdown().await;
 /// # Ok(()) }
 /// ```
+///
+/// # Cancel safety
+/// Unless a method says otherwise, dropping its future only stops waiting: a query has no effect, and a change that has
+/// reached the node completes.
 #[derive(Clone)]
 pub struct Node {
     parts: Arc<Shared>,
@@ -196,6 +200,7 @@ impl Node {
     }
 
     /// Stays linked to the node at `url`, redialling whenever the link is lost.
+    /// [`peers`](Self::peers) shows why a dial fails, as it does for an invalid URL.
     ///
     /// # Errors
     /// [`NodeError::PeersFull`].

@@ -42,6 +42,9 @@ pub use tickets::{named_ticket, ticket_name};
 ///
 /// A change is durable when its method returns, and applies to the next message. Each method
 /// returns whether it changed anything. A node that was not opened from a home keeps the list in memory.
+///
+/// # Cancel safety
+/// A change completes once its future has been polled, and is safe to repeat.
 #[derive(Debug, Clone, Default)]
 pub struct Contacts(Arc<Shared>);
 

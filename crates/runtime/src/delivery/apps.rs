@@ -72,6 +72,10 @@ fn new_token() -> Result<Zeroizing<String>, DeliveryError> {
 }
 
 /// The applications of a node. A change is durable when its method returns.
+///
+/// # Cancel safety
+/// A change may complete although its future is dropped. Its token is then lost, and
+/// [`replace_token`](Self::replace_token) issues another.
 #[derive(Clone)]
 pub struct Apps(Backend);
 

@@ -67,6 +67,9 @@ impl Outbox {
 }
 
 /// A message to many recipients. Every method fails if the outbox has no record of its id.
+///
+/// # Cancel safety
+/// As for [`Outbox`]: dropping a future only stops waiting.
 #[derive(Debug, Clone)]
 pub struct Fanout {
     outbox: Outbox,

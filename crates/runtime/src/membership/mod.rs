@@ -211,6 +211,9 @@ impl Node {
     /// # Ok(()) }
     /// ```
     ///
+    /// # Cancel safety
+    /// A cancelled call may leave an invitation that nobody has, until it expires. A repeat issues another.
+    ///
     /// # Errors
     /// [`NodeError::Membership`]: this node may not invite, or the options are invalid.
     /// [`NodeError::Contacts`]: the name or a tag is invalid, or cannot be saved.

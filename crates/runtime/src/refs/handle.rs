@@ -59,6 +59,10 @@ impl Ref {
     /// Calls the reference. Returns once the call is on this node's disk; await the [`Pending`] for
     /// the response. The call is delivered when the other node is reachable, even if both restart.
     ///
+    /// # Cancel safety
+    /// The call is usually sent anyway, and a repeat is another call. In a `select!` loop, poll the [`Pending`] by
+    /// reference, which keeps its progress.
+    ///
     /// # Errors
     /// [`ReferenceError`] if a limit is reached or the store has failed. Nothing was sent then.
     /// Calling a revoked reference succeeds here, and the response has the error.

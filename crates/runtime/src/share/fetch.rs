@@ -60,6 +60,9 @@ impl Fetch {
 
     /// Streams the file's blocks in order, starting at byte `at`. While the stream is read, a lost
     /// link is redialled, and the transfer continues even after the other node restarts.
+    ///
+    /// # Cancel safety
+    /// The stream keeps its progress when a wait for its next block is cancelled.
     pub fn parts(self, at: u64) -> impl Stream<Item = Result<(u64, Bytes), ShareError>> + Send {
         let file = (self.from, self.file);
         let parts = parts(self.node.clone(), file, at, self.about.size);

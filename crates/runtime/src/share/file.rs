@@ -31,6 +31,10 @@ pub struct Offer {
 
 /// Shares a file or folder until its reference is revoked or dropped, also across restarts.
 ///
+/// # Cancel safety
+/// A repeat reads the content anew, so pin the future outside a `select!` loop. A cancelled call may leave a share
+/// whose ticket nobody has; [`Node::kept`] lists it.
+///
 /// # Errors
 /// The path cannot be read or shared, or a limit of the references is reached.
 pub async fn share(node: &Node, path: &Path) -> Result<Offer, ShareError> {

@@ -5,8 +5,11 @@ use std::time::Duration;
 
 use anyhow::Result;
 use futures_util::{FutureExt, StreamExt};
-use overlane_node::delivery::{Filter, NewMessage, Received, SendState};
+use overlane_node::delivery::{Audience, Filter, Nack, NewMessage, Received, SendState, Until};
+use overlane_node::groups::{GroupInvitation, Start};
 use overlane_node::prelude::*;
+use overlane_node::refs::{Answer, Call};
+use overlane_node::share::{Fetch, share};
 use overlane_node::testing::linked;
 use tokio::time::{sleep, timeout};
 
@@ -232,4 +235,106 @@ async fn a_cancelled_connect_can_be_repeated() -> Result<()> {
     }
     assert_eq!(ann.connect(url).await?, ben.did());
     Ok(ann.message(ben.did(), "hello").await?.delivered().await?)
+}
+
+/// Polls one future in every turn of a `select!` loop.
+async fn resume<F: Future>(future: F) -> F::Output {
+    let mut future = pin!(future);
+    loop {
+        if let Some(output) = cancel(1, &mut future).await {
+            return output;
+        }
+    }
+}
+
+#[tokio::test]
+async fn cancelled_settlements_take_effect() -> Result<()> {
+    let node = Node::in_memory().await?;
+    queue_numbers(&node, 1).await?;
+    let mut receiver = node.receiver();
+    cancel(
+        0,
+        receiver
+            .recv()
+            .await?
+            .nack(Nack::because("busy").delay(Duration::ZERO)),
+    )
+    .await;
+    let again = receiver.recv().await?;
+    assert_eq!(again.reason.as_deref(), Some("busy"));
+    cancel(0, again.park("hopeless")).await;
+    assert_eq!(node.queue().parked(Filter::default(), 10).await?.len(), 1);
+
+    let reply = tokio::spawn(node.request("self", "ping").timeout(PATIENCE).into_future());
+    cancel(0, receiver.recv().await?.reply("pong")).await;
+    assert_eq!(reply.await??.text(), Some("pong"));
+    Ok(())
+}
+
+#[tokio::test]
+async fn cancelled_contact_edits_and_sends_to_many_can_be_repeated() -> Result<()> {
+    let [ann, ben] = linked(["ann", "ben"]).await?;
+    let (contacts, outbox) = (ann.contacts(), ann.outbox());
+    repeat(|| contacts.add("pump", ben.did())).await?;
+    let audience = Audience::new("pumps", vec![ann.resolve("pump")?.did]);
+    let sent =
+        repeat(|| outbox.send_many(audience.clone(), NewMessage::new("stop").key("once"))).await?;
+    let fanout = outbox.fanout(sent.id);
+    repeat(|| fanout.status(Until::Final)).await?;
+    outbox.flush(PATIENCE).await?;
+    assert_eq!(repeat(|| ben.queue_stats()).await?.queue.messages, 1);
+    Ok(())
+}
+
+#[tokio::test]
+async fn cancelled_group_calls_yield_each_post_once() -> Result<()> {
+    let [ann, ben] = linked(["ann", "ben"]).await?;
+    cancel(0, ann.create_group("team", &[])).await;
+    let hosted = ann.group(repeat(|| ann.groups()).await?[0].group);
+    let ticket = repeat(|| hosted.invite_all(GroupInvitation::new().member(ben.account()))).await?;
+    let joined = repeat(|| ben.join_group(&ticket, None)).await?;
+    for number in 0..10 {
+        let text = number.to_string();
+        repeat(|| hosted.post_once(&text, vec![text.clone().into()])).await?;
+    }
+    repeat(|| joined.sync(None)).await?;
+    assert_eq!(repeat(|| hosted.read(0, 100)).await?.posts.len(), 10);
+    let subscription = repeat(|| joined.subscribe("billing", Start::Beginning)).await?;
+    let (mut posts, mut receiver) = (joined.follow(0), subscription.receiver());
+    for number in 0..10 {
+        let post = loop {
+            match cancel(0, posts.next()).await {
+                Some(post) => break post?,
+                None => sleep(Duration::from_millis(1)).await,
+            }
+        };
+        assert_eq!(post.json::<u32>()?, number);
+        assert_first_attempt(&acked(receiver.recv().await?), number);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn reference_calls_and_downloads_survive_cancelled_waits() -> Result<()> {
+    let [ann, ben] = linked(["ann", "ben"]).await?;
+    let echo = repeat(|| ann.export(|call: Call| async move { Answer::bytes(call.bytes) })).await?;
+    let token = repeat(|| echo.token(b"echo")).await?;
+    let ticket = repeat(|| ann.ticket(token)).await?;
+    let remote = repeat(|| ben.redeem(&ticket)).await?;
+    assert_eq!(resume(remote.send("ping", &[]).await?).await?.bytes, "ping");
+
+    let (file, content) = (tempfile::NamedTempFile::new()?, b"0123456".repeat(50_000));
+    std::fs::write(&file, &content)?;
+    let offer = resume(share(&ann, file.path())).await?;
+    let mut parts = pin!(repeat(|| Fetch::of(&ben, &offer.ticket)).await?.parts(0));
+    let mut fetched = Vec::new();
+    loop {
+        match cancel(1, parts.next()).await {
+            Some(Some(part)) => fetched.extend_from_slice(&part?.1),
+            Some(None) => break,
+            None => {}
+        }
+    }
+    assert!(fetched == content);
+    Ok(())
 }
