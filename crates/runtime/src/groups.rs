@@ -81,8 +81,8 @@ impl Node {
     /// node keeps retrying in the background.
     ///
     /// # Cancel safety
-    /// A join that is past its dial goes on in the background, and [`groups`](Self::groups) lists the group. A repeat
-    /// dials anew, so pin the future outside a `select!` loop.
+    /// A join that is past its dial goes on in the background. A repeat then fails with
+    /// [`GroupsError::KnownAlready`], and [`group`](Self::group) gives the handle.
     ///
     /// # Errors
     /// [`GroupsError`]

@@ -107,10 +107,8 @@ fn an_on_demand_daemon_stays_until_its_last_client_leaves() {
 #[cfg(target_os = "linux")]
 #[test]
 fn only_an_older_stop_command_forbids_restarts() {
-    use std::io::BufRead;
-
     if let Some(socket) = std::env::var_os("PROBED_SOCKET") {
-        drop(std::os::unix::net::UnixStream::connect(socket).expect("a connection"));
+        drop(UnixStream::connect(socket).expect("a connection"));
         eprintln!("probed");
         std::io::read_to_string(std::io::stdin()).expect("the end of input");
         return;
@@ -123,7 +121,7 @@ fn only_an_older_stop_command_forbids_restarts() {
         assert_eq!(daemon.line()["up"], true);
         let _starter = daemon.child.stdin.take();
         let name = "cli_delivery::shared_api::only_an_older_stop_command_forbids_restarts";
-        let mut prober = std::process::Command::new(std::env::current_exe().expect("a path"))
+        let mut prober = Command::new(std::env::current_exe().expect("a path"))
             .args(["--nocapture", "--exact", name, argument])
             .env(
                 "PROBED_SOCKET",
@@ -134,7 +132,7 @@ fn only_an_older_stop_command_forbids_restarts() {
             .stderr(Stdio::piped())
             .spawn()
             .expect("a process");
-        let mut lines = std::io::BufReader::new(prober.stderr.take().expect("a pipe")).lines();
+        let mut lines = BufReader::new(prober.stderr.take().expect("a pipe")).lines();
         assert_eq!(lines.next().expect("a line").expect("text"), "probed");
         assert_eq!(daemon.terminate(), Some(0));
         assert_eq!(place.home().join("on-demand").exists(), restarts);

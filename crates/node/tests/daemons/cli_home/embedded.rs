@@ -296,3 +296,33 @@ async fn doctor_finds_the_mail_holders_right_after_a_join() {
         "{report}"
     );
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_embedded_node_takes_a_renewed_delegation() {
+    let (account, place) = (Place::new(), Place::new());
+    let json = |place: &Place, line: &str| place.overlane(line.split(' ').chain(["--json"])).json();
+    let id = json(&account, "init --kind secp256k1");
+    json(
+        &place,
+        &format!(
+            "init --listen 127.0.0.1:0 --delegated-by {}",
+            text(&id["did_key"])
+        ),
+    );
+    let renew = |days: u32| {
+        let asked = json(&place, &format!("key request --days {days}"));
+        let granted = json(
+            &account,
+            &format!("key delegate {} --days {days}", text(&asked["request"])),
+        );
+        json(
+            &place,
+            &format!("key accept {}", text(&granted["delegation"])),
+        )
+    };
+    renew(2);
+    let node = serve(&place).await;
+    let accepted = renew(14);
+    assert_eq!(accepted["live"], true, "{accepted}");
+    assert_eq!(accepted["ends_ms"], node.delegatee().1);
+}

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::Result;
 use futures_util::{FutureExt, StreamExt};
 use overlane_node::delivery::{Audience, Filter, Nack, NewMessage, Received, SendState, Until};
-use overlane_node::groups::{GroupInvitation, Start};
+use overlane_node::groups::{GroupInvitation, GroupsError, Start};
 use overlane_node::prelude::*;
 use overlane_node::refs::{Answer, Call};
 use overlane_node::share::{Fetch, share};
@@ -292,7 +292,10 @@ async fn cancelled_group_calls_yield_each_post_once() -> Result<()> {
     cancel(0, ann.create_group("team", &[])).await;
     let hosted = ann.group(repeat(|| ann.groups()).await?[0].group);
     let ticket = repeat(|| hosted.invite_all(GroupInvitation::new().member(ben.account()))).await?;
-    let joined = repeat(|| ben.join_group(&ticket, None)).await?;
+    let joined = match repeat(|| ben.join_group(&ticket, None)).await {
+        Err(GroupsError::KnownAlready { .. }) => ben.group(ticket.group),
+        joined => joined?,
+    };
     for number in 0..10 {
         let text = number.to_string();
         repeat(|| hosted.post_once(&text, vec![text.clone().into()])).await?;
