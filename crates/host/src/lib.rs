@@ -19,6 +19,8 @@
 mod crypto;
 mod output;
 pub mod parts;
+#[doc(hidden)]
+pub mod rejoin;
 mod services;
 
 use std::collections::VecDeque;

@@ -305,7 +305,11 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     for peer in &peers {
         supervisor.add(peer);
     }
-    supervisor.seek();
+    supervisor.seek((!builder.leaf).then(|| supervisor::RingAccess {
+        driver: commands.downgrade(),
+        gate: registrar.gate().clone(),
+        clock,
+    }));
     let node = Node::new(Parts {
         identity,
         clock,

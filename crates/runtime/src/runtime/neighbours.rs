@@ -1,5 +1,5 @@
 //! The addresses of recent neighbours, saved across restarts. The node dials them when it has no link and
-//! its configured peers do not answer.
+//! its configured peers do not answer, and when its ring cannot reach them.
 //!
 //! The list is bounded. Nodes that the ring needs come first, then newer entries. Every address belongs to
 //! a node that authenticated itself there.
@@ -7,6 +7,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 pub use overlane_home::{NEIGHBOURS_MAX, Neighbour};
+use overlane_host::rejoin::Rejoin;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, spawn_blocking};
 
@@ -23,6 +24,8 @@ struct Known {
     keep: Option<watch::Sender<Vec<Neighbour>>>,
     /// The URL last dialled to rejoin the ring. A link to it is not pinned.
     sought: Option<String>,
+    /// The neighbours that may be in another ring. They outlast their eviction from `known`.
+    lost: Rejoin<Neighbour>,
 }
 
 impl Neighbours {
@@ -44,6 +47,7 @@ impl Neighbours {
             known,
             keep: changes,
             sought: None,
+            lost: Rejoin::default(),
         };
         (Self(Arc::new(Mutex::new(known))), keeping)
     }
@@ -73,6 +77,7 @@ impl Neighbours {
         self.with(|this| {
             let mut next = this.known.clone();
             next.retain(|it| !gone(it));
+            this.lost.end(|_, neighbour| gone(&neighbour));
             this.replace_list(next);
         });
     }
@@ -91,6 +96,11 @@ impl Neighbours {
     /// The neighbours in dialling order.
     pub(crate) fn known(&self) -> Vec<Neighbour> {
         self.with(|this| this.known.clone())
+    }
+
+    /// Reads or changes the searches for lost neighbours.
+    pub(crate) fn lost<T>(&self, change: impl FnOnce(&mut Rejoin<Neighbour>) -> T) -> T {
+        self.with(|this| change(&mut this.lost))
     }
 
     /// Stops saving.

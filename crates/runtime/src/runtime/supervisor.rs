@@ -6,11 +6,13 @@
 //!
 //! A metered leaf keeps one link. It dials its peers one at a time, and only while it has no link into the ring.
 
+mod rejoin;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use overlane_core::{Coded, Did};
-use overlane_link::{LinkId, Links};
+use overlane_link::{LinkError, LinkId, Links};
 use overlane_peer::driver::{QUICK_PAUSE_MS, Redial};
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tokio::task::AbortHandle;
@@ -22,6 +24,7 @@ use crate::diagnosis::{Observer, REPLACED};
 use crate::status::{PeerState, PeerStatus};
 
 pub use overlane_home::PEERS_MAX;
+pub(super) use rejoin::RingAccess;
 
 /// How long to wait for the driver to report the link of a successful dial.
 const UP_WITHIN: Duration = Duration::from_secs(5);
@@ -82,9 +85,18 @@ impl Supervisor {
         roles::refusal(self.roles.clone(), link).await
     }
 
-    /// Starts the task that dials saved neighbours whenever the node has no link.
-    pub(crate) fn seek(&self) {
-        let task = tokio::spawn(seek(self.clone())).abort_handle();
+    /// Starts the task that dials saved neighbours whenever the node has no link. On a ring node, it also dials those
+    /// that the ring cannot reach.
+    pub(crate) fn seek(&self, ring: Option<RingAccess>) {
+        let supervisor = self.clone();
+        let task = tokio::spawn(async move {
+            let alone = seek(supervisor.clone());
+            match ring {
+                Some(ring) => _ = tokio::join!(alone, supervisor.rejoin(ring)),
+                None => alone.await,
+            }
+        })
+        .abort_handle();
         // Only one such task runs.
         if let Err(second) = self.seeking.set(task) {
             second.abort();
@@ -200,10 +212,15 @@ impl Supervisor {
     async fn keep(self, url: String, mut did: Option<Did>) {
         let mut up = self.up.clone();
         let mut backoff = self.redial();
+        // The reason for the failed dials that was logged last.
+        let mut logged: Option<String> = None;
         loop {
             // The peer may have dialled this node meanwhile; one link to it is enough.
             let linked = |links: &LinksUp| links.values().any(|peer| Some(*peer) == did);
             if linked(&up.borrow()) {
+                if logged.take().is_some() {
+                    tracing::warn!(%url, "linked to a configured peer again");
+                }
                 self.note(&url, |status| {
                     status.state = PeerState::Linked;
                     status.dials = 0;
@@ -276,6 +293,13 @@ impl Supervisor {
                 }
                 Err(error) => {
                     backoff.failed(&error);
+                    let code = reason(&error);
+                    if !matches!(error, LinkError::Crossed { .. })
+                        && logged.as_deref() != Some(code)
+                    {
+                        tracing::warn!(%url, %error, "cannot link to a configured peer; will retry");
+                        logged = Some(code.to_owned());
+                    }
                     self.note(&url, |status| {
                         status.last_error = Some((error.code(), error.to_string()));
                     });
@@ -386,6 +410,14 @@ async fn seek(supervisor: Supervisor) {
                 }
             }
         }
+    }
+}
+
+/// The code of a failed dial, which is the peer's own if it refused.
+fn reason(error: &LinkError) -> &str {
+    match error {
+        LinkError::RefusedByPeer { code, .. } => code,
+        error => error.code(),
     }
 }
 
