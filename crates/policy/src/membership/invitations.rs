@@ -12,12 +12,15 @@ pub const INVITATIONS_MAX: usize = 1_024;
 /// The longest lifetime of an invitation: 365 days.
 pub const INVITATION_LIFETIME_MAX_MS: u64 = 365 * 86_400_000;
 
+/// The expiry of a closed invitation. Earlier releases take it for an expired one.
+pub(super) const CLOSED_MS: u64 = 0;
+
 /// One invitation, without its secret.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct IssuedInvitation {
-    key: [u8; 32],
-    issued_ms: u64,
+    pub(super) key: [u8; 32],
+    pub(super) issued_ms: u64,
     /// When it expires, in milliseconds of Unix time.
     pub expires_ms: u64,
     /// How many accounts it may admit.
@@ -47,8 +50,11 @@ impl IssuedInvitation {
     /// Checks that it can admit another account at `now_ms`.
     ///
     /// # Errors
-    /// It is used up or expired.
+    /// It is closed, used up or expired.
     pub fn check(&self, now_ms: u64) -> Result<(), Denied> {
+        if self.is_closed() {
+            return Err(Denied::InvitationRevoked);
+        }
         if self.admitted.len() >= self.uses as usize {
             return Err(Denied::InvitationUsed);
         }
@@ -91,12 +97,7 @@ impl Invitations {
         issued_ms: u64,
         now_ms: u64,
     ) -> Result<(), MembershipError> {
-        let lifetime_ms = expires_ms.saturating_sub(now_ms);
-        if !(1..=INVITATION_LIFETIME_MAX_MS).contains(&lifetime_ms)
-            || !(1..=MEMBERS_MAX).contains(&(uses as usize))
-        {
-            return Err(MembershipError::BadTerms);
-        }
+        check_terms(expires_ms, uses, now_ms)?;
         if self.0.len() >= INVITATIONS_MAX {
             let spent = self.0.iter().position(|it| it.check(now_ms).is_err());
             let spent = spent.ok_or(MembershipError::TooManyInvitations)?;
@@ -133,6 +134,12 @@ impl Invitations {
         invitation.admitted.push(account);
         Ok(invitation.issued_ms)
     }
+}
+
+pub(super) fn check_terms(expires_ms: u64, uses: u32, now_ms: u64) -> Result<(), MembershipError> {
+    let is_valid = (1..=INVITATION_LIFETIME_MAX_MS).contains(&expires_ms.saturating_sub(now_ms))
+        && (1..=MEMBERS_MAX).contains(&(uses as usize));
+    is_valid.then_some(()).ok_or(MembershipError::BadTerms)
 }
 
 impl Encode for IssuedInvitation {

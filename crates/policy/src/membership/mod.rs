@@ -20,6 +20,7 @@ mod governance;
 mod invitations;
 mod removals;
 mod rosters;
+mod shared;
 #[cfg(test)]
 mod tests;
 
@@ -248,8 +249,21 @@ impl Membership {
             None => self.check_outdated(peer)?,
         }
         self.take_pass(peer, credential);
+        let (issued, has_pass) = (self.issued(key), credential.pass.is_some());
+        let keeps_claim = issued.map_or(has_pass, |issued| issued.is_shared);
         if let Err(denied) = self.check(peer) {
-            self.admit(peer, key.ok_or(denied)?, signer, now_ms)?;
+            // A kept claim does not admit its account again, even if the roster has dropped the removal.
+            let is_spent = keeps_claim
+                && has_pass
+                && issued.is_some_and(|issued| issued.admitted.contains(&peer));
+            self.admit(
+                peer,
+                key.filter(|_| !is_spent).ok_or(denied)?,
+                signer,
+                now_ms,
+            )?;
+        } else if let Some(key) = key {
+            self.recognise(peer, key);
         }
         let mut answer = self.credential();
         answer.claim = None;
@@ -264,7 +278,11 @@ impl Membership {
                 true => (it.signer(), it.subject()) == (self.account, &pass),
                 false => self.authority.governs(it.signer()),
             });
-        if self.authority.governs(self.account) && !removed && (key.is_some() || !is_current) {
+        let is_dated =
+            (credential.pass.as_ref()).is_some_and(|shown| shown.subject().since_ms == since_ms);
+        let is_new_claim = key.is_some() && !(keeps_claim && is_dated);
+        if self.authority.governs(self.account) && !removed && (is_new_claim || !is_current) {
+            answer.claim = credential.claim.filter(|_| keeps_claim);
             let grant = pass.sign(signer).map_err(|_| Denied::Unavailable)?;
             answer.grant = Some(grant.into_inner());
         }
@@ -304,7 +322,8 @@ impl Membership {
         let alias = self.overlay().alias(peer, self.account);
         let grant = grant.filter(|it| it.signer() == peer && it.subject().account == alias);
         if let Some(pass) = grant.and_then(|it| self.authority.verify(it)) {
-            (self.pass, self.claim) = (Some(pass), None);
+            self.pass = Some(pass);
+            self.claim.take_if(|claim| credential.claim != Some(*claim));
         }
         Ok(())
     }

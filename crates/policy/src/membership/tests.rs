@@ -1,5 +1,6 @@
 mod gossip;
 mod governance;
+mod shared;
 
 use overlane_core::Coded;
 use overlane_core::identity::{Account, Delegatee, Delegation, Life, VerifyContext};
