@@ -351,6 +351,7 @@ impl World<'_> {
             .note(self.now_ms, &[b"up", &number, &peer.0], || {
                 format!("node {node} is linked to {peer}")
             });
+        let dialled = dialled && !self.blackout.is_sought(far);
         let quotas = far.and_then(|far| self.quotas_of(far));
         let account = far.and_then(|far| Some(self.nodes.get(far)?.key()));
         if let Some(running) = self.running(node) {

@@ -128,7 +128,7 @@ impl World<'_> {
 
     /// Retries a failed dial after a backoff.
     pub(super) fn retry_dial(&mut self, node: usize, to: usize) {
-        if self.is_broken(Broken::NoRedial) {
+        if self.is_broken(Broken::NoRedial) && !self.blackout.is_planned {
             return;
         }
         let random = self.rng.next_u64();

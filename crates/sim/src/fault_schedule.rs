@@ -310,6 +310,7 @@ impl World<'_> {
             // A node that awaits its restart still appears linked.
             Phase::Healing if since_heal_ms <= RESTART_AFTER_MS => {}
             Phase::Healing => {
+                self.advance_blackout();
                 let missing = self.missing();
                 if missing.is_empty() {
                     self.phase = Phase::Healed;

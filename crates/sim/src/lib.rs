@@ -12,6 +12,7 @@
 
 mod access;
 mod apps;
+mod blackout;
 mod channel;
 mod check;
 mod clock;

@@ -122,6 +122,9 @@ impl World<'_> {
 
     /// Handles the result of an outgoing offer.
     pub(super) fn asked(&mut self, node: usize, id: AskId, result: Result<RingAnswer, RingError>) {
+        if self.neighbour_pinged(node, id, result.is_ok()) {
+            return;
+        }
         let Some(dial) = self.running(node).and_then(|it| it.dials.remove(&id)) else {
             let words = format!("node {node} answered a question twice");
             return self.record_violation("one result a question", words);

@@ -436,6 +436,9 @@ pub(super) struct Sim {
     /// Draw tiny limits for every store from the seed, and skip months ahead
     #[arg(long)]
     pub(super) tiny_limits: bool,
+    /// End with a power cut of all nodes, which must form one ring again while the first stays down
+    #[arg(long, conflicts_with = "access")]
+    pub(super) blackout: bool,
     /// Run a private overlay whose members are removed, blocked, restored and replaced
     #[arg(long)]
     pub(super) access: bool,

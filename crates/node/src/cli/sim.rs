@@ -125,6 +125,7 @@ fn run(config: SimConfig, asked: &args::Sim, output: &Output) -> Result<Report, 
         access.as_mut().ok_or_else(off)?.broken = Some(broken);
     }
     let command = deliveries.command(&config)
+        + (if asked.blackout { " --blackout" } else { "" })
         + &tiny.map(|it| it.flags()).unwrap_or_default()
         + &access.map(|it| it.flags()).unwrap_or_default();
     let sim = match asked.trace {
@@ -140,6 +141,11 @@ fn run(config: SimConfig, asked: &args::Sim, output: &Output) -> Result<Report, 
     let sim = match tiny {
         Some(limits) => sim.with_tiny_limits(limits),
         None => sim,
+    };
+    let sim = if asked.blackout {
+        sim.with_blackout()
+    } else {
+        sim
     };
     let sim = match access {
         Some(access) => sim

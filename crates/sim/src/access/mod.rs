@@ -118,7 +118,7 @@ impl World<'_> {
     }
 
     pub(crate) fn is_kept_offline(&self, node: usize) -> bool {
-        self.offline_until_ms(node) > self.now_ms
+        self.offline_until_ms(node) > self.now_ms || self.blackout.keeps_down(node)
     }
 
     /// Whether a node has stopped for good.

@@ -219,7 +219,7 @@ impl World<'_> {
             backup.queues.clone(),
         );
         let (home, mut membership) = (self.home(number)?, backup.membership.clone());
-        membership.revoke_all();
+        membership.close_invitations();
         home.gate.publish(membership);
         home.contacts.blocked().clone_from(&backup.blocked);
         let is_known = !self.breaks_access(BrokenAccess::LostWrites);

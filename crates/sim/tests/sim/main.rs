@@ -10,6 +10,7 @@
 )]
 
 mod access;
+mod blackout;
 mod delivery;
 mod pins;
 mod services;
