@@ -61,6 +61,7 @@ pub use message::{
     SendState, SendStatus, Source,
 };
 pub use outbox::{BACKLOG_FULL, BEHIND_SHARED, HEADERS_DROPPED};
+pub use outbox::{BacklogMessage, PipePosition};
 pub use overlane_core::store::queue::{Changes, Flush, QueueStore, Row};
 pub use port::{Action, Arrival, Input, Outcome, Route};
 pub use queue::{Activity, Allowance, ConsumerActivity, RunningJob};
@@ -68,7 +69,7 @@ pub use repair::{QueueLosses, QueueRepair, repair};
 pub use request::{ConsumerId, Disposition, Request, RequestId, Response, Tally, Until};
 #[cfg(feature = "serde")]
 pub use serialise::to_json;
-pub use stats::{Depth, DestinationStats, QueueCounters, QueueStats};
+pub use stats::{Depth, DestinationStats, QueueCounters, QueueStats, SkipStats};
 pub use subscriptions::{
     Feed, FeedPost, SUBSCRIPTION_MAX_BYTES, SUBSCRIPTION_WINDOW, SUBSCRIPTIONS_MAX,
     SubscriptionRequest, SubscriptionSpec, SubscriptionState, SubscriptionTotals,

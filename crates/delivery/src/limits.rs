@@ -133,6 +133,10 @@ pub struct QueueLimits {
     pub retry_ms: u64,
     /// With [`Compatibility::V0_2`], filters have no wildcard while no application is declared.
     pub compatibility: Compatibility,
+    /// The time to live of a message that does not set one.
+    pub ttl_ms: u64,
+    /// Whether expired messages that never left this node are sent again when their destination returns.
+    pub resends_expired: bool,
 }
 
 impl QueueLimits {
@@ -151,6 +155,8 @@ impl Default for QueueLimits {
             failures_max: 5,
             retry_ms: 1_000,
             compatibility: Compatibility::Current,
+            ttl_ms: TTL_DEFAULT_MS,
+            resends_expired: false,
         }
     }
 }

@@ -57,6 +57,16 @@ pub enum Output {
 enum Submission {
     One(Did, Vec<NewMessage>),
     Many(crate::Audience, NewMessage),
+    Piped(crate::PipePosition, Did, Vec<NewMessage>),
+}
+
+impl Submission {
+    fn messages_mut(&mut self) -> &mut [NewMessage] {
+        match self {
+            Self::One(_, messages) | Self::Piped(_, _, messages) => messages,
+            Self::Many(_, message) => std::slice::from_mut(message),
+        }
+    }
 }
 
 /// A node's outbox and receive queue.

@@ -30,7 +30,8 @@ pub struct NewMessage {
     /// The idempotency key. Keys are scoped to the destination and the application. A repeat returns
     /// the first message, unless that [never arrives](SendState::never_arrives): then it is sent.
     pub key: Option<String>,
-    /// How long the message is retransmitted.
+    /// How long the message is retransmitted. [`QueueLimits::ttl_ms`](crate::QueueLimits::ttl_ms) replaces the initial
+    /// value, unless [`ttl`](Self::ttl) has set that.
     pub ttl_ms: u64,
     /// Never bundle it with other messages, so that it has its own digest and can get a receipt.
     pub alone: bool,
@@ -41,6 +42,8 @@ pub struct NewMessage {
     pub reports_unsent: bool,
     pub(crate) role: Role,
     pub(crate) is_failure: bool,
+    /// Whether a `ttl_ms` that equals the initial value was asked for.
+    pub(crate) keeps_ttl: bool,
 }
 
 impl NewMessage {
@@ -57,6 +60,7 @@ impl NewMessage {
             role: Role::Message,
             is_failure: false,
             reports_unsent: false,
+            keeps_ttl: false,
         }
     }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use overlane_core::Did;
 
-use crate::{App, Filter, NewMessage, QueueLimits};
+use crate::{App, Filter, NewMessage, QueueLimits, TTL_DEFAULT_MS};
 
 fn milliseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
@@ -43,7 +43,14 @@ impl NewMessage {
     #[must_use]
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.ttl_ms = milliseconds(ttl);
+        self.keeps_ttl = self.ttl_ms == TTL_DEFAULT_MS;
         self
+    }
+
+    pub(crate) fn apply_default_ttl(&mut self, limits: &QueueLimits) {
+        if self.ttl_ms == TTL_DEFAULT_MS && !self.keeps_ttl {
+            self.ttl_ms = limits.ttl_ms;
+        }
     }
 }
 
@@ -68,6 +75,20 @@ impl QueueLimits {
     #[must_use]
     pub fn outbox_bytes(mut self, bytes: u64) -> Self {
         self.outbox_bytes = bytes;
+        self
+    }
+
+    /// Sets the time to live of messages that have none of their own; 7 days by default.
+    #[must_use]
+    pub fn ttl(mut self, ttl: Duration) -> Self {
+        self.ttl_ms = milliseconds(ttl);
+        self
+    }
+
+    /// Sets whether expired messages that never left this node are sent again when their destination returns.
+    #[must_use]
+    pub fn resend_expired(mut self, resends: bool) -> Self {
+        self.resends_expired = resends;
         self
     }
 

@@ -151,6 +151,26 @@ pub enum Request {
     As(crate::Grant, Box<Request>),
     /// Add, remove, list or feed subscriptions.
     Subscription(crate::SubscriptionRequest),
+    /// Like `Send`, for the next batch of a pipe. A repeat of its latest batch accepts nothing, and is answered with
+    /// the status of that batch's last message alone.
+    SendPiped(crate::PipePosition, Did, Vec<NewMessage>),
+    /// Read the next pending and expired messages to a destination, in their order. Answered with `Backlog`, which is
+    /// empty at the end.
+    ReadBacklog {
+        /// The destination.
+        to: Did,
+        /// Continue after this message.
+        after: Option<MessageId>,
+    },
+    /// Send the pending and expired messages of one destination to another instead. Answered with `Tally`.
+    MoveBacklog {
+        /// The old destination.
+        from: Did,
+        /// The new destination.
+        to: Did,
+        /// Also move messages that may have reached the old one.
+        unconfirmed: bool,
+    },
 }
 
 /// The messages that a request for a whole destination found.
@@ -192,4 +212,6 @@ pub enum Response {
     Done,
     /// States of subscriptions.
     Subscriptions(Vec<crate::SubscriptionState>),
+    /// Undelivered messages with their bodies.
+    Backlog(Vec<crate::BacklogMessage>),
 }

@@ -74,6 +74,7 @@ pub(crate) enum Table {
     SharedBody = 70,
     SharedPart = 71,
     Fanout = 72,
+    Pipe = 85,
     Anchor = 90,
     Subscription = 100,
     SubscriptionTotals = 101,

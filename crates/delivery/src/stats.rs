@@ -67,6 +67,21 @@ pub struct QueueCounters {
     /// Messages that expired after a downtime which began before any peer had confirmed the clock.
     /// If the clock was behind then, they expired early.
     pub expired_undated: u64,
+    /// An upper bound on the messages to this node that their senders gave up.
+    pub skipped: u64,
+}
+
+/// Messages of one sender that never arrived, because they expired or were cancelled or rejected.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
+#[non_exhaustive]
+pub struct SkipStats {
+    /// The sender.
+    pub from: Did,
+    /// An upper bound on their number: each part of a large message counts.
+    pub messages: u64,
+    /// How long ago the latest was noticed.
+    pub age_ms: u64,
 }
 
 /// The state of the outbox and the receive queue.
@@ -105,6 +120,8 @@ pub struct QueueStats {
     pub apps: Vec<crate::AppStats>,
     /// Whether a lack of disk space, and not a budget, holds senders back or would refuse a send.
     pub disk_full: bool,
+    /// Senders that have given up messages in the last 7 days that the node has run, latest first.
+    pub skipped: Vec<SkipStats>,
     /// Incoming conversations.
     pub conversations: u64,
     /// Counts since the node started.

@@ -158,7 +158,7 @@ impl SendBuilder<'_> {
 
     /// Sets how long the message is retransmitted: 7 days by default, 30 at most.
     pub fn ttl(mut self, ttl: Duration) -> Self {
-        self.what.ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
+        self.what = self.what.ttl(ttl);
         self
     }
 

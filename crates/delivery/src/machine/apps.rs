@@ -141,7 +141,7 @@ impl Queues {
         self.check_grant(&grant)?;
         let (app, mut foreign) = (Some(grant.app.as_bytes()), Vec::new());
         match &mut request {
-            Request::Send(_, messages) => {
+            Request::Send(_, messages) | Request::SendPiped(_, _, messages) => {
                 for message in messages {
                     grant.check_namespace(&message.namespace)?;
                 }

@@ -111,7 +111,10 @@ impl Queues {
     }
 
     pub(super) fn accept_sends(&mut self) -> Stored {
-        for (id, send) in take(&mut self.sends) {
+        for (id, mut send) in take(&mut self.sends) {
+            for message in send.messages_mut() {
+                message.apply_default_ttl(&self.cx.limits);
+            }
             let (cx, outbox, queue) = (&mut self.cx, &mut self.outbox, &self.queue);
             let accepted = match send {
                 Submission::One(to, messages) => outbox
@@ -120,6 +123,9 @@ impl Queues {
                 Submission::Many(audience, message) => outbox
                     .accept_many(cx, audience, message, |to| queue.knows(to))
                     .map(Response::Fanout),
+                Submission::Piped(position, to, messages) => outbox
+                    .accept_piped(cx, position, to, messages, queue.knows(to))
+                    .map(Response::Statuses),
             };
             self.stage(id, accepted)?;
         }

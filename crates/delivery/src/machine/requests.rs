@@ -141,6 +141,26 @@ impl Queues {
                 outbox.begin_bulk(id, to, None, Operation::Retry(unconfirmed));
                 None
             }
+            Request::SendPiped(position, to, messages) => {
+                self.round_bytes += messages
+                    .iter()
+                    .map(|message| message.body.len())
+                    .sum::<usize>();
+                self.sends
+                    .push((id, Submission::Piped(position, to, messages)));
+                None
+            }
+            Request::MoveBacklog {
+                from,
+                to,
+                unconfirmed,
+            } => {
+                outbox.begin_bulk(id, from, None, Operation::Move { to, unconfirmed });
+                None
+            }
+            Request::ReadBacklog { to, after } => {
+                Some(Response::Backlog(outbox.read_backlog(cx, to, after)?))
+            }
             Request::MailAcks => {
                 self.stopping.push(id);
                 None

@@ -1,4 +1,4 @@
-//! Cancels or retries everything for one destination, a few pages in each commit.
+//! Cancels, retries or moves everything for one destination, a few pages in each commit.
 
 use std::collections::VecDeque;
 
@@ -19,17 +19,23 @@ pub(crate) enum Operation {
     Cancel,
     /// With `true`, also messages that may have arrived.
     Retry(bool),
+    Move {
+        to: Did,
+        unconfirmed: bool,
+    },
 }
 
 /// A request in progress.
 pub(super) struct Bulk {
     request: RequestId,
-    to: Did,
+    pub(super) to: Did,
     operation: Operation,
     /// The conversations that are left, each with the end of the messages that the request covers.
     left: VecDeque<(ConversationId, u64)>,
-    from: u64,
-    tally: Tally,
+    pub(super) from: u64,
+    pub(super) tally: Tally,
+    /// The size of the messages that this round has moved.
+    pub(super) round_bytes: u64,
     /// Whether it waits for the mail store.
     pub(super) waits: bool,
 }
@@ -52,21 +58,22 @@ impl Outbox {
             left,
             from: 0,
             tally: Tally::default(),
+            round_bytes: 0,
             waits: false,
         });
     }
 
-    /// Whether the pending messages to a destination are being cancelled.
+    /// Whether the pending messages to a destination are being cancelled or moved.
     pub(super) fn is_cancelling(&self, to: Did) -> bool {
         let mut all = self.bulk.iter();
-        all.any(|it| it.to == to && it.operation == Operation::Cancel)
+        all.any(|bulk| bulk.to == to && !matches!(bulk.operation, Operation::Retry(_)))
     }
 
     pub(super) fn advance_bulk(&mut self, cx: &mut Context) -> Stored {
         let Some(mut bulk) = self.bulk.pop_front() else {
             return Ok(());
         };
-        bulk.waits = false;
+        (bulk.waits, bulk.round_bytes) = (false, 0);
         self.touched.insert(bulk.to);
         for _ in 0..ROUND_PAGES_MAX {
             let Some(&(id, end)) = bulk.left.front() else {
@@ -74,6 +81,12 @@ impl Outbox {
                 return Ok(());
             };
             let stepped = match bulk.operation {
+                Operation::Move { .. } if bulk.round_bytes >= crate::BATCH_MAX_BYTES as u64 => {
+                    break;
+                }
+                Operation::Move { to, unconfirmed } => {
+                    self.move_page(cx, &mut bulk, (id, end), to, unconfirmed)
+                }
                 Operation::Cancel => self.cancel_page(cx, &mut bulk, id, end),
                 Operation::Retry(all) => self.retry_page(cx, &mut bulk, (id, end), all),
             };

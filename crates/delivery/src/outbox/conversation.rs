@@ -340,14 +340,18 @@ impl Conversation {
         sent: SendState,
     ) -> Stored {
         self.copies.condemn(&starts, self.head.progress.capable);
-        // A history that this home has forgotten may have sent them.
-        let is_doubtful = cx.peers.has_witness() && !self.local && !self.terms.is_own(starts.start);
+        let is_doubtful = self.is_doubtful(cx, starts.start);
         let unsent = if is_doubtful { sent } else { unsent };
         for (first, end) in self.unsent(&starts) {
             self.finish(cx, starts.start, sent, |record| record.start() < first)?;
             self.finish(cx, starts.start, unsent, |record| record.start() < end)?;
         }
         self.finish(cx, starts.start, sent, |record| record.start() < starts.end)
+    }
+
+    /// Whether a history that this home has forgotten may have sent the message at `offset`.
+    pub(super) fn is_doubtful(&self, cx: &Context, offset: u64) -> bool {
+        cx.peers.has_witness() && !self.local && !self.terms.is_own(offset)
     }
 
     pub(super) fn finish_one(&mut self, cx: &mut Context, offset: u64, state: SendState) -> Stored {

@@ -122,7 +122,7 @@ pub(super) fn mark_unconfirmed(cx: &mut Context, id: ConversationId, offset: u64
 }
 
 /// Deletes the records at these offsets.
-fn release(cx: &mut Context, id: ConversationId, offsets: Range<u64>) -> Stored {
+pub(super) fn release(cx: &mut Context, id: ConversationId, offsets: Range<u64>) -> Stored {
     let mut from = offsets.start;
     while from < offsets.end
         && let Some((last, mut row)) = cx.rows.seek::<ExpiredPage>(Table::Expired, &id, from)?
@@ -172,16 +172,21 @@ fn assemble(
             return Ok(None);
         }
     }
+    Ok(Some(rebuilt(page, first, body)))
+}
+
+/// The message that was accepted as `first`, given its whole body.
+pub(super) fn rebuilt(page: &Page, first: &Record, body: Vec<u8>) -> NewMessage {
     let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
     let (namespace, file_name) = split_label(&first.namespace);
-    Ok(Some(NewMessage {
+    NewMessage {
         namespace: text(namespace),
         file_name: file_name.map(text),
         ttl_ms: page.expires.saturating_sub(page.accepted),
         alone: page.alone,
         headers: crate::label::Extension::of(&first.namespace).headers(),
         ..NewMessage::new(body)
-    }))
+    }
 }
 
 /// Records that each first message was sent again as the second.

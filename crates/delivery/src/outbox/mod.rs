@@ -3,6 +3,7 @@
 
 mod accept;
 mod anchor;
+mod backlog;
 mod budget;
 mod bulk;
 mod bundles;
@@ -18,7 +19,9 @@ mod keys;
 mod order;
 mod pace;
 mod page;
+mod pipes;
 mod repair;
+mod resend;
 mod shared;
 mod singles;
 mod stall;
@@ -44,6 +47,7 @@ use crate::{
     BATCH_MAX, CONVERSATION_IDLE_MS, CONVERSATIONS_MAX, DeliveryError, Depth, DestinationStats,
     Input, MessageId, QueueStats, REMEMBERED_MS, RequestId, SendState, SendStatus, Until,
 };
+pub use backlog::BacklogMessage;
 use bulk::Bulk;
 pub(crate) use bulk::Operation;
 use calls::Calls;
@@ -53,6 +57,7 @@ use fanout::Starts;
 pub use fanout::{BACKLOG_FULL, BEHIND_SHARED};
 pub use headers::HEADERS_DROPPED;
 use page::Page;
+pub use pipes::PipePosition;
 pub(crate) use repair::repair;
 pub(crate) use transmit::{OFFLINE, REDEPOSIT};
 
@@ -79,6 +84,7 @@ pub(crate) struct Outbox {
     waiting: BTreeMap<RequestId, MessageId>,
     calls: Calls,
     bulk: VecDeque<Bulk>,
+    resends: resend::Resends,
     /// Whether a cancellation that waited for the mail store may be able to end.
     pub(crate) recalled: bool,
     /// Until when the destinations that have answered count as online.
@@ -138,6 +144,7 @@ impl Outbox {
             conversation.scope = scope.unwrap_or_default();
             let bytes = conversation.progress().bytes;
             (cx.apps).charge_outbox(conversation.scope.app.as_ref(), bytes, 0);
+            outbox.resends.note(cx, conversation.head.to);
             outbox.insert(conversation);
         }
         Ok(outbox)
@@ -507,7 +514,13 @@ impl Outbox {
         if Table::Dormant.owns(key) {
             return crate::queue::dormant::expire(cx, key);
         }
+        if Table::Pipe.owns(key) {
+            return pipes::is_idle(cx, key);
+        }
         if Table::Expired.owns(key) {
+            if resend::is_awaited(cx, key)? {
+                return Ok(false);
+            }
             return expired::evict(cx, key).map(|()| true);
         }
         let Some((conversation, last)) =
@@ -543,6 +556,8 @@ impl Outbox {
                 SendState::Expired,
                 SendState::ExpiredUnconfirmed,
             )?;
+            let to = conversation.head.to;
+            self.resends.note(cx, to);
         }
         Ok(true)
     }
@@ -554,6 +569,7 @@ impl Outbox {
             self.seal(cx);
             self.advance_bulk(cx)?;
         }
+        self.resend_expired(cx)?;
         expired::trim(cx)?;
         self.high_water_bytes = self.high_water_bytes.max(cx.outbox_used(UNDECLARED));
         let due = self
@@ -636,7 +652,12 @@ impl Outbox {
             return Some(cx.now.steady_ms);
         }
         let timer = self.timers.first().map(|(at_ms, _)| *at_ms);
-        let due = [timer, self.calls.due_ms, self.starts.due_ms()];
+        let due = [
+            timer,
+            self.calls.due_ms,
+            self.starts.due_ms(),
+            self.resend_due_ms(cx),
+        ];
         due.into_iter().flatten().min()
     }
 

@@ -140,6 +140,7 @@ pub(super) struct Intake {
     sweep_at_ms: u64,
     /// Senders that had more acknowledged than this restored store knows; at most [`CONVERSATIONS_MAX`].
     pub(super) restore_gaps: BTreeSet<Did>,
+    pub(super) skips: super::skips::Skips,
 }
 
 impl Intake {
@@ -527,6 +528,9 @@ impl ReceiveQueue {
             inherited.contains_key(&record.start())
                 || lineage.is_some_and(|lineage| lineage.has_expired(record, source))
         };
+        let holes = super::skips::holes(before, &bundle, lineage, |record| {
+            is_dropped(record) && !inherited.contains_key(&record.start())
+        });
         let taken = take_records(
             cx,
             &mut self.pages,
@@ -540,6 +544,7 @@ impl ReceiveQueue {
                 .histories
                 .append(cx, position, extents, incoming.next)?;
         }
+        intake.skips.note(cx, from, holes, incoming.next);
         if let Some(bytes) = taken.rejected_bytes {
             intake.histories.note_rejected(cx, key, bytes);
         }
@@ -593,6 +598,9 @@ impl ReceiveQueue {
         if let Some(incoming) = incoming.filter(|it| it.next < skip.to) {
             incoming.report_loss(cx, acked, &mut self.intake.restore_gaps);
             incoming.drop_partial(cx, &mut self.pages)?;
+            self.intake
+                .skips
+                .note(cx, key.0, Some(incoming.next.max(acked)..skip.to), skip.to);
             let skipped = vec![Extent::without_term(incoming.next, skip.to, Fate::Skipped)];
             self.intake
                 .histories

@@ -24,6 +24,7 @@ mod retries;
 mod settle;
 mod shared;
 mod singles;
+mod skips;
 mod suspects;
 mod usage;
 
@@ -175,6 +176,7 @@ impl ReceiveQueue {
         stats.blocked_senders = self.intake.blocked_senders().into_iter().collect();
         stats.restore_gap_senders = self.intake.restore_gaps.iter().copied().collect();
         stats.unplaced_mail_senders = self.intake.unplaced.senders();
+        stats.skipped = self.intake.skips.report(cx);
         stats.conversations = self.intake.len() as u64;
     }
 }

@@ -10,6 +10,7 @@
 mod acks;
 mod allocations;
 mod apps;
+mod backlogs;
 mod backoff;
 mod bounded;
 mod calls;

@@ -29,6 +29,14 @@ const MESSAGE_BYTES: usize = 256;
 /// How long a shutdown waits for holders to take the acknowledgements that are owed.
 const MAIL_ACKS_WAIT: Duration = Duration::from_secs(5);
 
+/// What these messages count towards the budget of submissions.
+pub(super) fn submitted_bytes(messages: &[NewMessage]) -> usize {
+    messages
+        .iter()
+        .map(|message| MESSAGE_BYTES + message.body.len())
+        .sum()
+}
+
 type Answer<T> = Result<T, DeliveryError>;
 
 /// A type that a [`Response`] carries.
@@ -49,6 +57,7 @@ macro_rules! from_response {
     )*};
 }
 
+from_response!(Backlog: Vec<overlane_delivery::BacklogMessage>);
 from_response!(Subscriptions: Vec<overlane_delivery::SubscriptionState>);
 from_response!(Activity: overlane_delivery::Activity, Apps: Vec<App>, Statuses: Vec<SendStatus>, Messages: Vec<QueuedMessage>, Ids: Vec<MessageId>, Stats: Box<QueueStats>, Tally: Tally, Fanout: overlane_delivery::FanoutStatus, Reply: overlane_delivery::Reply, Outlook: overlane_delivery::Outlook);
 
@@ -221,7 +230,11 @@ impl QueueClient {
         );
         let sends = matches!(
             request,
-            Request::Send(..) | Request::SendMany(..) | Request::Call(..) | Request::Reply(..)
+            Request::Send(..)
+                | Request::SendPiped(..)
+                | Request::SendMany(..)
+                | Request::Call(..)
+                | Request::Reply(..)
         );
         let (reply, answer) = oneshot::channel();
         let reply = move |response: Answer<Response>| {
@@ -242,10 +255,7 @@ impl QueueClient {
     }
 
     pub(super) async fn send(&self, to: Did, messages: Vec<NewMessage>) -> Answer<Vec<SendStatus>> {
-        let bytes: usize = messages
-            .iter()
-            .map(|it| MESSAGE_BYTES + it.body.len())
-            .sum();
+        let bytes = submitted_bytes(&messages);
         self.submit(Request::Send(to, messages), bytes).await
     }
 

@@ -6,6 +6,7 @@
 //! the program commits them together with the message's id.
 
 mod apps;
+mod backlog;
 mod client;
 mod destination;
 mod fanout;
@@ -41,6 +42,7 @@ pub use overlane_delivery::{
     Audience, CALLS_MAX, FanoutStatus, HEADERS_MAX_BYTES, Headers, RECIPIENTS_MAX,
     REQUEST_TIMEOUT_MAX_MS, REQUESTS_MAX, Reply, RequestError, check_headers,
 };
+pub use overlane_delivery::{BacklogMessage, PipePosition, SkipStats};
 pub use overlane_delivery::{Compatibility, to_json};
 pub use queue::ReceiveQueue;
 pub use receiver::{Received, Receiver};

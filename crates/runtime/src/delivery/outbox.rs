@@ -78,6 +78,21 @@ impl Outbox {
         super::RequestBuilder::new(self.0.clone(), Ok(to), body.into())
     }
 
+    /// Like [`send`](Self::send), for the next batch of a pipe. Repeating its latest batch, also after a restart,
+    /// accepts nothing and returns only the last message's status.
+    #[doc(hidden)]
+    pub async fn send_piped(
+        &self,
+        position: super::PipePosition,
+        to: Did,
+        messages: Vec<NewMessage>,
+    ) -> Result<Vec<SendStatus>, DeliveryError> {
+        let bytes = super::client::submitted_bytes(&messages);
+        self.0
+            .submit(Request::SendPiped(position, to, messages), bytes)
+            .await
+    }
+
     pub(crate) async fn send_one(
         self,
         to: Did,
