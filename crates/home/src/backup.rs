@@ -362,7 +362,7 @@ impl Backup {
              - Later changes to peers, contacts, tags, references and groups are lost.\n\
              - Access that was revoked since then is back: revoked shares, blocked contacts, replaced \
              application tokens, and removed members until a peer reports the removal. `doctor` warns \
-             of each until `restore --confirm`. Invitations are revoked.\n\
+             of each until `restore --confirm`. Invitations are revoked; `member extend` reopens a shared one.\n\
              - The restored node starts at once. It refuses mail and other transactions that were \
              signed before the restore; senders' outboxes retransmit their messages.\n\
              - Messages in the backup's receive queue are redelivered with the same ids, even if a \

@@ -14,6 +14,29 @@ pub use text::TextEncoding;
 /// Keeps deadlines from overflowing.
 const WAIT_MAX: Duration = Duration::from_secs(365 * 86_400);
 
+/// Parses `true`, `yes`, `on` or `1`, and their opposites, in any case.
+///
+/// # Errors
+/// The text is none of these.
+pub fn parse_boolean(text: &str) -> Result<bool, String> {
+    match text.trim().to_ascii_lowercase().as_str() {
+        "true" | "t" | "yes" | "y" | "on" | "1" => Ok(true),
+        "false" | "f" | "no" | "n" | "off" | "0" => Ok(false),
+        _ => Err("expected true or false".to_owned()),
+    }
+}
+
+/// Cuts a host name that is too long for a node's name. A hash of the whole keeps similar names distinct.
+#[doc(hidden)]
+pub fn shortened_name(name: &str) -> Option<String> {
+    use crate::contacts::{NAME_MAX_CHARS, composed};
+    const DIGITS: usize = 6;
+    let name = composed(name.trim());
+    let start = String::from_iter(name.chars().take(NAME_MAX_CHARS - 1 - DIGITS));
+    let hash = blake3::hash(name.as_bytes()).to_string();
+    (name.chars().count() > NAME_MAX_CHARS).then(|| format!("{start}-{hash:.DIGITS$}"))
+}
+
 /// Parses a duration such as `500ms`, `5s` or `7d`. A bare number is seconds.
 ///
 /// # Errors

@@ -74,6 +74,8 @@ pub(super) enum Key {
     LimitsChunks,
     LimitsQueued,
     OutboxMaxBytes,
+    OutboxTtl,
+    OutboxResend,
     QueueMaxBytes,
     QueueMaxFailures,
     QueueRetry,
@@ -462,6 +464,21 @@ pub const KEYS: &[KeySpec] = &[
         unit: "bytes",
         what: "Disk budget for sent messages that their destination has not confirmed. Its last sixteenth \
                is a reserve that offline destinations cannot use up. When it is full, sends fail with `delivery/outbox_full`.",
+    },
+    KeySpec {
+        key: Key::OutboxTtl,
+        name: "outbox.ttl_ms",
+        kind: Kind::Number(1_000, overlane_delivery::TTL_MAX_MS),
+        unit: "milliseconds",
+        what: "The time to live of a message that is sent without one. The SQL functions have their own default.",
+    },
+    KeySpec {
+        key: Key::OutboxResend,
+        name: "outbox.resend_expired",
+        kind: BOOLEAN,
+        unit: "",
+        what: "Whether expired messages that never left this node are kept while the outbox has room, and sent as \
+               new messages when their destination returns. It suits readings, but not commands.",
     },
     KeySpec {
         key: Key::QueueMaxBytes,

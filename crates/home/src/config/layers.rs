@@ -29,6 +29,13 @@ const NON_KEY_VARIABLES: &[&str] = &[
     "OVERLANE_TICKET_FILE",
 ];
 
+/// The variables that decide whether an enrolling node is private.
+const ENROLMENT_VARIABLES: [&str; 3] = [
+    "OVERLANE_PRIVATE",
+    "OVERLANE_TICKET_FILE",
+    "OVERLANE_TICKET",
+];
+
 /// Configuration overrides from the environment and from flags.
 #[derive(Clone, Default)]
 pub struct Sources {
@@ -66,6 +73,21 @@ impl Sources {
             environment: all.into_iter().filter(ours).collect(),
             flags: Vec::new(),
         }
+    }
+
+    /// The enrolment variable that the variable `name` looks like, but is not. Some supervisors leave a byte-order mark
+    /// or `export` in a name.
+    #[doc(hidden)]
+    pub fn misspelt_enrolment(name: &str) -> Option<&'static str> {
+        if ENROLMENT_VARIABLES.contains(&name) {
+            return None;
+        }
+        let name = name.to_uppercase();
+        let distance = |meant: &str| strsim::damerau_levenshtein(&name, meant);
+        let near = ENROLMENT_VARIABLES
+            .into_iter()
+            .filter(|meant| distance(meant) <= 3 || name.contains(meant));
+        near.min_by_key(|meant| distance(meant))
     }
 
     /// Records that `flag` sets the key `name`. The last value wins.
@@ -178,7 +200,7 @@ impl Settings {
         is_unset
     }
 
-    fn origin(&self, key: Key) -> Origin {
+    pub(super) fn origin(&self, key: Key) -> Origin {
         let fallback = || match KEYS.iter().find(|spec| spec.key == key) {
             Some(spec) if spec.is_of_profile() => Origin::Profile(self.config.profile),
             _ => Origin::Default,
@@ -379,11 +401,20 @@ impl Reader<'_> {
         for (name, text) in &sources.environment {
             let Some(spec) = KEYS.iter().find(|spec| spec.environment() == *name) else {
                 let all: Vec<_> = KEYS.iter().map(KeySpec::environment).collect();
-                let meant = nearest_of(name, all.iter().map(String::as_str));
+                let meant = Sources::misspelt_enrolment(name)
+                    .or(nearest_of(name, all.iter().map(String::as_str)));
                 strays.push((name.clone(), meant.map(str::to_owned)));
                 continue;
             };
-            self.text(spec, text, Origin::Environment(name.clone()));
+            // A service passes its host name, which may be twice as long as a node's.
+            let short = (spec.key == Key::Name)
+                .then(|| crate::input::shortened_name(text))
+                .flatten();
+            self.text(
+                spec,
+                short.as_ref().unwrap_or(text),
+                Origin::Environment(name.clone()),
+            );
         }
         strays.sort();
         strays

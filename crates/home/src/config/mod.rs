@@ -12,6 +12,7 @@ mod log;
 mod page;
 mod quota;
 mod sections;
+mod service;
 mod set;
 #[cfg(test)]
 mod tests;

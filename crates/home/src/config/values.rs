@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use crate::PEERS_MAX;
 use crate::contacts::valid_name;
-use crate::input::{parse_duration_in, parse_listen_address, parse_local_address, parse_size};
+use crate::input::{
+    parse_boolean, parse_duration_in, parse_listen_address, parse_local_address, parse_size,
+};
 use overlane_core::NetworkId;
 use overlane_core::seal::SEALED_NAMESPACE;
 use overlane_core::wire::bounds::NAMESPACE_MAX_BYTES;
@@ -123,6 +125,8 @@ pub(super) fn set(
         Key::LimitsChunks => config.limits.chunks_max_bytes = number(spec, value)?,
         Key::LimitsQueued => config.limits.queued_max_bytes = size(number(spec, value)?),
         Key::OutboxMaxBytes => extended.queues.outbox_bytes = number(spec, value)?,
+        Key::OutboxTtl => extended.queues.ttl_ms = number(spec, value)?,
+        Key::OutboxResend => extended.queues.resends_expired = boolean(value)?,
         Key::QueueMaxBytes => extended.queues.queue_bytes = number(spec, value)?,
         Key::QueueMaxFailures => {
             extended.queues.failures_max = u32::try_from(number(spec, value)?).unwrap_or(u32::MAX)
@@ -142,8 +146,8 @@ pub(super) fn set(
         Key::QuotaRelayedBytes => {
             extended.quotas.relayed.bytes_per_s = quota::read_rate(value, spec.unit)?
         }
-        Key::InboxHold => extended.holds_mail = word(value, "off", "on")?,
-        Key::RelayForward => extended.relaying.enabled = word(value, "off", "on")?,
+        Key::InboxHold => extended.holds_mail = switch(value)?,
+        Key::RelayForward => extended.relaying.enabled = switch(value)?,
         Key::RelayMessages => {
             extended.relaying.quota.messages_per_s = quota::read_rate(value, spec.unit)?
         }
@@ -153,7 +157,7 @@ pub(super) fn set(
         Key::OverlayOwner => extended.overlay_owner = optional(value)?,
         Key::QuotaPeers => extended.quotas.peers = quota::read_peers(value)?,
         Key::GroupsHostGone => config.groups.host_gone_ms = number(spec, value)?,
-        Key::GroupsConfined => extended.confines_posts = word(value, "off", "on")?,
+        Key::GroupsConfined => extended.confines_posts = switch(value)?,
         Key::GroupsKeep => config.groups.keep_ms = number(spec, value)?,
         Key::GroupsKeepPosts => config.groups.keep_posts = number(spec, value)?,
         Key::GroupsKeepBytes => config.groups.keep_max_bytes = number(spec, value)?,
@@ -232,6 +236,8 @@ pub(super) fn written(config: &Config, extended: &ExtendedConfig, key: Key) -> O
         Key::LimitsChunks => number(limits.chunks_max_bytes),
         Key::LimitsQueued => number(limits.queued_max_bytes as u64),
         Key::OutboxMaxBytes => number(extended.queues.outbox_bytes),
+        Key::OutboxTtl => number(extended.queues.ttl_ms),
+        Key::OutboxResend => extended.queues.resends_expired.into(),
         Key::QueueMaxBytes => number(extended.queues.queue_bytes),
         Key::QueueMaxFailures => number(extended.queues.failures_max.into()),
         Key::QueueRetry => number(extended.queues.retry_ms),
@@ -405,8 +411,16 @@ fn word(value: &Value, one: &str, other: &str) -> Result<bool, InvalidValue> {
 }
 
 fn boolean(value: &Value) -> Result<bool, InvalidValue> {
-    let found = value.as_bool().or_else(|| value.as_str()?.parse().ok());
-    found.ok_or_else(|| wrong(value, "expected true or false"))
+    let text = value.as_str().map_or_else(
+        || value.clone().decorated("", "").to_string(),
+        str::to_owned,
+    );
+    parse_boolean(&text).map_err(|cause| wrong(value, cause))
+}
+
+/// A boolean that is shown as "on" or "off".
+fn switch(value: &Value) -> Result<bool, InvalidValue> {
+    boolean(value).or_else(|_| word(value, "off", "on"))
 }
 
 fn direct(value: &Value) -> Result<bool, InvalidValue> {

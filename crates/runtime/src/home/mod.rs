@@ -18,6 +18,7 @@
 //!   membership         0600  the members and invitations of a private overlay
 //!   contacts.json      0600  contact names, tags and blocks
 //!   last-seen.json     0600  when each member was last seen, and its version
+//!   overrides.json     0600  the settings that a service was last given, and those that they displaced
 //!   neighbours         0600  neighbour addresses from the last run
 //!   inbox/                   mail held for offline nodes, in an embedded database
 //!   queues/                  the outbox and the receive queue: a log and an embedded database
