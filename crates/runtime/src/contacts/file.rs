@@ -13,6 +13,7 @@ use overlane_home::{HomeDir, HomeError};
 use serde::{Deserialize, Serialize};
 
 use super::guests::Enrolment;
+use super::succession::Succession;
 use super::{ContactError, ContactList, Identifier, valid_tags};
 
 const VERSION_WITHOUT_TAGS: u32 = 1;
@@ -28,6 +29,8 @@ struct Stored<T> {
     guests: BTreeMap<String, String>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     enrolments: BTreeMap<String, Enrolment>,
+    #[serde(default, skip_serializing_if = "Succession::is_empty")]
+    succession: Succession,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -61,6 +64,7 @@ fn decode(bytes: &[u8]) -> Result<ContactList, Box<dyn std::error::Error>> {
         contacts,
         guests,
         mut enrolments,
+        succession,
     } = serde_json::from_slice(&text)?;
     if ![VERSION_WITHOUT_TAGS, VERSION].contains(&version) {
         return Err(
@@ -72,6 +76,7 @@ fn decode(bytes: &[u8]) -> Result<ContactList, Box<dyn std::error::Error>> {
         enrolment.tags = valid_tags(&enrolment.tags)?;
     }
     (list.guests, list.enrolments) = (guests, enrolments);
+    list.succession = succession;
     for entry in serde_json::from_value::<Vec<Entry>>(contacts)? {
         let did: Did = entry.did.parse()?;
         let key: Option<AccountKey> = entry.did_key.map(|key| key.parse()).transpose()?;
@@ -107,6 +112,7 @@ pub(super) fn write(home: &HomeDir, list: &ContactList) -> Result<(), HomeError>
         contacts: entries.collect::<Vec<_>>(),
         guests: list.guests.clone(),
         enrolments: list.enrolments.clone(),
+        succession: list.succession.clone(),
     };
     let text = serde_json::to_string_pretty(&stored);
     let text = text.map_err(|error| HomeError::io("write", path)(error.into()))?;

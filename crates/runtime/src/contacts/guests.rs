@@ -52,20 +52,8 @@ impl Contacts {
         name: String,
         members: Vec<Did>,
     ) -> Result<bool, ContactError> {
-        self.edit(move |list| {
-            let is_unnamed = match list.get(guest) {
-                Some(_) => list.has_generated_name(guest),
-                // Otherwise naming itself would get a guest's messages accepted.
-                None => list.accept == Accept::Anyone,
-            };
-            let is_reserved = (list.guests.values().chain(&list.own_name))
-                .any(|reserved| reserved.to_lowercase() == name.to_lowercase());
-            match is_unnamed && !is_reserved && !list.is_taken(&name, guest, members) {
-                true => list.add(&name, guest.into()),
-                false => Ok(()),
-            }
-        })
-        .await
+        self.edit(move |list| list.adopt_name(guest, &name, members))
+            .await
     }
 
     /// Applies new admissions in memory, and forgets the invitations that `membership` lacks. Blocks
@@ -108,6 +96,25 @@ impl ContactList {
     pub fn invitation_tags(&self, id: InvitationId) -> Vec<String> {
         let enrolment = self.enrolments.get(&id.to_string());
         enrolment.map(|it| it.tags.clone()).unwrap_or_default()
+    }
+
+    pub(super) fn adopt_name(
+        &mut self,
+        guest: Did,
+        name: &str,
+        members: Vec<Did>,
+    ) -> Result<(), ContactError> {
+        let is_unnamed = match self.get(guest) {
+            Some(_) => self.has_generated_name(guest),
+            // Otherwise naming itself would get a guest's messages accepted.
+            None => self.accept == Accept::Anyone,
+        };
+        let is_reserved = (self.guests.values().chain(&self.own_name))
+            .any(|reserved| reserved.to_lowercase() == name.to_lowercase());
+        match is_unnamed && !is_reserved && !self.is_taken(name, guest, members) {
+            true => self.add(name, guest.into()),
+            false => Ok(()),
+        }
     }
 
     pub(super) fn expects_guests(&self) -> bool {

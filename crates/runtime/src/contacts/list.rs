@@ -40,6 +40,7 @@ pub struct ContactList {
     pub(super) guests: BTreeMap<String, String>,
     /// The tags for each invitation's guests, by the invitation's id.
     pub(super) enrolments: BTreeMap<String, Enrolment>,
+    pub(super) succession: super::succession::Succession,
     pub(super) own: Option<Did>,
     pub(super) own_name: Option<String>,
     pub(super) accept: Accept,

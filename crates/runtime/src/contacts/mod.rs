@@ -17,6 +17,7 @@ mod file;
 mod guests;
 mod identifier;
 mod list;
+mod succession;
 mod tags;
 mod tickets;
 
@@ -34,6 +35,7 @@ pub use error::ContactError;
 pub(crate) use guests::save_guests;
 pub use identifier::{Identifier, PREFIX_MAX_DIGITS, PREFIX_MIN_DIGITS};
 pub use list::{Accept, CONTACTS_MAX, Contact, ContactList, NAME_MAX_CHARS, valid_name};
+pub(crate) use succession::release_owner_name;
 pub(crate) use tags::valid_tags;
 pub use tags::{TAGS_MAX, valid_tag};
 pub use tickets::{named_ticket, ticket_name};

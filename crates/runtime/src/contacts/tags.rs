@@ -112,7 +112,7 @@ impl ContactList {
 }
 
 /// The hyphen keeps the name from hiding `self` or a DID prefix.
-fn generated_name(tag: &str, did: Did, digits: usize) -> String {
+pub(super) fn generated_name(tag: &str, did: Did, digits: usize) -> String {
     let tag: String = tag.chars().take(NAME_MAX_CHARS - 1 - digits).collect();
     format!("{tag}-{:.digits$}", did.to_string())
 }

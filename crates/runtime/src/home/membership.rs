@@ -100,6 +100,7 @@ impl Home {
             return Err(MembershipError::IsOwner.into());
         }
         save_guests(&home)?;
+        crate::contacts::release_owner_name(&home, owner)?;
         save_locally(&self.confined_path(), None)?;
         home.save_file(&self.membership_path(), None)?;
         write_value(&self.config_path(), Some("overlay"), "owner", None)?;
@@ -116,14 +117,14 @@ impl Home {
         Ok(key)
     }
 
-    /// Revokes the invitations of a restored home, which may have been used since the backup.
+    /// Revokes or closes the invitations of a restored home, which may have been used since the backup.
     pub(super) fn revoke_invitations(&self) -> Result<(), HomeError> {
         // An unreadable file stops the node from starting, so it admits nobody either.
         let Ok(Some(mut membership)) = self.read_membership() else {
             return Ok(());
         };
         save_guests(self)?;
-        membership.revoke_all();
+        membership.close_invitations();
         self.write_membership(&membership)
     }
 

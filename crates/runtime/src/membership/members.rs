@@ -29,7 +29,7 @@ const LEAF_REFUSAL_LIFE: Duration = Duration::from_secs(3_600);
 /// # Ok(()) }
 /// ```
 #[derive(Debug, Clone)]
-pub struct Members(Node);
+pub struct Members(pub(super) Node);
 
 /// The owner, a member or a removed member.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
@@ -45,6 +45,8 @@ pub struct MemberStatus {
     pub name: Option<String>,
     /// The name that it gave itself when it last dialled this node.
     pub claimed_name: Option<String>,
+    /// The ticket that it proved when it last dialled this node. Only the members of a shared one keep doing so.
+    pub ticket: Option<super::InvitationId>,
     /// Its tags as a contact.
     pub tags: Vec<String>,
     /// Whether it has a direct link to this node, or is this node.
@@ -95,6 +97,7 @@ impl Members {
             seen_ms: Clock::wall_ms(),
             version: Some(env!("CARGO_PKG_VERSION").to_owned()),
             claimed_name: None,
+            ticket: None,
             is_linked: true,
         };
         seen.insert(self.0.did(), own);
@@ -184,6 +187,9 @@ fn statuses(
             since_ms: standing.map_or(0, |it| it.since_ms),
             name: contacts.name(did).map(str::to_owned),
             claimed_name: seen.as_ref().and_then(|seen| seen.claimed_name.clone()),
+            ticket: seen
+                .as_ref()
+                .and_then(|seen| seen.ticket.as_ref()?.parse().ok()),
             tags: contacts.tags(did),
             is_online: !is_removed && seen.as_ref().is_some_and(|it| it.is_linked),
             last_seen_ms: seen.as_ref().map(|it| it.seen_ms),

@@ -21,6 +21,7 @@ mod members;
 mod refusals;
 mod registrar;
 mod sightings;
+mod tickets;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -7,6 +7,8 @@ use overlane_core::Did;
 /// The most refused handshakes on record. A further one evicts the oldest.
 pub const REFUSALS_MAX: usize = 256;
 
+const QUIET_MS: u64 = 3_600_000;
+
 /// A node whose latest attempt to link was refused.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
@@ -26,16 +28,34 @@ pub struct RefusedNode {
 pub(super) struct Refusals(VecDeque<RefusedNode>);
 
 impl Refusals {
+    /// Logs a refusal unless it repeats the account's last one. While the record is full, a repeat cannot be told from a
+    /// new one, and strangers could flood the log, so only a new reason or a quiet hour gives another line.
     pub(super) fn note(&mut self, refused: RefusedNode) {
-        self.forget(refused.did);
-        if self.0.len() >= REFUSALS_MAX {
-            self.0.pop_front();
+        let is_new = match self.take(refused.did) {
+            Some(earlier) => earlier.code != refused.code,
+            None if self.0.len() < REFUSALS_MAX => true,
+            None => {
+                self.0.pop_front();
+                !self.0.iter().any(|other| {
+                    other.code == refused.code && other.at_ms.abs_diff(refused.at_ms) < QUIET_MS
+                })
+            }
+        };
+        if is_new {
+            tracing::warn!(peer = %refused.did, code = refused.code, "refused a node; see `member list`");
         }
         self.0.push_back(refused);
     }
 
     pub(super) fn forget(&mut self, did: Did) {
-        self.0.retain(|refused| refused.did != did);
+        if self.take(did).is_some() {
+            tracing::warn!(peer = %did, "accepted a node that was refused before");
+        }
+    }
+
+    fn take(&mut self, did: Did) -> Option<RefusedNode> {
+        let index = self.0.iter().position(|refused| refused.did == did)?;
+        self.0.remove(index)
     }
 
     pub(super) fn all(&self) -> Vec<RefusedNode> {

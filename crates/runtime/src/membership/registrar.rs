@@ -202,6 +202,7 @@ impl Registrar {
         tokio::select! {
             () = self.follow_changes(driver, on_change) => {}
             () = self.save_records() => {}
+            () = super::tickets::log_warnings(self.gate()) => {}
         }
     }
 
@@ -306,14 +307,44 @@ impl Registrar {
         answer.await.unwrap_or(Err(Denied::Unavailable))
     }
 
-    /// Records the name in an accepted offer. It can become a contact's name only until the guest has
-    /// its pass, so a crash before the answer loses nothing, and no member renames itself later.
+    /// Records the name and the ticket in an accepted offer.
+    async fn take_claims(&self, peer: Did, name: Option<String>, shown: Option<&Credential>) {
+        let Some(current) = self.gate().current() else {
+            return;
+        };
+        let ticket = shown.and_then(|shown| current.ticket_of(peer, shown));
+        self.sightings().claim(peer, name.clone(), ticket);
+        if let Some(id) = ticket
+            && let Err(error) = self
+                .0
+                .contacts
+                .welcome(id, vec![(peer, name)], &current)
+                .await
+        {
+            tracing::warn!(%peer, %error, "cannot name or tag a returning member");
+        }
+    }
+
+    /// Lets the owner's name follow it, before the link that carries messages to it opens.
+    async fn follow_owner(&self, peer: Did, shown: Option<&Credential>) {
+        if let Some(current) = self
+            .gate()
+            .current()
+            .filter(|current| current.owner() == peer)
+            && let Some(name) = shown.and_then(|shown| valid_name(shown.name.as_deref()?).ok())
+            && let Err(error) = self.0.contacts.follow_owner(&current, name).await
+        {
+            tracing::warn!(%peer, %error, "cannot pass the owner's name to its new account");
+        }
+    }
+
+    /// The name in an offer can become a contact's name only until the guest has its pass, or when a restored node
+    /// first recognises it. So a crash before the answer loses nothing, and no member renames itself later.
     async fn take_name(&self, peer: Did, name: Option<String>, is_joining: bool) {
-        self.sightings().claim_name(peer, name.clone());
         let (true, Some(name), Some(current)) = (is_joining, name, self.gate().current()) else {
             return;
         };
-        if !(current.invitations().iter()).any(|issued| issued.admitted.contains(&peer)) {
+        if !is_guest(&current, peer) {
             return;
         }
         let members = current.roster().entries().map(|(did, _)| did).collect();
@@ -492,7 +523,7 @@ impl Admission for Registrar {
             true => self.decide_offer(peer, credential).await,
             false => self.adopt(judging(peer, credential)).await,
         };
-        let answer = judged.inspect_err(|denied| {
+        let mut answer = judged.inspect_err(|denied| {
             lock(&self.0.refused_nodes).note(RefusedNode {
                 did: peer,
                 claimed_name: name.clone(),
@@ -502,7 +533,13 @@ impl Admission for Registrar {
         })?;
         let is_joining =
             (shown.as_ref()).is_some_and(|shown| shown.claim.is_some() && shown.pass.is_none());
-        self.take_name(peer, name, is_joining).await;
+        self.take_name(peer, name.clone(), is_joining || !is_guest(&current, peer))
+            .await;
+        self.take_claims(peer, name, shown.as_ref()).await;
+        self.follow_owner(peer, shown.as_ref()).await;
+        if current.is_owner() {
+            answer.name = self.0.contacts.list().own_name().map(str::to_owned);
+        }
         self.gate().note(peer, shown.as_ref());
         Ok(Some(answer))
     }
@@ -513,6 +550,7 @@ impl Admission for Registrar {
             let shown = credential.clone();
             let judged = self.adopt(move |it, _| Ok(it.handle_answer(peer, credential.as_ref())?));
             judged.await?;
+            self.follow_owner(peer, shown.as_ref()).await;
             self.gate().note(peer, shown.as_ref());
         }
         *lock(&self.0.refusal) = None;
@@ -548,6 +586,10 @@ impl fmt::Debug for Registrar {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Registrar").finish_non_exhaustive()
     }
+}
+
+fn is_guest(membership: &Membership, account: Did) -> bool {
+    (membership.invitations().iter()).any(|issued| issued.admitted.contains(&account))
 }
 
 fn invitations_of(membership: &Membership) -> HashSet<InvitationId> {

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
-use super::Membership;
+use super::{InvitationId, Membership};
 use crate::contacts::valid_name;
 use crate::runtime::Clock;
 
@@ -39,6 +39,9 @@ pub(super) struct Sighting {
     pub(super) version: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) claimed_name: Option<String>,
+    /// The id of the ticket that it proved last.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) ticket: Option<String>,
     #[serde(skip)]
     pub(super) is_linked: bool,
 }
@@ -137,9 +140,11 @@ impl Sightings {
         }
     }
 
-    /// An accepted offer of `member` had this valid name.
-    pub(super) fn claim_name(&self, member: Did, name: Option<String>) {
-        self.see(&mut self.lock(), member, SAVE_LINKS).claimed_name = name;
+    /// An accepted offer of `member` had this valid name, and proved this ticket.
+    pub(super) fn claim(&self, member: Did, name: Option<String>, ticket: Option<InvitationId>) {
+        let mut state = self.lock();
+        let sighting = self.see(&mut state, member, SAVE_LINKS);
+        (sighting.claimed_name, sighting.ticket) = (name, ticket.map(|id| id.to_string()));
     }
 
     /// Links of an open network are tracked too, because one may outlast a `join`.

@@ -105,7 +105,11 @@ impl Serving {
 
     fn note_refusal(&mut self, leaf: Did, now: Now) {
         self.refusals = (self.refusals.0 + 1, Some(now.steady_ms));
-        self.refused.insert(leaf, now.steady_ms);
+        if self.refused.insert(leaf, now.steady_ms).is_none()
+            && self.refused.len() <= LEAF_ROUTES_MAX
+        {
+            tracing::warn!(peer = %leaf, code = "leaf/full", "refused a leaf; raise leaves.max");
+        }
         if self.refused.len() > LEAF_ROUTES_MAX
             && let Some((&oldest, _)) = self.refused.iter().min_by_key(|(_, at_ms)| **at_ms)
         {
