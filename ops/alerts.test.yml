@@ -53,6 +53,9 @@ tests:
       - { series: 'overlane_queue_blocked_senders{instance="a"}', values: '1x60' }
       - { series: 'overlane_queue_oldest_age_seconds{instance="a"}', values: '3601x60' }
       - { series: 'overlane_outbox_oldest_age_seconds{instance="a"}', values: '86401x60' }
+      - { series: 'overlane_delivery_events_total{instance="a",event="skipped"}', values: '0x30 20x30' }
+      - { series: 'overlane_offers_refused_total{instance="a",code="overlay/invitation_expired"}', values: '1+1x60' }
+      - { series: 'overlane_ticket_warnings{instance="a",state="expiring"}', values: '1x60' }
     promql_expr_test:
       - expr: 'sort_desc(count by (alertname) (ALERTS{alertstate="firing"}))'
         eval_time: 60m
@@ -74,3 +77,6 @@ tests:
           - { labels: '{alertname="OverlaneMessagesUnread"}', value: 1 }
           - { labels: '{alertname="OverlaneDeliveryDelayed"}', value: 1 }
           - { labels: '{alertname="OverlaneSqlStopped"}', value: 1 }
+          - { labels: '{alertname="OverlaneMessagesSkipped"}', value: 1 }
+          - { labels: '{alertname="OverlaneDevicesRefused"}', value: 1 }
+          - { labels: '{alertname="OverlaneTicketEnding"}', value: 1 }

@@ -114,3 +114,24 @@ groups:
         annotations:
           summary: Messages do not move between the node and the SQL functions.
           what_to_do: "`overlane doctor` names the cause. The node resumes by itself once it is removed."
+      - alert: OverlaneMessagesSkipped
+        expr: increase(overlane_delivery_events_total{event="skipped"}[1h]) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: A sender gave up messages to this node, because they expired or were cancelled or rejected.
+          what_to_do: "`overlane doctor` names the sender, where `overlane outbox retry` sends expired ones again."
+      - alert: OverlaneDevicesRefused
+        expr: >-
+          increase(overlane_offers_refused_total{code=~"overlay/.*|link/links_full"}[2h]) > 0
+          or increase(overlane_leaves_refused_total[2h]) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: This node refuses the links of other nodes ({{ $labels.code }}).
+          what_to_do: "`overlane doctor` names them and the remedy."
+      - alert: OverlaneTicketEnding
+        expr: overlane_ticket_warnings > 0
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: A shared ticket is {{ $labels.state }}.
+          what_to_do: "Run `overlane member extend`, or `overlane member revoke` if all devices have joined."

@@ -34,6 +34,7 @@ pub const METRICS_CONTENT_TYPE: &str = "application/openmetrics-text; version=1.
 struct Sample {
     status: StatusReport,
     leaves_refused: u64,
+    ticket_warnings: std::collections::BTreeMap<String, u64>,
     delivery: Option<DeliveryReport>,
     sql: Option<SqlReport>,
     bounds: Vec<BoundReport>,
@@ -78,6 +79,7 @@ pub fn metrics_text(status: StatusReport, bounds: Vec<BoundReport>) -> Result<St
         sql: None,
         udp_port: None,
         udp_port_failed: None,
+        ticket_warnings: Default::default(),
     }
     .metrics_text(bounds)
 }
@@ -92,6 +94,7 @@ impl FullStatusReport {
         registry.register_collector(Box::new(Sample {
             status: self.node,
             leaves_refused: self.role.leaves_refused,
+            ticket_warnings: self.ticket_warnings,
             delivery: self.delivery,
             sql: self.sql,
             bounds,

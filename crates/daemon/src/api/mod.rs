@@ -113,6 +113,7 @@ mod state;
 mod status;
 mod story;
 mod streams;
+mod tickets;
 mod types;
 mod upload;
 mod urls;
@@ -167,6 +168,7 @@ pub use overlay::{
 };
 pub use queue_status::{
     AppDepthReport, AppReport, BacklogReport, DeliveryReport, DepthReport, FullStatusReport,
+    SkipReport,
 };
 pub use references::{
     DropRequest, FetchLine, FetchRequest, FileReport, RawPart, ReasonReport, ReferenceReport,

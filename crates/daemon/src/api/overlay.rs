@@ -107,6 +107,9 @@ pub struct MemberReport {
     /// The name that it gave itself when it last dialled this node.
     #[serde(default)]
     pub claimed_name: Option<String>,
+    /// The id of the ticket that it proved when it last dialled this node.
+    #[serde(default)]
+    pub ticket: Option<String>,
     /// Its tags as a contact.
     #[serde(default)]
     pub tags: Vec<String>,
@@ -132,6 +135,7 @@ impl From<MemberStatus> for MemberReport {
             since_ms: member.since_ms,
             name: member.name,
             claimed_name: member.claimed_name,
+            ticket: member.ticket.map(|id| id.to_string()),
             tags: member.tags,
             online: member.is_online,
             last_seen_ms: member.last_seen_ms,
@@ -151,8 +155,11 @@ fn state_of(is_removed: bool) -> String {
 pub struct InvitationReport {
     /// Its id.
     pub id: String,
-    /// `open`, `used` or `expired`.
+    /// `open`, `used` or `expired`. One that a restore has closed counts as expired at time 0.
     pub state: String,
+    /// Why a shared one with uses left needs attention: `expiring`, `expired` or `closed`.
+    #[serde(default)]
+    pub warning: Option<String>,
     /// When it expires, in milliseconds of Unix time.
     pub expires_ms: u64,
     /// How many accounts it may admit.
@@ -321,7 +328,7 @@ impl OverlayReport {
 }
 
 impl InvitationReport {
-    fn of(invitation: &IssuedInvitation) -> Self {
+    pub(super) fn of(invitation: &IssuedInvitation) -> Self {
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let now_ms = u64::try_from(now.unwrap_or_default().as_millis()).unwrap_or(u64::MAX);
         let state = match invitation.check(now_ms) {
@@ -332,6 +339,7 @@ impl InvitationReport {
         Self {
             id: invitation.id().to_string(),
             state: state.to_owned(),
+            warning: invitation.warning(now_ms).map(str::to_owned),
             expires_ms: invitation.expires_ms,
             uses: invitation.uses,
             shared: invitation.is_shared,
@@ -446,9 +454,7 @@ pub(super) async fn revoke_invitation(
     asked: JsonRequest<RevokeInvitationRequest>,
 ) -> Answer<OverlayReport> {
     let Json(Object(RevokeInvitationRequest { id })) = asked?;
-    let id = id.parse().map_err(|_| ApiError::BadRequest {
-        cause: "an invitation's id has 16 hexadecimal digits".to_owned(),
-    })?;
+    let id = super::tickets::parse_id(&id)?;
     daemon.node.revoke_invitation(id).await?;
     Ok(OverlayReport::of_running(&daemon))
 }

@@ -36,6 +36,9 @@ pub struct FullStatusReport {
     /// Why that port cannot be bound.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub udp_port_failed: Option<String>,
+    /// How many of this node's shared tickets with uses left are `expiring`, `expired` or `closed`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub ticket_warnings: BTreeMap<String, u64>,
 }
 
 /// The state of the outbox and the receive queue.
@@ -86,8 +89,23 @@ pub struct DeliveryReport {
     /// Bytes of expired and unconfirmed messages that can be retried.
     #[serde(default)]
     pub expired_bytes: u64,
+    /// Senders that have given up messages in the last 7 days that the node has run, latest first.
+    #[serde(default)]
+    pub skipped: Vec<SkipReport>,
     /// Event counts since the node started.
     pub counters: BTreeMap<String, u64>,
+}
+
+/// Messages of one sender that never arrived, because they expired or were cancelled or rejected.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct SkipReport {
+    /// The sender.
+    pub from: String,
+    /// An upper bound on their number: each part of a large message counts.
+    pub messages: u64,
+    /// How long ago the latest was noticed.
+    pub age_ms: u64,
 }
 
 /// How full a queue is.
@@ -241,6 +259,7 @@ impl From<QueueStats> for DeliveryReport {
             ("unplaced_mails", counts.unplaced_mails),
             ("restore_gaps", counts.restore_gaps),
             ("expired_undated", counts.expired_undated),
+            ("skipped", counts.skipped),
         ];
         let destinations = stats.destinations.iter().map(|it| BacklogReport {
             to: it.to.to_string(),
@@ -270,6 +289,11 @@ impl From<QueueStats> for DeliveryReport {
             apps: stats.apps.iter().map(AppReport::from).collect(),
             disk_full: stats.disk_full,
             expired_bytes: stats.expired_bytes,
+            skipped: Vec::from_iter(stats.skipped.iter().map(|skip| SkipReport {
+                from: skip.from.to_string(),
+                messages: skip.messages,
+                age_ms: skip.age_ms,
+            })),
             counters: counters
                 .map(|(name, count)| (name.to_owned(), count))
                 .into(),

@@ -254,6 +254,8 @@ fn routes() -> OpenApiRouter<Arc<Daemon>> {
         .routes(routes!(super::overlay::join_overlay))
         .routes(routes!(super::overlay::remove_member))
         .routes(routes!(super::overlay::revoke_invitation))
+        .routes(routes!(super::tickets::extend_invitation))
+        .routes(routes!(super::tickets::adopt_invitation))
         .routes(routes!(super::administration::appoint_admin))
         .routes(routes!(super::administration::dismiss_admin))
         .routes(routes!(super::administration::readmit_member))

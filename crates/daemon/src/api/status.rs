@@ -65,6 +65,7 @@ impl Daemon {
             role: self.node.role().await?.into(),
             delivery,
             mode: ModeName::Active,
+            ticket_warnings: super::tickets::warnings(&self.node),
             sql: sql.map(|it| SqlReport::new(it, has_parked)),
             udp_port: port.and_then(|it| it.number()),
             udp_port_failed: port.and_then(|it| it.failure()).map(|it| it.to_string()),

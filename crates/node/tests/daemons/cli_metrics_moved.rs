@@ -352,7 +352,20 @@ fn cli_each_metric_moves_with_its_event() {
         );
     }
 
-    let moved: BTreeSet<_> = [&a, &b, &c, &d]
+    let collector = Place::new();
+    run(
+        &collector,
+        &["init", "--private", "--listen", "127.0.0.1:0"],
+    );
+    let _owner = daemon(&collector, &[]);
+    let mut e = Watched::new(&collector);
+    run(
+        &collector,
+        &["invite", "--uses", "2", "--shared", "--expires", "1h"],
+    );
+    e.until(&families, &["ticket_warnings"]);
+
+    let moved: BTreeSet<_> = [&a, &b, &c, &d, &e]
         .into_iter()
         .flat_map(|it| &it.moved)
         .collect();

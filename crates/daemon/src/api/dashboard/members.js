@@ -141,7 +141,8 @@ function drawTable() {
 const invitation = ({ id, state, expires_ms, uses, admitted, tags }) => item([
   el("p", {}, code(id), " ", chips(tags)),
   detail(`Admitted ${number(admitted.length)} of ${number(uses)}; `,
-    state === "used" ? "used up" : [state === "open" ? "valid until " : "expired ", clock(expires_ms)]),
+    state === "used" ? "used up" : expires_ms === 0 ? "closed by a restore"
+      : [state === "open" ? "valid until " : "expired ", clock(expires_ms)]),
 ], [state === "open" && button("Revoke", `invitation ${id}`, "revokeInvitation", id)]);
 
 const mayInvite = () => ["owner", "admin"].includes(overlay.role);

@@ -7,7 +7,7 @@ use axum::response::Response;
 use overlane_batch::Encoding;
 use overlane_batch::ids::{self, ID_BYTES};
 use overlane_batch::outgoing::{self, BatchRequest};
-use overlane_runtime::delivery::{SendState, SendStatus};
+use overlane_runtime::delivery::{PipePosition, SendState, SendStatus};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -29,14 +29,17 @@ pub(super) struct BatchParams {
     to: String,
     /// A label that consumers can filter by. The default is `text`.
     namespace: Option<String>,
-    /// How long to retransmit, such as `90s` or `12h`. The default is `7d`.
+    /// How long to retransmit, such as `90s` or `12h`. The default is `outbox.ttl_ms`, usually `7d`.
     #[param(value_type = Option<String>)]
     ttl: Option<Period>,
     /// How long to wait until the batch is delivered. The default is not to wait.
     #[param(value_type = Option<String>)]
     wait: Option<Period>,
-    /// The number of the first message in its idempotency key. The default is 1.
+    /// The number of the first message in its idempotency key or its pipe. The default is 1.
     first: Option<u64>,
+    /// A unique name for a sequence of batches that `first` numbers. For 7 days, repeating its latest batch sends
+    /// nothing, and returns only the last id.
+    pipe: Option<String>,
     /// Also report each message's status at the time that it was accepted.
     statuses: Option<bool>,
 }
@@ -78,15 +81,27 @@ pub(super) async fn send_batch(
     if messages.is_empty() {
         return Ok(format.respond(&BatchAccepted::default(), 0));
     }
-    let statuses = daemon.node.outbox().send(to, messages).await?;
+    let (outbox, count) = (daemon.node.outbox(), messages.len() as u64);
+    let statuses = match params.pipe {
+        Some(name) => {
+            outbox
+                .send_piped(
+                    PipePosition::new(name, params.first.unwrap_or(1)),
+                    to,
+                    messages,
+                )
+                .await?
+        }
+        None => outbox.send(to, messages).await?,
+    };
     let ended_unconfirmed =
         |it: &&SendStatus| it.state.is_final() && it.state != SendState::Delivered;
     let wait = params.wait.unwrap_or_default().0;
     let summary = daemon.follow_batch(&statuses, wait).await;
     let summary = summary.ok_or(ApiError::Stopping)?;
     let accepted = BatchAccepted {
-        accepted: statuses.len() as u64,
-        duplicates: statuses.iter().filter(|it| it.duplicate).count() as u64,
+        accepted: count,
+        duplicates: count - statuses.iter().filter(|status| !status.duplicate).count() as u64,
         unconfirmed: statuses.iter().filter(ended_unconfirmed).count() as u64,
         ids: ids::of_statuses(&statuses),
         state: Some(summary.state.name().to_owned()),

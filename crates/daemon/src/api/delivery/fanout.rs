@@ -30,7 +30,7 @@ pub(super) struct ManyParams {
     namespace: Option<String>,
     /// The name to save the body under, such as `photo.jpg`: one path component.
     file_name: Option<String>,
-    /// How long to retransmit, such as `90s` or `12h`. The default is `7d`.
+    /// How long to retransmit, such as `90s` or `12h`. The default is `outbox.ttl_ms`, usually `7d`.
     #[param(value_type = Option<String>)]
     ttl: Option<Period>,
     /// How long to wait for the outcomes. By default the response comes once all are durable.

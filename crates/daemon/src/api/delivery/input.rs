@@ -68,7 +68,7 @@ pub(super) fn new_message(
         message.namespace = checked_namespace(namespace)?;
     }
     if let Some(Period(ttl)) = ttl {
-        message.ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
+        message = message.ttl(ttl);
     }
     Ok(message)
 }

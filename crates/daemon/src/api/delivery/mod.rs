@@ -3,6 +3,7 @@
 //! Options are query parameters, so that the request body can be the message itself.
 
 mod activity;
+mod backlog;
 mod batch;
 mod consumers;
 mod fanout;
@@ -29,6 +30,7 @@ use utoipa_axum::routes;
 
 use super::state::Daemon;
 pub use activity::{ConsumerReport, ConsumersReport, JobReport};
+pub use backlog::{BacklogEntry, BacklogPage};
 pub use input::parse_duration;
 pub use types::{
     BatchAccepted, ConsumerOpened, MessageList, MessageStatus, OutboxList, OutboxTally,
@@ -43,6 +45,8 @@ pub(super) fn routes() -> OpenApiRouter<Arc<Daemon>> {
         .routes(routes!(fanout::send_many))
         .routes(routes!(outbox::list_outbox, outbox::cancel_all))
         .routes(routes!(outbox::retry_all))
+        .routes(routes!(backlog::read_backlog))
+        .routes(routes!(backlog::move_backlog))
         .routes(routes!(outbox::retry_message))
         .routes(routes!(outbox::show_message, outbox::cancel_message))
         .routes(routes!(consumers::open_consumer))

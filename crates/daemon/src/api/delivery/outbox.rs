@@ -30,7 +30,7 @@ pub(super) struct SendParams {
     namespace: Option<String>,
     /// The name to save the body under, such as `photo.jpg`: one path component.
     file_name: Option<String>,
-    /// How long to retransmit, such as `90s` or `12h`. The default is `7d`.
+    /// How long to retransmit, such as `90s` or `12h`. The default is `outbox.ttl_ms`, usually `7d`.
     #[param(value_type = Option<String>)]
     ttl: Option<Period>,
     /// How long to wait for the outcome. By default the response comes once the message is durable.
@@ -172,7 +172,7 @@ pub(super) async fn cancel_message(State(daemon): Shared, id: IdInPath) -> Answe
     }))
 }
 
-fn tally(tally: Tally) -> Answer<OutboxTally> {
+pub(super) fn tally(tally: Tally) -> Answer<OutboxTally> {
     Ok(Json(OutboxTally {
         messages: tally.messages,
         unconfirmed: tally.unconfirmed,

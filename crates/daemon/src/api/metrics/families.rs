@@ -129,6 +129,12 @@ pub(super) const FAMILIES: &[Family] = &[
         "Leaves refused at the limit `leaves.max`, by error code",
         |sample| vec![(vec!["leaf/full".to_owned()], sample.leaves_refused as f64)],
     ),
+    gauge(
+        "ticket_warnings",
+        &["state"],
+        "Shared tickets with uses left that are expiring, expired, or closed by a restore",
+        |sample| table(&sample.ticket_warnings),
+    ),
     counter(
         "links_not_opened",
         &["code"],
@@ -382,7 +388,7 @@ pub(super) const FAMILIES: &[Family] = &[
     counter(
         "delivery_events",
         &["event"],
-        "Events of both queues, such as accepted, delivered, undelivered, received and acked messages",
+        "Events of both queues, such as accepted, delivered, undelivered, received, skipped and acked messages",
         |sample| of_delivery(sample, |it| table(&it.counters)),
     ),
     gauge(
