@@ -52,6 +52,10 @@ fn save(home: &Home, name: &str, value: &str, output: &Output) -> Result<Done, F
         notice(format_args!(
             "warning: {variable} is set, and overrides the file"
         ));
+    } else if let Some(origin) = home.service_override(name) {
+        notice(format_args!(
+            "warning: the service was started with {origin}, which overrides the file; change or remove it there"
+        ));
     }
     // The value as the node reads it, without credentials.
     let saved = match home.settings(&Sources::default()) {
@@ -146,7 +150,12 @@ fn show(home: &Home, set: &Set, origin: bool, output: &Output) -> Result<Done, F
             value,
             origin: from,
         } = setting;
-        let answer = json!({"key": name, "value": value, "origin": from.to_string()});
+        let mut answer = json!({"key": name, "value": value, "origin": from.to_string()});
+        let mut from = from.to_string();
+        if let Some((origin, fields)) = home.service_override(name).zip(answer.as_object_mut()) {
+            from += &format!("; the service sets {origin}");
+            fields.insert("service".to_owned(), origin.into());
+        }
         output.answer(&answer, |_| {
             let value = value.as_deref().unwrap_or("(none)");
             match origin {

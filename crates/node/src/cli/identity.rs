@@ -3,7 +3,7 @@
 use overlane_core::identity::{Account, AccountKey};
 use overlane_core::{Fault, NetworkId};
 use overlane_node::api::Identity;
-use overlane_node::home::{Config, DelegatedKey, Home, Sources};
+use overlane_node::home::{Config, DelegatedKey, Home, KeyLock, Sources};
 use overlane_node::membership::MembershipError;
 use serde::Serialize;
 use zeroize::Zeroizing;
@@ -36,7 +36,11 @@ pub(super) fn init(home: &Home, init: &Init, output: &Output) -> Result<Done, Fa
         store: init.store.unwrap_or(default.store),
         ..default
     };
-    let lock = init.lock.given()?;
+    let lock = match init.lock.given()? {
+        // A supervisor runs this before each start, with the node's environment.
+        KeyLock::Open if init.if_missing => configured_lock(&config::config(home)?)?,
+        lock => lock,
+    };
     let key = match &init.delegated_by {
         Some(account) => {
             let key = DelegatedKey::new(account.parse::<AccountKey>()?)?;
@@ -83,6 +87,27 @@ pub(super) fn init(home: &Home, init: &Init, output: &Output) -> Result<Done, Fa
         text
     })?;
     Ok(Done::Yes)
+}
+
+/// The secret that the configuration names, to seal a new key with.
+pub(super) fn configured_lock(config: &Config) -> Result<KeyLock, Failure> {
+    Ok(match (&config.key.passphrase_file, &config.key.file) {
+        (Some(path), _) => KeyLock::read_passphrase(path)?,
+        (None, Some(path)) => KeyLock::read_key_file(path)?,
+        (None, None) => KeyLock::Open,
+    })
+}
+
+/// Stores without a key belong to an account whose key is missing. That account must never be replaced.
+pub(super) fn refuse_orphaned_stores(home: &Home) -> Result<(), Failure> {
+    if !home.store_path().exists() {
+        return Ok(());
+    }
+    home.require_account().map_err(|error| {
+        Failure::from(error)
+            .and("it has stores but no key")
+            .with_remedy("put its account.key back, or choose another home")
+    })
 }
 
 /// A new account.

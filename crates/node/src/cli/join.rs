@@ -151,7 +151,14 @@ pub(super) fn save_name(home: &Home, ticket: &Ticket, running: bool, output: &Ou
             let contacts = names::load(&home)?;
             ask(async { Ok(contacts.add_from(ticket, known).await?) })?;
         }
-        if names::load(home)?.list().get(ticket.did).is_some() {
+        let list = names::load(home)?.list();
+        if list.get(ticket.did).is_some() {
+            return Ok(());
+        }
+        if list.passes_to_owner(&name) {
+            notice(format_args!(
+                "note: {name} names the former owner until this node links to a new owner of that name"
+            ));
             return Ok(());
         }
         let message = format!("{name} already identifies another node");

@@ -1,9 +1,11 @@
 //! `member`: the members and administrators of a private overlay.
 
-use overlane_node::api::{Client, ClientError, MemberReport, OverlayReport, instant};
+use overlane_node::api::{
+    Client, ClientError, InvitationReport, MemberReport, OverlayReport, counted, instant,
+};
 use overlane_node::home::{Home, Sources};
-use overlane_node::membership::MembershipError;
-use serde_json::json;
+use overlane_node::membership::{Invitation, MembershipError};
+use serde_json::{Value, json};
 
 use super::args::Member;
 use super::contacts::tags_column;
@@ -65,6 +67,40 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
             let report: OverlayReport =
                 request::post(home, "/v1/overlay/revoke", &json!({"id": id}))?;
             output.answer(&report, |_| format!("revoked invitation {}", id.trim()))?;
+        }
+        Member::Extend { id, expires, uses } => {
+            let (id, lifetime_ms) = (
+                invitation_id(id)?,
+                u64::try_from(expires.as_millis()).unwrap_or(u64::MAX),
+            );
+            let body = json!({"id": id, "lifetime_ms": lifetime_ms, "uses": uses});
+            let report: OverlayReport = request::post(home, "/v1/overlay/extend", &body)?;
+            output.answer(&report, |report| {
+                Text::from_iter(
+                    report
+                        .invitations
+                        .iter()
+                        .filter(|issued| issued.id == id)
+                        .map(invitation_row),
+                )
+            })?;
+        }
+        Member::Adopt { id, tags } => {
+            let id = invitation_id(id)?;
+            let report: Value =
+                request::post(home, "/v1/overlay/adopt", &json!({"id": id, "tags": tags}))?;
+            let members = counted(
+                report
+                    .get("members")
+                    .and_then(Value::as_u64)
+                    .unwrap_or_default(),
+                "member",
+            );
+            output.answer(&report, |_| {
+                format!(
+                    "adopted ticket {id} with {members} so far; the others follow when they link"
+                )
+            })?;
         }
         Member::Leave => {
             let owner = home.leave_overlay()?.to_string();
@@ -168,12 +204,45 @@ fn details(member: &MemberReport, report: &OverlayReport) -> String {
     let tags = tags_column(&member.tags);
     let claim =
         claim_column((member.claimed_name.as_ref()).filter(|_| member.claimed_name != member.name));
-    format!("  {seen:width$}  version {version:6}  backlog {backlog}{tags}{claim}")
+    let is_unknown = |id: &&String| {
+        member.name.is_none() && report.invitations.iter().all(|issued| issued.id != **id)
+    };
+    let ticket = member
+        .ticket
+        .as_ref()
+        .filter(is_unknown)
+        .map(|id| format!("  ticket {id}"))
+        .unwrap_or_default();
+    format!("  {seen:width$}  version {version:6}  backlog {backlog}{tags}{claim}{ticket}")
 }
 
 fn claim_column(name: Option<&String>) -> String {
     name.map(|name| format!("  calls itself {name}"))
         .unwrap_or_default()
+}
+
+/// The id of an invitation that is given as its id or as its ticket.
+fn invitation_id(text: &str) -> Result<String, Failure> {
+    let text = super::tickets::unwrapped(text);
+    Ok(match Invitation::is_invitation(&text) {
+        true => text.parse::<Invitation>()?.id().to_string(),
+        false => text.to_lowercase(),
+    })
+}
+
+fn invitation_row(issued: &InvitationReport) -> String {
+    let (id, used, uses) = (&issued.id, issued.admitted.len(), issued.uses);
+    let (state, expiry) = match issued.expires_ms {
+        0 => ("closed", "closed by a restore".to_owned()),
+        at_ms => (
+            issued.state.as_str(),
+            format!("valid until {}", instant(at_ms)),
+        ),
+    };
+    let confined = if issued.confined { ", confined" } else { "" };
+    let shared = if issued.shared { ", shared" } else { "" };
+    let tags = tags_column(&issued.tags);
+    format!("invitation {id}  {state:<7}  {used} of {uses} uses, {expiry}{shared}{confined}{tags}")
 }
 
 fn describe(report: &OverlayReport) -> Text {
@@ -198,18 +267,7 @@ fn describe(report: &OverlayReport) -> Text {
             details(it, report)
         )
     }));
-    lines.extend(report.invitations.iter().map(|it| {
-        let (used, expiry) = (it.admitted.len(), instant(it.expires_ms));
-        let confined = if it.confined { ", confined" } else { "" };
-        let shared = if it.shared { ", shared" } else { "" };
-        format!(
-            "invitation {}  {:<7}  {used} of {} uses, valid until {expiry}{shared}{confined}{}",
-            it.id,
-            it.state,
-            it.uses,
-            tags_column(&it.tags)
-        )
-    }));
+    lines.extend(report.invitations.iter().map(invitation_row));
     lines.extend(
         report
             .recovery_key

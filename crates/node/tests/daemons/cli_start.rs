@@ -1,6 +1,7 @@
 //! `start`, names in tickets, `config set`, and the manual's configuration examples.
 
 mod fleet;
+mod operations;
 mod teams;
 
 use std::fs;

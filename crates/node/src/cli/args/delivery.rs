@@ -153,6 +153,31 @@ pub(in crate::cli) enum Outbox {
         #[arg(long, value_name = "PEER", conflicts_with = "id")]
         to: Option<String>,
     },
+    /// Print the bodies of the pending and expired messages to a node, in order, without changing them
+    ///
+    /// Each message is one line, with control characters escaped. --json gives the exact bodies.
+    #[command(after_help = "Example: overlane outbox read --to collector --json")]
+    Read {
+        /// Their destination
+        #[arg(long, value_name = "PEER")]
+        to: String,
+    },
+    /// Send the pending and expired messages of one node to another instead, in order
+    ///
+    /// They get new ids, and follow what was already sent to the new destination. It is safe to repeat. Exit code 1 if
+    /// it left out messages that may have arrived.
+    #[command(after_help = "Example: overlane outbox move --from collector-old --to collector")]
+    Move {
+        /// The old destination
+        #[arg(long, value_name = "PEER")]
+        from: String,
+        /// The new destination
+        #[arg(long, value_name = "PEER")]
+        to: String,
+        /// Also those that may have reached the old destination
+        #[arg(long)]
+        unconfirmed: bool,
+    },
     /// Send expired or unconfirmed messages again, as new messages
     #[command(after_help = "Example: overlane outbox retry ID
          overlane outbox retry --to ben

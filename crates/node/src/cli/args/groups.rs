@@ -191,6 +191,9 @@ pub(in crate::cli) struct Post {
     /// Post each line separately, as soon as it is read
     #[arg(long)]
     pub(in crate::cli) lines: bool,
+    /// With --lines: how long to wait for a node that stops or restarts meanwhile; 0 does not wait
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "60s", requires = "lines")]
+    pub(in crate::cli) reconnect: Duration,
     /// Idempotency key: for 7 days, repeating this command creates no second post
     ///
     /// With --lines, line N gets the key KEY:N, so the same input can be posted again after a failure.

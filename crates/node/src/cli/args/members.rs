@@ -97,6 +97,31 @@ pub(in crate::cli) enum Member {
         /// The invitation's id, as `overlane member list` shows it
         id: String,
     },
+    /// Extend an invitation, or reopen one that has expired or that a restore has closed
+    ///
+    /// The ticket stays the same, so devices that enrol with it need no change. Removed accounts stay out.
+    #[command(after_help = "Example: overlane member extend 3fa85f6457174562 --expires 365d")]
+    Extend {
+        /// The invitation's id, as `overlane member list` shows it, or its ticket
+        id: String,
+        /// How long it is valid from now; at most 365d
+        #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+        expires: Duration,
+        /// How many accounts it admits in all [default: unchanged]
+        #[arg(long, value_name = "NUMBER")]
+        uses: Option<u32>,
+    },
+    /// Name and tag the members that joined with a former owner's shared ticket
+    ///
+    /// It applies to those that have linked to this node, and to the others when they do. It admits nobody.
+    #[command(after_help = "Example: overlane member adopt 3fa85f6457174562 --tag sensor")]
+    Adopt {
+        /// The ticket, or its id, which `overlane member list` shows for each member without a name
+        id: String,
+        /// A tag for each of them; repeatable
+        #[arg(long = "tag", value_name = "TAG")]
+        tags: Vec<String>,
+    },
     /// Leave the private overlay and make this node an open one again
     ///
     /// The node must be stopped. Its account stays on the owner's list until the owner removes it.

@@ -46,7 +46,8 @@ pub(in crate::cli) struct Run {
 pub(in crate::cli) struct Enrol {
     /// First join with the ticket in OVERLANE_TICKET or OVERLANE_TICKET_FILE, or own a private overlay if OVERLANE_PRIVATE is true
     ///
-    /// This is for services and containers. Each ticket is applied once, so it can stay in place.
+    /// This is for services and containers. It creates a missing home, and records its variables and flags in
+    /// config.toml. Each ticket is applied once, so it can stay in place.
     #[arg(long)]
     pub(in crate::cli) enrol: bool,
     /// With --enrol: the ticket, instead of those variables
@@ -55,6 +56,9 @@ pub(in crate::cli) struct Enrol {
     /// With --enrol: own a private overlay
     #[arg(long, requires = "enrol")]
     pub(in crate::cli) private: bool,
+    /// With --enrol: refuse to run as an open node, as after a mistake in the environment
+    #[arg(long, requires = "enrol")]
+    pub(in crate::cli) require_private: bool,
 }
 
 /// Configuration overrides.

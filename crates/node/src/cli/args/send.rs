@@ -50,12 +50,15 @@ pub(in crate::cli) struct Send {
     /// Send each line of standard input as a message; exit code 0 once all are accepted
     #[arg(long, conflicts_with_all = SINGLE, conflicts_with_all = ["text", "file", "receipt", "receipt_file"])]
     pub(in crate::cli) lines: bool,
+    /// With --lines: how long to wait for a node that stops or restarts meanwhile; 0 does not wait
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "60s", requires = "lines")]
+    pub(in crate::cli) reconnect: Duration,
     /// Idempotency key: for 7 days, repeating this send creates no second message
     ///
     /// With --lines, line N gets the key KEY:N, so the same input can be sent again after a failure.
     #[arg(long, value_name = "KEY", conflicts_with_all = SINGLE)]
     pub(in crate::cli) id: Option<String>,
-    /// Give up after this long, such as 90s or 12h; at most 30d [default: 7d]
+    /// Give up after this long, such as 90s or 12h; at most 30d [default: outbox.ttl_ms, usually 7d]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, conflicts_with_all = SINGLE)]
     pub(in crate::cli) ttl: Option<Duration>,
     /// A label that the recipient can filter by (at most 64 bytes)

@@ -1,7 +1,8 @@
 //! Submits lines of input in batches, for `send --lines` and `group post --lines`.
 //!
 //! Reading, accepting and delivering overlap, but only one batch is being accepted at a time. So
-//! the accepted lines are always a prefix of the input.
+//! the accepted lines are always a prefix of the input. If the node restarts, the batch is submitted again,
+//! unless that could double it.
 
 use std::io::BufRead;
 use std::time::{Duration, Instant};
@@ -9,6 +10,7 @@ use std::time::{Duration, Instant};
 use axum::body::Bytes;
 use indicatif::ProgressBar;
 use overlane_node::api::{ClientError, counted};
+use overlane_node::delivery::REMEMBERED_MS;
 
 use super::send::{UNCERTAIN, not_accepted};
 use super::stdin::InputLines;
@@ -17,6 +19,20 @@ use crate::cli::output::{Failure, Output};
 
 /// The pause before a full destination is tried again.
 const FULL_PAUSE: Duration = Duration::from_millis(20);
+
+/// The pause before a node that has stopped is tried again.
+const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
+
+/// The codes of a node that is stopping, stopped or not yet active.
+const NODE_AWAY: [&str; 7] = [
+    "api/not_running",
+    "api/broken",
+    "api/stopping",
+    "api/standby",
+    "node/closed",
+    "group/closed",
+    UNCERTAIN,
+];
 
 /// Where lines go.
 pub(in crate::cli) trait Destination {
@@ -39,6 +55,9 @@ pub(in crate::cli) trait Destination {
 
     async fn backlog(&mut self) -> Result<Self::Backlog, ClientError>;
 
+    /// Whether the node recognises a batch that it has accepted before.
+    fn can_repeat(&self) -> bool;
+
     /// The failure of a batch.
     fn failure(error: ClientError) -> Failure {
         not_accepted(error)
@@ -60,6 +79,8 @@ struct Stall<B> {
 pub(in crate::cli) struct Import {
     /// How long a full destination may make no progress.
     wait: Duration,
+    /// How long the node may be away.
+    reconnect: Duration,
     accepted: u64,
     /// Lines after the accepted ones that may have been accepted too.
     uncertain: usize,
@@ -68,9 +89,16 @@ pub(in crate::cli) struct Import {
 }
 
 impl Import {
-    pub(in crate::cli) fn new(wait: Duration, is_typed: bool, output: &Output) -> Self {
+    pub(in crate::cli) fn new(
+        wait: Duration,
+        reconnect: Duration,
+        is_typed: bool,
+        output: &Output,
+    ) -> Self {
         Self {
             wait,
+            // The node remembers a batch for no longer.
+            reconnect: reconnect.min(Duration::from_millis(REMEMBERED_MS)),
             accepted: 0,
             uncertain: 0,
             progress: match output.json || is_typed {
@@ -91,10 +119,7 @@ impl Import {
         while let Some(mut chunk) = input.next().await? {
             while !chunk.is_empty() {
                 let (lines, bytes) = first_lines::<D>(&chunk, limit);
-                match destination
-                    .submit(chunk.slice(..bytes), self.accepted + 1)
-                    .await
-                {
+                match self.submit(destination, chunk.slice(..bytes), lines).await {
                     Ok(()) => {
                         (chunk, limit, stall) =
                             (chunk.slice(bytes..), D::BATCH_LINES.min(limit * 2), None);
@@ -102,21 +127,55 @@ impl Import {
                         self.progress
                             .set_message(format!("accepted {}", counted(self.accepted, "line")));
                     }
-                    Err(error) if error.code() != D::FULL => {
-                        let failure = D::failure(error);
-                        self.uncertain = lines * usize::from(D::is_uncertain(failure.code()));
-                        return Err(failure);
-                    }
+                    Err(failure) if failure.code() != D::FULL => return Err(failure),
                     Err(_) if lines > 1 => limit = lines / 2,
                     Err(_) if self.is_draining(destination, &mut stall).await? => {
                         tokio::time::sleep(FULL_PAUSE).await
                     }
-                    Err(error) => return Err(failed(error)),
+                    Err(failure) => return Err(failure),
                 }
             }
         }
         self.progress.finish_and_clear();
         Ok(())
+    }
+
+    /// Submits one batch, waiting for a node that is away.
+    async fn submit<D: Destination>(
+        &mut self,
+        destination: &mut D,
+        batch: Bytes,
+        lines: usize,
+    ) -> Result<(), Failure> {
+        // `doubt` is the first failure after which the batch may have been accepted.
+        let (mut away_since, mut doubt) = (None::<Instant>, None::<Failure>);
+        loop {
+            let failure = match destination.submit(batch.clone(), self.accepted + 1).await {
+                Ok(()) => return Ok(()),
+                Err(error) if error.code() == D::FULL => return Err(failed(error)),
+                Err(error) => D::failure(error),
+            };
+            // A node that stops while it answers has accepted the batch.
+            let is_uncertain = D::is_uncertain(failure.code()) || failure.code() == "api/stopping";
+            let is_first = away_since.is_none();
+            let waits = NODE_AWAY.contains(&failure.code())
+                && (!is_uncertain || destination.can_repeat())
+                && away_since.get_or_insert_with(Instant::now).elapsed() < self.reconnect;
+            if !waits {
+                self.uncertain = lines * usize::from(is_uncertain || doubt.is_some());
+                return Err(doubt.unwrap_or(failure));
+            }
+            if is_first {
+                let limit = self.reconnect;
+                self.progress.suspend(|| {
+                    notice(format_args!(
+                        "the node does not answer; waiting up to {limit:?} for it"
+                    ))
+                });
+            }
+            doubt = doubt.or(is_uncertain.then_some(failure));
+            tokio::time::sleep(RECONNECT_PAUSE).await;
+        }
     }
 
     /// Whether the backlog has changed within `--wait`.
@@ -125,7 +184,14 @@ impl Import {
         destination: &mut D,
         stall: &mut Option<Stall<D::Backlog>>,
     ) -> Result<bool, Failure> {
-        let backlog = destination.backlog().await.map_err(failed)?;
+        let backlog = match destination.backlog().await {
+            // The next submission waits for the node.
+            Err(error) if NODE_AWAY.contains(&error.code()) => {
+                *stall = None;
+                return Ok(true);
+            }
+            backlog => backlog.map_err(failed)?,
+        };
         stall.take_if(|stall| stall.backlog != backlog);
         let since = Instant::now();
         let draining = stall

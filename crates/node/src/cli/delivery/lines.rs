@@ -31,6 +31,8 @@ struct Sender<'a> {
     args: &'a Send,
     connection: Connection,
     totals: Totals,
+    /// The name under which the node recognises a repeated batch, unless the lines have keys.
+    pipe: Option<String>,
 }
 
 pub(in crate::cli) fn send_lines(
@@ -38,9 +40,17 @@ pub(in crate::cli) fn send_lines(
     args: &Send,
     output: &Output,
 ) -> Result<Done, Failure> {
-    let mut import = Import::new(args.wait, std::io::stdin().is_terminal(), output);
+    let mut import = Import::new(
+        args.wait,
+        args.reconnect,
+        std::io::stdin().is_terminal(),
+        output,
+    );
+    let mut name = [0; 16];
+    crate::cli::identity::random(&mut name)?;
     let mut sender = Sender {
         args,
+        pipe: args.id.is_none().then(|| hex::encode(name)),
         connection: Client::of(home).connection(),
         totals: Totals::default(),
     };
@@ -73,7 +83,16 @@ pub(in crate::cli) fn send_lines(
 impl Sender<'_> {
     async fn run(&mut self, import: &mut Import) -> Result<(), Failure> {
         // An empty batch checks the node and the destination before any input is consumed.
-        self.submit(Bytes::new(), 1).await.map_err(failed)?;
+        let mut checked = self.submit(Bytes::new(), 1).await;
+        if checked
+            .as_ref()
+            .is_err_and(|error| error.code() == "api/bad_request")
+            && self.pipe.take().is_some()
+        {
+            // A node before 0.5.0 has no pipes.
+            checked = self.submit(Bytes::new(), 1).await;
+        }
+        checked.map_err(failed)?;
         let verbatim = super::behaves_as_0_2(&mut self.connection).await;
         import
             .run(self, InputLines::of(std::io::stdin(), verbatim))
@@ -111,13 +130,21 @@ impl Destination for Sender<'_> {
     type Backlog = Option<(String, Option<u64>)>;
 
     async fn submit(&mut self, lines: Bytes, first: u64) -> Result<(), ClientError> {
-        let call = request("/v1/messages/batch", self.args).param("first", first);
+        let call = request("/v1/messages/batch", self.args)
+            .param("first", first)
+            .optional("pipe", self.pipe.as_ref());
         let mut batch: BatchAccepted = self.connection.send(call.lines(lines)).await?;
         self.totals.accepted += batch.accepted;
-        self.totals.duplicates += batch.duplicates;
+        if self.pipe.is_none() {
+            self.totals.duplicates += batch.duplicates;
+        }
         self.totals.unconfirmed += batch.unconfirmed;
         self.totals.last_id = batch.ids.pop();
         Ok(())
+    }
+
+    fn can_repeat(&self) -> bool {
+        self.pipe.is_some() || self.args.id.is_some()
     }
 
     async fn backlog(&mut self) -> Result<Self::Backlog, ClientError> {

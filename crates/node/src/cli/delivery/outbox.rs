@@ -1,11 +1,13 @@
-//! `outbox list | show | cancel | retry`.
+//! `outbox list | show | read | cancel | retry | move`.
 
 use std::io::IsTerminal;
 use std::time::Duration;
 
 use axum::http::Method;
 use indicatif::ProgressBar;
-use overlane_node::api::delivery::{MessageStatus, OutboxList, OutboxTally};
+use overlane_node::api::delivery::{
+    BacklogEntry, BacklogPage, MessageStatus, OutboxList, OutboxTally,
+};
 use overlane_node::api::{Call, Client, Connection, counted, instant};
 use overlane_node::delivery::{BACKLOG_FULL, BEHIND_SHARED, MessageId, REFUSED};
 use overlane_node::home::Home;
@@ -96,23 +98,68 @@ pub(in crate::cli) fn outbox(home: &Home, args: &Outbox, output: &Output) -> Res
                 let call = Call::post("/v1/outbox/retry").param("unconfirmed", unconfirmed);
                 let call = call.optional("to", to.as_ref());
                 let tally = tally(&mut connection, call, "retrying", output).await?;
-                output.answer(&tally, |tally| {
-                    let text = format!("retried {}", counted(tally.messages, "message"));
-                    match (tally.unconfirmed, *unconfirmed) {
-                        (0, _) => text,
-                        (count, true) => format!("{text}; {count} may arrive twice"),
-                        (count, false) => format!(
-                            "{text}; left out {count} that may have arrived: add --unconfirmed to risk duplicates"
-                        ),
-                    }
-                })?;
-                if tally.unconfirmed > 0 && !unconfirmed {
-                    return Ok(Done::No);
-                }
+                return report_resent("retried", &tally, *unconfirmed, output);
+            }
+            Outbox::Read { to } => read(&mut connection, to, output).await?,
+            Outbox::Move {
+                from,
+                to,
+                unconfirmed,
+            } => {
+                let call = Call::post("/v1/backlog/move")
+                    .param("from", from)
+                    .param("to", to);
+                let call = call.param("unconfirmed", unconfirmed);
+                let tally = tally(&mut connection, call, "moving", output).await?;
+                return report_resent("moved", &tally, *unconfirmed, output);
             }
         }
         Ok(Done::Yes)
     })
+}
+
+fn report_resent(
+    verb: &str,
+    tally: &OutboxTally,
+    unconfirmed: bool,
+    output: &Output,
+) -> Result<Done, Failure> {
+    output.answer(tally, |tally| {
+        let text = format!("{verb} {}", counted(tally.messages, "message"));
+        match (tally.unconfirmed, unconfirmed) {
+            (0, _) => text,
+            (count, true) => format!("{text}; {count} may arrive twice"),
+            (count, false) => format!(
+                "{text}; left out {count} that may have arrived: add --unconfirmed to risk duplicates"
+            ),
+        }
+    })?;
+    Ok(if tally.unconfirmed == 0 || unconfirmed {
+        Done::Yes
+    } else {
+        Done::No
+    })
+}
+
+async fn read(connection: &mut Connection, to: &str, output: &Output) -> Result<(), Failure> {
+    let body = |entry: &BacklogEntry| {
+        entry
+            .text
+            .clone()
+            .unwrap_or_else(|| format!("({} is binary; use --json)", entry.id))
+    };
+    let mut after = None;
+    loop {
+        let call = Call::post("/v1/backlog/read")
+            .param("to", to)
+            .optional("after", after);
+        let mut page: BacklogPage = connection.send(call).await.map_err(failed)?;
+        output.named_answers(&page.messages, serde_json::to_vec, body)?;
+        let Some(last) = page.messages.pop() else {
+            return Ok(());
+        };
+        after = Some(last.id);
+    }
 }
 
 /// Makes a call for a whole destination, which can take seconds.

@@ -110,7 +110,7 @@ fn restored(home: &Home, review: &RestoreReview, has_groups: bool, output: &Outp
     steps.collect()
 }
 
-/// A member that joined after the backup returns with the roster, but its name and tags do not.
+/// A member that joined after the backup regains its name and tags only if it proves a shared ticket of that backup.
 fn untagged(home: &Home, output: &Output) -> Option<Step> {
     let members = members::load(home, true).ok()?.members;
     let uses_tags = members.iter().any(|it| !it.tags.is_empty());
@@ -123,7 +123,7 @@ fn untagged(home: &Home, output: &Output) -> Option<Step> {
         Step::good("tags", "look for tags that a restore has lost", found).but(
             Finding::Warning,
             "`send --tag` leaves them out; tags given since the backup are lost",
-            format!("`{overlane} contact tag DID TAG`; when all is right, `{overlane} restore --confirm`"),
+            format!("`{overlane} contact tag DID TAG` or `member adopt`; when all is right, `{overlane} restore --confirm`"),
         )
     })
 }

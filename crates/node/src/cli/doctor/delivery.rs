@@ -9,7 +9,7 @@ use super::{Finding, Step};
 use crate::cli::depths::{self, backlog, depth, list};
 use crate::cli::explain::{meaning, to_do};
 use crate::cli::members::{REMOVED, cancel_or_readmit};
-use crate::cli::output::{Failure, Output};
+use crate::cli::output::{Failure, Output, span};
 
 const OUTBOX_WARNING_PERCENT: u64 = 80;
 
@@ -95,6 +95,7 @@ fn steps(report: &DeliveryReport, overlane: &str) -> Vec<Step> {
     steps.extend(parked(report, overlane));
     steps.extend(unplaced_mail(report));
     steps.extend(restore_gaps(report));
+    steps.extend(skipped(report));
     steps.extend(undated_expiries(report, overlane));
     steps.extend(rollbacks(report, overlane));
     steps
@@ -325,6 +326,26 @@ fn restore_gaps(report: &DeliveryReport) -> Option<Step> {
                    (a rollback or a repair has the same effect)";
     let next = "ask the senders for any that were not processed".to_owned();
     Some(step.but(Finding::Warning, meaning, next))
+}
+
+fn skipped(report: &DeliveryReport) -> Option<Step> {
+    let senders = report.skipped.iter().map(|skip| {
+        format!(
+            "up to {} from {}, noticed {} ago",
+            counted(skip.messages, "message"),
+            skip.from,
+            span(skip.age_ms)
+        )
+    });
+    let step = Step::good(
+        "skipped",
+        "look for messages that senders gave up",
+        list(senders, "; "),
+    );
+    let meaning = "they expired, or were cancelled or rejected; they are missing unless their sender has retried them";
+    let next =
+        "on the sender, `overlane outbox list --failed`, then `outbox retry --to PEER`".to_owned();
+    (!report.skipped.is_empty()).then(|| step.but(Finding::Warning, meaning, next))
 }
 
 fn undated_expiries(report: &DeliveryReport, overlane: &str) -> Option<Step> {

@@ -8,6 +8,7 @@ mod access;
 mod consumers;
 mod delivery;
 mod embedded;
+mod fleet;
 mod groups;
 mod leaf;
 mod mail;
@@ -255,6 +256,7 @@ fn whole(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
             steps.extend(damaged);
         }
     }
+    steps.extend(fleet::steps(home, output));
     steps.extend(access::steps(home, output));
     Ok(steps)
 }

@@ -19,6 +19,7 @@ pub(in crate::cli) fn problem_check(home: &Home, output: &Output) -> ProblemChec
         steps.extend(running::steps(&status, &diagnosis(&home), &output));
         super::leaf::adapt(&mut steps, &home, &output);
         steps.push(stopped::disk(&home));
+        steps.extend(super::fleet::steps(&home, &output));
         // A failed mail store is in the status, and must not hide the other problems.
         steps.extend(mail::in_short(&home, &output).into_iter().flatten());
         steps.extend(delivery::of_running(&home, &output).ok()?);

@@ -56,7 +56,12 @@ pub(super) fn post(home: &Home, args: &Post, output: &Output) -> Result<Done, Fa
     let path = args.file.as_deref().unwrap_or(files::STANDARD.as_ref());
     if args.lines {
         let is_typed = args.file.is_none() && std::io::stdin().is_terminal();
-        let mut import = Import::new(args.wait.unwrap_or(LINES_WAIT), is_typed, output);
+        let mut import = Import::new(
+            args.wait.unwrap_or(LINES_WAIT),
+            args.reconnect,
+            is_typed,
+            output,
+        );
         ask(poster.post_lines(&mut import, path)).map_err(|failure| import.with_count(failure))?;
     } else {
         let body = match args.text.as_ref().filter(|text| *text != files::STANDARD) {
@@ -164,6 +169,10 @@ impl Destination for Poster<'_> {
     async fn backlog(&mut self) -> Result<Self::Backlog, ClientError> {
         let report: GroupsReport = self.connection.send(Call::get("/v1/groups")).await?;
         Ok(super::find(report, &self.args.group).map(|group| group.waiting))
+    }
+
+    fn can_repeat(&self) -> bool {
+        self.args.id.is_some()
     }
 
     fn failure(error: ClientError) -> Failure {

@@ -1,4 +1,4 @@
-//! `run --enrol`: takes an unattended node from a fresh home into its overlay, and then runs it.
+//! `run --enrol`: takes an unattended node from an empty directory into its overlay, and then runs it.
 //!
 //! Invariants: a node that was given a ticket or told to be private never runs before that is saved.
 //! Once a node is enrolled, no fault of its ticket keeps it from running.
@@ -7,14 +7,14 @@ use std::path::{Path, PathBuf};
 use std::{env, fs};
 
 use overlane_core::Fault;
-use overlane_node::home::Home;
-use overlane_node::input::TextEncoding;
+use overlane_node::home::{Config, Home, KeyLock, Sources};
+use overlane_node::input::{TextEncoding, parse_boolean, shortened_name};
 
 use crate::cli::args::Run;
 use crate::cli::join::{self, NodeTicket};
 use crate::cli::output::{Done, Failure, Output, notice};
 use crate::cli::tickets::{TICKET_MAX_BYTES, unwrapped};
-use crate::cli::{files, peers, run};
+use crate::cli::{files, identity, peers, run};
 
 /// The home's file with a version and the hash of the ticket that was applied last. Applying that
 /// again would undo an operator's `peer drop`. It needs no flush, as every step can be repeated.
@@ -25,8 +25,15 @@ enum TicketSource {
     File(PathBuf),
 }
 
-pub(in crate::cli) fn serve(home: &Home, args: Run, output: &Output) -> Result<Done, Failure> {
-    let ended = enrol(home, &args, output).and_then(|()| run::run(home, args, output));
+pub(in crate::cli) fn serve(home: &Home, mut args: Run, output: &Output) -> Result<Done, Failure> {
+    let name = args.name.clone().or_else(|| variable("OVERLANE_NAME"));
+    if let Some(short) = name.as_deref().and_then(shortened_name) {
+        notice(format_args!(
+            "warning: the node's name is too long, and is shortened to {short}"
+        ));
+        args.name = args.name.and(Some(short));
+    }
+    let ended = prepare(home, &args, output).and_then(|()| run::run(home, args, output));
     ended.map_err(|failure| match failure.code() {
         "node/listen" => transient(&failure),
         _ => failure,
@@ -40,6 +47,71 @@ fn transient(failure: &Failure) -> Failure {
 
 fn usage(message: impl Into<String>) -> Failure {
     Failure::new("cli/usage", Fault::Usage, message)
+}
+
+fn prepare(home: &Home, args: &Run, output: &Output) -> Result<(), Failure> {
+    let sources = args.sources();
+    if !home.is_initialised()? {
+        create(home, &home.settings(&sources)?.config)?;
+    }
+    let recorded = home.record_settings(&sources);
+    let settings = home.settings(&sources)?;
+    if let Err(error) = recorded {
+        notice(format_args!(
+            "warning: the settings are not recorded, so other commands and backups lack them: {error}"
+        ));
+    }
+    let key = &settings.config.key;
+    if (key.file.is_some() || key.passphrase_file.is_some())
+        && matches!(home.configured_key_lock(key), Ok(KeyLock::Open))
+    {
+        notice(format_args!(
+            "warning: the key is not encrypted with the configured secret; see `{} key seal --help`",
+            output.overlane
+        ));
+    }
+    enrol(home, args, output)?;
+    refuse_open(home, args)
+}
+
+fn create(home: &Home, config: &Config) -> Result<(), Failure> {
+    identity::refuse_orphaned_stores(home)?;
+    let is_missing = config
+        .key
+        .passphrase_file
+        .iter()
+        .chain(&config.key.file)
+        .any(|path| !path.exists());
+    let key_lock = identity::configured_lock(config).map_err(|failure| {
+        if is_missing {
+            transient(&failure)
+        } else {
+            failure
+        }
+    })?;
+    Ok(home.init(&identity::new_account()?, &Config::default(), &key_lock)?)
+}
+
+/// Stops a node that would be open although it was meant to be private.
+fn refuse_open(home: &Home, args: &Run) -> Result<(), Failure> {
+    let is_first_boot = !home.store_path().exists() && !home.is_in_postgres()?;
+    let misspelt = env::vars_os().find_map(|(name, _)| {
+        let name = name.to_string_lossy();
+        Sources::misspelt_enrolment(&name)
+            .map(|meant| format!("{name:?} is not a known variable; did you mean {meant}?"))
+    });
+    let cause = match misspelt {
+        Some(cause) if is_first_boot || args.enrol.require_private => cause,
+        _ if args.enrol.require_private => {
+            "it has neither OVERLANE_PRIVATE=true nor a private overlay's ticket".to_owned()
+        }
+        _ => return Ok(()),
+    };
+    if home.membership(&home.settings(&args.sources())?)?.is_some() {
+        return Ok(());
+    }
+    let remedy = "correct the environment; its file needs plain NAME=VALUE lines, without `export` or a byte-order mark";
+    Err(usage(format!("the node would be open to anyone: {cause}")).with_remedy(remedy))
 }
 
 fn enrol(home: &Home, args: &Run, output: &Output) -> Result<(), Failure> {
@@ -113,14 +185,12 @@ fn variable(name: &str) -> Option<String> {
 }
 
 fn is_private_by_environment() -> Result<bool, Failure> {
-    match &*variable("OVERLANE_PRIVATE")
-        .unwrap_or_default()
-        .to_lowercase()
-    {
-        "true" | "yes" | "1" => Ok(true),
-        "false" | "no" | "0" | "" => Ok(false),
-        _ => Err(usage("OVERLANE_PRIVATE must be true or false")),
-    }
+    let text = variable("OVERLANE_PRIVATE").filter(|text| !text.is_empty());
+    text.map_or(Ok(false), |text| parse_boolean(&text))
+        .map_err(|_| {
+            usage("OVERLANE_PRIVATE must be true or false")
+                .with_remedy("correct it; a comment needs a line of its own")
+        })
 }
 
 impl TicketSource {

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use overlane_core::Fault;
 use overlane_node::api::{Client, ModeName, StatusReport};
 use overlane_node::contacts::valid_name;
-use overlane_node::home::{Config, Home, KeyLock, Sources};
+use overlane_node::home::{Config, Home, Sources};
 use overlane_node::link::http::NodeUrl;
 use serde::Serialize;
 
@@ -175,14 +175,8 @@ impl Steps<'_> {
     }
 
     fn create(&self) -> Result<(), Failure> {
-        // Stores without a key belong to an account whose key is missing. Never replace that account.
-        if self.home.store_path().exists() {
-            let failure = self.home.require_account().map_err(Failure::from);
-            failure.map_err(|it| {
-                it.and("it has stores but no key")
-                    .with_remedy("put its account.key back, or choose another home")
-            })?;
-        }
+        identity::refuse_orphaned_stores(self.home)?;
+        let key_lock = identity::configured_lock(&config(self.home)?)?;
         let mut config = Config::default();
         let mut inviter_ports = Vec::new();
         if let Some(NodeTicket { node, .. }) = self.ticket {
@@ -200,7 +194,7 @@ impl Steps<'_> {
             }
         };
         let account = identity::new_account()?;
-        Ok(self.home.init(&account, &config, &KeyLock::Open)?)
+        Ok(self.home.init(&account, &config, &key_lock)?)
     }
 
     fn make_private(&self, is_running: bool) -> Result<(), Failure> {

@@ -1,0 +1,88 @@
+//! What a collector knows about devices that cannot join: refusals, and shared tickets near or past their end.
+
+use std::collections::BTreeMap;
+
+use overlane_node::api::{InvitationReport, RefusedNodeReport, counted, instant};
+use overlane_node::home::Home;
+
+use super::{Finding, Step};
+use crate::cli::args::DAY_MS;
+use crate::cli::depths::list;
+use crate::cli::explain::to_do;
+use crate::cli::members::{self, REMOVED};
+use crate::cli::output::Output;
+use crate::cli::replay::now;
+
+pub(super) fn steps(home: &Home, output: &Output) -> Vec<Step> {
+    // The overlay's own step reports a failure.
+    let Ok(report) = members::report(home) else {
+        return Vec::new();
+    };
+    let (overlane, now_ms) = (&output.overlane, now().wall_ms);
+    let mut by_code = BTreeMap::<&str, Vec<_>>::new();
+    for node in report
+        .refused
+        .iter()
+        .filter(|node| now_ms.saturating_sub(node.at_ms) < DAY_MS)
+    {
+        by_code.entry(&node.error).or_default().push(node);
+    }
+    let refusals = by_code
+        .into_iter()
+        .map(|(code, nodes)| refused(code, &nodes, overlane));
+    refusals
+        .chain(
+            report
+                .invitations
+                .iter()
+                .filter_map(|issued| ticket(issued, overlane)),
+        )
+        .collect()
+}
+
+fn refused(code: &str, nodes: &[&RefusedNodeReport], overlane: &str) -> Step {
+    let names = nodes.iter().map(|node| match &node.claimed_name {
+        Some(name) => format!("{} (calls itself {name})", node.did),
+        None => node.did.clone(),
+    });
+    let found = format!(
+        "{} with {code}: {}",
+        counted(nodes.len(), "node"),
+        list(names, ", ")
+    );
+    let next = match code {
+        _ if code.starts_with("overlay/invitation_") => Some(format!(
+            "if they are yours, `{overlane} member extend ID --expires 365d` or `member readmit DID`"
+        )),
+        REMOVED | "overlay/not_member" | "overlay/other_overlay" => {
+            Some("if they are yours, stop them or give them a new ticket".to_owned())
+        }
+        _ => to_do(code, overlane),
+    };
+    let meaning = "this node has refused their links in the last day, so their messages wait";
+    Step::good("refused", "look for refused nodes", found).but(Finding::Warning, meaning, next)
+}
+
+fn ticket(issued: &InvitationReport, overlane: &str) -> Option<Step> {
+    let (id, at) = (&issued.id, instant(issued.expires_ms));
+    let (end, meaning) = match issued.warning.as_deref()? {
+        "expiring" => (
+            format!("expires {at}"),
+            "devices that first link after that are refused",
+        ),
+        "closed" => (
+            "was closed by a restore".to_owned(),
+            "new devices are refused; do not reopen it if you revoked it after the backup",
+        ),
+        _ => (format!("expired {at}"), "new devices are refused"),
+    };
+    let next = format!(
+        "`{overlane} member extend {id} --expires 365d`, or `member revoke {id}` if all have joined"
+    );
+    let step = Step::good(
+        "ticket",
+        "check the shared tickets",
+        format!("the shared ticket {id} {end}"),
+    );
+    Some(step.but(Finding::Warning, meaning, next))
+}
