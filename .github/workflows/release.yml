@@ -28,8 +28,10 @@ jobs:
           - name: linux-x86-64
             run: scripts/dist x86_64-unknown-linux-musl
           - name: linux-arm64
+            debian: aarch64-unknown-linux-musl
             run: scripts/dist aarch64-unknown-linux-musl
           - name: linux-armv7
+            debian: armv7-unknown-linux-musleabihf
             run: scripts/dist armv7-unknown-linux-musleabihf && scripts/checks/emulate qemu target/cross/armv7-*/dist/overlane
           - name: macos
             run: scripts/dist aarch64-apple-darwin
@@ -67,6 +69,12 @@ jobs:
       - run: scripts/checks/tools cargo-nextest >>"$GITHUB_PATH"
         if: matrix.name == 'checks'
       - run: ${{ matrix.run }}
+      - name: Build the Debian package for ARM
+        if: matrix.debian
+        run: |
+          apt-get install -y -qq qemu-user
+          scripts/packaging/package --for ${{ matrix.debian }}
+          cp target/release/package/*.deb dist
       - uses: actions/upload-artifact@v4
         if: matrix.name != 'checks'
         with:
