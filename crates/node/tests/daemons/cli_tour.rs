@@ -1,6 +1,8 @@
 //! The documents: the commands of the tutorial, the README and the guides' examples run as printed
 //! and print what is shown; every page is in the book, and every link leads somewhere.
 
+mod collector;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
@@ -197,6 +199,20 @@ fn cli_guide_examples_work_as_printed() {
             "{guide} shows no output"
         );
         run(&blocks);
+    }
+}
+
+/// A package holds no other page, and a registry cannot resolve a relative link.
+#[test]
+fn packaged_readmes_have_no_relative_links() {
+    for path in ["packaging/README.md", "clients/javascript/README.md"] {
+        let page = fs::read_to_string(workspace().join(path)).expect("a page");
+        assert!(
+            page.split("](")
+                .skip(1)
+                .all(|link| link.starts_with("https://")),
+            "{path}"
+        );
     }
 }
 
