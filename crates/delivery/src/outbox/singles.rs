@@ -82,6 +82,8 @@ pub(super) struct Singles {
     absent: bool,
     /// The end of the twins that were sent live since the last start from the oldest message.
     live_twinned_to: u64,
+    /// The end of the twins that were mailed for single transactions. A bundle may go to other holders, so it has its own.
+    pub(super) twinned_to: u64,
     /// Whether `busy` is a twin on its way to the holders.
     twin: bool,
     /// Messages with headers that have a receipt, and until when they wait for a report on those.
@@ -412,7 +414,7 @@ impl Conversation {
     /// one. Returns whether that transaction must wait for it.
     fn mail_twin(&mut self, cx: &mut Context, from: u64, first: u64) -> Stored<bool> {
         let admits = |record: &Record| !record.is_call() && record.is_mailable();
-        if first >= self.tx.twinned_to
+        if first >= self.tx.singles.twinned_to
             && let Some(twin) = self.bundle(cx, from, MAIL_BUNDLE_BYTES, admits)?
         {
             let token = cx.token();
@@ -511,7 +513,7 @@ impl Conversation {
             Input::Result(_, token, ref outcome) => {
                 if let Some((_, span)) = self.tx.singles.busy.take_if(|busy| busy.0 == token) {
                     match (take(&mut self.tx.singles.twin), outcome) {
-                        (true, Outcome::Held(..)) => self.tx.twinned_to = span.end,
+                        (true, Outcome::Held(..)) => self.tx.singles.twinned_to = span.end,
                         (true, _) => self.single_failed(cx, OFFLINE),
                         (false, _) => self.handle_single_result(cx, span, outcome)?,
                     }

@@ -190,8 +190,15 @@ impl Transmitter {
 
     /// Like [`hurry`](Self::hurry), for deposits too.
     pub(super) fn wake(&mut self) {
+        self.forget_twins();
         self.hurry();
         (self.deposit_at_ms, self.deposit_retries) = (None, 0);
+    }
+
+    /// The next mail may reach holders that lack the earlier twins.
+    fn forget_twins(&mut self) {
+        self.twinned_to = 0;
+        self.singles.twinned_to = 0;
     }
 
     pub(super) fn go_offline(&mut self, cx: &Context, problem: &'static str) {
@@ -361,7 +368,7 @@ impl Conversation {
         let Some(index) = self.progress().deposits.iter().position(lost) else {
             return false;
         };
-        self.tx.twinned_to = 0;
+        self.tx.forget_twins();
         let progress = self.progress_mut();
         if progress.capable {
             progress.deposits.truncate(index);

@@ -154,3 +154,18 @@ fn discarded_mail_is_reported_until_its_messages_arrive() {
         );
     }
 }
+
+#[test]
+fn mail_that_is_deposited_again_with_other_holders_keeps_its_headers() {
+    let mut pair = Pair::strangers();
+    (pair.linked, pair.holder) = (false, A);
+    send_with_header(&mut pair);
+    pair.run(2);
+    pair.mails.clear();
+    pair.holder = HOLDER;
+    pair.a.input(Input::Linked(HOLDER));
+    pair.a.input(Input::NotAHolder(B));
+    pair.run(2);
+    pair.fetch(B);
+    assert_eq!(pair.b.drain()[0].header("unit").as_deref(), Some("C"));
+}
