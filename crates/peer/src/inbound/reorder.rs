@@ -108,9 +108,10 @@ impl<T> InboundLanes<T> {
     ) -> Option<(InboundLane, LinkId)> {
         let lane = self.working.remove(&ticket)?;
         let slots = self.lanes.get_mut(&lane)?;
+        // A backlog of verified frames is at the front, so the search starts at the back.
         let slot = slots
             .iter_mut()
-            .find(|slot| matches!(slot.state, State::Working(working) if working == ticket))?;
+            .rfind(|slot| matches!(slot.state, State::Working(working) if working == ticket))?;
         slot.state = State::Ready(outcome);
         Some((lane, slot.link))
     }

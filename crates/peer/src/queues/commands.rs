@@ -48,6 +48,8 @@ impl Peer {
                 self.services.delivery.prepared = None;
                 self.release_withheld(now);
             }
+            // This only counts and traces, so it leaves no work to settle.
+            Action::Consumed(..) => return self.delivery_service(now).handle_action(action),
             action => self.delivery_service(now).handle_action(action),
         }
         self.settle(now);

@@ -49,6 +49,15 @@ pub(super) enum Withdrawn {
     Working,
 }
 
+/// The end of a queue, behind its last running job. All messages that wait for the key are there, because they get
+/// their jobs together. Searching the whole queue for each message would make a burst quadratic.
+fn unstarted(queue: &VecDeque<Waiting>) -> std::ops::RangeFrom<usize> {
+    let last_job = queue
+        .iter()
+        .rposition(|waiting| matches!(waiting.state, State::Working(_)));
+    last_job.map_or(0, |index| index + 1)..
+}
+
 impl SealQueues {
     pub(super) fn is_empty(&self) -> bool {
         self.queues.is_empty()
@@ -76,7 +85,10 @@ impl SealQueues {
         stream: OutKey,
         mut begin: impl FnMut(SendId, Box<Outgoing>) -> SealTicket,
     ) {
-        for waiting in self.queues.get_mut(&stream).into_iter().flatten() {
+        let Some(queue) = self.queues.get_mut(&stream) else {
+            return;
+        };
+        for waiting in queue.range_mut(unstarted(queue)) {
             // A placeholder that is overwritten at once. No job has this ticket.
             let state = std::mem::replace(&mut waiting.state, State::Working(SealTicket(u64::MAX)));
             waiting.state = match state {
@@ -95,23 +107,26 @@ impl SealQueues {
         let Some(queue) = self.queues.get_mut(&stream) else {
             return Vec::new();
         };
-        let (mut taken, mut kept) = (Vec::new(), VecDeque::new());
-        for waiting in std::mem::take(queue) {
+        let mut taken = Vec::new();
+        for waiting in queue.split_off(unstarted(queue).start) {
             match waiting.state {
                 State::NoKey(outgoing) if outgoing.in_session => {
                     taken.push((waiting.id, *outgoing))
                 }
-                state => kept.push_back(Waiting { state, ..waiting }),
+                state => queue.push_back(Waiting { state, ..waiting }),
             }
         }
-        *queue = kept;
         taken
     }
 
     /// Whether a message of this stream waits for its destination's key.
     pub(super) fn waits(&self, stream: OutKey) -> bool {
-        let mut queue = self.queues.get(&stream).into_iter().flatten();
-        queue.any(|waiting| matches!(waiting.state, State::NoKey(_)))
+        let mut tail = self
+            .queues
+            .get(&stream)
+            .into_iter()
+            .flat_map(|queue| queue.range(unstarted(queue)));
+        tail.any(|waiting| matches!(waiting.state, State::NoKey(_)))
     }
 
     /// The streams to `destination` that wait.
