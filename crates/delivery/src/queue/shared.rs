@@ -1,4 +1,4 @@
-//! Shared pages: the small single transactions of one round are stored together, whoever sent them.
+//! Shared pages: the small single transactions of one round are stored together, from any senders.
 //!
 //! A shared page takes one row for its transactions and one that lists their ids, senders and costs. The ids are
 //! digests and have no order, so those lists are loaded into memory at a start. Each transaction keeps its own number,
