@@ -19,8 +19,11 @@ pub(crate) const EXTENSIONS: u64 = 1;
 /// Frames with an annex: see [`lineage`](crate::lineage).
 pub(crate) const LINEAGE: u64 = 2;
 
+/// [Skips](crate::skip) for epochs that were acknowledged to their end. Release 0.4.0 takes those for cancellations.
+pub(crate) const EPOCH_ENDS: u64 = 4;
+
 /// This node's features.
-pub(crate) const OWN: u64 = EXTENSIONS | LINEAGE;
+pub(crate) const OWN: u64 = EXTENSIONS | LINEAGE | EPOCH_ENDS;
 
 /// The lifetime of this node's daily cards, which announces its features.
 pub const CARD_TTL_MS: u64 = CARD_TTL_MAX_MS - OWN;

@@ -1,7 +1,8 @@
 //! Closes the gaps of an earlier epoch, so that its mail cannot overtake the order of a later one.
 //!
 //! Within an epoch, the next bundle makes the destination skip cancelled and expired messages. The
-//! last ones of an epoch have no next bundle, and a holder may still deliver them.
+//! last ones of an epoch have no next bundle, and a holder may still deliver them. Acknowledged ones need a skip too:
+//! the destination may lose them in a rollback, while a holder or a copy of the sender still has them.
 
 use bytes::Bytes;
 

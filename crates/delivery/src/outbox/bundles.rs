@@ -1,15 +1,18 @@
 //! Cuts bundles from a conversation's pending records, and gives them to the transport.
 
+use bytes::Bytes;
+
 use super::conversation::Conversation;
 use super::shared;
 use super::transmit::Span;
+use crate::features::EPOCH_ENDS;
 use crate::label::Deadline;
 use crate::lineage::{BREAKS_MAX, ENTRY_BYTES, SKIPS_MAX};
 use crate::machine::{Context, UNTRACKED};
 use crate::rows::Stored;
 use crate::skip::Skip;
 use crate::wire::{Bundle, Frame, Record};
-use crate::{Action, BUNDLE_BYTES, Route};
+use crate::{Action, BUNDLE_BYTES, Route, TTL_MAX_MS};
 
 /// A bundle that is about to be sent.
 pub(super) struct Draft {
@@ -17,6 +20,12 @@ pub(super) struct Draft {
     pub(super) span: Span,
     /// See [`Lineage::lives`](crate::lineage::Lineage::lives).
     lives: Vec<(u64, u64)>,
+}
+
+/// The end of an earlier epoch that the destination has acknowledged whole.
+pub(super) struct EpochEnd {
+    app: Option<Bytes>,
+    skip: Skip,
 }
 
 /// Rounds a lifetime up, so that neighbouring pages share an entry.
@@ -148,6 +157,32 @@ impl Conversation {
                 route,
             });
         }
+    }
+
+    /// Fills the room in its lineage with the latest `ends` of its own scope.
+    pub(super) fn carry_ends(&mut self, ends: &[EpochEnd]) {
+        if self.terms.are_sent()
+            && self
+                .features
+                .is_some_and(|features| features & EPOCH_ENDS != 0)
+        {
+            let room = SKIPS_MAX.saturating_sub(self.tx.skips.len());
+            let own = ends.iter().rev().filter(|end| end.app == self.scope.app);
+            self.tx
+                .skips
+                .extend(own.take(room).map(|end| (end.skip, end.skip.to)));
+        }
+    }
+
+    /// `None` if it has a [skip](Self::skip), or once its messages have expired in every copy. The destination may
+    /// then forget the epoch, and would report that as a loss.
+    pub(super) fn end(&self, cx: &Context) -> Option<EpochEnd> {
+        let (epoch, to) = (self.epoch(), self.progress().acked);
+        let is_recent = cx.clock.since_ms(self.progress().since) <= TTL_MAX_MS;
+        (to > 0 && is_recent && self.skip().is_none()).then(|| EpochEnd {
+            app: self.scope.app.clone(),
+            skip: Skip { epoch, to },
+        })
     }
 
     /// `None` unless its last messages ended without an acknowledgement.

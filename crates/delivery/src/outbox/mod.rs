@@ -597,7 +597,7 @@ impl Outbox {
         }
         self.release_stuck(cx, to)?;
         self.release_followers(cx, to)?;
-        let (mut active, mut skips) = (self.active(to), Vec::new());
+        let (mut active, mut skips, mut ends) = (self.active(to), Vec::new(), Vec::new());
         if self.is_cancelling(to) {
             active.clear();
         }
@@ -610,10 +610,12 @@ impl Outbox {
             if active.contains(id) {
                 conversation.tx.waiting_destinations = waiting;
                 conversation.tx.skips.clone_from(&skips);
+                conversation.carry_ends(&ends);
             } else if conversation.progress().messages == 0 {
                 conversation.tx.reset(&conversation.head.progress);
                 conversation.in_doubt = false;
                 skips.extend(conversation.skip());
+                ends.extend(conversation.end(cx).filter(|_| !active.is_empty()));
             }
         }
         let mut due_ms = self.transmit(cx, to, active)?;

@@ -593,7 +593,9 @@ impl ReceiveQueue {
         let key = (arrival.source.from, skip.epoch);
         self.prepare(cx, key, arrival.via)?;
         self.intake.begin(cx, key, arrival.via);
-        self.intake.histories.note_skip(cx, key, skip.to);
+        if acked < skip.to {
+            self.intake.histories.note_skip(cx, key, skip.to);
+        }
         let incoming = self.intake.conversations.get_mut(&key);
         if let Some(incoming) = incoming.filter(|it| it.next < skip.to) {
             incoming.report_loss(cx, acked, &mut self.intake.restore_gaps);

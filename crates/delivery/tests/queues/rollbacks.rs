@@ -704,22 +704,25 @@ fn a_skip_does_not_hide_what_its_destination_has_lost() {
 }
 
 #[test]
-fn a_copy_gives_back_once_what_its_destination_lost_of_an_earlier_epoch() {
-    let mut pair = Pair::acquainted();
-    let ids = pair.send(["lost with the tail"]);
-    let (copy, destination) = (pair.a.backup(), pair.b.backup());
-    pair.run(1);
-    pair.a.restore(pair.a.backup());
-    pair.b.revert(destination);
-    pair.send(["of the other copy"]);
-    pair.run(1);
-    for _ in 0..2 {
-        pair.a.revert(copy.clone());
+fn what_a_destination_lost_of_an_earlier_epoch_is_reported_and_does_not_follow_later_messages() {
+    for is_acknowledged_first in [false, true] {
+        let mut pair = Pair::acquainted();
+        pair.show_card();
+        let ids = pair.send(["lost with the tail"]);
+        let (copy, destination) = (pair.a.backup(), pair.b.backup());
+        pair.run(1);
+        pair.a.restore(pair.a.backup());
+        if is_acknowledged_first {
+            pair.send(["lost too"]);
+            pair.run(1);
+        }
+        pair.b.revert(destination);
+        pair.send(["of the other copy"]);
+        pair.run(1);
+        assert_eq!(pair.b.stats().restore_gap_senders, [A]);
+        pair.a.revert(copy);
         settle(&mut pair);
-        assert_states(&mut pair, &ids, SendState::Delivered);
+        assert_states(&mut pair, &ids, SendState::Unconfirmed);
+        assert_eq!(texts(&pair.b.drain()), ["of the other copy"]);
     }
-    assert_eq!(
-        texts(&pair.b.drain()),
-        ["of the other copy", "lost with the tail"]
-    );
 }
