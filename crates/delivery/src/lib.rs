@@ -50,7 +50,7 @@ pub use apps::{
 pub use error::{DeliveryError, RequestError};
 pub use fanout::{Audience, FanoutAction, FanoutStatus};
 #[doc(hidden)]
-pub use features::{CARD_TTL_MS, card_features};
+pub use features::{CARD_TTL_MS, STRIPPED_TOKEN, STRIPPED_TTL_MS, card_features};
 pub use id::MessageId;
 pub use label::{Headers, check_headers};
 pub use lease::{LeaseToken, Nack, Outlook};

@@ -83,6 +83,8 @@ pub enum Input {
     },
     /// A node's daily card announces these features, and so a receive queue. Zero if it has no card any more.
     Features(Did, u64),
+    /// Like [`Arrival`](Self::Arrival), for a transaction that lives [`STRIPPED_TTL_MS`](crate::STRIPPED_TTL_MS).
+    Stripped(Box<Arrival>),
 }
 
 /// The one result of an action with a token.

@@ -56,6 +56,7 @@ impl Queues {
         }
         let handled = match input {
             Input::Arrival(arrival) => self.handle_arrival(*arrival),
+            Input::Stripped(arrival) => self.handle_stripped(*arrival),
             Input::Refused(arrival) => {
                 self.retransmittable.push(arrival.ticket);
                 match (frame_of(&arrival), &self.failure) {
@@ -147,11 +148,35 @@ impl Queues {
         }
     }
 
+    /// New records without their headers count as following a gap. The answer makes their sender send them whole.
+    fn handle_stripped(&mut self, arrival: Arrival) -> Stored {
+        let mut frame = frame_of(&arrival);
+        if let (Some(Some(Parsed::Bundle(bundle, _))), None) = (&mut frame, &self.failure) {
+            let key = (arrival.source.from, bundle.epoch);
+            if let Err(error) = self.queue.revive(&mut self.cx, key) {
+                self.fail(error);
+            }
+            if bundle
+                .records
+                .last()
+                .is_some_and(|last| last.offset >= self.queue.expected(key))
+            {
+                bundle.from = u64::MAX;
+            }
+        }
+        self.handle_frame(arrival, frame)
+    }
+
     pub(super) fn handle_arrival(&mut self, arrival: Arrival) -> Stored {
+        let frame = frame_of(&arrival);
+        self.handle_frame(arrival, frame)
+    }
+
+    fn handle_frame(&mut self, arrival: Arrival, frame: Option<Option<Parsed>>) -> Stored {
         self.round_bytes += arrival.body.len();
         self.arriving_until_ms = self.cx.after(ARRIVING_MS);
         let (cx, from) = (&mut self.cx, arrival.source.from);
-        let frame = if let Some(frame) = frame_of(&arrival) {
+        let frame = if let Some(frame) = frame {
             frame
         } else if self.failure.is_some() {
             // Nobody retransmits it, so it is never released: its sender is held back.

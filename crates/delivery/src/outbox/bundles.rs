@@ -160,12 +160,9 @@ impl Conversation {
     }
 
     /// Fills the room in its lineage with the latest `ends` of its own scope.
-    pub(super) fn carry_ends(&mut self, ends: &[EpochEnd]) {
-        if self.terms.are_sent()
-            && self
-                .features
-                .is_some_and(|features| features & EPOCH_ENDS != 0)
-        {
+    pub(super) fn carry_ends(&mut self, cx: &Context, ends: &[EpochEnd]) {
+        let features = self.features.unwrap_or(0) | cx.peers.announced(self.head.to).unwrap_or(0);
+        if self.terms.are_sent() && features & EPOCH_ENDS != 0 {
             let room = SKIPS_MAX.saturating_sub(self.tx.skips.len());
             let own = ends.iter().rev().filter(|end| end.app == self.scope.app);
             self.tx

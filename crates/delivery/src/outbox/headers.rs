@@ -3,13 +3,14 @@
 //! Its card usually says so. Otherwise a destination that is online is asked first, and for an offline one each
 //! mail has a *twin* that goes ahead of it with the headers. Release 0.2.0 discards the twin. A newer
 //! node stores it, discards the stripped copy as a duplicate, and reports the offsets as intact.
+//! The stripped copy is [marked](crate::STRIPPED_TTL_MS), so this release does not store it even if the twin is lost.
 //! Requests and replies are never stripped.
 
 use super::Outbox;
 use super::bundles::Draft;
 use super::conversation::Conversation;
 use super::transmit::Mode;
-use crate::features::{EXTENSIONS, LINEAGE, Report, is_asked};
+use crate::features::{EXTENSIONS, LINEAGE, Report, STRIPPED_TOKEN, is_asked};
 use crate::label::Role;
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
@@ -25,6 +26,20 @@ pub const HEADERS_DROPPED: &str = "delivery/headers_dropped";
 /// old. Nobody can fetch that mail, and each costs more disk writes than its message. The first link
 /// resumes the deposits.
 const ISOLATED_MAIL_MS: u64 = 15_000;
+
+/// What a mail has of its records' headers.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum MailForm {
+    /// All that the destination is known to accept.
+    Final,
+    Twin,
+    /// None, because it follows a twin.
+    Stripped,
+}
+
+pub(super) fn marked_token(cx: &mut Context, is_stripped: bool) -> u64 {
+    cx.token() | if is_stripped { STRIPPED_TOKEN } else { 0 }
+}
 
 impl Outbox {
     /// Notes what an acknowledgement says about its sender, before it takes effect.
@@ -119,13 +134,13 @@ impl Conversation {
         }
     }
 
-    /// The next bundle for the holders, and whether it is a twin. A request is never mailed, and a
+    /// The next bundle for the holders. A request is never mailed, and a
     /// reply only if later messages wait behind it.
     pub(super) fn mailable_bundle(
         &mut self,
         cx: &mut Context,
         from: u64,
-    ) -> Stored<Option<(Draft, bool)>> {
+    ) -> Stored<Option<(Draft, MailForm)>> {
         let progress = self.progress();
         if cx.spares_disk
             && cx.linked.is_empty()
@@ -150,11 +165,15 @@ impl Conversation {
         if draft.span.end >= self.progress().next && records.iter().all(Record::is_call) {
             return Ok(None);
         }
-        let twin = self.features.is_none() && !twinned && records.iter().any(Record::is_extended);
-        if !accepts && !twin {
+        let form = match self.features.is_none() && records.iter().any(Record::is_extended) {
+            true if twinned => MailForm::Stripped,
+            true => MailForm::Twin,
+            false => MailForm::Final,
+        };
+        if !accepts && form != MailForm::Twin {
             self.strip(cx, records)?;
         }
-        Ok(Some((draft, twin)))
+        Ok(Some((draft, form)))
     }
 
     /// Removes the headers of records that are about to leave, and records whose they were.

@@ -38,6 +38,7 @@ use overlane_core::replay::Now;
 
 use crate::apps::UNDECLARED;
 use crate::clock::{Clock, Step};
+use crate::features::{EXTENSIONS, LINEAGE};
 use crate::id::{ConversationId, conversation_id};
 use crate::lineage::{ANNOUNCEMENT, Proof};
 use crate::machine::Context;
@@ -370,6 +371,10 @@ impl Outbox {
         };
         if ack.echo == Some(ANNOUNCEMENT) {
             cx.peers.set_lineage(from, true);
+            if conversation.features.is_none() {
+                // Every release with terms accepts headers.
+                conversation.set_features(cx, EXTENSIONS | LINEAGE);
+            }
         }
         conversation.handle_ack(cx, (ack, proof), by_mail)?;
         if !by_mail && ack.flow == Flow::Open {
@@ -436,6 +441,7 @@ impl Outbox {
             | Input::NewKey { node: to, .. }
             | Input::MailEnded { to, .. } => to,
             Input::Arrival(_)
+            | Input::Stripped(_)
             | Input::Refused(_)
             | Input::Key(_)
             | Input::LinkAck(..)
@@ -610,7 +616,7 @@ impl Outbox {
             if active.contains(id) {
                 conversation.tx.waiting_destinations = waiting;
                 conversation.tx.skips.clone_from(&skips);
-                conversation.carry_ends(&ends);
+                conversation.carry_ends(cx, &ends);
             } else if conversation.progress().messages == 0 {
                 conversation.tx.reset(&conversation.head.progress);
                 conversation.in_doubt = false;

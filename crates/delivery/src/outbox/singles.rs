@@ -18,6 +18,7 @@ use overlane_core::transaction::PROOF_TTL_MAX_MS;
 use overlane_core::wire::bounds::{MESSAGE_MAX_BYTES, NAMESPACE_MAX_BYTES};
 
 use super::conversation::{Conversation, Deposit};
+use super::headers::marked_token;
 use super::shared;
 use super::transmit::{ANSWER_MS, Mode, OFFLINE, Span, problem_of};
 use crate::codec::record;
@@ -263,10 +264,15 @@ impl Conversation {
         let (to, first, end) = (self.head.to, record.offset, record.end());
         let mut deposits = self.progress().deposits.iter();
         if deposits.any(|it| it.covers(first)) || self.stranger.fetched.contains(&first) {
+            // Its twin may have been withdrawn with a message that has ended.
+            self.tx.singles.needs_bundle |= record.is_extended() && self.progress().ended_to > 0;
             self.tx.cursor = end;
             return self.ask_again(cx, first);
         }
-        let (token, bytes) = (cx.token(), record.total_bytes as usize);
+        let (token, bytes) = (
+            marked_token(cx, record.is_extended()),
+            record.total_bytes as usize,
+        );
         let (online, cautious) = (self.tx.singles.online, self.tx.singles.cautious);
         let (namespace, file_name) = split_label(&record.namespace);
         // Only a bundle carries a file name, and an older node takes none.

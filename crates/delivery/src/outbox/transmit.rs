@@ -11,6 +11,7 @@ use overlane_core::{Backoff, Did};
 
 use super::confirm::Standing;
 use super::conversation::{Conversation, Deposit, Progress};
+use super::headers::{MailForm, marked_token};
 use super::pace::Window;
 use super::singles::Singles;
 use crate::lineage::{CHECKSUM_BIT, Proof};
@@ -349,10 +350,11 @@ impl Conversation {
             && self.tx.deposit_at_ms.is_none()
             && !misdated
             && !self.copies.recalling
-            && let Some((draft, twin)) = self.mailable_bundle(cx, from)?
+            && let Some((draft, form)) = self.mailable_bundle(cx, from)?
         {
-            let token = cx.token();
-            (self.tx.mailing, self.tx.mailing_twin) = (Some((token, draft.span)), twin);
+            let token = marked_token(cx, form == MailForm::Stripped);
+            (self.tx.mailing, self.tx.mailing_twin) =
+                (Some((token, draft.span)), form == MailForm::Twin);
             self.send_bundle(cx, draft, token, Route::Mail);
         }
         Ok(())

@@ -169,3 +169,26 @@ fn mail_that_is_deposited_again_with_other_holders_keeps_its_headers() {
     pair.fetch(B);
     assert_eq!(pair.b.drain()[0].header("unit").as_deref(), Some("C"));
 }
+
+#[test]
+fn a_copy_without_headers_is_not_stored_when_its_twin_is_lost() {
+    // The large one can wait only in bundles.
+    for bytes in [2, 40_000] {
+        let mut pair = Pair::strangers();
+        pair.linked = false;
+        pair.a.input(Input::Linked(HOLDER));
+        let mut message = NewMessage::new(vec![1; bytes]);
+        message.headers = [("unit".to_owned(), "C".to_owned())].into();
+        let id = pair.a.statuses(Request::Send(B, vec![message])).unwrap()[0].id;
+        pair.run(2);
+        let mut mails = pair.mails.remove(&B).unwrap();
+        mails.retain(|mail| pair.stripped.contains(&mail.ticket));
+        assert_eq!(mails.len(), 1);
+        pair.b.input(Input::Stripped(Box::new(mails.remove(0))));
+        assert_eq!(pair.b.stats().unplaced_mail_senders, [A]);
+        settle(&mut pair);
+        assert_eq!(pair.b.drain()[0].header("unit").as_deref(), Some("C"));
+        assert_states(&mut pair, &[id], SendState::Delivered);
+        assert!(!pair.a.status(id).headers_dropped);
+    }
+}

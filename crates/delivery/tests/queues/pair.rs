@@ -38,6 +38,8 @@ pub(crate) struct Pair {
     pub(crate) random: Seeded,
     /// Transactions so far.
     pub(crate) sequence: u64,
+    /// Those whose lifetime would mark them as stripped.
+    pub(crate) stripped: BTreeSet<u64>,
     admitted: BTreeSet<u64>,
     /// The transactions that can get a receipt.
     stored: BTreeSet<u64>,
@@ -62,6 +64,7 @@ impl Pair {
             signed: Vec::new(),
             random: Seeded::new(0),
             sequence: 0,
+            stripped: BTreeSet::new(),
             admitted: BTreeSet::new(),
             late: Vec::new(),
         }
@@ -186,6 +189,11 @@ impl Pair {
             && !self.linked
         {
             self.node(from).input(Input::NotTransmitted(to, token));
+        }
+        if let Action::Send { token, .. } | Action::Sign { token, .. } = action
+            && token & STRIPPED_TOKEN != 0
+        {
+            self.stripped.insert(self.sequence + 1);
         }
         Some(match action {
             Action::Send {

@@ -707,11 +707,11 @@ fn a_skip_does_not_hide_what_its_destination_has_lost() {
 fn what_a_destination_lost_of_an_earlier_epoch_is_reported_and_does_not_follow_later_messages() {
     for is_acknowledged_first in [false, true] {
         let mut pair = Pair::acquainted();
-        pair.show_card();
         let ids = pair.send(["lost with the tail"]);
         let (copy, destination) = (pair.a.backup(), pair.b.backup());
         pair.run(1);
         pair.a.restore(pair.a.backup());
+        pair.show_card();
         if is_acknowledged_first {
             pair.send(["lost too"]);
             pair.run(1);

@@ -8,7 +8,9 @@ use overlane_core::seal::SealError;
 use overlane_core::transaction::{Message, Payload};
 use overlane_core::{Class, Coded, Did, TransactionDigest};
 use overlane_delivery::wire::Position;
-use overlane_delivery::{Arrival, Carrier, Input, MailInfo, REFUSED, Route, Source};
+use overlane_delivery::{
+    Arrival, Carrier, Input, MailInfo, REFUSED, Route, STRIPPED_TTL_MS, Source,
+};
 
 use super::{DeliveryContext, QueuePort};
 use crate::counters::count;
@@ -24,6 +26,7 @@ pub(super) struct Ticket {
     of: Admission,
     verdict: Verdict,
     link_local: bool,
+    is_stripped: bool,
     holds: Holds,
     /// Whether it is a single transaction that the queue has not stored. Releasing it then refuses it.
     undecided: bool,
@@ -41,6 +44,10 @@ enum Holds {
 
 pub(crate) fn is_link_local(payload: &Verified<Payload>) -> bool {
     payload.is_sealed() && payload.transaction().tx_id().0.starts_with(&LINK_LOCAL_TAG)
+}
+
+fn is_stripped(payload: &Verified<Payload>) -> bool {
+    payload.transaction().proof().life().ttl_ms == STRIPPED_TTL_MS
 }
 
 impl QueuePort {
@@ -81,6 +88,7 @@ impl DeliveryContext<'_> {
                 of,
                 verdict,
                 link_local,
+                is_stripped: is_stripped(payload),
                 holds: Holds::Slot(lane, bytes),
                 undecided: false,
             },
@@ -134,6 +142,7 @@ impl DeliveryContext<'_> {
             holder,
             held_ms: hold.held_ms(),
         });
+        let is_stripped = is_stripped(payload);
         let (of, holds) = (Admission::of(payload), Holds::Custody(Box::new(mail)));
         self.enqueue(
             input,
@@ -142,6 +151,7 @@ impl DeliveryContext<'_> {
                 of,
                 verdict,
                 link_local: false,
+                is_stripped,
                 holds,
                 undecided: false,
             },
@@ -190,8 +200,12 @@ impl DeliveryContext<'_> {
         port.mails += usize::from(matches!(ticket.holds, Holds::Custody(_)));
         let positioned = arrival.source.sealed && Position::of(arrival.tx_id).is_some();
         ticket.undecided = !positioned && arrival.namespace != DELIVERY_NAMESPACE;
+        let is_stripped = ticket.is_stripped && !ticket.undecided;
         port.tickets.insert(arrival.ticket, ticket);
-        port.report(input(Box::new(arrival)));
+        port.report(match input(Box::new(arrival)) {
+            Input::Arrival(arrival) if is_stripped => Input::Stripped(arrival),
+            input => input,
+        });
     }
 
     pub(super) fn confirm_stored(&mut self, ticket: u64, mail: bool) {

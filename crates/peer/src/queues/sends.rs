@@ -6,7 +6,7 @@ use overlane_core::transaction::{Data, Message, Namespace, PROOF_TTL_MAX_MS, Sig
 use overlane_core::wire::cbor::to_vec;
 use overlane_core::{Coded, Did, TxId};
 use overlane_delivery::wire::{Position, Withdrawal};
-use overlane_delivery::{Carrier, Hold, Input, Outcome, Route};
+use overlane_delivery::{Carrier, Hold, Input, Outcome, Route, STRIPPED_TOKEN, STRIPPED_TTL_MS};
 use overlane_mailstore::Recall;
 use zeroize::Zeroizing;
 
@@ -38,6 +38,14 @@ enum Step {
     Offering,
     /// Waiting for the destination or holders to confirm.
     Confirming(Carrier),
+}
+
+/// The lifetime of the transaction for the action with this token.
+fn lifetime_ms(token: u64, usual_ms: u64) -> u64 {
+    match token & STRIPPED_TOKEN {
+        0 => usual_ms,
+        _ => STRIPPED_TTL_MS,
+    }
 }
 
 impl QueuePort {
@@ -215,6 +223,7 @@ impl DeliveryContext<'_> {
             *tag = LINK_LOCAL_TAG;
         }
         let mut outgoing = Outgoing::new(to, data, tx_id);
+        outgoing.ttl_ms = lifetime_ms(token, outgoing.ttl_ms);
         outgoing.seal = (route != Route::Control).then(|| self.seal_seed());
         match route {
             Route::Mail | Route::LiveOrMail => self.sign_only(id, outgoing),
@@ -240,7 +249,7 @@ impl DeliveryContext<'_> {
         };
         let mut outgoing = Outgoing::new(to, data, position.to_tx_id()).sealed(self.seal_seed());
         // It is never signed again, so it lives as long as a proof can.
-        outgoing.ttl_ms = PROOF_TTL_MAX_MS;
+        outgoing.ttl_ms = lifetime_ms(token, PROOF_TTL_MAX_MS);
         self.sign_only(id, outgoing);
     }
 

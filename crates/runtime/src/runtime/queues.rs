@@ -189,7 +189,9 @@ impl Machine for QueueMachine {
         match input {
             QueueInput::Peer(input) => {
                 match &input {
-                    Input::Arrival(arrival) | Input::Refused(arrival) => {
+                    Input::Arrival(arrival)
+                    | Input::Stripped(arrival)
+                    | Input::Refused(arrival) => {
                         let mut backlog = self.backlog.lock();
                         backlog.insert(arrival.ticket, Some(input.clone()));
                     }

@@ -46,7 +46,7 @@ impl World<'_> {
             return;
         }
         match &input {
-            Input::Arrival(arrival) => self.watch_arrival(node, arrival),
+            Input::Arrival(arrival) | Input::Stripped(arrival) => self.watch_arrival(node, arrival),
             Input::Result(to, token, outcome) => self.watch_result(node, *to, *token, outcome),
             Input::Key(_) => {}
             Input::LinkProof(_, from, frame) => {
