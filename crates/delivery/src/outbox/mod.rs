@@ -136,9 +136,7 @@ impl Outbox {
             conversation.load_stranger(cx, restored)?;
             conversation.load_terms(cx)?;
             conversation.load_copies(cx)?;
-            if conversation.progress().capable {
-                conversation.tx.deposit_at_ms = Some(cx.after(transmit::FIRST_LINK_MS));
-            }
+            conversation.tx.deposit_at_ms = Some(cx.after(transmit::FIRST_LINK_MS));
             let features = cx.rows.get(&Table::Features.key(&conversation.id))?;
             conversation.features = conversation.features.or(features);
             let scope = cx.rows.get(&Table::Scope.key(&conversation.id))?;

@@ -227,6 +227,9 @@ impl Conversation {
             }
             _ => {}
         }
+        if self.tx.awaits_link() {
+            return Ok(());
+        }
         while self.tx.mode == Mode::Open && self.tx.singles.busy.is_none() && !self.copies.recalling
         {
             let page = self.page(cx, self.tx.cursor)?;

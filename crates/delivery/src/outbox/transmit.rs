@@ -184,6 +184,11 @@ impl Transmitter {
         }
     }
 
+    /// Whether the wait of [`FIRST_LINK_MS`] lasts.
+    pub(super) fn awaits_link(&self) -> bool {
+        self.deposit_at_ms.is_some() && self.deposit_retries == 0
+    }
+
     /// Ends the wait of [`FIRST_LINK_MS`], but no backoff.
     pub(super) fn end_link_wait(&mut self) {
         self.deposit_at_ms.take_if(|_| self.deposit_retries == 0);

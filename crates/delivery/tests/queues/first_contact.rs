@@ -192,3 +192,19 @@ fn a_copy_without_headers_is_not_stored_when_its_twin_is_lost() {
         assert!(!pair.a.status(id).headers_dropped);
     }
 }
+
+#[test]
+fn a_short_wake_without_a_link_starts_no_deposit() {
+    for mut pair in [Pair::introduced(), Pair::strangers()] {
+        (pair.linked, pair.holds, pair.holder) = (false, false, A);
+        let id = pair.send(["reading"])[0];
+        pair.step();
+        pair.run(1);
+        for _ in 0..3 {
+            pair.a.restart();
+            pair.a.pass(100);
+        }
+        pair.a.ask(Request::Cancel(id)).unwrap();
+        assert_states(&mut pair, &[id], SendState::Cancelled);
+    }
+}
