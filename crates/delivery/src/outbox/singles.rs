@@ -56,9 +56,9 @@ record! {
 }
 
 impl Signed {
-    /// A transaction that was signed while the clock was ahead is not valid yet.
-    fn is_valid_at(&self, wall_ms: u64) -> bool {
-        (1..=PROOF_TTL_MAX_MS + CLOCK_SKEW_MS).contains(&self.until_ms.saturating_sub(wall_ms))
+    /// A transaction that is dated more than `ahead_ms` ahead is not valid yet.
+    fn is_valid_at(&self, wall_ms: u64, ahead_ms: u64) -> bool {
+        (1..=PROOF_TTL_MAX_MS + ahead_ms).contains(&self.until_ms.saturating_sub(wall_ms))
     }
 }
 
@@ -75,6 +75,8 @@ pub(super) struct Singles {
     /// The latest message that the destination did not confirm although it answers, and how often. It has passed
     /// all earlier ones.
     unconfirmed: (u64, u32),
+    /// The end of the messages that were passed because their transaction was not valid.
+    invalid_to: u64,
     /// Whether a message waits that only a bundle can bring to an offline destination.
     pub(super) needs_bundle: bool,
     /// A message with headers can wait as mail if the current ping fails.
@@ -292,6 +294,15 @@ impl Conversation {
         // A signed transaction would be one more copy of a shared body, so a linked node is asked first.
         let asks_first = record.is_stub() && self.linked && !self.is_older(cx)?;
         let signed = cx.rows.get::<Signed>(&Table::Signed.at(&self.id, first))?;
+        // Nothing waits for a message that was passed, so it leaves the whole tolerance to the other nodes' clocks.
+        let ahead_ms = if first < self.tx.singles.invalid_to {
+            0
+        } else {
+            CLOCK_SKEW_MS
+        };
+        let is_valid = signed
+            .as_ref()
+            .is_none_or(|signed| signed.is_valid_at(cx.now.wall_ms, ahead_ms));
         // Only a bundle can say that the messages between this one and the held one before it have ended.
         let held = self.progress().deposits.iter().map(|deposit| deposit.end);
         if let Some(held_to) = held.filter(|held_to| *held_to <= first).max()
@@ -308,16 +319,13 @@ impl Conversation {
         {
             return Ok(());
         }
-        if record.is_extended()
-            && (signed.as_ref()).is_none_or(|it| it.is_valid_at(cx.now.wall_ms))
-            && !self.prepare_stripped(cx, record, holdable)?
-        {
+        if record.is_extended() && is_valid && !self.prepare_stripped(cx, record, holdable)? {
             return Ok(());
         }
         // After a restore, a message without a transaction may have had one since the backup. It is
         // signed all the same: nothing could tell, and a duplicate does less harm than a loss.
         let action = match signed {
-            Some(signed) if signed.is_valid_at(cx.now.wall_ms) => {
+            Some(signed) if is_valid => {
                 if cautious {
                     cx.act(Action::AskReceipt(to, signed.carrier));
                 }
@@ -331,6 +339,7 @@ impl Conversation {
             // It can be sent again only in a bundle. Later messages do not wait for that.
             Some(_) => {
                 self.tx.problem.get_or_insert(UNCONFIRMED);
+                self.tx.singles.invalid_to = self.tx.singles.invalid_to.max(end);
                 (self.tx.cursor, self.tx.singles.needs_bundle) = (end, true);
                 return self.ask_again(cx, first);
             }

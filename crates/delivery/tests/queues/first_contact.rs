@@ -208,3 +208,17 @@ fn a_short_wake_without_a_link_starts_no_deposit() {
         assert_states(&mut pair, &[id], SendState::Cancelled);
     }
 }
+
+#[test]
+fn a_transaction_that_was_signed_by_a_fast_clock_waits_for_its_date() {
+    let mut pair = Pair::strangers();
+    (pair.linked, pair.holds, pair.old_node) = (false, false, Some(Vec::new()));
+    let ids = pair.send(["dated ahead"]);
+    pair.run(1);
+    pair.a.now.wall_ms -= 400_000;
+    pair.link(true);
+    pair.run(390);
+    assert_eq!(pair.old_node, Some(Vec::new()));
+    pair.run(60);
+    assert_states(&mut pair, &ids, SendState::Delivered);
+}
