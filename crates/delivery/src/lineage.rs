@@ -254,7 +254,7 @@ pub(crate) fn fingerprint(offset: u64, body: &[u8]) -> u64 {
 }
 
 /// Tells apart the single transactions of two messages with equal bodies. It has the Unix second at which a holder
-/// or the destination got the transaction, and then 32 bits of its digest.
+/// or the destination got the transaction, and then 32 bits of its digest, which are zero for a bundle.
 #[derive(Clone, Copy)]
 pub(crate) struct Mark(pub(crate) u64);
 
@@ -263,6 +263,14 @@ impl Mark {
         let digest =
             u64::from_be_bytes(carrier.digest.0.first_chunk().copied().unwrap_or_default());
         Self(((seen_ms / 1_000) << 32) | (digest & u64::from(u32::MAX)))
+    }
+
+    pub(crate) fn of_bundle(seen_ms: u64) -> Self {
+        Self((seen_ms / 1_000) << 32)
+    }
+
+    pub(crate) fn is_of_bundle(self) -> bool {
+        self.0 & u64::from(u32::MAX) == 0
     }
 
     pub(crate) fn is_of(self, carrier: Carrier) -> bool {

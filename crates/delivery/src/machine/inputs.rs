@@ -217,8 +217,8 @@ impl Queues {
                 }
             }
             Some(Parsed::Probe(probe)) => self.queue.handle_probe(cx, &arrival, probe)?,
-            Some(Parsed::Ack(ack, report, proof)) => {
-                self.outbox.learn(cx, &arrival.source, &ack, report)?;
+            Some(Parsed::Ack(mut ack, report, proof)) => {
+                self.outbox.learn(cx, &arrival.source, &mut ack, report)?;
                 let by_mail = arrival.source.mail.is_some();
                 self.outbox.handle_ack(cx, from, (ack, proof), by_mail)?;
                 if arrival.source.sealed {

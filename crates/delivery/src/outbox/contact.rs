@@ -1,5 +1,7 @@
 //! Compares the pending records with what a destination has kept of a first contact.
 
+use overlane_core::identity::CLOCK_SKEW_MS;
+
 use super::conversation::Conversation;
 use super::page::Page;
 use super::shared;
@@ -78,6 +80,24 @@ impl Conversation {
         Ok(())
     }
 
+    /// Removes the checksum of an acknowledgement that was mailed before the last message in it was accepted. It is
+    /// about a lost history's bodies, which may be equal. All histories share the first run's messages.
+    pub(super) fn drop_stale_checksum(
+        &self,
+        cx: &mut Context,
+        ack: &mut Ack,
+        held_ms: u64,
+    ) -> Stored {
+        if ack.too_large() >= Some(CHECKSUM_BIT)
+            && ack.next > self.terms.at(0).1.max(self.progress().low)
+            && let Some((_, page)) = self.page(cx, ack.next - 1)?
+            && held_ms < cx.clock.to_wall_ms(page.accepted)
+        {
+            ack.rejected = None;
+        }
+        Ok(())
+    }
+
     /// Whether an acknowledgement without a proof is about the messages of this history.
     pub(super) fn trusts_position(&mut self, cx: &mut Context, ack: &Ack) -> Stored<bool> {
         // An older destination never gives more.
@@ -116,16 +136,26 @@ impl Conversation {
             .record(cx, extent.first)?
             .map_or(extent.first, |record| record.start());
         let signed = self.signed_carrier(cx, start)?;
+        let may_have_left = start < self.plain_to() || !self.terms.is_own(start);
         Ok(match extent.stored_in.map(Mark) {
             // All histories share the first message, and a restored conversation has taken no new ones.
             _ if start == 0 || self.is_restored() => true,
             Some(mark) if signed.is_some_and(|carrier| mark.is_of(carrier)) => true,
+            // A bundle is signed anew each time, so only its date can tell, by another node's clock.
+            Some(mark) if mark.is_of_bundle() => {
+                let accepted_ms = self
+                    .page(cx, start)?
+                    .map_or(0, |(_, page)| cx.clock.to_wall_ms(page.accepted));
+                let is_older = !self.terms.is_own(0)
+                    && mark.precedes(accepted_ms.saturating_sub(CLOCK_SKEW_MS));
+                may_have_left && !is_older
+            }
             // A copy of the home can have signed this message too, but only after it was accepted.
             Some(mark) => {
                 let page = self.page(cx, start)?.filter(|_| !self.terms.is_own(start));
                 page.is_some_and(|(_, page)| !mark.precedes(cx.clock.to_wall_ms(page.accepted)))
             }
-            None => start < self.plain_to() || !self.terms.is_own(start),
+            None => may_have_left,
         })
     }
 

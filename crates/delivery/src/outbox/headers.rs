@@ -47,12 +47,15 @@ impl Outbox {
         &mut self,
         cx: &mut Context,
         source: &Source,
-        ack: &Ack,
+        ack: &mut Ack,
         report: Option<Report>,
     ) -> Stored {
         let Some(conversation) = self.touch_epoch(source.from, ack.epoch) else {
             return Ok(());
         };
+        if let Some(mail) = source.mail {
+            conversation.drop_stale_checksum(cx, ack, mail.held_ms)?;
+        }
         conversation.tx.features_checked |= is_asked(ack);
         if is_asked(ack) {
             let features = report.as_ref().map_or(0, |report| report.features);

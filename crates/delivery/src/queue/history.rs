@@ -276,12 +276,8 @@ pub(super) fn is_first_contact(bundle: &Bundle) -> bool {
             .is_some_and(|first| first.offset < FINGERPRINTS_MAX)
 }
 
-/// Like [`extents_of`], for a first contact. `single` is the mark of its single transaction.
-pub(super) fn fingerprints_of(
-    records: &[Record],
-    single: Option<Mark>,
-    mut next: u64,
-) -> Vec<Extent> {
+/// Like [`extents_of`], for a first contact.
+pub(super) fn fingerprints_of(records: &[Record], mark: Mark, mut next: u64) -> Vec<Extent> {
     let mut extents = Vec::new();
     for record in records
         .iter()
@@ -292,7 +288,7 @@ pub(super) fn fingerprints_of(
             next = record.offset + 1;
             extents.push(Extent {
                 digest: Some(fingerprint(record.offset, &record.body)),
-                stored_in: single.map(|mark| mark.0),
+                stored_in: Some(mark.0),
                 ..Extent::without_term(record.offset, next, Fate::Fingerprinted)
             });
         }
@@ -445,7 +441,8 @@ impl Histories {
         let is_other = extent.fate == Fate::Fingerprinted
             && extent
                 .stored_in
-                .is_some_and(|stored| !Mark(stored).is_of(single));
+                .map(Mark)
+                .is_some_and(|stored| !stored.is_of_bundle() && !stored.is_of(single));
         if is_other {
             history.contact.checksum = cx.random();
             cx.rows.put(Table::History.key(&history.id), history);

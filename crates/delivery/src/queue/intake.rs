@@ -302,13 +302,16 @@ impl Intake {
     }
 }
 
-/// `None` for a bundle.
-fn single_mark(cx: &Context, arrival: &Arrival) -> Option<Mark> {
+fn mark_of(cx: &Context, arrival: &Arrival) -> Mark {
     let seen_ms = arrival
         .source
         .mail
         .map_or(cx.now.wall_ms, |mail| mail.held_ms);
-    (arrival.namespace != DELIVERY_NAMESPACE).then(|| Mark::new(arrival.source.carrier, seen_ms))
+    match arrival.namespace == DELIVERY_NAMESPACE {
+        // Its sender may have held it, and dated it by a slow clock.
+        true => Mark::of_bundle(cx.now.wall_ms),
+        false => Mark::new(arrival.source.carrier, seen_ms),
+    }
 }
 
 /// The record that stands for a large message in its page.
@@ -522,7 +525,7 @@ impl ReceiveQueue {
                 ))
             }
             None => is_first_contact(&bundle)
-                .then(|| fingerprints_of(&bundle.records, single_mark(cx, arrival), before)),
+                .then(|| fingerprints_of(&bundle.records, mark_of(cx, arrival), before)),
         };
         let is_dropped = |record: &Record| {
             inherited.contains_key(&record.start())

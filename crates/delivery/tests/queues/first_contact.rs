@@ -94,12 +94,13 @@ fn an_equal_reading_of_a_lost_history_confirms_nothing() {
             mail(&mut pair, "1");
             pair.fetch(B);
             assert_eq!(pair.b.drain().len(), 2);
+            pair.run(2);
             pair.a.revert(image);
             let id = mail(&mut pair, "1");
             if restarts {
-                pair.mails.remove(&A);
                 pair.a.restart();
             }
+            pair.fetch(A);
             pair.linked = live;
             settle(&mut pair);
             let outcome = (pair.a.status(id).state, pair.b.drain().len());
@@ -221,4 +222,22 @@ fn a_transaction_that_was_signed_by_a_fast_clock_waits_for_its_date() {
     assert_eq!(pair.old_node, Some(Vec::new()));
     pair.run(60);
     assert_states(&mut pair, &ids, SendState::Delivered);
+}
+
+#[test]
+fn an_equal_reading_in_a_bundle_of_a_lost_history_confirms_nothing() {
+    let mut pair = Pair::strangers();
+    mail(&mut pair, "selftest");
+    let image = pair.a.backup();
+    send_with_header(&mut pair);
+    pair.run(6);
+    pair.fetch(B);
+    assert_eq!(pair.b.drain().len(), 2);
+    pair.run(310);
+    pair.a.revert(image);
+    let id = send_with_header(&mut pair);
+    pair.run(6);
+    settle(&mut pair);
+    assert_states(&mut pair, &[id], SendState::Delivered);
+    assert_eq!(texts(&pair.b.drain()), ["21"]);
 }
