@@ -299,7 +299,9 @@ impl MailChecker {
         let StoreSnapshot { node, mails, .. } = &stored;
         for (&digest, mail) in mails {
             let held_ms = mail.until_ms.saturating_sub(MAIL_LIFE_DEFAULT_MS);
-            let first = self.ever_stored.insert(digest);
+            // Mail that was withdrawn gets a new date if it is deposited again.
+            let first =
+                self.ever_stored.insert(digest) || self.withdrawn.contains(&(*node, digest));
             if first && held_ms > stored.true_ms.saturating_add(AHEAD_MAX_MS) {
                 self.ahead.insert(digest);
             }
