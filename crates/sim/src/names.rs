@@ -247,12 +247,18 @@ named! {
         BlindDisk = "blind-disk",
         /// Links take an early acknowledgement for a promise of early credit, as version 0.2.0 did.
         OldCredit = "old-credit",
-/// Nodes erase a daily key within seconds of replacing it.
-EarlyErasure = "early-erasure",
+        /// Nodes erase a daily key within seconds of replacing it.
+        EarlyErasure = "early-erasure",
         /// An acknowledgement confirms a position instead of content, as version 0.3.0 did.
         PositionalAcks = "positional-acks",
         /// Posts are read in the order of their arrival, as in version 0.4.0.
         ArrivalOrder = "arrival-order",
+        /// In a fleet, a destination stores the copy without headers, as version 0.4.0 did.
+        StrippedCopy = "stripped-copy",
+        /// In a fleet, a request gets the reply to the one before it.
+        StaleReply = "stale-reply",
+        /// In a fleet, the collector sends each command twice.
+        DoubledCommand = "doubled-command",
     }
 }
 

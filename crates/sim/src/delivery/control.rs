@@ -16,7 +16,7 @@ use overlane_delivery::{
 
 use super::fleet::COLLECTOR;
 use super::worker::Purpose;
-
+use crate::BrokenDelivery;
 use crate::node::has_queues;
 use crate::world::World;
 
@@ -100,6 +100,13 @@ impl World<'_> {
                 self.leaf(other.number).is_some() && !self.are_strangers(node, other.number)
             });
             let audience = Audience::new("leaves", leaves.map(|leaf| leaf.did));
+            if self.delivery.is_broken(BrokenDelivery::DoubledCommand) {
+                self.request(
+                    node,
+                    Request::SendMany(audience.clone(), message.clone()),
+                    Purpose::Other,
+                );
+            }
             self.request(
                 node,
                 Request::SendMany(audience, message),
@@ -187,7 +194,7 @@ impl World<'_> {
                     format!("node {node} runs request {number}, which has been refused"),
                 );
             }
-
+            let number = number - u64::from(self.delivery.is_broken(BrokenDelivery::StaleReply));
             return self.request(
                 node,
                 Request::Reply(message.id, NewMessage::new(number.to_string())),

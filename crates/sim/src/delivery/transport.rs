@@ -83,6 +83,10 @@ impl World<'_> {
                     self.give_work(node, Work::Input(Input::Arrival(copy)));
                 }
             }
+            (Some(BrokenDelivery::StrippedCopy), Input::Stripped(arrival)) => {
+                self.feed_queues(node, Input::Arrival(arrival.clone()));
+                return None;
+            }
             (Some(BrokenDelivery::FullBlocksAll), Input::Arrival(arrival)) => {
                 let blocked = &self.worker(node)?.stats.blocked_senders;
                 if !blocked.is_empty() && !blocked.contains(&arrival.source.from) {

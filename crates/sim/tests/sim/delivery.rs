@@ -111,6 +111,10 @@ fn each_broken_variant_is_caught_by_its_checker() {
             | BrokenDelivery::ArrivalOrder
             | BrokenDelivery::BlindDisk
             | BrokenDelivery::OldCredit => continue,
+            // These need a fleet.
+            BrokenDelivery::StrippedCopy
+            | BrokenDelivery::StaleReply
+            | BrokenDelivery::DoubledCommand => continue,
             _ => panic!("{broken} has no test"),
         };
         catch(broken.name(), 2, &[invariant], |seed| {
@@ -271,6 +275,34 @@ fn sim_a_fleet_gets_its_replies_and_commands_through_rollbacks() {
     let (report, counts) = sim.unwrap().run_with_delivery_counts(|_| ());
     assert_eq!(report.first, [], "{}", deliveries.command(&report.config));
     assert!(counts.fleet.contains_key("replies") && counts.fleet.contains_key("commands"));
+}
+
+#[test]
+fn sim_each_broken_fleet_is_caught_by_its_checker() {
+    for (broken, pinned, invariant) in [
+        (BrokenDelivery::StrippedCopy, 1, "headers arrive"),
+        (
+            BrokenDelivery::StaleReply,
+            1,
+            "a reply belongs to its request",
+        ),
+        (
+            BrokenDelivery::DoubledCommand,
+            1,
+            "a send to many reaches each once",
+        ),
+    ] {
+        catch(broken.name(), pinned, &[invariant], |seed| {
+            let mut deliveries = deliveries(RATE, Some(broken));
+            deliveries.fleet = true;
+            let sim = Sim::new(SimConfig {
+                nodes: 7,
+                minutes: 1,
+                ..config(seed)
+            });
+            sim.unwrap().with_deliveries(deliveries).unwrap()
+        });
+    }
 }
 
 #[test]
