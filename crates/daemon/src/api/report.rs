@@ -181,6 +181,21 @@ fn stalled(full: &FullStatusReport) -> String {
     }
 }
 
+/// Warns of mail that could not be queued. The node stays healthy, because only its senders can send it again.
+fn unplaced(full: &FullStatusReport) -> String {
+    match full
+        .delivery
+        .as_ref()
+        .map_or(0, |delivery| delivery.unplaced_mail_senders.len())
+    {
+        0 => String::new(),
+        senders => format!(
+            "; warning: mail from {} could not be queued: run `overlane doctor`",
+            counted(senders, "sender")
+        ),
+    }
+}
+
 /// Says that a leaf is offline. It stays healthy, because that is ordinary for a device.
 fn without_gateway(full: &FullStatusReport) -> &'static str {
     match &full.role.leaf {
@@ -250,6 +265,7 @@ pub(super) fn health(full: &FullStatusReport) -> HealthReport {
             healthy: true,
             why: counted(up, "link")
                 + &stalled(full)
+                + &unplaced(full)
                 + &full_apps(full)
                 + &stuck_keys(full)
                 + &refusing(full)
