@@ -383,7 +383,7 @@ impl Histories {
         Ok(agrees == Some(true) && moved.is_none())
     }
 
-    fn begin(&mut self, cx: &Context, key: Key) {
+    pub(super) fn begin(&mut self, cx: &Context, key: Key) {
         self.all.entry(key).or_insert_with(|| History {
             key,
             id: conversation_id(key.0, cx.own, key.1),

@@ -596,6 +596,15 @@ impl ReceiveQueue {
         let key = (arrival.source.from, skip.epoch);
         self.prepare(cx, key, arrival.via)?;
         self.intake.begin(cx, key, arrival.via);
+        if self
+            .intake
+            .conversations
+            .get(&key)
+            .is_some_and(|incoming| incoming.next < skip.to)
+        {
+            // Without a history, the skipped offsets would later pass for stored ones.
+            self.intake.histories.begin(cx, key);
+        }
         if acked < skip.to {
             self.intake.histories.note_skip(cx, key, skip.to);
         }

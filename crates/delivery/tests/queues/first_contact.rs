@@ -241,3 +241,22 @@ fn an_equal_reading_in_a_bundle_of_a_lost_history_confirms_nothing() {
     assert_states(&mut pair, &[id], SendState::Delivered);
     assert_eq!(texts(&pair.b.drain()), ["21"]);
 }
+
+#[test]
+fn a_skipped_epoch_of_which_nothing_arrived_confirms_nothing() {
+    let mut pair = Pair::strangers();
+    let id = mail(&mut pair, "cancelled");
+    pair.mails.clear();
+    let backup = pair.a.backup();
+    pair.a.restore(backup.clone());
+    pair.a.ask(Request::Cancel(id)).unwrap();
+    pair.show_card();
+    pair.link(true);
+    pair.send(["later"]);
+    pair.run(3);
+    pair.a.restore(backup);
+    pair.show_card();
+    settle(&mut pair);
+    assert_eq!(texts(&pair.b.drain()), ["later"]);
+    assert_states(&mut pair, &[id], SendState::Unconfirmed);
+}
