@@ -450,8 +450,9 @@ impl Conversation {
         } = *self.progress();
         // A receipt has overtaken this acknowledgement.
         if standing == Standing::Proved
-            && acked.max(ended_to) < ack.next
+            && acked < ack.next
             && ack.next <= low.min(self.plain_to())
+            && (ended_to < ack.next || self.state(cx, ack.next - 1)? == Some(SendState::Delivered))
         {
             self.progress_mut().acked = ack.next;
         }

@@ -260,3 +260,22 @@ fn a_skipped_epoch_of_which_nothing_arrived_confirms_nothing() {
     assert_eq!(texts(&pair.b.drain()), ["later"]);
     assert_states(&mut pair, &[id], SendState::Unconfirmed);
 }
+
+#[test]
+fn the_loss_of_a_first_message_is_reported_although_the_second_was_cancelled() {
+    let mut pair = Pair::strangers();
+    let (empty, ids) = (
+        pair.b.backup(),
+        pair.send(["confirmed by a receipt", "cancelled"]),
+    );
+    pair.a.ask(Request::Cancel(ids[1])).unwrap();
+    pair.step();
+    pair.b.arrive(pair.signed[0].clone());
+    pair.a
+        .input(Input::Confirmed(B, pair.signed[0].source.carrier));
+    pair.run(1);
+    pair.b.revert(empty);
+    pair.send(["later"]);
+    pair.run(1);
+    assert_eq!(pair.b.stats().restore_gap_senders, [A]);
+}
