@@ -308,8 +308,8 @@ fn mark_of(cx: &Context, arrival: &Arrival) -> Mark {
         .mail
         .map_or(cx.now.wall_ms, |mail| mail.held_ms);
     match arrival.namespace == DELIVERY_NAMESPACE {
-        // Its sender may have held it, and dated it by a slow clock.
-        true => Mark::of_bundle(cx.now.wall_ms),
+        // Either clock may be slow, and a date that is too early would disown the message.
+        true => Mark::of_bundle(seen_ms.max(cx.now.wall_ms)),
         false => Mark::new(arrival.source.carrier, seen_ms),
     }
 }
