@@ -20,11 +20,12 @@ pub(crate) const EXTENSIONS: u64 = 1;
 /// Frames with an annex: see [`lineage`](crate::lineage).
 pub(crate) const LINEAGE: u64 = 2;
 
-/// [Skips](crate::skip) for epochs that were acknowledged to their end. Release 0.4.0 takes those for cancellations.
-pub(crate) const EPOCH_ENDS: u64 = 4;
+/// A lineage also describes acknowledged offsets, in case the destination has lost them: it has the start of its first
+/// term, and [skips](crate::skip) for earlier epochs. Release 0.4.0 would take those for conflicts and cancellations.
+pub(crate) const LOST_TAILS: u64 = 4;
 
 /// This node's features.
-pub(crate) const OWN: u64 = EXTENSIONS | LINEAGE | EPOCH_ENDS;
+pub(crate) const OWN: u64 = EXTENSIONS | LINEAGE | LOST_TAILS;
 
 /// The lifetime of this node's daily cards, which announces its features.
 pub const CARD_TTL_MS: u64 = CARD_TTL_MAX_MS - OWN;

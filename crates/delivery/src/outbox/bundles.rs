@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::conversation::Conversation;
 use super::shared;
 use super::transmit::Span;
-use crate::features::EPOCH_ENDS;
+use crate::features::LOST_TAILS;
 use crate::label::Deadline;
 use crate::lineage::{BREAKS_MAX, ENTRY_BYTES, SKIPS_MAX};
 use crate::machine::{Context, UNTRACKED};
@@ -161,8 +161,7 @@ impl Conversation {
 
     /// Fills the room in its lineage with the latest `ends` of its own scope.
     pub(super) fn carry_ends(&mut self, cx: &Context, ends: &[EpochEnd]) {
-        let features = self.features.unwrap_or(0) | cx.peers.announced(self.head.to).unwrap_or(0);
-        if self.terms.are_sent() && features & EPOCH_ENDS != 0 {
+        if self.terms.are_sent() && self.supports(cx, LOST_TAILS) {
             let room = SKIPS_MAX.saturating_sub(self.tx.skips.len());
             let own = ends.iter().rev().filter(|end| end.app == self.scope.app);
             self.tx

@@ -80,6 +80,11 @@ impl Conversation {
         self.features.is_some_and(|it| it & EXTENSIONS != 0)
     }
 
+    /// Whether an answer or the card of its destination has named a feature.
+    pub(super) fn supports(&self, cx: &Context, feature: u64) -> bool {
+        (self.features.unwrap_or(0) | cx.peers.announced(self.head.to).unwrap_or(0)) & feature != 0
+    }
+
     pub(super) fn set_features(&mut self, cx: &mut Context, features: u64) {
         if self.features.replace(features) != Some(features) {
             let key = Table::Features.key(&self.id);

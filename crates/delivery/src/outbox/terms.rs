@@ -9,6 +9,7 @@ use super::conversation::Conversation;
 use super::transmit::Mode;
 use crate::MessageId;
 use crate::codec::record;
+use crate::features::LOST_TAILS;
 use crate::id::conversation_id;
 use crate::lineage::{
     BRANCHES_MAX, LEADING_TERMS_MAX, LEGACY, Lineage, UNKNOWN, branch_epoch, entry_at, name,
@@ -282,7 +283,11 @@ impl Conversation {
         let [before, leading, all] =
             [from, first.offset, last.offset].map(|offset| self.terms.started_by(offset));
         let (term, term_end) = self.terms.at(from);
-        let mut terms = vec![(from, term)];
+        let start = match self.terms.starts.iter().take(before).next_back() {
+            Some(&(start, _)) if bundle.from == 0 && self.supports(cx, LOST_TAILS) => start,
+            _ => from,
+        };
+        let mut terms = vec![(start, term)];
         // The middle of a long gap goes without its terms.
         let listed = before.max(leading.saturating_sub(ENDED_TERMS_MAX));
         terms.extend((listed > before).then_some((term_end, UNKNOWN)));

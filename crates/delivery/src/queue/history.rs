@@ -193,7 +193,8 @@ impl History {
         let seams = [bundle.from, end.min(self.tip.end)];
         for offset in seams.into_iter().filter_map(|seam| seam.checked_sub(1)) {
             let term = lineage.term_at(offset).0;
-            if offset >= self.tip.end || term == UNKNOWN {
+            // No proof could show its sender a conflict below the base.
+            if !(lineage.base..self.tip.end).contains(&offset) || term == UNKNOWN {
                 continue;
             }
             let extent = self.at(cx, offset)?;

@@ -726,3 +726,21 @@ fn what_a_destination_lost_of_an_earlier_epoch_is_reported_and_does_not_follow_l
         assert_eq!(texts(&pair.b.drain()), ["of the other copy"]);
     }
 }
+
+#[test]
+fn a_new_message_arrives_at_an_offset_that_both_ends_have_forgotten() {
+    let mut pair = Pair::acquainted();
+    pair.show_card();
+    let (sender, destination) = (pair.a.backup(), pair.b.backup());
+    pair.send(numbered("lost with the tail", 5));
+    pair.run(1);
+    pair.b.revert(destination);
+    pair.send(["lost history"]);
+    pair.run(1);
+    pair.a.revert(sender);
+    let ids = pair.send(["new"]);
+    pair.a.restart();
+    settle(&mut pair);
+    assert_eq!(texts(&pair.b.drain()), ["lost history", "new"]);
+    assert_states(&mut pair, &ids, SendState::Delivered);
+}

@@ -23,7 +23,10 @@ impl History {
         lineage: &Lineage,
         end: u64,
     ) -> Stored<Option<u64>> {
-        let mut offset = lineage.terms.first().map_or(end, |&(start, _)| start);
+        let mut offset = lineage
+            .terms
+            .first()
+            .map_or(end, |&(start, _)| start.max(lineage.base));
         while offset < end.min(self.tip.end) {
             let (extent, (term, term_end)) = (self.at(cx, offset)?, lineage.term_at(offset));
             let identity = Identity::of(&extent, term);
