@@ -59,7 +59,12 @@ impl ClockRow {
         self.now_ms.saturating_add(self.offset_ms)
     }
 
-    /// How far the wall clock is ahead of that.
+    /// Whether peers have confirmed a time far before the store's, which began under a fast clock.
+    fn is_ahead(&self) -> bool {
+        self.now_ms.saturating_sub(self.lowest_ms) > PROBATION_MS
+    }
+
+    /// How far the wall clock is ahead of what it should read.
     fn excess_ms(&self) -> u64 {
         self.wall_ms.saturating_sub(self.expected_ms())
     }
@@ -87,7 +92,7 @@ impl AgeClock {
             row.lowest_ms = row.lowest_ms.saturating_add(gap_ms);
         } else if row.anchored {
             // An earlier downtime keeps its progress, or a node that only runs briefly would never count any.
-            if row.downtime_ms == 0 {
+            if row.downtime_ms == 0 && !row.is_ahead() {
                 (row.probation_ms, row.lowest_ms) = (0, u64::MAX);
             }
             row.downtime_ms = row.downtime_ms.saturating_add(gap_ms);
@@ -185,7 +190,8 @@ impl AgeClock {
         let ClockRow {
             now_ms, wall_ms, ..
         } = self.row;
-        (now_ms.abs_diff(wall_ms) <= PROBATION_MS).then_some(now_ms.min(wall_ms))
+        (now_ms.abs_diff(wall_ms) <= PROBATION_MS && !self.row.is_ahead())
+            .then_some(now_ms.min(wall_ms))
     }
 
     /// The row, if it is to be written now. A store that has never stored anything gets none.
@@ -317,6 +323,17 @@ mod tests {
             machine.restart(0, 0);
             machine.run(0, 200);
             assert_eq!(machine.lag_ms(START_MS), 0);
+        }
+    }
+
+    #[test]
+    fn a_fast_clock_that_returns_at_each_start_gives_no_date() {
+        let fast_ms = 4 * DAY_MS as i64;
+        let mut machine = Machine::new(fast_ms);
+        machine.run(0, 90);
+        for _ in 0..2 {
+            machine.restart(0, fast_ms);
+            assert_eq!(machine.clock.date_ms(), None);
         }
     }
 
