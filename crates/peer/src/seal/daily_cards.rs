@@ -120,7 +120,7 @@ impl Peer {
     /// A link to `remote` came up.
     pub(crate) fn check_linked(&mut self, remote: Did, now: Now) {
         if let Some(rotation) = &mut self.sealing.rotation {
-            rotation.keys.confirm_clock(now);
+            rotation.note_link(now);
         }
         self.sealing.keys.set_checked(remote, None);
         self.refresh_neighbour(remote, now);

@@ -188,6 +188,14 @@ impl DailyKeys {
         self.is_clock_confirmed |= now.wall_ms.abs_diff(unstepped_ms) <= CLOCK_SKEW_MS;
     }
 
+    /// For a home that has never had a link. Its key may be dated by a clock that was never set, and may have been
+    /// announced since by a history that this home has lost.
+    pub(super) fn redate_newest(&mut self, now: Now) {
+        if let Some(newest) = self.keys.first_mut() {
+            newest.announced_ms = newest.announced_ms.max(now.wall_ms);
+        }
+    }
+
     /// Counts time that has certainly passed.
     pub(super) fn pass(&mut self, ms: u64) {
         self.age_ms = self.age_ms.saturating_add(ms);

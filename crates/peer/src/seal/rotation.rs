@@ -23,6 +23,8 @@ pub(super) struct Rotation {
     saved_ms: u64,
     /// Whether the saved form lacks a key, an erasure or a card.
     pub(super) has_changes: bool,
+    /// Whether this home has had a link since it began its keys.
+    has_linked: bool,
     is_save_due: bool,
     /// The newest key of the save in progress.
     saving: Option<Option<SealingKey>>,
@@ -37,6 +39,21 @@ pub struct DailyKeyStatus {
     pub keys: usize,
     /// Why the last save failed. Until one succeeds, no key is replaced or leaves the disk.
     pub failure: Option<String>,
+}
+
+/// Stands among the saved cards until the first link. Older releases skip it, like any card that they cannot read.
+const NEVER_LINKED: &[u8] = &[];
+
+impl Rotation {
+    fn encode(&self, mut cards: Vec<&[u8]>) -> Zeroizing<Vec<u8>> {
+        cards.extend((!self.has_linked).then_some(NEVER_LINKED));
+        self.keys.encode(&cards)
+    }
+
+    pub(super) fn note_link(&mut self, now: Now) {
+        self.keys.confirm_clock(now);
+        self.has_changes |= !std::mem::replace(&mut self.has_linked, true);
+    }
 }
 
 impl Peer {
@@ -66,7 +83,12 @@ impl Peer {
                 .inspect_err(|error| tracing::warn!(%error, "cannot read the daily keys"))
                 .ok()
         });
-        let (mut keys, cards) = decoded.unwrap_or_else(|| (DailyKeys::new(now), Vec::new()));
+        let (mut keys, cards) =
+            decoded.unwrap_or_else(|| (DailyKeys::new(now), vec![NEVER_LINKED]));
+        let has_linked = !cards.contains(&NEVER_LINKED);
+        if !has_linked {
+            keys.redate_newest(now);
+        }
         for card in cards.into_iter().flat_map(from_slice::<DailyCard>) {
             let cache = &mut self.sealing.keys;
             cache.learn(card.signer(), card.delegation().account());
@@ -77,6 +99,7 @@ impl Peer {
         self.sealing.daily = keys.secrets();
         self.sealing.rotation = Some(Rotation {
             keys,
+            has_linked,
             entropy,
             advanced_ms: now.steady_ms,
             saved_ms: now.steady_ms,
@@ -112,14 +135,14 @@ impl Peer {
         (rotation.is_save_due, rotation.has_changes) = (false, false);
         rotation.saving = Some(rotation.keys.newest());
         let cards = self.sealing.keys.daily_cards(SAVED_CARDS_MAX);
-        Some(rotation.keys.encode(&cards))
+        Some(rotation.encode(cards))
     }
 
     /// Like [`poll_daily_keys`](Self::poll_daily_keys), for the changes that are left at shutdown.
     pub fn unsaved_daily_keys(&self) -> Option<Zeroizing<Vec<u8>>> {
         let rotation = self.sealing.rotation.as_ref().filter(|it| it.has_changes)?;
         let cards = self.sealing.keys.daily_cards(SAVED_CARDS_MAX);
-        Some(rotation.keys.encode(&cards))
+        Some(rotation.encode(cards))
     }
 
     /// The save of the daily keys is durable, or has failed and is retried.

@@ -140,6 +140,20 @@ fn a_key_made_under_a_clock_that_was_behind_survives_the_correction() {
 }
 
 #[test]
+fn the_key_of_a_home_that_has_met_nobody_ages_from_its_replacement() {
+    let mut node = Node::start();
+    let first = node.keys.announced().unwrap();
+    node.now.wall_ms += 59 * DAY;
+    node.keys = DailyKeys::decode(&node.disk, node.now).unwrap().0;
+    node.keys.redate_newest(node.now);
+    node.link();
+    assert!(node.has_on_disk(first));
+    node.restart_at(node.now.wall_ms + DAILY_KEY_KEPT_MS);
+    node.link();
+    assert!(!node.has_on_disk(first));
+}
+
+#[test]
 fn restarts_with_a_flapping_clock_fill_the_table_and_erase_nothing() {
     let mut node = Node::start();
     let first = node.keys.announced().unwrap();
