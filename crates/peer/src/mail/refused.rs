@@ -49,7 +49,8 @@ impl MailContext<'_> {
         let message = opened
             .as_ref()
             .map_or_else(|| payload.message(), Data::message);
-        if self.is_from_outbox(payload, &message) {
+        // Mail for a lost key may be a reply or an acknowledgement, and its sender needs the current card.
+        if self.is_from_outbox(payload, &message) || (opened.is_none() && self.has_daily_keys()) {
             return false;
         }
         self.note_refused_mail(payload, refusal);

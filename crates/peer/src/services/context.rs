@@ -179,6 +179,10 @@ impl<'a, S: Service> Context<'a, S> {
         self.peer.sent(id, result);
     }
 
+    pub(crate) fn has_daily_keys(&self) -> bool {
+        self.peer.has_daily_keys()
+    }
+
     /// Opens a sealed payload on this thread.
     pub(crate) fn open_now(&self, payload: &Verified<Payload>) -> Option<Data> {
         self.peer.open_now(payload)

@@ -1,12 +1,13 @@
 //! Forward secrecy between whole peers: what recorded traffic gives a thief, and what a lost key
 //! costs a sender.
 
-use overlane_core::Coded;
 use overlane_core::identity::Account;
 use overlane_core::ring::bounds::REQUEST_MS;
 use overlane_core::seal::{SealContext, SealingSecret, open};
 use overlane_core::wire::cbor::Reader;
+use overlane_core::{Coded, Did};
 use overlane_node::peer::DailyKeys;
+use overlane_peer::policy::{Decision, Policies, Policy};
 use overlane_relay::inbox::bounds::INBOX_MAILS;
 use zeroize::Zeroizing;
 
@@ -331,4 +332,33 @@ fn law_a_newer_delegation_displaces_a_cached_key() {
         assert_eq!(received(&mesh), ["before", "later"]);
         assert!(!reveals(&mesh, &lost, "later"));
     }
+}
+
+/// It may be an acknowledgement or a reply, which a confined node takes from any sender.
+#[test]
+fn mail_for_a_lost_key_is_reported_although_its_sender_is_no_contact() {
+    struct NoContacts;
+    impl Policy for NoContacts {
+        fn before_accept(&self, _: Did) -> Decision {
+            Decision::Refuse
+        }
+    }
+    let mut mesh = rotating();
+    send(&mut mesh, "before");
+    stop(&mut mesh, RECIPIENT);
+    send(&mut mesh, "mailed");
+    stop(&mut mesh, SENDER);
+    lose_keys(&mut mesh, RECIPIENT);
+    mesh.start(RECIPIENT, true);
+    let mut policies = Policies::default();
+    policies.set_contacts(NoContacts);
+    mesh.peer(RECIPIENT).ask_policy(policies);
+    mesh.link(RECIPIENT, RELAY);
+    mesh.join_one(RECIPIENT);
+    run(&mut mesh);
+    assert_eq!(
+        mesh.mail_of(RECIPIENT).counters.lost["seal/does_not_open"],
+        1
+    );
+    assert_eq!(received(&mesh), ["before"]);
 }

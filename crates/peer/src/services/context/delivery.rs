@@ -99,10 +99,6 @@ impl DeliveryContext<'_> {
         self.peer.report_features(of);
     }
 
-    pub(crate) fn has_daily_keys(&self) -> bool {
-        self.peer.has_daily_keys()
-    }
-
     pub(crate) fn take_mailed_card(&mut self, from: Did, card: &[u8]) {
         self.peer.take_daily_card(from, card, true, self.now);
     }
