@@ -375,6 +375,19 @@ impl World<'_> {
                 missing.push(format!("node {} is down", node.number));
             }
             let linked = node.linked();
+            // A leaf's spare link is neither wanted nor part of the ring, but it carries messages.
+            for far in self
+                .nodes
+                .iter()
+                .filter(|far| self.leaf(node.number).or(self.leaf(far.number)).is_some())
+            {
+                if linked.contains(&far.did) && !far.linked().contains(&node.did) {
+                    missing.push(format!(
+                        "node {} has a dead link to node {}",
+                        node.number, far.number
+                    ));
+                }
+            }
             for &to in node.wanted.keys() {
                 let far = self.nodes.get(to);
                 let there = far.is_some_and(|far| linked.contains(&far.did));

@@ -48,6 +48,13 @@ impl World<'_> {
         match &input {
             Input::Arrival(arrival) | Input::Stripped(arrival) => self.watch_arrival(node, arrival),
             Input::Result(to, token, outcome) => self.watch_result(node, *to, *token, outcome),
+            // The queues take it, and answer its sender's outbox with a refusal.
+            Input::Refused(arrival)
+                if arrival.source.mail.is_some()
+                    && self.is_shut_out(self.number_of(arrival.source.from), node) =>
+            {
+                self.watch_arrival(node, arrival)
+            }
             Input::Key(_) => {}
             Input::LinkProof(_, from, frame) => {
                 let text = format!("from node {}: {}", self.number_of(*from), describe(frame));
