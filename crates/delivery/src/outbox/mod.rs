@@ -599,6 +599,8 @@ impl Outbox {
                 conversation.drop_condemned();
             }
         }
+        // A new application follows every conversation until those are searched, and none may end for that.
+        self.release_followers(cx, to)?;
         self.release_stuck(cx, to)?;
         self.release_followers(cx, to)?;
         let (mut active, mut skips, mut ends) = (self.active(to), Vec::new(), Vec::new());

@@ -279,3 +279,25 @@ fn the_loss_of_a_first_message_is_reported_although_the_second_was_cancelled() {
     pair.run(1);
     assert_eq!(pair.b.stats().restore_gap_senders, [A]);
 }
+
+#[test]
+fn the_first_message_of_an_application_ends_no_fetched_mail_of_other_namespaces() {
+    let mut pair = Pair::strangers();
+    let id = mail(&mut pair, "fetched");
+    let digest = pair.signed[0].source.carrier.digest;
+    pair.fetch(B);
+    pair.a.input(Input::MailEnded {
+        to: B,
+        digest,
+        taken: true,
+    });
+    pair.a
+        .ask(Request::App(AppRequest::Add(App::new("control"), [1; 32])))
+        .unwrap();
+    pair.a.restart();
+    let mut message = NewMessage::new("command");
+    message.namespace = "control".to_owned();
+    pair.a.statuses(Request::Send(B, vec![message])).unwrap();
+    settle(&mut pair);
+    assert_states(&mut pair, &[id], SendState::Delivered);
+}
