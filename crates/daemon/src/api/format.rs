@@ -25,6 +25,12 @@ pub(super) enum Format {
 impl Format {
     /// CBOR only if it is named, and JSON is not named with at least its weight.
     fn accepted(accept: &str) -> Self {
+        // The clients name one format, on every request.
+        match accept {
+            CBOR => return Self::Cbor,
+            JSON => return Self::Json,
+            _ => {}
+        }
         let weight = |wanted: &str| {
             let weight = accept.split(',').find_map(|range| {
                 let mut parts = range.split(';').map(str::trim);
