@@ -335,7 +335,7 @@ async fn cli_evicted_mail_is_reported_to_its_sender() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cli_health_warns_of_mail_behind_an_evicted_one_until_its_sender_returns() {
+async fn cli_health_warns_of_mail_behind_a_lost_one_until_its_sender_returns() {
     let mut nodes = ring_of(3, MAILS_KEPT).await;
     let (mut receiver, mut sender, mut holder) =
         (nodes.remove(2), nodes.remove(1), nodes.remove(0));
@@ -343,20 +343,31 @@ async fn cli_health_warns_of_mail_behind_an_evicted_one_until_its_sender_returns
     receiver.stop();
     sender.until(|seen| seen.holders.len() == 1).await;
     holder.until(|seen| seen.holders.len() == 1).await;
-    for (text, mails) in [("evicted", 1), ("discarded", 2)] {
-        says(&sender, &["send", &to, text]);
-        holder.holds(&to, mails).await;
+    says(&sender, &["send", &to, "lost"]);
+    holder.holds(&to, 1).await;
+    for node in [&mut sender, &mut holder] {
+        node.stop();
+        let store = node.place.home().join("inbox");
+        std::fs::remove_dir_all(&store).expect("removed");
+        std::fs::remove_file(store.with_extension("marker")).expect("removed");
     }
+    holder.start().await;
+    for node in [&sender, &receiver] {
+        says(node, &["peer", "add", &holder.url()]);
+    }
+    sender.start().await;
+    sender.until(|seen| seen.holders.len() == 1).await;
+    holder.until(|seen| seen.holders.len() == 1).await;
+    says(&sender, &["send", &to, "discarded"]);
+    holder.holds(&to, 1).await;
     sender.stop();
-    holder.until(|seen| seen.holders.is_empty()).await;
-    says(&holder, &["send", &to, "of another", SINGLE]);
     receiver.start().await;
     holder.holds(&to, 0).await;
     let warning = "mail from 1 sender could not be queued";
     assert!(words(&receiver, &["health"]).contains(warning));
     sender.start().await;
-    let received = words(&receiver, &["recv", "--count", "3", "--timeout", "60"]);
-    assert_eq!(received.trim_end(), "of another\nevicted\ndiscarded");
+    let received = words(&receiver, &["recv", "--count", "2", "--timeout", "60"]);
+    assert_eq!(received.trim_end(), "lost\ndiscarded");
     assert!(!words(&receiver, &["health"]).contains(warning));
 }
 
