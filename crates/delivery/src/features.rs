@@ -9,7 +9,6 @@
 //! is signed, and older nodes accept, store and forward it.
 
 use overlane_core::seal::CARD_TTL_MAX_MS;
-use overlane_core::transaction::PROOF_TTL_MAX_MS;
 
 use crate::codec::record;
 use crate::wire::Ack;
@@ -35,13 +34,6 @@ pub fn card_features(ttl_ms: u64) -> u64 {
     let announced = u16::try_from(CARD_TTL_MAX_MS.saturating_sub(ttl_ms)).unwrap_or(0);
     EXTENSIONS | u64::from(announced)
 }
-
-/// The lifetime that marks a transaction whose headers were removed in case its destination is old. Older nodes see an
-/// ordinary lifetime, and this node waits for a copy with the headers.
-pub const STRIPPED_TTL_MS: u64 = PROOF_TTL_MAX_MS - 1;
-
-/// Set in the token of an action whose transaction gets that lifetime. No counted token reaches this bit.
-pub const STRIPPED_TOKEN: u64 = 1 << (NONCE_SHIFT - 1);
 
 /// The position of the features in a nonce. Older nodes' nonces have 33 bits.
 pub(crate) const NONCE_SHIFT: u32 = 48;

@@ -18,6 +18,7 @@ pub mod codes;
 mod error;
 mod fanout;
 mod features;
+mod hint;
 mod id;
 mod label;
 mod lease;
@@ -50,7 +51,9 @@ pub use apps::{
 pub use error::{DeliveryError, RequestError};
 pub use fanout::{Audience, FanoutAction, FanoutStatus};
 #[doc(hidden)]
-pub use features::{CARD_TTL_MS, STRIPPED_TOKEN, STRIPPED_TTL_MS, card_features};
+pub use features::{CARD_TTL_MS, card_features};
+#[doc(hidden)]
+pub use hint::Hint;
 pub use id::MessageId;
 pub use label::{Headers, check_headers};
 pub use lease::{LeaseToken, Nack, Outlook};

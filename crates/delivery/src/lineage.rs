@@ -9,14 +9,15 @@
 //! [`LINEAGE`](crate::features::LINEAGE) is sent.
 //!
 //! Without its destination's card or answer, a sender cannot know that, and sends no terms. The destination
-//! keeps a [`fingerprint`] of each record of such a *first contact*, and confirms it by that.
+//! keeps a [`fingerprint`] of each record of such a *first contact*, with the [`Tag`] of its term, and confirms it by those.
 
 use overlane_core::identity::CLOCK_SKEW_MS;
 
+use crate::Source;
 use crate::codec::{numbered, record};
+use crate::hint::Tag;
 use crate::skip::Skip;
 use crate::wire::{POSITION_END, Record};
-use crate::{Carrier, Source};
 
 /// Stands for the term of offsets that came without one.
 pub(crate) const UNKNOWN: u64 = 0;
@@ -145,7 +146,7 @@ record! {
         /// The [`digest`] of the last record.
         pub(crate) digest: Option<u64>,
         /// The epoch that has stored these messages, if that is another one of their conversation. For a
-/// fingerprinted record that came as a single transaction, its [`Mark`] instead.
+        /// fingerprinted record, its [`Tag`] instead.
         pub(crate) stored_in: Option<u64>,
     }
 }
@@ -158,6 +159,12 @@ impl Extent {
 
     pub(crate) fn fingerprint(&self) -> Option<u64> {
         self.digest.filter(|_| self.fate == Fate::Fingerprinted)
+    }
+
+    pub(crate) fn tag(&self) -> Option<Tag> {
+        self.stored_in
+            .filter(|_| self.fate == Fate::Fingerprinted)
+            .map(Tag)
     }
 
     /// The form that a proof may carry.
@@ -251,35 +258,6 @@ pub(crate) fn reply_tag(name: u64) -> Option<String> {
 /// Identifies a record that came without a term.
 pub(crate) fn fingerprint(offset: u64, body: &[u8]) -> u64 {
     derive(4, offset, body)
-}
-
-/// Tells apart the single transactions of two messages with equal bodies. It has the Unix second at which a holder
-/// or the destination got the transaction, and then 32 bits of its digest, which are zero for a bundle.
-#[derive(Clone, Copy)]
-pub(crate) struct Mark(pub(crate) u64);
-
-impl Mark {
-    pub(crate) fn new(carrier: Carrier, seen_ms: u64) -> Self {
-        let digest =
-            u64::from_be_bytes(carrier.digest.0.first_chunk().copied().unwrap_or_default());
-        Self(((seen_ms / 1_000) << 32) | (digest & u64::from(u32::MAX)))
-    }
-
-    pub(crate) fn of_bundle(seen_ms: u64) -> Self {
-        Self((seen_ms / 1_000) << 32)
-    }
-
-    pub(crate) fn is_of_bundle(self) -> bool {
-        self.0 & u64::from(u32::MAX) == 0
-    }
-
-    pub(crate) fn is_of(self, carrier: Carrier) -> bool {
-        self.0 & u64::from(u32::MAX) == Self::new(carrier, 0).0
-    }
-
-    pub(crate) fn precedes(self, wall_ms: u64) -> bool {
-        self.0 >> 32 < wall_ms / 1_000
-    }
 }
 
 /// Hides a fingerprint from relays, which could test a guess of the body against it.

@@ -5,7 +5,7 @@ use overlane_core::identity::AccountKey;
 use overlane_core::{Did, TxId};
 
 use crate::wire::{Ack, Position};
-use crate::{Carrier, Hold, Source};
+use crate::{Carrier, Hint, Hold, Source};
 
 /// An admitted and opened transaction: a message, or a frame in the delivery namespace.
 #[derive(Debug, Clone)]
@@ -83,8 +83,8 @@ pub enum Input {
     },
     /// A node's daily card announces these features, and so a receive queue. Zero if it has no card any more.
     Features(Did, u64),
-    /// Like [`Arrival`](Self::Arrival), for a transaction that lives [`STRIPPED_TTL_MS`](crate::STRIPPED_TTL_MS).
-    Stripped(Box<Arrival>),
+    /// Like [`Arrival`](Self::Arrival), for a transaction whose lifetime carries a hint.
+    Hinted(Box<Arrival>, Hint),
 }
 
 /// The one result of an action with a token.

@@ -13,7 +13,7 @@ use crate::lineage::{Extent, Fate, UNKNOWN, name};
 pub(crate) enum Identity {
     Same,
     OtherTerm,
-    /// It has no term, and its fingerprint differs.
+    /// It has no term, and its fingerprint or its tag differs.
     OtherBody,
     Unknown,
 }

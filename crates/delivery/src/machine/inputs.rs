@@ -9,7 +9,7 @@ use super::{INPUT_BYTES, Output, Queues, UNTRACKED};
 use crate::lineage::Lineage;
 use crate::rows::Stored;
 use crate::wire::{Ack, Bundle, Flow, Frame, Parsed, Position, Probe, Record};
-use crate::{Action, Arrival, Input, Route, accounts};
+use crate::{Action, Arrival, Hint, Input, Route, accounts};
 
 /// `None` if the arrival did not come from an outbox, and `Some(None)` if its frame is malformed.
 fn frame_of(arrival: &Arrival) -> Option<Option<Parsed>> {
@@ -41,9 +41,11 @@ impl Queues {
                     self.linked_ms = now.steady_ms;
                 }
             }
-            Input::Arrival(it) if it.source.mail.is_none() => {
+            Input::Arrival(arrival) | Input::Hinted(arrival, _)
+                if arrival.source.mail.is_none() =>
+            {
                 // One that was admitted before a step proves nothing about the new time.
-                let recent = it.source.received_ms.abs_diff(now.wall_ms) <= CLOCK_SKEW_MS;
+                let recent = arrival.source.received_ms.abs_diff(now.wall_ms) <= CLOCK_SKEW_MS;
                 let clock = &self.cx.clock;
                 let is_doubted = clock.is_behind() || clock.needs_fresh_proof();
                 if (is_doubted && recent) || (!is_doubted && clock.is_unsettled()) {
@@ -56,7 +58,7 @@ impl Queues {
         }
         let handled = match input {
             Input::Arrival(arrival) => self.handle_arrival(*arrival),
-            Input::Stripped(arrival) => self.handle_stripped(*arrival),
+            Input::Hinted(arrival, hint) => self.handle_hinted(*arrival, hint),
             Input::Refused(arrival) => {
                 self.retransmittable.push(arrival.ticket);
                 match (frame_of(&arrival), &self.failure) {
@@ -128,7 +130,10 @@ impl Queues {
         if let Some(tag) = arrival.tx_id.0.first_chunk_mut() {
             *tag = LINK_LOCAL_TAG;
         }
-        for reply in self.queue.take_bundle(cx, &arrival, bundle, lineage)? {
+        for reply in self
+            .queue
+            .take_bundle(cx, &arrival, bundle, lineage, Hint::default())?
+        {
             self.outbox.handle_reply(cx, from, &reply)?;
         }
         self.queue.report_unplaced(cx);
@@ -149,9 +154,11 @@ impl Queues {
     }
 
     /// New records without their headers count as following a gap. The answer makes their sender send them whole.
-    fn handle_stripped(&mut self, arrival: Arrival) -> Stored {
+    fn handle_hinted(&mut self, arrival: Arrival, hint: Hint) -> Stored {
         let mut frame = frame_of(&arrival);
-        if let (Some(Some(Parsed::Bundle(bundle, _))), None) = (&mut frame, &self.failure) {
+        if let (Some(Some(Parsed::Bundle(bundle, _))), None) = (&mut frame, &self.failure)
+            && hint.is_stripped()
+        {
             let key = (arrival.source.from, bundle.epoch);
             if let Err(error) = self.queue.revive(&mut self.cx, key) {
                 self.fail(error);
@@ -164,15 +171,20 @@ impl Queues {
                 bundle.from = u64::MAX;
             }
         }
-        self.handle_frame(arrival, frame)
+        self.handle_frame(arrival, frame, hint)
     }
 
     pub(super) fn handle_arrival(&mut self, arrival: Arrival) -> Stored {
         let frame = frame_of(&arrival);
-        self.handle_frame(arrival, frame)
+        self.handle_frame(arrival, frame, Hint::default())
     }
 
-    fn handle_frame(&mut self, arrival: Arrival, frame: Option<Option<Parsed>>) -> Stored {
+    fn handle_frame(
+        &mut self,
+        arrival: Arrival,
+        frame: Option<Option<Parsed>>,
+        hint: Hint,
+    ) -> Stored {
         self.round_bytes += arrival.body.len();
         self.arriving_until_ms = self.cx.after(ARRIVING_MS);
         let (cx, from) = (&mut self.cx, arrival.source.from);
@@ -209,7 +221,7 @@ impl Queues {
                     }
                     _ => self
                         .queue
-                        .take_bundle(cx, &arrival, bundle, lineage.as_ref())?,
+                        .take_bundle(cx, &arrival, bundle, lineage.as_ref(), hint)?,
                 };
                 self.queue.report_unplaced(cx);
                 for reply in replies {
@@ -217,8 +229,8 @@ impl Queues {
                 }
             }
             Some(Parsed::Probe(probe)) => self.queue.handle_probe(cx, &arrival, probe)?,
-            Some(Parsed::Ack(mut ack, report, proof)) => {
-                self.outbox.learn(cx, &arrival.source, &mut ack, report)?;
+            Some(Parsed::Ack(ack, report, proof)) => {
+                self.outbox.learn(cx, from, &ack, report)?;
                 let by_mail = arrival.source.mail.is_some();
                 self.outbox.handle_ack(cx, from, (ack, proof), by_mail)?;
                 if arrival.source.sealed {

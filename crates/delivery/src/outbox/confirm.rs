@@ -10,7 +10,7 @@ use overlane_core::identity::CLOCK_SKEW_MS;
 
 use super::conversation::{Conversation, Ended};
 use super::{expired, shared};
-use crate::lineage::{Extent, Fate, Proof, UNKNOWN, digest, name};
+use crate::lineage::{CHECKSUM_BIT, Extent, Fate, Proof, UNKNOWN, digest, name};
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
 use crate::verdict::{Evidence, Identity, SenderView, Verdict, judge};
@@ -50,9 +50,14 @@ impl Conversation {
         &mut self,
         cx: &mut Context,
         ack: &Ack,
-        proof: Option<Proof>,
+        mut proof: Option<Proof>,
     ) -> Stored<Standing> {
-        let by_position = proof.is_none() && self.trusts_position(cx, ack)?;
+        // The annex of a checksum moves no message: the destination may not have seen the conflict, and could still
+        // take the mail that is on its way.
+        let tags = proof
+            .take_if(|_| ack.too_large() >= Some(CHECKSUM_BIT))
+            .unwrap_or_default();
+        let by_position = proof.is_none() && self.trusts_position(cx, ack, &tags.extents)?;
         let mut proof = proof.unwrap_or_else(|| Proof {
             extents: Vec::from_iter(
                 by_position.then(|| Extent::without_term(0, ack.next, Fate::Unknown)),
@@ -112,7 +117,7 @@ impl Conversation {
         }
         if let Some(term) = proof.moved.and_then(|moved| self.terms.named(moved))
             && ack.next < next
-            && self.terms.reaches(term, ack.next)
+            && self.terms.since(ack.next).any(|later| later == term)
         {
             return Ok(self.part(cx, term));
         }

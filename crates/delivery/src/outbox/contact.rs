@@ -1,16 +1,18 @@
 //! Compares the pending records with what a destination has kept of a first contact.
 
-use overlane_core::identity::CLOCK_SKEW_MS;
+use std::ops::Range;
 
 use super::conversation::Conversation;
 use super::page::Page;
 use super::shared;
+use crate::Hint;
 use crate::codec::record;
 use crate::lineage::{
-    CHECKSUM_BIT, Extent, FINGERPRINTS_MAX, Fate, LEGACY, Mark, Proof, blind, fingerprint, name,
+    CHECKSUM_BIT, Extent, FINGERPRINTS_MAX, Fate, LEGACY, Proof, blind, fingerprint, name,
 };
 use crate::machine::Context;
 use crate::rows::Stored;
+use crate::verdict::Identity;
 use crate::wire::{Ack, Record};
 
 /// Records with an unknown fate that a checksum is tried with. With more, only a proof confirms.
@@ -80,26 +82,32 @@ impl Conversation {
         Ok(())
     }
 
-    /// Removes the checksum of an acknowledgement that was mailed before the last message in it was accepted. It is
-    /// about a lost history's bodies, which may be equal. All histories share the first run's messages.
-    pub(super) fn drop_stale_checksum(
+    /// The token for a transaction with these offsets. It carries a hint if the destination needs one.
+    pub(super) fn token_for(
         &self,
         cx: &mut Context,
-        ack: &mut Ack,
-        held_ms: u64,
-    ) -> Stored {
-        if ack.too_large() >= Some(CHECKSUM_BIT)
-            && ack.next > self.terms.at(0).1.max(self.progress().low)
-            && let Some((_, page)) = self.page(cx, ack.next - 1)?
-            && held_ms < cx.clock.to_wall_ms(page.accepted)
-        {
-            ack.rejected = None;
-        }
-        Ok(())
+        offsets: Range<u64>,
+        is_stripped: bool,
+    ) -> u64 {
+        let is_contact = !self.terms.are_sent()
+            && self.progress().acked == 0
+            && offsets.start < FINGERPRINTS_MAX;
+        // All histories share the first offset.
+        let tag = match is_contact && offsets.end > 1 {
+            true => self.terms.tag(offsets),
+            false => None,
+        };
+        Hint::new(tag, is_stripped).token(cx.token())
     }
 
-    /// Whether an acknowledgement without a proof is about the messages of this history.
-    pub(super) fn trusts_position(&mut self, cx: &mut Context, ack: &Ack) -> Stored<bool> {
+    /// Whether an acknowledgement without a proof is about the messages of this history. Its checksum covers the
+    /// bodies, and the `tagged` extents tell equal ones apart.
+    pub(super) fn trusts_position(
+        &mut self,
+        cx: &mut Context,
+        ack: &Ack,
+        tagged: &[Extent],
+    ) -> Stored<bool> {
         // An older destination never gives more.
         if !self.terms.are_sent() {
             return Ok(true);
@@ -107,12 +115,12 @@ impl Conversation {
         if ack.next > self.plain_to() || self.is_restored() {
             return Ok(false);
         }
-        // A checksum covers only bodies, and a lost history may have had equal ones where this run has added its own.
-        let may_be_other = !self.terms.is_own(0) && self.terms.is_own(ack.next.saturating_sub(1));
-        if let Some(checksum) = ack
-            .too_large()
-            .filter(|sum| *sum >= CHECKSUM_BIT && !may_be_other)
-        {
+        for extent in tagged.iter().filter(|extent| extent.tag().is_some()) {
+            if extent.first >= self.progress().low && self.identify(cx, extent)? != Identity::Same {
+                return Ok(false);
+            }
+        }
+        if let Some(checksum) = ack.too_large().filter(|sum| *sum >= CHECKSUM_BIT) {
             let pending = self.fingerprints(cx, ack.next)?.into_iter();
             if self
                 .terms
@@ -130,37 +138,22 @@ impl Conversation {
         Ok(self.terms.is_own(0) || self.terms.at(self.progress().low).0 == LEGACY)
     }
 
-    /// Whether an extent with the body of a pending record is that record, and not an equal one of a lost history.
-    fn is_same_record(&self, cx: &mut Context, extent: &Extent) -> Stored<bool> {
+    /// Whether an extent with the body of a pending record is that record, or an equal one of a lost history.
+    fn identify(&self, cx: &mut Context, extent: &Extent) -> Stored<Identity> {
         let start = self
             .record(cx, extent.first)?
             .map_or(extent.first, |record| record.start());
-        let signed = self.signed_carrier(cx, start)?;
         let may_have_left = start < self.plain_to() || !self.terms.is_own(start);
-        Ok(match extent.stored_in.map(Mark) {
-            // All histories share the first message, and a restored conversation has taken no new ones.
-            _ if start == 0 || self.is_restored() => true,
-            Some(mark) if signed.is_some_and(|carrier| mark.is_of(carrier)) => true,
-            // A bundle is signed anew each time, so only its date can tell, by another node's clock.
-            Some(mark) if mark.is_of_bundle() => {
-                let accepted_ms = self
-                    .page(cx, start)?
-                    .map_or(0, |(_, page)| cx.clock.to_wall_ms(page.accepted));
-                let is_older = !self.terms.is_own(0)
-                    && mark.precedes(accepted_ms.saturating_sub(CLOCK_SKEW_MS));
-                may_have_left && !is_older
-            }
-            // A copy of the home can have signed this message too, but only after it was accepted.
-            Some(mark) => {
-                let page = self.page(cx, start)?.filter(|_| !self.terms.is_own(start));
-                page.is_some_and(|(_, page)| !mark.precedes(cx.clock.to_wall_ms(page.accepted)))
-            }
-            None => may_have_left,
+        Ok(match extent.tag() {
+            _ if !may_have_left => Identity::OtherTerm,
+            Some(tag) if start > 0 => self.terms.compare(tag, start),
+            // All histories share the first message, and release 0.4.0 neither gives nor keeps tags.
+            _ => Identity::Same,
         })
     }
 
     /// Gives the fingerprinted extents that are a pending record that record's term. The others get no term, and
-    /// keep their digest only if the bodies are equal. The proof ends at one that cannot be compared.
+    /// keep their digest only if they may be that record. The proof ends at one that cannot be compared.
     pub(super) fn resolve_fingerprints(&self, cx: &mut Context, proof: &mut Proof) -> Stored {
         let Some(last) = proof
             .extents
@@ -181,12 +174,15 @@ impl Conversation {
                     let Some(blinding) = blinding else {
                         break;
                     };
-                    let is_equal = blind(blinding, own) == extent.digest;
-                    if is_equal && self.is_same_record(cx, &extent)? {
-                        (resolved.term, resolved.fate) =
-                            (name(self.terms.at(offset).0), Fate::Stored);
-                    } else if is_equal {
-                        resolved.digest = extent.digest;
+                    if blind(blinding, own) == extent.digest {
+                        match self.identify(cx, &extent)? {
+                            Identity::Same => {
+                                (resolved.term, resolved.fate) =
+                                    (name(self.terms.at(offset).0), Fate::Stored)
+                            }
+                            Identity::Unknown => resolved.digest = extent.digest,
+                            Identity::OtherTerm | Identity::OtherBody => {}
+                        }
                     }
                 }
                 extent = resolved;

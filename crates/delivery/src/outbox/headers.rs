@@ -3,21 +3,21 @@
 //! Its card usually says so. Otherwise a destination that is online is asked first, and for an offline one each
 //! mail has a *twin* that goes ahead of it with the headers. Release 0.2.0 discards the twin. A newer
 //! node stores it, discards the stripped copy as a duplicate, and reports the offsets as intact.
-//! The stripped copy is [marked](crate::STRIPPED_TTL_MS), so this release does not store it even if the twin is lost.
+//! The stripped copy is [marked](crate::Hint), so this release does not store it even if the twin is lost.
 //! Requests and replies are never stripped.
+
+use overlane_core::Did;
 
 use super::Outbox;
 use super::bundles::Draft;
 use super::conversation::Conversation;
 use super::transmit::Mode;
-use crate::features::{EXTENSIONS, LINEAGE, Report, STRIPPED_TOKEN, is_asked};
+use crate::features::{EXTENSIONS, LINEAGE, Report, is_asked};
 use crate::label::Role;
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
 use crate::wire::{Ack, Record};
-use crate::{
-    BUNDLE_BYTES, MAIL_BUNDLE_BYTES, REMEMBERED_MS, SendState, SendStatus, Source, TTL_MAX_MS,
-};
+use crate::{BUNDLE_BYTES, MAIL_BUNDLE_BYTES, REMEMBERED_MS, SendState, SendStatus, TTL_MAX_MS};
 
 /// The code that stands for [`SendStatus::headers_dropped`] where a state has only a problem.
 pub const HEADERS_DROPPED: &str = "delivery/headers_dropped";
@@ -37,31 +37,24 @@ pub(super) enum MailForm {
     Stripped,
 }
 
-pub(super) fn marked_token(cx: &mut Context, is_stripped: bool) -> u64 {
-    cx.token() | if is_stripped { STRIPPED_TOKEN } else { 0 }
-}
-
 impl Outbox {
     /// Notes what an acknowledgement says about its sender, before it takes effect.
     pub(crate) fn learn(
         &mut self,
         cx: &mut Context,
-        source: &Source,
-        ack: &mut Ack,
+        from: Did,
+        ack: &Ack,
         report: Option<Report>,
     ) -> Stored {
-        let Some(conversation) = self.touch_epoch(source.from, ack.epoch) else {
+        let Some(conversation) = self.touch_epoch(from, ack.epoch) else {
             return Ok(());
         };
-        if let Some(mail) = source.mail {
-            conversation.drop_stale_checksum(cx, ack, mail.held_ms)?;
-        }
         conversation.tx.features_checked |= is_asked(ack);
         if is_asked(ack) {
             let features = report.as_ref().map_or(0, |report| report.features);
-            cx.peers.set_lineage(source.from, features & LINEAGE != 0);
-            let announced = cx.peers.announced(source.from).unwrap_or(0);
-            cx.peers.set_announced(source.from, announced & features);
+            cx.peers.set_lineage(from, features & LINEAGE != 0);
+            let announced = cx.peers.announced(from).unwrap_or(0);
+            cx.peers.set_announced(from, announced & features);
         }
         let Some(report) = report else {
             if is_asked(ack) {

@@ -18,14 +18,15 @@ use overlane_core::transaction::PROOF_TTL_MAX_MS;
 use overlane_core::wire::bounds::{MESSAGE_MAX_BYTES, NAMESPACE_MAX_BYTES};
 
 use super::conversation::{Conversation, Deposit};
-use super::headers::marked_token;
 use super::shared;
 use super::transmit::{ANSWER_MS, Mode, OFFLINE, Span, problem_of};
 use crate::codec::record;
 use crate::machine::Context;
 use crate::rows::{Stored, Table, corrupt};
 use crate::wire::{Position, Record, split_label};
-use crate::{Action, Carrier, Input, MAIL_BUNDLE_BYTES, Outcome, PART_BYTES, Route, SendState};
+use crate::{
+    Action, Carrier, Hint, Input, MAIL_BUNDLE_BYTES, Outcome, PART_BYTES, Route, SendState,
+};
 
 /// A node that answers a ping but not a probe within this time gets single transactions.
 const GRACE_MS: u64 = 1_500;
@@ -49,7 +50,7 @@ record! {
     /// The one transaction of a message.
     struct Signed {
         carrier: Carrier,
-        /// When its signature expires.
+        /// When its signature expires, unless a hint shortens its lifetime.
         until_ms: u64,
         frame: Bytes,
     }
@@ -57,8 +58,9 @@ record! {
 
 impl Signed {
     /// A transaction that is dated more than `ahead_ms` ahead is not valid yet.
-    fn is_valid_at(&self, wall_ms: u64, ahead_ms: u64) -> bool {
-        (1..=PROOF_TTL_MAX_MS + ahead_ms).contains(&self.until_ms.saturating_sub(wall_ms))
+    fn is_valid_at(&self, wall_ms: u64, ahead_ms: u64, hint: Hint) -> bool {
+        (PROOF_TTL_MAX_MS - hint.lifetime_ms() + 1..=PROOF_TTL_MAX_MS + ahead_ms)
+            .contains(&self.until_ms.saturating_sub(wall_ms))
     }
 }
 
@@ -275,7 +277,7 @@ impl Conversation {
             return self.ask_again(cx, first);
         }
         let (token, bytes) = (
-            marked_token(cx, record.is_extended()),
+            self.token_for(cx, first..end, record.is_extended()),
             record.total_bytes as usize,
         );
         let (online, cautious) = (self.tx.singles.online, self.tx.singles.cautious);
@@ -300,9 +302,13 @@ impl Conversation {
         } else {
             CLOCK_SKEW_MS
         };
-        let is_valid = signed
-            .as_ref()
-            .is_none_or(|signed| signed.is_valid_at(cx.now.wall_ms, ahead_ms));
+        let is_valid = signed.as_ref().is_none_or(|signed| {
+            signed.is_valid_at(
+                cx.now.wall_ms,
+                ahead_ms,
+                Hint::of_token(token).unwrap_or_default(),
+            )
+        });
         // Only a bundle can say that the messages between this one and the held one before it have ended.
         let held = self.progress().deposits.iter().map(|deposit| deposit.end);
         if let Some(held_to) = held.filter(|held_to| *held_to <= first).max()
@@ -414,14 +420,17 @@ impl Conversation {
             return Ok(false);
         }
         // The destination may only be slow, and the stripped copy would then overtake a mailed twin.
-        let admits = |next: &Record| !next.is_call() && (online || next.is_mailable());
+        let (_, term_end) = self.terms.at(first);
+        let admits = |next: &Record| {
+            next.offset < term_end && !next.is_call() && (online || next.is_mailable())
+        };
         if (online || !cx.linked.is_empty())
             && !older
             && first >= self.tx.singles.live_twinned_to
             && let Some(twin) = self.bundle(cx, first, MAIL_BUNDLE_BYTES, admits)?
         {
             self.tx.singles.live_twinned_to = twin.span.end;
-            let token = cx.token();
+            let token = self.token_for(cx, twin.span.first..twin.span.end, false);
             self.send_bundle(cx, twin, token, Route::Live);
         }
         self.strip(cx, &mut [record.clone()])?;
@@ -431,11 +440,14 @@ impl Conversation {
     /// Mails a bundle from offset `from` ahead of the single transaction at offset `first`, unless holders have
     /// one. Returns whether that transaction must wait for it.
     fn mail_twin(&mut self, cx: &mut Context, from: u64, first: u64) -> Stored<bool> {
-        let admits = |record: &Record| !record.is_call() && record.is_mailable();
+        // A twin ends with its term, so that its tag is exact.
+        let (_, term_end) = self.terms.at(first);
+        let admits =
+            |record: &Record| record.offset < term_end && !record.is_call() && record.is_mailable();
         if first >= self.tx.singles.twinned_to
             && let Some(twin) = self.bundle(cx, from, MAIL_BUNDLE_BYTES, admits)?
         {
-            let token = cx.token();
+            let token = self.token_for(cx, twin.span.first..twin.span.end, false);
             (self.tx.singles.busy, self.tx.singles.twin) = (Some((token, twin.span)), true);
             self.send_bundle(cx, twin, token, Route::Mail);
             return Ok(true);
@@ -620,12 +632,6 @@ impl Conversation {
             Outcome::Sent(_) => {}
         }
         Ok(())
-    }
-
-    /// The transaction that this history has signed for the message at an offset.
-    pub(super) fn signed_carrier(&self, cx: &mut Context, offset: u64) -> Stored<Option<Carrier>> {
-        let signed = cx.rows.get::<Signed>(&Table::Signed.at(&self.id, offset))?;
-        Ok(signed.map(|signed| signed.carrier))
     }
 
     fn find_signed(

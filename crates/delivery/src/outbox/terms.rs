@@ -10,6 +10,7 @@ use super::transmit::Mode;
 use crate::MessageId;
 use crate::codec::record;
 use crate::features::LOST_TAILS;
+use crate::hint::Tag;
 use crate::id::conversation_id;
 use crate::lineage::{
     BRANCHES_MAX, LEADING_TERMS_MAX, LEGACY, Lineage, UNKNOWN, branch_epoch, entry_at, name,
@@ -17,6 +18,7 @@ use crate::lineage::{
 };
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
+use crate::verdict::Identity;
 use crate::wire::Bundle;
 
 /// Terms that are kept although all their messages have ended.
@@ -80,13 +82,37 @@ impl Terms {
             .find(|term| name(*term) == hash)
     }
 
-    /// Whether a term applies at an offset, or starts after it.
-    pub(super) fn reaches(&self, term: u64, offset: u64) -> bool {
-        let mut later = self
-            .starts
+    /// The term at an offset, and the later ones.
+    pub(super) fn since(&self, offset: u64) -> impl Iterator<Item = u64> {
+        self.starts
             .iter()
-            .skip(self.started_by(offset).saturating_sub(1));
-        later.any(|start| start.1 == term)
+            .skip(self.started_by(offset).saturating_sub(1))
+            .map(|start| start.1)
+    }
+
+    /// The tag for a transaction with these offsets.
+    pub(super) fn tag(&self, offsets: Range<u64>) -> Option<Tag> {
+        let tag = Tag::of(self.at(offsets.end - 1).0)?;
+        Some(if self.at(offsets.start).1 < offsets.end {
+            tag.inexact()
+        } else {
+            tag
+        })
+    }
+
+    /// Compares the message at an offset with the one that the destination has stored under a tag.
+    pub(super) fn compare(&self, stored: Tag, offset: u64) -> Identity {
+        if Tag::of(self.at(offset).0).is_some_and(|own| own.contradicts(stored)) {
+            return Identity::OtherTerm;
+        }
+        match self
+            .since(offset)
+            .filter_map(Tag::of)
+            .any(|own| own.matches(stored))
+        {
+            true => Identity::Same,
+            false => Identity::Unknown,
+        }
     }
 
     pub(super) fn ended(&self) -> &EndedContact {

@@ -11,7 +11,7 @@ use overlane_core::{Backoff, Did};
 
 use super::confirm::Standing;
 use super::conversation::{Conversation, Deposit, Progress};
-use super::headers::{MailForm, marked_token};
+use super::headers::MailForm;
 use super::pace::Window;
 use super::singles::Singles;
 use crate::lineage::{CHECKSUM_BIT, Proof};
@@ -307,7 +307,8 @@ impl Conversation {
         while self.tx.window.has_room()
             && let Some(draft) = self.live_bundle(cx)?
         {
-            let (token, span, mut route) = (cx.token(), draft.span, Route::Live);
+            let (span, mut route) = (draft.span, Route::Live);
+            let token = self.token_for(cx, span.first..span.end, false);
             if span.alone.is_some() && !self.local {
                 self.tx.receiptable.insert(token, span);
                 route = Route::Receiptable;
@@ -357,7 +358,11 @@ impl Conversation {
             && !self.copies.recalling
             && let Some((draft, form)) = self.mailable_bundle(cx, from)?
         {
-            let token = marked_token(cx, form == MailForm::Stripped);
+            let token = self.token_for(
+                cx,
+                draft.span.first..draft.span.end,
+                form == MailForm::Stripped,
+            );
             (self.tx.mailing, self.tx.mailing_twin) =
                 (Some((token, draft.span)), form == MailForm::Twin);
             self.send_bundle(cx, draft, token, Route::Mail);

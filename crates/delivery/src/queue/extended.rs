@@ -13,7 +13,7 @@ use crate::lineage::{Lineage, Proof};
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
 use crate::wire::{Ack, Bundle, Frame, REPORT, Record, encode};
-use crate::{Action, Arrival, Route};
+use crate::{Action, Arrival, Hint, Route};
 
 /// A sender and its epoch.
 type Key = (Did, u64);
@@ -106,6 +106,7 @@ impl ReceiveQueue {
         arrival: &Arrival,
         mut bundle: Bundle,
         lineage: Option<&Lineage>,
+        hint: Hint,
     ) -> Stored<Vec<Record>> {
         let (key, acked) = ((arrival.source.from, bundle.epoch), bundle.acked);
         if let Some(lineage) = lineage {
@@ -126,7 +127,7 @@ impl ReceiveQueue {
         let stripped_to = lineage
             .filter(|_| is_prompt)
             .map_or(u64::MAX, |lineage| lineage.plain_to);
-        self.store_bundle(cx, arrival, bundle, lineage)?;
+        self.store_bundle(cx, arrival, bundle, lineage, hint)?;
         let end = self.intake.next(key);
         new.retain(|it| it.offset < end);
         let first = new.iter().find(|it| !it.is_call()).map(|it| it.offset);

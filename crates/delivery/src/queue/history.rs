@@ -5,6 +5,7 @@
 //! bundle with a lineage.
 
 mod branches;
+mod contact;
 mod parting;
 
 use std::collections::BTreeMap;
@@ -12,15 +13,16 @@ use std::collections::BTreeMap;
 use overlane_core::Did;
 
 use crate::codec::record;
+use crate::hint::Tag;
 use crate::id::{ConversationId, conversation_id};
 use crate::lineage::{
-    CHECKSUM_BIT, EXTENTS_MAX, Extent, FINGERPRINTS_MAX, Fate, Lineage, Mark, Proof, UNKNOWN,
-    digest, fingerprint, name,
+    EXTENTS_MAX, Extent, FINGERPRINTS_MAX, Fate, Lineage, Proof, UNKNOWN, digest, name,
 };
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
 use crate::wire::{Bundle, Record};
-use crate::{Carrier, MessageId, Source};
+use crate::{MessageId, Source};
+pub(super) use contact::{fingerprints_of, is_first_contact};
 
 /// Extents of one conversation. Beyond this, the oldest is evicted.
 const HISTORY_MAX: u64 = 4_096;
@@ -166,27 +168,9 @@ impl History {
         Ok(())
     }
 
-    /// Whether a record of a bundle differs from the one that the first contact brought.
-    fn is_contested_by(&mut self, cx: &mut Context, bundle: &Bundle) -> Stored<bool> {
-        let end = self.tip.end.min(FINGERPRINTS_MAX);
-        for record in bundle
-            .records
-            .iter()
-            .take_while(|record| record.offset < end)
-        {
-            let stored = self.at(cx, record.offset)?.fingerprint();
-            if stored.is_some_and(|stored| stored != fingerprint(record.offset, &record.body)) {
-                self.contact.contested = true;
-                cx.peers.note_rolled_back(self.key.0);
-                return Ok(true);
-            }
-        }
-        Ok(false)
-    }
-
     /// Whether a bundle belongs to this history.
     fn agrees(&mut self, cx: &mut Context, bundle: &Bundle, lineage: &Lineage) -> Stored<bool> {
-        if self.is_contested_by(cx, bundle)? {
+        if self.is_contested_by(cx, bundle, |offset| Tag::of(lineage.term_at(offset).0))? {
             return Ok(false);
         }
         let end = bundle.records.last().map_or(0, |last| last.offset + 1);
@@ -266,35 +250,6 @@ pub(super) fn extents_of(
         ..extent
     });
     named.collect()
-}
-
-/// Whether a bundle without a lineage can be from a sender that has had no answer yet.
-pub(super) fn is_first_contact(bundle: &Bundle) -> bool {
-    bundle.acked == 0
-        && bundle
-            .records
-            .first()
-            .is_some_and(|first| first.offset < FINGERPRINTS_MAX)
-}
-
-/// Like [`extents_of`], for a first contact.
-pub(super) fn fingerprints_of(records: &[Record], mark: Mark, mut next: u64) -> Vec<Extent> {
-    let mut extents = Vec::new();
-    for record in records
-        .iter()
-        .take_while(|record| record.offset < FINGERPRINTS_MAX)
-    {
-        if next <= record.offset {
-            extents.push(Extent::without_term(next, record.offset, Fate::Skipped));
-            next = record.offset + 1;
-            extents.push(Extent {
-                digest: Some(fingerprint(record.offset, &record.body)),
-                stored_in: Some(mark.0),
-                ..Extent::without_term(record.offset, next, Fate::Fingerprinted)
-            });
-        }
-    }
-    extents
 }
 
 /// The histories of all incoming conversations. Where a method takes a `position`, that is the
@@ -402,62 +357,6 @@ impl Histories {
             latest_skip: (0, 0),
             moved_mails: 0,
         });
-    }
-
-    /// Whether a bundle of a first contact may be taken. It cannot be compared with records that
-    /// came with a term, here or in a branch.
-    pub(super) fn admits_contact(
-        &mut self,
-        cx: &mut Context,
-        of: (Key, (u64, u64)),
-        bundle: &Bundle,
-    ) -> Stored<bool> {
-        self.begin(cx, of.0);
-        let last = bundle.records.last().map_or(0, |last| last.offset);
-        let agrees = self.with(cx, of, |cx, history| {
-            let seam = last.min(history.tip.end.saturating_sub(1));
-            let has_term = history.base.is_some() && history.at(cx, seam)?.term != UNKNOWN;
-            Ok(!(has_term || history.contact.contested || history.is_contested_by(cx, bundle)?))
-        })?;
-        Ok(agrees == Some(true) && !self.has_branch(of.0))
-    }
-
-    /// Whether the record at an offset came in another single transaction than this one. Their
-    /// bodies may be equal, so from now on the checksum confirms nothing, and the sender needs a proof.
-    pub(super) fn has_other_single(
-        &mut self,
-        cx: &mut Context,
-        key: Key,
-        offset: u64,
-        single: Carrier,
-    ) -> Stored<bool> {
-        let Some(history) = self
-            .all
-            .get_mut(&key)
-            .filter(|history| (1..history.tip.end).contains(&offset))
-        else {
-            return Ok(false);
-        };
-        let extent = history.at(cx, offset)?;
-        let is_other = extent.fate == Fate::Fingerprinted
-            && extent
-                .stored_in
-                .map(Mark)
-                .is_some_and(|stored| !stored.is_of_bundle() && !stored.is_of(single));
-        if is_other {
-            history.contact.checksum = cx.random();
-            cx.rows.put(Table::History.key(&history.id), history);
-        }
-        Ok(is_other)
-    }
-
-    /// Confirms a first contact to a sender that may be unable to read a proof. It must be sealed.
-    pub(super) fn checksum(&self, key: Key) -> Option<u64> {
-        let history = self
-            .all
-            .get(&key)
-            .filter(|history| history.base.is_none())?;
-        Some(history.contact.checksum | CHECKSUM_BIT)
     }
 
     /// Whether a bundle without a lineage can be from the sender that this history knows.

@@ -21,14 +21,14 @@ use crate::apps::UNDECLARED;
 use crate::codec::record;
 use crate::features::{LINEAGE, NONCE_SHIFT};
 use crate::id::{ConversationId, conversation_id};
-use crate::lineage::{ANNOUNCEMENT, Extent, Fate, Lineage, Mark, Proof, reply_tag};
+use crate::lineage::{ANNOUNCEMENT, Extent, Fate, Lineage, Proof, reply_tag};
 use crate::machine::{Context, UNTRACKED};
 use crate::rows::{Stored, Table};
 use crate::skip::Skip;
 use crate::wire::{Ack, Bundle, Flow, Probe, Record};
 use crate::{
-    Action, Arrival, CONVERSATION_IDLE_MS, CONVERSATIONS_MAX, EPOCHS_MAX, MailInfo, MessageId,
-    PART_BYTES, Route,
+    Action, Arrival, CONVERSATION_IDLE_MS, CONVERSATIONS_MAX, EPOCHS_MAX, Hint, MailInfo,
+    MessageId, PART_BYTES, Route,
 };
 use records::{Denied, Share, take_records};
 
@@ -227,6 +227,7 @@ impl Intake {
         arrival: &Arrival,
         bundle: &Bundle,
         lineage: Option<&Lineage>,
+        hint: Hint,
     ) -> Stored<bool> {
         let key = (arrival.source.from, bundle.epoch);
         if let Some((incoming, lineage)) = self.conversations.get(&key).zip(lineage) {
@@ -234,27 +235,23 @@ impl Intake {
                 .histories
                 .admits(cx, incoming.position(), bundle, lineage);
         }
-        // A newer sender that knows no better probes before it sends a live bundle.
-        let live = arrival.source.mail.is_none() && arrival.namespace == DELIVERY_NAMESPACE;
+        // A newer sender that knows no better gives a tag, or probes before it sends a live bundle.
+        let is_older = arrival.source.mail.is_none()
+            && arrival.namespace == DELIVERY_NAMESPACE
+            && !hint.has_tag();
         let is_contact = is_first_contact(bundle) && key.0 != cx.own;
-        if live && !self.histories.admits_plain(key, bundle) {
+        if is_older && !self.histories.admits_plain(key, bundle) {
             self.histories.mute(key);
         }
         match self.conversations.get(&key) {
             Some(incoming) if is_contact => {
-                let agrees = self
-                    .histories
-                    .admits_contact(cx, incoming.position(), bundle)?;
-                if let Some(first) = bundle.records.first()
-                    && agrees
-                    && arrival.namespace != DELIVERY_NAMESPACE
-                {
-                    let single = arrival.source.carrier;
-                    return Ok(!self
-                        .histories
-                        .has_other_single(cx, key, first.offset, single)?);
-                }
-                Ok(agrees || live)
+                let agrees =
+                    self.histories
+                        .admits_contact(cx, incoming.position(), bundle, hint)?;
+                // A single transaction that passed for a duplicate would get a receipt.
+                let is_doubtful = arrival.namespace != DELIVERY_NAMESPACE
+                    && self.histories.has_other_tag(cx, key, bundle, hint)?;
+                Ok((agrees && !is_doubtful) || is_older)
             }
             _ => Ok(self.histories.admits_plain(key, bundle)),
         }
@@ -299,18 +296,6 @@ impl Intake {
             echo: echo.or(Some(ANNOUNCEMENT)),
         };
         Ok((ack, proof))
-    }
-}
-
-fn mark_of(cx: &Context, arrival: &Arrival) -> Mark {
-    let seen_ms = arrival
-        .source
-        .mail
-        .map_or(cx.now.wall_ms, |mail| mail.held_ms);
-    match arrival.namespace == DELIVERY_NAMESPACE {
-        // Either clock may be slow, and a date that is too early would disown the message.
-        true => Mark::of_bundle(seen_ms.max(cx.now.wall_ms)),
-        false => Mark::new(arrival.source.carrier, seen_ms),
     }
 }
 
@@ -459,6 +444,7 @@ impl ReceiveQueue {
         arrival: &Arrival,
         bundle: Bundle,
         lineage: Option<&Lineage>,
+        hint: Hint,
     ) -> Stored {
         let (from, via, epoch) = (arrival.source.from, arrival.via, bundle.epoch);
         if let (None, Some(first)) = (arrival.source.mail, bundle.records.first()) {
@@ -466,7 +452,7 @@ impl ReceiveQueue {
         }
         let (key, intake) = ((from, epoch), &mut self.intake);
         intake.begin(cx, key, via);
-        let admitted = intake.admits(cx, arrival, &bundle, lineage)?;
+        let admitted = intake.admits(cx, arrival, &bundle, lineage, hint)?;
         if let Some(last) = intake.refusals.last(key).filter(|_| admitted) {
             // Its sender may have reported these messages as rejected.
             let next = intake.next(key);
@@ -524,8 +510,7 @@ impl ReceiveQueue {
                     before,
                 ))
             }
-            None => is_first_contact(&bundle)
-                .then(|| fingerprints_of(&bundle.records, mark_of(cx, arrival), before)),
+            None => is_first_contact(&bundle).then(|| fingerprints_of(&bundle, hint, before)),
         };
         let is_dropped = |record: &Record| {
             inherited.contains_key(&record.start())
@@ -720,7 +705,9 @@ impl ReceiveQueue {
         }
         for (key, token, route) in self.mailed_acks.take_due(cx) {
             let mut ack = intake.ack(cx, key, key.0, None)?;
-            ack.0.rejected = ack.0.rejected.or(intake.histories.checksum(key));
+            if let (None, Some(checksum)) = (ack.0.rejected, intake.histories.checksum(key)) {
+                (ack.0.rejected, ack.1) = (Some(checksum), intake.histories.tags(cx, key)?);
+            }
             self.intact.send(cx, key.0, token, ack, route);
         }
         if refused {

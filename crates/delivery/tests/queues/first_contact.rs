@@ -104,11 +104,7 @@ fn an_equal_reading_of_a_lost_history_confirms_nothing() {
             pair.linked = live;
             settle(&mut pair);
             let outcome = (pair.a.status(id).state, pair.b.drain().len());
-            let expected = match restarts && !pair.signed.is_empty() {
-                true => (SendState::Unconfirmed, 0),
-                false => (SendState::Delivered, 1),
-            };
-            assert_eq!(outcome, expected, "{live} {restarts}");
+            assert_eq!(outcome, (SendState::Delivered, 1), "{live} {restarts}");
         }
     }
 }
@@ -183,9 +179,14 @@ fn a_copy_without_headers_is_not_stored_when_its_twin_is_lost() {
         let id = pair.a.statuses(Request::Send(B, vec![message])).unwrap()[0].id;
         pair.run(2);
         let mut mails = pair.mails.remove(&B).unwrap();
-        mails.retain(|mail| pair.stripped.contains(&mail.ticket));
+        mails.retain(|mail| {
+            pair.b
+                .hints
+                .get(&mail.ticket)
+                .is_some_and(|hint| hint.is_stripped())
+        });
         assert_eq!(mails.len(), 1);
-        pair.b.input(Input::Stripped(Box::new(mails.remove(0))));
+        pair.b.arrive(mails.remove(0));
         assert_eq!(pair.b.stats().unplaced_mail_senders, [A]);
         settle(&mut pair);
         assert_eq!(pair.b.drain()[0].header("unit").as_deref(), Some("C"));
@@ -233,7 +234,6 @@ fn an_equal_reading_in_a_bundle_of_a_lost_history_confirms_nothing() {
     pair.run(6);
     pair.fetch(B);
     assert_eq!(pair.b.drain().len(), 2);
-    pair.run(310);
     pair.a.revert(image);
     let id = send_with_header(&mut pair);
     pair.run(6);
@@ -300,4 +300,81 @@ fn the_first_message_of_an_application_ends_no_fetched_mail_of_other_namespaces(
     pair.a.statuses(Request::Send(B, vec![message])).unwrap();
     settle(&mut pair);
     assert_states(&mut pair, &[id], SendState::Delivered);
+}
+
+#[test]
+fn an_equal_reading_confirms_nothing_if_the_lost_one_is_fetched_after_it_was_accepted() {
+    let send_plain = |pair: &mut Pair| pair.send(["21"])[0];
+    for send in [send_plain, send_with_header] {
+        for live in [false, true] {
+            let mut pair = Pair::strangers();
+            mail(&mut pair, "selftest");
+            let image = pair.a.backup();
+            send(&mut pair);
+            pair.run(6);
+            let lost = pair.mails.remove(&B).unwrap();
+            pair.a.revert(image);
+            let id = send(&mut pair);
+            pair.run(6);
+            pair.a.restart();
+            lost.into_iter().for_each(|mail| pair.b.arrive(mail));
+            assert_eq!(pair.b.drain().len(), 2);
+            pair.run(2);
+            pair.fetch(A);
+            assert_ne!(pair.a.status(id).state, SendState::Delivered);
+            pair.linked = live;
+            settle(&mut pair);
+            assert_states(&mut pair, &[id], SendState::Delivered);
+            assert_eq!(texts(&pair.b.drain()), ["21"]);
+        }
+    }
+}
+
+/// Sends equal readings, each in a run of its own, and leaves all that is pending with a holder as one bundle.
+fn mail_runs_in_one_bundle(pair: &mut Pair, runs: usize) -> Vec<MessageId> {
+    pair.holder = A;
+    let ids = Vec::from_iter((0..runs).map(|_| {
+        pair.a.restart();
+        mail(pair, "21")
+    }));
+    pair.mails.clear();
+    pair.holder = HOLDER;
+    pair.a.input(Input::Linked(HOLDER));
+    pair.a.input(Input::NotAHolder(B));
+    pair.run(2);
+    assert_eq!(pair.mails[&B].len(), 1);
+    ids
+}
+
+#[test]
+fn an_inexact_tag_of_a_lost_history_confirms_nothing() {
+    let mut pair = Pair::strangers();
+    mail(&mut pair, "selftest");
+    let image = pair.a.backup();
+    mail_runs_in_one_bundle(&mut pair, 2);
+    pair.fetch(B);
+    assert_eq!(pair.b.drain().len(), 3);
+    pair.a.revert(image);
+    let ids = [mail(&mut pair, "21"), mail(&mut pair, "21")];
+    pair.a.restart();
+    settle(&mut pair);
+    assert_states(&mut pair, &ids[..1], SendState::Unconfirmed);
+    assert_states(&mut pair, &ids[1..], SendState::Delivered);
+    assert_eq!(pair.b.drain().len(), 1);
+}
+
+#[test]
+fn one_exchange_confirms_a_bundle_of_several_runs_whatever_the_clocks_say() {
+    let mut pair = Pair::strangers();
+    let ids = mail_runs_in_one_bundle(&mut pair, 3);
+    pair.b.now.wall_ms -= 3_600_000;
+    for mail in pair.mails.get_mut(&B).unwrap() {
+        mail.source.mail.as_mut().unwrap().held_ms -= 3_600_000;
+    }
+    pair.fetch(B);
+    pair.a.restart();
+    pair.run(1);
+    pair.fetch(A);
+    assert_states(&mut pair, &ids, SendState::Delivered);
+    assert_eq!(pair.b.drain().len(), ids.len());
 }

@@ -107,6 +107,8 @@ fn law_a_stranger_gets_mailed_headers_or_a_drop_is_reported() {
         assert_eq!(mails.len(), 4);
         if let Some(index) = lost {
             mails.remove(index);
+            // Up to 0.4.0, a sender does not mark the copy without headers.
+            pair.b.hints.clear();
         }
         pair.fetch(B);
         pair.a.restart();

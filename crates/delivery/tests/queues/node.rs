@@ -110,6 +110,8 @@ pub(crate) struct Node {
     pub(crate) now: Now,
     pub(crate) actions: Vec<Action>,
     pub(crate) responses: BTreeMap<RequestId, Result<Response, DeliveryError>>,
+    /// What the lifetimes of the transactions for it would say, by ticket.
+    pub(crate) hints: BTreeMap<u64, Hint>,
     count: u64,
 }
 
@@ -132,6 +134,7 @@ impl Node {
             now,
             actions: Vec::new(),
             responses: BTreeMap::new(),
+            hints: BTreeMap::new(),
             count: 0,
             refuses: false,
             unreadable: None,
@@ -229,9 +232,14 @@ impl Node {
                 wire::Frame::decode(&arrival.body),
                 Ok(wire::Frame::Bundle(_))
             );
-        match self.refuses && is_message {
-            true => self.input(Input::Refused(Box::new(arrival))),
-            false => self.input(Input::Arrival(Box::new(arrival))),
+        let hint = self
+            .hints
+            .get(&arrival.ticket)
+            .filter(|_| self.unreadable.is_none());
+        match hint {
+            _ if self.refuses && is_message => self.input(Input::Refused(Box::new(arrival))),
+            Some(&hint) => self.input(Input::Hinted(Box::new(arrival), hint)),
+            None => self.input(Input::Arrival(Box::new(arrival))),
         }
     }
 

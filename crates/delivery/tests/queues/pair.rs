@@ -38,8 +38,6 @@ pub(crate) struct Pair {
     pub(crate) random: Seeded,
     /// Transactions so far.
     pub(crate) sequence: u64,
-    /// Those whose lifetime would mark them as stripped.
-    pub(crate) stripped: BTreeSet<u64>,
     admitted: BTreeSet<u64>,
     /// The transactions that can get a receipt.
     stored: BTreeSet<u64>,
@@ -64,7 +62,6 @@ impl Pair {
             signed: Vec::new(),
             random: Seeded::new(0),
             sequence: 0,
-            stripped: BTreeSet::new(),
             admitted: BTreeSet::new(),
             late: Vec::new(),
         }
@@ -190,10 +187,11 @@ impl Pair {
         {
             self.node(from).input(Input::NotTransmitted(to, token));
         }
-        if let Action::Send { token, .. } | Action::Sign { token, .. } = action
-            && token & STRIPPED_TOKEN != 0
+        if let Action::Send { to, token, .. } | Action::Sign { to, token, .. } = action
+            && let Some(hint) = Hint::of_token(token)
         {
-            self.stripped.insert(self.sequence + 1);
+            let ticket = self.sequence + 1;
+            self.node(to).hints.insert(ticket, hint);
         }
         Some(match action {
             Action::Send {

@@ -8,9 +8,7 @@ use overlane_core::seal::SealError;
 use overlane_core::transaction::{Message, Payload};
 use overlane_core::{Class, Coded, Did, TransactionDigest};
 use overlane_delivery::wire::Position;
-use overlane_delivery::{
-    Arrival, Carrier, Input, MailInfo, REFUSED, Route, STRIPPED_TTL_MS, Source,
-};
+use overlane_delivery::{Arrival, Carrier, Hint, Input, MailInfo, REFUSED, Route, Source};
 
 use super::{DeliveryContext, QueuePort};
 use crate::counters::count;
@@ -26,7 +24,7 @@ pub(super) struct Ticket {
     of: Admission,
     verdict: Verdict,
     link_local: bool,
-    is_stripped: bool,
+    hint: Option<Hint>,
     holds: Holds,
     /// Whether it is a single transaction that the queue has not stored. Releasing it then refuses it.
     undecided: bool,
@@ -46,8 +44,8 @@ pub(crate) fn is_link_local(payload: &Verified<Payload>) -> bool {
     payload.is_sealed() && payload.transaction().tx_id().0.starts_with(&LINK_LOCAL_TAG)
 }
 
-fn is_stripped(payload: &Verified<Payload>) -> bool {
-    payload.transaction().proof().life().ttl_ms == STRIPPED_TTL_MS
+fn hint_of(payload: &Verified<Payload>) -> Option<Hint> {
+    Hint::of_lifetime(payload.transaction().proof().life().ttl_ms)
 }
 
 impl QueuePort {
@@ -88,7 +86,7 @@ impl DeliveryContext<'_> {
                 of,
                 verdict,
                 link_local,
-                is_stripped: is_stripped(payload),
+                hint: hint_of(payload),
                 holds: Holds::Slot(lane, bytes),
                 undecided: false,
             },
@@ -142,7 +140,7 @@ impl DeliveryContext<'_> {
             holder,
             held_ms: hold.held_ms(),
         });
-        let is_stripped = is_stripped(payload);
+        let hint = hint_of(payload);
         let (of, holds) = (Admission::of(payload), Holds::Custody(Box::new(mail)));
         self.enqueue(
             input,
@@ -151,7 +149,7 @@ impl DeliveryContext<'_> {
                 of,
                 verdict,
                 link_local: false,
-                is_stripped,
+                hint,
                 holds,
                 undecided: false,
             },
@@ -200,11 +198,11 @@ impl DeliveryContext<'_> {
         port.mails += usize::from(matches!(ticket.holds, Holds::Custody(_)));
         let positioned = arrival.source.sealed && Position::of(arrival.tx_id).is_some();
         ticket.undecided = !positioned && arrival.namespace != DELIVERY_NAMESPACE;
-        let is_stripped = ticket.is_stripped && !ticket.undecided;
+        let hint = ticket.hint.filter(|_| !ticket.undecided);
         port.tickets.insert(arrival.ticket, ticket);
-        port.report(match input(Box::new(arrival)) {
-            Input::Arrival(arrival) if is_stripped => Input::Stripped(arrival),
-            input => input,
+        port.report(match (input(Box::new(arrival)), hint) {
+            (Input::Arrival(arrival), Some(hint)) => Input::Hinted(arrival, hint),
+            (input, _) => input,
         });
     }
 

@@ -6,7 +6,7 @@ use overlane_core::transaction::{Data, Message, Namespace, PROOF_TTL_MAX_MS, Sig
 use overlane_core::wire::cbor::to_vec;
 use overlane_core::{Coded, Did, TxId};
 use overlane_delivery::wire::{Position, Withdrawal};
-use overlane_delivery::{Carrier, Hold, Input, Outcome, Route, STRIPPED_TOKEN, STRIPPED_TTL_MS};
+use overlane_delivery::{Carrier, Hint, Hold, Input, Outcome, Route};
 use overlane_mailstore::Recall;
 use zeroize::Zeroizing;
 
@@ -42,10 +42,7 @@ enum Step {
 
 /// The lifetime of the transaction for the action with this token.
 fn lifetime_ms(token: u64, usual_ms: u64) -> u64 {
-    match token & STRIPPED_TOKEN {
-        0 => usual_ms,
-        _ => STRIPPED_TTL_MS,
-    }
+    Hint::of_token(token).map_or(usual_ms, Hint::lifetime_ms)
 }
 
 impl QueuePort {

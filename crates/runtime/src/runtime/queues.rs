@@ -190,7 +190,7 @@ impl Machine for QueueMachine {
             QueueInput::Peer(input) => {
                 match &input {
                     Input::Arrival(arrival)
-                    | Input::Stripped(arrival)
+                    | Input::Hinted(arrival, _)
                     | Input::Refused(arrival) => {
                         let mut backlog = self.backlog.lock();
                         backlog.insert(arrival.ticket, Some(input.clone()));

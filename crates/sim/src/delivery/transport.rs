@@ -46,7 +46,9 @@ impl World<'_> {
             return;
         }
         match &input {
-            Input::Arrival(arrival) | Input::Stripped(arrival) => self.watch_arrival(node, arrival),
+            Input::Arrival(arrival) | Input::Hinted(arrival, _) => {
+                self.watch_arrival(node, arrival)
+            }
             Input::Result(to, token, outcome) => self.watch_result(node, *to, *token, outcome),
             // The queues take it, and answer its sender's outbox with a refusal.
             Input::Refused(arrival)
@@ -90,7 +92,9 @@ impl World<'_> {
                     self.give_work(node, Work::Input(Input::Arrival(copy)));
                 }
             }
-            (Some(BrokenDelivery::StrippedCopy), Input::Stripped(arrival)) => {
+            (Some(BrokenDelivery::StrippedCopy), Input::Hinted(arrival, hint))
+                if hint.is_stripped() =>
+            {
                 self.feed_queues(node, Input::Arrival(arrival.clone()));
                 return None;
             }

@@ -1,11 +1,11 @@
 //! Takes mail in the epoch that has its history, so that it arrives while its sender is offline.
 
 use super::ReceiveQueue;
-use crate::Arrival;
 use crate::lineage::{BRANCHES_MAX, Lineage};
 use crate::machine::Context;
 use crate::rows::Stored;
 use crate::wire::{Bundle, Record};
+use crate::{Arrival, Hint};
 
 impl ReceiveQueue {
     /// Reports the latest bundle if it was mail that no epoch has taken.
@@ -26,7 +26,13 @@ impl ReceiveQueue {
             let (bundle, lineage) = &mail;
             let key = (arrival.source.from, bundle.epoch);
             self.intake.unplaced.current = None;
-            replies.extend(self.take_bundle(cx, arrival, bundle.clone(), Some(lineage))?);
+            replies.extend(self.take_bundle(
+                cx,
+                arrival,
+                bundle.clone(),
+                Some(lineage),
+                Hint::default(),
+            )?);
             // Its sender may have reported refused messages as rejected.
             let refused =
                 self.intake.refusals.last(key) >= bundle.records.first().map(Record::start);
