@@ -70,6 +70,7 @@ pub(crate) enum Table {
     Dormant = 55,
     DormantBytes = 56,
     Undated = 57,
+    LeftEpochs = 58,
     Salt = 60,
     SharedBody = 70,
     SharedPart = 71,

@@ -22,7 +22,7 @@ pub(super) struct Draft {
     lives: Vec<(u64, u64)>,
 }
 
-/// The end of an earlier epoch that the destination has acknowledged whole.
+/// The end of what the destination has acknowledged of an earlier epoch.
 pub(super) struct EpochEnd {
     app: Option<Bytes>,
     skip: Skip,
@@ -159,25 +159,28 @@ impl Conversation {
         }
     }
 
-    /// Fills the room in its lineage with the latest `ends` of its own scope.
+    /// Fills the room in its lineage with the epochs that it has left, and the latest `ends` of its own scope.
     pub(super) fn carry_ends(&mut self, cx: &Context, ends: &[EpochEnd]) {
         if self.terms.are_sent() && self.supports(cx, LOST_TAILS) {
             let room = SKIPS_MAX.saturating_sub(self.tx.skips.len());
-            let own = ends.iter().rev().filter(|end| end.app == self.scope.app);
+            let own = ends.iter().filter(|end| end.app == self.scope.app);
+            let latest = own.map(|end| &end.skip).chain(&self.terms.left).rev();
             self.tx
                 .skips
-                .extend(own.take(room).map(|end| (end.skip, end.skip.to)));
+                .extend(latest.take(room).map(|skip| (*skip, skip.to)));
         }
     }
 
-    /// `None` if it has a [skip](Self::skip), or once its messages have expired in every copy. The destination may
-    /// then forget the epoch, and would report that as a loss.
-    pub(super) fn end(&self, cx: &Context) -> Option<EpochEnd> {
+    /// The ends of its epochs, except one that has a [skip](Self::skip). There are none once its messages have expired
+    /// in every copy. The destination may then forget the epochs, and would report that as a loss.
+    pub(super) fn ends(&self, cx: &Context) -> impl Iterator<Item = EpochEnd> {
         let (epoch, to) = (self.epoch(), self.progress().acked);
+        let last = (to > 0 && self.skip().is_none()).then_some(Skip { epoch, to });
         let is_recent = cx.clock.since_ms(self.progress().since) <= TTL_MAX_MS;
-        (to > 0 && is_recent && self.skip().is_none()).then(|| EpochEnd {
+        let all = self.terms.left.iter().copied().chain(last);
+        all.filter(move |_| is_recent).map(|skip| EpochEnd {
             app: self.scope.app.clone(),
-            skip: Skip { epoch, to },
+            skip,
         })
     }
 

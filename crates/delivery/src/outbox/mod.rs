@@ -439,7 +439,7 @@ impl Outbox {
             | Input::NewKey { node: to, .. }
             | Input::MailEnded { to, .. } => to,
             Input::Arrival(_)
-            | Input::Stripped(_)
+            | Input::Hinted(..)
             | Input::Refused(_)
             | Input::Key(_)
             | Input::LinkAck(..)
@@ -621,7 +621,7 @@ impl Outbox {
                 conversation.tx.reset(&conversation.head.progress);
                 conversation.in_doubt = false;
                 skips.extend(conversation.skip());
-                ends.extend(conversation.end(cx).filter(|_| !active.is_empty()));
+                ends.extend(conversation.ends(cx).filter(|_| !active.is_empty()));
             }
         }
         let mut due_ms = self.transmit(cx, to, active)?;

@@ -13,11 +13,12 @@ use crate::features::LOST_TAILS;
 use crate::hint::Tag;
 use crate::id::conversation_id;
 use crate::lineage::{
-    BRANCHES_MAX, LEADING_TERMS_MAX, LEGACY, Lineage, UNKNOWN, branch_epoch, entry_at, name,
-    new_term,
+    BRANCHES_MAX, LEADING_TERMS_MAX, LEGACY, Lineage, SKIPS_MAX, UNKNOWN, branch_epoch, entry_at,
+    name, new_term,
 };
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
+use crate::skip::Skip;
 use crate::verdict::Identity;
 use crate::wire::Bundle;
 
@@ -45,6 +46,8 @@ pub(super) struct Terms {
     /// Offsets in increasing order, each with the term that starts there.
     starts: Vec<(u64, u64)>,
     routing: Routing,
+    /// How far the destination had acknowledged the latest epochs that its messages have moved from.
+    pub(super) left: Vec<Skip>,
     /// The first offset that this run of the node has assigned.
     own_from: Option<u64>,
     /// Whether new messages join the last term.
@@ -144,6 +147,12 @@ impl Conversation {
             .rows
             .get(&Table::Routing.key(&self.id))?
             .unwrap_or_default();
+        if !terms.routing.branches.is_empty() {
+            terms.left = cx
+                .rows
+                .get(&Table::LeftEpochs.key(&self.id))?
+                .unwrap_or_default();
+        }
         if terms.are_sent() {
             cx.peers.set_lineage(self.head.to, true);
         }
@@ -153,6 +162,7 @@ impl Conversation {
     pub(super) fn delete_terms(&mut self, cx: &mut Context) {
         self.drop_terms(cx, self.terms.starts.len());
         cx.rows.delete(Table::Routing.key(&self.id));
+        cx.rows.delete(Table::LeftEpochs.key(&self.id));
     }
 
     fn drop_terms(&mut self, cx: &mut Context, count: usize) {
@@ -237,6 +247,13 @@ impl Conversation {
 
     /// Sends the pending messages in another epoch from now on.
     pub(super) fn change_epoch(&mut self, cx: &mut Context, term: u64) {
+        let (epoch, to) = (self.epoch(), self.progress().acked);
+        if to > 0 {
+            let left = &mut self.terms.left;
+            left.push(Skip { epoch, to });
+            left.drain(..left.len().saturating_sub(SKIPS_MAX));
+            cx.rows.put(Table::LeftEpochs.key(&self.id), left);
+        }
         let branch = (self.progress().low, branch_epoch(self.epoch(), term));
         let routing = &mut self.terms.routing;
         routing.branches.push(branch);

@@ -744,3 +744,32 @@ fn a_new_message_arrives_at_an_offset_that_both_ends_have_forgotten() {
     assert_eq!(texts(&pair.b.drain()), ["lost history", "new"]);
     assert_states(&mut pair, &ids, SendState::Delivered);
 }
+
+#[test]
+fn what_a_destination_lost_before_a_conflict_is_reported_and_does_not_follow_later_messages() {
+    for is_acknowledged_first in [false, true] {
+        let mut pair = Pair::acquainted();
+        let ids = pair.send(["lost with the tail"]);
+        let (copy, destination) = (pair.a.backup(), pair.b.backup());
+        pair.run(1);
+        let image = pair.a.backup();
+        pair.send(["lost history"]);
+        pair.run(1);
+        pair.a.revert(image);
+        let id = pair.send(["later"])[0];
+        let moved = after_move(&mut pair, id);
+        pair.a.revert(moved);
+        pair.show_card();
+        if is_acknowledged_first {
+            pair.run(2);
+            pair.send(["later"]);
+        }
+        pair.b.revert(destination);
+        pair.run(2);
+        assert_eq!(pair.b.stats().restore_gap_senders, [A]);
+        pair.a.revert(copy);
+        settle(&mut pair);
+        assert_states(&mut pair, &ids, SendState::Unconfirmed);
+        assert_eq!(texts(&pair.b.drain()), ["later"]);
+    }
+}
