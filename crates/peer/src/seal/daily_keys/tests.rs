@@ -154,6 +154,41 @@ fn the_key_of_a_home_that_has_met_nobody_ages_from_its_replacement() {
 }
 
 #[test]
+fn the_saved_keys_say_whether_their_home_has_met_anybody() {
+    /// Runs a peer on a day, and returns what it saves.
+    fn run(saved: Option<&[u8]>, day: u64, links: bool) -> Vec<u8> {
+        let mut now = Now {
+            wall_ms: START.wall_ms + day * DAY,
+            ..START
+        };
+        let mut peer = crate::Peer::new(overlane_mailstore::testkit::signer(1), None, now);
+        peer.attach_queues(Vec::new(), [0; 32], now);
+        peer.use_entropy(entropy);
+        peer.rotate_daily_keys(saved, now);
+        if links {
+            peer.sealing.rotation.as_mut().unwrap().note_link(now);
+        }
+        (now.wall_ms, now.steady_ms) = (now.wall_ms + 60_000, 60_000);
+        peer.advance_keys(now);
+        peer.poll_daily_keys().unwrap().to_vec()
+    }
+
+    for has_linked in [false, true] {
+        let image = run(None, 0, has_linked);
+        let first = DailyKeys::decode(&image, START)
+            .unwrap()
+            .0
+            .newest()
+            .unwrap();
+        let node = Node {
+            disk: run(Some(&image), 59, true),
+            ..Node::start()
+        };
+        assert_eq!(node.has_on_disk(first), !has_linked);
+    }
+}
+
+#[test]
 fn restarts_with_a_flapping_clock_fill_the_table_and_erase_nothing() {
     let mut node = Node::start();
     let first = node.keys.announced().unwrap();
