@@ -142,7 +142,7 @@ impl Conversation {
     fn identify(&self, cx: &mut Context, extent: &Extent) -> Stored<Identity> {
         let start = self
             .record(cx, extent.first)?
-            .map_or(extent.first, |record| record.start());
+            .map_or(extent.first, |record| record.start().min(extent.first));
         let may_have_left = start < self.plain_to() || !self.terms.is_own(start);
         Ok(match extent.tag() {
             _ if !may_have_left => Identity::OtherTerm,

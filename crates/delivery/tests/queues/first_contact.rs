@@ -378,3 +378,17 @@ fn one_exchange_confirms_a_bundle_of_several_runs_whatever_the_clocks_say() {
     assert_states(&mut pair, &ids, SendState::Delivered);
     assert_eq!(pair.b.drain().len(), ids.len());
 }
+
+#[test]
+fn one_exchange_confirms_the_mail_around_a_cancelled_message_that_arrived() {
+    let mut pair = Pair::strangers();
+    let [first, cancelled, last] = ["first", "cancelled", "last"].map(|body| {
+        pair.a.restart();
+        mail(&mut pair, body)
+    });
+    pair.fetch(B);
+    pair.a.ask(Request::Cancel(cancelled)).unwrap();
+    pair.run(1);
+    pair.fetch(A);
+    assert_states(&mut pair, &[first, last], SendState::Delivered);
+}
