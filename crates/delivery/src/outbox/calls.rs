@@ -13,15 +13,15 @@ use std::mem::take;
 use overlane_core::Did;
 
 use super::Outbox;
-use super::transmit::{NO_ANSWER, OFFLINE};
+use super::transmit::{NO_ANSWER, OFFLINE, is_about_mail};
 use crate::label::{Answer, Extension, Role, split_label};
 use crate::lineage::{name, reply_tag};
 use crate::machine::Context;
 use crate::rows::Stored;
 use crate::wire::Record;
 use crate::{
-    CALLS_MAX, DeliveryError, MessageId, NewMessage, PART_BYTES, REFUSED, REQUEST_TIMEOUT_MAX_MS,
-    Reply, RequestError, RequestId, Response, SendState, SendStatus, Until,
+    CALLS_MAX, DeliveryError, Input, MessageId, NewMessage, Outcome, PART_BYTES, REFUSED,
+    REQUEST_TIMEOUT_MAX_MS, Reply, RequestError, RequestId, Response, SendState, SendStatus, Until,
 };
 
 /// How often the outbox is asked about requests that are not delivered yet.
@@ -30,12 +30,18 @@ const CHECK_MS: u64 = 100;
 /// A call fails as offline only after this long without a link, so that it survives a reconnection.
 const OFFLINE_AFTER_MS: u64 = 2_000;
 
+/// The same, while relays forward to the destination without reporting it unreachable. It is then linked to one of
+/// them, and may only be busy. Links to a dead node end sooner, so this matters if that report is lost.
+const RELAYED_OFFLINE_AFTER_MS: u64 = 30_000;
+
 struct Call {
     request: RequestId,
     to: Did,
     started_ms: u64,
     /// The start, or the last check at which the destination was linked.
     linked_ms: u64,
+    /// Whether a link or a route to the destination has failed since the start.
+    route_failed: bool,
     /// What [`reply_tag`] gives for its request.
     tag: Option<String>,
     reports_unsent: bool,
@@ -67,6 +73,17 @@ pub(super) struct Calls {
 }
 
 impl Calls {
+    pub(super) fn note_route_failure(&mut self, input: &Input) {
+        let to = match *input {
+            Input::Unlinked(to) | Input::Unreachable(to) => to,
+            Input::Result(to, _, Outcome::Failed(code)) if !is_about_mail(code) => to,
+            _ => return,
+        };
+        for call in self.waiting.values_mut() {
+            call.route_failed |= call.to == to;
+        }
+    }
+
     fn check_within(&mut self, cx: &Context, left_ms: u64) {
         let at_ms = cx.after(left_ms.min(CHECK_MS));
         self.due_ms = Some(self.due_ms.map_or(at_ms, |it| it.min(at_ms)));
@@ -105,6 +122,7 @@ impl Outbox {
                 delivered: false,
                 problem: None,
                 linked_ms: cx.now.steady_ms,
+                route_failed: false,
                 tag: term.map(name).and_then(reply_tag),
                 reports_unsent,
                 replies: BTreeMap::new(),
@@ -284,7 +302,11 @@ impl Outbox {
             call.problem
                 .take_if(|problem| matches!(*problem, OFFLINE | NO_ANSWER | crate::BEHIND_SHARED));
         }
-        let overdue = over || cx.now.steady_ms >= call.linked_ms + OFFLINE_AFTER_MS;
+        let offline_after_ms = match call.route_failed || cx.linked.is_empty() {
+            true => OFFLINE_AFTER_MS,
+            false => RELAYED_OFFLINE_AFTER_MS,
+        };
+        let overdue = over || cx.now.steady_ms >= call.linked_ms + offline_after_ms;
         Ok(match call.problem {
             _ if call.delivered => over.then_some(RequestError::TimedOut),
             Some(OFFLINE | NO_ANSWER | crate::BEHIND_SHARED) => {

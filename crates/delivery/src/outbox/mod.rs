@@ -410,6 +410,7 @@ impl Outbox {
     }
 
     pub(crate) fn handle(&mut self, cx: &mut Context, input: &Input) -> Stored {
+        self.calls.note_route_failure(input);
         let to = match *input {
             Input::Linked(to) => {
                 if cx.linked.insert(to) && cx.linked.len() == 1 {

@@ -631,7 +631,7 @@ impl Conversation {
     }
 }
 
-fn is_about_mail(code: &str) -> bool {
+pub(super) fn is_about_mail(code: &str) -> bool {
     matches!(code.split_once('/'), Some(("inbox" | "mail", _)))
 }
 

@@ -380,6 +380,40 @@ fn a_request_waits_for_a_linked_destination_that_is_silent() {
     assert_eq!(result(&mut pair.a, long).unwrap(), "done");
 }
 
+/// Starts a call through a relay to a destination that stays silent for 20 seconds.
+fn silent_behind_a_relay() -> (Pair, RequestId) {
+    let mut pair = Pair::introduced();
+    pair.a
+        .input(Input::Linked("09".repeat(20).parse().unwrap()));
+    pair.rate = Some(0);
+    let call = call_to(&mut pair.a, B, "job", 600_000);
+    pair.run(20);
+    assert!(!pair.a.responses.contains_key(&call));
+    (pair, call)
+}
+
+#[test]
+fn a_request_waits_for_a_busy_destination_behind_a_relay() {
+    let (mut pair, call) = silent_behind_a_relay();
+    pair.rate = Some(1 << 20);
+    let request = deliver(&mut pair).remove(0);
+    reply(&mut pair.b, &request, "done").unwrap();
+    pair.run(1);
+    assert_eq!(result(&mut pair.a, call).unwrap(), "done");
+}
+
+#[test]
+fn a_relayed_request_fails_at_the_relays_report_or_after_a_long_silence() {
+    for is_reported in [true, false] {
+        let (mut pair, call) = silent_behind_a_relay();
+        if is_reported {
+            pair.a.input(Input::Unreachable(B));
+        }
+        pair.run(if is_reported { 1 } else { 11 });
+        assert_eq!(result(&mut pair.a, call), Err("request/offline"));
+    }
+}
+
 #[test]
 fn an_error_says_whether_the_handler_may_have_run() {
     for leaves in [false, true] {
