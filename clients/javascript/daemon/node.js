@@ -234,7 +234,10 @@ export class OverlaneNode {
     const query = { to, namespace, timeout: duration(timeoutMs) }, limitMs = Number(timeoutMs) + REQUEST_GRACE_MS;
     const reply = await this.#bodies.submit([body], ([body]) => (
       this.#api.call("POST", "/v1/request", { query, key: keyOf(key, id), body: Buffer.from(body), headers, signal, limitMs, after: this.#sends.settled })
-    )).catch((error) => Promise.reject(isUnanswered(error) ? new OverlaneError("request/timed_out", "refused_by_bound", error.message) : error));
+    )).catch((error) => {
+      if (!isUnanswered(error)) throw error;
+      throw new OverlaneError("request/timed_out", "refused_by_bound", `${error.message}; the handler may have run`);
+    });
     const bytes = reports.body(reply);
     return { id: reply.id, body: bytes, ...(reply.headers && { headers: reply.headers }), text: () => decodeText(bytes) };
   }

@@ -26,6 +26,7 @@ from overlane import (
     Group,
     Message,
     Node,
+    OverlaneError,
     Subscription,
     Tally,
     TimeLimitExceeded,
@@ -201,6 +202,8 @@ def test_calls_to_a_frozen_daemon_end(tmp_path: Path) -> None:
                 node.receive(wait=0.1)
             with fails("api/broken"):
                 Node(tmp_path / "home", response_timeout=0.1)
+            with pytest.raises(OverlaneError, match=r"the handler may have run \[request/timed_out]$"):
+                node.request("self", "", timeout=0.1)
         finally:
             os.kill(process.pid, signal.SIGCONT)
 

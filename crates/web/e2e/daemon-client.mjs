@@ -247,6 +247,7 @@ test("calls to a frozen daemon end", LIMIT, async (t) => {
     assert.rejects(received, { name: "AbortError" }),
     assert.rejects(node.send("self", ""), { code: "api/broken" }),
     assert.rejects(node.request("self", "", { timeoutMs: 100 }), { code: "request/timed_out" }),
+    assert.rejects(node.request("self", "", { timeoutMs: 100 }), { message: /the handler may have run$/ }),
   ]);
 });
 

@@ -260,6 +260,8 @@ export default [
       assert.deepEqual(seen, [[["__proto__", "é"]], true, { a: "1" }, "pong", { b: "2" }]);
       const unanswered = tab.run((node) => node.request("self", "x", { namespace: "none", timeoutMs: 60_000 }));
       await assert.rejects(unanswered, { code: "request/no_consumer" });
+      const unsent = tab.run((node) => node.request("ab".repeat(20), "x", { timeoutMs: 60_000 }));
+      await assert.rejects(unsent, { code: "request/offline", message: /the handler has not run/ });
       await assert.rejects(tab.run((node) => node.send("self", "x", { headers: { "a b": "" } })), { code: "delivery/bad_header" });
     },
   },

@@ -222,7 +222,8 @@ class AsyncNode:
             return parse(Reply, await self._api.call("POST", "/v1/request", query, encode(body), **options))
         except OverlaneError as error:
             if isinstance(error.__cause__, TimeoutError):
-                raise OverlaneError("request/timed_out", "refused_by_bound", error.message) from None
+                message = f"{error.message}; the handler may have run"
+                raise OverlaneError("request/timed_out", "refused_by_bound", message) from None
             raise
 
     async def consume(self, handler: Handler, **options: Unpack[ConsumeOptions]) -> AsyncConsumer:

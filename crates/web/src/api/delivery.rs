@@ -63,7 +63,9 @@ impl WebNode {
         let request = || {
             let (to, key) = Arg("to", to).peer()?;
             key.into_iter().for_each(|key| self.node.learn(key));
-            Ok(Request::Call(to, new_message(&Arg("options", message))?))
+            let mut message = new_message(&Arg("options", message))?;
+            message.reports_unsent = true;
+            Ok(Request::Call(to, message))
         };
         self.request(request(), signal)
     }

@@ -62,12 +62,12 @@ pub(in crate::cli) fn request(
 }
 
 fn stopped() -> Failure {
-    let message = "the node stopped before the reply came; the request may have been processed";
+    let message = "the node stopped before the reply came; the handler may have run";
     Failure::new("cli/node_stopped", Fault::Unreachable, message)
 }
 
 fn timed_out() -> Failure {
     let message =
-        "the request timed out, and the local node does not answer; it may still be processed";
+        "the request timed out, and the local node does not answer; the handler may have run";
     Failure::new("request/timed_out", Fault::RefusedByBound, message)
 }

@@ -86,6 +86,26 @@ fn concurrent_requests_get_their_replies_and_failures_differ() {
 }
 
 #[test]
+fn a_script_can_tell_whether_the_handler_may_have_run() {
+    let place = Place::with_node();
+    let daemon = place.daemon();
+    let command = format!("request {} x --timeout 3s --json", "ab".repeat(20));
+    let unsent = run(&place, &command).is_refused(5, "request/offline");
+    assert!(
+        text(&unsent["message"]).ends_with("the handler has not run"),
+        "{unsent}"
+    );
+
+    daemon.running.signal("-STOP");
+    let frozen = run(&place, &command).is_refused(3, "request/timed_out");
+    daemon.running.signal("-CONT");
+    assert!(
+        text(&frozen["message"]).ends_with("the handler may have run"),
+        "{frozen}"
+    );
+}
+
+#[test]
 fn a_request_that_expires_behind_a_busy_worker_never_runs() {
     let place = Place::with_node();
     let _daemon = place.daemon();
