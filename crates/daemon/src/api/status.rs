@@ -52,6 +52,12 @@ impl Daemon {
         for destination in stats.iter_mut().flat_map(|it| &mut it.destinations) {
             destination.problem = self.removal(destination.to).or(destination.problem);
         }
+        if let Some(stats) = &mut stats {
+            let senders = &mut stats.unplaced_mail_senders;
+            senders.extend(self.node.seen(|peer| peer.lost_mail_senders()).await?);
+            senders.sort_unstable();
+            senders.dedup();
+        }
         let mut delivery = stats.map(DeliveryReport::from);
         if let Some(delivery) = &mut delivery {
             let keys = self.node.seen(|peer| peer.daily_keys()).await?;

@@ -2,7 +2,7 @@
 //! loopback.
 
 use crate::mail_node::{Node, ring_of};
-use crate::support::{Answer, Place, SINGLE};
+use crate::support::{Answer, Place, SINGLE, eventually};
 use serde_json::{Value, json};
 use tokio::task::block_in_place;
 
@@ -368,6 +368,33 @@ async fn cli_health_warns_of_mail_behind_a_lost_one_until_its_sender_returns() {
     sender.start().await;
     let received = words(&receiver, &["recv", "--count", "2", "--timeout", "60"]);
     assert_eq!(received.trim_end(), "lost\ndiscarded");
+    assert!(!words(&receiver, &["health"]).contains(warning));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cli_a_recovered_home_names_the_sender_of_mail_that_it_cannot_admit() {
+    let mut nodes = ring_of(3, MAILS_KEPT).await;
+    let (mut receiver, mut sender, mut holder) =
+        (nodes.remove(2), nodes.remove(1), nodes.remove(0));
+    let to = receiver.did.clone();
+    receiver.stop();
+    sender.until(|seen| seen.holders.len() == 1).await;
+    holder.until(|seen| seen.holders.len() == 1).await;
+    says(&sender, &["send", &to, "fenced"]);
+    holder.holds(&to, 1).await;
+    sender.stop();
+    says(&receiver, &["replay", "recover", "--whole-home"]);
+    receiver.start().await;
+    let warning = "mail from 1 sender could not be queued";
+    eventually(|| words(&receiver, &["health"]).contains(warning));
+    let doctor = run(&receiver, &["doctor"]).out;
+    assert!(
+        doctor.contains(&format!("mail from {}", sender.did)),
+        "{doctor}"
+    );
+    sender.start().await;
+    let received = words(&receiver, &["recv", "--count", "1", "--timeout", "60"]);
+    assert_eq!(received.trim_end(), "fenced");
     assert!(!words(&receiver, &["health"]).contains(warning));
 }
 

@@ -338,6 +338,7 @@ impl Peer {
                     .observe(admitted.item().stream(), lane.0, false, now);
                 let verdict = admitted.verdict();
                 self.note_step(trace_key(admitted.item()), Step::Admitted { verdict }, now);
+                self.services.mail.note_online(admitted.item().origin());
                 let inbound = Inbound {
                     delivery: admitted,
                     link,

@@ -30,6 +30,11 @@ impl Peer {
         }
     }
 
+    /// The senders of mail that could not be admitted or decrypted, until they are online again.
+    pub fn lost_mail_senders(&self) -> Vec<Did> {
+        self.services.mail.lost_from.iter().copied().collect()
+    }
+
     /// This node's mail.
     pub fn mail(&self) -> MailStatus {
         let mail = &self.services.mail;

@@ -132,6 +132,8 @@ pub(crate) struct MailState {
     /// This node's predecessor. When it changes, so do the chains that include this node.
     before: Option<Did>,
     counters: MailCounters,
+    /// The senders of lost mail from which nothing has been admitted since.
+    lost_from: BTreeSet<Did>,
     next_tick_ms: u64,
     ticks: u64,
 }

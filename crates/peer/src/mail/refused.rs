@@ -6,9 +6,19 @@ use overlane_core::transaction::Data;
 use overlane_core::{Coded, Did, TransactionDigest};
 use overlane_delivery::REFUSED;
 
-use super::{Job, MailContext, MailEvent, Said};
+use super::{Job, MailContext, MailEvent, MailState, Said};
 use crate::Event;
 use crate::counters::count;
+
+/// The number of senders of lost mail that are remembered. The mail of others is only counted.
+const LOST_SENDERS_MAX: usize = 1_024;
+
+impl MailState {
+    /// A sender that is online sends the messages of its lost mail again.
+    pub(crate) fn note_online(&mut self, sender: Did) {
+        self.lost_from.remove(&sender);
+    }
+}
 
 impl MailContext<'_> {
     /// Tells a sender that waits for a confirmation that none will come. Older releases ignore it.
@@ -30,6 +40,9 @@ impl MailContext<'_> {
         code: &'static str,
     ) {
         count(&mut self.state().counters.lost, code);
+        if self.state().lost_from.len() < LOST_SENDERS_MAX {
+            self.state().lost_from.insert(origin);
+        }
         self.notify(Event::Mail(MailEvent::Lost {
             origin,
             digest,

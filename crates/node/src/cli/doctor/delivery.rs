@@ -308,8 +308,9 @@ fn unplaced_mail(report: &DeliveryReport) -> Option<Step> {
     let senders = &report.unplaced_mail_senders;
     let found = format!("mail from {} was discarded", list(senders.clone(), ", "));
     let step = Step::good("unplaced", "look for mail that could not be queued", found);
-    let meaning = "an earlier mail is missing, or its sender's home was reverted";
-    let next = "bring the sender online before it is reverted again; it then sends those messages"
+    let meaning =
+        "an earlier mail is missing, a home was reverted or restored, or a clock was wrong";
+    let next = "bring the sender online before it is reverted or the messages expire; it then sends them again"
         .to_owned();
     (!senders.is_empty()).then(|| step.but(Finding::Warning, meaning, next))
 }
