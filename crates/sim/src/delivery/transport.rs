@@ -171,16 +171,18 @@ impl World<'_> {
             worker.awaited.remove(&token);
             worker.signing.remove(&token)
         });
-        if let (Some(serial), Outcome::Signed(_, frame)) = (serial, outcome)
+        if let Outcome::Signed(_, frame) = outcome
             && let Some(signed) = crate::drive::signed(frame)
         {
+            // The outbox stores it and repeats the same bytes, whichever workload the message belongs to.
+            self.check(&Observation::Presigned(signed));
+            self.check(&Observation::OfferedAgain(signed.digest));
+            let Some(serial) = serial else { return };
             self.delivery.singles.insert(signed.digest, serial);
             self.mails.insert(signed.digest, signed);
             if let Some(mails) = &mut self.checks.mail {
                 mails.retransmitted.insert(signed.digest);
             }
-            self.check(&Observation::Presigned(signed));
-            self.check(&Observation::OfferedAgain(signed.digest));
         }
     }
 
