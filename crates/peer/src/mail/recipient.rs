@@ -222,6 +222,9 @@ impl MailContext<'_> {
             return false;
         }
         let holders = holders.to_vec();
+        for &holder in &holders {
+            self.correct_holder(holder);
+        }
         let owner = &mut self.state().recipient;
         owner.drained.retain(|it| holders.contains(it));
         owner.holders.clone_from(&holders);

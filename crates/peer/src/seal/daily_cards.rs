@@ -2,8 +2,8 @@
 //!
 //! A **check** is a key lookup for the bitwise complement of a DID. The node or its successors
 //! answer with its daily card. Older releases answer that they know no such account, so they need no
-//! negotiation. A node also sends its card unasked: to the linked nodes that have checked it, and to
-//! the sender of a message that does not open.
+//! negotiation. A node also sends its card unasked: to the linked nodes that have checked it, to
+//! the sender of a message that does not open, and to its holders after a restore.
 //!
 //! Invariant: a check delays a message by at most [`CHECK_WAIT_MS`], and never fails it.
 
@@ -235,6 +235,15 @@ impl Peer {
             if self.sealing.keys.checks_us(remote) {
                 self.send_daily_card(remote, now);
             }
+        }
+    }
+
+    /// For a day after a restore, replaces the card that a holder may have from before it. A linked holder asks itself.
+    pub(crate) fn correct_holder(&mut self, holder: Did, now: Now) {
+        let fence_ms = self.engine.fence().latest_ms();
+        let is_restored = fence_ms > 0 && now.wall_ms < fence_ms.saturating_add(DAILY_KEY_MS);
+        if is_restored && self.links.to(holder).is_none() {
+            self.send_daily_card(holder, now);
         }
     }
 

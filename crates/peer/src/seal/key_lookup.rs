@@ -115,6 +115,10 @@ impl Peer {
         let (destination, wanted) = lookup;
         let found = self.take_key_answer(lookup, matches!(step, Step::Itself(_)), result, now);
         let next = match (found, step, result) {
+            // A successor that has missed a restore has a card whose key is lost, so the newest of all counts.
+            (true, Step::Successor(rest), _) if wanted == Wanted::Daily => {
+                self.ask_next_successor(lookup, rest, now)
+            }
             (true, ..) => None,
             (false, Step::Itself(tries), Err(_))
                 if wanted == Wanted::Daily

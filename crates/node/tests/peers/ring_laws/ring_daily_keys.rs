@@ -2,8 +2,10 @@
 //! costs a sender.
 
 use overlane_core::identity::Account;
+use overlane_core::replay::Fence;
 use overlane_core::ring::bounds::REQUEST_MS;
 use overlane_core::seal::{SealContext, SealingSecret, open};
+use overlane_core::store::RecordStore;
 use overlane_core::wire::cbor::Reader;
 use overlane_core::{Coded, Did};
 use overlane_node::peer::DailyKeys;
@@ -206,6 +208,62 @@ fn a_linked_node_is_asked_again_for_its_card() {
     stop(&mut mesh, SENDER);
     start(&mut mesh, RECIPIENT);
     assert_eq!(received(&mesh), ["before", "mailed"]);
+}
+
+/// The recipient loses its keys, and then links to only one of its successors. Those before it have the old card.
+fn mail_after_lost_keys(successor: usize, is_restored: bool) -> Vec<String> {
+    let mut mesh = Mesh::new(6, 1);
+    for node in &mut mesh.nodes {
+        node.daily_keys = Some(KeyFile::default());
+    }
+    mesh.with_mail(INBOX_MAILS);
+    let own = mesh.nodes[RECIPIENT].did;
+    let mut successors: Vec<_> = (0..6).filter(|&index| index != RECIPIENT).collect();
+    successors.sort_by_key(|&index| (mesh.nodes[index].did < own, mesh.nodes[index].did));
+    for &index in &successors {
+        mesh.link(RECIPIENT, index);
+    }
+    mesh.join_ring();
+    run(&mut mesh);
+    let (sender, gateway) = (successors[4], successors.remove(successor));
+    let strangers = successors
+        .iter()
+        .flat_map(|&index| [[RECIPIENT, index], [index, RECIPIENT]]);
+    mesh.strangers.extend(strangers);
+    let visit = |mesh: &mut Mesh| {
+        mesh.start(RECIPIENT, true);
+        mesh.link(RECIPIENT, gateway);
+        mesh.join_one(RECIPIENT);
+        run(mesh);
+        stop(mesh, RECIPIENT);
+    };
+    stop(&mut mesh, RECIPIENT);
+    lose_keys(&mut mesh, RECIPIENT);
+    if is_restored {
+        let mut fence = Fence::default();
+        fence.raise(mesh.now(RECIPIENT).wall_ms);
+        mesh.nodes[RECIPIENT]
+            .store
+            .write(&[fence.to_change()])
+            .unwrap();
+    }
+    mesh.run_for(600_000);
+    visit(&mut mesh);
+    mesh.enqueue(sender, RECIPIENT, b"mailed");
+    run(&mut mesh);
+    stop(&mut mesh, sender);
+    visit(&mut mesh);
+    received(&mesh)
+}
+
+#[test]
+fn a_sender_takes_the_newest_card_that_any_holder_has() {
+    assert_eq!(mail_after_lost_keys(2, false), ["mailed"]);
+}
+
+#[test]
+fn a_restored_node_gives_its_card_to_holders_that_it_cannot_link_to() {
+    assert_eq!(mail_after_lost_keys(3, true), ["mailed"]);
 }
 
 #[test]

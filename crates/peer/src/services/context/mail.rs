@@ -109,6 +109,10 @@ impl MailContext<'_> {
         self.peer.announce_position(mail, self.now);
     }
 
+    pub(crate) fn correct_holder(&mut self, holder: Did) {
+        self.peer.correct_holder(holder, self.now);
+    }
+
     /// Ends a mail's custody. The outcome goes to [`taken_mail`](Self::taken_mail).
     pub(crate) fn stage_take(&mut self, id: Option<TakeId>, mail: Custodial<Verified<Payload>>) {
         let digest = mail.item().digest();
