@@ -23,8 +23,8 @@ use super::world::{Event, Incarnation, World};
 /// The longest delay before an application takes a mail.
 const TAKEN_WITHIN_MS: u64 = 40_000;
 
-/// Applications leave one mail in this many untaken.
-const ALONE_ONE_IN: u8 = 24;
+/// Applications leave one mail in this many untaken. Only nodes without queues can, and they get few mails in a run.
+const ALONE_ONE_IN: u8 = 4;
 
 impl World<'_> {
     /// Opens a node's mail store.
