@@ -36,10 +36,12 @@ impl Conversation {
     }
 
     /// Probes the destination of an idle conversation that this run has not compared with it. By mail,
-    /// finding a rollback would cost the next message a further exchange.
+    /// finding a rollback would cost the next message a further exchange. A home that is known to have gone back
+    /// compares on every link, because the destination may have come back with its other history.
     pub(super) fn compare_histories(&mut self, cx: &mut Context) {
         let is_idle = self.progress().messages == 0 && !self.progress().closed;
-        if is_idle && self.terms.are_sent() && !self.terms.compared && !self.is_restored() {
+        let may_differ = !self.terms.compared || cx.peers.has_witness();
+        if is_idle && self.terms.are_sent() && may_differ && !self.is_restored() {
             self.probe(cx);
             self.tx.reset(&self.head.progress);
         }

@@ -202,6 +202,29 @@ fn an_idle_sender_finds_its_rollback_at_the_next_link() {
 }
 
 #[test]
+fn only_a_reverted_sender_compares_histories_on_every_link() {
+    for is_reverted in [false, true] {
+        let mut pair = Pair::acquainted();
+        let image = pair.a.backup();
+        pair.send(["first"]);
+        pair.run(1);
+        if is_reverted {
+            pair.a.revert(image);
+        }
+        // The rollback closes the first conversation, and the last message opens another.
+        for text in ["second", "third"] {
+            pair.send([text]);
+            pair.run(60);
+        }
+        let transactions = pair.sequence;
+        pair.link(false);
+        pair.link(true);
+        pair.run(5);
+        assert_eq!(pair.sequence > transactions, is_reverted);
+    }
+}
+
+#[test]
 fn both_ends_report_a_reverted_destination() {
     let mut pair = Pair::acquainted();
     let image = pair.b.backup();
