@@ -251,7 +251,21 @@ fn copies_left_of_overtaken_mail(forgets_digests: bool) -> usize {
     }
     mesh.run_for(2 * MINUTE_MS);
     assert_eq!(taken(&mut mesh, away), bodies(3));
+    // A mail has a receipt although the window never held it.
+    let first = mesh.nodes[from].sent[&ids[0]].clone().unwrap();
+    let admission = overlane_node::peer::Admission {
+        stream: first.stream,
+        sequence: first.sequence,
+        digest: first.digest,
+    };
+    assert!(mesh.ask_receipt(from, admission));
     mesh.run_for(2 * MINUTE_MS);
+    assert!(
+        mesh.nodes[from]
+            .proofs
+            .iter()
+            .any(|proof| proof.digest == first.digest)
+    );
     let left = mesh.mail_of(from).held.len();
     for holder in holders {
         assert_eq!(mesh.held(holder, away), left);

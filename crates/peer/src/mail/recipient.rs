@@ -374,6 +374,7 @@ impl MailContext<'_> {
                     self.state().counters.fetched += 1;
                     return self.enqueue_mail(mail, &hold);
                 }
+                self.remember_for_receipt(&mail);
                 let owner = &mut self.state().recipient;
                 owner.came += 1;
                 let came = owner.came;

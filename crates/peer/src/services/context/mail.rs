@@ -13,7 +13,7 @@ use super::attach;
 use crate::mail::{Arrived, InboxError, MailContext, MailState, TakeId};
 use crate::queues::QueuePort;
 use crate::trace::{Step, TraceKey};
-use crate::{LinkId, Outgoing, Refusal, SendId, Staged};
+use crate::{Admission, LinkId, Outgoing, Refusal, SendId, Staged};
 
 impl MailContext<'_> {
     // The ring and its links.
@@ -107,6 +107,14 @@ impl MailContext<'_> {
 
     pub(crate) fn announce_position(&mut self, mail: &Verified<Payload>) {
         self.peer.announce_position(mail, self.now);
+    }
+
+    /// A mail can be admitted below its window, which then has no digest to answer a request for its receipt.
+    pub(crate) fn remember_for_receipt(&mut self, mail: &Custodial<Verified<Payload>>) {
+        if self.peer.accepts(mail.item().origin()).is_ok() {
+            let mut receipts = self.peer.receipt_service(self.now);
+            receipts.remember_admitted(Admission::of(mail.item()), mail.verdict());
+        }
     }
 
     pub(crate) fn correct_holder(&mut self, holder: Did) {
