@@ -4,7 +4,7 @@
 //! A stream cannot outrun the clock, so after a start each stored stream skips to the clock. That
 //! needs no peer. If the clock was ahead in the lost history, the destination refuses a transaction
 //! and answers with its positions, and the streams skip past those. It also sends them on a new link,
-//! and after mail of that history.
+//! and after mail of that history. The first such notice makes the node ask its other correspondents.
 //! A skip that the clock does not determine has a random length, so that two histories of a home
 //! do not sign the same sequence.
 //!
@@ -12,6 +12,7 @@
 //! is admitted twice.
 
 mod notice;
+mod survey;
 
 use std::collections::BTreeSet;
 
@@ -26,8 +27,12 @@ use crate::ring::RateLimit;
 use crate::services::{Inbound, Stage, Subsystem, namespace_of};
 use crate::{Now, Outgoing, Peer};
 use notice::PositionNotice;
+use survey::Survey;
 
 const POSITION_NAMESPACE: &str = "overlane/position";
+
+/// A notice without positions asks for those of its destination. An answer has at least the query's own sequence.
+const QUERY: PositionNotice = PositionNotice([0; Class::ALL.len()]);
 
 /// A position is ignored if it implies a clock that was further ahead than this. A destination
 /// could otherwise use up the sequences of its stream and, through the floor, of all later ones.
@@ -52,6 +57,8 @@ pub(crate) struct Positions {
     unused: BTreeSet<StreamKey>,
     notified: RateLimit,
     warned: RateLimit,
+    /// A process starts at most one, so that no peer can make it repeat the traffic.
+    survey: Option<Survey>,
 }
 
 impl Positions {
@@ -143,17 +150,22 @@ impl Peer {
         now: Now,
     ) {
         // Two nodes that went back refuse each other's notices. A replayed one changes nothing.
-        if PositionSubsystem.claims(self, &refused.message()) {
-            self.take_positions(refused, now);
+        if PositionSubsystem.claims(self, &refused.message())
+            && let Some(notice) = self.read_notice(refused).filter(|notice| *notice != QUERY)
+        {
+            self.take_positions(refused.origin(), &notice, now);
         }
         if matches!(refusal, Refusal::Stale { .. } | Refusal::Fork(_))
             && refused.sequence() < self.position_of(refused.origin(), refused.class())
-            && self
-                .positions
-                .notified
-                .may_send(refused.origin(), now.steady_ms)
         {
-            self.send_positions(refused.origin(), refused.relay().reply_via, now);
+            self.answer_with_positions(refused, now);
+        }
+    }
+
+    fn answer_with_positions(&mut self, received: &Verified<Payload>, now: Now) {
+        let origin = received.origin();
+        if self.positions.notified.may_send(origin, now.steady_ms) {
+            self.send_positions(origin, received.relay().reply_via, now);
         }
     }
 
@@ -170,34 +182,58 @@ impl Peer {
     }
 
     fn send_positions(&mut self, origin: Did, via: Option<Did>, now: Now) {
-        if self.check_send(origin, now).is_err() {
+        let positions = Class::ALL.map(|class| self.position_of(origin, class));
+        self.send_position_notice(origin, via, &PositionNotice(positions), now);
+    }
+
+    fn send_position_notice(
+        &mut self,
+        to: Did,
+        via: Option<Did>,
+        notice: &PositionNotice,
+        now: Now,
+    ) {
+        if self.check_send(to, now).is_err() {
             return;
         }
-        let positions = Class::ALL.map(|class| self.position_of(origin, class));
         let message = Message::Application {
             namespace: Namespace::new(POSITION_NAMESPACE).unwrap_or_default(),
-            body: &to_vec(&PositionNotice(positions)),
+            body: &to_vec(notice),
         };
         if let Ok(data) = Data::parse(to_vec(&message)) {
             let (id, tx_id) = self.next_own_send();
-            let mut outgoing = Outgoing::new(origin, data, tx_id);
+            let mut outgoing = Outgoing::new(to, data, tx_id);
             // An origin that is still joining the ring has no other route.
             outgoing.via = via;
             self.submit_own(&PositionSubsystem, id, outgoing, now);
         }
     }
 
-    fn take_positions(&mut self, notice: &Verified<Payload>, now: Now) {
-        let Ok(PositionNotice(positions)) = from_slice(notice.message().body()) else {
+    fn read_notice(&mut self, received: &Verified<Payload>) -> Option<PositionNotice> {
+        let notice = from_slice(received.message().body()).ok();
+        if notice.is_none() {
             self.counters.unclaimed = self.counters.unclaimed.saturating_add(1);
-            return;
-        };
-        let (peer, limit) = (
-            notice.origin(),
-            sequence_at(now.wall_ms.saturating_add(LEAD_MAX_MS)),
-        );
+        }
+        notice
+    }
+
+    /// The nodes that share a stored stream with this one and have no link on which to report their positions.
+    fn unlinked_correspondents(&self) -> BTreeSet<Did> {
+        let destinations = self
+            .engine
+            .senders()
+            .map(|record| record.stream.destination);
+        let origins = self.engine.receivers().map(|record| record.stream.origin);
+        let nodes = destinations.chain(origins);
+        nodes
+            .filter(|node| *node != self.did && self.links.to(*node).is_none())
+            .collect()
+    }
+
+    fn take_positions(&mut self, peer: Did, notice: &PositionNotice, now: Now) {
+        let limit = sequence_at(now.wall_ms.saturating_add(LEAD_MAX_MS));
         let mut skipped = false;
-        for (class, highest) in Class::ALL.into_iter().zip(positions) {
+        for (class, highest) in Class::ALL.into_iter().zip(notice.0) {
             let stream = StreamKey {
                 network: self.network,
                 origin: self.did,
@@ -212,7 +248,18 @@ impl Peer {
                     unused => unused.saturating_add(self.jitter()),
                 };
                 skipped |= self.skip_stream(stream, unused, now);
+                // This stores the skip, which a restart would otherwise undo.
+                _ = self.engine.stage_reservation(stream, 1, now);
             }
+        }
+        // The clock does not protect a home whose sequences are ahead of it, so others may know of higher ones.
+        let is_ahead = notice.0.iter().any(|highest| leads_clock(*highest, now));
+        if is_ahead && self.positions.survey.is_none() {
+            self.positions.survey =
+                Some(Survey::new(self.unlinked_correspondents(), now.steady_ms));
+        }
+        if let Some(survey) = &mut self.positions.survey {
+            survey.note_answer(peer);
         }
         if skipped && self.positions.warned.may_send(peer, now.steady_ms) {
             count(&mut self.counters.sends_refused, "replay/stale");
@@ -244,7 +291,25 @@ impl Subsystem for PositionSubsystem {
     }
 
     fn receive(&self, peer: &mut Peer, inbound: Inbound, now: Now) {
-        peer.take_positions(inbound.delivery.item(), now);
+        let received = inbound.delivery.item();
+        match peer.read_notice(received) {
+            Some(QUERY) => peer.answer_with_positions(received, now),
+            Some(notice) => peer.take_positions(received.origin(), &notice, now),
+            None => {}
+        }
         peer.free_slot(inbound.lane, 0, now);
+    }
+
+    fn due_ms(&self, peer: &Peer) -> Option<u64> {
+        peer.positions.survey.as_ref()?.due_ms()
+    }
+
+    fn timeout(&self, peer: &mut Peer, now: Now) {
+        let Some(survey) = &mut peer.positions.survey else {
+            return;
+        };
+        for node in survey.poll(now.steady_ms) {
+            peer.send_position_notice(node, None, &QUERY, now);
+        }
     }
 }

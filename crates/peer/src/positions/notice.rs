@@ -6,6 +6,7 @@ use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 const VERSION: u64 = 1;
 
 /// The highest sequence that a destination has admitted from one origin, by class; zero for none.
+#[derive(PartialEq, Eq)]
 pub(crate) struct PositionNotice(pub(crate) [u64; Class::ALL.len()]);
 
 impl Encode for PositionNotice {

@@ -89,6 +89,50 @@ fn law_no_stream_stays_stale_after_a_clock_that_was_ahead() {
 }
 
 #[test]
+fn a_node_that_learns_of_its_rollback_asks_unlinked_destinations_before_any_loss() {
+    // The query is refused if the application stream is the one that is behind, and admitted otherwise.
+    for class in [Class::Application, Class::E2e] {
+        let mut mesh = Mesh::new(3, 2);
+        mesh.set_clocks(&[0, 1, 2], 30 * DAY_MS);
+        for to in [1, 2] {
+            mesh.link(0, to);
+            mesh.send(0, mesh.nodes[to].did, class, b"forgotten");
+        }
+        assert!(arrives(&mut mesh, 1));
+        mesh.set_clocks(&[0, 1, 2], 0);
+        let receivers = mesh.peer(0).engine().receivers();
+        let windows = receivers
+            .map(|receiver| Record::Receiver(receiver.clone().into()))
+            .collect();
+        revert(&mut mesh, 0, windows);
+        mesh.apart.extend([0, 1]);
+        mesh.link(0, 2);
+        mesh.link(2, 1);
+        mesh.join_ring();
+        mesh.run_for(11_000);
+        mesh.send(0, mesh.nodes[1].did, class, b"new");
+        mesh.run_for(1_100);
+        assert_eq!(mesh.taken_once(1).len(), 2, "{class:?}");
+    }
+}
+
+#[test]
+fn a_skip_past_a_reported_position_survives_a_restart() {
+    let mut mesh = Mesh::new(2, 3);
+    mesh.link(0, 1);
+    assert!(arrives(&mut mesh, 0));
+    let position = 1_u64 << 62;
+    let notice = [&[0x85, 1, 0, 0, 0][..], &to_vec(&position)].concat();
+    mesh.send_in(1, mesh.nodes[0].did, "overlane/position", &notice);
+    mesh.settle();
+    mesh.crash(0, false);
+    mesh.start(0, true);
+    mesh.link(0, 1);
+    assert!(arrives(&mut mesh, 0));
+    assert!(mesh.nodes[1].taken.last().unwrap().sequence > position);
+}
+
+#[test]
 fn mail_of_a_lost_history_makes_no_later_message_stale() {
     let mut mesh = Mesh::new(2, 4);
     mesh.with_mail(64);

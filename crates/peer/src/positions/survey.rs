@@ -1,0 +1,59 @@
+//! Schedules the queries with which a node asks its unlinked correspondents for their positions.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use overlane_core::Did;
+
+const ROUND_MS: u64 = 5_000;
+
+/// Queries per round, so that a node with thousands of correspondents congests no relay.
+const ROUND_QUERIES: usize = 32;
+
+/// A node that is offline or too old never answers.
+const TRIES_MAX: u32 = 6;
+
+#[derive(Debug)]
+struct Unanswered {
+    node: Did,
+    tries: u32,
+}
+
+#[derive(Debug)]
+pub(super) struct Survey {
+    unanswered: VecDeque<Unanswered>,
+    next_round_ms: u64,
+}
+
+impl Survey {
+    pub(super) fn new(nodes: BTreeSet<Did>, steady_ms: u64) -> Self {
+        let unanswered = nodes.into_iter().map(|node| Unanswered { node, tries: 0 });
+        Self {
+            unanswered: unanswered.collect(),
+            next_round_ms: steady_ms,
+        }
+    }
+
+    pub(super) fn note_answer(&mut self, node: Did) {
+        self.unanswered.retain(|query| query.node != node);
+    }
+
+    pub(super) fn due_ms(&self) -> Option<u64> {
+        (!self.unanswered.is_empty()).then_some(self.next_round_ms)
+    }
+
+    /// Returns the nodes to ask now.
+    pub(super) fn poll(&mut self, steady_ms: u64) -> Vec<Did> {
+        if steady_ms < self.next_round_ms {
+            return Vec::new();
+        }
+        self.next_round_ms = steady_ms.saturating_add(ROUND_MS);
+        let mut asked = Vec::new();
+        for query in self.unanswered.iter_mut().take(ROUND_QUERIES) {
+            query.tries += 1;
+            asked.push(query.node);
+        }
+        self.unanswered.rotate_left(asked.len());
+        self.unanswered.retain(|query| query.tries < TRIES_MAX);
+        asked
+    }
+}
