@@ -147,7 +147,7 @@ fn sim_with_conditions(
 fn sim_the_invariants_hold_under_every_condition() {
     let deliveries = Deliveries::new(12).with_conditions(&Conditions::all());
     let mut met = BTreeSet::new();
-    find_seed("every condition", 3, |seed| {
+    find_seed("every condition", 4, |seed| {
         let sim = Sim::new(config(seed)).unwrap().with_deliveries(deliveries);
         let (report, counts) = sim.unwrap().run_with_delivery_counts(|_| ());
         assert_eq!(report.first, [], "{}", deliveries.command(&report.config));
@@ -191,7 +191,7 @@ fn sim_a_store_that_ignores_its_volume_is_caught() {
 fn sim_an_outbox_unaware_of_a_restore_is_caught() {
     assert_caught(
         BrokenDelivery::UnmarkedRestore,
-        4,
+        18,
         "restores",
         "accepted is durable",
     );
@@ -214,7 +214,7 @@ fn sim_an_acknowledgement_of_a_position_is_caught() {
             .unwrap()
     };
     let broken = BrokenDelivery::PositionalAcks;
-    let seed = catch(broken.name(), 9, &["delivered is stored"], |seed| {
+    let seed = catch(broken.name(), 5, &["delivered is stored"], |seed| {
         sim(seed, Some(broken))
     });
     assert_eq!(sim(seed, None).run(|_| ()).first, [], "seed {seed}");
@@ -280,7 +280,7 @@ fn sim_a_fleet_gets_its_replies_and_commands_through_rollbacks() {
 #[test]
 fn sim_each_broken_fleet_is_caught_by_its_checker() {
     for (broken, pinned, invariant) in [
-        (BrokenDelivery::StrippedCopy, 1, "headers arrive"),
+        (BrokenDelivery::StrippedCopy, 4, "headers arrive"),
         (
             BrokenDelivery::StaleReply,
             1,

@@ -155,7 +155,7 @@ fn sim_a_quiet_ring_delivers_every_message() {
 /// after healing”.
 #[test]
 fn sim_congestion_is_reported_and_a_resend_arrives() {
-    find_seed("congestion", 2, |seed| {
+    find_seed("congestion", 19, |seed| {
         let report = run(SimConfig {
             faults: Faults::none(),
             messages_per_minute: 120,
@@ -252,8 +252,9 @@ fn sim_hostile_acts_are_contained() {
     for &act in Act::ALL {
         let (codes, config) = contained(act);
         let pinned = match act {
-            Act::OldMail => 4,
-            Act::Hosts => 5,
+            Act::OldMail => 6,
+            Act::BackDates => 2,
+            Act::Hosts => 1,
             _ => config.seed,
         };
         find_seed(act.name(), pinned, |seed| {
@@ -291,7 +292,7 @@ fn sim_without_faults_every_message_arrives_and_none_is_refused() {
 
 #[test]
 fn a_run_reports_each_minute_and_phase() {
-    find_seed("a minute after the faults", 5, |seed| {
+    find_seed("a minute after the faults", 1, |seed| {
         let mut minutes = Vec::new();
         let report = Sim::new(config(4, 2, seed)).unwrap().run(|minute| {
             minutes.push((minute.minute, minute.phase));
@@ -391,12 +392,17 @@ fn pinned_seed(broken: Broken) -> u64 {
         Broken::HeldMessage
         | Broken::EarlyRemoval
         | Broken::LostMessage
-        | Broken::EarlyPlace
+        | Broken::OldLease
+        | Broken::NoRing
+        | Broken::DroppedInbox
         | Broken::DeafKeeper
         | Broken::Unasked => 2,
         Broken::ForgetfulInbox => 3,
-        Broken::EarlyTake => 6,
-        Broken::AnyPost => 18,
+        Broken::DeadPredecessor => 4,
+        Broken::ForgetfulReferences => 5,
+        Broken::AnyPost => 6,
+        Broken::EarlyPlace => 7,
+        Broken::EarlyTake => 13,
         _ => 1,
     }
 }

@@ -38,7 +38,7 @@ fn sim_each_retention_checker_finds_its_broken_variant() {
             BrokenRetention::EvictedReturn => ("readers see each post once", 1, Faults::none()),
             BrokenRetention::EndlessOffers => ("traffic falls to idle", 1, Faults::none()),
             BrokenRetention::SilentRefusal => {
-                ("a post is accepted or refused by name", 3, Faults::all())
+                ("a post is accepted or refused by name", 2, Faults::all())
             }
             _ => panic!("{broken} has no test"),
         };
