@@ -94,7 +94,7 @@ pub(super) struct Singles {
     /// Messages with headers that have a receipt, and until when they wait for a report on those.
     confirmed: BTreeSet<u64>,
     pub(super) report_due_ms: Option<u64>,
-    /// When to probe a linked destination that has not confirmed the offer in `busy`.
+    /// When to probe a reachable destination that has not confirmed the offer in `busy`.
     pub(super) probe_due_ms: Option<u64>,
 }
 
@@ -212,7 +212,7 @@ impl Conversation {
             // The offer may have been refused, as by the fence of a restored node. It would be
             // refused each time, but an answer to the probe switches to bundles.
             let due = singles.probe_due_ms.take_if(|it| *it <= cx.now.steady_ms);
-            if due.is_some() && self.linked && !self.is_older(cx)? {
+            if due.is_some() && !self.is_older(cx)? {
                 self.probe(cx);
             }
             return Ok(());
@@ -335,7 +335,7 @@ impl Conversation {
                 if cautious {
                     cx.act(Action::AskReceipt(to, signed.carrier));
                 }
-                self.tx.singles.probe_due_ms = self.linked.then(|| cx.after(ANSWER_MS));
+                self.tx.singles.probe_due_ms = (self.linked || online).then(|| cx.after(ANSWER_MS));
                 Action::Offer {
                     to,
                     token,
@@ -508,6 +508,12 @@ impl Conversation {
     pub(super) fn handle_single(&mut self, cx: &mut Context, input: &Input) -> Stored {
         if matches!(input, Input::Linked(_) | Input::Online(_)) {
             (self.tx.singles.absent, self.tx.singles.mails_if_absent) = (false, false);
+            if self.tx.singles.busy.is_some() {
+                self.tx
+                    .singles
+                    .probe_due_ms
+                    .get_or_insert(cx.after(ANSWER_MS));
+            }
         }
         let answers = &mut self.tx.singles.answers;
         match input {

@@ -473,3 +473,24 @@ fn several_messages_that_an_old_node_never_confirms_do_not_stop_later_ones() {
     pair.run(120);
     assert_eq!(pair.old_node.unwrap(), bodies);
 }
+
+#[test]
+fn a_first_message_that_a_relayed_node_refuses_goes_as_a_bundle() {
+    let mut pair = Pair::strangers();
+    pair.linked = true;
+    let id = pair.send(["hello"])[0];
+    pair.step();
+    // A restored node answers the ping, but its fence refuses the offer and the first probe.
+    pair.a.input(Input::Online(B));
+    let refused = std::mem::take(&mut pair.a.actions);
+    assert!(
+        refused
+            .iter()
+            .any(|action| matches!(action, Action::Offer { .. }))
+    );
+    pair.run(2);
+    assert_eq!(pair.a.status(id).state, SendState::Queued);
+    pair.run(2);
+    assert_eq!(pair.a.status(id).state, SendState::Delivered);
+    assert_eq!(pair.b.drain().len(), 1);
+}
