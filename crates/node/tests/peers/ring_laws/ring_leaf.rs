@@ -503,3 +503,23 @@ fn law_a_leaf_is_silent_again_after_an_outage_of_a_single_node() {
     assert_eq!(mesh.held(1, 0), 0);
     assert_silent(&mut mesh, 1, 10);
 }
+
+#[test]
+fn a_silent_leaf_is_reached_soon_after_both_of_its_registrars_restart() {
+    // At least one of these restarts comes long before the next regular renewal.
+    for phase_ms in [0, 5_000, 10_000] {
+        let (mut mesh, leaf) = (overlay(3, 1, 14), 3);
+        let order = after(&mesh, leaf, 0..3);
+        let (gateway, registrars) = (order[1], [order[0], order[2]]);
+        join_metered(&mut mesh, leaf, gateway);
+        mesh.run_for(MINUTE_MS + phase_ms);
+        for node in registrars {
+            mesh.crash(node, true);
+            mesh.start(node, true);
+            mesh.join_one(node);
+            mesh.link(node, gateway);
+        }
+        mesh.run_for(5_000);
+        assert_reach(&mut mesh, &both_ways(leaf..leaf + 1, &registrars));
+    }
+}

@@ -18,6 +18,9 @@ use crate::{Now, Peer};
 /// The most requests in flight. Others wait for their turn.
 const RENEWALS_IN_FLIGHT_MAX: usize = 64;
 
+/// The time that a registrar gets to join the ring again before its registrations are checked.
+const REJOIN_MS: u64 = 1_000;
+
 /// A gateway's renewals. Each collection has at most two entries for each linked leaf.
 #[derive(Debug, Default)]
 pub(super) struct Renewals {
@@ -34,6 +37,19 @@ impl Renewals {
     pub(super) fn forget(&mut self, leaf: Did) {
         self.registrars.remove(&leaf);
         self.to_refresh.remove(&leaf);
+    }
+
+    /// A registrar that links may have restarted, and then has no registrations. The next round finds that out.
+    pub(super) fn hasten_for(&mut self, linked: Did, now: Now) {
+        if self
+            .registrars
+            .values()
+            .any(|nodes| nodes.contains(&linked))
+        {
+            self.next_ms = self
+                .next_ms
+                .min(Some(now.steady_ms.saturating_add(REJOIN_MS)));
+        }
     }
 
     fn mark_stale(&mut self, leaf: Did) {

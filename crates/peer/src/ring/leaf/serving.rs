@@ -81,6 +81,9 @@ impl Serving {
 
     /// `link` now leads to `peer`. A new link has no role until it brings its own Attach.
     pub(in crate::ring) fn link_changed(&mut self, peer: Did, link: Option<LinkId>, now: Now) {
+        if link.is_some() {
+            self.renewals.hasten_for(peer, now);
+        }
         let attached = self.leaves.get(&peer);
         if attached.is_none_or(|it| Some(it.link) == link) {
             return;
