@@ -57,3 +57,28 @@ impl Survey {
         asked
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn queries_are_paced_and_end_with_an_answer_or_the_last_try() {
+        let nodes: BTreeSet<Did> = (0..100).map(|byte| Did([byte; 20])).collect();
+        let answering = Did([0; 20]);
+        let (mut survey, mut asked) = (Survey::new(nodes.clone(), 0), Vec::new());
+        for at_ms in (0..100).map(|round| round * ROUND_MS) {
+            let round = survey.poll(at_ms);
+            assert!(round.len() <= ROUND_QUERIES);
+            assert!(survey.poll(at_ms + ROUND_MS - 1).is_empty());
+            asked.extend(round);
+            survey.note_answer(answering);
+        }
+        assert_eq!(survey.due_ms(), None);
+        for node in nodes {
+            let tries = asked.iter().filter(|other| **other == node).count();
+            let expected = if node == answering { 1 } else { TRIES_MAX };
+            assert_eq!(tries, expected as usize);
+        }
+    }
+}
