@@ -2,7 +2,6 @@
 
 mod access;
 mod paths;
-mod postgres;
 mod rollback;
 
 use std::fs;

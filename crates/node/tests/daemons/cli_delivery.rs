@@ -2,10 +2,8 @@
 
 mod apps;
 mod compatibility;
-mod contacts;
-mod delivery_http;
+pub(crate) mod delivery_http;
 mod fanout;
-mod group_posts;
 mod outbox_retry;
 mod requests;
 mod rollbacks;
@@ -24,19 +22,19 @@ use serde_json::{Value, json};
 const FORGED: &str = "0123456789abcdef01234567-5";
 
 /// Runs a command whose arguments contain no spaces.
-fn run(place: &Place, command: &str) -> Answer {
+pub(crate) fn run(place: &Place, command: &str) -> Answer {
     place.overlane(command.split(' '))
 }
 
 #[track_caller]
-fn out(place: &Place, command: &str) -> String {
+pub(crate) fn out(place: &Place, command: &str) -> String {
     let answer = run(place, command);
     assert_eq!(answer.code, 0, "{command}: {answer:?}");
     answer.out
 }
 
 #[track_caller]
-fn objects(place: &Place, command: &str) -> Vec<Value> {
+pub(crate) fn objects(place: &Place, command: &str) -> Vec<Value> {
     let lines = out(place, &format!("{command} --json"));
     lines
         .lines()
@@ -45,11 +43,11 @@ fn objects(place: &Place, command: &str) -> Vec<Value> {
 }
 
 #[track_caller]
-fn object(place: &Place, command: &str) -> Value {
+pub(crate) fn object(place: &Place, command: &str) -> Value {
     objects(place, command).remove(0)
 }
 
-fn daemon_with(place: &Place, setting: &str) -> Daemon {
+pub(crate) fn daemon_with(place: &Place, setting: &str) -> Daemon {
     let mut running = place.start(["run", "--json", "--set", setting]);
     let up = running.line();
     assert_eq!(up["up"], true, "{up}");
@@ -90,7 +88,7 @@ impl Pair {
         out(&self.here, &format!("outbox show {} --wait 90", text(id)));
     }
 
-    fn drain(&self) -> String {
+    pub(crate) fn drain(&self) -> String {
         out(&self.there, "recv --timeout 0")
     }
 

@@ -1,5 +1,8 @@
 //! Groups between real daemons on loopback, as people use them.
 
+mod posts;
+mod teams;
+
 use crate::support::{Daemon, Place, run_json, run_text, text};
 use serde_json::Value;
 

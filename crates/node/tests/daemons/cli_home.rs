@@ -1,9 +1,5 @@
 //! `init`, `id`, and everything that can be wrong with a home.
 
-mod embedded;
-mod embedded_delivery;
-mod typed_input;
-
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 

@@ -1,7 +1,5 @@
 //! The log of a running node, and the support bundle.
 
-mod cli_output;
-
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 

@@ -1,7 +1,5 @@
 //! `run` and the commands that talk to a daemon, with real processes on loopback.
 
-mod bench_command;
-
 use std::fs;
 use std::net::TcpListener;
 use std::os::unix::fs::MetadataExt;

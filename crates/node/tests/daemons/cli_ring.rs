@@ -1,8 +1,5 @@
 //! `invite`, `join`, `peer ping`, `route` and relayed `send`, with real processes on loopback.
 
-mod leaf_daemons;
-pub(crate) mod private_overlay;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 

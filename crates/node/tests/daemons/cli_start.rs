@@ -2,7 +2,6 @@
 
 mod fleet;
 mod operations;
-mod teams;
 
 use std::fs;
 use std::net::TcpListener;
@@ -16,38 +15,38 @@ use serde_json::{Value, json};
 
 use crate::support::{Answer, Place};
 
-const OWNER: &str = "start --private --listen 127.0.0.1:0 --name ben";
+pub(crate) const OWNER: &str = "start --private --listen 127.0.0.1:0 --name ben";
 
 /// A home whose background node is stopped on drop.
-struct Machine(Place);
+pub(crate) struct Machine(pub(crate) Place);
 
 impl Machine {
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(Place::new())
     }
 
-    fn try_run(&self, line: &str) -> Answer {
+    pub(crate) fn try_run(&self, line: &str) -> Answer {
         self.0.overlane(line.split(' ').chain(["--json"]))
     }
 
     #[track_caller]
-    fn run(&self, line: &str) -> Value {
+    pub(crate) fn run(&self, line: &str) -> Value {
         let answer = self.try_run(line);
         assert_eq!(answer.code, 0, "{line}: {answer:?}");
         answer.json()
     }
 
-    fn invite(&self, args: &str) -> String {
+    pub(crate) fn invite(&self, args: &str) -> String {
         let report = self.run(format!("invite {args}").trim());
         report["ticket"].as_str().expect("a ticket").to_owned()
     }
 
-    fn join(&self, ticket: &str) -> Answer {
+    pub(crate) fn join(&self, ticket: &str) -> Answer {
         self.try_run(&format!("start --listen 127.0.0.1:0 {ticket}"))
     }
 
     /// Each contact's name and DID.
-    fn contacts(&self) -> Value {
+    pub(crate) fn contacts(&self) -> Value {
         let report = self.run("contact list");
         let all = report["contacts"].as_array().expect("a list").iter();
         all.map(|it| json!([it["name"], it["did"]])).collect()

@@ -2,9 +2,6 @@
 //! holder is killed and one leaves while messages arrive. There are no sleeps: each step starts
 //! when the nodes report that the previous one is done.
 
-mod damaged_stores;
-mod mail_disk;
-
 use std::collections::BTreeSet;
 
 use crate::mail_node::{Node, ring_of};

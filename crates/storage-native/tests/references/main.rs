@@ -16,6 +16,4 @@ mod failing;
 mod files;
 mod kill;
 mod node;
-mod queue_log;
 mod script;
-mod space;

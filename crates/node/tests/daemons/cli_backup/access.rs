@@ -7,7 +7,7 @@ use overlane_node::membership::{InviteOptions, Membership, MembershipError, Memb
 use overlane_node::{Node, NodeBuilder};
 use serde_json::{Value, json};
 
-use crate::cli_ring::private_overlay::{Host, until};
+use crate::private_overlay::{Host, until};
 
 /// The findings of `doctor` about restored access, one a line.
 fn warnings(host: &Host) -> String {

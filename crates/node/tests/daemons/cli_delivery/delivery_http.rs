@@ -13,9 +13,9 @@ use crate::support::{Pair, Place};
 
 const JSON: &str = "Content-Type: application/json";
 
-pub(super) struct Response {
+pub(crate) struct Response {
     head: String,
-    pub(super) body: Vec<u8>,
+    pub(crate) body: Vec<u8>,
 }
 
 impl Response {
@@ -23,19 +23,19 @@ impl Response {
         self.head.split(' ').nth(1).expect("a status")
     }
 
-    pub(super) fn header(&self, name: &str) -> &str {
+    pub(crate) fn header(&self, name: &str) -> &str {
         self.head
             .lines()
             .find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
             .expect("the header")
     }
 
-    pub(super) fn json(&self) -> Value {
+    pub(crate) fn json(&self) -> Value {
         serde_json::from_slice(&self.body).expect("JSON")
     }
 }
 
-pub(super) fn post(
+pub(crate) fn post(
     place: &Place,
     target: &str,
     headers: &[&str],

@@ -12,7 +12,7 @@ impl Machine {
         self.run("id")["did"].clone()
     }
 
-    pub(super) fn device(ticket: &str, name: &str) -> Self {
+    pub(crate) fn device(ticket: &str, name: &str) -> Self {
         let device = Self::new();
         let answer = device.join(&format!("--leaf --name {name} {ticket}"));
         assert_eq!(answer.code, 0, "{answer:?}");

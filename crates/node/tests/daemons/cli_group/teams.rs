@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Machine, OWNER};
+use crate::cli_start::{Machine, OWNER};
 use crate::support::{eventually, host, lines, text};
 
 impl Machine {

@@ -7,7 +7,7 @@ use overlane_node::refs::{Answer, Call, RefState, ReferenceError};
 use tempfile::TempDir;
 
 use super::Disk;
-use crate::mail_daemons::damaged_stores::{fetches, init, run, share_from, until};
+use crate::damaged_stores::{fetches, init, run, share_from, until};
 use crate::support::{Place, SINGLE};
 
 fn place_on(disk: &Disk) -> Place {

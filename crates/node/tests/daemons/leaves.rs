@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::json;
 
-use crate::cli_ring::private_overlay::{Host, text, until};
+use crate::private_overlay::{Host, text, until};
 
 fn leaf_of(gateway: &Host, args: &[&str]) -> Host {
     let mut leaf = Host::init(&[]);

@@ -4,7 +4,7 @@ use std::fs;
 
 use super::Disk;
 use super::queues::node_on;
-use crate::mail_daemons::damaged_stores::{init, run, text, until};
+use crate::damaged_stores::{init, run, text, until};
 use crate::support::{Pair, Place};
 
 #[track_caller]

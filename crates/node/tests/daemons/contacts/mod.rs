@@ -6,8 +6,8 @@ use std::fs;
 
 use serde_json::Value;
 
-use crate::cli_delivery::{daemon_with, eventually, object, objects, out, run, text};
-use crate::support::{Daemon, Pair, Place};
+use crate::cli_delivery::{daemon_with, object, objects, out, run};
+use crate::support::{Daemon, Pair, Place, eventually, text};
 
 /// The two ways in which a node refuses an account. Every path is tested with both.
 #[derive(Debug, Clone, Copy)]

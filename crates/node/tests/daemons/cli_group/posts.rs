@@ -9,8 +9,8 @@ use overlane_relay::log::{Change, LogStore};
 use overlane_storage_native::LogsStore;
 use serde_json::{Value, json};
 
-use super::delivery_http::post;
-use super::{daemon_with, object, objects, out, run};
+use crate::cli_delivery::delivery_http::post;
+use crate::cli_delivery::{daemon_with, object, objects, out, run};
 use crate::cli_group::{group_of, team};
 use crate::support::{Answer, Place, Running, eventually, text};
 
