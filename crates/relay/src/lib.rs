@@ -13,4 +13,6 @@ pub mod codes;
 pub mod inbox;
 pub mod log;
 pub mod manifest;
+#[cfg(feature = "testkit")]
+mod mutants;
 pub mod refs;

@@ -22,7 +22,7 @@ mod mutant;
 mod queues;
 mod refs;
 pub mod repair;
-#[cfg(any(test, feature = "testkit"))]
+#[cfg(any(test, feature = "suites"))]
 pub mod testkit;
 pub mod vfs;
 

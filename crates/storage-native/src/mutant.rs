@@ -1,8 +1,8 @@
-//! Deliberately broken variants of the stores, which the test suites must catch. Without the test
-//! kit, `broken!` is the constant `false`.
+//! Deliberately broken variants of the stores, which the test suites must catch. In a release,
+//! `broken!` is the constant `false`.
 
 /// One way to break a store. Each omits a step that might look unnecessary.
-#[cfg(any(test, feature = "testkit"))]
+#[cfg(any(test, feature = "suites"))]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mutant {
     /// The folder is never flushed.
@@ -45,11 +45,14 @@ pub enum Mutant {
     RecentStays,
 }
 
-#[cfg(any(test, feature = "testkit"))]
+#[cfg(any(test, feature = "suites"))]
 mod active {
     use std::cell::Cell;
 
     use super::Mutant;
+
+    /// The program shares its features with the tests, so `suites` alone must not put a variant into a release.
+    const COMPILED: bool = cfg!(any(test, debug_assertions, feature = "testkit"));
 
     thread_local! {
         static ACTIVE: Cell<Option<Mutant>> = const { Cell::new(None) };
@@ -82,6 +85,10 @@ mod active {
         /// Runs `with` while this variant is enabled on the current thread.
         pub fn run<T>(self, with: impl FnOnce() -> T) -> T {
             ACTIVE.set(Some(self));
+            assert!(
+                is(self),
+                "broken variants need debug assertions or `--features overlane-storage-native/testkit`"
+            );
             let done = with();
             ACTIVE.set(None);
             done
@@ -89,21 +96,21 @@ mod active {
     }
 
     pub(crate) fn is(mutant: Mutant) -> bool {
-        ACTIVE.get() == Some(mutant)
+        COMPILED && ACTIVE.get() == Some(mutant)
     }
 }
 
-#[cfg(any(test, feature = "testkit"))]
+#[cfg(any(test, feature = "suites"))]
 pub(crate) use active::is;
 
 /// Whether the named variant is enabled. Always `false` outside test builds.
 macro_rules! broken {
     ($mutant:ident) => {{
-        #[cfg(any(test, feature = "testkit"))]
+        #[cfg(any(test, feature = "suites"))]
         {
             crate::mutant::is(crate::mutant::Mutant::$mutant)
         }
-        #[cfg(not(any(test, feature = "testkit")))]
+        #[cfg(not(any(test, feature = "suites")))]
         {
             false
         }

@@ -51,7 +51,7 @@ pub struct Logs<S: LogStore, R> {
     pub(super) usual_life_ms: u64,
     pub(super) misdated: Vec<Misdated>,
     closed: bool,
-    #[cfg(feature = "mutants")]
+    #[cfg(feature = "testkit")]
     broken: Option<Mutant>,
 }
 
@@ -102,24 +102,25 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             usual_life_ms: u64::MAX,
             misdated: Vec::new(),
             closed: false,
-            #[cfg(feature = "mutants")]
+            #[cfg(feature = "testkit")]
             broken: None,
         })
     }
 
     /// Injects a deliberate fault, for mutation testing.
-    #[cfg(feature = "mutants")]
+    #[cfg(feature = "testkit")]
     pub fn break_rule(&mut self, mutant: Mutant) {
+        crate::mutants::check_request(true);
         self.broken = Some(mutant);
     }
 
     /// Whether this fault is injected.
-    #[cfg(feature = "mutants")]
+    #[cfg(feature = "testkit")]
     pub(crate) fn is_broken(&self, mutant: Mutant) -> bool {
-        self.broken == Some(mutant)
+        crate::mutants::COMPILED && self.broken == Some(mutant)
     }
 
-    #[cfg(not(feature = "mutants"))]
+    #[cfg(not(feature = "testkit"))]
     pub(crate) fn is_broken(&self, _: Mutant) -> bool {
         false
     }

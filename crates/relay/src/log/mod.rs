@@ -60,9 +60,9 @@ pub use id::{EnvelopeId, LogId, address, shared_place};
 pub use image::{ImageIndex, LogImage};
 pub use logs::Logs;
 pub use meta::Numbering;
-#[cfg(not(feature = "mutants"))]
+#[cfg(not(feature = "testkit"))]
 pub(crate) use mutant::Mutant;
-#[cfg(feature = "mutants")]
+#[cfg(feature = "testkit")]
 pub use mutant::Mutant;
 pub use outbox::Misdated;
 pub use output::{Counters, Event, LogsError, Peer, Planned, Transmit};

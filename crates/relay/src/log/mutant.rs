@@ -1,9 +1,9 @@
 //! Deliberate faults for mutation testing. The test suite must detect each one. They can be enabled
-//! only with the `mutants` feature.
+//! only with the `mutants` feature, or with `testkit` and debug assertions.
 
 /// A deliberate fault.
 #[cfg_attr(
-    not(feature = "mutants"),
+    not(feature = "testkit"),
     expect(unreachable_pub, reason = "public where the logs can be broken")
 )]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

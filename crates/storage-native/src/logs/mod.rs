@@ -135,7 +135,7 @@ impl LogsStore {
 
     /// Overrides [`LARGE_LOG_ENVELOPES`] and [`RECENT_NAMES_MAX`], so that tests can cross them
     /// often.
-    #[cfg(any(test, feature = "testkit"))]
+    #[cfg(any(test, feature = "suites"))]
     #[must_use]
     pub fn filing(mut self, large_envelopes: usize, recent_max: usize) -> Self {
         (self.recent.large, self.recent.most) = (large_envelopes.max(1), recent_max);

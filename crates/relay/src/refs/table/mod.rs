@@ -38,7 +38,7 @@ mod view;
 pub use app::Answer;
 pub use audit::Inconsistency;
 pub use local::Source;
-#[cfg(feature = "mutants")]
+#[cfg(feature = "testkit")]
 pub use mutant::{Mutant, Mutants};
 pub use names::{LinkId, Local, LocalObject, LocalPromise};
 pub use persist::{Change, LoadError};
@@ -61,7 +61,7 @@ pub struct Tables {
     next: Logged<Next>,
     /// The keys of changed rows that the store has not taken yet. `None` if there is no store.
     unsaved: Option<BTreeSet<persist::Key>>,
-    #[cfg(feature = "mutants")]
+    #[cfg(feature = "testkit")]
     mutants: Mutants,
 }
 
@@ -82,27 +82,28 @@ impl Tables {
             promises: Rows::default(),
             next: Logged::new(Next::default()),
             unsaved: None,
-            #[cfg(feature = "mutants")]
+            #[cfg(feature = "testkit")]
             mutants: Mutants::default(),
         }
     }
 
     /// Injects deliberate faults, for the model checker to find.
-    #[cfg(feature = "mutants")]
+    #[cfg(feature = "testkit")]
     #[must_use]
     pub fn broken_by(self, mutants: &[Mutant]) -> Self {
+        crate::mutants::check_request(!mutants.is_empty());
         Self {
             mutants: Mutants::of(mutants),
             ..self
         }
     }
 
-    #[cfg(feature = "mutants")]
+    #[cfg(feature = "testkit")]
     fn is(&self, mutant: mutant::Mutant) -> bool {
-        self.mutants.contains(mutant)
+        crate::mutants::COMPILED && self.mutants.contains(mutant)
     }
 
-    #[cfg(not(feature = "mutants"))]
+    #[cfg(not(feature = "testkit"))]
     #[expect(
         clippy::unused_self,
         reason = "asks the tables where they can be broken"

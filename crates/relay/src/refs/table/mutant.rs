@@ -1,9 +1,9 @@
 //! Deliberate faults for mutation testing. The model checker must detect each one. They can be
-//! enabled only with the `mutants` feature.
+//! enabled only with the `mutants` feature, or with `testkit` and debug assertions.
 
 /// A deliberate fault.
 #[cfg_attr(
-    not(feature = "mutants"),
+    not(feature = "testkit"),
     expect(unreachable_pub, reason = "public where the tables can be broken")
 )]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -51,11 +51,11 @@ pub enum Mutant {
 }
 
 /// A set of [`Mutant`]s.
-#[cfg(feature = "mutants")]
+#[cfg(feature = "testkit")]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct Mutants(u32);
 
-#[cfg(feature = "mutants")]
+#[cfg(feature = "testkit")]
 impl Mutants {
     pub(super) fn of(mutants: &[Mutant]) -> Self {
         Self(mutants.iter().fold(0, |set, &one| set | 1 << one as u32))
