@@ -185,8 +185,9 @@ def rust_results(release: Release, part: str, filters: list[str], jobs: int) -> 
         listing = subprocess.check_output([release.work / "runner", "--list", *flags, *filters], text=True)
         return set(re.findall(r"^(\S+): test$", listing, re.MULTILINE))
 
-    ignored = listed("--ignored")
-    tests = {test for test in ignored if "postgres" in test} if part == "postgres" else listed() - ignored
+    # From 0.6.0 on, slow tests are ignored too. They belong to the part `cli`.
+    need_server = {test for test in listed("--ignored") if "postgres" in test}
+    tests = need_server if part == "postgres" else listed() - need_server
     with ThreadPoolExecutor(jobs) as pool:
         yield from pool.map(lambda test: run_rust_test(release, test), sorted(tests))
 
