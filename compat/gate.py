@@ -21,9 +21,10 @@ import postgres
 import python_api
 import queues
 import traffic
-from harness import Home, Mismatch, Program, sandbox, written_at
+from harness import GENERATED, Home, Mismatch, Program, sandbox, written_at
 
 COMPAT_DIR = Path(__file__).resolve().parent
+LIST_HEADER = f"# {GENERATED}"
 # The releases describe this body as a JSON array, although they too read raw bytes.
 MISDESCRIBED = {"POST /v1/upload request $ array", "POST /v1/upload request $[] integer"}
 # 2026-01-01. The fixtures have expired by the real clock, so a broken clock shift fails at once.
@@ -41,11 +42,11 @@ def recorded(name: str) -> list[Path]:
 
 
 def read_list(path: Path) -> set[str]:
-    return set(path.read_text().splitlines())
+    return set(path.read_text().splitlines()) - {LIST_HEADER}
 
 
 def write_list(path: Path, lines: set[str]) -> None:
-    path.write_text("".join(f"{line}\n" for line in sorted(lines)))
+    path.write_text("".join(f"{line}\n" for line in (LIST_HEADER, *sorted(lines))))
 
 
 def report(path: Path, released: set[str], missing: set[str]) -> bool:

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from harness import TIMEOUT_SECONDS, Home, Mismatch, Program, expect, pack, unpack, wait_for
+from harness import GENERATED, TIMEOUT_SECONDS, Home, Mismatch, Program, expect, pack, unpack, wait_for
 from harness import WORK_DIR as HOMES_DIR
 
 WORK_DIR = HOMES_DIR.with_name("overlane-compat-postgres")
@@ -159,7 +159,8 @@ def create(program: Program, database: Database, archive: Path) -> None:
     psql(database.url, f"DROP OWNED BY {WORKER}")
     dump = subprocess.run(["pg_dump", *options, database.url], capture_output=True, text=True, check=True).stdout
     # Without psql's own commands, any driver can load it.
-    archive.with_name(DUMP).write_text(re.sub(r"^(\\|--( Name| Data for Name|$)).*\n+", "", dump, flags=re.MULTILINE))
+    dump = re.sub(r"^(\\|--( Name| Data for Name|$)).*\n+", "", dump, flags=re.MULTILINE)
+    archive.with_name(DUMP).write_text(f"-- {GENERATED}\n{dump}")
     pack(program, archive, {"tickets": tickets, "headers": HEADERS, "dumped_at": psql(database.url, "SELECT now()")})
 
 
