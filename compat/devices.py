@@ -21,7 +21,6 @@ from queues import Json, await_state, send
 WORK_DIR = HOMES_DIR.with_name("overlane-compat-devices")
 # Below the ports of scripts/postgres.
 PORTS = {"hub": 14471, "box": 14472, "sensor": 14473, "pump": 14474, "api": 14475}
-API = ("--set", f"api.listen=127.0.0.1:{PORTS['api']}")
 JOBS = ("first job", "second job", "third job")
 POSTS = {"hub": 2, "box": 2, "sensor": 3}
 
@@ -117,9 +116,13 @@ def post_alone(home: Home) -> Json:
     return group_state(home)
 
 
-def take_jobs(lease: str) -> list[Json]:
+def start_with_api(hub: Home) -> None:
+    hub.start("--set", f"api.listen=127.0.0.1:{hub.program.ports['api']}")
+
+
+def take_jobs(hub: Home, lease: str) -> list[Json]:
     """One call of a batch consumer. Unlike `recv`, it shows how many messages the node leases together."""
-    connection = HTTPConnection("127.0.0.1", PORTS["api"], timeout=TIMEOUT_SECONDS)
+    connection = HTTPConnection("127.0.0.1", hub.program.ports["api"], timeout=TIMEOUT_SECONDS)
     headers = {"Authorization": f"Bearer {Path('hub/api.token').read_text().strip()}"}
     connection.request("POST", f"/v1/receive?namespace=jobs&max=10&wait=60s&lease={lease}", headers=headers)
     return list(json.load(connection.getresponse())["messages"])
@@ -129,17 +132,17 @@ def create_suspects(hub: Home) -> None:
     for text in JOBS:
         await_state(hub, hub("send", "self", text, "--namespace", "jobs", case="self")["id"], "delivered")
     for _ in range(2):
-        expect(len(take_jobs("1s")), len(JOBS), "size of a batch")
-    expect(take_jobs("1h"), [{"text": JOBS[0], "attempt": 3}], "the trial")
+        expect(len(take_jobs(hub, "1s")), len(JOBS), "size of a batch")
+    expect(take_jobs(hub, "1h"), [{"text": JOBS[0], "attempt": 3}], "the trial")
 
 
 def create(program: Program, archive: Path) -> None:
     hub, box, sensor, *_ = nodes(program)
-    create_overlay(nodes(program)[:4], PORTS)
+    create_overlay(nodes(program)[:4], program.ports)
     create_group(program)
     send(sensor, hub, "reading", until="delivered")
     hub.drain(1)
-    sensor("peer", "add", f"http://127.0.0.1:{PORTS['box']}")
+    sensor("peer", "add", f"http://127.0.0.1:{program.ports['box']}")
     sensor.stop()
     expected = revert(program)
     sensor.start()
@@ -149,7 +152,7 @@ def create(program: Program, archive: Path) -> None:
     box.start()
     expected["box"] = post_alone(box)
     box.stop()
-    hub.start(*API)
+    start_with_api(hub)
     expected["hub"] = post_alone(hub)
     create_suspects(hub)
     hub.stop(signal.SIGKILL)
@@ -157,7 +160,7 @@ def create(program: Program, archive: Path) -> None:
 
 
 def verify_suspects(hub: Home) -> None:
-    trial = take_jobs("1h")
+    trial = take_jobs(hub, "1h")
     expect(trial, [{"text": JOBS[0], "attempt": 4}], "the trial after a crash")
     hub("ack", trial[0]["id"])
     expect(hub.drain(2, "--namespace", "jobs"), [{"text": text, "attempt": 3} for text in JOBS[1:]], "other suspects")
@@ -197,7 +200,7 @@ def verify_without_hub(program: Program, expected: Json) -> None:
 def verify(program: Program, archive: Path) -> None:
     expected = unpack(archive)
     hub, box, sensor, *_ = nodes(program)
-    hub.start(*API)
+    start_with_api(hub)
     expect(group_state(hub), expected["hub"], "group at hub")
     verify_suspects(hub)
     verify_histories(program, expected)

@@ -23,7 +23,7 @@ UPDATE = ("send", "--tag", "devices", "--file", "large.txt", "--id", "update", "
 
 
 def nodes(program: Program) -> list[Home]:
-    hub = Home(program, "hub", OVERLANE_KEY_FILE=str(WORK_DIR / "key-file"))
+    hub = Home(program, "hub", OVERLANE_KEY_FILE=str(Path("key-file").resolve()))
     return [hub, *(Home(program, name) for name in ("admin", "pump", "valve"))]
 
 
@@ -32,7 +32,7 @@ def create_overlay(program: Program) -> Json:
     Path("key-file").write_bytes(bytes(range(32)))
     for home in (hub, admin, pump, valve):
         flags = ("--private", "--key-file", "key-file") if home is hub else ()
-        home("init", "--listen", f"127.0.0.1:{PORTS[home.name]}", *flags)
+        home("init", "--listen", f"127.0.0.1:{program.ports[home.name]}", *flags)
         home("config", "set", "name", home.name)
         home.start()
     for home in (admin, pump, valve):
@@ -95,7 +95,7 @@ def create(program: Program, archive: Path) -> None:
     # The answer gives `hub` the daily key.
     send(hub, pump, "greeting", until="delivered")
     pump.drain(1)
-    pump("peer", "add", f"http://127.0.0.1:{PORTS['admin']}")
+    pump("peer", "add", f"http://127.0.0.1:{program.ports['admin']}")
     for home in (pump, valve):
         home.stop()
     expected["mail"] = send(hub, pump, "mail", until="held")
@@ -110,19 +110,19 @@ def create(program: Program, archive: Path) -> None:
     pack(program, archive, expected)
 
 
-def status_with_token(token: str, target: str) -> int:
-    connection = HTTPConnection("127.0.0.1", PORTS["api"], timeout=TIMEOUT_SECONDS)
+def status_with_token(hub: Home, token: str, target: str) -> int:
+    connection = HTTPConnection("127.0.0.1", hub.program.ports["api"], timeout=TIMEOUT_SECONDS)
     connection.request("GET", target, headers={"Authorization": f"Bearer {token}"})
     return connection.getresponse().status
 
 
 def verify_hub_alone(hub: Home, expected: Json) -> None:
-    hub.start("--set", f"api.listen=127.0.0.1:{PORTS['api']}")
+    hub.start("--set", f"api.listen=127.0.0.1:{hub.program.ports['api']}")
     expect(queued(hub), ["kept"], "messages of hub after its draft")
     expect(hub.lines("contact", "list"), expected["contacts"], "contacts")
     expect(hub("app", "list")["apps"], [{"name": "billing", "queue": {"max_bytes": 8 << 20}}], "applications")
     for namespace, status in (("billing", 200), ("local", 403)):
-        found = status_with_token(expected["token"], f"/v1/queue?namespace={namespace}")
+        found = status_with_token(hub, expected["token"], f"/v1/queue?namespace={namespace}")
         expect(found, status, f"status of the token in {namespace}")
     expect(hub.lines("recv", *BILLING, "--timeout", "0"), [], "messages before their retry")
     hub("queue", "retry", expected["billing"][0]["id"])

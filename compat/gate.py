@@ -1,10 +1,11 @@
 """Checks a build against every recorded release, or records a release."""
 
 import argparse
+import contextlib
 import subprocess
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 from pathlib import Path
@@ -21,7 +22,7 @@ import postgres
 import python_api
 import queues
 import traffic
-from harness import GENERATED, Home, Mismatch, Program, sandbox, written_at
+from harness import GENERATED, Home, Mismatch, Program, sandbox, site, version_of, written_at
 
 COMPAT_DIR = Path(__file__).resolve().parent
 LIST_HEADER = f"# {GENERATED}"
@@ -31,11 +32,12 @@ MISDESCRIBED = {"POST /v1/upload request $ array", "POST /v1/upload request $[] 
 RECORDING_TIME = 1_767_225_600
 # Fields that depend on timing drop out when several runs are compared.
 RECORDING_RUNS = 3
+SCENARIOS: dict[str, ModuleType] = {"fleet": fleet, "devices": devices}
 
 
 def recorded(name: str) -> list[Path]:
     """The file of this name in each release that has one, oldest first."""
-    files = sorted(COMPAT_DIR.glob(f"[0-9]*/{name}"), key=lambda it: [int(n) for n in it.parent.name.split(".")])
+    files = sorted(COMPAT_DIR.glob(f"[0-9]*/{name}"), key=lambda path: version_of(path.parent))
     if not files:
         raise Mismatch(f"no release has recorded {name}")
     return files
@@ -68,8 +70,33 @@ def keeps_fields(name: str, program: Program) -> bool:
     return all([report(path, lines, json_output.missing(lines, program)) for path, lines in lists.items()])
 
 
+def verify_archive(verify: Callable[[Path], object], archive: Path) -> None:
+    try:
+        verify(archive)
+    except (Mismatch, subprocess.TimeoutExpired) as error:
+        raise Mismatch(f"{archive.parent.name}: {error}") from error
+    report_usable(archive)
+
+
+@contextlib.contextmanager
+def verifying_older(name: str, verify: Callable[[Path], object]) -> Iterator[Path]:
+    """Yields the newest archive of this name for the caller to check, while other processes verify the older ones."""
+    *older, newest = recorded(name)
+    with ProcessPoolExecutor(max(len(older), 1)) as pool:
+        runs = [pool.submit(verify_archive, verify, archive) for archive in older]
+        yield newest
+        report_usable(newest)
+        for run in runs:
+            run.result()
+
+
+def verify_homes(binary: Path, archive: Path) -> None:
+    with sandbox(binary, written_at(archive), *site(archive)) as program:
+        homes.verify(program, archive)
+
+
 def observe_homes(binary: Path, archive: Path, source: Path) -> tuple[Program, dict[str, set[str]]]:
-    with sandbox(binary, written_at(archive)) as program:
+    with sandbox(binary, written_at(archive), *site(archive)) as program:
         homes.verify(program, archive)
         names = interfaces.collect(Home(program, "journal"), source)
         json_output.run_remaining_commands(program)
@@ -79,7 +106,7 @@ def observe_homes(binary: Path, archive: Path, source: Path) -> tuple[Program, d
 def record_homes(binary: Path, release: Path, source: Path) -> None:
     archive = release / "homes.tar.xz"
     if not archive.exists():
-        with sandbox(binary, RECORDING_TIME) as program:
+        with sandbox(binary, RECORDING_TIME, *site(archive)) as program:
             homes.create(program, archive)
     runs = [observe_homes(binary, archive, source) for _ in range(RECORDING_RUNS)]
     for kind in runs[0][1]:
@@ -88,21 +115,16 @@ def record_homes(binary: Path, release: Path, source: Path) -> None:
 
 
 def check_homes(binary: Path) -> bool:
-    *older, newest = recorded("homes.tar.xz")
-    for archive in older:
-        with sandbox(binary, written_at(archive)) as program:
-            homes.verify(program, archive)
-        report_usable(archive)
     # The interfaces do not depend on the homes, so one observation serves every release.
-    program, names = observe_homes(binary, newest, COMPAT_DIR.parent)
-    report_usable(newest)
+    with verifying_older("homes.tar.xz", partial(verify_homes, binary)) as newest:
+        program, names = observe_homes(binary, newest, COMPAT_DIR.parent)
     results = [keeps_lines(f"{kind}.txt", lines) for kind, lines in names.items()]
     return all([*results, keeps_fields("json-output.txt", program)])
 
 
 def observe_queues(binary: Path, archive: Path) -> Program:
     for verify in (queues.verify_backup, queues.verify):
-        with sandbox(binary, written_at(archive), queues.WORK_DIR, queues.PORTS) as program:
+        with sandbox(binary, written_at(archive), *site(archive, queues.WORK_DIR, queues.PORTS)) as program:
             verify(program, archive)
     return program
 
@@ -110,39 +132,38 @@ def observe_queues(binary: Path, archive: Path) -> Program:
 def record_queues(binary: Path, release: Path, _source: Path) -> None:
     archive = release / "queues.tar.xz"
     if not archive.exists():
-        with sandbox(binary, RECORDING_TIME, queues.WORK_DIR, queues.PORTS) as program:
+        with sandbox(binary, RECORDING_TIME, *site(archive, queues.WORK_DIR, queues.PORTS)) as program:
             queues.create(program, archive)
     runs = [observe_queues(binary, archive) for _ in range(RECORDING_RUNS)]
     write_list(release / "queues-json-output.txt", json_output.stable_fields(runs))
 
 
 def check_queues(binary: Path) -> bool:
-    for archive in recorded("queues.tar.xz"):
-        program = observe_queues(binary, archive)
-        report_usable(archive)
+    with verifying_older("queues.tar.xz", partial(observe_queues, binary)) as newest:
+        program = observe_queues(binary, newest)
     return keeps_fields("queues-json-output.txt", program)
 
 
-def observe_scenario(scenario: ModuleType, binary: Path, archive: Path) -> Program:
-    with sandbox(binary, written_at(archive), scenario.WORK_DIR, scenario.PORTS) as program:
+def observe_scenario(name: str, binary: Path, archive: Path) -> Program:
+    scenario = SCENARIOS[name]
+    with sandbox(binary, written_at(archive), *site(archive, scenario.WORK_DIR, scenario.PORTS)) as program:
         scenario.verify(program, archive)
     return program
 
 
-def record_scenario(scenario: ModuleType, binary: Path, release: Path, _source: Path) -> None:
-    archive = release / f"{scenario.__name__}.tar.xz"
+def record_scenario(name: str, binary: Path, release: Path, _source: Path) -> None:
+    scenario, archive = SCENARIOS[name], release / f"{name}.tar.xz"
     if not archive.exists():
-        with sandbox(binary, RECORDING_TIME, scenario.WORK_DIR, scenario.PORTS) as program:
+        with sandbox(binary, RECORDING_TIME, *site(archive, scenario.WORK_DIR, scenario.PORTS)) as program:
             scenario.create(program, archive)
-    runs = [observe_scenario(scenario, binary, archive) for _ in range(RECORDING_RUNS)]
-    write_list(release / f"{scenario.__name__}-json-output.txt", json_output.stable_fields(runs))
+    runs = [observe_scenario(name, binary, archive) for _ in range(RECORDING_RUNS)]
+    write_list(release / f"{name}-json-output.txt", json_output.stable_fields(runs))
 
 
-def check_scenario(scenario: ModuleType, binary: Path) -> bool:
-    for archive in recorded(f"{scenario.__name__}.tar.xz"):
-        program = observe_scenario(scenario, binary, archive)
-        report_usable(archive)
-    return keeps_fields(f"{scenario.__name__}-json-output.txt", program)
+def check_scenario(name: str, binary: Path) -> bool:
+    with verifying_older(f"{name}.tar.xz", partial(observe_scenario, name, binary)) as newest:
+        program = observe_scenario(name, binary, newest)
+    return keeps_fields(f"{name}-json-output.txt", program)
 
 
 def record_python(_binary: Path, release: Path, source: Path) -> None:
@@ -211,8 +232,7 @@ class Part(NamedTuple):
 PARTS = {
     "homes": Part(record_homes, check_homes),
     "queues": Part(record_queues, check_queues),
-    "fleet": Part(partial(record_scenario, fleet), partial(check_scenario, fleet)),
-    "devices": Part(partial(record_scenario, devices), partial(check_scenario, devices)),
+    **{name: Part(partial(record_scenario, name), partial(check_scenario, name)) for name in SCENARIOS},
     "python": Part(record_python, check_python),
     "behaviour": Part(record_behaviour, check_behaviour),
     "postgres": Part(record_postgres, check_postgres),

@@ -19,6 +19,10 @@ from typing import Any
 # References store the absolute path of a shared file, and tickets store ports.
 WORK_DIR = Path("/tmp/overlane-compat")
 PORTS = {"journal": 17431, "files": 17432, "sealed": 17433, "delegated": 17434}
+# The releases up to this one were recorded in the same directories and on the same ports.
+LAST_SHARED_RELEASE = (0, 4, 0)
+# The ports of each later release are this far below those of the release before it.
+PORT_STEP = 100
 TIMEOUT_SECONDS = 120
 PARENT_COMMANDS = {
     "config", "contact", "doctor", "group", "inbox", "key", "member", "outbox", "peer", "queue", "receipt", "ref",
@@ -73,6 +77,7 @@ class Program:
             "NO_FAKE_STAT": "1",
             "NO_COLOR": "1",
         }
+        self.ports: dict[str, int] = {}
         self.daemons: dict[str, subprocess.Popen[bytes]] = {}
         self.json_output: dict[str, list[Any]] = defaultdict(list)
 
@@ -188,8 +193,20 @@ def written_at(archive: Path) -> int:
         return int(tar.pax_headers["comment"])
 
 
+def version_of(release: Path) -> tuple[int, ...]:
+    return tuple(map(int, release.name.split(".")))
+
+
+def site(archive: Path, work_dir: Path = WORK_DIR, ports: dict[str, int] = PORTS) -> tuple[Path, dict[str, int]]:
+    """The directory and ports of a part in the release of `archive`. Releases with their own run at the same time."""
+    versions = map(version_of, archive.parent.parent.glob("[0-9]*"))
+    steps = sum(LAST_SHARED_RELEASE < version <= version_of(archive.parent) for version in versions)
+    directory = work_dir.with_name(f"{work_dir.name}-{steps}") if steps else work_dir
+    return directory, {name: port - steps * PORT_STEP for name, port in ports.items()}
+
+
 @contextlib.contextmanager
-def sandbox(path: Path, unix_time: int, work_dir: Path = WORK_DIR, ports: dict[str, int] = PORTS) -> Iterator[Program]:
+def sandbox(path: Path, unix_time: int, work_dir: Path, ports: dict[str, int]) -> Iterator[Program]:
     """Enters an empty `work_dir`, and removes it and the daemons afterwards. Concurrent runs take turns."""
     os.umask(0o077)
     with work_dir.with_suffix(".lock").open("a") as lock:
@@ -200,6 +217,7 @@ def sandbox(path: Path, unix_time: int, work_dir: Path = WORK_DIR, ports: dict[s
             except OSError as error:
                 raise SystemExit(f"compat: the fixtures need TCP port {port}; free it first ({error})") from error
         program = Program(path, unix_time)
+        program.ports = ports
         shutil.rmtree(work_dir, ignore_errors=True)
         work_dir.mkdir()
         try:

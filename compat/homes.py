@@ -69,7 +69,8 @@ def create_keys(program: Program) -> None:
     key_flags = {"sealed": PASSPHRASE, "delegated": ("--delegated-by", account.key)}
     for home in nodes(program):
         store = "journal" if home.name == "journal" else "files"
-        home("init", "--listen", f"127.0.0.1:{PORTS[home.name]}", "--store", store, *key_flags.get(home.name, ()))
+        address = f"127.0.0.1:{program.ports[home.name]}"
+        home("init", "--listen", address, "--store", store, *key_flags.get(home.name, ()))
     delegate(program)
     Home(program, "journal")("key", "export", "exported.key", *PASSPHRASE)
 

@@ -4,7 +4,7 @@ import re
 from collections import defaultdict
 from typing import Any
 
-from harness import PORTS, Home, Program, wait_for
+from harness import Home, Program, wait_for
 from homes import PASSPHRASE, nodes
 
 # Other keys are data, such as error codes or IDs in a map of counters.
@@ -48,7 +48,7 @@ def run_remaining_commands(program: Program) -> None:
     journal("group", "remove", "other", sealed.did)
     sealed("group", "leave", "team", "--yes")
 
-    url = f"http://127.0.0.1:{PORTS['sealed']}"
+    url = f"http://127.0.0.1:{program.ports['sealed']}"
     files("peer", "add", url)
     files("peer", "list")
     files("peer", "drop", url)

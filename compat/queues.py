@@ -63,7 +63,8 @@ def access(home: Home) -> Json:
 def create_overlay(program: Program) -> dict[str, str]:
     owner, member, offline, guest, removed = nodes(program)
     for home in nodes(program):
-        home("init", "--listen", f"127.0.0.1:{PORTS[home.name]}", *(["--private"] if home.name == "owner" else []))
+        address = f"127.0.0.1:{program.ports[home.name]}"
+        home("init", "--listen", address, *(["--private"] if home.name == "owner" else []))
     owner.start()
     owner.stop()
     shutil.copytree("owner/replay", "older-replay")
