@@ -175,18 +175,30 @@ def verify_alone(home: Home, expected: dict[str, Any]) -> None:
     home.stop()
 
 
+def verify_window(home: Home, carrier: Home) -> None:
+    """The duplicate's origin is still off. Its answer to a report of revocations would move the window on."""
+
+    def replays() -> int:
+        return int(home("status")["verdicts"]["application"]["replay"])
+
+    carrier.reach(home)
+    before = replays()
+    carrier("send", "--signed", f"{home.name}.signed", case="signed")
+    wait_for(f"{home.name} to reject a replay", lambda: replays() > before)
+
+
 def verify_together(program: Program, tickets: dict[str, str]) -> None:
     journal, files, sealed, delegated = nodes(program)
     journal.start("--set", "api.listen=127.0.0.1:0")
     files.start()
+    verify_window(journal, files)
+    verify_window(files, journal)
     delegated.start()
     for home in (journal, files):
         delegated.reach(home)
-        replays = home("status")["verdicts"]["application"]["replay"]
         delegated("send", "--signed", f"{home.name}.signed", case="signed")
         delegated("send", home.key, "after the duplicate")
         expect(home.receive(), ["after the duplicate"], f"{home.name}: next message")
-        expect(home("status")["verdicts"]["application"]["replay"] > replays, True, f"{home.name}: replay rejected")
     delegate(program)
     delegated.stop()
 
