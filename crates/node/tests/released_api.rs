@@ -1,5 +1,6 @@
 //! Compiles code that uses every public item of each release. See `compat/README.md`.
 //!
+//! Each module has what its release adds.
 //! Nothing here runs: a breaking change is a compile error.
 
 #![cfg(all(feature = "cli", feature = "sim"))]
@@ -77,4 +78,13 @@ mod v0_4_0 {
     }
 
     include!("../../../compat/0.4.0/api.rs");
+}
+
+#[allow(warnings, clippy::all, reason = "generated code that never runs")]
+mod v0_5_0 {
+    fn any<T>() -> T {
+        unreachable!()
+    }
+
+    include!("../../../compat/0.5.0/api.rs");
 }
