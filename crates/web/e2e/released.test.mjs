@@ -7,6 +7,7 @@ import { typeComparer } from "./released-types.mjs";
 import { required, scratch, until } from "./support.mjs";
 
 /** @import { Tab } from "./browser.mjs" */
+/** @import { Daemon } from "./daemon.mjs" */
 /** @import { Test, World } from "./world.mjs" */
 
 const COMPAT = join(import.meta.dirname, "../../../compat");
@@ -56,6 +57,25 @@ const send = (tab, to, key) => tab.run((node, to, key, body) => node.send(to, bo
 const idsAndTexts = (messages) => messages.map(({ id, text }) => ({ id, text: text === LARGE ? "large" : text }));
 
 /**
+ * Waits for the first `count` posts of the tab's group.
+ * @param {Tab} tab
+ * @param {number} count
+ */
+const readPosts = (tab, count) => tab.run(async (node, count) => {
+  const posts = [];
+  for await (const post of (await node.groups())[0].posts()) {
+    if (posts.push({ seq: post.seq, id: post.id, text: post.text() }) === count) break;
+  }
+  return posts;
+}, count);
+
+/**
+ * @param {Tab} tab
+ * @param {string} text
+ */
+const post = (tab, text) => tab.run(async (node, text) => (await node.groups())[0].post(text), text);
+
+/**
  * @param {World} world
  * @param {string} release
  */
@@ -95,6 +115,9 @@ async function record(world, release) {
   const pending = [];
   for (const text of ["pending", "large"]) pending.push({ id: (await send(tab, daemon.did, text)).id, text });
   const cancelled = await tab.run(async (node, to) => node.cancel((await node.send(to, "cancelled")).id), "0f".repeat(20));
+  const unsent = [];
+  for (const text of ["unsent 1", "unsent 2"]) unsent.push({ id: await post(tab, text), text });
+  const group = { posts: await readPosts(tab, 2), unsent };
 
   // The node is not closed, as in a killed tab.
   const writtenMs = await tab.run(() => Date.now());
@@ -102,7 +125,7 @@ async function record(world, release) {
   const databases = await tab.page.evaluate('import("./databases.js").then((it) => it.exportAll())');
   const root = dirname(daemon.home);
   const expected = { did: tab.did, daemon: daemon.did, port: daemon.port, writtenMs, parked, waiting, delivered, pending, cancelled };
-  writeFileSync(join(root, "expected.json"), JSON.stringify(expected));
+  writeFileSync(join(root, "expected.json"), JSON.stringify({ ...expected, group }));
   writeFileSync(join(root, "indexeddb.json"), JSON.stringify(databases));
   // The reserve only occupies disk space, and its filler does not compress.
   const reserve = join(daemon.home, "queues/reserve");
@@ -133,12 +156,9 @@ async function verify(world, release) {
   assert.equal(tab.did, expected.did);
   const { overlay, peers } = await tab.run((node) => node.status());
   assert.deepEqual([overlay?.owner, overlay?.admitted, peers.map(({ url }) => url)], [expected.daemon, true, [daemon.url]]);
-  const posts = await tab.run(async (node) => {
-    const texts = [];
-    for await (const post of (await node.groups())[0].posts()) if (texts.push(post.text()) === 2) break;
-    return texts;
-  });
-  assert.deepEqual(posts, ["from the daemon", "from the tab"]);
+  const posts = await readPosts(tab, 2);
+  assert.deepEqual(posts.map(({ text }) => text), ["from the daemon", "from the tab"]);
+  if (expected.group) assert.deepEqual(posts, expected.group.posts);
   assert.deepEqual(idsAndTexts(await tab.receive(expected.waiting.length)), expected.waiting);
   await tab.run(async (node) => node.retry((await node.queue({ parked: true })).map(({ id }) => id)));
   assert.deepEqual(idsAndTexts(await tab.receive(1)), [expected.parked]);
@@ -155,6 +175,24 @@ async function verify(world, release) {
   assert.equal((await tab.receive(1))[0].text, "answer");
   const { outbox, queue } = await tab.run((node) => node.usage());
   assert.deepEqual([outbox.messages, queue.messages], [0, 0]);
+  // Releases before 0.5.0 were recorded without unsent posts.
+  if (expected.group) await verifyGroup(tab, daemon, [...posts, ...expected.group.unsent]);
+}
+
+/**
+ * The tab's unsent posts reach the host once and before a new one, and the tab reads what the host posts then.
+ * @param {Tab} tab
+ * @param {Daemon} daemon
+ * @param {{ id: string, text: string }[]} stored
+ */
+async function verifyGroup(tab, daemon, stored) {
+  const written = [...idsAndTexts(stored), { id: await post(tab, "new"), text: "new" }];
+  const log = await daemon.text(["--json", "group", "log", "team", "--follow", "--count", String(written.length)]);
+  assert.deepEqual(idsAndTexts(log.trim().split("\n").map((line) => JSON.parse(line))), written);
+  await daemon.json("group", "post", "team", "answer");
+  const read = idsAndTexts(await readPosts(tab, written.length + 1));
+  assert.equal(read.pop()?.text, "answer");
+  assert.deepEqual(read, written);
 }
 
 /**
