@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 import behaviour
 import devices
+import feeds
 import fleet
 import homes
 import interfaces
@@ -32,7 +33,7 @@ MISDESCRIBED = {"POST /v1/upload request $ array", "POST /v1/upload request $[] 
 RECORDING_TIME = 1_767_225_600
 # Fields that depend on timing drop out when several runs are compared.
 RECORDING_RUNS = 3
-SCENARIOS: dict[str, ModuleType] = {"fleet": fleet, "devices": devices}
+SCENARIOS: dict[str, ModuleType] = {"fleet": fleet, "devices": devices, "feeds": feeds}
 
 
 def recorded(name: str) -> list[Path]:
@@ -44,7 +45,7 @@ def recorded(name: str) -> list[Path]:
 
 
 def read_list(path: Path) -> set[str]:
-    return set(path.read_text().splitlines()) - {LIST_HEADER}
+    return {line for line in path.read_text().splitlines() if not line.startswith("# ")}
 
 
 def write_list(path: Path, lines: set[str]) -> None:

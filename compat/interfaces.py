@@ -23,9 +23,8 @@ def commands(home: Home, path: tuple[str, ...] = ()) -> Iterator[str]:
             yield from commands(home, (*path, name))
 
 
-def routes(home: Home) -> Iterator[str]:
-    """Fields are listed by route, because clients never see the name of a schema."""
-    document = json.loads(home.text("api", "--openapi"))
+def routes(document: dict[str, Any]) -> Iterator[str]:
+    """Fields are listed by route, because a request or response does not name its schema."""
 
     def fields(path: str, schema: dict[str, Any], parents: tuple[str, ...] = ()) -> Iterator[str]:
         name = schema.get("$ref", "").rpartition("/")[2]
@@ -70,11 +69,13 @@ def features(source: Path) -> Iterator[str]:
 
 def collect(home: Home, source: Path) -> dict[str, set[str]]:
     """`home` must be running."""
+    document = json.loads(home.text("api", "--openapi"))
     return {
         "commands": set(commands(home)),
         "config-keys": {setting["key"] for setting in home.lines("config", "show")},
         "error-codes": {entry["code"] for entry in home.lines("explain")},
         "features": set(features(source)),
         "metrics": set(metrics(home)),
-        "routes": set(routes(home)),
+        "routes": set(routes(document)),
+        "schemas": set(document["components"]["schemas"]),
     }
