@@ -146,7 +146,7 @@ fn interop_batches_of_cbor_x_and_cbor2_are_read() {
     let _daemon = place.daemon();
     let target = "/v1/messages/batch?to=self&namespace=%20jobs%0D%0A";
     let send = |body: &[u8]| post(&place, target, &["Content-Type: application/cbor"], body).json();
-    let corpus = workspace().join("crates/delivery/fuzz/corpus/cbor_tags");
+    let corpus = workspace().join("crates/batch/fuzz/corpus/cbor_tags");
     for name in [
         "cbor-x",
         "cbor-x-records",

@@ -2,7 +2,7 @@
 #![no_main]
 
 #[allow(dead_code)]
-#[path = "../../../refs/src"]
+#[path = "../../src"]
 mod refs {
     pub mod block;
     pub mod files;

@@ -3,7 +3,7 @@
 
 use overlane_core::wire::cbor::{from_slice, to_vec};
 
-#[path = "../../../web/src/identity/export.rs"]
+#[path = "../../src/identity/export.rs"]
 mod export;
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {

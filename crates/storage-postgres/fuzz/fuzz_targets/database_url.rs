@@ -2,13 +2,13 @@
 #![no_main]
 
 #[allow(dead_code)]
-#[path = "../../../storage-postgres/src/url/parse.rs"]
+#[path = "../../src/url/parse.rs"]
 mod parse;
 #[allow(dead_code)]
-#[path = "../../../storage-postgres/src/url/parts.rs"]
+#[path = "../../src/url/parts.rs"]
 mod parts;
 #[allow(dead_code)]
-#[path = "../../../storage-postgres/src/url/passfile.rs"]
+#[path = "../../src/url/passfile.rs"]
 mod passfile;
 
 fn shown(text: &str) -> String {

@@ -1,7 +1,7 @@
 //! Any bytes: text is refused, passed on without its byte-order mark, or converted without loss.
 #![no_main]
 
-#[path = "../../../home/src/input/text.rs"]
+#[path = "../../src/input/text.rs"]
 mod text;
 
 use text::TextEncoding;

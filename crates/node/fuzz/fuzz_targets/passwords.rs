@@ -1,9 +1,9 @@
 //! Any text as a password, in each spelling of a connection string: no error shows a part of it.
 #![no_main]
 
-#[path = "../../../node/src/cli/output/password_spellings.rs"]
+#[path = "../../src/cli/output/password_spellings.rs"]
 mod password_spellings;
-#[path = "../../../node/src/cli/output/passwords.rs"]
+#[path = "../../src/cli/output/passwords.rs"]
 mod passwords;
 
 libfuzzer_sys::fuzz_target!(|text: &str| {

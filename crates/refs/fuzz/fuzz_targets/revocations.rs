@@ -1,7 +1,7 @@
 //! Any bytes: a notice of revocations is refused, or encodes to the same bytes.
 #![no_main]
 
-#[path = "../../../refs/src/notice.rs"]
+#[path = "../../src/notice.rs"]
 mod notice;
 
 use overlane_core::wire::cbor::{from_slice, to_vec};

@@ -1,7 +1,7 @@
 //! Any bytes: a position notice is refused, or encodes to the same bytes.
 #![no_main]
 
-#[path = "../../../peer/src/positions/notice.rs"]
+#[path = "../../src/positions/notice.rs"]
 mod notice;
 
 use overlane_core::wire::cbor::{from_slice, to_vec};

@@ -2,7 +2,7 @@
 
 #![no_main]
 
-#[path = "../../../batch/src/cbor/tags.rs"]
+#[path = "../../src/cbor/tags.rs"]
 mod cbor_tags;
 
 libfuzzer_sys::fuzz_target!(|body: &[u8]| {

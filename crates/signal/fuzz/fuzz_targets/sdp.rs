@@ -2,7 +2,7 @@
 #![no_main]
 
 #[allow(dead_code, unused_imports)]
-#[path = "../../../signal/src"]
+#[path = "../../src"]
 mod link {
     pub mod credential;
     pub mod listening;
