@@ -17,6 +17,9 @@ jobs:
   ci:
     uses: ./.github/workflows/ci.yml
 
+  advisories:
+    uses: ./.github/workflows/advisories.yml
+
   build:
     name: ${{ matrix.name }}
     strategy:
@@ -109,7 +112,7 @@ jobs:
 
   draft:
     if: github.ref_type == 'tag'
-    needs: [ci, install]
+    needs: [advisories, ci, install]
     runs-on: ubuntu-24.04
     permissions:
       contents: write
