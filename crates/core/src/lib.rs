@@ -1,8 +1,4 @@
-//! The Overlane protocol as values and state machines.
-//!
-//! The crate does no I/O, reads no clock, uses no randomness and spawns no task. Callers pass in
-//! the time in milliseconds, frames as bytes and storage results as events, and the state machines
-//! return their outputs as values. The same code runs natively, in the simulator and in browsers.
+#![doc = include_str!("../README.md")]
 
 mod backoff;
 #[doc(hidden)]

@@ -1,12 +1,4 @@
-//! Durable stores on a native file system.
-//!
-//! There are two replay stores: [`files`], with one file per record, and [`journal`], the default.
-//! Both implement [`overlane_core::store::RecordStore`] and pass the same conformance and crash
-//! suites.
-//!
-//! [`RefsStore`] keeps a node's references in an embedded database, and [`LogsStore`] its logs and
-//! mail. [`QueuesStore`] puts an append-only log in front of one. `docs/internals/store-format.md` specifies
-//! every store's format.
+#![doc = include_str!("../README.md")]
 
 mod admin;
 mod database;

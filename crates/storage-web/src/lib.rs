@@ -1,18 +1,4 @@
-//! A replay store for browsers, and a driver for the replay engine on top of it.
-//!
-//! `WebStore` keeps records in IndexedDB, with the guarantees of [`overlane_core::store`]. Its
-//! methods are async, like IndexedDB. `Replay` runs the engine on it with group commit: changes
-//! staged during one write go into the next batch. Both exist only on wasm32. [`rows`] defines and
-//! validates the stored format.
-//!
-//! Invariants:
-//!
-//! - A result is released only on the `complete` event of a transaction with `strict` durability.
-//! - A batch is one atomic transaction.
-//! - A full store refuses new records. It never evicts one, since that would allow replays.
-//! - A Web Lock gives an open store a single owner.
-//!
-//! `docs/internals/browser-store.md` describes what a strict commit guarantees in each browser.
+#![doc = include_str!("../README.md")]
 
 pub mod rows;
 
