@@ -8,9 +8,11 @@ all: $(papers)
 %.pdf: %.tex
 	pdflatex -interaction=nonstopmode -halt-on-error $< >/dev/null || (tail -n 40 $*.log; exit 1)
 	pdflatex -interaction=nonstopmode -halt-on-error $< >/dev/null
+	@! grep "Warning.*undefined" $*.log
 	@echo "built $@"
 
 clean:
 	rm -f *.aux *.log *.out *.toc *.pdf
 
+.DELETE_ON_ERROR:
 .PHONY: all clean

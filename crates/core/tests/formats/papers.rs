@@ -111,6 +111,41 @@ fn every_invariant_of_a_paper_has_a_test() {
     }
 }
 
+#[test]
+fn every_paper_is_in_the_index_and_cites_its_sources() {
+    let index = fs::read_to_string(root().join("docs/internals/papers.md")).unwrap();
+    for paper in files(&root().join("papers"), ".tex") {
+        let name = paper.file_name().unwrap().to_string_lossy();
+        assert!(index.contains(&format!("/papers/{name})")), "{name}");
+        let text = fs::read_to_string(&paper).unwrap();
+        assert!(text.contains("\\cite{"), "{name}");
+    }
+}
+
+#[test]
+fn every_numbered_invariant_and_crossing_has_a_row_in_its_paper() {
+    let paper = fs::read_to_string(root().join("papers/references.tex")).unwrap();
+    let mut labels = BTreeSet::new();
+    for path in files(&root().join("crates/relay"), ".rs") {
+        let source = fs::read_to_string(path).unwrap();
+        for (before, letter) in [
+            ("\"I", "I"),
+            ("\"L", "L"),
+            ("fn law_crossing_", ""),
+            ("fn crash_", ""),
+        ] {
+            for after in source.split(before).skip(1) {
+                if let Ok(number) = after.split([' ', '_']).next().unwrap().parse::<u8>() {
+                    labels.insert(format!("{letter}{number}"));
+                }
+            }
+        }
+    }
+    assert!(labels.len() >= 50, "{labels:?}");
+    labels.retain(|label| !paper.contains(&format!("\n{label} & ")));
+    assert!(labels.is_empty(), "undefined: {labels:?}");
+}
+
 /// The protocol page's part under this heading, up to the next of its level.
 fn part<'a>(text: &'a str, heading: &str) -> &'a str {
     let start = format!("\n{heading}\n");

@@ -205,12 +205,20 @@ fn cli_guide_examples_work_as_printed() {
 /// A package holds no other page, and a registry cannot resolve a relative link.
 #[test]
 fn packaged_readmes_have_no_relative_links() {
-    for path in ["packaging/README.md", "clients/javascript/README.md"] {
+    for path in [
+        "packaging/README.md",
+        "clients/javascript/README.md",
+        "crates/core/README.md",
+        "crates/recon/README.md",
+        "crates/relay/README.md",
+        "crates/storage-native/README.md",
+        "crates/storage-web/README.md",
+    ] {
         let page = fs::read_to_string(workspace().join(path)).expect("a page");
         assert!(
             page.split("](")
                 .skip(1)
-                .all(|link| link.starts_with("https://")),
+                .all(|link| link.starts_with("https://") || link.starts_with('#')),
             "{path}"
         );
     }
@@ -379,6 +387,7 @@ fn every_link_of_the_documents_leads_somewhere() {
         "SECURITY.md",
         "CHANGELOG.md",
         "crates/recon/README.md",
+        "papers/README.md",
         "papers/invariants.md",
     ];
     let mut seen = 0;

@@ -1,5 +1,6 @@
 //! Checks a node's local invariants by recounting all references. The model checker runs this after
-//! every step, and diagnostics such as `doctor` may run it too.
+//! every step, and diagnostics such as `doctor` may run it too. `papers/references.tex` defines the
+//! numbered invariants.
 
 use super::Tables;
 use super::link::{Direction, LinkTable, Pending};
@@ -43,7 +44,7 @@ impl Tables {
             .next_back()
             .map_or(0, |(name, _)| name.0);
         require(
-            "I4 every local name was given in its turn",
+            "I4 local ids are allocated in order",
             last_object <= next.object && last_promise <= next.promise,
             || format!("{next:?}, object {last_object}, promise {last_promise}"),
         )?;
@@ -117,7 +118,7 @@ impl Tables {
                 .is_some_and(|table| table.by_local.contains(&local.into())),
             Owner::App | Owner::Gone => !refs.is_zero(),
         };
-        require("I15 nothing is kept for nobody", named, || {
+        require("I15 no unreferenced row is kept", named, || {
             format!("{local:?}: {row:?}")
         })
     }
@@ -144,7 +145,7 @@ impl Tables {
                 .is_some_and(|table| table.by_local.contains(&local.into())),
             State::Resolved(_) => !refs.is_zero(),
         };
-        require("I15 nothing is kept for nobody", kept, || {
+        require("I15 no unreferenced row is kept", kept, || {
             format!("{local:?}: {row:?}")
         })?;
         let held = row.hold.is_none_or(|(link, seq)| {
@@ -165,12 +166,14 @@ impl Tables {
                 }),
                 Local::Promise(promise) => self.promises.contains(&promise),
             };
-            require("a name has something behind it", there, || {
-                format!("link {link}: {id:?} {entry:?}")
-            })?;
+            require(
+                "every wire id refers to an object or a promise",
+                there,
+                || format!("link {link}: {id:?} {entry:?}"),
+            )?;
             let named = table.by_local.get(&entry.local().into()) == Some(&id);
             require(
-                "I13 what is retiring is not named, everything else is",
+                "I13 a wire id is usable unless it is retiring",
                 named != entry.retiring,
                 || format!("link {link}: {id:?} {entry:?}"),
             )?;
@@ -193,7 +196,7 @@ impl LinkTable {
             .is_some_and(|(row, _)| row.0 <= head.peer_acked);
         let ahead = self.pending.iter().any(|(row, _)| row.0 > head.sent);
         require(
-            "I10 every row waits for a frame that is under way",
+            "I10 every pending row awaits an unacknowledged frame",
             !settled && !ahead,
             || format!("link {link}: {head:?}, {:?}", self.pending),
         )?;
@@ -228,7 +231,7 @@ impl LinkTable {
             || format!("link {link}: {head:?}"),
         )?;
         require(
-            "I16 the tables are within what was agreed on",
+            "I16 the tables are within the agreed limits",
             head.exports <= self.limits.exports.max(1)
                 && head.imports <= self.limits.imports.max(1)
                 && theirs <= self.limits.promises
@@ -250,7 +253,7 @@ impl LinkTable {
         let all = known.chain(self.tombstones.iter().map(|(id, _)| id));
         let stray = all.copied().find(|id| !given(id));
         require(
-            "I4 every name was introduced in its turn",
+            "I4 wire ids are introduced in order",
             stray.is_none(),
             || format!("link {link}: {stray:?}"),
         )?;
@@ -259,7 +262,7 @@ impl LinkTable {
             .iter()
             .find(|(id, _)| self.entries.contains(id));
         require(
-            "a name is alive or buried, not both",
+            "no wire id has both an entry and a tombstone",
             both.is_none(),
             || format!("link {link}: {both:?}"),
         )?;
@@ -274,7 +277,7 @@ impl LinkTable {
             .iter()
             .find(|(id, entry)| entry.retiring && !waits(id));
         require(
-            "I3 what goes with an acknowledgement waits for one",
+            "I3 every tombstone and retiring id awaits an acknowledgement",
             forgotten.is_none()
                 && self
                     .tombstones
