@@ -42,6 +42,8 @@ jobs:
             run: scripts/dist x86_64-pc-windows-gnu
           - name: debian
             run: scripts/packaging/package && cp target/release/package/*.deb dist
+          - name: manual
+            run: .ci/release papers && tar -czf dist/overlane-manual.tar.gz -C target book
           - name: sdist
             run: scripts/dist sdist
           - name: npm
