@@ -31,7 +31,8 @@ impl Histories {
     pub(crate) fn relatives(&self, key: Key, lineage: &Lineage) -> Vec<u64> {
         let latest = self.all.get(&key).map(|history| history.tip.term);
         let terms = lineage.terms.iter().rev().map(|&(_, term)| term);
-        // A term that this history has taken moves only in a conflict that it remembers.
+        // Only terms after this epoch's latest need a look-up. If the messages of an earlier term
+        // have moved, this epoch still has the conflicting record, and so refuses them anyway.
         let new = terms.take_while(|&term| latest != Some(name(term)));
         new.map(|term| branch_epoch(key.1, term))
             .chain(lineage.root)
