@@ -64,31 +64,15 @@ pub(super) async fn honour_older_stop(api: &LocalApi, home: &Home) {
 ///
 /// A caller that collects the starter's output waits for as long as the daemon holds it open.
 /// On Windows, the clients pass the home's log instead.
-pub(super) struct InheritedOutput {
-    #[cfg(unix)]
-    descriptor: std::mem::ManuallyDrop<std::os::fd::OwnedFd>,
-}
+pub(super) struct InheritedOutput;
 
 impl InheritedOutput {
-    /// Reopens standard error under its own number, because only an owned descriptor can be
-    /// replaced. No other thread may open a file meanwhile.
-    #[cfg(unix)]
     pub(super) fn take() -> Option<Self> {
-        use std::os::fd::AsRawFd;
-
-        let copy = rustix::io::dup(io::stderr()).ok()?;
-        nix::unistd::close(io::stderr().as_raw_fd()).ok()?;
-        let descriptor = std::mem::ManuallyDrop::new(rustix::io::dup(copy).ok()?);
-        Some(Self { descriptor })
-    }
-
-    #[cfg(not(unix))]
-    pub(super) fn take() -> Option<Self> {
-        None
+        cfg!(unix).then_some(Self)
     }
 
     #[cfg(unix)]
-    fn redirect_to_log(mut self, home: &Home) -> io::Result<()> {
+    fn redirect_to_log(self, home: &Home) -> io::Result<()> {
         let path = home.log_path();
         let mut options = fs::File::options();
         options.append(true);
@@ -96,7 +80,7 @@ impl InheritedOutput {
         let log = (home.create_log().ok())
             .and_then(|()| options.open(&path).ok())
             .map_or_else(|| options.open("/dev/null"), Ok)?;
-        rustix::io::dup2(log, &mut self.descriptor)?;
+        rustix::stdio::dup2_stderr(log)?;
         super::start::background::limit_log(path);
         Ok(())
     }
