@@ -3,7 +3,7 @@
 //! A credential is one more attribute of the session description, so the description's signature
 //! covers it on every signalling path. Nodes of an open network ignore the attribute.
 
-use overlane_core::overlay::{Charter, Credential};
+use overlane_core::overlay::{Certificate, Charter, Credential};
 
 /// Precedes [`Credential::to_text`].
 const ATTRIBUTE: &str = "a=x-overlane-member:";
@@ -16,6 +16,9 @@ const VERSION_ATTRIBUTE: &str = "a=x-overlane-version:";
 
 /// Precedes [`Credential::name_to_text`].
 const NAME_ATTRIBUTE: &str = "a=x-overlane-name:";
+
+/// Precedes [`Certificate::to_text`]. Releases without certificates ignore it.
+const CERTIFICATE_ATTRIBUTE: &str = "a=x-overlane-certificate:";
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
@@ -35,6 +38,9 @@ pub fn attach(sdp: String, credential: Option<Credential>) -> String {
         credential.to_text()
     );
     sdp.extend((credential.name_to_text()).map(|name| format!("{NAME_ATTRIBUTE}{name}\r\n")));
+    if let Some(certificate) = &credential.certificate {
+        sdp.extend([CERTIFICATE_ATTRIBUTE, &certificate.to_text(), "\r\n"]);
+    }
     match credential.charter {
         Some(charter) => format!(
             "{sdp}{CHARTER_ATTRIBUTE}{}\r\n{VERSION_ATTRIBUTE}{VERSION}\r\n",
@@ -51,6 +57,9 @@ pub fn extract(sdp: &str) -> Option<Credential> {
     let charter = value(CHARTER_ATTRIBUTE);
     credential.charter = charter.map(|it| Charter::from_text(it).unwrap_or_default());
     credential.name = value(NAME_ATTRIBUTE).and_then(Credential::name_from_text);
+    credential.certificate = value(CERTIFICATE_ATTRIBUTE)
+        .and_then(Certificate::from_text)
+        .map(Box::new);
     Some(credential)
 }
 

@@ -1,6 +1,6 @@
 //! What a node shows in an offer or answer to prove that it belongs to a private overlay.
 
-use super::{Charter, Claim, VERSION, expect_versioned, sign};
+use super::{Certificate, Charter, Claim, VERSION, expect_versioned, sign};
 use crate::identity::{Signer, Statement, StatementError, Subject, Verified, sealed};
 use crate::ids::Did;
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
@@ -10,7 +10,7 @@ use crate::wire::word;
 const TEXT_MAX_BYTES: usize = 4_096;
 
 /// The longest name that is decoded.
-const NAME_MAX_BYTES: usize = 128;
+pub(super) const NAME_MAX_BYTES: usize = 128;
 
 /// `[1, account, since_ms]`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -76,6 +76,9 @@ pub struct Credential {
     pub charter: Option<Charter>,
     /// The name that the sender gives itself, as unchecked text. It is encoded separately too.
     pub name: Option<String>,
+    /// The certificate of the node that dials: its present one in an offer, and a new one in an answer. It is encoded
+    /// separately too.
+    pub certificate: Option<Box<Certificate>>,
 }
 
 impl Credential {
@@ -88,6 +91,7 @@ impl Credential {
             grant: None,
             name: None,
             charter: None,
+            certificate: None,
         }
     }
 
@@ -137,6 +141,7 @@ impl<'a> Decode<'a> for Credential {
             grant: reader.value()?,
             name: None,
             charter: None,
+            certificate: None,
         })
     }
 }

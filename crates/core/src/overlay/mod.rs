@@ -9,11 +9,13 @@
 //!
 //! A [`Charter`] shares this power with administrators, or moves it to a new owner.
 
+mod certificate;
 mod charter;
 mod credential;
 mod invitation;
 mod roster;
 
+pub use certificate::{Certificate, CertificateSubject};
 pub use charter::{
     ADMINS_MAX, APPOINTMENTS_MAX, Anchor, Appointments, Charter, NotARecoveryKey, RecoveryKey,
     Succession,

@@ -107,6 +107,9 @@ pub struct MemberReport {
     /// The name that it gave itself when it last dialled this node.
     #[serde(default)]
     pub claimed_name: Option<String>,
+    /// Why its contact name may be wrong: it is only `claimed`, or `contested` by another member.
+    #[serde(default)]
+    pub name_doubt: Option<String>,
     /// The id of the ticket that it proved when it last dialled this node.
     #[serde(default)]
     pub ticket: Option<String>,
@@ -135,6 +138,7 @@ impl From<MemberStatus> for MemberReport {
             since_ms: member.since_ms,
             name: member.name,
             claimed_name: member.claimed_name,
+            name_doubt: member.name_doubt.map(str::to_owned),
             ticket: member.ticket.map(|id| id.to_string()),
             tags: member.tags,
             online: member.is_online,

@@ -213,7 +213,12 @@ fn details(member: &MemberReport, report: &OverlayReport) -> String {
         .filter(is_unknown)
         .map(|id| format!("  ticket {id}"))
         .unwrap_or_default();
-    format!("  {seen:width$}  version {version:6}  backlog {backlog}{tags}{claim}{ticket}")
+    let doubt = member
+        .name_doubt
+        .as_ref()
+        .map(|doubt| format!("  name {doubt}"))
+        .unwrap_or_default();
+    format!("  {seen:width$}  version {version:6}  backlog {backlog}{tags}{claim}{ticket}{doubt}")
 }
 
 fn claim_column(name: Option<&String>) -> String {

@@ -30,6 +30,7 @@ mod log;
 mod members;
 mod metrics;
 mod migrate;
+mod name_doubts;
 mod on_demand;
 mod output;
 mod overlay;
@@ -179,7 +180,10 @@ fn run(
         Command::Join { ticket, wait } => join::join(&home, &ticket, wait, &output),
         Command::Route { did } => overlay::route(&home, did, &output),
         Command::Send(send) => send::send(&home, send, &output),
-        Command::Request(args) => delivery::request(&home, &args, &output),
+        Command::Request(args) => {
+            name_doubts::warn(Some(&args.peer), None, &output);
+            delivery::request(&home, &args, &output)
+        }
         Command::Recv(args) => delivery::recv(&home, &args, &output),
         Command::Nack(args) => delivery::nack(&home, &args, &output),
         Command::Ack { ids } => delivery::ack(&home, &ids, &output),

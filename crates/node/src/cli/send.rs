@@ -55,6 +55,7 @@ pub(super) fn send(home: &Home, send: Send, output: &Output) -> Result<Done, Fai
     check_file_is_no_folder(&send, output)?;
     warn_of_plaintext(&send);
     check_output_files(&send)?;
+    super::name_doubts::warn(send.did.as_deref(), send.tag.as_deref(), output);
     // A single message in the outbox reports this in its own status.
     if (send.lines || !send.uses_outbox())
         && let Some(cause) = ask(async { Ok(exclusion(home).await) })?

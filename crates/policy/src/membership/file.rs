@@ -16,6 +16,9 @@ const HEAD_2: (usize, u64) = (11, 2);
 /// Adds confinement.
 const HEAD_3: (usize, u64) = (12, 3);
 
+/// Adds the certificate, and restored invitations.
+const HEAD_4: (usize, u64) = (13, 4);
+
 impl Membership {
     /// The bytes to save. They hold no secret.
     pub fn to_bytes(&self) -> Vec<u8> {
@@ -23,7 +26,12 @@ impl Membership {
         let vouched = vouched.map(|(&account, &since_ms)| PassSubject { account, since_ms });
         let has_shared = self.invitations().iter().any(|it| it.is_shared);
         let confines = self.invitations().iter().any(|issued| issued.is_confining);
+        let is_restored = self
+            .invitations()
+            .iter()
+            .any(|issued| issued.sole_ms.is_some());
         let head = match self.charter().is_empty() && !has_shared {
+            _ if is_restored || self.certificate.is_some() => HEAD_4,
             _ if confines || self.is_confined => HEAD_3,
             true => HEAD_1,
             false => HEAD_2,
@@ -41,8 +49,11 @@ impl Membership {
             writer.value(self.charter());
             writer.list(&Vec::from_iter(self.amendments().cloned()));
         }
-        if head == HEAD_3 {
+        if head >= HEAD_3 {
             writer.boolean(self.is_confined);
+        }
+        if head >= HEAD_4 {
+            writer.value(&self.certificate);
         }
         let mut bytes = writer.into_bytes();
         bytes.extend(*blake3::hash(&bytes).as_bytes());
@@ -66,7 +77,7 @@ impl Membership {
 fn decode(body: &[u8]) -> Result<Membership, CborError> {
     let mut reader = Reader::new(body);
     let head = (reader.array()?, reader.uint()?);
-    if ![HEAD_1, HEAD_2, HEAD_3].contains(&head) {
+    if ![HEAD_1, HEAD_2, HEAD_3, HEAD_4].contains(&head) {
         return Err(Reader::invalid(0, "version: upgrade this program"));
     }
     let overlay = OverlayId {
@@ -84,7 +95,10 @@ fn decode(body: &[u8]) -> Result<Membership, CborError> {
         HEAD_1 => Default::default(),
         _ => (reader.value()?, reader.list(MEMBERS_MAX)?),
     };
-    it.is_confined = head == HEAD_3 && reader.boolean()?;
+    it.is_confined = head >= HEAD_3 && reader.boolean()?;
+    if head >= HEAD_4 {
+        it.certificate = reader.value()?;
+    }
     reader.finish()?;
 
     let forged = || Reader::invalid(0, "signature");

@@ -1,5 +1,7 @@
 //! The invitations that this node issued.
 
+use std::ops::Range;
+
 use overlane_core::Did;
 use overlane_core::overlay::{InvitationId, MEMBERS_MAX};
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
@@ -31,6 +33,8 @@ pub struct IssuedInvitation {
     pub is_shared: bool,
     /// Whether those accounts accept messages only from the owner and the administrators.
     pub is_confining: bool,
+    /// Set by a restore: the time after the backup in which no other invitation of that backup was valid.
+    pub(super) sole_ms: Option<Range<u64>>,
 }
 
 impl IssuedInvitation {
@@ -42,6 +46,7 @@ impl IssuedInvitation {
     /// The length of its encoding, which omits trailing flags that are false.
     fn items(&self) -> usize {
         match self.is_confining {
+            _ if self.sole_ms.is_some() => 9,
             true => 7,
             false => 5 + usize::from(self.is_shared),
         }
@@ -111,28 +116,22 @@ impl Invitations {
             admitted: Vec::new(),
             is_shared: false,
             is_confining: false,
+            sole_ms: None,
         });
         Ok(())
     }
 
-    /// Uses the invitation `key` for `account`, which was last removed at `removed_ms`, if ever.
-    /// Returns when it was issued.
-    pub(super) fn redeem(
-        &mut self,
-        key: &[u8; 32],
-        account: Did,
-        removed_ms: Option<u64>,
-        now_ms: u64,
-    ) -> Result<u64, Denied> {
-        let invitation = self.0.iter_mut().find(|it| it.key == *key);
-        let issued_ms = invitation.as_ref().map(|it| it.issued_ms);
-        if removed_ms.is_some() && issued_ms <= removed_ms {
-            return Err(Denied::Removed(account));
+    /// Notes an admission that this node has dated itself, and that no restored invitation therefore explains.
+    pub(super) fn end_sole_periods(&mut self, since_ms: u64) {
+        for sole_ms in self
+            .0
+            .iter_mut()
+            .filter_map(|issued| issued.sole_ms.as_mut())
+        {
+            if sole_ms.contains(&since_ms) {
+                sole_ms.end = since_ms;
+            }
         }
-        let invitation = invitation.ok_or(Denied::InvitationRevoked)?;
-        invitation.check(now_ms)?;
-        invitation.admitted.push(account);
-        Ok(invitation.issued_ms)
     }
 }
 
@@ -154,6 +153,9 @@ impl Encode for IssuedInvitation {
         {
             writer.boolean(flag);
         }
+        if let Some(sole_ms) = &self.sole_ms {
+            writer.uint(sole_ms.start).uint(sole_ms.end);
+        }
     }
 }
 
@@ -168,6 +170,10 @@ impl<'a> Decode<'a> for IssuedInvitation {
             admitted: reader.list(MEMBERS_MAX)?,
             is_shared: items > 5 && reader.boolean()?,
             is_confining: items > 6 && reader.boolean()?,
+            sole_ms: match items > 7 {
+                true => Some(reader.uint()?..reader.uint()?),
+                false => None,
+            },
         };
         match items == invitation.items() {
             true => Ok(invitation),

@@ -12,6 +12,8 @@
 //! - Only a readmission, or an invitation issued after a removal, admits that account again.
 
 mod authority;
+mod certificates;
+mod entitlement;
 mod error;
 mod file;
 mod gate;
@@ -28,13 +30,15 @@ use std::collections::BTreeMap;
 
 use overlane_core::identity::{Signer, Verified};
 use overlane_core::overlay::{
-    Claim, Credential, Invitation, InvitationId, MEMBERS_MAX, OverlayId, Pass, PassSubject, Roster,
-    SignedRoster, Standing,
+    Certificate, Claim, Credential, Invitation, InvitationId, MEMBERS_MAX, OverlayId, Pass,
+    PassSubject, Roster, SignedRoster, Standing,
 };
 use overlane_core::wire::cbor::Writer;
 use overlane_core::{Did, NetworkId};
 
 use authority::Authority;
+#[doc(hidden)]
+pub use entitlement::{Entitlement, Evidence, Naming, Records};
 pub use error::{Denied, MembershipError};
 pub use gate::{Gate, Mismatch};
 #[doc(hidden)]
@@ -45,6 +49,19 @@ pub use removals::Removals;
 use rosters::Rosters;
 pub use rosters::SIGNERS_MAX;
 
+/// The result of an accepted offer.
+#[doc(hidden)]
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct AcceptedOffer {
+    /// The credential for the answer.
+    pub answer: Credential,
+    /// The ticket that the offer showed.
+    pub evidence: Option<(InvitationId, Evidence)>,
+    /// What the member gets for it.
+    pub entitlement: Entitlement,
+}
+
 /// One node's view of its private overlay.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Membership {
@@ -52,6 +69,7 @@ pub struct Membership {
     account: Did,
     pass: Option<Verified<Pass>>,
     claim: Option<Claim>,
+    certificate: Option<Certificate>,
     rosters: Rosters,
     /// The merge of `rosters`.
     roster: Roster,
@@ -105,6 +123,7 @@ impl Membership {
             account,
             pass: None,
             claim: None,
+            certificate: None,
             rosters: Rosters::default(),
             roster: Roster::default(),
             vouched: BTreeMap::new(),
@@ -215,6 +234,15 @@ impl Membership {
         let mut credential = Credential::new(self.overlay().owner);
         credential.pass = self.pass.as_deref().cloned();
         credential.claim = self.claim;
+        // One without a ticket only refutes a claim.
+        let is_relevant =
+            |held: &&Certificate| self.claim.is_some() || held.subject().ticket.is_some();
+        credential.certificate = self
+            .certificate
+            .as_ref()
+            .filter(is_relevant)
+            .cloned()
+            .map(Box::new);
         credential.charter = Some(self.charter().clone());
         credential
     }
@@ -231,6 +259,21 @@ impl Membership {
         signer: &Signer,
         now_ms: u64,
     ) -> Result<Credential, Denied> {
+        Ok(self
+            .accept_offer(peer, credential, &(), signer, now_ms)?
+            .answer)
+    }
+
+    /// As [`handle_offer`](Self::handle_offer), for a node that names and tags its members.
+    #[doc(hidden)]
+    pub fn accept_offer(
+        &mut self,
+        peer: Did,
+        credential: Option<&Credential>,
+        records: &dyn Records,
+        signer: &Signer,
+        now_ms: u64,
+    ) -> Result<AcceptedOffer, Denied> {
         // Even a listed account is refused while it runs an open node, which would relay for anyone.
         let credential = credential.ok_or(Denied::NotMember(peer))?;
         let (network, owner) = (self.overlay().network, self.account);
@@ -249,24 +292,22 @@ impl Membership {
             None => self.check_outdated(peer)?,
         }
         self.take_pass(peer, credential);
-        let (issued, has_pass) = (self.issued(key), credential.pass.is_some());
-        let keeps_claim = issued.map_or(has_pass, |issued| issued.is_shared);
-        if let Err(denied) = self.check(peer) {
-            // A kept claim does not admit its account again, even if the roster has dropped the removal.
-            let is_spent = keeps_claim
-                && has_pass
-                && issued.is_some_and(|issued| issued.admitted.contains(&peer));
-            self.admit(
-                peer,
-                key.filter(|_| !is_spent).ok_or(denied)?,
-                signer,
-                now_ms,
-            )?;
-        } else if let Some(key) = key {
-            self.recognise(peer, key);
+        let evidence = self.evidence(peer, credential, key);
+        let entitlement = match &evidence {
+            Some(evidence) => self.entitlement(peer, evidence, records, now_ms)?,
+            None => Entitlement::default(),
+        };
+        match self.check(peer) {
+            Ok(()) => self.recognise(peer, &entitlement),
+            Err(denied) => self.admit(peer, entitlement.ticket.ok_or(denied)?, signer, now_ms)?,
         }
+        let has_pass = credential.pass.is_some();
+        let keeps_claim = match key.and_then(|key| self.issued_as(InvitationId::of(key))) {
+            Some(issued) => issued.is_shared && (has_pass || entitlement.ticket.is_some()),
+            None => has_pass,
+        };
         let mut answer = self.credential();
-        answer.claim = None;
+        (answer.claim, answer.certificate) = (None, None);
         let Standing { since_ms, removed } = self.standing(peer);
         let account = self.overlay().alias(self.account, peer);
         let pass = PassSubject { account, since_ms };
@@ -286,7 +327,11 @@ impl Membership {
             let grant = pass.sign(signer).map_err(|_| Denied::Unavailable)?;
             answer.grant = Some(grant.into_inner());
         }
-        Ok(answer)
+        Ok(AcceptedOffer {
+            answer,
+            evidence,
+            entitlement,
+        })
     }
 
     /// Judges an answer that `peer` signed, and keeps the pass that it grants.
@@ -325,6 +370,7 @@ impl Membership {
             self.pass = Some(pass);
             self.claim.take_if(|claim| credential.claim != Some(*claim));
         }
+        self.take_certificate(peer, credential);
         Ok(())
     }
 
@@ -445,7 +491,9 @@ impl Membership {
         if self.check(account).is_err() {
             self.check_room()?;
         }
-        self.record(account, admitted(self.next_change_ms(now_ms)), signer)
+        let since_ms = self.next_change_ms(now_ms);
+        self.invitations.end_sole_periods(since_ms);
+        self.record(account, admitted(since_ms), signer)
     }
 
     fn require_governor(&self) -> Result<(), MembershipError> {
@@ -501,23 +549,28 @@ impl Membership {
     fn admit(
         &mut self,
         account: Did,
-        key: &[u8; 32],
+        ticket: InvitationId,
         signer: &Signer,
         now_ms: u64,
     ) -> Result<(), Denied> {
-        let removed_ms = self.roster.entry(account).map(|it| it.since_ms);
-        let issued_ms = self.invitations.redeem(key, account, removed_ms, now_ms)?;
         self.check_room()?;
-        // Another signer may have removed the account since the invitation was issued. Dating the
-        // admission from the invitation lets that removal win when the rosters meet.
-        let since_ms = match self.charter().appointments {
-            Some(_) => {
+        let issued = self
+            .invitations
+            .find(ticket)
+            .map_err(|_| Denied::InvitationRevoked)?;
+        issued.admitted.push(account);
+        let (issued_ms, is_restored) = (issued.issued_ms, issued.is_restored());
+        // Another signer, or this one after its backup, may have removed the account since the invitation was issued.
+        // Dating the admission from the invitation lets that removal win when the rosters meet.
+        let since_ms = match is_restored || self.charter().appointments.is_some() {
+            true => {
                 let known = [&self.roster, self.rosters.of(self.account)];
                 let known = known.map(|it| it.standing(account).since_ms.saturating_add(1));
                 known.into_iter().fold(issued_ms, u64::max)
             }
-            None => self.next_change_ms(now_ms),
+            false => self.next_change_ms(now_ms),
         };
+        self.invitations.end_sole_periods(since_ms);
         let recorded = self.record(account, admitted(since_ms), signer);
         recorded.map_err(|_| Denied::Unavailable)
     }

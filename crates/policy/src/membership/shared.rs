@@ -1,13 +1,14 @@
 //! Shared invitations, which a fleet uses for years: closing and extending them, and recognising their members.
 //!
 //! An issuer asks a guest to keep its claim on a shared invitation, by returning the claim with the pass. The guest then
-//! shows it in every offer, which proves its ticket to an owner that was restored or replaced.
+//! shows it in every offer, for an owner that was restored or replaced and finds no certificate there.
 //!
 //! Invariant: a closed invitation admits nobody until its issuer extends it.
 
 use overlane_core::Did;
-use overlane_core::overlay::{Credential, InvitationId, OverlayId};
+use overlane_core::overlay::{Credential, InvitationId, MEMBERS_MAX, OverlayId};
 
+use super::entitlement::{Applicant, Entitlement, Evidence, Records, Status, decide};
 use super::invitations::{CLOSED_MS, check_terms};
 use super::{Denied, IssuedInvitation, Membership, MembershipError};
 
@@ -23,12 +24,29 @@ impl IssuedInvitation {
         self.expires_ms == CLOSED_MS
     }
 
+    pub(super) fn is_restored(&self) -> bool {
+        self.sole_ms.is_some() || self.is_closed()
+    }
+
+    /// Whether a restored copy knows of no other invitation that could have caused an admission with this date.
+    pub(super) fn explains(&self, since_ms: u64) -> bool {
+        let is_sole = self
+            .sole_ms
+            .as_ref()
+            .is_some_and(|sole_ms| sole_ms.contains(&since_ms));
+        self.is_restored() && self.has_uses() && (is_sole || since_ms == self.issued_ms)
+    }
+
+    fn has_uses(&self) -> bool {
+        self.admitted.len() < self.uses as usize
+    }
+
     /// Why a shared invitation with uses left needs its issuer's attention: `expiring`, `expired` or `closed`.
     pub fn warning(&self, now_ms: u64) -> Option<&'static str> {
         let notice_ms = (self.expires_ms.saturating_sub(self.issued_ms) / 4)
             .clamp(NOTICE_MIN_MS, NOTICE_MAX_MS);
         match self.check(now_ms) {
-            _ if !self.is_shared || self.admitted.len() >= self.uses as usize => None,
+            _ if !self.is_shared || !self.has_uses() => None,
             Ok(()) => (self.expires_ms - now_ms <= notice_ms).then_some("expiring"),
             Err(Denied::InvitationExpired) => Some("expired"),
             Err(_) => Some("closed"),
@@ -40,8 +58,25 @@ impl Membership {
     /// Closes the shared invitations of a restored copy, and revokes the others. The copy may not know that one has
     /// been used or revoked since.
     pub fn close_invitations(&mut self) {
+        // With administrators, every admission is dated from its invitation.
+        let unknown_from_ms = match self.charter().appointments {
+            Some(_) => u64::MAX,
+            None => self.next_change_ms(0),
+        };
+        let usable = self.invitations().iter().filter(|issued| issued.has_uses());
+        let expiries = Vec::from_iter(usable.map(|issued| (issued.key, issued.expires_ms)));
         self.invitations.0.retain(|issued| issued.is_shared);
-        for issued in &mut self.invitations.0 {
+        for issued in self
+            .invitations
+            .0
+            .iter_mut()
+            .filter(|issued| !issued.is_closed())
+        {
+            let others = expiries.iter().filter(|(key, _)| *key != issued.key);
+            let from_ms = others
+                .map(|&(_, expires_ms)| expires_ms)
+                .fold(unknown_from_ms, u64::max);
+            issued.sole_ms.get_or_insert(from_ms..issued.expires_ms);
             issued.expires_ms = CLOSED_MS;
         }
     }
@@ -62,6 +97,10 @@ impl Membership {
         let issued = self.invitations.find(id)?;
         let uses = uses.unwrap_or(issued.uses);
         check_terms(expires_ms, uses, now_ms)?;
+        if issued.is_closed() {
+            // Release 0.5.0 recorded nothing else about a restore.
+            issued.sole_ms.get_or_insert_default();
+        }
         (issued.expires_ms, issued.uses) = (expires_ms, uses);
         Ok(())
     }
@@ -83,27 +122,45 @@ impl Membership {
             .map(InvitationId::of)
     }
 
-    pub(super) fn issued(&self, key: Option<&[u8; 32]>) -> Option<&IssuedInvitation> {
-        self.invitations()
-            .iter()
-            .find(|issued| Some(&issued.key) == key)
+    pub(super) fn issued_as(&self, id: InvitationId) -> Option<&IssuedInvitation> {
+        self.invitations().iter().find(|issued| issued.id() == id)
     }
 
-    /// Lists a member under the shared invitation that admitted it after this node's backup.
-    pub(super) fn recognise(&mut self, member: Did, key: &[u8; 32]) {
-        let since_ms = self.standing(member).since_ms;
-        if !self
-            .invitations()
-            .iter()
-            .any(|issued| issued.admitted.contains(&member))
-            && let Some(issued) = self
-                .invitations
-                .0
-                .iter_mut()
-                .find(|issued| issued.key == *key)
-            && issued.is_shared
-            && issued.issued_ms <= since_ms
-            && issued.admitted.len() < issued.uses as usize
+    /// What `account` would get for a ticket.
+    ///
+    /// # Errors
+    /// It is no member, and the ticket does not admit it.
+    #[doc(hidden)]
+    pub fn entitlement(
+        &self,
+        account: Did,
+        (ticket, evidence): &(InvitationId, Evidence),
+        records: &dyn Records,
+        now_ms: u64,
+    ) -> Result<Entitlement, Denied> {
+        let since_ms = self.standing(account).since_ms;
+        let status = match self.check(account) {
+            Ok(()) => Status::Member { since_ms },
+            Err(Denied::Removed(_)) => Status::Removed { since_ms },
+            Err(_) => Status::New,
+        };
+        let applicant = Applicant {
+            account,
+            status,
+            ticket: *ticket,
+            evidence,
+        };
+        decide(&applicant, self.invitations(), records, now_ms)
+    }
+
+    /// Lists a member under the invitation that it is entitled to, if that is this node's. It admits nobody.
+    #[doc(hidden)]
+    pub fn recognise(&mut self, member: Did, entitlement: &Entitlement) {
+        if let Some(issued) = entitlement
+            .ticket
+            .and_then(|id| self.invitations.find(id).ok())
+            && !issued.admitted.contains(&member)
+            && issued.admitted.len() < MEMBERS_MAX
         {
             issued.admitted.push(member);
         }

@@ -1,3 +1,4 @@
+mod entitlement;
 mod gossip;
 mod governance;
 mod shared;

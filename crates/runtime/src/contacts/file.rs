@@ -12,6 +12,7 @@ use overlane_core::identity::AccountKey;
 use overlane_home::{HomeDir, HomeError};
 use serde::{Deserialize, Serialize};
 
+use super::claims::Claims;
 use super::guests::Enrolment;
 use super::succession::Succession;
 use super::{ContactError, ContactList, Identifier, valid_tags};
@@ -31,6 +32,8 @@ struct Stored<T> {
     enrolments: BTreeMap<String, Enrolment>,
     #[serde(default, skip_serializing_if = "Succession::is_empty")]
     succession: Succession,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    claims: Claims,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -65,6 +68,7 @@ fn decode(bytes: &[u8]) -> Result<ContactList, Box<dyn std::error::Error>> {
         guests,
         mut enrolments,
         succession,
+        claims,
     } = serde_json::from_slice(&text)?;
     if ![VERSION_WITHOUT_TAGS, VERSION].contains(&version) {
         return Err(
@@ -76,7 +80,7 @@ fn decode(bytes: &[u8]) -> Result<ContactList, Box<dyn std::error::Error>> {
         enrolment.tags = valid_tags(&enrolment.tags)?;
     }
     (list.guests, list.enrolments) = (guests, enrolments);
-    list.succession = succession;
+    (list.succession, list.claims) = (succession, claims);
     for entry in serde_json::from_value::<Vec<Entry>>(contacts)? {
         let did: Did = entry.did.parse()?;
         let key: Option<AccountKey> = entry.did_key.map(|key| key.parse()).transpose()?;
@@ -113,6 +117,7 @@ pub(super) fn write(home: &HomeDir, list: &ContactList) -> Result<(), HomeError>
         guests: list.guests.clone(),
         enrolments: list.enrolments.clone(),
         succession: list.succession.clone(),
+        claims: list.claims.clone(),
     };
     let text = serde_json::to_string_pretty(&stored);
     let text = text.map_err(|error| HomeError::io("write", path)(error.into()))?;

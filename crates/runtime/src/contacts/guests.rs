@@ -14,8 +14,8 @@ use overlane_core::overlay::InvitationId;
 use overlane_home::{HomeDir, HomeError};
 use serde::{Deserialize, Serialize};
 
-use super::{Accept, ContactError, ContactList, Contacts, file};
-use crate::membership::Membership;
+use super::{ContactError, ContactList, Contacts, file};
+use crate::membership::{IssuedInvitation, Membership};
 
 /// The tags of an invitation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,18 +42,6 @@ impl Contacts {
             Ok(())
         })
         .await
-    }
-
-    /// Gives a new guest the valid name that it asks for, unless that name identifies or awaits
-    /// another account, or this node's operator has chosen one.
-    pub(crate) async fn adopt_name(
-        &self,
-        guest: Did,
-        name: String,
-        members: Vec<Did>,
-    ) -> Result<bool, ContactError> {
-        self.edit(move |list| list.adopt_name(guest, &name, members))
-            .await
     }
 
     /// Applies new admissions in memory, and forgets the invitations that `membership` lacks. Blocks
@@ -98,25 +86,6 @@ impl ContactList {
         enrolment.map(|it| it.tags.clone()).unwrap_or_default()
     }
 
-    pub(super) fn adopt_name(
-        &mut self,
-        guest: Did,
-        name: &str,
-        members: Vec<Did>,
-    ) -> Result<(), ContactError> {
-        let is_unnamed = match self.get(guest) {
-            Some(_) => self.has_generated_name(guest),
-            // Otherwise naming itself would get a guest's messages accepted.
-            None => self.accept == Accept::Anyone,
-        };
-        let is_reserved = (self.guests.values().chain(&self.own_name))
-            .any(|reserved| reserved.to_lowercase() == name.to_lowercase());
-        match is_unnamed && !is_reserved && !self.is_taken(name, guest, members) {
-            true => self.add(name, guest.into()),
-            false => Ok(()),
-        }
-    }
-
     pub(super) fn expects_guests(&self) -> bool {
         !self.guests.is_empty() || !self.enrolments.is_empty()
     }
@@ -125,7 +94,9 @@ impl ContactList {
     fn enrol(&mut self, membership: &Membership) -> bool {
         let mut is_changed = false;
         for (id, name) in std::mem::take(&mut self.guests) {
-            match admitted(membership, &id) {
+            // After a restore, the first account to return need not be the first that joined.
+            let open = invitation(membership, &id).filter(|issued| !issued.is_closed());
+            match open.map(|issued| issued.admitted.as_slice()) {
                 Some([]) => {
                     self.guests.insert(id, name);
                     continue;
@@ -136,11 +107,11 @@ impl ContactList {
             is_changed = true;
         }
         for (id, mut enrolment) in std::mem::take(&mut self.enrolments) {
-            let Some(guests) = admitted(membership, &id) else {
+            let Some(issued) = invitation(membership, &id) else {
                 is_changed = true;
                 continue;
             };
-            for &guest in guests.iter().skip(enrolment.applied) {
+            for &guest in issued.admitted.iter().skip(enrolment.applied) {
                 if let Err(error) = self.tag(guest.into(), &enrolment.tags) {
                     tracing::warn!(%guest, %error, "cannot tag a new member");
                     // A later call continues here, when the list may have room.
@@ -163,9 +134,11 @@ impl ContactList {
     }
 }
 
-/// The accounts that the invitation `id` has admitted, if it is on record.
-fn admitted<'a>(membership: &'a Membership, id: &str) -> Option<&'a [Did]> {
+/// The invitation `id`, if it is on record.
+fn invitation<'a>(membership: &'a Membership, id: &str) -> Option<&'a IssuedInvitation> {
     let id: InvitationId = id.parse().ok()?;
-    let invitation = membership.invitations().iter().find(|it| it.id() == id)?;
-    Some(&invitation.admitted)
+    membership
+        .invitations()
+        .iter()
+        .find(|issued| issued.id() == id)
 }

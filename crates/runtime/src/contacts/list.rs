@@ -41,6 +41,7 @@ pub struct ContactList {
     /// The tags for each invitation's guests, by the invitation's id.
     pub(super) enrolments: BTreeMap<String, Enrolment>,
     pub(super) succession: super::succession::Succession,
+    pub(super) claims: super::claims::Claims,
     pub(super) own: Option<Did>,
     pub(super) own_name: Option<String>,
     pub(super) accept: Accept,

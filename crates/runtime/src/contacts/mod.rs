@@ -12,6 +12,7 @@
 //! # Ok(()) }
 //! ```
 
+mod claims;
 mod error;
 mod file;
 mod guests;
@@ -31,6 +32,8 @@ use overlane_peer::policy::{Decision, Policy};
 
 use crate::{Node, NodeBuilder, NodeError};
 
+pub(crate) use claims::Guest;
+pub use claims::NameDoubt;
 pub use error::ContactError;
 pub(crate) use guests::save_guests;
 pub use identifier::{Identifier, PREFIX_MAX_DIGITS, PREFIX_MIN_DIGITS};
@@ -65,13 +68,15 @@ impl Contacts {
         Arc::clone(&self.0.list.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Names an account, or renames it. A blocked account stays blocked.
+    /// Names an account, or renames it, which settles any [doubt](NameDoubt). A blocked account stays blocked.
     ///
     /// # Errors
     /// The name is invalid or taken, the account is this node's own, the list is full, or it cannot be saved.
     pub async fn add(&self, name: &str, peer: impl Into<Identifier>) -> Result<bool, ContactError> {
         let (name, peer) = (name.to_owned(), peer.into());
-        self.edit(move |list| list.add(&name, peer)).await
+        let did = peer.did;
+        self.edit(move |list| list.add(&name, peer).map(|()| list.confirm_name(did)))
+            .await
     }
 
     /// Removes an account's name and tags. A blocked account stays blocked.

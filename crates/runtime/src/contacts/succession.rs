@@ -8,10 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use overlane_core::Did;
 use overlane_core::overlay::InvitationId;
 use overlane_home::{HomeDir, HomeError};
+use overlane_peer::membership::Records;
 use serde::{Deserialize, Serialize};
 
 use super::tags::generated_name;
-use super::{ContactError, ContactList, Contacts, NAME_MAX_CHARS, file, valid_tags};
+use super::{ContactError, ContactList, Contacts, Guest, NAME_MAX_CHARS, file, valid_tags};
 use crate::membership::Membership;
 
 /// Ends the name that a former owner keeps, by which its backlog can be found.
@@ -42,9 +43,6 @@ impl Succession {
         *self == Self::default()
     }
 }
-
-/// A member that has proved its ticket, with the name that it gave itself.
-pub(crate) type Returned = (Did, Option<String>);
 
 impl Contacts {
     /// Gives the owner the name that it has claimed, if a former owner has that.
@@ -79,54 +77,68 @@ impl Contacts {
     ) -> Result<bool, ContactError> {
         self.edit(move |list| {
             let adoption = list.succession.adopted.entry(id.to_string()).or_default();
-            if adoption.tags != tags {
-                *adoption = Adoption {
-                    tags,
-                    members: BTreeSet::new(),
-                };
+            if std::mem::replace(&mut adoption.tags, tags.clone()) == tags {
+                return Ok(());
             }
-            Ok(())
+            let mut members =
+                Vec::<Did>::from_iter(adoption.members.iter().filter_map(|did| did.parse().ok()));
+            members.retain(|&member| list.is_member(member));
+            members
+                .into_iter()
+                .try_for_each(|member| list.tag(member.into(), &tags))
         })
         .await
     }
 
-    /// Names and tags members of the ticket `id`, if that was adopted.
-    pub(crate) async fn welcome(
-        &self,
-        id: InvitationId,
-        mut returned: Vec<Returned>,
-        membership: &Membership,
-    ) -> Result<(), ContactError> {
-        let (list, id) = (self.list(), id.to_string());
-        let Some(adoption) = list.succession.adopted.get(&id) else {
-            return Ok(());
-        };
-        returned.retain(|(member, _)| !adoption.members.contains(&member.to_string()));
-        if returned.is_empty() {
-            return Ok(());
-        }
-        let tags = valid_tags(&adoption.tags)?;
-        let members = Vec::from_iter(membership.roster().entries().map(|(did, _)| did));
-        let edited = self.edit(move |list| {
-            for (member, name) in returned {
-                list.tag(member.into(), &tags)?;
-                if let Some(name) = name {
-                    list.adopt_name(member, &name, members.clone())?;
-                }
-                list.succession
-                    .adopted
-                    .entry(id.clone())
-                    .or_default()
-                    .members
-                    .insert(member.to_string());
-            }
+    /// Ends the adoption of a ticket, and returns whether there was one. Its members keep their names and tags.
+    pub(crate) async fn end_adoption(&self, id: InvitationId) -> Result<bool, ContactError> {
+        self.edit(move |list| {
+            list.succession.adopted.remove(&id.to_string());
             Ok(())
-        });
-        edited.await.map(drop)
+        })
+        .await
+    }
+}
+
+impl Records for ContactList {
+    fn knows(&self, account: Did) -> bool {
+        let mut adoptions = self.succession.adopted.values();
+        self.get(account).is_some()
+            || adoptions.any(|adoption| adoption.members.contains(&account.to_string()))
+    }
+
+    fn awaits_name(&self, account: Did) -> bool {
+        self.has_generated_name(account) && !self.claims.contains_key(&account.to_string())
+    }
+
+    fn has_adopted(&self, ticket: InvitationId) -> bool {
+        self.succession.adopted.contains_key(&ticket.to_string())
+    }
+
+    fn lists(&self, ticket: InvitationId, account: Did) -> bool {
+        let adoption = self.succession.adopted.get(&ticket.to_string());
+        adoption.is_some_and(|adoption| adoption.members.contains(&account.to_string()))
     }
 }
 
 impl ContactList {
+    /// Whether a guest is entitled to the tags of an adopted ticket, and has not had them.
+    pub(super) fn awaits_adoption(&self, guest: &Guest) -> bool {
+        let ticket = guest.entitlement.ticket;
+        ticket.is_some_and(|ticket| self.has_adopted(ticket) && !self.lists(ticket, guest.did))
+    }
+
+    pub(super) fn apply_adoption(&mut self, guest: &Guest) -> Result<(), ContactError> {
+        if let Some(ticket) = guest.entitlement.ticket
+            && let Some(adoption) = self.succession.adopted.get_mut(&ticket.to_string())
+            && adoption.members.insert(guest.did.to_string())
+        {
+            let tags = valid_tags(&adoption.tags)?;
+            self.tag(guest.did.into(), &tags)?;
+        }
+        Ok(())
+    }
+
     /// Whether this name belongs to an owner, and passes to the next one that claims it.
     #[doc(hidden)]
     pub fn passes_to_owner(&self, name: &str) -> bool {

@@ -45,6 +45,8 @@ pub struct MemberStatus {
     pub name: Option<String>,
     /// The name that it gave itself when it last dialled this node.
     pub claimed_name: Option<String>,
+    /// Why its contact name is [in doubt](crate::contacts::NameDoubt): `claimed` or `contested`.
+    pub name_doubt: Option<&'static str>,
     /// The ticket that it proved when it last dialled this node. Only the members of a shared one keep doing so.
     pub ticket: Option<super::InvitationId>,
     /// Its tags as a contact.
@@ -96,9 +98,8 @@ impl Members {
         let own = Sighting {
             seen_ms: Clock::wall_ms(),
             version: Some(env!("CARGO_PKG_VERSION").to_owned()),
-            claimed_name: None,
-            ticket: None,
             is_linked: true,
+            ..Sighting::default()
         };
         seen.insert(self.0.did(), own);
         Ok(statuses(&membership, &self.0.contacts().list(), seen))
@@ -178,6 +179,7 @@ fn statuses(
     mut seen: BTreeMap<Did, Sighting>,
 ) -> Vec<MemberStatus> {
     let owner = membership.owner();
+    let doubts = contacts.name_doubts();
     let status = |did: Did| {
         let (standing, seen) = (membership.roster().entry(did), seen.remove(&did));
         let is_removed = did != owner && standing.is_some_and(|it| it.removed);
@@ -187,6 +189,7 @@ fn statuses(
             since_ms: standing.map_or(0, |it| it.since_ms),
             name: contacts.name(did).map(str::to_owned),
             claimed_name: seen.as_ref().and_then(|seen| seen.claimed_name.clone()),
+            name_doubt: doubts.get(&did).map(|doubt| doubt.name()),
             ticket: seen
                 .as_ref()
                 .and_then(|seen| seen.ticket.as_ref()?.parse().ok()),

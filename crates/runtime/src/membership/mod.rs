@@ -16,6 +16,7 @@
 //! ```
 
 mod administration;
+mod guests;
 mod join;
 mod members;
 mod refusals;
@@ -268,13 +269,25 @@ impl Node {
         Ok(removed.await?)
     }
 
-    /// Revokes an invitation. The accounts that it admitted stay members.
+    /// Revokes an invitation, or ends its [adoption](Members::adopt_invitation). The accounts that it admitted
+    /// stay members.
     ///
     /// # Errors
     /// [`NodeError::Membership`]
     pub async fn revoke_invitation(&self, id: InvitationId) -> Result<(), NodeError> {
         let registrar = &self.parts().registrar;
-        Ok(registrar.edit(move |it, _| it.revoke(id)).await?)
+        let revoked = registrar
+            .edit(move |membership, _| membership.revoke(id))
+            .await;
+        let was_adopted = self.contacts().end_adoption(id).await?;
+        match revoked {
+            Err(MembershipError::UnknownInvitation(_) | MembershipError::NotOwner(_))
+                if was_adopted =>
+            {
+                Ok(())
+            }
+            revoked => Ok(revoked?),
+        }
     }
 }
 

@@ -17,7 +17,7 @@ use overlane_core::overlay::{Charter, Credential, Invitation, InvitationId, Sign
 use overlane_core::{Coded, Did};
 use overlane_link::Admission;
 use overlane_peer::Event;
-use overlane_peer::membership::Gate;
+use overlane_peer::membership::{AcceptedOffer, Gate};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -25,7 +25,7 @@ use tokio::time::timeout;
 use super::refusals::{Refusals, RefusedNode};
 use super::sightings::{SAVE_LINKS, SAVE_NEWS, Sightings};
 use super::{Denied, Membership, MembershipError, MembershipStore, OverlaySettings, at_start};
-use crate::contacts::{Contacts, valid_name};
+use crate::contacts::{ContactList, Contacts, valid_name};
 use crate::runtime::{Clock, Command, Identity};
 
 /// The delay before a failed save is retried.
@@ -64,7 +64,7 @@ struct Disk {
 struct WaitingOffer {
     peer: Did,
     credential: Option<Credential>,
-    reply: oneshot::Sender<Result<Credential, Denied>>,
+    reply: oneshot::Sender<Result<AcceptedOffer, Denied>>,
 }
 
 impl Disk {
@@ -142,6 +142,14 @@ impl Registrar {
 
     pub(crate) fn gate(&self) -> &Gate {
         &self.0.gate
+    }
+
+    pub(super) fn contacts(&self) -> &Contacts {
+        &self.0.contacts
+    }
+
+    pub(super) fn identity(&self) -> &Identity {
+        &self.0.identity
     }
 
     pub(super) fn sightings(&self) -> &Sightings {
@@ -291,8 +299,9 @@ impl Registrar {
         &self,
         peer: Did,
         credential: Option<Credential>,
-    ) -> Result<Credential, Denied> {
-        let (current, judge) = (self.gate().current(), judging(peer, credential.clone()));
+    ) -> Result<AcceptedOffer, Denied> {
+        let current = self.gate().current();
+        let judge = judging(peer, credential.clone(), self.contacts().list());
         if let (answer, None) = self.0.attempt(current.as_deref(), judge).map_err(denial)? {
             return Ok(answer);
         }
@@ -307,24 +316,6 @@ impl Registrar {
         answer.await.unwrap_or(Err(Denied::Unavailable))
     }
 
-    /// Records the name and the ticket in an accepted offer.
-    async fn take_claims(&self, peer: Did, name: Option<String>, shown: Option<&Credential>) {
-        let Some(current) = self.gate().current() else {
-            return;
-        };
-        let ticket = shown.and_then(|shown| current.ticket_of(peer, shown));
-        self.sightings().claim(peer, name.clone(), ticket);
-        if let Some(id) = ticket
-            && let Err(error) = self
-                .0
-                .contacts
-                .welcome(id, vec![(peer, name)], &current)
-                .await
-        {
-            tracing::warn!(%peer, %error, "cannot name or tag a returning member");
-        }
-    }
-
     /// Lets the owner's name follow it, before the link that carries messages to it opens.
     async fn follow_owner(&self, peer: Did, shown: Option<&Credential>) {
         if let Some(current) = self
@@ -335,21 +326,6 @@ impl Registrar {
             && let Err(error) = self.0.contacts.follow_owner(&current, name).await
         {
             tracing::warn!(%peer, %error, "cannot pass the owner's name to its new account");
-        }
-    }
-
-    /// The name in an offer can become a contact's name only until the guest has its pass, or when a restored node
-    /// first recognises it. So a crash before the answer loses nothing, and no member renames itself later.
-    async fn take_name(&self, peer: Did, name: Option<String>, is_joining: bool) {
-        let (true, Some(name), Some(current)) = (is_joining, name, self.gate().current()) else {
-            return;
-        };
-        if !is_guest(&current, peer) {
-            return;
-        }
-        let members = current.roster().entries().map(|(did, _)| did).collect();
-        if let Err(error) = self.0.contacts.adopt_name(peer, name, members).await {
-            tracing::warn!(%peer, %error, "cannot save the name of a new member");
         }
     }
 
@@ -438,7 +414,7 @@ impl Shared {
         let answers = self.commit(disk, |current| {
             let (mut answers, mut next) = (Vec::new(), None);
             for offer in &offers {
-                let judge = judging(offer.peer, offer.credential.clone());
+                let judge = judging(offer.peer, offer.credential.clone(), self.contacts.list());
                 let judged = self.attempt(next.as_ref().or(current), judge);
                 answers.push(judged.map_err(denial).map(|(answer, changed)| {
                     next = changed.or(next.take());
@@ -521,9 +497,12 @@ impl Admission for Registrar {
         let name = (shown.as_ref()).and_then(|shown| valid_name(shown.name.as_deref()?).ok());
         let judged = match current.is_owner() || current.is_admin() {
             true => self.decide_offer(peer, credential).await,
-            false => self.adopt(judging(peer, credential)).await,
+            false => {
+                self.adopt(judging(peer, credential, self.contacts().list()))
+                    .await
+            }
         };
-        let mut answer = judged.inspect_err(|denied| {
+        let mut accepted = judged.inspect_err(|denied| {
             lock(&self.0.refused_nodes).note(RefusedNode {
                 did: peer,
                 claimed_name: name.clone(),
@@ -531,11 +510,13 @@ impl Admission for Registrar {
                 at_ms: Clock::wall_ms(),
             });
         })?;
-        let is_joining =
-            (shown.as_ref()).is_some_and(|shown| shown.claim.is_some() && shown.pass.is_none());
-        self.take_name(peer, name.clone(), is_joining || !is_guest(&current, peer))
-            .await;
-        self.take_claims(peer, name, shown.as_ref()).await;
+        if let Some(shown) = &shown {
+            match self.welcome(peer, name, shown, &accepted).await {
+                Ok(certificate) => accepted.answer.certificate = certificate,
+                Err(error) => tracing::warn!(%peer, %error, "cannot name or tag a member"),
+            }
+        }
+        let mut answer = accepted.answer;
         self.follow_owner(peer, shown.as_ref()).await;
         if current.is_owner() {
             answer.name = self.0.contacts.list().own_name().map(str::to_owned);
@@ -588,10 +569,6 @@ impl fmt::Debug for Registrar {
     }
 }
 
-fn is_guest(membership: &Membership, account: Did) -> bool {
-    (membership.invitations().iter()).any(|issued| issued.admitted.contains(&account))
-}
-
 fn invitations_of(membership: &Membership) -> HashSet<InvitationId> {
     (membership.invitations().iter())
         .map(|issued| issued.id())
@@ -602,8 +579,17 @@ fn invitations_of(membership: &Membership) -> HashSet<InvitationId> {
 fn judging(
     peer: Did,
     credential: Option<Credential>,
-) -> impl FnOnce(&mut Membership, &Signer) -> Result<Credential, MembershipError> + Send {
-    move |it, signer| Ok(it.handle_offer(peer, credential.as_ref(), signer, Clock::wall_ms())?)
+    contacts: Arc<ContactList>,
+) -> impl FnOnce(&mut Membership, &Signer) -> Result<AcceptedOffer, MembershipError> + Send {
+    move |membership, signer| {
+        Ok(membership.accept_offer(
+            peer,
+            credential.as_ref(),
+            &*contacts,
+            signer,
+            Clock::wall_ms(),
+        )?)
+    }
 }
 
 /// The refusal that another node receives for `error`. It omits local paths.

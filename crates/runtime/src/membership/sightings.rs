@@ -13,6 +13,7 @@ use overlane_core::Did;
 use overlane_home::{HomeDir, HomeError};
 use overlane_link::LinkId;
 use overlane_peer::driver::link::credential::is_version;
+use overlane_peer::membership::Evidence;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
@@ -42,8 +43,38 @@ pub(super) struct Sighting {
     /// The id of the ticket that it proved last.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) ticket: Option<String>,
+    /// How it proved that ticket.
+    #[serde(default)]
+    pub(super) proof: Proof,
     #[serde(skip)]
     pub(super) is_linked: bool,
+}
+
+/// The saved form of [`Evidence`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Proof {
+    Joining,
+    #[default]
+    Returning,
+    Certified {
+        since_ms: u64,
+        name: Option<String>,
+    },
+}
+
+impl Sighting {
+    /// The ticket that the member showed last. A certificate from before `changed_ms` no longer counts.
+    pub(super) fn evidence(&self, changed_ms: u64) -> Option<(InvitationId, Evidence)> {
+        let evidence = match &self.proof {
+            Proof::Joining => Evidence::Joining,
+            Proof::Certified { since_ms, name } if *since_ms >= changed_ms => {
+                Evidence::Certified(name.clone())
+            }
+            Proof::Returning | Proof::Certified { .. } => Evidence::Returning,
+        };
+        Some((self.ticket.as_ref()?.parse().ok()?, evidence))
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -141,10 +172,17 @@ impl Sightings {
     }
 
     /// An accepted offer of `member` had this valid name, and proved this ticket.
-    pub(super) fn claim(&self, member: Did, name: Option<String>, ticket: Option<InvitationId>) {
+    pub(super) fn claim(
+        &self,
+        member: Did,
+        name: Option<String>,
+        ticket: Option<InvitationId>,
+        proof: Proof,
+    ) {
         let mut state = self.lock();
         let sighting = self.see(&mut state, member, SAVE_LINKS);
         (sighting.claimed_name, sighting.ticket) = (name, ticket.map(|id| id.to_string()));
+        sighting.proof = proof;
     }
 
     /// Links of an open network are tracked too, because one may outlast a `join`.

@@ -29,9 +29,10 @@ impl Members {
         let expires_ms =
             now_ms.saturating_add(u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX));
         let registrar = &self.0.parts().registrar;
-        Ok(registrar
+        registrar
             .edit(move |membership, _| membership.extend(id, expires_ms, uses, now_ms))
-            .await?)
+            .await?;
+        registrar.reconsider(id).await.map(drop)
     }
 
     /// Names and tags the members that joined with a shared ticket that this node has no record of, now and as they
@@ -44,20 +45,12 @@ impl Members {
         id: InvitationId,
         tags: &[String],
     ) -> Result<usize, NodeError> {
-        let membership = self.0.membership().ok_or(MembershipError::NotPrivate)?;
+        self.0.membership().ok_or(MembershipError::NotPrivate)?;
         self.0
             .contacts()
             .adopt_ticket(id, valid_tags(tags)?)
             .await?;
-        let mut members = self.list_without_backlog()?;
-        members.retain(|member| member.ticket == Some(id) && !member.is_removed);
-        let returned = Vec::from_iter(
-            members
-                .iter()
-                .map(|member| (member.did, member.claimed_name.clone())),
-        );
-        self.0.contacts().welcome(id, returned, &membership).await?;
-        Ok(members.len())
+        self.0.parts().registrar.reconsider(id).await
     }
 }
 

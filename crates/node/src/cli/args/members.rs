@@ -91,7 +91,7 @@ pub(in crate::cli) enum Member {
         /// The file that `member recovery-key` wrote, or - for standard input
         file: PathBuf,
     },
-    /// Revoke an invitation; the accounts that it admitted stay members
+    /// Revoke an invitation, or end its adoption; the accounts that it admitted stay members
     #[command(after_help = "Example: overlane member revoke 3fa85f6457174562")]
     Revoke {
         /// The invitation's id, as `overlane member list` shows it

@@ -1,4 +1,4 @@
-//! What a collector knows about devices that cannot join: refusals, and shared tickets near or past their end.
+//! What a collector knows about its devices: refusals, names in doubt, and shared tickets near or past their end.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,8 @@ use crate::cli::args::DAY_MS;
 use crate::cli::depths::list;
 use crate::cli::explain::to_do;
 use crate::cli::members::{self, REMOVED};
-use crate::cli::output::Output;
+use crate::cli::name_doubts;
+use crate::cli::output::{Output, names};
 use crate::cli::replay::now;
 
 pub(super) fn steps(home: &Home, output: &Output) -> Vec<Step> {
@@ -37,7 +38,15 @@ pub(super) fn steps(home: &Home, output: &Output) -> Vec<Step> {
                 .iter()
                 .filter_map(|issued| ticket(issued, overlane)),
         )
+        .chain(doubtful_names(home, overlane))
         .collect()
+}
+
+fn doubtful_names(home: &Home, overlane: &str) -> Option<Step> {
+    let found = name_doubts::describe(&names::load(home).ok()?.list(), |_, _| true)?;
+    let step = Step::good("names", "look for names that members only claim", found);
+    let meaning = "a message to such a name may reach the wrong device";
+    Some(step.but(Finding::Warning, meaning, name_doubts::remedy(overlane)))
 }
 
 fn refused(code: &str, nodes: &[&RefusedNodeReport], overlane: &str) -> Step {

@@ -5,10 +5,11 @@ use overlane_node::home::Home;
 
 use crate::cli::args::GroupInvite;
 use crate::cli::output::{Done, Failure, Output, names, notice};
-use crate::cli::{request, shell_word};
+use crate::cli::{name_doubts, request, shell_word};
 
 /// Prints only the ticket on standard output, so that scripts can capture it.
 pub(super) fn invite(home: &Home, args: GroupInvite, output: &Output) -> Result<Done, Failure> {
+    name_doubts::warn(args.account.as_deref(), args.tag.as_deref(), output);
     let mut asked = GroupInvitationRequest::default();
     (asked.group, asked.account, asked.tag) = (args.group, args.account, args.tag);
     asked.member = Some(!args.host_only);

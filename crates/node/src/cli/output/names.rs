@@ -38,7 +38,7 @@ pub(in crate::cli) fn load(home: &Home) -> Result<Contacts, Failure> {
 }
 
 /// Output has no names if the contacts cannot be loaded; `contact list` reports why.
-fn current() -> Option<Arc<ContactList>> {
+pub(in crate::cli) fn current() -> Option<Arc<ContactList>> {
     let home = HOME.get()?;
     let mut loaded = LOADED.lock().unwrap_or_else(PoisonError::into_inner);
     loaded.take_if(|(at, _)| at.elapsed() > RELOAD_AFTER);

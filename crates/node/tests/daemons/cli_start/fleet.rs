@@ -237,3 +237,46 @@ fn cli_a_device_that_finds_no_free_link_is_listed() {
     let _second = second.boot(&[("OVERLANE_TICKET", &ticket), ("OVERLANE_ROLE", "leaf")]);
     eventually(|| collector.entry_of("refused", &second)["error"] == "link/links_full");
 }
+
+#[test]
+#[ignore = "slow"]
+fn cli_a_name_returns_to_its_certified_holder_and_revoke_ends_an_adoption() {
+    let (old, new) = (Machine::new(), Machine::new());
+    old.run(OWNER);
+    let backup = old.0.dir.path().join("backup");
+    old.run(&format!("backup {}", backup.display()));
+    let ticket = old.invite("--uses 9 --shared --tag sensor");
+    let id = old.run("member list")["invitations"][0]["id"].clone();
+    let [first, second, late] = ["pump", "pump", "late"].map(|name| Machine::device(&ticket, name));
+    old.run("stop");
+    new.run(&format!("restore {}", backup.display()));
+    new.run(OWNER);
+    let invitation: overlane_node::membership::Invitation =
+        new.invite("").parse().expect("a ticket");
+    let returns = |device: &Machine| {
+        device.run(&format!("peer add {}", invitation.ticket().urls[0]));
+        eventually(|| new.entry_of("members", device)["online"] == true);
+    };
+
+    returns(&second);
+    assert_eq!(
+        new.run(&format!("member adopt {ticket} --tag sensor"))["members"],
+        1
+    );
+    returns(&first);
+    assert_eq!(new.entry_of("members", &first)["name"], "pump");
+    assert_eq!(new.entry_of("members", &second)["tags"], json!(["sensor"]));
+
+    second.run("stop");
+    second.run("start");
+    eventually(|| new.entry_of("members", &first)["name_doubt"] == "contested");
+    let warning = "the name pump is claimed twice";
+    assert!(new.try_run("send pump hello").err.contains(warning));
+    assert!(new.try_run("doctor").out.contains(warning));
+    new.run("contact add pump pump");
+    assert!(!new.try_run("send pump hello").err.contains(warning));
+
+    new.run(&format!("member revoke {}", text(&id)));
+    returns(&late);
+    assert_eq!(new.entry_of("members", &late)["tags"], json!([]));
+}
