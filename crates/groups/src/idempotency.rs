@@ -2,6 +2,9 @@
 //!
 //! Invariant: a post and the row that records its key are in one transaction. A repeat therefore
 //! writes exactly the posts that are missing, also after a crash in the middle of a request.
+//!
+//! Keys and bodies are stored as keyed hashes, so the store confirms no guess of either. Releases up to 0.5.0 used
+//! unkeyed ones, and shared the keys among all applications. Their rows count until they expire.
 
 use overlane_core::group::GroupId;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
@@ -13,7 +16,31 @@ use super::{AskId, Effect, Groups, GroupsError, MAINTAIN_MS, Now, POSTS_PER_ASK,
 /// How long an idempotency key is kept at least, in milliseconds.
 pub const POST_KEY_KEPT_MS: u64 = 7 * 24 * 3_600 * 1_000;
 
-const ROW_VERSION: u64 = 1;
+const UNKEYED_ROW_VERSION: u64 = 1;
+
+const ROW_VERSION: u64 = 2;
+
+/// The length of a row's key without its index.
+const PREFIX_BYTES: usize = 1 + blake3::OUT_LEN;
+
+/// The idempotency key of a request to post.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PostKey {
+    /// The caller's text.
+    pub text: String,
+    /// The application whose key it is; `None` for the node's own.
+    pub app: Option<String>,
+    /// Gives each post the key `TEXT:N`, counting from this number. Otherwise the key names the whole request.
+    pub first: Option<u64>,
+}
+
+/// Where a request is recorded, and the rows that it has there.
+struct Recorded {
+    prefix: Vec<u8>,
+    request: [u8; 32],
+    rows: Vec<KeyRow>,
+}
 
 impl<S: LogStore> Groups<S> {
     /// Like [`Ask::Post`](super::Ask::Post), but a repeat with the same `key` and bodies is answered
@@ -26,10 +53,11 @@ impl<S: LogStore> Groups<S> {
         key: &str,
         now: Now,
     ) {
-        self.note(now);
-        let posted = self.post_missing(group, bodies, key, now);
-        self.held
-            .push(Effect::Answer(id, posted.map(Reply::Posted)));
+        let key = PostKey {
+            text: key.to_owned(),
+            ..PostKey::default()
+        };
+        self.post_keyed(id, group, bodies, &key, now);
     }
 
     /// Like [`post_once`](Self::post_once), but each post has the key `KEY:N`, counting from `first`. Returns how many
@@ -42,9 +70,33 @@ impl<S: LogStore> Groups<S> {
         (key, first): (&str, u64),
         now: Now,
     ) -> usize {
+        let key = PostKey {
+            text: key.to_owned(),
+            app: None,
+            first: Some(first),
+        };
+        self.post_keyed(id, group, bodies, &key, now)
+    }
+
+    /// Posts the bodies that `key` has not posted yet. With [`PostKey::first`], returns how many were posted before.
+    pub fn post_keyed(
+        &mut self,
+        id: AskId,
+        group: GroupId,
+        bodies: &[Vec<u8>],
+        key: &PostKey,
+        now: Now,
+    ) -> usize {
         self.note(now);
-        let keys = (u128::from(first)..).map(|number| format!("{key}:{number}"));
-        let posted = self.post_each_missing(group, bodies, keys, now);
+        let posted = match key.first {
+            Some(first) => {
+                let keys = (u128::from(first)..).map(|number| format!("{}:{number}", key.text));
+                self.post_each_missing(group, bodies, key.app.as_deref(), keys, now)
+            }
+            None => self
+                .post_missing(group, bodies, key, now)
+                .map(|posts| (posts, 0)),
+        };
         let duplicates = posted.as_ref().map_or(0, |(_, duplicates)| *duplicates);
         self.held.push(Effect::Answer(
             id,
@@ -57,6 +109,7 @@ impl<S: LogStore> Groups<S> {
         &mut self,
         group: GroupId,
         bodies: &[Vec<u8>],
+        app: Option<&str>,
         keys: impl Iterator<Item = String>,
         now: Now,
     ) -> Result<(Vec<Posted>, usize), GroupsError> {
@@ -68,11 +121,12 @@ impl<S: LogStore> Groups<S> {
         self.commit_keys(now)?;
         let (mut earlier, mut missing, mut records) = (Vec::new(), Vec::new(), Vec::new());
         for (body, key) in bodies.iter().zip(keys) {
-            let (prefix, request) = (
-                self.key_prefix(group, &key),
-                self.digest(group, [body.as_slice()]),
-            );
-            let row = self.key_rows(group, &prefix, request)?.pop();
+            let Recorded {
+                prefix,
+                request,
+                mut rows,
+            } = self.recorded(group, app, &key, std::slice::from_ref(body))?;
+            let row = rows.pop();
             if row.is_none() {
                 missing.push(body.clone());
                 records.push((prefix, request));
@@ -90,6 +144,7 @@ impl<S: LogStore> Groups<S> {
                         posted_ms,
                         request,
                         post,
+                        is_keyed: true,
                     },
                 );
             }
@@ -108,13 +163,15 @@ impl<S: LogStore> Groups<S> {
         &mut self,
         group: GroupId,
         bodies: &[Vec<u8>],
-        key: &str,
+        key: &PostKey,
         now: Now,
     ) -> Result<Vec<Posted>, GroupsError> {
         self.commit_keys(now)?;
-        let prefix = self.key_prefix(group, key);
-        let request = self.digest(group, bodies.iter().map(Vec::as_slice));
-        let rows = self.key_rows(group, &prefix, request)?;
+        let Recorded {
+            prefix,
+            request,
+            rows,
+        } = self.recorded(group, key.app.as_deref(), &key.text, bodies)?;
         // The rows of one key expire together.
         let posted_ms = rows.first().map_or(now.wall_ms, |row| row.posted_ms);
         let mut index = rows.len() as u64;
@@ -127,6 +184,7 @@ impl<S: LogStore> Groups<S> {
                     posted_ms,
                     request,
                     post,
+                    is_keyed: true,
                 },
             );
             index += 1;
@@ -147,32 +205,52 @@ impl<S: LogStore> Groups<S> {
             .map_or(Ok(()), |cause| Err(GroupsError::StoreFailed { cause }))
     }
 
-    fn key_prefix(&self, group: GroupId, key: &str) -> Vec<u8> {
-        [
-            &[IDEMPOTENCY_ROWS][..],
-            &self.digest(group, [key.as_bytes()]),
-        ]
-        .concat()
-    }
-
-    /// The rows of a key, which must belong to the request with this digest.
-    fn key_rows(
+    /// Finds the rows of a key, which must belong to a request with these bodies.
+    fn recorded(
         &mut self,
         group: GroupId,
-        prefix: &[u8],
-        request: [u8; 32],
-    ) -> Result<Vec<KeyRow>, GroupsError> {
+        app: Option<&str>,
+        key: &str,
+        bodies: &[Vec<u8>],
+    ) -> Result<Recorded, GroupsError> {
+        let bodies = self.digest(group, bodies.iter().map(Vec::as_slice));
+        let scoped = self.digest(group, [app.unwrap_or_default().as_bytes(), key.as_bytes()]);
+        let own = self.recorded_under(group, self.keyed(&[], &scoped), &bodies)?;
+        if !own.rows.is_empty() {
+            return Ok(own);
+        }
+        match self.recorded_under(group, self.digest(group, [key.as_bytes()]), &bodies) {
+            Ok(shared) if shared.rows.is_empty() => Ok(own),
+            // An earlier release's row with other bodies may be another application's.
+            Err(GroupsError::KeyReused) if app.is_some() => Ok(own),
+            shared => shared,
+        }
+    }
+
+    fn recorded_under(
+        &mut self,
+        group: GroupId,
+        name: [u8; 32],
+        bodies: &[u8; 32],
+    ) -> Result<Recorded, GroupsError> {
+        let prefix = [&[IDEMPOTENCY_ROWS][..], &name].concat();
+        let request = self.keyed(&prefix, bodies);
         let log = LogId::group(group);
-        let rows = self.logs.store().rows(prefix).map_err(LogsError::Store);
+        let rows = self.logs.store().rows(&prefix).map_err(LogsError::Store);
         let rows = rows.and_then(|rows| {
             let rows = rows.iter().map(|(_, value)| from_slice(value).ok());
             let rows: Option<Vec<KeyRow>> = rows.collect();
             rows.ok_or(LogsError::Corrupt { log })
         });
         let rows = self.check(rows)?;
-        match rows.iter().any(|row| row.request != request) {
+        let expected = |row: &KeyRow| if row.is_keyed { request } else { *bodies };
+        match rows.iter().any(|row| row.request != expected(row)) {
             true => Err(GroupsError::KeyReused),
-            false => Ok(rows),
+            false => Ok(Recorded {
+                prefix,
+                request,
+                rows,
+            }),
         }
     }
 
@@ -181,7 +259,7 @@ impl<S: LogStore> Groups<S> {
             .put_row([prefix, &index.to_be_bytes()].concat(), Some(to_vec(row)));
     }
 
-    /// Deletes the expired keys of one shard in 256, so that no call reads them all.
+    /// Deletes the expired keys of one shard in 256, so that no call reads them all, and keys its old digests.
     pub(super) fn prune_post_keys(&mut self, now: Now) {
         if self.groups.is_empty() {
             return;
@@ -191,10 +269,34 @@ impl<S: LogStore> Groups<S> {
         let rows = rows.map_err(LogsError::Store);
         for (key, value) in self.check(rows).unwrap_or_default() {
             let since_ms = now.wall_ms.saturating_sub(POST_KEY_KEPT_MS);
-            if !from_slice::<KeyRow>(&value).is_ok_and(|row| row.posted_ms >= since_ms) {
-                self.logs.put_row(key, None);
+            match from_slice::<KeyRow>(&value)
+                .ok()
+                .filter(|row| row.posted_ms >= since_ms)
+            {
+                None => self.logs.put_row(key, None),
+                Some(row) if row.is_keyed => {}
+                Some(mut row) => {
+                    row.request =
+                        self.keyed(key.get(..PREFIX_BYTES).unwrap_or_default(), &row.request);
+                    row.is_keyed = true;
+                    self.logs.put_row(key, Some(to_vec(&row)));
+                }
             }
         }
+    }
+
+    /// Hides a digest. With a row's `prefix`, equal bodies under different keys look different.
+    fn keyed(&self, prefix: &[u8], digest: &[u8; 32]) -> [u8; 32] {
+        let secret = match &self.secret {
+            Some(secret) => secret.derive_key("overlane group post key secret"),
+            // Such a node has no group key, and so cannot post.
+            None => self.seed.clone(),
+        };
+        blake3::Hasher::new_keyed(&secret)
+            .update(digest)
+            .update(prefix)
+            .finalize()
+            .into()
     }
 
     fn digest<'p>(&self, group: GroupId, parts: impl IntoIterator<Item = &'p [u8]>) -> [u8; 32] {
@@ -214,11 +316,17 @@ struct KeyRow {
     /// The digest of all bodies of the request.
     request: [u8; 32],
     post: EnvelopeId,
+    is_keyed: bool,
 }
 
 impl Encode for KeyRow {
     fn encode(&self, writer: &mut Writer) {
-        let writer = writer.array(4).uint(ROW_VERSION).uint(self.posted_ms);
+        let version = if self.is_keyed {
+            ROW_VERSION
+        } else {
+            UNKEYED_ROW_VERSION
+        };
+        let writer = writer.array(4).uint(version).uint(self.posted_ms);
         writer.bytes(&self.request).bytes(&self.post.0);
     }
 }
@@ -227,13 +335,18 @@ impl<'a> Decode<'a> for KeyRow {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
         let at = reader.at();
         reader.expect_array(4)?;
-        if reader.uint()? != ROW_VERSION {
+        let version = reader.uint()?;
+        if ![UNKEYED_ROW_VERSION, ROW_VERSION].contains(&version) {
             return Err(Reader::invalid(at, "post key version"));
         }
         Ok(Self {
             posted_ms: reader.uint()?,
             request: reader.byte_array()?,
             post: overlane_recon::Id(reader.byte_array()?),
+            is_keyed: version == ROW_VERSION,
         })
     }
 }
+
+#[cfg(test)]
+mod tests;

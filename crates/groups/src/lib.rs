@@ -81,7 +81,7 @@ pub use exchange::BRANCHES_MAX;
 #[doc(hidden)]
 pub use history::History;
 pub use history::{HISTORY_ACCOUNTS_MAX, HISTORY_ROSTERS_MAX};
-pub use idempotency::POST_KEY_KEPT_MS;
+pub use idempotency::{POST_KEY_KEPT_MS, PostKey};
 pub use invitation::Admissions;
 pub use leaving::{LEAVING_MAX, LEAVING_MS};
 pub use open::{OpenError, Own};

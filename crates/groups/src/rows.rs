@@ -12,7 +12,7 @@
 //! | `97`, log | missing keys of this epoch and earlier ones are unavailable |
 //! | `98`, log | a member's primary host after a failover |
 //! | `99`, log, post | `[1, refused_ms, code]`: an own post that no host accepted |
-//! | `9a`, digest of an idempotency key, index | `[1, posted_ms, digest of the bodies, post]` |
+//! | `9a`, keyed digest of application and idempotency key, index | `[2, posted_ms, keyed digest of the bodies, post]` |
 //! | `9b`, log | `[1, [signed history, …]]` |
 //! | `9c`, log | `[1, …]`: the head of the reading order, with its latest runs |
 //! | `9d`, log, author | `[1, …]`: how far the author's streams are numbered, and its current wait |

@@ -242,20 +242,10 @@ impl Group {
         key: &str,
         bodies: Vec<Vec<u8>>,
     ) -> Result<Vec<Posted>, GroupsError> {
-        let (ask, groups) = (
-            Ask::Post {
-                group: self.id,
-                bodies,
-            },
-            &self.node.parts().groups,
-        );
-        match groups
-            .ask_with_key(ask, Some(crate::runtime::PostKey::Batch(key.to_owned())))
+        Ok(self
+            .try_post(bodies, &PostOptions::default().key(key))
             .await?
-        {
-            Reply::Posted(posted) => Ok(posted),
-            _ => Err(GroupsError::Closed),
-        }
+            .posts)
     }
 
     /// Reads up to `most` local posts, starting at number `from`. The limit is [`PAGE_MAX`]. A

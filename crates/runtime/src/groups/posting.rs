@@ -80,19 +80,17 @@ impl Group {
         }
     }
 
-    async fn try_post(
+    pub(super) async fn try_post(
         &self,
         bodies: Vec<Vec<u8>>,
         options: &PostOptions,
     ) -> Result<PostedBatch, GroupsError> {
         let (duplicates, mut counted) = oneshot::channel();
-        let key = options.key.clone().map(|key| match options.first {
-            Some(first) => PostKey::Each {
-                key,
-                first,
-                duplicates,
-            },
-            None => PostKey::Batch(key),
+        let key = options.key.clone().map(|text| {
+            let mut key = overlane_peer::groups::PostKey::default();
+            (key.text, key.first) = (text, options.first);
+            key.app = self.node.grant().map(|grant| grant.app.clone());
+            PostKey { key, duplicates }
         });
         let ask = Ask::Post {
             group: self.id,

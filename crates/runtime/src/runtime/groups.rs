@@ -66,15 +66,10 @@ pub(crate) struct GroupAsk {
 }
 
 /// The idempotency key of a request to post.
-pub(crate) enum PostKey {
-    /// It names the whole request.
-    Batch(String),
-    /// Each post has the key `KEY:N`. The count of those that were posted before is sent ahead of the reply.
-    Each {
-        key: String,
-        first: u64,
-        duplicates: oneshot::Sender<usize>,
-    },
+pub(crate) struct PostKey {
+    pub(crate) key: overlane_peer::groups::PostKey,
+    /// Gets the count of the posts that were posted before, ahead of the reply.
+    pub(crate) duplicates: oneshot::Sender<usize>,
 }
 
 /// The builder's settings for groups.
@@ -291,24 +286,9 @@ impl<S: LogStore> Machine for GroupMachine<S> {
                 self.next_ask += 1;
                 self.asked.insert(id, reply);
                 match (ask, key) {
-                    (Ask::Post { group, bodies }, Some(PostKey::Batch(key))) => {
-                        self.groups.post_once(id, group, &bodies, &key, now)
-                    }
-                    (
-                        Ask::Post { group, bodies },
-                        Some(PostKey::Each {
-                            key,
-                            first,
-                            duplicates,
-                        }),
-                    ) => {
-                        let _ = duplicates.send(self.groups.post_each_once(
-                            id,
-                            group,
-                            &bodies,
-                            (&key, first),
-                            now,
-                        ));
+                    (Ask::Post { group, bodies }, Some(PostKey { key, duplicates })) => {
+                        let _ =
+                            duplicates.send(self.groups.post_keyed(id, group, &bodies, &key, now));
                     }
                     (ask, _) => self.groups.ask(id, ask, now),
                 }
