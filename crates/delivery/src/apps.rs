@@ -212,6 +212,8 @@ pub struct AppStats {
     pub refused: u64,
     /// Its part of the node's counts.
     pub counters: AppCounters,
+    /// The subscriptions in its namespaces to groups that it is not declared with. It still gets their posts.
+    pub outside_subscriptions: Vec<String>,
 }
 
 record! {

@@ -166,6 +166,18 @@ pub(crate) fn label_after(earlier: Option<&Bytes>, message: &NewMessage) -> Byte
     }
 }
 
+/// A label with its headers replaced.
+pub(crate) fn with_headers(label: &Bytes, headers: Headers) -> Bytes {
+    let extension = Extension {
+        headers: headers
+            .into_iter()
+            .map(|(name, value)| (name.into(), value.into()))
+            .collect(),
+        ..Extension::of(label)
+    };
+    extension.append_to(split_extension(label).0.to_vec())
+}
+
 pub(crate) fn label_bytes(message: &NewMessage) -> usize {
     match is_bare(message) {
         true => message.namespace.len(),

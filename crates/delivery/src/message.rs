@@ -379,6 +379,8 @@ pub struct Filter {
     pub(crate) literal: bool,
     /// Whether it selects posts even without a namespace, as a listing does.
     pub(crate) lists_posts: bool,
+    /// For the consumer of a subscription: this node, the only sender whose messages it gets beside the posts.
+    pub(crate) messages_only_from: Option<Did>,
 }
 
 impl Filter {

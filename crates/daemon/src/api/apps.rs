@@ -83,7 +83,13 @@ impl AddAppRequest {
         let (groups, messages) = (group_ids(&app), Some(app.can_send()));
         let allow = app.senders.iter().map(Did::to_string).collect();
         let token = apps.add(app).await?;
+        // A failure here must not lose a new token.
+        let all = apps.list().await.unwrap_or_default();
+        let stats = all.into_iter().find(|stats| stats.app.name == self.name);
         Ok(AppChanged {
+            outside_subscriptions: stats
+                .map(|stats| stats.outside_subscriptions)
+                .unwrap_or_default(),
             name: self.name.clone(),
             allow: Some(allow),
             groups,
@@ -120,6 +126,9 @@ pub struct AppChanged {
     /// After a declaration, whether its token can send messages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub messages: Option<bool>,
+    /// The subscriptions in its namespaces to groups that it is not declared with. It still gets their posts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub outside_subscriptions: Vec<String>,
     /// Its API token, if that is new. The node cannot show it again.
     pub token: Option<String>,
 }
@@ -132,6 +141,7 @@ impl AppChanged {
             allow: None,
             groups: Vec::new(),
             messages: None,
+            outside_subscriptions: Vec::new(),
             token: token.map(str::to_owned),
         }
     }

@@ -133,6 +133,9 @@ pub struct AppReport {
     /// The ids of the groups that its token is limited to.
     #[serde(default)]
     pub groups: Vec<String>,
+    /// The subscriptions in its namespaces to groups that it is not declared with. It still gets their posts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub outside_subscriptions: Vec<String>,
     /// Whether its token can send messages. Releases before 0.5.0 omit it.
     #[serde(default)]
     pub messages: Option<bool>,
@@ -178,6 +181,7 @@ impl From<&AppStats> for AppReport {
             name: stats.app.name.clone(),
             allow: stats.app.senders.iter().map(Did::to_string).collect(),
             groups: super::apps::group_ids(&stats.app),
+            outside_subscriptions: stats.outside_subscriptions.clone(),
             messages: Some(stats.app.can_send()),
             outbox: depth(stats.outbox),
             problem: stats.problem.map(str::to_owned),

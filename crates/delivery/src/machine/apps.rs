@@ -239,7 +239,16 @@ impl Queues {
                 bytes: declared.totals.bytes,
                 budget_bytes: cx.queue_budget(number),
             };
+            let specs = cx
+                .subscriptions
+                .iter()
+                .map(|subscription| &subscription.spec);
+            let outside = specs.filter(|spec| {
+                owns(app.name.as_bytes(), spec.name.as_bytes())
+                    && app.groups.iter().all(|group| group.0 != spec.group)
+            });
             stats.apps.push(AppStats {
+                outside_subscriptions: outside.map(|spec| spec.name.clone()).collect(),
                 app,
                 outbox,
                 problem,

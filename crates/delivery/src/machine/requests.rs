@@ -76,8 +76,16 @@ impl Queues {
     pub(super) fn serve(
         &mut self,
         id: RequestId,
-        request: Request,
+        mut request: Request,
     ) -> Result<Option<Response>, DeliveryError> {
+        if let Request::Receive { filter, .. } = &mut request {
+            // Other nodes' messages may have been queued in the namespace before the subscription took it.
+            let subscription = filter
+                .namespace
+                .as_ref()
+                .and_then(|name| self.cx.subscriptions.named(name.as_bytes()));
+            filter.messages_only_from = subscription.map(|_| self.cx.own);
+        }
         if !self.sends.is_empty()
             && matches!(
                 request,

@@ -74,7 +74,7 @@ impl ReceiveQueue {
             if let Some(page) = self.pages.load(cx, lease.number)? {
                 let selected = select(page, filter, lease.number..lease.number + 1, 0);
                 running.extend(selected.map(|(number, entry)| RunningJob {
-                    message: page.message(entry, Bytes::new()),
+                    message: page.message(cx, entry, Bytes::new()),
                     consumer: lease.consumer,
                     age_ms: cx.now.steady_ms.saturating_sub(lease.since_ms),
                     suspect: self.trials.get(number).is_some(),

@@ -128,6 +128,9 @@ pub(super) fn select<'p>(
     let selects_source = |source: &Source| {
         filter.selects_sender(source.from)
             && filter
+                .messages_only_from
+                .is_none_or(|own| source.from == own || source.subscription().is_some())
+            && filter
                 .digest
                 .is_none_or(|digest| digest == source.carrier.digest)
     };
@@ -429,7 +432,7 @@ impl Batch {
             true => bytes::Bytes::new(),
             false => page.body(cx, &entry.0)?,
         };
-        let mut message = page.message(entry, body);
+        let mut message = page.message(cx, entry, body);
         add_reason(cx, number, &mut message)?;
         // A restored message may have been consumed since the backup.
         message.attempt += 1 + u32::from(restored);

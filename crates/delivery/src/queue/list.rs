@@ -63,7 +63,7 @@ impl ReceiveQueue {
             };
             for (number, entry) in select(page, filter, 0..u64::MAX, restored_to) {
                 let body = bodies.then(|| entry.0.body.clone());
-                let mut message = page.message(entry, body.unwrap_or_default());
+                let mut message = page.message(cx, entry, body.unwrap_or_default());
                 if message.parked == parked && self.consumers.leases.get(message.id).is_none() {
                     add_history(cx, &self.retries, number, &mut message)?;
                     listed.push(message);
@@ -97,7 +97,7 @@ impl ReceiveQueue {
             true => page.body(cx, &entry.0)?,
             false => Bytes::new(),
         };
-        let mut message = page.message(entry, body);
+        let mut message = page.message(cx, entry, body);
         add_history(cx, &self.retries, number, &mut message)?;
         Ok(Some(message))
     }

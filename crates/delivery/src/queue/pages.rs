@@ -147,7 +147,12 @@ impl Page {
         self.entries.get_mut(index).map(|(_, mark)| mark)
     }
 
-    pub(super) fn message(&self, (record, mark): &(Record, Mark), body: Bytes) -> QueuedMessage {
+    pub(super) fn message(
+        &self,
+        cx: &Context,
+        (record, mark): &(Record, Mark),
+        body: Bytes,
+    ) -> QueuedMessage {
         QueuedMessage {
             id: self.id(record),
             from: self.source_of(record).from,
@@ -161,7 +166,7 @@ impl Page {
             body,
             source: Arc::clone(self.source_of(record)),
             timeout_ms: None,
-            namespace: record.namespace.clone(),
+            namespace: super::posts::shown_label(cx, self.source_of(record), record),
         }
     }
 

@@ -2,6 +2,8 @@
 //!
 //! A post is a page of its own, whose id derives from the post and the subscription. It therefore has the same id
 //! when a restored home queues it again, in whatever order. Its cost is charged to its subscription alone.
+//!
+//! Invariant: where one filter can select both posts and messages, no message is shown with a post's headers.
 
 use std::mem::take;
 
@@ -12,11 +14,14 @@ use super::ReceiveQueue;
 use super::intake::without_body;
 use super::pages::{is_large, overhead};
 use crate::id::ConversationId;
+use crate::label::{Extension, split_label, with_headers};
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
 use crate::subscriptions::{Feed, FeedPost, SubscriptionSpec, SubscriptionState};
 use crate::wire::Record;
-use crate::{Carrier, DeliveryError, Disposition, MessageId, NewMessage, Response, Source};
+use crate::{
+    Carrier, DeliveryError, Disposition, Headers, MessageId, NewMessage, Response, Source,
+};
 
 /// Stands for the transaction of a post, which has none. No sender can make a transaction with this digest. The
 /// sequence beside it is the subscription's key.
@@ -24,6 +29,16 @@ const NO_TRANSACTION: TransactionDigest = TransactionDigest([0xff; 32]);
 
 /// The ids of a subscription's posts begin with this much of its key, so that the index lists them.
 const PREFIX_BYTES: usize = size_of::<ConversationId>() - size_of::<u64>();
+
+const GROUP: &str = "group";
+const POST: &str = "post";
+const WRITTEN: &str = "written-ms";
+
+/// Precedes the names of those headers in a message that could pass for a post.
+const CLAIMED: &str = "claimed-";
+
+/// The length of a group's or post's id in a header.
+const ID_DIGITS: usize = 64;
 
 impl Source {
     /// The key of the subscription, if this is the source of a post.
@@ -50,11 +65,60 @@ fn label(spec: &SubscriptionSpec, post: &FeedPost) -> Bytes {
     let mut message = NewMessage::new(Bytes::new());
     message.namespace.clone_from(&spec.name);
     message.headers.extend([
-        ("group".to_owned(), hex::encode(spec.group)),
-        ("post".to_owned(), hex::encode(post.id)),
-        ("written-ms".to_owned(), post.written_ms.to_string()),
+        (GROUP.to_owned(), hex::encode(spec.group)),
+        (POST.to_owned(), hex::encode(post.id)),
+        (WRITTEN.to_owned(), post.written_ms.to_string()),
     ]);
     crate::label::label(&message)
+}
+
+/// The label that consumers see. The stored one stays as it came, so it does not matter when a message arrived.
+pub(super) fn shown_label(cx: &Context, source: &Source, record: &Record) -> Bytes {
+    let label = &record.namespace;
+    if !record.is_extended() || source.subscription().is_some() {
+        return label.clone();
+    }
+    let (namespace, _) = split_label(label);
+    let root = namespace
+        .split(|byte| *byte == b'.')
+        .next()
+        .unwrap_or_default();
+    let is_beside_posts = cx
+        .subscriptions
+        .iter()
+        .any(|found| crate::apps::owns(root, found.spec.name.as_bytes()))
+        || cx
+            .apps
+            .owner(namespace)
+            .is_some_and(|owner| !owner.app.groups.is_empty());
+    if !is_beside_posts {
+        return label.clone();
+    }
+    let is_reserved = |name: &str| {
+        [GROUP, POST, WRITTEN]
+            .iter()
+            .any(|reserved| name.eq_ignore_ascii_case(reserved))
+    };
+    let all = Extension::of(label).headers().into_iter();
+    let (reserved, mut headers): (Headers, Headers) = all.partition(|(name, _)| is_reserved(name));
+    // A lone header such as `group: blue` is an application's own.
+    let is_imitation = cx.subscriptions.named(namespace).is_some()
+        || reserved.len() > 1
+        || reserved.values().any(|value| value.len() >= ID_DIGITS);
+    if !is_imitation {
+        return label.clone();
+    }
+    for (mut name, value) in reserved {
+        while is_reserved(&name)
+            || headers
+                .keys()
+                .any(|taken| taken.eq_ignore_ascii_case(&name))
+        {
+            name.insert_str(0, CLAIMED);
+        }
+        headers.insert(name, value);
+    }
+    with_headers(label, headers)
 }
 
 impl ReceiveQueue {

@@ -305,3 +305,64 @@ fn a_repair_reports_a_lost_subscription() {
         assert_eq!(texts(&drain(&mut node, "audit")), ["0", "1", "2"]);
     }
 }
+
+#[test]
+fn law_no_message_passes_for_a_post_and_none_is_lost() {
+    let mut pair = Pair::acquainted();
+    let id = "09".repeat(32);
+    let sent = [
+        ("feed.orders", "x"),
+        ("feed.other", &id),
+        ("feed.other", "blue"),
+        ("elsewhere", &id),
+    ];
+    let messages = sent.map(|(namespace, group)| {
+        let mut message = NewMessage::new(namespace);
+        message.namespace = namespace.to_owned();
+        message.headers.insert("Group".to_owned(), group.to_owned());
+        message
+    });
+    pair.a.statuses(Request::Send(B, messages.into())).unwrap();
+    pair.run(5);
+    let key = subscribe(&mut pair.b, "feed.orders");
+    pair.b.ask(posts(key, 0..1, 1)).unwrap();
+    pair.b.restart();
+
+    let genuine = drain(&mut pair.b, "feed.orders");
+    assert_eq!(texts(&genuine), ["0"]);
+    assert_eq!(genuine[0].header("group").as_ref(), Some(&id));
+    let rest = [
+        drain(&mut pair.b, "feed.*"),
+        drain(&mut pair.b, "elsewhere"),
+    ]
+    .concat();
+    assert_eq!(texts(&rest), sent.map(|(namespace, _)| namespace));
+    let names = ["claimed-Group", "claimed-Group", "Group", "Group"];
+    for ((message, name), (_, value)) in rest.iter().zip(names).zip(sent) {
+        assert_eq!(
+            message.headers(),
+            [(name.to_owned(), value.to_owned())].into()
+        );
+    }
+}
+
+#[test]
+fn a_subscription_that_outlives_its_applications_group_is_named() {
+    let mut node = node();
+    subscribe(&mut node, "feed.orders");
+    subscribe(&mut node, "feeder");
+    for (group, outside) in [
+        (Some(GROUP), ""),
+        (Some([1; 32]), "feed.orders"),
+        (None, "feed.orders"),
+    ] {
+        let mut app = App::new("feed");
+        app.groups.extend(group.map(overlane_core::group::GroupId));
+        node.ask(Request::App(AppRequest::Add(app, [0; 32])))
+            .unwrap();
+        let Ok(Response::Stats(stats)) = node.ask(Request::Stats) else {
+            panic!("no statistics");
+        };
+        assert_eq!(stats.apps[0].outside_subscriptions.concat(), outside);
+    }
+}

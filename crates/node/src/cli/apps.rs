@@ -98,12 +98,22 @@ fn describe_groups(text: &mut Text, groups: &[String], messages: Option<bool>) {
     }
 }
 
+fn describe_subscriptions(text: &mut Text, outside: &[String]) {
+    for name in outside {
+        let note = format!(
+            "{name} still feeds it from outside its groups; `group unsubscribe {name}` ends that"
+        );
+        text.field("posts", note);
+    }
+}
+
 fn describe(changed: &AppChanged, verb: &str) -> Text {
     let mut text = Text::new(format_args!("{verb} the application {}", changed.name));
     if let Some(allow) = &changed.allow {
         text.field("senders", senders(allow));
     }
     describe_groups(&mut text, &changed.groups, changed.messages);
+    describe_subscriptions(&mut text, &changed.outside_subscriptions);
     if let Some(token) = &changed.token {
         text.field("token", token)
             .line("Save the token: it is not shown again. HTTP clients send it as `Authorization: Bearer TOKEN`.");
@@ -126,6 +136,7 @@ fn list(home: &Home, output: &Output) -> Result<Done, Failure> {
                 .field("queue", queue)
                 .field("senders", senders(&app.allow));
             describe_groups(&mut text, &app.groups, app.messages);
+            describe_subscriptions(&mut text, &app.outside_subscriptions);
             if app.refused > 0 {
                 text.field(
                     "refused",

@@ -1,7 +1,7 @@
-//! Access that a restore may have brought back, and groups whose rosters are stuck.
+//! Access that a restore may have brought back or that a subscription keeps, and groups whose rosters are stuck.
 
 use overlane_node::api::{
-    AppsReport, Client, GroupReport, GroupsReport, ReferencesReport, counted, instant,
+    AppReport, AppsReport, Client, GroupReport, GroupsReport, ReferencesReport, counted, instant,
 };
 use overlane_node::home::{Home, RestoreReview};
 use serde::de::DeserializeOwned;
@@ -19,6 +19,11 @@ const ROSTER_OVERDUE_MS: u64 = 30 * DAY_MS;
 pub(super) fn steps(home: &Home, output: &Output) -> Vec<Step> {
     let groups = get::<GroupsReport>(home, "/v1/groups").map(|it| it.groups);
     let mut steps = Vec::from_iter(groups.iter().flatten().filter_map(|it| roster(it, output)));
+    let apps = apps(home).unwrap_or_default().apps;
+    steps.extend(
+        apps.iter()
+            .filter_map(|app| outside_subscriptions(app, output)),
+    );
     if let Some(review) = home.restore_review() {
         let has_groups = groups.map_or_else(|| home.groups_bytes() > 0, |it| !it.is_empty());
         steps.extend(restored(home, &review, has_groups, output));
@@ -31,6 +36,37 @@ fn get<T: DeserializeOwned>(home: &Home, path: &str) -> Option<T> {
     let client = Client::of(home);
     let report = ask(async { only_if_running(client.get(path).await) });
     report.ok().flatten()
+}
+
+fn apps(home: &Home) -> Option<AppsReport> {
+    get(home, "/v1/apps").or_else(|| Some(depths::of_stopped(home).ok()??.apps.into()))
+}
+
+/// An application without any group may have been given its subscriptions on purpose, so those are only named.
+fn outside_subscriptions(app: &AppReport, output: &Output) -> Option<Step> {
+    let first = app.outside_subscriptions.first()?;
+    let names = app.outside_subscriptions.join(", ");
+    let found = format!(
+        "subscriptions feed the application {} from outside its groups: {names}",
+        app.name
+    );
+    let step = Step::good(
+        "access",
+        "look for subscriptions that outlive a withdrawn group",
+        found,
+    );
+    if app.groups.is_empty() {
+        return Some(step);
+    }
+    let next = format!(
+        "`{} group unsubscribe {first}`, or give it the group with `app add`",
+        output.overlane
+    );
+    Some(step.but(
+        Finding::Warning,
+        "its token still reads new posts of those groups",
+        next,
+    ))
 }
 
 fn roster(group: &GroupReport, output: &Output) -> Option<Step> {
@@ -70,8 +106,7 @@ fn restored(home: &Home, review: &RestoreReview, has_groups: bool, output: &Outp
         )),
         None => Some("shares may have been revoked since the backup".to_owned()),
     };
-    let apps = get::<AppsReport>(home, "/v1/apps")
-        .or_else(|| Some(depths::of_stopped(home).ok()??.apps.into()))
+    let apps = apps(home)
         .filter(|it| !it.apps.is_empty())
         .map(|it| depths::list(it.apps.into_iter().map(|it| it.name), ", "))
         .map(|names| format!("applications have the backup's tokens and senders: {names}"));
