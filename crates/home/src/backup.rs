@@ -493,8 +493,7 @@ pub fn restore(
     if taken_ms > now_ms.saturating_add(CLOCK_SKEW_MS) {
         return Err(BackupError::ClockBehind { taken_ms, now_ms });
     }
-    files::private_dir(home.dir())?;
-    let _lock = home.lock()?;
+    let _lock = home.create_and_lock()?;
     let names = COPIED.iter().map(|name| home.dir().join(name));
     for there in names {
         if files::exists(&there)? {

@@ -235,8 +235,7 @@ impl HomeDir {
         config: &Config,
         write_key: impl FnOnce() -> Result<(), HomeError>,
     ) -> Result<(), HomeError> {
-        files::private_dir(&self.dir)?;
-        let _lock = self.lock()?;
+        let _lock = self.create_and_lock()?;
         if self.is_initialised()? {
             return Err(HomeError::AlreadyInitialised {
                 path: self.dir.clone(),

@@ -15,6 +15,7 @@ mod dir;
 mod encryption;
 mod error;
 pub mod files;
+mod gitignore;
 pub mod input;
 mod key;
 mod lock;

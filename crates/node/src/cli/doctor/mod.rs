@@ -9,6 +9,7 @@ mod consumers;
 mod delivery;
 mod embedded;
 mod fleet;
+mod git;
 mod groups;
 mod leaf;
 mod mail;
@@ -258,6 +259,7 @@ fn whole(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
     }
     steps.extend(fleet::steps(home, output));
     steps.extend(access::steps(home, output));
+    steps.extend(git::step(home));
     Ok(steps)
 }
 
