@@ -282,6 +282,35 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn golden_run_of_the_specification() {
+        let page = include_str!("../../../../docs/internals/protocol-transactions.md");
+        let page = String::from_iter(page.split_whitespace());
+        let (signer, statements) = (signer(1), [[0; 32], [1; 32], [2; 32]]);
+        let branches = statements.iter().map(Branch::single).collect();
+        let share = RunSignature::sign(branches, &signer).nth(1).unwrap();
+        assert!(share.verifies(&Strict, signer.delegation(), &statements[1]));
+        let (leaves, root) = (
+            statements.each_ref().map(leaf),
+            share.path.root(&statements[1]),
+        );
+        for (label, bytes) in [
+            ("leaf0", &leaves[0][..]),
+            ("leaf1", &leaves[1]),
+            ("leaf2", &leaves[2]),
+            ("innernode", &node(leaves[1], leaves[2])),
+            ("root", &root),
+            ("signedhash", &transcript(ROOT_DOMAIN, &root)),
+            ("shareof1", &crate::wire::cbor::to_vec(&share)),
+        ] {
+            let digits = String::from_iter(bytes.iter().map(|byte| format!("{byte:02x}")));
+            assert!(
+                page.contains(&format!("{label}{digits}")),
+                "{label} {digits}"
+            );
+        }
+    }
+
+    #[test]
     fn law_leaves_nodes_roots_and_single_signatures_have_separate_domains() {
         let signer = signer(1);
         let delegation = signer.delegation();
