@@ -10,6 +10,7 @@ use utoipa::openapi::schema::{
 use utoipa::openapi::{OpenApi as Document, Ref, RefOr};
 
 use super::contact_names::FIELDS as DID_FIELDS;
+use super::groups::{GroupsReport, InviteGroupRequest};
 use super::json::{SUFFIX, WIDE_FIELDS};
 use super::types::{EventLine, Refusal, UploadLine, UploadRequest};
 
@@ -24,7 +25,8 @@ use super::types::{EventLine, Refusal, UploadLine, UploadRequest};
              directory.",
         license(name = "MIT OR Apache-2.0")
     ),
-    components(schemas(Refusal, EventLine, UploadRequest, UploadLine)),
+    // No route names the last two, but programs with a client generated from release 0.4.0 do.
+    components(schemas(Refusal, EventLine, UploadRequest, UploadLine, GroupsReport, InviteGroupRequest)),
     modifiers(&Bearer),
     security(("token" = []))
 )]
