@@ -33,10 +33,24 @@ pub(in crate::cli) fn serve(home: &Home, mut args: Run, output: &Output) -> Resu
         ));
         args.name = args.name.and(Some(short));
     }
+    // Looked at first, because the secret may appear just after the attempt to read it.
+    let lacked_secret = lacks_secret(home, &args);
     let ended = prepare(home, &args, output).and_then(|()| run::run(home, args, output));
     ended.map_err(|failure| match failure.code() {
         "node/listen" => transient(&failure),
+        "cli/read" if lacked_secret => transient(&failure),
         _ => failure,
+    })
+}
+
+/// Whether the configuration names a passphrase file or key file that does not exist.
+fn lacks_secret(home: &Home, args: &Run) -> bool {
+    home.settings(&args.sources()).is_ok_and(|settings| {
+        let key = &settings.config.key;
+        key.passphrase_file
+            .iter()
+            .chain(&key.file)
+            .any(|path| !path.exists())
     })
 }
 
@@ -76,19 +90,7 @@ fn prepare(home: &Home, args: &Run, output: &Output) -> Result<(), Failure> {
 
 fn create(home: &Home, config: &Config) -> Result<(), Failure> {
     identity::refuse_orphaned_stores(home)?;
-    let is_missing = config
-        .key
-        .passphrase_file
-        .iter()
-        .chain(&config.key.file)
-        .any(|path| !path.exists());
-    let key_lock = identity::configured_lock(config).map_err(|failure| {
-        if is_missing {
-            transient(&failure)
-        } else {
-            failure
-        }
-    })?;
+    let key_lock = identity::configured_lock(config)?;
     Ok(home.init(&identity::new_account()?, &Config::default(), &key_lock)?)
 }
 

@@ -280,3 +280,23 @@ fn cli_a_name_returns_to_its_certified_holder_and_revoke_ends_an_adoption() {
     returns(&late);
     assert_eq!(new.entry_of("members", &late)["tags"], json!([]));
 }
+
+#[test]
+fn cli_a_missing_secret_has_a_supervisor_try_again_at_every_boot() {
+    let place = Place::new();
+    let secret = place.dir.path().join("secret");
+    let exit_code = |args: [&str; 2]| {
+        let output = place
+            .command(args)
+            .env("OVERLANE_KEY_FILE", &secret)
+            .output();
+        output.expect("the program").status.code()
+    };
+    assert_eq!(exit_code(["run", "--enrol"]), Some(5));
+    fs::write(&secret, Vec::from_iter(0..32)).expect("written");
+    fs::set_permissions(&secret, std::os::unix::fs::PermissionsExt::from_mode(0o600))
+        .expect("private");
+    assert_eq!(exit_code(["init", "--if-missing"]), Some(0));
+    fs::remove_file(&secret).expect("removed");
+    assert_eq!(exit_code(["run", "--enrol"]), Some(5));
+}
