@@ -67,8 +67,9 @@
 //!
 //! # Stop
 //!
-//! A node runs until [`Node::shutdown`], or until its last clone is dropped; workers and other handles do not keep it
-//! alive. `shutdown` lets running handlers finish, for [5 seconds](NodeBuilder::shutdown_grace) by default; one that
+//! A node runs until [`Node::shutdown`], or until its last clone is dropped. Workers and receivers do not keep it
+//! alive, but the handles of groups, subscriptions, members and applications each hold a clone.
+//! `shutdown` lets running handlers finish, for [5 seconds](NodeBuilder::shutdown_grace) by default; one that
 //! takes longer runs again after a restart. For long jobs, await [`Worker::run_until`](delivery::Worker::run_until)
 //! with the stop signal before `shutdown`: it waits for every running handler.
 //!
