@@ -454,7 +454,7 @@ pub(crate) fn random() -> Result<i64, StoreError> {
 }
 
 fn process_name() -> String {
-    let host = std::fs::read_to_string("/proc/sys/kernel/hostname");
+    let host = whoami::hostname();
     let pid = std::process::id();
     host.map_or_else(
         |_| format!("process {pid}"),
