@@ -28,7 +28,8 @@ const VERSION: u64 = 1;
 /// A transaction with a larger body gets a page of its own.
 const BODY_MAX_BYTES: usize = 4 << 10;
 
-/// A page ends once its transactions cost this much. That is about a hundred small ones.
+/// A page ends once its transactions cost this much. That is about a hundred small ones. Keep a page below
+/// 128 KiB, so that a repair can correct a flipped bit in it.
 const PAGE_BYTES: u64 = 112 << 10;
 
 /// The most shared pages, which bounds the index in memory. In a longer backlog each transaction gets its own page.

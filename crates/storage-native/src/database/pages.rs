@@ -28,8 +28,9 @@ const PAGE_MAX_BYTES: u64 = 64 << 20;
 /// No tree that fits a disk is deeper.
 const DEPTH_MAX: usize = 32;
 
-/// Bytes hashed in the search for flipped bits, at most. This takes about ten seconds.
-pub(crate) const CORRECTION_MAX_BYTES: u64 = 64 << 30;
+/// Bytes hashed in fruitless searches for flipped bits, at most. This takes about half a minute. A page of N bytes
+/// needs 8 N², so the largest has about 146 KB, which covers the receive queue's shared pages.
+pub(crate) const CORRECTION_MAX_BYTES: u64 = 160 << 30;
 
 /// A range of keys whose rows did not read.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -225,7 +226,7 @@ impl Walker<'_> {
 }
 
 /// Makes `bytes` valid by flipping one bit of the first `suspect` bytes, if that is possible within
-/// the budget of bytes to hash.
+/// the budget of bytes to hash. Only a failure is charged, so that a correction never prevents the next.
 pub(crate) fn correct(
     bytes: &mut [u8],
     suspect: usize,
@@ -239,17 +240,18 @@ pub(crate) fn correct(
     };
     let bits = suspect.min(bytes.len()) * 8;
     // One huge page must not use up the budget of all others.
-    if bits as u64 * suspect as u64 > *budget_bytes {
+    let cost_bytes = bits as u64 * suspect as u64;
+    if cost_bytes > *budget_bytes {
         return false;
     }
     for bit in 0..bits {
-        *budget_bytes -= suspect as u64;
         flip(bytes, bit);
         if is_valid(bytes) {
             return true;
         }
         flip(bytes, bit);
     }
+    *budget_bytes -= cost_bytes;
     false
 }
 
@@ -313,4 +315,24 @@ fn branch(page: &[u8]) -> Option<Vec<Child<'_>>> {
         Some((Link(number, checksum), keys.get(index).copied()))
     };
     (0..children).map(child).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_full_shared_page_is_corrected_and_fruitless_searches_end() {
+        let (mut page, mut budget_bytes) = (vec![0; 128 << 10], CORRECTION_MAX_BYTES);
+        let length = page.len();
+        for (last, is_corrected) in [(0x80, true), (0x01, true), (0x03, false), (0x01, false)] {
+            page[length - 1] = last;
+            assert_eq!(
+                correct(&mut page, length, &mut budget_bytes, |page| page
+                    [length - 1]
+                    == 0),
+                is_corrected
+            );
+        }
+    }
 }
