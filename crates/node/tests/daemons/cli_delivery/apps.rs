@@ -262,7 +262,13 @@ fn a_token_that_is_limited_to_a_group_reaches_nothing_else() {
     // A new declaration takes effect at once, and ends a stream of the former group.
     let mut stream = BufReader::new(feed.open("POST /v1/groups/follow", own)).lines();
     assert!(stream.any(|line| line.is_ok_and(|line| line.contains("\"hi\""))));
-    out(&place, "app add feed --group board --messages");
+    assert!(out(&place, "app add feed --group board --messages").contains("feed.all"));
+    assert!(
+        place
+            .overlane(["doctor"])
+            .out
+            .contains("group unsubscribe feed.all")
+    );
     assert_eq!(feed.ask("POST /v1/groups/read", own).0, 403);
     feed.ok("POST /v1/groups/read", other);
     feed.ok("POST /v1/messages?to=self", "hi");
