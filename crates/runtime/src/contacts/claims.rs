@@ -188,14 +188,13 @@ impl ContactList {
         self.tag(holder.into(), &tags)
     }
 
-    /// The name of another account that a guest without a name or an entry offers.
+    /// The name that a guest without a name or an entry offers. Its holder may return only later.
     fn new_contest<'g>(&self, guest: &'g Guest) -> Option<&'g str> {
         let name = guest
             .entitlement
             .ticket
             .and(guest.offered_name.as_deref())?;
-        let is_new = self.named(name)? != guest.did
-            && self.given_name(guest.did).is_none()
+        let is_new = self.given_name(guest.did).is_none()
             && !self.claims.contains_key(&guest.did.to_string());
         is_new.then_some(name)
     }

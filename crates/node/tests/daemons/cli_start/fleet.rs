@@ -179,8 +179,6 @@ fn cli_a_refused_device_is_listed_and_not_called_offline() {
     eventually(|| second.run("send ben reading")["problem"] == "leaf/full");
     eventually(|| collector.run("send second command")["problem"] == "leaf/full");
     first.run("stop");
-    second.run("stop");
-    second.run("start");
     eventually(|| collector.entry_of("refused", &second).is_null());
 }
 
