@@ -16,7 +16,7 @@ const ENTRIES: &str = "account.key account.new api.new api.token backup.tmp conf
     contacts.json daily.keys daily.new damaged dashboard.html delegated.key delegated.new enrolled from-0.2.0.marker \
     groups inbox last-port last-seen.json membership migrated-[0-9]*[0-9] migration neighbours on-demand overlane.lock \
     overlane.log overlane.log.1 overlane.sock overrides.json program.lock queues references repair.tmp replay \
-    replay.marker restore-review.json share-indexes shares";
+    restore-review.json share-indexes shares groups.marker inbox.marker queues.marker references.marker replay.marker";
 
 impl HomeDir {
     /// Creates the directory for a new account, and locks it.
