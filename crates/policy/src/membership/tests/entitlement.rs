@@ -224,7 +224,7 @@ fn without_a_certificate_the_date_of_the_admission_must_point_to_a_closed_ticket
         .state
         .extend(expired.id(), NOW_MS, None, NOW_MS - 1)
         .unwrap();
-    let early = owner.admit(2);
+    let early = owner.admit(5);
     let mut restored = owner.clone();
     restored.state.close_invitations();
     let mut device = Party::invited(3, &fleet);
