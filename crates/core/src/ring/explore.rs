@@ -519,3 +519,9 @@ fn the_checker_detects_broken_rings() {
     let far = Distance::between(did(10), did(160));
     assert!(far > Distance::between(did(10), did(60)));
 }
+
+#[test]
+fn law_ring_invariants_hold_within_three_actions() {
+    let states = explore(World::ideal(&[10, 60, 110, 160], &[85], 1, 0), 3, 97).unwrap();
+    assert!(states > 50, "{states} states");
+}

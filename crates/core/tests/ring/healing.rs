@@ -75,7 +75,16 @@ fn law_all_join_at_once_by_one_node() {
 
 #[test]
 fn law_a_ring_heals_after_churn_under_loss() {
-    for seed in 1..=20 {
+    check_churn(1..=20);
+}
+
+#[test]
+fn law_a_ring_heals_after_one_churn() {
+    check_churn(1..=1);
+}
+
+fn check_churn(seeds: std::ops::RangeInclusive<u64>) {
+    for seed in seeds {
         let (mut world, dids) = ring_of(20, seed);
         settled(&mut world, 2 * MINUTE_MS, &format!("seed {seed}"));
         world.loses_one_in = 20;

@@ -114,3 +114,12 @@ fn every_small_history_without_a_card_delivers_once_and_in_order() {
     check_all(Start::Stranger, &[Step::Mailed, Step::Unsent]);
     check_all(Start::StrangerWithHeaders, &[Step::Mailed]);
 }
+
+#[test]
+fn every_history_of_single_steps_delivers_once_and_in_order() {
+    for lost in STEPS {
+        for new in STEPS {
+            check(Start::Card, &[Step::Live], &[lost], &[new]);
+        }
+    }
+}

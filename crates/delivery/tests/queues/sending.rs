@@ -18,7 +18,16 @@ fn body(random: &mut Seeded) -> Bytes {
 
 #[test]
 fn prop_messages_arrive_once_and_in_order_under_every_fault() {
-    for seed in 0..60 {
+    check_faults(0..60);
+}
+
+#[test]
+fn prop_messages_arrive_once_and_in_order_at_each_fault_rate() {
+    check_faults(0..3);
+}
+
+fn check_faults(seeds: std::ops::Range<u64>) {
+    for seed in seeds {
         let (mut pair, mut random) = (Pair::strangers(), Seeded::new(seed));
         (pair.random, pair.faults) = (Seeded::new(seed + 1_000), seed % 3 * 12);
         pair.b.limits.queue_bytes = [1 << 30, 300_000][seed as usize % 2];

@@ -382,3 +382,15 @@ fn prop_pushes_in_order_bring_exactly_the_missing_items() {
         assert!(pushed == missing, "seed {seed}, {shape:?}");
     }
 }
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 48, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+    #[test]
+    fn prop_two_small_sets_end_equal(shape in shapes(), size in 0_usize..=200, seed in any::<u64>()) {
+        let (mut client, mut relay) = pair(shape, size, size / 3, seed);
+        let (report, _) = run(&mut client, &mut relay, Limits::default().message_bytes(4_096));
+        prop_assert_eq!(&report.end, &Some(End::Settled));
+        prop_assert!(equal(shape, &mut client, &mut relay));
+    }
+}

@@ -31,3 +31,11 @@ fn law_a_hostile_peer_ends_its_own_epoch_and_nothing_else() {
     assert!(found.broken.is_none(), "{:#?}", found.broken);
     assert!(found.states > 1_000, "{} states", found.states);
 }
+
+#[test]
+fn law_no_short_interleaving_of_honest_nodes_breaks_an_invariant() {
+    for case in honest(Size { owner: 2, other: 2 }) {
+        let found = (case.run)(&[], 300);
+        assert!(found.broken.is_none(), "{}: {:#?}", case.name, found.broken);
+    }
+}

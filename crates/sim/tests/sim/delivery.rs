@@ -319,3 +319,15 @@ fn sim_a_ring_that_drops_its_successors_is_caught_under_every_fault() {
         .unwrap()
     });
 }
+
+#[test]
+fn the_invariants_hold_for_three_nodes_and_a_minute_of_faults() {
+    let small = SimConfig {
+        nodes: 3,
+        minutes: 1,
+        ..config(1)
+    };
+    let (report, counts) = sim(small, None).run_with_delivery_counts(|_| ());
+    crate::assert_kept(&report);
+    assert!(counts.ended.contains_key("delivered"), "{counts:?}");
+}

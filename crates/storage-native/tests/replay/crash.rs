@@ -55,3 +55,14 @@ fn crash_journal_every_prefix_subset_and_tear_shows_the_model() {
 fn crash_journal_with_snapshots_matches_the_model() {
     enumerate(&JournalSubject::COMPACTED, 30_000);
 }
+
+#[test]
+fn crash_every_store_shows_the_model_in_the_shortest_scenarios() {
+    let shortest: Vec<_> = scenarios().into_iter().take(2).collect();
+    let subjects: [&dyn Subject; 2] = [&FilesSubject, &JournalSubject::SHORT];
+    for subject in subjects {
+        let mut enumeration = Enumeration::new(subject, PLAN);
+        enumeration.run(&shortest).unwrap();
+        assert!(enumeration.report.distinct > 20, "{}", subject.name());
+    }
+}

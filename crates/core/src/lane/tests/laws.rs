@@ -138,6 +138,11 @@ fn law_order_nothing_lost_nothing_repeated_and_progress() {
 }
 
 #[test]
+fn law_order_and_progress_hold_for_one_seed() {
+    traffic(1, HONEST).unwrap();
+}
+
+#[test]
 fn several_channels_a_class_taken_in_turn_are_caught() {
     let overtakes = true;
     let law = caught(|seed| traffic_over(seed, HONEST, overtakes));

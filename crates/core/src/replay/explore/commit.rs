@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::item::{Item, stream};
-use super::{World, check, hash};
+use super::{World, check, explore, hash};
 use crate::ids::{Class, StreamKey, TransactionDigest};
 use crate::replay::clock::Now;
 use crate::replay::engine::{BatchId, Engine, EngineConfig};
@@ -372,4 +372,15 @@ fn law_lease_holds_in_every_state_of_a_small_world() {
         Mutant::UndoesTheBatchInFlightAlone,
     ];
     check("leases", world, 6, &broken);
+}
+
+#[test]
+fn law_admissions_and_leases_hold_within_four_actions() {
+    const OFFERS: &[Action] = &[
+        Action::Offer(1, 40, 1),
+        Action::Offer(1, 40, 2),
+        Action::Reserve(1, 64),
+    ];
+    let explored = explore(Commit::new(OFFERS, 2), 4).unwrap();
+    assert!(explored.states > 50, "{} states", explored.states);
 }
