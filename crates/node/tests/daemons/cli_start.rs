@@ -6,7 +6,6 @@ mod operations;
 use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use overlane_node::contacts::named_ticket;
@@ -81,8 +80,7 @@ fn cli_start_gives_a_first_message_in_four_commands() {
 
     // As after a power cut, and with the same ticket.
     let pid = ann.run("start")["pid"].to_string();
-    let killed = Command::new("kill").args(["-KILL", &pid]).status();
-    assert!(killed.expect("kill").success());
+    crate::support::kill("-KILL", &pid);
     let again = ann.join(&ticket).json();
     assert_eq!(again["was_running"], false, "{again}");
     assert_eq!(again["joined"]["linked"], true, "{again}");

@@ -157,8 +157,7 @@ impl Running {
     /// Sends a signal, as `kill` takes it.
     pub(crate) fn signal(&self, signal: &str) {
         let pid = self.child.id().to_string();
-        let sent = Command::new("kill").args([signal, &pid]).status();
-        assert!(sent.expect("kill").success());
+        kill(signal, &pid);
         // Its other threads go on answering until one of them has taken the signal.
         let is_running = |stat: String| !stat.contains(") T ") && !stat.contains(") Z ");
         if signal == "-STOP" {
@@ -375,4 +374,11 @@ pub(crate) fn skip(reason: impl std::fmt::Display) {
     let required = std::env::var("CI").is_ok_and(|value| value == "true");
     assert!(!required, "CI must not skip this check: {reason}");
     eprintln!("skipped: {reason}");
+}
+
+/// Signals a process with the shell's `kill`, because a minimal system has no program of that name.
+pub(crate) fn kill(signal: &str, pid: &str) {
+    let line = format!("kill {signal} {pid}");
+    let sent = Command::new("sh").args(["-c", &line]).status();
+    assert!(sent.expect("a shell").success(), "{line}");
 }

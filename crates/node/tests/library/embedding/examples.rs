@@ -112,8 +112,8 @@ async fn the_web_service_serves_logs_no_warning_and_stops_on_sigterm() -> Result
     let pid = Client::of(&home).process_id().await?.context("a process")?;
     assert_eq!(u32::try_from(pid)?, service.0.id());
     assert!(
-        Command::new("kill")
-            .arg(pid.to_string())
+        Command::new("sh")
+            .args(["-c", &format!("kill {pid}")])
             .status()?
             .success()
     );
