@@ -1,9 +1,9 @@
 # shellcheck shell=bash
 # What .ci/run and .ci/release share: the cache, timed steps and background lanes.
 
-export CARGO_TERM_COLOR=never CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false CARGO_PROFILE_WEB_DEBUG=false
+export CARGO_TERM_COLOR=never CARGO_INCREMENTAL=0
 # One unit for each crate takes the least CPU time, and a cold build has enough crates for every core.
-export CARGO_PROFILE_DEV_CODEGEN_UNITS=1 CARGO_PROFILE_WEB_CODEGEN_UNITS=1
+export CARGO_PROFILE_WEB_CODEGEN_UNITS=1
 # Many tests wait for disks and timers.
 export NEXTEST_TEST_THREADS=$((2 * $(nproc)))
 

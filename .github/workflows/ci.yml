@@ -61,7 +61,12 @@ jobs:
         with:
           python-version: "3.11"
       - run: rustup toolchain install stable --profile minimal --no-self-update
-      - run: cargo test --locked -p overlane-os -p overlane-core -p overlane-delivery -p overlane-peer
+      - run: >
+          cargo test --locked --profile thorough -p overlane-os -p overlane-core -p overlane-delivery -p overlane-peer
+          --tests -- --include-ignored
+      - run: >
+          cargo test --locked --profile thorough -p overlane-os -p overlane-core -p overlane-delivery -p overlane-peer
+          --doc
       - run: python -m pip install .
         env:
           OVERLANE_WHEEL_PROFILE: dev

@@ -398,6 +398,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn a_sealed_key_opens_under_its_own_lock_alone() {
         for lock in locks() {
             let file = seal(&account(), &lock).expect("sealed");

@@ -243,6 +243,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn every_limit_is_reached() {
         let of = |paths: Vec<String>| parsed(&paths.iter().map(String::as_str).collect::<Vec<_>>());
         let nested = |name: &str, depth| of((1..=depth).map(|it| name.repeat(it)).collect());

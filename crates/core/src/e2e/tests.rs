@@ -433,6 +433,7 @@ fn law_strangers_are_evicted_before_active_peers() {
 
 proptest! {
     #[test]
+    #[ignore = "slow"]
     fn prop_arbitrary_session_frames_are_refused(
         bytes in proptest::collection::vec(any::<u8>(), 0..200),
         at in 0_usize..400,

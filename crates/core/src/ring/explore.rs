@@ -469,6 +469,7 @@ fn check(name: &str, world: impl Fn() -> World, depth: usize, broken: &[Mutant])
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_ring_invariants_hold_with_a_join_and_a_failure() {
     let world = || World::ideal(&[10, 60, 110, 160], &[85], 1, 0);
     let broken = [
@@ -482,6 +483,7 @@ fn law_ring_invariants_hold_with_a_join_and_a_failure() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_ring_invariants_hold_with_two_joins() {
     let world = || World::ideal(&[10, 60, 110], &[75, 90], 0, 0);
     check(
@@ -493,6 +495,7 @@ fn law_ring_invariants_hold_with_two_joins() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_ring_invariants_hold_with_a_leave() {
     let world = || World::ideal(&[10, 60, 110, 160], &[200], 0, 1);
     check(

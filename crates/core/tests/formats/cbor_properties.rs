@@ -90,6 +90,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn prop_every_truncation_is_refused(value in value()) {
         let bytes = to_vec(&value);
         for length in 0..bytes.len() {
@@ -112,6 +113,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn prop_a_map_has_one_order(entries in proptest::collection::vec((value(), value()), 0..6)) {
         let mut reversed = entries.clone();
         reversed.reverse();

@@ -62,6 +62,7 @@ fn payload(signer: &Signer, body: &[u8]) -> (Payload, Vec<u8>) {
 const HEADS_BYTES: usize = 4;
 
 #[test]
+#[ignore = "slow"]
 fn law_measured_every_chunk_but_the_last_fills_its_frame() {
     let accounts = [
         Account::ed25519(Zeroizing::new([1; 32])).unwrap(),

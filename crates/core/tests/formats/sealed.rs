@@ -127,6 +127,7 @@ fn law_a_sealed_message_opens_for_its_destination_alone() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_any_changed_byte_of_a_sealed_message_is_refused() {
     let body = sealed(1, 2, b"x");
     let two = SealingSecret::of_account(&account(2)).unwrap();
@@ -149,6 +150,7 @@ fn law_any_changed_byte_of_a_sealed_message_is_refused() {
 
 /// A sender counts a message's bytes before it is sealed; and what is carried in chunks is sealed whole.
 #[test]
+#[ignore = "slow"]
 fn law_sealed_size_is_predictable() {
     let two = SealingSecret::of_account(&account(2)).unwrap();
     let namespace = Namespace::new("chat").unwrap();

@@ -271,6 +271,7 @@ fn nth(n: usize, life: Life) -> Verified<Offer> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_a_full_guard_refuses_until_an_offer_is_over() {
     let mut guard = OfferGuard::new();
     for n in 0..OFFER_GUARD_MAX {
@@ -292,6 +293,7 @@ fn law_a_full_guard_refuses_until_an_offer_is_over() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_one_source_cannot_fill_the_offer_guard() {
     let mut guard = OfferGuard::new();
     let (greedy, honest) = (Source::V4([192, 0, 2, 1]), Source::V4([192, 0, 2, 2]));

@@ -618,6 +618,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 512, ..ProptestConfig::default() })]
 
     #[test]
+    #[ignore = "slow"]
     fn law_any_changed_byte_of_a_payload_is_refused(
         relayed in any::<bool>(), at in any::<prop::sample::Index>(), with in 1..=255_u8,
     ) {
@@ -642,6 +643,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn prop_messages_round_trip(
         name in "\\PC{0,16}", body in proptest::collection::vec(any::<u8>(), 0..600),
     ) {
@@ -733,6 +735,7 @@ fn law_false_fork_evidence_is_refused() {
 
 proptest! {
     #[test]
+    #[ignore = "slow"]
     fn law_any_changed_byte_of_fork_evidence_is_refused(
         at in any::<prop::sample::Index>(), with in 1..=255_u8,
     ) {
@@ -749,6 +752,7 @@ proptest! {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_a_batch_gives_each_payload_the_result_of_a_single_check() {
     let frame = |origin: u8, carrier: u8| {
         let transaction = Transaction::sign(&draft(Message::Control(b"x")), &signer(origin));

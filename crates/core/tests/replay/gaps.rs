@@ -94,6 +94,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
+    #[ignore = "slow"]
     fn law_gaps_agree_with_a_model_that_forgets_nothing(
         offers in prop::collection::vec((0..900u64, prop::bool::weighted(0.8)), 1..700),
     ) {

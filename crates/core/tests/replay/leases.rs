@@ -116,6 +116,7 @@ impl Sender {
 }
 
 #[test]
+#[ignore = "slow"]
 pub(crate) fn law_lease_no_sequence_is_reused_at_any_crash_point() {
     let mut points = 0u64;
     let scripts = ALPHABET.len().pow(LENGTH);
@@ -205,6 +206,7 @@ fn law_lease_a_cleared_stream_starts_above_all_it_signed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_sender_table_is_bounded_and_no_stream_is_evicted() {
     let mut node = Node::new();
     for to in 0..STREAM_CAPACITY as u64 {

@@ -297,6 +297,7 @@ impl Run {
 
 proptest! {
     #[test]
+    #[ignore = "slow"]
     fn law_fail_closed_undo_is_exact_and_law_latency_two_batches(
         steps in prop::collection::vec(step(), 1..150),
     ) {

@@ -190,6 +190,7 @@ fn the_fork_log_is_bounded_and_evicts_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn headers_of_the_last_admitted_are_held() {
     let mut here = crate::support::Node::new();
     let stream = crate::support::stream(1);

@@ -71,6 +71,7 @@ proptest! {
     /// An attacker with `k` changing connections and any number of origins, and honest peers that
     /// stay within their floors.
     #[test]
+    #[ignore = "slow"]
     fn law_slots_a_party_is_refused_on_its_own_slots_only(
         party in 1..8usize,
         others in 1..24usize,
@@ -133,6 +134,7 @@ proptest! {
 }
 
 #[test]
+#[ignore = "slow"]
 pub(crate) fn law_slots_every_share_is_filled_and_none_spills() {
     let mut crowd = Crowd::new();
     let slots: Vec<_> = (0..SLOTS).map(|_| crowd.connect()).collect();
@@ -204,6 +206,7 @@ pub(crate) fn law_slots_every_share_is_filled_and_none_spills() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_slots_leaves_and_ring_links_take_nothing_from_each_other() {
     let mut crowd = Crowd::new();
     crowd.node.engine.limit_streams(2 * SLOT_FLOOR);

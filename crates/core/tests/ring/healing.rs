@@ -43,6 +43,7 @@ fn all_reach_all(world: &World) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_rings_of_any_small_size_settle_and_all_reach_all() {
     for seed in 1..=40 {
         let nodes = 1 + (seed as usize) % 12;
@@ -59,6 +60,7 @@ fn law_rings_of_any_small_size_settle_and_all_reach_all() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_all_join_at_once_by_one_node() {
     for seed in 1..=10 {
         let mut world = World::new(seed);
@@ -74,6 +76,7 @@ fn law_all_join_at_once_by_one_node() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_a_ring_heals_after_churn_under_loss() {
     check_churn(1..=20);
 }
@@ -104,6 +107,7 @@ fn check_churn(seeds: std::ops::RangeInclusive<u64>) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_two_rings_that_meet_become_one() {
     for seed in 1..=10 {
         let mut world = World::new(seed);

@@ -385,6 +385,7 @@ fn a_restored_sender_keeps_its_applications_and_their_order() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_declarations_that_change_lose_and_reorder_nothing() {
     const NAMES: [&str; 3] = ["a", "a.x", "b"];
     const NAMESPACES: [&str; 5] = ["a", "a.x", "a.x.y", "b", "text"];

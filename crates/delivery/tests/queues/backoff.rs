@@ -120,6 +120,7 @@ fn a_consumer_holds_no_more_than_it_asked_for() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn many_held_lanes_all_resume_in_order() {
     let names: Vec<_> = (0..1_100).map(|it| it.to_string()).collect();
     let of = |body| names.iter().map(move |name| (A, name.as_str(), body));
@@ -133,6 +134,7 @@ fn many_held_lanes_all_resume_in_order() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn waiting_retries_are_bounded() {
     let mut node = Node::new(B, QueueLimits::default());
     for first in (0..RETRIES_MAX as u64 / 2 + 1_024).step_by(1_024) {
@@ -149,6 +151,7 @@ fn waiting_retries_are_bounded() {
 
 /// Compares every lease with a search from the start of the queue.
 #[test]
+#[ignore = "slow"]
 fn law_a_lease_takes_the_oldest_messages_that_no_retry_holds() {
     let lanes = [(A, "x"), (A, "y"), (HOLDER, "x")];
     for seed in 1..=20_u64 {

@@ -270,6 +270,7 @@ fn a_failed_request_does_not_hold_back_the_next() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn calls_and_queued_requests_are_bounded() {
     let mut node = Node::new(A, QueueLimits::default());
     for timeout_ms in [0, REQUEST_TIMEOUT_MAX_MS + 1] {

@@ -42,6 +42,7 @@ fn contents(disk: &Disk) -> (usize, u64, String) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn crash_at_any_point_keeps_everything_that_was_answered() {
     let (disk, mut node) = (Disk::new(), Node::new(B, QueueLimits::default()));
     let mut states = vec![(0, (0, 0, String::new()))];

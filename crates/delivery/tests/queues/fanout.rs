@@ -235,6 +235,7 @@ fn a_message_behind_an_unmailed_body_says_so() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_thousand_strangers_start_in_turns() {
     let mut star = Star::new(1_024);
     let sent = ask(&mut star.hub, to_leaves(1_024, NewMessage::new("hi"))).unwrap();

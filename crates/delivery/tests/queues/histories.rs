@@ -105,11 +105,13 @@ fn check_all(start: Start, first_steps: &[Step]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_small_history_delivers_once_and_in_order() {
     check_all(Start::Card, &STEPS);
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_small_history_without_a_card_delivers_once_and_in_order() {
     check_all(Start::Stranger, &[Step::Mailed, Step::Unsent]);
     check_all(Start::StrangerWithHeaders, &[Step::Mailed]);

@@ -60,6 +60,7 @@ fn law_a_reverted_senders_mail_arrives_once_without_its_sender() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_device_that_never_reads_an_answer_delivers_from_a_read_only_image() {
     let (mut pair, image) = reverted();
     for wake in 0..EPOCHS_MAX {

@@ -283,6 +283,7 @@ fn a_sender_that_resumes_from_a_memory_snapshot_claims_nothing_false() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn thousands_of_starts_keep_one_conversation_and_a_bounded_history() {
     let mut pair = Pair::acquainted();
     let image = pair.a.backup();
@@ -320,6 +321,7 @@ fn boot(pair: &mut Pair, image: &Contents, number: usize) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_a_read_only_image_delivers_at_its_thousandth_start() {
     for mut pair in [Pair::strangers(), Pair::acquainted()] {
         let image = pair.a.backup();
@@ -358,11 +360,13 @@ fn a_sender_waits_once_dormant_conversations_fill_their_budget() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn prop_copies_of_a_home_in_turns_deliver_what_they_report_once() {
     (0..40).for_each(|seed| use_copies_in_turns(seed, false));
 }
 
 #[test]
+#[ignore = "slow"]
 fn prop_copies_of_a_home_deliver_once_by_late_and_repeated_mail() {
     (0..40).for_each(|seed| use_copies_in_turns(seed, true));
 }
@@ -600,6 +604,7 @@ fn assert_copies_agree(pair: &mut Pair, id: MessageId, copies: [Contents; 2], do
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_moved_message_arrives_once_if_its_other_epoch_is_dormant() {
     for turn in 0..2 {
         let mut pair = Pair::acquainted();

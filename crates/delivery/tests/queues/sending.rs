@@ -17,6 +17,7 @@ fn body(random: &mut Seeded) -> Bytes {
 }
 
 #[test]
+#[ignore = "slow"]
 fn prop_messages_arrive_once_and_in_order_under_every_fault() {
     check_faults(0..60);
 }

@@ -114,6 +114,7 @@ fn history(seed: u64, arrive: impl Fn(&mut Node, Range<u64>)) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn prop_shared_pages_behave_as_one_page_for_each_transaction() {
     for seed in 0..30 {
         let apart = history(seed, |node, numbers| {
@@ -157,6 +158,7 @@ fn a_senders_share_survives_a_restart() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_long_backlog_bounds_its_index_and_its_receipts_and_keeps_its_order() {
     let mut node = node();
     for round in 0..2_100 {

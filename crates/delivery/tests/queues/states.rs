@@ -8,6 +8,7 @@ use crate::node::texts;
 use crate::pair::{A, B, DAY_MS, HOLDER, Pair};
 
 #[test]
+#[ignore = "slow"]
 fn prop_a_restored_sender_reports_delivered_only_what_arrived() {
     let (mut unconfirmed, mut delivered) = (0, 0);
     for seed in 0..40 {

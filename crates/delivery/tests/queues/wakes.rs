@@ -24,6 +24,7 @@ fn confirm(node: &mut Node) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_confirmed_downtime_counts_after_any_number_of_starts() {
     for (battery, link_every) in [(true, 1), (true, WAKES), (false, 1), (false, WAKES)] {
         let mut node = Node::new(A, QueueLimits::default());
@@ -108,6 +109,7 @@ fn confirm_step(node: &mut Node) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_downtime_counts_if_the_clock_is_set_after_the_start() {
     for link_every in [1, 7, 280] {
         let (mut node, mut ids) = (Node::new(A, QueueLimits::default()), Vec::new());

@@ -112,6 +112,7 @@ fn batches_grow_again_after_an_outage_of_their_consumer() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_growing_batches_park_only_the_culprit() {
     let crashes: [fn(&mut Node); 2] = [kill_worker, Node::restart];
     for position in [0, 3, 4, 50, 51, 130, 299] {

@@ -93,6 +93,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn every_key_can_be_set_however_the_file_is_written() {
         let new = Config::default().to_toml();
         for file in [

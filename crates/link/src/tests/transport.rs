@@ -318,6 +318,7 @@ async fn a_vanished_peer_is_detected_by_the_timeouts_that_were_set() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn law_a_sleeping_connection_retransmits_and_notices_a_lost_peer() {
     let (mut a, mut b) = connected(&ConnectionConfig::default()).await;
     assert!(!a.connection.may_doze());
@@ -543,6 +544,7 @@ async fn an_unreachable_description_is_refused_early() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_connection_survives_losing_large_packets() {
     let (a, mut b) = connected(&ConnectionConfig::default()).await;
     b.connection.cable().limit(972);
@@ -594,6 +596,7 @@ async fn a_missing_address_is_not_reported_as_a_busy_port() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_connection_survives_losing_medium_packets() {
     let (a, mut b) = connected(&ConnectionConfig::default()).await;
     a.send(Class::Application, vec![1; 600]).await;

@@ -33,6 +33,7 @@ async fn node(seed: u8, websocket: WebSocketMode) -> Node {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn websocket_lanes_carry_in_order_and_close_cleanly() {
     let dialler = node(1, WebSocketMode::Always).await;
     let Pair {
@@ -120,6 +121,7 @@ impl Connector for GatedWebRtc {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn webrtc_replaces_the_fallback_once_it_works() {
     let (identity, held) = (Identity::new(2), Held::default());
     let webrtc = WebRtc::new(ConnectionConfig::default(), held.clone());
@@ -177,6 +179,7 @@ async fn end_after(fault: fn(&mut Vec<u8>)) -> DownReason {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_changed_bit_or_silence_ends_the_link() {
     let (changed, silent) = tokio::join!(
         end_after(|bytes| *bytes.last_mut().unwrap() ^= 1),
@@ -188,6 +191,7 @@ async fn a_changed_bit_or_silence_ends_the_link() {
 
 /// A record takes longer than the time after which a silent link ends.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn law_a_link_lives_while_parts_of_a_record_arrive() {
     let mut config = LinkConfig::default();
     config.connection.disconnected_ms = 1_500;

@@ -159,6 +159,7 @@ fn cli_api_refuses_foreign_origins() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_api_events_come_as_a_browser_takes_them() {
     let place = Place::with_node();
     let (_running, address, token) = on_tcp(&place);
@@ -195,6 +196,7 @@ fn cli_api_events_come_as_a_browser_takes_them() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_dashboard_prints_its_url_and_holds_no_secret() {
     let place = Place::with_node();
     place
@@ -306,6 +308,7 @@ fn cli_api_reports_client_errors_as_such() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_api_reports_verdicts_over_time() {
     let pair = crate::support::Pair::linked();
     pair.send(&["hello"]);
@@ -325,6 +328,7 @@ fn cli_api_reports_verdicts_over_time() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_api_shows_the_url_of_the_running_node() {
     let place = Place::with_node();
     let url = || place.overlane(["api", "--json"]).json()["url"].clone();
@@ -444,6 +448,7 @@ fn cli_api_matches_its_openapi_document() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_api_shows_streams_and_health() {
     let pair = crate::support::Pair::linked();
     pair.send(&["hello", crate::support::SINGLE]);

@@ -41,6 +41,7 @@ fn sends(pair: &Pair, count: u64) -> u64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_live_backup_restores_without_replays() {
     for kind in ["journal", "files"] {
         let mut pair = Pair::of(Place::with_store(kind), Place::with_store(kind));

@@ -46,6 +46,7 @@ fn assert_complete(report: &Value, body_bytes: u64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_bench_measures_locally_and_leaves_the_home_as_it_was() {
     let place = Place::with_node();
     let before = entries(&place.home());
@@ -57,6 +58,7 @@ fn cli_bench_measures_locally_and_leaves_the_home_as_it_was() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_bench_runs_against_a_peer_only_while_it_consents() {
     let (here, there) = (Place::new(), Place::with_node());
     let before = entries(&there.home());

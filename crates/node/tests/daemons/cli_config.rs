@@ -184,6 +184,7 @@ fn cli_config_explain_matches_the_docs() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_config_profiles_change_the_bounds_of_a_running_node() {
     let place = Place::with_node();
     let limits = |args: &[&str]| {

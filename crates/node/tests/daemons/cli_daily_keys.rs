@@ -98,6 +98,7 @@ fn join(place: &Place, holder: &Daemon) -> Daemon {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_stolen_home_does_not_open_mail_from_before_the_window() {
     let [sending, holding, receiving] = [(); 3].map(|()| Place::with_node());
     let holder = holding.daemon();
@@ -151,6 +152,7 @@ fn cli_a_stolen_home_does_not_open_mail_from_before_the_window() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_keys_that_cannot_be_read_or_saved_stop_no_message() {
     let [sending, receiving] = [(); 2].map(|()| Place::with_node());
     let sender = sending.daemon();

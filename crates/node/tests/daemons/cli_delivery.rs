@@ -192,6 +192,7 @@ fn messages_to_an_offline_node_wait_unless_cancelled_or_expired() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn lines_arrive_once_in_order_and_a_slow_pipe_is_not_buffered() {
     let pair = Pair::linked();
     pair.deliver("crlf\r\n\nunterminated");
@@ -223,6 +224,7 @@ fn lines_arrive_once_in_order_and_a_slow_pipe_is_not_buffered() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_full_outbox_reports_accepted_lines_or_waits() {
     let (here, there) = (Place::with_node(), Place::with_node());
     let (sender, receiver) = (
@@ -258,6 +260,7 @@ fn a_full_outbox_reports_accepted_lines_or_waits() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_full_receive_queue_holds_the_sender_back_and_send_says_so() {
     let (here, there) = (Place::with_node(), Place::with_node());
     let (sender, receiver) = (
@@ -286,6 +289,7 @@ fn a_full_receive_queue_holds_the_sender_back_and_send_says_so() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_killed_consumer_returns_its_leases_at_once() {
     let pair = Pair::linked();
     let large = "x".repeat(1_100_000);
@@ -327,6 +331,7 @@ fn a_killed_consumer_returns_its_leases_at_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_reader_discards_what_it_could_not_write() {
     let mut pair = Pair::linked();
     pair.deliver("live");
@@ -370,6 +375,7 @@ fn no_reader_discards_what_it_could_not_write() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn bodies_are_filtered_and_saved_whole() {
     let pair = Pair::linked();
     let saved = |message: &Value| {
@@ -436,6 +442,7 @@ fn without_an_ack_a_message_comes_again() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn exec_retries_in_order_and_parks_a_message_that_keeps_failing() {
     let pair = workers::pair_with("queue.retry_ms=5");
     pair.deliver("bad\ngood\n");
@@ -468,6 +475,7 @@ fn exec_retries_in_order_and_parks_a_message_that_keeps_failing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn readers_say_that_the_node_stopped() {
     let mut pair = Pair::linked();
     pair.deliver("hello");
@@ -482,6 +490,7 @@ fn readers_say_that_the_node_stopped() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn keep_is_written_before_the_message_leaves() {
     let pair = Pair::linked();
     let to = pair.receiver.did();
@@ -502,6 +511,7 @@ fn keep_is_written_before_the_message_leaves() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn bad_arguments_are_refused_and_nothing_is_queued() {
     let place = Place::with_node();
     let _daemon = place.daemon();

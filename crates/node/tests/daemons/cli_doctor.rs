@@ -122,6 +122,7 @@ fn cli_doctor_finds_what_is_broken_without_a_daemon() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_doctor_finds_a_bad_record_and_an_offline_peer() {
     let place = Place::with_store("files");
     let pair = Pair::of(Place::with_node(), place);
@@ -157,6 +158,7 @@ fn cli_doctor_finds_a_bad_record_and_an_offline_peer() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_doctor_checks_a_running_node_and_a_route() {
     let pair = Pair::linked();
     // The requested link is still connecting. The addresses that it tried are shown once the
@@ -233,6 +235,7 @@ fn cli_doctor_checks_a_running_node_and_a_route() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_health_ignores_pending_links() {
     let (here, there) = (Place::with_node(), Place::with_node());
     let receiver = there.daemon();
@@ -274,6 +277,7 @@ fn refusing_turn_server() -> std::net::SocketAddr {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_credentials_stay_hidden_and_need_a_private_file() {
     const SECRET: &str = "s3cret-571984";
     let (here, there) = (Place::with_node(), Place::with_node());

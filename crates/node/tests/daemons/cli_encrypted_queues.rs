@@ -67,6 +67,7 @@ fn warns_of_plaintext(place: &Place) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_sealing_a_key_encrypts_the_queues_for_good() {
     let place = with_key_files();
     let mut daemon = place.daemon();
@@ -107,6 +108,7 @@ fn cli_sealing_a_key_encrypts_the_queues_for_good() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_encrypted_queues_are_backed_up_checked_and_repaired() {
     let place = with_key_files();
     let mut daemon = place.daemon();

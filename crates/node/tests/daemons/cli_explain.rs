@@ -220,6 +220,7 @@ fn steps(told: &Value) -> Vec<&str> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_explain_traces_a_transaction_at_both_ends() {
     let mut pair = Pair::linked();
     let sent = pair.send(&["hello", "--receipt", "--wait", "60", "--keep", "signed"]);
@@ -291,6 +292,7 @@ fn cli_explain_traces_a_transaction_at_both_ends() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_explain_traces_internal_messages_by_class() {
     let pair = Pair::linked();
     // The nodes exchange messages as soon as they are linked. The stream list shows the latest

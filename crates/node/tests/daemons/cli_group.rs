@@ -74,6 +74,7 @@ fn follow(place: &Place, count: usize) -> Vec<(u64, String)> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_group_created_invited_joined_posted_read_synced_and_left() {
     let (host, up, mut members) = group_of(2);
     let (ben, _ben_up) = members.remove(0);
@@ -171,6 +172,7 @@ fn cli_group_created_invited_joined_posted_read_synced_and_left() {
 /// Posts written without a link to the host stay pending, also across a restart. A killed host
 /// keeps what it acknowledged.
 #[test]
+#[ignore = "slow"]
 fn group_posts_survive_restarts_and_kills() {
     let (host, mut up, mut members) = group_of(1);
     let (ben, mut ben_up) = members.remove(0);
@@ -201,6 +203,7 @@ fn group_posts_survive_restarts_and_kills() {
 
 /// One of four nodes is offline for ten thousand posts, and then receives all of them in order.
 #[test]
+#[ignore = "slow"]
 fn group_member_catches_up_on_10_000_posts() {
     let (host, _up, mut members) = group_of(3);
     let (away, mut away_up) = members.pop().expect("three");
@@ -239,6 +242,7 @@ fn group_member_catches_up_on_10_000_posts() {
 /// A member's host is killed and the member switches to the other one. Every node ends up with
 /// every post once, including the killed host after its restart.
 #[test]
+#[ignore = "slow"]
 fn group_member_switches_from_a_killed_host() {
     let (ann, up, mut members) = group_of(1);
     let (ben, _ben_up) = members.remove(0);
@@ -287,6 +291,7 @@ fn group_member_switches_from_a_killed_host() {
 /// A member's host is killed for good. The member fails over automatically after its configured
 /// timeout, and keeps the new host across a restart.
 #[test]
+#[ignore = "slow"]
 fn group_member_fails_over_automatically() {
     let (ann, mut ann_up, _) = group_of(0);
     let cy = Place::with_fixed_port();
@@ -323,6 +328,7 @@ fn group_member_fails_over_automatically() {
 
 /// The owner keeps 256 posts; a second host keeps all and is offline for the last 100.
 #[test]
+#[ignore = "slow"]
 fn cli_group_evicted_posts_do_not_return_from_a_second_host() {
     let (ann, ben) = (Place::with_fixed_port(), Place::with_node());
     let mut ann_up = ann.start(["run", "--json", "--set", "groups.keep_posts=256"]);
@@ -374,6 +380,7 @@ fn cli_group_a_node_keeps_as_many_posts_as_its_user_says() {
 
 /// A member that numbers for itself writes more than it keeps while every host is offline.
 #[test]
+#[ignore = "slow"]
 fn cli_group_a_post_that_no_host_accepted_is_listed_by_its_id() {
     let (ann, ann_up, mut members) = group_of(2);
     let (cy, cy_up) = members.remove(0);

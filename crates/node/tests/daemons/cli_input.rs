@@ -23,6 +23,7 @@ fn succeeds(answer: Answer) -> Answer {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_addresses_and_durations_are_taken_as_typed() {
     let (here, there) = (Place::new(), Place::with_node());
     succeeds(here.overlane(["init", "--listen", " localhost:0\r"]));
@@ -65,6 +66,7 @@ fn cli_a_ticket_for_another_command_names_that_command() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_text_after_receipt_leaves_stdin_unread() {
     let pair = Pair::linked();
     let to = pair.receiver.did();
@@ -90,6 +92,7 @@ fn cli_text_after_receipt_leaves_stdin_unread() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_body_and_its_receipt_use_stdin_and_stdout() {
     let pair = Pair::linked();
     let to = pair.receiver.did();
@@ -107,6 +110,7 @@ fn cli_a_body_and_its_receipt_use_stdin_and_stdout() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_sequence_numbers_have_an_exact_string_in_json() {
     let pair = Pair::linked();
     let exact = |value: &Value| {
@@ -124,6 +128,7 @@ fn cli_sequence_numbers_have_an_exact_string_in_json() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_passphrase_opens_its_key_in_either_unicode_form() {
     let place = Place::new();
     let file = |name: &str, text: &str| {

@@ -13,6 +13,7 @@ fn secret(path: &Path, bytes: &[u8]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_key_sealed_at_rest_opens_with_its_lock_alone() {
     let place = Place::with_node();
     let did = place.overlane(["id", "--json"]).json()["did"].clone();
@@ -138,6 +139,7 @@ fn cli_key_sealed_at_rest_opens_with_its_lock_alone() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_key_rotation_needs_no_restart_and_breaks_no_stream() {
     let pair = Pair::linked();
     let mut delegatees = Vec::new();
@@ -174,6 +176,7 @@ fn cli_key_rotation_needs_no_restart_and_breaks_no_stream() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_key_delegate_works_with_a_remote_account() {
     let (account, node, peer) = (Place::new(), Place::new(), Place::with_node());
     let made = account.overlane(["init", "--kind", "secp256k1", "--json"]);

@@ -7,6 +7,7 @@ use crate::support::{Pair, Place};
 use serde_json::Value;
 
 #[test]
+#[ignore = "slow"]
 fn cli_log_is_changed_while_the_node_runs_and_names_nobody() {
     let place = Place::with_node();
     let mut daemon = place.start(["run", "--json", "--set", "logs.format=json"]);
@@ -64,6 +65,7 @@ fn cli_log_is_changed_while_the_node_runs_and_names_nobody() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_support_bundle_holds_no_secret_and_names_nobody() {
     let pair = Pair::linked();
     let (here, dir) = (&pair.here, pair.here.dir.path());
@@ -123,6 +125,7 @@ fn cli_support_bundle_holds_no_secret_and_names_nobody() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_stop_keeps_unread_messages_without_warning() {
     let mut pair = Pair::linked();
     for text in ["taken", "left"] {

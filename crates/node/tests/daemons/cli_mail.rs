@@ -33,6 +33,7 @@ fn says(node: &Node, args: &[&str]) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn cli_mail_is_held_taken_and_reported() {
     let mut nodes = ring_of(3, MAILS_KEPT).await;
     let (mut third, mut receiver) = (nodes.remove(2), nodes.remove(1));
@@ -234,6 +235,7 @@ fn cli_inbox_of_a_lone_node_reports_unknown_holders() {
 
 /// The first thing that a new user with two computers encounters.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn cli_mail_between_two_nodes_is_held_by_its_sender() {
     let mut nodes = ring_of(2, MAILS_KEPT).await;
     let (mut receiver, mut sender) = (nodes.remove(1), nodes.remove(0));
@@ -304,6 +306,7 @@ async fn cli_mail_between_two_nodes_is_held_by_its_sender() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn cli_evicted_mail_is_reported_to_its_sender() {
     let mut nodes = ring_of(4, MAILS_KEPT).await;
     let url = nodes[3].url();
@@ -335,6 +338,7 @@ async fn cli_evicted_mail_is_reported_to_its_sender() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn cli_health_warns_of_mail_behind_a_lost_one_until_its_sender_returns() {
     let mut nodes = ring_of(3, MAILS_KEPT).await;
     let (mut receiver, mut sender, mut holder) =
@@ -372,6 +376,7 @@ async fn cli_health_warns_of_mail_behind_a_lost_one_until_its_sender_returns() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn cli_a_recovered_home_names_the_sender_of_mail_that_it_cannot_admit() {
     let mut nodes = ring_of(3, MAILS_KEPT).await;
     let (mut receiver, mut sender, mut holder) =
@@ -399,6 +404,7 @@ async fn cli_a_recovered_home_names_the_sender_of_mail_that_it_cannot_admit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn cli_taken_mail_does_not_return_after_a_restore() {
     let mut nodes = ring_of(2, MAILS_KEPT).await;
     let (mut receiver, mut sender) = (nodes.remove(1), nodes.remove(0));
@@ -432,6 +438,7 @@ async fn cli_taken_mail_does_not_return_after_a_restore() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn cli_mail_below_the_window_is_explained() {
     let mut nodes = ring_of(2, MAILS_KEPT).await;
     let (mut receiver, mut sender) = (nodes.remove(1), nodes.remove(0));
@@ -470,6 +477,7 @@ async fn cli_mail_below_the_window_is_explained() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn holders_keep_mail_for_the_configured_lifetime() {
     const WEEK_MS: u128 = 7 * 24 * 3_600_000;
     let nodes = (0..3).map(|_| {

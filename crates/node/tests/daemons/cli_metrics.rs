@@ -39,6 +39,7 @@ fn sum(text: &str, family: &str, label: &str) -> f64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_metrics_match_status() {
     let pair = Pair::linked();
     let keep = pair.here.dir.path().join("kept");

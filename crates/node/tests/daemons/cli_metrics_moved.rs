@@ -122,6 +122,7 @@ fn flood(place: &Place, to: &str, count: usize, hold: bool) -> UnixStream {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_each_metric_moves_with_its_event() {
     let page = Place::new().overlane(["metrics", "--page"]).out;
     let names = page.split('`').filter(|it| it.starts_with("overlane_"));

@@ -170,6 +170,7 @@ fn cli_a_message_is_taken_once_and_its_bytes_again_are_a_replay() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_unwatched_messages_wait_and_any_body_source_works() {
     let pair = Pair::linked();
     let file = pair.here.dir.path().join("body");
@@ -200,6 +201,7 @@ fn cli_unwatched_messages_wait_and_any_body_source_works() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_one_watcher_at_a_time_takes_messages() {
     let pair = Pair::linked();
     let mut first = pair.watch();
@@ -226,6 +228,7 @@ fn cli_watch_ends_gracefully_with_the_node() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_large_file_travels_in_chunks_and_is_saved() {
     let pair = Pair::linked();
     let body: Vec<u8> = (0..3_000_000_u32).map(|at| (at % 251) as u8).collect();
@@ -258,6 +261,7 @@ fn cli_a_large_file_travels_in_chunks_and_is_saved() {
 /// If the client disconnects mid-send, the chunks that are not yet in the lane are never sent. The
 /// receiver is stalled, so that the lane cannot take the whole message.
 #[test]
+#[ignore = "slow"]
 fn cli_an_abandoned_upload_is_cancelled() {
     let pair = Pair::linked();
     pair.send(&["before"]);
@@ -292,6 +296,7 @@ fn cli_an_abandoned_upload_is_cancelled() {
 /// The OS reports that the killed peer's socket is closed, so the link ends without the timeout
 /// that packet loss would need.
 #[test]
+#[ignore = "slow"]
 fn cli_a_killed_peer_is_known_by_its_closed_socket() {
     let mut pair = Pair::linked();
     let mut watch = pair.here.start(["watch", "--events", "--json"]);
@@ -358,6 +363,7 @@ fn cli_send_says_why_it_cannot() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_peers_are_kept_across_restarts_until_dropped() {
     let mut pair = Pair::linked();
     let url = pair.receiver.url().to_owned();
@@ -390,6 +396,7 @@ fn cli_peers_are_kept_across_restarts_until_dropped() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_peer_of_another_network_is_told_apart() {
     let (here, there) = (Place::with_node(), Place::new());
     let other = ["init", "--listen", "127.0.0.1:0", "--network", "2"];
@@ -414,6 +421,7 @@ fn cli_a_peer_of_another_network_is_told_apart() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_healthy_daemon_logs_nothing() {
     let mut pair = Pair::linked();
     pair.send(&["hello"]);
@@ -449,6 +457,7 @@ async fn cli_api_refuses_what_it_does_not_understand() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_torn_record_refuses_its_own_stream_and_is_kept() {
     let mut pair = Pair::of(Place::with_node(), Place::with_store("files"));
     pair.send(&["hello", "--no-hold"]);
@@ -496,6 +505,7 @@ fn the_record_in(place: &Place) -> PathBuf {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_demo_shows_every_verdict() {
     let place = Place::new();
     let demo = place.overlane(["demo", "--json"]);

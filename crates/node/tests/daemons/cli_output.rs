@@ -48,6 +48,7 @@ fn a_revocation_reason_is_escaped_in_errors_and_lists() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn messages_are_escaped_for_people_and_exact_in_a_pipe() {
     let pair = Pair::linked();
     for _ in 0..3 {
@@ -80,6 +81,7 @@ fn a_refused_argument_is_escaped() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_class_that_sends_plaintext_warns() {
     let pair = Pair::linked();
     let to = pair.receiver.did();
@@ -97,6 +99,7 @@ fn every_class_that_sends_plaintext_warns() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn send_overwrites_only_files_of_its_own_kind() {
     let pair = Pair::linked();
     let (to, notes) = (pair.receiver.did(), pair.here.dir.path().join("notes"));
@@ -116,6 +119,7 @@ fn send_overwrites_only_files_of_its_own_kind() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn readers_fail_when_the_node_stops() {
     for signal in ["-TERM", "-KILL"] {
         let pair = Pair::linked();
@@ -144,6 +148,7 @@ fn readers_fail_when_the_node_stops() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn peer_add_and_list_report_the_real_state() {
     let (here, there, gone) = (Place::with_node(), Place::with_node(), Place::with_node());
     let (daemon, other, mut stopped) = (here.daemon(), there.daemon(), gone.daemon());
@@ -165,6 +170,7 @@ fn peer_add_and_list_report_the_real_state() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_group_ticket_can_be_printed_again() {
     let Pair { here, receiver, .. } = &Pair::linked();
     let key = receiver.up["did_key"].as_str().expect("a key");
@@ -181,6 +187,7 @@ fn a_group_ticket_can_be_printed_again() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn fetch_waits_for_holders_and_take_saves_the_body() {
     let (here, there) = (Place::with_node(), Place::with_node());
     let holder = here.daemon();
@@ -212,6 +219,7 @@ fn fetch_waits_for_holders_and_take_saves_the_body() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn watch_saves_a_short_binary_body() {
     let pair = Pair::linked();
     let to = pair.receiver.did();
@@ -228,6 +236,7 @@ fn watch_saves_a_short_binary_body() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn export_uses_or_asks_for_the_passphrase() {
     let place = Place::new();
     for name in ["first", "second"] {

@@ -5,6 +5,7 @@ use std::fs;
 use crate::support::{Pair, Place};
 
 #[test]
+#[ignore = "slow"]
 fn cli_receipt_comes_with_a_send_and_is_checked_anywhere() {
     let mut pair = Pair::linked();
     let to = pair.receiver.did().to_owned();

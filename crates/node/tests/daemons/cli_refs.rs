@@ -48,6 +48,7 @@ fn leftovers(place: &Place) -> Vec<PathBuf> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_share_fetch_and_revoke_survive_restarts() {
     let (ann, ben) = (Place::with_fixed_port(), Place::with_fixed_port());
     let (mut at_ann, mut at_ben) = (ann.daemon(), ben.daemon());
@@ -128,6 +129,7 @@ fn cli_share_fetch_and_revoke_survive_restarts() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_fetch_resumes_after_its_owner_is_killed() {
     let (ann, ben) = (Place::with_fixed_port(), Place::with_fixed_port());
     let (mut at_ann, mut at_ben) = (ann.daemon(), ben.daemon());
@@ -186,6 +188,7 @@ fn cli_a_fetch_resumes_after_its_owner_is_killed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_parts_are_fetched_in_ranges_and_can_be_read_as_raw_bytes() {
     let (ann, ben) = (Place::with_fixed_port(), Place::with_fixed_port());
     let _both = (ann.daemon(), ben.daemon());
@@ -224,6 +227,7 @@ fn cli_parts_are_fetched_in_ranges_and_can_be_read_as_raw_bytes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_fetch_rejects_bad_data_and_overwrites_nothing() {
     let (ann, ben) = (Place::with_fixed_port(), Place::with_fixed_port());
     let _both = (ann.daemon(), ben.daemon());
@@ -255,6 +259,7 @@ fn cli_a_fetch_rejects_bad_data_and_overwrites_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_references_say_what_is_wrong() {
     let place = Place::with_fixed_port();
     place

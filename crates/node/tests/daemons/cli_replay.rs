@@ -48,6 +48,7 @@ fn name_of(place: &Place, class: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_replay_shows_a_sound_store_of_either_kind() {
     for kind in ["journal", "files"] {
         let pair = stopped_receiver(kind, &CLASSES);
@@ -141,6 +142,7 @@ fn harm_journal(place: &Place, [corrupted, foreign, deleted, sound]: [&str; 4]) 
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_replay_names_what_is_wrong_and_harms_nothing_else() {
     for kind in ["journal", "files"] {
         let classes = ["application", "storage", "e2e", "control"];
@@ -211,6 +213,7 @@ fn cli_replay_names_what_is_wrong_and_harms_nothing_else() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_replay_reports_a_lost_kind_file_as_damage() {
     for kind in ["journal", "files"] {
         let pair = stopped_receiver(kind, &["application"]);
@@ -227,6 +230,7 @@ fn cli_replay_reports_a_lost_kind_file_as_damage() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_replay_clear_says_what_it_costs_and_keeps_what_it_moves() {
     for kind in ["journal", "files"] {
         let mut pair = stopped_receiver(kind, &["application", "storage"]);
@@ -273,6 +277,7 @@ fn cli_replay_clear_says_what_it_costs_and_keeps_what_it_moves() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_replay_forks_are_listed_exported_and_checked_by_anyone() {
     let mut pair = Pair::linked();
     let sent = pair.send(&["hello", "--no-hold"]);
@@ -368,6 +373,7 @@ fn forge(pair: &Pair, sequence: u64) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_bounds_are_those_of_the_daemon_or_of_its_store() {
     let mut pair = Pair::linked();
     for class in CLASSES {
@@ -425,6 +431,7 @@ fn write_floor(place: &Place, kind: StoreKind, mail_ms: u64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_replay_floor_lowers_a_future_floor() {
     for (name, kind) in [("journal", StoreKind::Journal), ("files", StoreKind::Files)] {
         let mut pair = stopped_receiver(name, &["storage"]);

@@ -30,6 +30,7 @@ fn linked(place: &Place, (there, at): (&Place, &Daemon)) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_invite_and_join_form_a_working_ring() {
     let first = Place::with_node();
     let here = first.daemon();
@@ -99,6 +100,7 @@ fn cli_invite_and_join_form_a_working_ring() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_invalid_or_misdirected_tickets_are_refused() {
     let place = Place::with_node();
     let daemon = place.daemon();
@@ -165,6 +167,7 @@ fn cli_invalid_or_misdirected_tickets_are_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_an_unreachable_node_is_reported_with_its_last_hop() {
     let pair = Pair::linked();
     linked(&pair.here, (&pair.there, &pair.receiver));
@@ -244,6 +247,7 @@ fn cli_an_unreachable_node_is_reported_with_its_last_hop() {
 
 /// Five daemons whose only link is to one relay.
 #[test]
+#[ignore = "slow"]
 fn cli_five_daemons_communicate_through_a_hub() {
     let middle = Place::with_node();
     let at = middle.daemon();
@@ -348,6 +352,7 @@ impl Links {
 /// at the same address.
 #[test]
 #[cfg(target_os = "linux")]
+#[ignore = "slow"]
 fn cli_a_ring_survives_and_rejoins_its_bootstrap() {
     // A private loopback address, so that the port stays free while the daemon is down.
     let [_, a, b, c] = std::process::id().to_be_bytes();

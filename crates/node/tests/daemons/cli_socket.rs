@@ -57,6 +57,7 @@ fn can_become_another() -> bool {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn cli_socket_admits_the_configured_group_and_no_other() {
     if !can_become_another() {
         return;
@@ -78,6 +79,7 @@ fn cli_socket_admits_the_configured_group_and_no_other() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn cli_socket_refuses_other_users() {
     if !can_become_another() {
         return;

@@ -59,6 +59,7 @@ impl Drop for Machine {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_start_gives_a_first_message_in_four_commands() {
     let (ben, ann) = (Machine::new(), Machine::new());
     let started = ben.run(OWNER);
@@ -91,6 +92,7 @@ fn cli_start_gives_a_first_message_in_four_commands() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_start_reports_a_ticket_that_does_not_work() {
     let (ben, ann, cem) = (Machine::new(), Machine::new(), Machine::new());
     ben.run(OWNER);
@@ -127,6 +129,7 @@ fn cli_start_reports_a_ticket_that_does_not_work() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_name_in_a_ticket_displaces_no_contact() {
     let (ben, ann) = (Machine::new(), Machine::new());
     let other = "01".repeat(20);
@@ -149,6 +152,7 @@ fn cli_a_name_in_a_ticket_displaces_no_contact() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_start_reports_why_the_node_cannot_run() {
     let node = Machine::new();
     let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
@@ -221,6 +225,7 @@ fn config_examples() -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_the_manuals_configuration_examples_work_in_a_new_home() {
     let node = Machine::new();
     node.run("init --private");

@@ -85,6 +85,7 @@ fn own_address() -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_tour_prints_what_the_page_shows() {
     let blocks = blocks(TOUR);
     assert!(blocks.len() > 15, "{blocks:?}");
@@ -92,6 +93,7 @@ fn cli_tour_prints_what_the_page_shows() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_recipes_are_short_and_work_as_printed() {
     let blocks = blocks(RECIPES);
     assert_eq!(blocks.iter().filter(|it| it.printed.is_some()).count(), 4);
@@ -100,6 +102,7 @@ fn cli_recipes_are_short_and_work_as_printed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_fleet_recipe_works_as_printed() {
     // The rest of the page needs systemd.
     let (trial, _) = FLEET.split_once("## Real devices").expect("the section");
@@ -178,6 +181,7 @@ fn the_readme_quotes_the_python_guide() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_guide_examples_work_as_printed() {
     for guide in [
         "applications",

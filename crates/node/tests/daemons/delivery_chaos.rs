@@ -177,6 +177,7 @@ fn run(place: &Place, role: usize) -> Daemon {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_messages_survive_kills_of_every_role() {
     let (kills, seed) = (setting("CHAOS_KILLS", 5), setting("CHAOS_SEED", 1));
     let count = setting("CHAOS_MESSAGES", 5_000).div_ceil(kills);

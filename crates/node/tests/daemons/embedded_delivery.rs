@@ -46,6 +46,7 @@ fn text(body: &[u8]) -> Message<'_> {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn keys_states_and_unacknowledged_messages_survive_restarts() {
     let places = [Place::new(), Place::new()];
     let (alice, bob) = linked(&places).await;
@@ -167,6 +168,7 @@ async fn the_configuration_sets_both_budgets_and_the_failure_limit() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn every_reader_gets_every_kind_of_message() {
     let places = [Place::new(), Place::new()];
     let (alice, bob) = linked(&places).await;
@@ -340,11 +342,13 @@ async fn confirmation_follows_the_commit(result: Result<(), StoreError>) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_single_transaction_is_confirmed_only_after_its_commit() {
     confirmation_follows_the_commit(Ok(())).await;
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_single_transaction_whose_commit_fails_is_never_confirmed() {
     let path = "queues".to_owned();
     confirmation_follows_the_commit(Err(StoreError::Full { path })).await;

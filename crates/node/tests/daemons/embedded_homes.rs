@@ -24,6 +24,7 @@ async fn error_code(path: impl AsRef<Path>) -> &'static str {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_reopened_node_keeps_replay_state_and_shares() {
     let (here, there) = (Place::new(), Place::new());
     let (sender, receiver) = (open(&here).await, open(&there).await);
@@ -180,6 +181,7 @@ async fn commands_say_that_a_program_has_the_home() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "slow"]
 async fn commands_reach_a_node_that_serves_the_api() {
     let place = Place::new();
     let serving = async || {

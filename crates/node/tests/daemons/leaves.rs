@@ -26,6 +26,7 @@ fn ring_of_two() -> (Host, Host) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_leaf_with_one_link_uses_mail_groups_and_files() {
     let (gateway, mut far) = ring_of_two();
     // With two slots it opens no standby link.
@@ -89,6 +90,7 @@ fn cli_leaf_with_one_link_uses_mail_groups_and_files() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_private_leaves_link_directly_and_outlive_the_ring() {
     let mut owner = Host::running(&["--private"]);
     let (ann, ben) = (leaf_of(&owner, &[]), leaf_of(&owner, &[]));
@@ -106,6 +108,7 @@ fn cli_private_leaves_link_directly_and_outlive_the_ring() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_leaf_reports_a_full_gateway() {
     let mut gateway = Host::init(&[]);
     gateway.start(&["--set", "links.max=3"]);
@@ -130,6 +133,7 @@ fn cli_leaf_reports_a_full_gateway() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_metered_leaf_keeps_one_link_and_changes_its_gateway() {
     let (mut gateway, spare) = ring_of_two();
     let mut leaf = leaf_of(&gateway, &["--set", "links.metered=true"]);

@@ -113,6 +113,7 @@ async fn says_until_when_mail_waits(node: &Node) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn mail_arrives_once_despite_holder_churn() {
     let mut cast = Cast::at_rest().await;
     let (to, dids) = (cast.receiver.did.clone(), cast.holders.iter());

@@ -158,6 +158,7 @@ pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_private_members_join_and_keep_working_without_the_owner() {
     let mut owner = Host::running(&["--private"]);
     let ticket = owner.invite(&["--uses", "2", "--expires", "1h"]);
@@ -190,6 +191,7 @@ fn cli_private_members_join_and_keep_working_without_the_owner() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_private_outsiders_are_refused_on_every_path() {
     let mut owner = Host::running(&["--private"]);
     let (used, mut removed) = (owner.invite(&[]), Host::running(&[]));
@@ -277,6 +279,7 @@ fn cli_private_outsiders_are_refused_on_every_path() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_private_a_removed_member_learns_why_its_messages_wait() {
     let owner = Host::running(&["--private"]);
     let cy = Host::member_of(&owner);
@@ -319,6 +322,7 @@ fn cli_private_a_removed_member_learns_why_its_messages_wait() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_private_a_member_does_not_link_out_to_a_non_member() {
     let (mut owner, open) = (Host::init(&["--private"]), Host::running(&[]));
     for transport in ["links.websocket=off", "links.websocket=always"] {
@@ -363,6 +367,7 @@ fn cli_private_expired_and_revoked_invitations_are_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_private_removal_reaches_an_offline_member() {
     let mut owner = Host::running(&["--private"]);
     let [mut away, mut online, gone] = [(); 3].map(|()| Host::member_of(&owner));
@@ -393,6 +398,7 @@ fn cli_private_removal_reaches_an_offline_member() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_private_restored_owner_keeps_removals() {
     let mut owner = Host::running(&["--private"]);
     let [ann, mut ben] = [(); 2].map(|()| Host::member_of(&owner));
@@ -420,6 +426,7 @@ fn cli_private_restored_owner_keeps_removals() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_private_a_home_never_falls_back_to_open() {
     let mut owner = Host::running(&["--private"]);
     let (ann, stranger) = (Host::member_of(&owner), Host::running(&[]));
@@ -462,6 +469,7 @@ fn cli_private_a_home_never_falls_back_to_open() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_message_arrives_although_a_node_holds_no_mail() {
     let mut refuser = Host::init(&[]);
     refuser.start(&["--set", "inbox.hold=off", "--set", "relay.forward=off"]);

@@ -186,6 +186,7 @@ fn kill_points(seed: u64) -> Vec<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn crash_of_a_daemon_by_sigkill_dispatches_nothing_twice() {
     let seed = 0x0e71_a4e0;
     println!("seed {seed:#x}: killed after {:?}", kill_points(seed));

@@ -4,6 +4,7 @@ use overlane_node::Node;
 use overlane_node::delivery::{SendState, Until};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn linked_nodes_acknowledge_without_transactions() {
     const MESSAGES: u64 = 40;
     let homes = tempfile::tempdir().unwrap();

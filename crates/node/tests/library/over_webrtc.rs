@@ -31,6 +31,7 @@ async fn pair() -> (Node, Node) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn law_order_per_class_holds_over_webrtc_both_ways_at_once() {
     const COUNT: u32 = 150;
     let (here, there) = pair().await;
@@ -467,6 +468,7 @@ async fn configured_peers_are_bounded_after_the_start_too() {
 
 /// A notice lifts the general quota for one peer; at 1 message/s this would take over half an hour.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_peer_quota_replaces_the_direct_quota_over_webrtc() {
     use overlane_node::Quota;
 

@@ -42,6 +42,7 @@ async fn sends(from: &Node, to: &Node, body: &[u8]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn five_nodes_communicate_through_a_hub() {
     let middle = builder(1).spawn().await.expect("a node");
     let url = middle.url().expect("a URL").to_owned();
@@ -163,6 +164,7 @@ async fn a_message_for_nobody_is_reported_to_its_sender() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn three_nodes_survive_and_rejoin_their_bootstrap() {
     let seed = builder(1).spawn().await.expect("a node");
     let url = seed.url().expect("a URL").to_owned();
@@ -220,6 +222,7 @@ async fn with_neighbours(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn nodes_reconnect_without_their_bootstrap() {
     let seed = builder(1).spawn().await.expect("a node");
     let url = seed.url().expect("a URL").to_owned();

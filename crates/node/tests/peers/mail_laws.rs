@@ -84,6 +84,7 @@ fn taken(mesh: &mut Mesh, index: usize) -> BTreeSet<Vec<u8>> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn mail_to_an_online_node_is_delivered() {
     let mut mesh = ring_of(5, 1, INBOX_MAILS);
     let (to, from, holders) = cast(&mesh);
@@ -115,6 +116,7 @@ fn mail_that_reaches_a_holder_after_its_owner_returned_is_announced() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_what_a_sender_held_while_isolated_reaches_distant_holders() {
     for join in [Mesh::join_one, Mesh::join_leaf] {
         let mut mesh = ring_of(9, 1, INBOX_MAILS);
@@ -193,6 +195,7 @@ fn law_mail_comes_once_to_one_who_was_away() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_mail_comes_once() {
     law_mail_comes_once_to_one_who_was_away();
     // Only without queues does mail wait in custody, where an early release loses it.
@@ -208,6 +211,7 @@ fn law_mail_comes_once() {
 
 /// The first message after its sender's restart is a lease ahead of the mail, and comes before any holder is asked.
 #[test]
+#[ignore = "slow"]
 fn law_mail_comes_once_though_live_messages_overtook_it() {
     assert_eq!(copies_left_of_overtaken_mail(false), 0);
 }
@@ -215,6 +219,7 @@ fn law_mail_comes_once_though_live_messages_overtook_it() {
 /// The sequence number alone cannot distinguish a duplicate from a different mail by a sender that
 /// was restored from a backup.
 #[test]
+#[ignore = "slow"]
 fn mail_below_the_window_is_taken_only_if_known() {
     assert_eq!(without_queues(|| copies_left_of_overtaken_mail(true)), 1);
     // The receive queue remembers digests across a crash.
@@ -304,6 +309,7 @@ fn law_mail_that_was_told_to_be_held_is_durable() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_mail_reported_held_is_held() {
     law_mail_that_was_told_to_be_held_is_durable();
     let said = caught(
@@ -353,6 +359,7 @@ fn law_mail_outlives_all_but_one_of_its_holders() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_mail_is_handed_off() {
     law_mail_outlives_all_but_one_of_its_holders();
     let said = caught(
@@ -399,6 +406,7 @@ fn removed_by(
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_mail_is_removed_by_its_owner_alone() {
     let mut mesh = ring_of(6, 2, INBOX_MAILS);
     let (away, from, holders) = cast(&mesh);
@@ -430,6 +438,7 @@ fn law_mail_is_removed_by_its_owner_alone() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn mail_over_a_limit_is_refused_or_waits_for_custody() {
     without_queues(custody_fills_up);
 }
@@ -496,6 +505,7 @@ fn custody_fills_up() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn mail_must_be_sealed_and_within_size_to_be_held() {
     let mut mesh = ring_of(5, 5, INBOX_MAILS);
     let (away, from, holders) = cast(&mesh);
@@ -515,6 +525,7 @@ fn mail_must_be_sealed_and_within_size_to_be_held() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn mail_needs_a_store_to_be_sent_or_held() {
     let mut mesh = Mesh::new(4, 6);
     for index in 1..4 {
@@ -553,6 +564,7 @@ fn ends_told(mesh: &Mesh, index: usize) -> usize {
 }
 
 #[test]
+#[ignore = "slow"]
 fn mail_outcome_reaches_a_restarted_sender_once() {
     let mut mesh = ring_of(6, 1, INBOX_MAILS);
     let (away, from, holders) = cast(&mesh);
@@ -589,6 +601,7 @@ fn mail_outcome_reaches_a_restarted_sender_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn mail_taken_is_deleted_by_a_returning_holder() {
     let mut mesh = ring_of(6, 1, INBOX_MAILS);
     let (away, from, holders) = cast(&mesh);
@@ -626,6 +639,7 @@ fn mail_taken_is_deleted_by_a_returning_holder() {
 
 /// Only sequence leases are written, one for 64 messages.
 #[test]
+#[ignore = "slow"]
 fn law_an_idle_node_sends_and_writes_little() {
     let mut mesh = ring_of(5, 1, INBOX_MAILS);
     let totals = |mesh: &mut Mesh| {

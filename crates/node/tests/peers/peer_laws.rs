@@ -45,6 +45,7 @@ fn backlog(seed: u64) -> Class {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_order_per_class_holds_in_both_directions() {
     for seed in 0..200 {
         let mut mesh = Mesh::new(2, seed);
@@ -71,6 +72,7 @@ fn law_order_per_class_holds_in_both_directions() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn broken_parts_are_caught_by_the_law_they_break() {
     let order = law_order_per_class_holds_in_both_directions;
     let once = crash_of_the_receiver_dispatches_nothing_twice;
@@ -202,6 +204,7 @@ fn crash_run(seed: u64, at: Option<u64>, batch_lands: bool) -> u64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn crash_of_the_receiver_dispatches_nothing_twice() {
     for seed in 0..20 {
         let batches = crash_run(seed, None, false);
@@ -492,6 +495,7 @@ fn law_endless_bad_transactions_cut_the_link() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_send_takes_the_link_that_stands_and_fails_only_without_one() {
     for seed in 0..20 {
         let mut mesh = Mesh::new(2, seed);
@@ -520,6 +524,7 @@ fn a_send_takes_the_link_that_stands_and_fails_only_without_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn queued_frames_move_to_the_next_link_in_order() {
     for seed in 0..20 {
         let mut mesh = Mesh::new(2, seed);

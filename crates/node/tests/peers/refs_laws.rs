@@ -118,6 +118,7 @@ fn calls_over(mut net: Net, calls: u32, mut harm: impl FnMut(&mut Net, u32)) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_calls_arrive_once_and_in_order_despite_faults() {
     for seed in 0..seeds() {
         println!("seed {seed}");
@@ -128,6 +129,7 @@ fn law_calls_arrive_once_and_in_order_despite_faults() {
 /// Either node is killed at any point between receiving, committing and sending. The commit in
 /// flight may or may not become durable.
 #[test]
+#[ignore = "slow"]
 fn crash_of_either_node_loses_and_repeats_no_call() {
     for seed in 0..seeds() {
         println!("seed {seed}");

@@ -138,6 +138,7 @@ fn carried_message(
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_every_node_is_reached_via_stateless_relays() {
     for seed in 1..=3 {
         let mut mesh = ring_of(9, seed);
@@ -174,6 +175,7 @@ fn law_every_node_is_reached_via_stateless_relays() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_nodes_that_cannot_be_linked_are_reached_through_a_middle() {
     let mut mesh = Mesh::new(5, 4);
     mesh.apart = (1..5).collect();
@@ -229,6 +231,7 @@ fn law_links_come_by_offers_that_others_carry() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_delivery_failure_is_reported_to_its_origin() {
     let mut mesh = ring_of(5, 6);
     settled(&mut mesh, 5 * MINUTE_MS, "five");
@@ -246,6 +249,7 @@ fn a_delivery_failure_is_reported_to_its_origin() {
 
 /// The last hop sees only chunks, but the origin is notified about the whole message.
 #[test]
+#[ignore = "slow"]
 fn law_a_failed_chunked_message_is_reported_once() {
     let mut mesh = ring_of(5, 6);
     settled(&mut mesh, 5 * MINUTE_MS, "five");
@@ -275,6 +279,7 @@ fn law_a_failed_chunked_message_is_reported_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_a_forged_report_is_refused_and_a_true_one_counts_once() {
     let mut mesh = ring_of(4, 7);
     settled(&mut mesh, 5 * MINUTE_MS, "four");
@@ -309,6 +314,7 @@ fn law_a_forged_report_is_refused_and_a_true_one_counts_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_a_hop_that_sends_a_message_back_is_cut_and_a_loop_ends() {
     let mut mesh = ring_of(4, 8);
     settled(&mut mesh, 5 * MINUTE_MS, "four");

@@ -177,6 +177,7 @@ mod tests {
         /// Frames are delayed arbitrarily, up to the pipe's size, and arrive in bunches. The
         /// destination's clock is 0.3 % slow.
         #[test]
+        #[ignore = "slow"]
         fn law_pace_a_destination_at_the_default_quota_never_refuses(
             steps in proptest::collection::vec((0u64..2_000, 0usize..600, 0usize..600), 1..200)
         ) {

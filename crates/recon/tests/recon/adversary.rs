@@ -74,6 +74,7 @@ proptest! {
     /// For any valid message, the answer stays within its limits and the work within a few passes
     /// over the set.
     #[test]
+    #[ignore = "slow"]
     fn prop_any_legal_message_has_a_bounded_answer(
         seed in any::<u64>(),
         ranges in 0_usize..1_000,
@@ -113,6 +114,7 @@ proptest! {
     /// When a relay answers with arbitrary valid messages, the initiator ends within its round
     /// limit and never exceeds the message size.
     #[test]
+    #[ignore = "slow"]
     fn prop_a_lying_relay_is_left(seed in any::<u64>(), items in 0_u64..2_000) {
         let mut held = set(items);
         let patience = Patience { rounds: 40, ..Patience::default() };

@@ -83,6 +83,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 48, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
     #[test]
+    #[ignore = "slow"]
     fn prop_any_two_sets_end_equal(
         shape in shapes(),
         size in 0_usize..=5_000,
@@ -107,6 +108,7 @@ proptest! {
 
     /// A client that keeps few ranges open converges with a peer that gives plain answers.
     #[test]
+    #[ignore = "slow"]
     fn prop_a_plain_peer_is_reconciled_too(
         shape in shapes(),
         size in 0_usize..=5_000,
@@ -170,6 +172,7 @@ fn ends_equal(mut client: ItemSet, mut relay: Relay, limits: Limits, bytes: usiz
 
 /// With plain answers on both sides, these exchanges would repeat forever.
 #[test]
+#[ignore = "slow"]
 fn law_the_never_ending_cases_end() {
     for (size, differing) in [(20_000, 10_000), (50_000, 25_000), (100_000, 50_000)] {
         let (client, relay) = symmetric(size, differing, size);
@@ -178,6 +181,7 @@ fn law_the_never_ending_cases_end() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_spread_holes_stay_under_64_kib_when_asked() {
     let limits = Limits::default().message_bytes(64 * 1024);
     for (size, count) in [(100_000, 300), (100_000, 1_000), (1_000_000, 1_000)] {
@@ -228,6 +232,7 @@ fn law_an_unsplittable_range_ends_as_stalled() {
 
 /// With each answer, the first open range starts later or ends earlier.
 #[test]
+#[ignore = "slow"]
 fn law_the_first_open_range_shrinks() {
     for (client, relay, limits) in [
         (symmetric(20_000, 10_000, 1), Limits::default()),
@@ -254,6 +259,7 @@ fn law_the_first_open_range_shrinks() {
 
 /// Stable splits keep their bounds as a set grows, so a range is hashed only for the first peer.
 #[test]
+#[ignore = "slow"]
 fn law_stable_splits_keep_their_bounds_while_a_set_grows() {
     let stable = Limits::default().stable_splits();
     let bounds = |items: u64, limits: &Limits| -> Vec<u64> {
@@ -305,6 +311,7 @@ proptest! {
 
     /// Sets converge whether one side or both use stable splits.
     #[test]
+    #[ignore = "slow"]
     fn prop_stable_splits_end_equal_with_a_peer_without_them(
         shape in shapes(),
         size in 0_usize..=4_000,
@@ -355,6 +362,7 @@ fn follow_in_order(client: &mut ItemSet, relay: &mut ItemSet, limits: Limits) ->
 }
 
 #[test]
+#[ignore = "slow"]
 fn prop_pushes_in_order_bring_exactly_the_missing_items() {
     for seed in 0..200 {
         let mut random = Seeded::new(seed);

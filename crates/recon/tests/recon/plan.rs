@@ -9,6 +9,7 @@ const FACTOR: f64 = 2.5;
 const ROUNDS_OFF: f64 = 2.0;
 
 #[test]
+#[ignore = "slow"]
 fn law_a_plan_is_near_what_the_exchange_takes() {
     for (items, differences, kibibytes) in [
         (1_000, Differences::Spread(0), 1024),

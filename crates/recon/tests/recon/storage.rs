@@ -18,6 +18,7 @@ proptest! {
     /// After any sequence of insertions, removals and queries, cached fingerprints equal fresh
     /// ones.
     #[test]
+    #[ignore = "slow"]
     fn prop_the_set_is_its_model(seed in any::<u64>(), start in 0_u64..12_000) {
         let mut rng = Seeded::new(seed);
         let mut set: ItemSet = (1..=start).map(|seq| item(2 * seq)).collect();
@@ -64,6 +65,7 @@ proptest! {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_memory_stays_under_64_bytes_an_item() {
     const ITEMS: u64 = 200_000;
     let mut set: ItemSet = (1..=ITEMS).map(item).collect();

@@ -16,6 +16,7 @@ const OURS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/recon-vector
 const CASES_OURS: usize = 210;
 
 #[test]
+#[ignore = "slow"]
 fn golden_every_vector_passes_byte_for_byte() {
     let further = std::env::var("OVERLANE_RECON_VECTORS").unwrap_or_default();
     let mut failures = Vec::new();

@@ -54,6 +54,7 @@ fn assert_idle(report: &Report) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_logs_evictions_are_remembered_in_bounded_state() {
     let mut host = keeping(10);
     fill(&mut host, 2, 1..MANY);
@@ -70,6 +71,7 @@ fn law_logs_evictions_are_remembered_in_bounded_state() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_logs_hosts_of_different_sizes_converge() {
     for (node, with) in [(8, 9), (9, 8)] {
         let (mut small, mut large) = (keeping(10), keeping(MANY));

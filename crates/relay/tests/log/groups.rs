@@ -173,6 +173,7 @@ fn flooded_by_a_host(mutant: Option<Mutant>) -> usize {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_group_non_members_have_no_share() {
     assert_eq!(flooded_by_a_host(None), 20);
     let broken = flooded_by_a_host(Some(Mutant::OneShareEach));
@@ -188,6 +189,7 @@ fn logs() -> Logs<MemoryLogs, GroupRules> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_group_only_invalid_posts_use_up_a_members_rate_limit() {
     let most = WORK_BYTES_PER_MINUTE / CHECK_WORK_BYTES;
     let (mut host, valid) = (logs(), post(2, &GroupKey::new(1, secret(50)), 1, NOW_MS));

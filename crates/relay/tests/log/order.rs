@@ -147,6 +147,7 @@ fn law_news_costs_the_same_in_a_large_log() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_a_large_log_is_loaded_only_if_its_summary_differs() {
     let posts = SUMMARY_STEP as u64 + 10;
     let mut mesh = team(posts);
@@ -187,6 +188,7 @@ fn law_skipping_settled_numbers_hides_no_loss() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_an_outbox_is_sent_once_and_in_order_across_a_restart() {
     let posts = 2 * IN_FLIGHT_MAX as u64;
     let mut mesh = team(0);

@@ -47,6 +47,7 @@ fn reconcile(mesh: &mut Mesh) -> (u64, u64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_logs_the_shared_space_needs_no_log_load() {
     let whole = POSTS * RECORD_BYTES as u64;
     let mut mesh = hosts();

@@ -49,6 +49,7 @@ fn behind(posts: u64, holds: impl Fn(u64) -> bool) -> Mesh {
 }
 
 #[test]
+#[ignore = "slow"]
 fn group_log_a_follower_catches_up_and_keeps_the_hosts_numbers() {
     for holds in [
         (|_| false) as fn(u64) -> bool,
@@ -400,6 +401,7 @@ fn group_log_retries_transient_refusals() {
 
 /// A dry run stops at its item limit, and an unsolicited list is refused.
 #[test]
+#[ignore = "slow"]
 fn law_group_log_a_plan_names_no_more_than_its_bound() {
     use overlane_relay::log::bounds::PLAN_ITEMS_MAX;
     for (posts, ends) in [

@@ -7,6 +7,7 @@ use crate::check::suite::{BROKEN, Size, honest, hostile};
 const STATES_MAX: usize = 30_000;
 
 #[test]
+#[ignore = "slow"]
 fn law_no_interleaving_of_honest_nodes_breaks_an_invariant() {
     for case in honest(Size { owner: 3, other: 3 }) {
         let found = (case.run)(&[], STATES_MAX);
@@ -16,6 +17,7 @@ fn law_no_interleaving_of_honest_nodes_breaks_an_invariant() {
 
 /// A small model detects each mutant, which shows that the models exercise those rules.
 #[test]
+#[ignore = "slow"]
 fn law_every_broken_rule_is_noticed() {
     for broken in BROKEN {
         let noticed = broken.look(STATES_MAX);
@@ -26,6 +28,7 @@ fn law_every_broken_rule_is_noticed() {
 /// In every sequence of two steps with hostile frames, the tables stay within their limits, an
 /// invalid frame only ends its epoch, and other links survive.
 #[test]
+#[ignore = "slow"]
 fn law_a_hostile_peer_ends_its_own_epoch_and_nothing_else() {
     let found = hostile(2, 60_000);
     assert!(found.broken.is_none(), "{:#?}", found.broken);

@@ -431,6 +431,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(cases()))]
 
     #[test]
+    #[ignore = "slow"]
     fn prop_the_tables_and_the_oracle_agree_on_who_holds_what(
         acts in proptest::collection::vec(act(), 1..120),
     ) {

@@ -230,6 +230,7 @@ mod tests {
     };
 
     #[test]
+    #[ignore = "slow"]
     fn a_full_pool_gives_a_ticket_back_and_loses_none_that_it_took() {
         let signer = signer(NOW.wall_ms);
         let frame = frame(&signer, life(NOW.wall_ms));

@@ -36,16 +36,19 @@ fn assert_access_holds(pinned: u64, actions: &[&str]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn sim_access_never_widens_by_going_back_in_time() {
     assert_access_holds(1, &["RemoveFromOverlay(0, 8)", "RemoveFromOverlay(0, 9)"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn sim_removals_by_an_administrator_and_a_restored_owner_merge() {
     assert_access_holds(6, &["RemoveFromOverlay(1, ", "RemoveFromOverlay(0, "]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn sim_each_access_checker_finds_its_broken_variant() {
     for &broken in BrokenAccess::ALL {
         let (laws, pinned): (&[&str], _) = match broken {

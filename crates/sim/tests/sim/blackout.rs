@@ -21,6 +21,7 @@ fn sim(seed: u64, broken: Option<Broken>) -> Sim<'static> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn sim_a_ring_heals_without_its_founder_unless_nodes_stop_at_their_first_link() {
     let laws = ["a ring heals without its founder"];
     let seed = catch("no-redial in a blackout", 1, &laws, |seed| {

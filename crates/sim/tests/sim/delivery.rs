@@ -37,6 +37,7 @@ fn sim(config: SimConfig, broken: Option<BrokenDelivery>) -> Sim<'static> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_invariants_hold_under_every_fault_and_a_seed_repeats() {
     let run = |seed| sim(config(seed), None).run_with_delivery_counts(|_| ());
     let mut runs = Vec::new();
@@ -75,6 +76,7 @@ fn the_invariants_hold_under_every_fault_and_a_seed_repeats() {
 
 /// In this run a clock steps back just before a message to a node without queues is signed.
 #[test]
+#[ignore = "slow"]
 fn a_future_delegation_signs_nothing_permanent() {
     let config = SimConfig {
         nodes: 6,
@@ -92,6 +94,7 @@ fn a_future_delegation_signs_nothing_permanent() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_broken_variant_is_caught_by_its_checker() {
     for &broken in BrokenDelivery::ALL {
         let invariant = match broken {
@@ -144,6 +147,7 @@ fn sim_with_conditions(
 }
 
 #[test]
+#[ignore = "slow"]
 fn sim_the_invariants_hold_under_every_condition() {
     let deliveries = Deliveries::new(12).with_conditions(&Conditions::all());
     let mut met = BTreeSet::new();
@@ -168,6 +172,7 @@ fn assert_caught(broken: BrokenDelivery, pinned: u64, conditions: &str, invarian
 }
 
 #[test]
+#[ignore = "slow"]
 fn sim_the_old_credit_rule_makes_a_flow_stand_still() {
     assert_caught(
         BrokenDelivery::OldCredit,
@@ -178,6 +183,7 @@ fn sim_the_old_credit_rule_makes_a_flow_stand_still() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn sim_a_store_that_ignores_its_volume_is_caught() {
     assert_caught(
         BrokenDelivery::BlindDisk,
@@ -188,6 +194,7 @@ fn sim_a_store_that_ignores_its_volume_is_caught() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn sim_an_outbox_unaware_of_a_restore_is_caught() {
     assert_caught(
         BrokenDelivery::UnmarkedRestore,
@@ -198,6 +205,7 @@ fn sim_an_outbox_unaware_of_a_restore_is_caught() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn sim_an_acknowledgement_of_a_position_is_caught() {
     // A sender guards an idle conversation by itself, so its copy must have a backlog.
     let sim = |seed, broken| {
@@ -262,6 +270,7 @@ fn a_workload_that_cannot_run_is_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn sim_a_fleet_gets_its_replies_and_commands_through_rollbacks() {
     let config = SimConfig {
         nodes: 7,
@@ -278,6 +287,7 @@ fn sim_a_fleet_gets_its_replies_and_commands_through_rollbacks() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn sim_each_broken_fleet_is_caught_by_its_checker() {
     for (broken, pinned, invariant) in [
         (BrokenDelivery::StrippedCopy, 4, "headers arrive"),
@@ -306,6 +316,7 @@ fn sim_each_broken_fleet_is_caught_by_its_checker() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn sim_a_ring_that_drops_its_successors_is_caught_under_every_fault() {
     catch("no-successors", 1, &["one ordered ring"], |seed| {
         let broken = Some(overlane_sim::Broken::NoSuccessors);

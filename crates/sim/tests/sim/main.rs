@@ -55,6 +55,7 @@ fn assert_kept(report: &Report) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_a_seed_replays_exactly() {
     let hostile = SimConfig {
         faults: Faults::none(),
@@ -91,6 +92,7 @@ fn law_a_seed_replays_exactly() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn sim_every_law_holds_with_all_faults_and_after_healing() {
     let mut faults = [0; 8];
     for seed in 1..=6 {
@@ -120,6 +122,7 @@ fn sim_every_law_holds_with_all_faults_and_after_healing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn sim_ring_invariants_hold_under_all_faults() {
     for seed in 1..=2 {
         let report = run(SimConfig {
@@ -136,6 +139,7 @@ fn sim_ring_invariants_hold_under_all_faults() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn sim_a_quiet_ring_delivers_every_message() {
     let report = run(SimConfig {
         faults: Faults::none(),
@@ -154,6 +158,7 @@ fn sim_a_quiet_ring_delivers_every_message() {
 /// of the dropped messages, and its resends arrive. Without that, this seed violates “delivery
 /// after healing”.
 #[test]
+#[ignore = "slow"]
 fn sim_congestion_is_reported_and_a_resend_arrives() {
     find_seed("congestion", 19, |seed| {
         let report = run(SimConfig {
@@ -248,6 +253,7 @@ fn contained(act: Act) -> (&'static [&'static str], SimConfig) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn sim_hostile_acts_are_contained() {
     for &act in Act::ALL {
         let (codes, config) = contained(act);
@@ -408,16 +414,19 @@ fn pinned_seed(broken: Broken) -> u64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn checkers_catch_the_first_third_of_the_broken_parts() {
     assert_caught(0);
 }
 
 #[test]
+#[ignore = "slow"]
 fn checkers_catch_the_second_third_of_the_broken_parts() {
     assert_caught(1);
 }
 
 #[test]
+#[ignore = "slow"]
 fn checkers_catch_the_last_third_of_the_broken_parts() {
     assert_caught(2);
 }

@@ -39,6 +39,7 @@ fn until_all_came<const N: usize>(config: &SimConfig, counts: impl Fn(&Report) -
 /// In this run a store fails while mail is being taken, and the application gets an error. The mail
 /// may wait again or the take may be durable anyway; neither is a violation.
 #[test]
+#[ignore = "slow"]
 fn sim_mail_a_failed_take_is_no_holder_loss() {
     find_seed("a failed take", 2, |seed| {
         let config = SimConfig {
@@ -57,6 +58,7 @@ fn sim_mail_a_failed_take_is_no_holder_loss() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn sim_mail_is_taken_once_under_all_faults() {
     let config = SimConfig {
         mails_per_minute: 8,
@@ -76,6 +78,7 @@ fn sim_mail_is_taken_once_under_all_faults() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn sim_mail_to_online_nodes_is_not_held() {
     let report = run(SimConfig {
         faults: Faults::none(),
@@ -89,6 +92,7 @@ fn sim_mail_to_online_nodes_is_not_held() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn sim_groups_deliver_every_post_only_to_members() {
     let config = SimConfig {
         messages_per_minute: 1,
@@ -111,6 +115,7 @@ fn sim_groups_deliver_every_post_only_to_members() {
 
 /// One host of each group lies in every way that it can, the other is honest.
 #[test]
+#[ignore = "slow"]
 fn sim_groups_survive_a_lying_host() {
     let config = SimConfig {
         messages_per_minute: 1,
@@ -135,6 +140,7 @@ fn sim_groups_survive_a_lying_host() {
 /// References are shared, fetched, called, released and revoked while nodes crash, stores fail and
 /// links break.
 #[test]
+#[ignore = "slow"]
 fn sim_references_serve_once_and_never_after_revocation() {
     let config = SimConfig {
         mails_per_minute: 0,
@@ -156,6 +162,7 @@ fn sim_references_serve_once_and_never_after_revocation() {
 
 /// Restores and rollbacks take the group and reference stores back too.
 #[test]
+#[ignore = "slow"]
 fn sim_posts_keep_their_order_across_reverts_and_the_order_of_arrival_is_caught() {
     let config = |seed| SimConfig {
         faults: "churn".parse().unwrap(),

@@ -22,6 +22,7 @@ fn sim(seed: u64, faults: Faults, broken: Option<BrokenRetention>) -> Sim<'stati
 }
 
 #[test]
+#[ignore = "slow"]
 fn sim_the_laws_hold_at_tiny_limits_and_after_months() {
     for seed in [10, 36] {
         let sim = sim(seed, Faults::all(), None).with_deliveries(Deliveries::new(6));
@@ -32,6 +33,7 @@ fn sim_the_laws_hold_at_tiny_limits_and_after_months() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn sim_each_retention_checker_finds_its_broken_variant() {
     for &broken in BrokenRetention::ALL {
         let (law, pinned, faults) = match broken {

@@ -517,6 +517,7 @@ mod tests {
 
     /// A frequently used directory stays cached, whatever its key.
     #[test]
+    #[ignore = "slow"]
     fn law_logs_directories_are_evicted_by_lru() {
         let name = |log: usize| LogId([log as u8; 32]);
         let mut store = open();

@@ -355,6 +355,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn crash_logs_an_interrupted_upgrade_loses_nothing() {
         let images = crashes().unwrap_or_else(|why| panic!("{why}"));
         println!("logs of form 1: {images} distinct crash images, 0 violations");
@@ -362,6 +363,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn law_logs_an_early_version_bump_is_caught_by_a_crash() {
         let caught = Mutant::FormFirst.run(crashes);
         assert!(caught.is_err(), "{caught:?}");

@@ -14,20 +14,22 @@ use super::scenario::{self, AMPLE_BUDGET_BYTES, Changes, Model, batch, value};
 use super::{CrashChoices, Disk, FaultKind, FaultPlan, Scenario, Step, Subject, name};
 use crate::StoreAdmin;
 
-/// Generates one `#[test]` per invariant for a subject.
+/// Generates one `#[test]` per invariant for a subject. With `slow: #[ignore]` after the subject, the tests that
+/// enumerate crashes get that attribute.
 #[macro_export]
 macro_rules! conformance_tests {
-    ($subject:expr) => {
+    ($subject:expr $(, slow: #[$slow:meta])?) => {
         $crate::conformance_tests!(
             $subject;
-            law_release law_atomicity law_order law_removals_last law_fail_closed law_isolation
-            law_never_delete law_missing law_own_key law_one_scan law_budget law_clear_one
-            law_one_owner
+            $(#[$slow])? law_atomicity $(#[$slow])? law_order $(#[$slow])? law_removals_last
+            law_release law_fail_closed law_isolation law_never_delete law_missing law_own_key
+            law_one_scan law_budget law_clear_one law_one_owner
         );
     };
-    ($subject:expr; $($law:ident)*) => {
+    ($subject:expr; $($(#[$attribute:meta])* $law:ident)*) => {
         $(
             #[test]
+            $(#[$attribute])*
             fn $law() {
                 if let Err(violation) = $crate::testkit::conformance::$law(&$subject) {
                     panic!("{violation}");

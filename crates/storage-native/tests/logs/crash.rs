@@ -206,6 +206,7 @@ fn enumerate(open: Open, steps: &[Step]) -> Result<usize, String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn crash_logs_transactions_are_atomic() {
     let images = enumerate(open, &steps()).unwrap_or_else(|why| panic!("{why}"));
     println!("logs: {images} distinct crash images, 0 violations");
@@ -214,12 +215,14 @@ fn crash_logs_transactions_are_atomic() {
 
 /// A crash between separate transactions leaves the index inconsistent with the envelopes.
 #[test]
+#[ignore = "slow"]
 fn law_logs_an_index_that_changes_apart_is_caught_by_a_crash() {
     let caught = Mutant::IndexApart.run(|| enumerate(open, &steps()));
     assert!(caught.is_err(), "{caught:?}");
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_logs_a_store_that_does_not_flush_is_caught_by_a_crash() {
     let caught = Mutant::NoDatabaseFlush.run(|| enumerate(open, &steps()));
     assert!(caught.is_err(), "{caught:?}");
@@ -240,6 +243,7 @@ fn enumerate_with_recent_names() -> Result<usize, String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn crash_logs_recent_names_are_atomic() {
     let images = enumerate_with_recent_names().unwrap_or_else(|why| panic!("{why}"));
     println!("recent names: {images} distinct crash images, 0 violations");
@@ -247,6 +251,7 @@ fn crash_logs_recent_names_are_atomic() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_logs_broken_recent_names_are_caught_by_a_crash() {
     for mutant in [Mutant::RecentInMemory, Mutant::RecentStays] {
         let caught = mutant.run(enumerate_with_recent_names);

@@ -91,6 +91,7 @@ fn compare_one(mut index: LogIndex<'_>, set: &mut ItemSet, rng: &mut Seeded) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_logs_the_index_on_disk_is_the_set_in_memory() {
     for seed in 0..2 {
         let disk = Disk::new();
@@ -202,6 +203,7 @@ fn rounds(store: &mut LogsStore, held: &mut ItemSet) -> Vec<(u64, u64)> {
 
 /// Counts rows instead of time. Besides its own leaves, a range costs only a few rows to locate.
 #[test]
+#[ignore = "slow"]
 fn law_logs_a_shared_round_reads_only_its_ranges() {
     const ENVELOPES: u64 = 12_000;
     const RANGE_ROWS: u64 = 6;
@@ -262,6 +264,7 @@ fn law_logs_a_shared_round_reads_only_its_ranges() {
 /// Names are added, removed, re-added and renumbered in two logs that share the limit. Whole leaves
 /// are deleted, including the first.
 #[test]
+#[ignore = "slow"]
 fn law_logs_recent_names_are_answered_as_if_they_were_filed() {
     const NAMES: u64 = 1_500;
     const RECENT_MAX: usize = 500;
@@ -330,6 +333,7 @@ fn law_logs_a_recent_name_changes_its_fingerprint() {
 
 /// Counts disk calls instead of time, including those that file names.
 #[test]
+#[ignore = "slow"]
 fn law_logs_recent_names_are_bounded_and_save_writes() {
     const BEFORE: u64 = 4 * LARGE_LOG_ENVELOPES as u64;
     let effects = |filing: fn(LogsStore) -> LogsStore| {

@@ -102,6 +102,7 @@ fn finish_upkeep(store: &mut LogsStore) -> Result<(), StoreError> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_only_an_unclean_start_writes_everything_back() {
     let disk = Disk::new();
     drop(filled(&disk, 1_000, 16_000));
@@ -124,6 +125,7 @@ fn law_only_an_unclean_start_writes_everything_back() {
 #[cfg(target_os = "linux")]
 #[allow(clippy::disallowed_methods, reason = "it measures a real sparse file")]
 #[test]
+#[ignore = "slow"]
 fn law_the_write_back_covers_every_written_block_and_no_hole() {
     use std::os::unix::fs::MetadataExt as _;
     let folder = tempfile::tempdir().unwrap();
@@ -147,6 +149,7 @@ fn law_the_write_back_covers_every_written_block_and_no_hole() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn prop_a_flipped_bit_is_never_served_and_salvage_corrects_it() {
     let disk = Disk::new();
     let mut store = filled(&disk, 300, 500);
@@ -190,6 +193,7 @@ fn law_a_write_does_not_mask_a_damaged_neighbour() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_the_scrub_and_verify_find_damage_that_nothing_reads() {
     let disk = Disk::new();
     drop(filled(&disk, 1_000, 3_000));
@@ -232,6 +236,7 @@ fn law_damage_to_a_sealed_commit_is_not_mistaken_for_a_crash() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_salvage_counts_losses_and_revives_no_deleted_row() {
     let disk = Disk::new();
     let mut store = filled(&disk, 200, 500);
@@ -257,6 +262,7 @@ fn law_salvage_counts_losses_and_revives_no_deleted_row() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_deleted_envelopes_free_their_space() {
     for restart in [None, Some("clean"), Some("kill")] {
         let disk = Disk::new();

@@ -187,6 +187,7 @@ fn enumerate() -> Result<usize, String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn crash_of_the_queue_log_loses_no_commit_that_returned() {
     let images = enumerate().unwrap();
     println!("{images} crash images");
@@ -223,6 +224,7 @@ fn fail_every_call(kind: FaultKind, stride: usize) -> Result<(), String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_the_queue_log_fails_closed_and_reopens_with_durable_rows() {
     fail_every_call(FaultKind::FileFlush, 1).unwrap();
     fail_every_call(FaultKind::Io, 11).unwrap();
@@ -231,6 +233,7 @@ fn law_the_queue_log_fails_closed_and_reopens_with_durable_rows() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn prop_queue_reads_match_a_model_while_checkpoints_run() {
     let (disk, mut random, mut model) = (Disk::new(), Seeded::new(1), Rows::new());
     let reopen = || {
@@ -338,6 +341,7 @@ fn small_commits_between_large_ones_add_few_zeros() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_bodies_are_written_once_in_a_window_and_in_a_backlog() {
     // The proportions of 256 messages of 16 KiB in flight, and of a backlog of 256 MiB.
     let (segment_bytes, commits, body) = (MIB / 4, 256, vec![7; 31 << 10]);

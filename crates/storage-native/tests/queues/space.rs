@@ -66,6 +66,7 @@ fn exhaust(disk: &Disk) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_a_store_that_took_its_room_drains_and_has_room_again() {
     for (capacity, bytes) in [
         (4, 200),
@@ -93,6 +94,7 @@ fn law_a_store_that_took_its_room_drains_and_has_room_again() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_a_store_drains_and_reopens_on_a_full_disk() {
     for bytes in [700, 30_800] {
         let disk = small(12 * MIB);
@@ -117,6 +119,7 @@ fn law_a_store_drains_and_reopens_on_a_full_disk() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_a_store_that_ran_out_of_space_without_a_reserve_drains() {
     for (batch, bytes) in [(4, 700), (64, 700), (1, 30_800), (32, 30_800)] {
         let disk = small(7 * MIB);
@@ -145,6 +148,7 @@ fn law_a_store_that_ran_out_of_space_without_a_reserve_drains() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn crash_while_free_pages_are_released_loses_no_row() {
     let disk = small(64 * MIB);
     let mut store = open(&disk);

@@ -112,6 +112,7 @@ fn enumerate(steps: &[Step]) -> Result<usize, String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn crash_references_commits_are_atomic() {
     let images = enumerate(&steps()).unwrap_or_else(|why| panic!("{why}"));
     println!("references: {images} distinct crash images, 0 violations");
@@ -119,6 +120,7 @@ fn crash_references_commits_are_atomic() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_references_every_broken_variant_is_caught_by_a_crash() {
     for mutant in [
         Mutant::NoDatabaseFlush,

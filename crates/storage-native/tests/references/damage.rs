@@ -12,6 +12,7 @@ use super::script::{FOLDER, Rows, open, rows};
 /// After a clean close, the open either returns exactly what was written or reports damage. Damage
 /// is never mistaken for a crash.
 #[test]
+#[ignore = "slow"]
 fn law_a_damaged_file_is_refused_or_shows_what_was_written() {
     let database = Path::new(FOLDER).join("database");
     let disk = Disk::new();

@@ -113,6 +113,7 @@ fn go_on(disk: &Disk, before: &Rows, after: &Rows) -> Result<(), String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn crash_references_every_failing_call_fails_closed() {
     let report = every_call(&FaultKind::ALL).unwrap_or_else(|why| panic!("{why}"));
     println!("references: {report:?}, 0 violations");

@@ -212,6 +212,7 @@ impl Run {
 }
 
 #[test]
+#[ignore = "slow"]
 fn crash_by_kill_delivers_each_message_once() {
     let step = std::env::var("OVERLANE_KILL_STEP").ok();
     let step = step.and_then(|step| step.parse().ok()).unwrap_or(STEP);

@@ -42,16 +42,19 @@ fn enumerate(subject: &dyn Subject, distinct_min: u64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn crash_files_every_prefix_subset_and_tear_shows_the_model() {
     enumerate(&FilesSubject, 30_000);
 }
 
 #[test]
+#[ignore = "slow"]
 fn crash_journal_every_prefix_subset_and_tear_shows_the_model() {
     enumerate(&JournalSubject::SHORT, 40_000);
 }
 
 #[test]
+#[ignore = "slow"]
 fn crash_journal_with_snapshots_matches_the_model() {
     enumerate(&JournalSubject::COMPACTED, 30_000);
 }

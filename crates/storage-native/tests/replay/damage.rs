@@ -111,16 +111,19 @@ fn law_isolation_files_at_every_byte() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_isolation_journal_at_every_byte() {
     harm_every_byte(&JournalSubject::SHORT, true, |_, _| false);
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_isolation_snapshot_at_every_byte() {
     harm_every_byte(&JournalSubject::COMPACTED, true, |_, _| false);
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_residual_only_an_unsealed_last_frame_rolls_back() {
     let subject = JournalSubject::SHORT;
     let rolled_back = std::cell::Cell::new(0);

@@ -27,6 +27,7 @@ fn images(disk: &Disk, position: usize) -> BTreeSet<[u8; 32]> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_a_disk_forgets_only_durable_operations() {
     let subjects: [&dyn Subject; 2] = [&FilesSubject, &JournalSubject::SHORT];
     let mut compared = 0;
@@ -152,6 +153,7 @@ fn change(disk: &Disk, drawn: [u64; 3]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_forgetting_does_not_change_crash_results() {
     let mut forgotten = 0;
     for seed in 0..400 {

@@ -28,16 +28,19 @@ fn every_call(subject: &dyn Subject) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn crash_files_every_failing_call_fails_closed() {
     every_call(&FilesSubject);
 }
 
 #[test]
+#[ignore = "slow"]
 fn crash_journal_every_failing_call_fails_closed() {
     every_call(&JournalSubject::LATE);
 }
 
 #[test]
+#[ignore = "slow"]
 fn crash_journal_with_snapshots_every_failing_call_fails_closed() {
     every_call(&JournalSubject::COMPACTED);
 }

@@ -3,4 +3,4 @@
 use overlane_storage_native::conformance_tests;
 use overlane_storage_native::testkit::FilesSubject;
 
-conformance_tests!(FilesSubject);
+conformance_tests!(FilesSubject, slow: #[ignore = "slow"]);

@@ -7,12 +7,12 @@ mod records_in_the_journal {
     use super::JournalSubject;
     use overlane_storage_native::conformance_tests;
 
-    conformance_tests!(JournalSubject::SHORT);
+    conformance_tests!(JournalSubject::SHORT, slow: #[ignore = "slow"]);
 }
 
 mod records_in_the_snapshot {
     use super::JournalSubject;
     use overlane_storage_native::conformance_tests;
 
-    conformance_tests!(JournalSubject::COMPACTED);
+    conformance_tests!(JournalSubject::COMPACTED, slow: #[ignore = "slow"]);
 }

@@ -70,6 +70,7 @@ fn law_files_every_broken_variant_is_caught() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_journal_every_broken_variant_is_caught() {
     let journal = &JournalSubject::SHORT;
     must_catch(
@@ -106,6 +107,7 @@ fn law_journal_every_broken_variant_is_caught() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_journal_every_broken_recovery_is_caught() {
     let journal = &JournalSubject::LATE;
     must_catch(

@@ -164,6 +164,7 @@ fn lease(seed: u64, rules: Rules) -> u64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_a_reference_never_misses_within_the_delivery_bound() {
     for seed in 0..8 {
         assert_eq!(lease(seed, Rules::PROTOCOL), 0, "seed {seed}");

@@ -59,6 +59,7 @@ fn came(pair: &Pair) -> Result<(), Broken> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_short_queues_stay_short_while_data_flows() {
     let most = near(u64::from(LINK_WINDOW_DEFAULT_BYTES), true);
     for_each_seed(|seed| match kept_full(seed, HONEST)? {
@@ -205,6 +206,7 @@ fn unequal_round_trips(seed: u64, rules: [Rules; 2]) -> Result<(), Broken> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_ends_that_measure_different_round_trips_agree_on_credit() {
     let new = Rules::PROTOCOL;
     for rules in [HONEST, [new, RELEASED], [RELEASED, new], [new, OLDER]] {

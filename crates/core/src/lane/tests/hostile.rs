@@ -440,6 +440,7 @@ fn step() -> impl Strategy<Value = Step> {
 
 proptest! {
     #[test]
+    #[ignore = "slow"]
     fn prop_arbitrary_link_input_is_bounded(
         opened: bool,
         steps in proptest::collection::vec(step(), 0..300),
@@ -486,6 +487,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn prop_a_peer_that_only_floods_is_held_to_the_windows(
         messages in proptest::collection::vec((0..4_u8, message()), 0..400),
     ) {

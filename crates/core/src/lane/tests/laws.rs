@@ -133,6 +133,7 @@ fn progress(pair: &mut Pair) -> Result<(), Broken> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_order_nothing_lost_nothing_repeated_and_progress() {
     for_each_seed(|seed| traffic(seed, HONEST));
 }

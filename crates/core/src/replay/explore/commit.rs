@@ -334,6 +334,7 @@ impl World for Commit {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_release_order_fail_closed_latency_in_every_state() {
     const OFFERS: &[Action] = &[
         Action::Offer(1, 40, 1),
@@ -355,6 +356,7 @@ fn law_release_order_fail_closed_latency_in_every_state() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_lease_holds_in_every_state_of_a_small_world() {
     const OFFERS: &[Action] = &[
         Action::Reserve(1, 1),

@@ -138,6 +138,7 @@ fn missed_change(nodes: &Nodes, seed: u64, accepts: impl Fn(&[u8]) -> bool) -> O
 }
 
 #[test]
+#[ignore = "slow"]
 fn prop_any_changed_byte_of_a_run_is_refused_with_a_cold_or_a_warm_cache() {
     let nodes = Nodes::new();
     for seed in 0..4 {

@@ -478,6 +478,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "slow"]
     fn law_short_heads_match_the_library() {
         let mut short = 0;
         for initial in u8::MIN..=u8::MAX {

@@ -170,6 +170,7 @@ impl Simulation {
 }
 
 #[test]
+#[ignore = "slow"]
 fn sim_a_path_fills_quickly_with_a_short_queue() {
     let near = Path {
         rtt_ms: 1,
@@ -190,6 +191,7 @@ fn sim_a_path_fills_quickly_with_a_short_queue() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn sim_an_overestimated_rate_leaves_no_standing_queue() {
     let mut simulation = Simulation::new(WIDE, 1);
     simulation.run(2_000);
@@ -201,6 +203,7 @@ fn sim_an_overestimated_rate_leaves_no_standing_queue() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn sim_occasional_loss_does_not_lower_the_rate() {
     for path in [WIDE, NARROW] {
         let mut simulation = Simulation::new(

@@ -42,6 +42,7 @@ fn growth(daemon: &Daemon, work: impl FnOnce()) -> usize {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_refused_request_takes_no_more_memory_than_a_legal_one() {
     let place = Place::with_node();
     let daemon = place.daemon();
@@ -76,6 +77,7 @@ fn cli_refused_request_takes_no_more_memory_than_a_legal_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_json_lists_are_accepted_up_to_their_limit() {
     let place = Place::with_node();
     let _daemon = place.daemon();
@@ -90,6 +92,7 @@ fn cli_json_lists_are_accepted_up_to_their_limit() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_endless_input_is_refused_in_bounded_memory() {
     let place = Place::with_node();
     let _daemon = place.daemon();

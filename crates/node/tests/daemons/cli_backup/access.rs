@@ -52,6 +52,7 @@ fn team() -> [Host; 3] {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_restored_access_is_reported_until_revoked_or_confirmed() {
     let mut host = Host::running(&["--private"]);
     fs::write(host.place.dir.path().join("file"), "confidential").expect("written");
@@ -92,6 +93,7 @@ fn cli_restored_access_is_reported_until_revoked_or_confirmed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_restore_keeps_the_names_and_tags_of_the_latest_guests() {
     let mut owner = Host::running(&["--private"]);
     let ticket = owner.invite(&["ann", "--tag", "sensor"]);
@@ -112,6 +114,7 @@ fn cli_a_restore_keeps_the_names_and_tags_of_the_latest_guests() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_doctor_names_members_whose_tags_a_restore_lost() {
     let mut owner = Host::running(&["--private"]);
     let ticket = owner.invite(&["--uses", "2", "--tag", "sensor"]);
@@ -146,6 +149,7 @@ fn cli_doctor_names_members_whose_tags_a_restore_lost() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_restored_owner_undoes_no_group_removal() {
     let [mut owner, mut ann, ben] = team();
     owner.ok(&["backup", "copy"]);
@@ -163,6 +167,7 @@ fn cli_a_restored_owner_undoes_no_group_removal() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_diverged_rosters_fail_health_until_the_owner_merges_them() {
     let mut owner = Host::running(&["--private"]);
     let [mut ann, mut ben, mut cy] = [(); 3].map(|()| Host::member_of(&owner));
@@ -207,6 +212,7 @@ fn cli_diverged_rosters_fail_health_until_the_owner_merges_them() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_an_overlay_removal_removes_from_owned_groups() {
     let [owner, ann, ben] = team();
     // The owner of this group is offline during the removal.
@@ -241,6 +247,7 @@ impl MembershipStore for Stalling {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_a_stalled_disk_delays_no_removal() {
     let homes = tempfile::tempdir().expect("a directory");
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");

@@ -99,6 +99,7 @@ fn rewrite_requests(place: &Place, rules: &'static [(&str, &str)]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_backup_is_where_the_caller_named_it() {
     for older in [false, true] {
         let place = Place::with_node();
@@ -128,6 +129,7 @@ fn cli_backup_is_where_the_caller_named_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_routes_refuse_a_path_that_the_caller_does_not_share() {
     for flags in [LIKE_THE_UNIT, "-m"] {
         let place = Place::with_node();
@@ -158,6 +160,7 @@ fn cli_routes_refuse_a_path_that_the_caller_does_not_share() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_share_serves_the_callers_file_until_it_is_revoked() {
     let (ann, ben) = (Place::with_node(), Place::with_node());
     let Some(mut daemon) = sandboxed(&ann, LIKE_THE_UNIT) else {
@@ -237,6 +240,7 @@ fn cli_bad_copy_is_refused_and_leaves_nothing() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn cli_root_backs_up_and_shares_for_another_user() {
     let as_nobody = |mut command: Command| {
         command.uid(NOBODY).gid(NOBODY);
@@ -282,6 +286,7 @@ fn cli_root_backs_up_and_shares_for_another_user() {
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn cli_new_directories_are_flushed_with_their_parents() {
     let place = Place::with_node();
     let root = place.dir.path().canonicalize().expect("a path");
@@ -308,6 +313,7 @@ fn cli_new_directories_are_flushed_with_their_parents() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_backup_is_complete_or_absent() {
     let place = Place::with_node();
     let root = place.dir.path();
@@ -344,6 +350,7 @@ fn cli_backup_is_complete_or_absent() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_abandoned_backup_does_not_pause_the_node() {
     let place = Place::with_node();
     let mut daemon = place.daemon();

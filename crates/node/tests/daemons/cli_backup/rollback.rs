@@ -76,6 +76,7 @@ fn assert_noticed(kind: &str, harm: impl FnOnce(&Place)) -> Pair {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_deleted_replay_store_is_noticed() {
     for kind in ["journal", "files"] {
         let old = |place: &Place| place.dir.path().join("old");
@@ -91,6 +92,7 @@ fn cli_a_deleted_replay_store_is_noticed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_replay_store_from_a_backup_is_noticed() {
     for kind in ["journal", "files"] {
         assert_noticed(kind, |place| {
@@ -100,6 +102,7 @@ fn cli_a_replay_store_from_a_backup_is_noticed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_zeroed_journal_segment_is_noticed() {
     assert_noticed("journal", |place| {
         let segment = store(place).join("segment-0");
@@ -128,6 +131,7 @@ fn cli_a_record_deleted_with_its_presence_file_is_noticed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_restored_node_starts_at_once_and_refuses_only_replays() {
     let mut pair = admitted_after_a_backup("journal");
     pair.send(&["while it was down", "--wait", "0"]);
@@ -141,6 +145,7 @@ fn cli_a_restored_node_starts_at_once_and_refuses_only_replays() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_clearing_or_replacing_a_store_reopens_no_replay() {
     let mut pair = admitted_after_a_backup("files");
     let name = application_record(&pair.there);

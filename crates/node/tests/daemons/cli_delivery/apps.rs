@@ -52,6 +52,7 @@ fn read(mut stream: TcpStream) -> (u16, String) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_token_reaches_its_application_and_nothing_else() {
     let place = Place::with_node();
     let tokens = ["shop", "logs"].map(|name| object(&place, &format!("app add {name}")));
@@ -130,6 +131,7 @@ fn a_token_reaches_its_application_and_nothing_else() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_full_application_is_named_and_delays_no_other() {
     let pair = Pair::linked();
     for place in [&pair.here, &pair.there] {
@@ -163,6 +165,7 @@ fn a_full_application_is_named_and_delays_no_other() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restore_keeps_an_application_and_its_allowed_senders() {
     let (old, new, sender) = (Place::with_node(), Place::new(), Place::with_node());
     let allowed = "09".repeat(20);
@@ -193,6 +196,7 @@ fn a_restore_keeps_an_application_and_its_allowed_senders() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_token_that_is_limited_to_a_group_reaches_nothing_else() {
     let place = Place::with_node();
     let daemon = daemon_with(&place, "api.listen=127.0.0.1:0");

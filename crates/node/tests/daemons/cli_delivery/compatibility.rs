@@ -44,6 +44,7 @@ fn a_poll_does_not_wait_for_the_retry_of_another_consumer() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_compressed_message_passes_unchanged() {
     let (place, _daemon) = node("compatibility=current");
     for (coding, start) in [("gzip", "1f8b08"), ("zstd", "28b52ffd"), ("br", "0b")] {
@@ -126,6 +127,7 @@ fn the_upper_case_proxy_variable_wins() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_backup_of_an_unused_node_is_not_taken_for_an_old_one() {
     let ((place, _daemon), restored) = (node("compatibility=current"), Place::new());
     let backup = restored.dir.path().join("backup");

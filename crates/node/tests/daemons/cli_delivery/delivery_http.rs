@@ -67,6 +67,7 @@ pub(crate) fn post(
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_raw_body_is_sent_once_leased_and_acknowledged() {
     let pair = Pair::linked();
     let target = format!(
@@ -121,6 +122,7 @@ fn a_batch_with_a_rejected_message_is_not_delivered() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_batch_is_accepted_whole_or_not_at_all() {
     let pair = Pair::linked();
     let target = format!("/v1/messages/batch?to={}&wait=90s", pair.receiver.did());
@@ -159,6 +161,7 @@ fn a_batch_is_accepted_whole_or_not_at_all() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn send_and_upload_honour_an_idempotency_key() {
     let pair = Pair::linked();
     let headers = [JSON, "Idempotency-Key: k"];

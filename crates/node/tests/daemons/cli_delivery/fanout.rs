@@ -13,6 +13,7 @@ fn state_at<'a>(status: &'a Value, daemon: &Daemon) -> &'a Value {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_member_gets_its_own_message_under_one_id() {
     let owner = Place::new();
     out(&owner, "init --private --listen 127.0.0.1:0");

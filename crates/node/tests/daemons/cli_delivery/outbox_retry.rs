@@ -27,6 +27,7 @@ fn expire(pair: &Pair, lines: &str, key: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn expired_messages_arrive_once_by_retry_or_reimport() {
     let pair = unlinked();
     let to = pair.receiver.did();
@@ -58,6 +59,7 @@ fn expired_messages_arrive_once_by_retry_or_reimport() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn uncertain_lines_are_not_repeated_or_called_sent() {
     let pair = Pair::linked();
     pair.deliver("first\n");

@@ -9,6 +9,7 @@ use super::{eventually, object, objects, out, run, text};
 use crate::support::{Pair, Place};
 
 #[test]
+#[ignore = "slow"]
 fn headers_reach_json_a_command_and_a_raw_response() {
     let pair = Pair::linked();
     let to = pair.receiver.did();
@@ -65,6 +66,7 @@ fn one_daemon_serves_a_producer_and_its_workers() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn concurrent_requests_get_their_replies_and_failures_differ() {
     let mut pair = Pair::linked();
     let to = pair.receiver.did().to_owned();
@@ -86,6 +88,7 @@ fn concurrent_requests_get_their_replies_and_failures_differ() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_script_can_tell_whether_the_handler_may_have_run() {
     let place = Place::with_node();
     let daemon = place.daemon();
@@ -122,6 +125,7 @@ fn a_request_that_expires_behind_a_busy_worker_never_runs() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn http_has_one_route_for_each_side() {
     let pair = Pair::linked();
     // A lease shows that the namespace has a consumer.

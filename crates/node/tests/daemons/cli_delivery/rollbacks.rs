@@ -12,6 +12,7 @@ fn readings(prefix: &str, count: usize) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_reflashed_sender_delivers_its_new_messages_and_both_ends_say_so() {
     let mut pair = Pair::linked();
     pair.deliver("first\nsecond\n");
@@ -40,6 +41,7 @@ fn a_reflashed_sender_delivers_its_new_messages_and_both_ends_say_so() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_command_that_only_its_sender_held_ends_with_its_cancellation_or_expiry() {
     let mut pair = Pair::linked();
     pair.deliver("first\nsecond\n");

@@ -25,6 +25,7 @@ fn first_object(stream: impl Read) -> Value {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_waiting_calls_keep_no_ack_out_and_their_limit_is_named() {
     let place = Place::with_node();
     // This allows 96 calls of each kind, and 84 to one application.
@@ -78,6 +79,7 @@ fn law_waiting_calls_keep_no_ack_out_and_their_limit_is_named() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_on_demand_daemon_stays_until_its_last_client_leaves() {
     let place = Place::with_node();
     for (clients, detaches) in [(0, false), (2, false), (2, true)] {

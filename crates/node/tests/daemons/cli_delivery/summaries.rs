@@ -19,6 +19,7 @@ fn await_output(place: &Place, command: &str, expected: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_send_to_many_names_the_copies_that_only_this_node_has() {
     let (owner, member) = (Place::new(), Place::with_node());
     out(&owner, "init --private --listen 127.0.0.1:0");
@@ -38,6 +39,7 @@ fn a_send_to_many_names_the_copies_that_only_this_node_has() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn mail_that_an_application_refuses_is_never_called_taken() {
     let there = Place::with_node();
     out(
@@ -60,6 +62,7 @@ fn mail_that_an_application_refuses_is_never_called_taken() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn health_warns_of_a_stalled_backlog_and_still_succeeds() {
     let there = Place::with_node();
     out(&there, "config set queue.max_bytes 64KiB");

@@ -62,6 +62,7 @@ fn waiting(place: &Place) -> Vec<Value> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_outage_outlasts_the_timeout_and_keeps_the_order() {
     let pair = pair_with("queue.retry_ms=50");
     pair.deliver(&lines(3));
@@ -73,6 +74,7 @@ fn an_outage_outlasts_the_timeout_and_keeps_the_order() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_nack_delays_its_lane_unless_the_consumer_opts_out() {
     let pair = pair_with("queue.retry_ms=1h");
     pair.deliver(&lines(3));
@@ -120,6 +122,7 @@ fn a_nack_delays_its_lane_unless_the_consumer_opts_out() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_late_nack_or_extension_leaves_the_next_lease_alone() {
     let pair = Pair::linked();
     pair.deliver("job");
@@ -143,6 +146,7 @@ fn a_late_nack_or_extension_leaves_the_next_lease_alone() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn parked_messages_show_their_body_and_reason() {
     let pair = pair_with("queue.max_failures=1");
     let large = "x".repeat(40_000);
@@ -167,6 +171,7 @@ fn parked_messages_show_their_body_and_reason() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_handler_can_nack_its_own_message() {
     let pair = Pair::linked();
     pair.deliver("job");
@@ -183,6 +188,7 @@ fn a_handler_can_nack_its_own_message() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn concurrent_jobs_are_listed_and_finish_at_sigterm() {
     let pair = Pair::linked();
     pair.deliver(&lines(4));
@@ -224,6 +230,7 @@ fn concurrent_jobs_are_listed_and_finish_at_sigterm() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_time_limit_kills_a_command_with_its_children() {
     let pair = pair_with("queue.max_failures=1");
     pair.deliver("job");
@@ -243,6 +250,7 @@ fn the_time_limit_kills_a_command_with_its_children() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_caller_that_accepts_only_contacts_learns_why_its_request_failed() {
     let pair = pair_with("accept=contacts");
     let handler = "echo no such order; exit 65";
@@ -298,6 +306,7 @@ async fn a_rust_worker_outlasts_every_failure_of_its_handler() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn sigterm_lets_the_handler_finish() {
     let pair = Pair::linked();
     let mut worker = busy_worker(&pair);
@@ -310,6 +319,7 @@ fn sigterm_lets_the_handler_finish() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_handler_that_is_stopped_with_its_worker_has_not_failed() {
     let pair = Pair::linked();
     pair.deliver("job");
@@ -321,6 +331,7 @@ fn a_handler_that_is_stopped_with_its_worker_has_not_failed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_stopping_node_counts_no_failure() {
     let mut pair = Pair::linked();
     let mut worker = busy_worker(&pair);
@@ -332,6 +343,7 @@ fn a_stopping_node_counts_no_failure() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn slow_readers_and_collectors_get_each_message_once() {
     let pair = Pair::linked();
     pair.deliver(&lines(24));
@@ -352,6 +364,7 @@ fn slow_readers_and_collectors_get_each_message_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_workers_that_are_restarted_run_each_job_once() {
     const JOBS: usize = 200;
     let pair = pair_with("queue.max_failures=1");

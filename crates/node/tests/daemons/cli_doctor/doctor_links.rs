@@ -22,6 +22,7 @@ fn identity_step(place: &Place) -> (Value, i32) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn join_and_doctor_report_a_missing_link() {
     let [here, offline, online] = [(); 3].map(|()| Place::with_node());
     let (_here, mut stopped, other) = (here.daemon(), offline.daemon(), online.daemon());
@@ -59,6 +60,7 @@ fn join_and_doctor_report_a_missing_link() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_copied_home_is_reported_by_both_copies_and_their_peer() {
     let (hub, original, copy) = (Place::with_node(), Place::with_node(), Place::new());
     let peer = hub.daemon();

@@ -73,6 +73,7 @@ fn restore(place: &Place) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn both_ends_report_a_full_receive_queue_until_it_is_consumed() {
     let pair = Pair::of(Place::with_node(), configured("queue.max_bytes = 30000"));
     let (here, there) = (&pair.here, &pair.there);
@@ -121,6 +122,7 @@ fn both_ends_report_a_full_receive_queue_until_it_is_consumed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn doctor_finds_parked_messages_and_a_damaged_queue_store() {
     let mut pair = Pair::of(Place::with_node(), configured("queue.max_failures = 1"));
     send(&pair, "poison");
@@ -142,6 +144,7 @@ fn doctor_finds_parked_messages_and_a_damaged_queue_store() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restored_receive_queue_redelivers_its_ids() {
     let mut pair = Pair::linked();
     let before = send(&pair, "before the backup");
@@ -163,6 +166,7 @@ fn a_restored_receive_queue_redelivers_its_ids() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restored_outbox_sends_no_duplicates() {
     for delivered_since in [false, true] {
         let mut pair = Pair::linked();

@@ -42,6 +42,7 @@ fn recv(place: &Place, name: &str, count: usize) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_subscriptions_get_every_post_once_across_kills_and_a_slow_one_delays_nothing() {
     let (host, host_up, mut members) = group_of(1);
     let (ben, mut up) = members.remove(0);
@@ -119,6 +120,7 @@ fn cli_a_subscription_starts_where_it_is_told_and_survives_a_backup() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_subscription_reports_the_posts_that_retention_took_first() {
     let place = Place::with_node();
     let _up = daemon_with(&place, "groups.keep_posts=256");
@@ -168,6 +170,7 @@ fn cli_lines_are_posted_from_an_open_pipe_and_once_with_an_id() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_an_import_counts_its_lines_while_the_host_is_offline_and_resumes() {
     let (host, mut up, mut members) = group_of(1);
     let (ben, _ben_up) = members.remove(0);
@@ -255,6 +258,7 @@ fn posts_are_text_or_bytes_over_http() {
 
 #[cfg(unix)]
 #[test]
+#[ignore = "slow"]
 fn cli_readers_outlast_a_group_store_that_is_overwritten_in_place() {
     let (host, mut up, mut members) = group_of(1);
     let (ben, mut ben_up) = members.remove(0);
@@ -305,6 +309,7 @@ fn cli_readers_outlast_a_group_store_that_is_overwritten_in_place() {
 
 /// These states take minutes or weeks to arise, so the test writes their rows. The group laws show how they arise.
 #[test]
+#[ignore = "slow"]
 fn cli_health_and_doctor_report_refused_and_held_posts_and_recent_gaps() {
     let (host, mut up, _) = group_of(0);
     out(&host, "group post team first");

@@ -23,6 +23,7 @@ impl Machine {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_tagged_devices_join_a_group_with_its_history() {
     let collector = Machine::new();
     collector.run(OWNER);
@@ -65,6 +66,7 @@ fn cli_tagged_devices_join_a_group_with_its_history() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_health_and_doctor_report_what_is_stuck_in_a_group() {
     let collector = Machine::new();
     let started = collector.run(OWNER);

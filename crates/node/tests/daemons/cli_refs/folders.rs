@@ -15,6 +15,7 @@ fn out(place: &Place, args: &[&str]) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_folder_fetch_resumes_after_a_restart() {
     let (ann, ben) = (Place::with_fixed_port(), Place::with_fixed_port());
     let (mut at_ann, _at_ben) = (ann.daemon(), ben.daemon());
@@ -68,6 +69,7 @@ fn cli_a_folder_fetch_resumes_after_a_restart() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_ticket_survives_additions_and_names_changed_files() {
     let (ann, ben) = (Place::with_fixed_port(), Place::with_fixed_port());
     let (mut at_ann, _at_ben) = (ann.daemon(), ben.daemon());
@@ -137,6 +139,7 @@ fn cli_a_ticket_survives_additions_and_names_changed_files() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_ticket_is_reprinted_and_a_deleted_file_is_not_live() {
     let (ann, ben) = (Place::with_fixed_port(), Place::with_fixed_port());
     let (mut at_ann, _at_ben) = (ann.daemon(), ben.daemon());
@@ -178,6 +181,7 @@ fn cli_a_ticket_is_reprinted_and_a_deleted_file_is_not_live() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_sent_file_is_saved_under_its_name() {
     let pair = crate::support::Pair::linked();
     let (file, saved) = (

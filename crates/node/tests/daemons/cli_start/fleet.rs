@@ -40,6 +40,7 @@ impl Machine {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_confined_device_obeys_only_the_owner_and_administrators() {
     let collector = Machine::new();
     collector.run(OWNER);
@@ -81,6 +82,7 @@ fn cli_a_confined_device_obeys_only_the_owner_and_administrators() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_device_names_itself_once_and_displaces_no_name() {
     let collector = Machine::new();
     collector.run(OWNER);
@@ -111,6 +113,7 @@ fn cli_a_device_names_itself_once_and_displaces_no_name() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_node_enrols_at_its_first_boot_and_never_runs_open() {
     let (collector, device) = (Machine::new(), Machine::new());
     let _collector = collector.boot(&[("OVERLANE_PRIVATE", "true"), ("OVERLANE_NAME", "ben")]);
@@ -149,6 +152,7 @@ fn cli_a_node_enrols_at_its_first_boot_and_never_runs_open() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_refused_device_is_listed_and_not_called_offline() {
     let collector = Machine(Place::with_node());
     collector.run("config set leaves.max 1");
@@ -201,6 +205,7 @@ fn cli_start_avoids_the_port_of_a_stopped_home() {
 
 #[cfg(target_os = "linux")]
 #[test]
+#[ignore = "needs flock"]
 fn cli_start_keeps_nothing_of_its_caller() {
     let node = Machine(Place::with_node());
     let shell = |line: &str| {
@@ -225,6 +230,7 @@ fn cli_start_keeps_nothing_of_its_caller() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_device_that_finds_no_free_link_is_listed() {
     let collector = Machine(Place::with_node());
     collector.run("config set links.max 1");

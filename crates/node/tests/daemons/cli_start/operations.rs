@@ -38,6 +38,7 @@ impl Machine {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_home_keeps_its_first_settings_and_mirrors_later_overrides() {
     let node = Machine::new();
     let boot =
@@ -87,6 +88,7 @@ fn cli_a_home_keeps_its_first_settings_and_mirrors_later_overrides() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_no_slip_in_the_environment_gives_an_open_node() {
     let node = Machine::new();
     for name in [
@@ -128,6 +130,7 @@ fn cli_a_first_boot_waits_for_its_key_file_and_never_replaces_a_lost_key() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_pipe_outlasts_kills_of_its_node_or_says_where_it_ended() {
     let place = Place::with_node();
     let pipe = |reconnect: &str| {
@@ -175,6 +178,7 @@ fn cli_a_pipe_outlasts_kills_of_its_node_or_says_where_it_ended() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_both_ends_report_a_refusal_once_and_an_extension_ends_it() {
     let (collector, device) = (Machine::new(), Machine::new());
     collector.run(OWNER);
@@ -223,6 +227,7 @@ fn cli_both_ends_report_a_refusal_once_and_an_extension_ends_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_two_rings_merge_through_one_saved_neighbour() {
     let [ann, ben, cat, dan] = [(); 4].map(|()| Machine(Place::with_fixed_port()));
     let ann_did = ann.run("start")["did"].clone();

@@ -94,11 +94,13 @@ fn replace_collector(heading: &str, prepare: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_collector_is_replaced_from_a_backup() {
     replace_collector("From a backup", "");
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_collector_is_replaced_with_the_recovery_key() {
     let standby =
         "overlane --home new start --listen 127.0.0.1:0 $(overlane --home old invite standby)
@@ -107,6 +109,7 @@ fn cli_a_collector_is_replaced_with_the_recovery_key() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_collector_is_replaced_with_a_new_key() {
     replace_collector("With a new key", "");
 }

@@ -76,6 +76,7 @@ fn refusals(place: &Place) -> u64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_contacts_are_editable_and_survive_a_restore() {
     let (place, bob) = (Place::with_node(), Place::with_node());
     let (did, other) = (id(&bob, "did"), "ab".repeat(20));
@@ -124,6 +125,7 @@ fn cli_contacts_are_editable_and_survive_a_restore() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_name_works_wherever_a_did_does_and_appears_in_output() {
     let (ann, bob) = (Place::with_node(), Place::with_node());
     let (at_ann, at_bob) = (ann.daemon(), bob.daemon());
@@ -191,6 +193,7 @@ fn cli_a_name_works_wherever_a_did_does_and_appears_in_output() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_refused_on_a_link_that_stays_up() {
     for refusing in Refusing::BOTH {
         let pair = refusing.pair();
@@ -242,6 +245,7 @@ fn cli_refused_on_a_link_that_stays_up() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_refused_through_a_relay_and_still_relayed_for() {
     for refusing in Refusing::BOTH {
         let (sender, relay) = (Place::with_node(), Place::with_node());
@@ -267,6 +271,7 @@ fn cli_refused_through_a_relay_and_still_relayed_for() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_refused_as_mail_and_notified_by_mail() {
     for refusing in Refusing::BOTH {
         let (sender, holder) = (Place::with_node(), Place::with_node());
@@ -295,6 +300,7 @@ fn cli_refused_as_mail_and_notified_by_mail() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_refused_in_a_group_and_at_a_reference_until_accepted() {
     for refusing in Refusing::BOTH {
         let pair = refusing.pair();

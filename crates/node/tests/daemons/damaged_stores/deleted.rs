@@ -22,6 +22,7 @@ fn assert_reported(place: &Place, command: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_deleted_stores_are_reported_until_they_are_repaired() {
     let (here, there) = (init(Place::new()), init(Place::new()));
     let (daemon, other) = (here.daemon(), there.daemon());

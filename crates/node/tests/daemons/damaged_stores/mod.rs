@@ -113,6 +113,7 @@ fn assert_delivers(from: &Place, to: &Place, did: &str, body: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_flipped_bit_disables_one_service_until_repair() {
     let (here, there) = (init(Place::new()), init(Place::new()));
     let (other, daemon) = (there.daemon(), here.daemon());
@@ -190,6 +191,7 @@ fn cli_a_flipped_bit_disables_one_service_until_repair() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_damaged_queues_resume_after_repair() {
     let (here, there) = (init(Place::new()), init(Place::new()));
     let (sender, daemon) = (there.daemon(), here.daemon());
@@ -223,6 +225,7 @@ fn cli_damaged_queues_resume_after_repair() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_repair_never_revives_a_revoked_reference() {
     let (here, there) = (init(Place::new()), init(Place::new()));
     let (daemon, _other) = (here.daemon(), there.daemon());
@@ -258,6 +261,7 @@ fn cli_repair_never_revives_a_revoked_reference() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_repaired_member_or_host_fetches_its_lost_posts() {
     let owner = init(Place::new());
     let first = owner.daemon();
@@ -306,6 +310,7 @@ fn cli_a_repaired_member_or_host_fetches_its_lost_posts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn mail_repaired_holder_refills_without_redelivery() {
     let mut nodes = ring_of(3, 64).await;
     let (mut owner, mut holder, mut sender) = (nodes.remove(2), nodes.remove(1), nodes.remove(0));

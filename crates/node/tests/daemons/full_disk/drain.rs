@@ -19,6 +19,7 @@ fn assert_reports_a_full_disk(place: &Place) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_full_queue_disk_applies_backpressure() {
     let Some(disk) = Disk::of("42m") else { return };
     let mut pair = Pair::of(Place::with_node(), node_on(&disk));
@@ -54,6 +55,7 @@ fn cli_a_full_queue_disk_applies_backpressure() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_full_outbox_disk_refuses_sends() {
     let Some(disk) = Disk::small() else { return };
     let (place, offline) = (node_on(&disk), run(&init(Place::new()), &["id"]));

@@ -20,6 +20,7 @@ async fn assert_delivers(from: &Node, to: &Node) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn law_a_full_sender_of_singles_waits_and_blocks_nothing() {
     let places = [Place::new(), Place::new(), Place::new()];
     let mut limits = QueueLimits::default();

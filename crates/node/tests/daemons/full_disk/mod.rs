@@ -137,6 +137,7 @@ fn texts(taken: &Answer) -> BTreeSet<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn mail_holder_with_a_full_disk_loses_nothing() {
     let Some(disk) = Disk::small() else {
         return;

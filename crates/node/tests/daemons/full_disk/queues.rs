@@ -31,6 +31,7 @@ fn assert_received_once(pair: &Pair, body: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_keyed_retry_after_a_full_disk_arrives_once() {
     let Some(disk) = Disk::of(DISK) else { return };
     let mut pair = Pair::of(node_on(&disk), Place::with_node());
@@ -52,6 +53,7 @@ fn a_keyed_retry_after_a_full_disk_arrives_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_receiver_with_a_full_disk_loses_nothing() {
     let Some(disk) = Disk::of(DISK) else { return };
     let mut pair = Pair::of(Place::with_node(), node_on(&disk));

@@ -16,6 +16,7 @@ fn place_on(disk: &Disk) -> Place {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_all_stores_resume_without_a_restart() {
     let Some(disk) = Disk::of("48m") else { return };
     let (here, there, away) = (
@@ -79,6 +80,7 @@ fn cli_all_stores_resume_without_a_restart() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_the_replay_store_resumes_and_still_refuses_replays() {
     let Some(disk) = Disk::small() else { return };
     let (here, there) = (place_on(&disk), Place::with_node());
@@ -120,6 +122,7 @@ fn cli_the_replay_store_resumes_and_still_refuses_replays() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_reopened_store_keeps_only_durable_references() {
     let Some(disk) = Disk::small() else { return };
     let place = place_on(&disk);
@@ -149,6 +152,7 @@ async fn a_reopened_store_keeps_only_durable_references() {
 
 #[cfg(target_os = "linux")]
 #[test]
+#[ignore = "slow"]
 fn cli_doctor_warns_of_a_home_on_tmpfs() {
     let Some(disk) = Disk::small() else { return };
     let doctor = init(place_on(&disk)).overlane(["doctor"]);

@@ -37,6 +37,7 @@ fn cli_tags_change_with_and_without_a_daemon() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_an_invitation_tags_each_guest_once_even_across_a_crash() {
     let mut owner = Host::running(&["--private"]);
     let ticket = owner.invite(&["--uses", "9", "--tag", "sensor", "--tag", "lab"]);
@@ -65,6 +66,7 @@ fn cli_an_invitation_tags_each_guest_once_even_across_a_crash() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_member_list_remembers_an_offline_leaf() {
     let (mut owner, mut leaf) = (Host::running(&["--private"]), Host::init(&[]));
     leaf.start(&["--leaf"]);
@@ -109,6 +111,7 @@ fn cli_a_recovery_key_cannot_reach_the_home_by_a_detour() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn simultaneous_guests_get_only_the_uses_and_the_tags_of_their_invitation() {
     let dir = tempfile::tempdir().expect("a directory");
     let builder = NodeBuilder::open(dir.path().join("owner")).await;

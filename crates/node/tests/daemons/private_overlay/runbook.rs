@@ -59,6 +59,7 @@ impl Host {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_runbook_stolen_laptop() {
     let mut owner = Host::running(&["--private"]);
     let fleet = owner.invite(&["--uses", "9", "--shared"]);
@@ -103,6 +104,7 @@ fn cli_runbook_stolen_laptop() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_runbook_lost_owner_disk() {
     let mut owner = Host::running(&["--private"]);
     let [ann, mut ben] = [(); 2].map(|()| Host::member_of(&owner));
@@ -148,6 +150,7 @@ fn cli_runbook_lost_owner_disk() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_runbook_stolen_owner_key() {
     let mut thief = Host::running(&["--private"]);
     let [mut heir, mut ann, mut away] = [(); 3].map(|()| Host::member_of(&thief));
@@ -183,6 +186,7 @@ fn cli_runbook_stolen_owner_key() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_a_removal_can_keep_its_ticket() {
     let owner = Host::running(&["--private"]);
     let (ticket, [ann, ben]) = (
@@ -198,6 +202,7 @@ fn cli_a_removal_can_keep_its_ticket() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_http_api_generates_and_uses_a_recovery_key() {
     let owner = Host::running(&["--private"]);
     let ann = Host::member_of(&owner);

@@ -174,6 +174,7 @@ async fn a_home_moves_to_another_port_only_if_it_must() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_private_overlay_survives_restarts_in_any_order() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let open_hub = async || {

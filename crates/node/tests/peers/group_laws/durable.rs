@@ -13,6 +13,7 @@ use crate::group_laws::alone::{acknowledged, group_of_two, over};
 use crate::group_laws::fixture::Net;
 
 #[test]
+#[ignore = "slow"]
 fn law_group_acknowledged_posts_survive_a_crash() {
     for seed in 0..8 {
         println!("seed {seed}");
@@ -95,6 +96,7 @@ fn law_group_full_disk_acknowledges_only_durable_posts() {
 /// The durable store on a full disk: the first failing call reports the cause, and none of its
 /// posts is acknowledged.
 #[test]
+#[ignore = "slow"]
 fn law_group_full_durable_store_acknowledges_nothing() {
     let mut refused = 0;
     for at in 1..200 {

@@ -82,6 +82,7 @@ fn the_host_goes(goes: Goes, seed: u64, mutant: Option<Mutant>) -> Result<(), St
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_group_failover_loses_and_repeats_nothing() {
     for seed in 0..6 {
         println!("seed {seed}");
@@ -92,6 +93,7 @@ fn law_group_failover_loses_and_repeats_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_group_pending_posts_leave_a_removed_host() {
     for goes in [Goes::IsRemoved, Goes::IsRemovedAndDead] {
         for seed in 0..4 {
@@ -162,6 +164,7 @@ fn group_a_member_is_sent_to_another_host_by_its_user() {
 /// A host that was restored from a backup renumbers its posts. Its followers notice, and end up
 /// with every post once.
 #[test]
+#[ignore = "slow"]
 fn law_group_followers_notice_a_renumbered_host() {
     for seed in 0..2 {
         println!("seed {seed}");
@@ -295,6 +298,7 @@ fn restarted_after_going_over(by_user: bool, posts: usize, kept: bool) -> Result
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_group_failover_survives_a_restart() {
     for by_user in [false, true] {
         for posts in [0, 5] {
@@ -309,6 +313,7 @@ fn law_group_failover_survives_a_restart() {
 
 /// The failover timeout is configurable.
 #[test]
+#[ignore = "slow"]
 fn group_failover_delay_is_configurable() {
     for (given_ms, gone_ms) in [
         (5_000, 5_000),
@@ -366,6 +371,7 @@ fn group_keeps_numbered_posts_after_failover() {
 /// Posts that were held back by gaps in the lost host's numbering become readable after failover,
 /// and followers are notified.
 #[test]
+#[ignore = "slow"]
 fn group_followers_are_not_blocked_by_a_lost_host() {
     let mut net = Net::linked(3, 17);
     let group = two_hosts(&mut net);
@@ -426,6 +432,7 @@ fn rows_read_for_posts(mutant: Option<Mutant>) -> (u64, u64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_group_pending_posts_have_constant_cost() {
     let (first, more) = rows_read_for_posts(None);
     assert!(more <= first && more <= 2 * 200, "{first}, {more}");

@@ -380,6 +380,7 @@ fn law_group_bad_numbering_costs_a_member_nothing() {
 
 /// A host keeps sending new answers that make no progress. Each reconciliation fails at its limit.
 #[test]
+#[ignore = "slow"]
 fn group_backs_off_from_an_endless_host() {
     let mut net = Net::linked(2, 23);
     let group = net.team();

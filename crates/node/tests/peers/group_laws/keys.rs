@@ -14,6 +14,7 @@ use crate::mesh::{self, account};
 
 /// Each removal of a member starts an epoch. The number of retained keys is bounded.
 #[test]
+#[ignore = "slow"]
 fn law_group_keys_of_earlier_epochs_are_bounded() {
     let mut net = Net::new(2, 29);
     let group = net.create(0, &[]);
@@ -113,6 +114,7 @@ fn away_over_rotations(rotations: usize, by_host: bool, given: bool) -> Result<(
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_group_offline_member_reads_across_key_changes() {
     for rotations in [2, 7] {
         for by_host in [false, true] {
@@ -128,6 +130,7 @@ fn law_group_offline_member_reads_across_key_changes() {
 /// A later joiner gets no earlier roster, backs off its requests, and reads past the posts that it
 /// cannot decrypt.
 #[test]
+#[ignore = "slow"]
 fn law_group_newcomer_gets_no_earlier_key() {
     let mut net = Net::linked(4, 43);
     let group = net.create(0, &[]);

@@ -59,6 +59,7 @@ fn served_after_removal(mutant: Option<Mutant>) -> u64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_group_removal_stops_a_running_sync() {
     assert_eq!(served_after_removal(None), 0);
     assert!(
@@ -187,6 +188,7 @@ fn group_leave_is_retried_until_the_owner_answers() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn group_leave_notices_expire_and_are_bounded() {
     let mut net = Net::linked(2, 19);
     let mut groups = Vec::new();

@@ -227,6 +227,7 @@ fn law_group_a_removed_member_knows_and_cannot_post() {
 
 /// A store of release 0.4.0 lacks the rows of the reading order.
 #[test]
+#[ignore = "slow"]
 fn law_group_an_upgrade_keeps_the_numbers_of_the_log() {
     let (mut net, group) = behind_a_second_host(true);
     let mut store = net.copied(2);

@@ -60,6 +60,7 @@ fn planned(held: usize, new: usize, waiting: usize, mutant: Option<Mutant>) -> R
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_group_plan_predicts_the_sync_and_moves_nothing() {
     for (held, new, waiting) in [
         (0, 0, 0),

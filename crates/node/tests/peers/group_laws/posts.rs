@@ -11,6 +11,7 @@ use crate::group_laws::scenes::posted;
 use crate::mesh::NETWORK;
 
 #[test]
+#[ignore = "slow"]
 fn law_group_everybody_reads_every_post_once_in_the_hosts_order() {
     for seed in 0..6 {
         println!("seed {seed}");
@@ -51,6 +52,7 @@ fn law_group_everybody_reads_every_post_once_in_the_hosts_order() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_group_posts_arrive_once_despite_loss() {
     for seed in 0..6 {
         println!("seed {seed}");
@@ -72,6 +74,7 @@ fn law_group_posts_arrive_once_despite_loss() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn group_partitioned_hosts_converge() {
     for seed in 0..4 {
         println!("seed {seed}");
@@ -133,6 +136,7 @@ fn group_partitioned_hosts_converge() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn group_offline_member_gets_a_plan_and_catches_up() {
     let mut net = Net::linked(3, 11);
     let group = net.team();
@@ -174,6 +178,7 @@ fn group_offline_member_gets_a_plan_and_catches_up() {
 
 /// While posts arrive out of order, a following reader sees none before its predecessors.
 #[test]
+#[ignore = "slow"]
 fn law_group_followers_read_without_gaps() {
     let mut net = Net::linked(2, 13);
     let group = net.team();

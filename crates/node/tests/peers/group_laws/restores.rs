@@ -95,6 +95,7 @@ fn assert_converged(net: &mut Net, group: GroupId, expected: &[usize]) {
 
 /// The restored owner's branch is shorter, as long or longer, and has a lower, equal or higher epoch.
 #[test]
+#[ignore = "slow"]
 fn law_group_a_restore_undoes_no_removal() {
     for (invited, removed) in [(0, 0), (1, 0), (2, 0), (1, 1), (2, 2)] {
         for drops_histories in [false, true] {
@@ -279,6 +280,7 @@ fn law_group_excluded_accounts_leave_and_stay_out() {
 /// Invitations, removals, backups, restores and partitions in seeded order. Node 1 is a host that is
 /// never removed, so every removal that it has seen must survive.
 #[test]
+#[ignore = "slow"]
 fn prop_group_diverged_rosters_converge_without_removed_accounts() {
     const NODES: usize = 6;
     let seeds = std::env::var("GROUP_SEEDS").map_or(3, |it| it.parse().unwrap());

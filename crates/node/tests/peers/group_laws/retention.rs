@@ -131,11 +131,13 @@ fn evicted_posts_stay_evicted(hosts: bool, other: Retention) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_group_larger_host_restores_no_evicted_post() {
     evicted_posts_stay_evicted(true, Retention::GROUP);
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_group_equal_host_restores_no_evicted_post() {
     evicted_posts_stay_evicted(true, KEPT);
 }
@@ -167,6 +169,7 @@ fn law_group_smaller_node_gets_the_newest_posts() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_group_posts_evicted_by_bytes_or_age_stay_evicted() {
     let by_bytes = Retention {
         bytes: 8_000,

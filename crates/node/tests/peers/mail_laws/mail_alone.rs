@@ -67,6 +67,7 @@ fn it_is_held_here_and_comes_once() {
 
 /// The sender lost all its neighbours at once, so it cannot reach any node that it knew.
 #[test]
+#[ignore = "slow"]
 fn mail_held_in_isolation_is_handed_off_later() {
     let mut mesh = Mesh::new(5, 7);
     mesh.with_mail(INBOX_MAILS);

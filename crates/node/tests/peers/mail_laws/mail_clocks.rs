@@ -38,6 +38,7 @@ fn assert_arrives(mesh: &mut Mesh, away: usize, others: &[usize]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_mail_survives_a_step_on_one_holder_or_on_all_nodes() {
     for count in [1, 3] {
         let (mut mesh, away, others) = holding();
@@ -52,6 +53,7 @@ fn law_mail_survives_a_step_on_one_holder_or_on_all_nodes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_mail_survives_a_restart_of_all_nodes_with_a_wrong_clock() {
     let (mut mesh, away, others) = holding();
     for &node in &others {
@@ -69,6 +71,7 @@ fn law_mail_survives_a_restart_of_all_nodes_with_a_wrong_clock() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn mail_expires_in_its_time_under_a_clock_that_stays_wrong() {
     let (mut mesh, away, others) = holding();
     step(&mut mesh, &others, DECADE_MS);
@@ -81,6 +84,7 @@ fn mail_expires_in_its_time_under_a_clock_that_stays_wrong() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_a_step_of_all_nodes_raises_no_floor_into_the_future() {
     let (mut mesh, _, others) = holding();
     mesh.pass(RIPE_MS);
@@ -94,6 +98,7 @@ fn law_a_step_of_all_nodes_raises_no_floor_into_the_future() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_owner_fetches_its_mail_as_soon_as_its_clock_is_corrected() {
     let (mut mesh, away, others) = holding();
     comes_back(&mut mesh, away, others[0]);

@@ -49,6 +49,7 @@ fn rest(mesh: &mut Mesh, nodes: &[usize], ms: u64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn mail_expiry_reaches_an_offline_sender() {
     let mut mesh = ring_of(6, 1, INBOX_MAILS);
     let (away, from, holders) = cast(&mesh);
@@ -97,6 +98,7 @@ fn mail_expiry_reaches_an_offline_sender() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn mail_has_expired_though_one_that_held_it_never_comes_back() {
     let mut mesh = ring_of(6, 1, INBOX_MAILS);
     let (away, from, holders) = cast(&mesh);
@@ -125,6 +127,7 @@ fn mail_has_expired_though_one_that_held_it_never_comes_back() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn mail_eviction_is_reported() {
     const MAILS: u64 = 4;
     let mut mesh = ring_of(6, 1, MAILS);
@@ -177,6 +180,7 @@ fn mail_eviction_is_reported() {
 
 /// All original holders have handed the mail off, so the sender knows none of the current ones.
 #[test]
+#[ignore = "slow"]
 fn mail_outcome_comes_from_the_new_replicas() {
     let mut mesh = ring_of(7, 4, INBOX_MAILS);
     let away = 1;
@@ -254,6 +258,7 @@ fn an_offline_sender_learns_outcomes_via_the_ring() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_mail_outcomes_come_from_unlinked_holders() {
     an_offline_sender_learns_outcomes_via_the_ring();
     let said = caught(

@@ -35,6 +35,7 @@ fn held_by(mesh: &mut Mesh, from: usize) -> BTreeSet<Did> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn mail_counts_only_requested_holders() {
     let mut mesh = ring_of(6, 3, INBOX_MAILS);
     let (away, from, holders) = cast(&mesh);
@@ -106,6 +107,7 @@ fn endless(owner: Did, number: u64) -> Said {
 }
 
 #[test]
+#[ignore = "slow"]
 fn mail_comes_from_the_others_while_one_holder_never_ends() {
     let mut mesh = ring_of(6, 3, INBOX_MAILS);
     let (away, from, holders) = cast(&mesh);
@@ -242,6 +244,7 @@ fn who_was_never_met_has_its_key_told() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_mail_to_a_stranger_uses_the_key_from_its_successors() {
     who_was_never_met_has_its_key_told();
     let broken = Broken::KeysForgottenBehind;

@@ -79,6 +79,7 @@ fn law_a_chunked_message_is_ordered_and_admitted_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_a_message_in_chunks_outlives_its_link() {
     for seed in 0..12 {
         let mut mesh = Mesh::new(2, seed);
@@ -104,6 +105,7 @@ fn law_a_message_in_chunks_outlives_its_link() {
 /// A message is charged to the pacer when its last chunk is sent, so a destination with the default
 /// quota never refuses an honest sender.
 #[test]
+#[ignore = "slow"]
 fn law_pace_holds_for_messages_in_chunks() {
     let mut mesh = Mesh::new(2, 7);
     mesh.link(0, 1);
@@ -160,6 +162,7 @@ fn chunks(signer: &Signer, payload: &Payload) -> Vec<Vec<u8>> {
 /// A message refused by a limit was not admitted. It is admitted exactly once when the limit allows
 /// it.
 #[test]
+#[ignore = "slow"]
 fn law_a_message_in_chunks_that_a_bound_refused_may_come_again() {
     let mut mesh = Mesh::new(2, 5);
     mesh.link(0, 1);

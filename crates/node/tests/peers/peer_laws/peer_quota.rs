@@ -74,12 +74,14 @@ fn lossless(mesh: &mut Mesh, class: Class, range: Range<u64>) -> u64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn by_default_a_direct_peer_never_waits_for_a_quota() {
     let mut mesh = linked(Some(Quotas::default()), Quota::UNLIMITED.direct_hint());
     assert_eq!(lossless(&mut mesh, Class::Application, 0..BURST + 100), 0);
 }
 
 #[test]
+#[ignore = "slow"]
 fn older_receivers_and_the_control_class_keep_the_default_pace() {
     for (quotas, hello, class) in [
         (None, QuotaHint::default(), Class::Application),
@@ -115,6 +117,7 @@ fn a_peer_quota_is_announced_and_replaces_the_direct_quota() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_lower_relayed_quota_is_announced_before_anything_is_lost() {
     let mut mesh = relayed(quotas(|it| it.relayed = Quota::per_second(11, 0)));
     let took_ms = lossless(
@@ -126,6 +129,7 @@ fn a_lower_relayed_quota_is_announced_before_anything_is_lost() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_relayed_flood_needs_a_higher_quota() {
     let mut mesh = relayed(for_sender(Quota::UNLIMITED));
     let sent = BURST + 100;

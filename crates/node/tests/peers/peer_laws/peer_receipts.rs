@@ -15,6 +15,7 @@ fn of(sent: &Receipt) -> Admission {
 }
 
 #[test]
+#[ignore = "slow"]
 pub(super) fn law_a_receipt_covers_only_durable_admissions() {
     let mut restored = 0;
     for seed in 0..60 {

@@ -86,6 +86,7 @@ fn frames_of_lost_links_are_bounded_and_counted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn sends_are_bounded_and_paced_before_signing() {
     let mut mesh = Mesh::new(2, 17);
     mesh.link(0, 1);

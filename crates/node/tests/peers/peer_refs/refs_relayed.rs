@@ -117,6 +117,7 @@ fn outcome(mesh: &mut Mesh, promise: LocalPromise) -> Outcome<Handle> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_a_relay_reads_neither_tickets_nor_calls() {
     let mut with_cards = Mesh::new(3, 1);
     for (end, seed) in [(OWNER, 8), (HOLDER, 9)] {
@@ -131,6 +132,7 @@ fn law_a_relay_reads_neither_tickets_nor_calls() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_a_call_whose_direct_link_ends_is_not_relayed_unsealed() {
     let mut net = Relayed::new(Mesh::new(3, 5));
     net.mesh.slow_lanes = true;
@@ -167,6 +169,7 @@ fn law_a_relayed_reference_outlasts_an_offline_owner() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_idle_route_is_silent_and_reopens_for_a_call() {
     let mut net = Relayed::new(Mesh::new(3, 3));
     net.mesh.run_for(ROUTE_IDLE_MS);

@@ -149,6 +149,7 @@ fn limited_ring(relaying: Relaying) -> (Mesh, usize, usize, Did) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_sender_links_directly_when_a_relay_is_off() {
     let mut off = Relaying::default();
     off.enabled = false;
@@ -169,6 +170,7 @@ fn a_sender_links_directly_when_a_relay_is_off() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_relay_forwards_up_to_its_rate_and_declines_the_rest() {
     let mut limited = Relaying::default();
     limited.quota = Quota::per_second(3, 0);

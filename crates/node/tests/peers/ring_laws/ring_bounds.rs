@@ -134,6 +134,7 @@ fn reports(mesh: &mut Mesh, (by, to): (usize, usize), digest: TransactionDigest,
 }
 
 #[test]
+#[ignore = "slow"]
 fn reports_count_for_the_latest_transactions_alone() {
     let mut mesh = ring_of(2, 23);
     settled(&mut mesh, 5 * MINUTE_MS, "two");
@@ -166,6 +167,7 @@ fn reports_count_for_the_latest_transactions_alone() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn reports_are_paced_and_silent_drops_counted() {
     let mut mesh = Mesh::new(3, 24);
     mesh.apart = (1..3).collect();
@@ -211,6 +213,7 @@ fn limits(links_max: usize) -> Limits {
 /// A node with few link slots keeps the links that the ring needs and those that its user pinned.
 /// It evicts the others, oldest first.
 #[test]
+#[ignore = "slow"]
 fn law_eviction_spares_links_that_the_ring_needs() {
     const NODES: usize = 14;
     let places = RING_RESERVE + 3;

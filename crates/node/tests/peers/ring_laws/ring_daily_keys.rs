@@ -136,6 +136,7 @@ fn a_holder_supplies_the_card_of_an_offline_node() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_card_outlives_a_restart_and_expires_without_a_loss() {
     let mut mesh = network(&[SENDER, RECIPIENT], account(2));
     send(&mut mesh, "before");
@@ -257,16 +258,19 @@ fn mail_after_lost_keys(successor: usize, is_restored: bool) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_sender_takes_the_newest_card_that_any_holder_has() {
     assert_eq!(mail_after_lost_keys(2, false), ["mailed"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restored_node_gives_its_card_to_holders_that_it_cannot_link_to() {
     assert_eq!(mail_after_lost_keys(3, true), ["mailed"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_a_single_transaction_to_a_lost_key_is_reported_and_never_called_taken() {
     for mailed in [false, true] {
         let mut mesh = rotating();
@@ -321,6 +325,7 @@ fn law_nodes_that_are_never_online_together_recover_from_lost_keys() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nodes_with_and_without_daily_keys_exchange_messages_and_mail() {
     for rotating in [SENDER, RECIPIENT] {
         let mut mesh = network(&[rotating], account(2));
@@ -367,6 +372,7 @@ fn a_full_disk_stops_only_the_rotation() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_a_newer_delegation_displaces_a_cached_key() {
     for rotating in [&[][..], &[RELAY, SENDER, RECIPIENT]] {
         let account = Account::secp256k1(Zeroizing::new([9; 32])).unwrap();

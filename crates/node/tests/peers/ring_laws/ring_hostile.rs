@@ -46,6 +46,7 @@ fn says(mesh: &mut Mesh, liar: usize, message: &RingMessage) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_false_neighbour_lists_change_nothing() {
     let mut mesh = ring_of(3, 31);
     settled(&mut mesh, 5 * MINUTE_MS, "three");

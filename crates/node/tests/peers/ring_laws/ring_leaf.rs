@@ -88,6 +88,7 @@ fn assert_outside_the_ring(mesh: &mut Mesh, ring: &[usize], leaves: Range<usize>
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_a_leaf_is_reached_via_its_gateway() {
     let mut mesh = overlay(12, 4, 1);
     let ring: Vec<usize> = (0..12).collect();
@@ -118,6 +119,7 @@ fn law_a_leaf_is_reached_via_its_gateway() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_leaves_that_come_and_go_lose_no_message_of_others() {
     let mut returned = 0;
     for seed in 0..3 {
@@ -156,6 +158,7 @@ fn law_leaves_that_come_and_go_lose_no_message_of_others() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leaf_follows_ring_churn_and_outlives_its_gateway() {
     let mut mesh = overlay(6, 7, 2);
     let (leaf, confined) = (11, 12);
@@ -192,6 +195,7 @@ fn a_leaf_follows_ring_churn_and_outlives_its_gateway() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn mail_works_to_and_from_a_leaf() {
     let mut mesh = overlay(6, 2, 3);
     let (away, sender) = (6, 7);
@@ -332,6 +336,7 @@ fn law_leaves_are_limited_and_evicted_for_ring_links() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_leaves_that_link_together_take_no_slot_of_the_ring() {
     const LEAVES: usize = 60;
     let mut mesh = overlay(8, LEAVES + 1, 9);
@@ -389,6 +394,7 @@ fn a_leaf_closes_a_link_whose_node_never_confirms_its_role() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_changes_its_role_across_restarts() {
     let mut mesh = overlay(5, 0, 8);
     let (ring, did) = ([0, 1, 2, 3], mesh.nodes[4].did);
@@ -440,6 +446,7 @@ fn law_an_idle_leaf_of_a_single_node_is_silent() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_a_silent_leaf_stays_reachable_while_the_ring_changes() {
     let (mut mesh, leaf) = (overlay(0, 7, 12), 6);
     let order = after(&mesh, leaf, 0..6);
@@ -505,6 +512,7 @@ fn law_a_leaf_is_silent_again_after_an_outage_of_a_single_node() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_silent_leaf_is_reached_soon_after_both_of_its_registrars_restart() {
     // At least one of these restarts comes long before the next regular renewal.
     for phase_ms in [0, 5_000, 10_000] {

@@ -115,6 +115,7 @@ fn stay_in_order() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_sealed_and_plain_messages_of_a_stream_stay_in_order() {
     stay_in_order();
     let said = caught(Broken::AnswersOfSealersSwapped, stay_in_order);
@@ -122,6 +123,7 @@ fn law_sealed_and_plain_messages_of_a_stream_stay_in_order() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_sealing_waits_for_the_key_lookup() {
     let mut mesh = through_a_middle(3);
     let to = mesh.nodes[2].did;

@@ -16,6 +16,7 @@ fn heard(mesh: &Mesh, index: usize) -> Vec<Vec<u8>> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_session_bodies_come_once_in_order_and_a_relay_sees_none() {
     for seed in 0..2 {
         let mut mesh = through_a_middle(seed);

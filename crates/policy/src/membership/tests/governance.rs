@@ -377,6 +377,7 @@ fn administrators_and_their_changes_are_bounded() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn prop_removals_survive_any_order_of_restores_and_gossip() {
     for seed in 0..4u64 {
         let (mut owner, [mut one, mut two, ann]) = overlay();

@@ -402,6 +402,7 @@ fn law_release_holds_in_every_schedule_of_the_hand_off() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_fail_closed_holds_in_every_schedule_of_the_hand_off() {
     for at in 1..=2 {
         explore(Store::FailsAt(at), Fault::Nothing);

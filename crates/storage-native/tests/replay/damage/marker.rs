@@ -77,6 +77,7 @@ fn live(subject: &dyn Subject, disk: &Disk) -> Result<(), StoreError> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn crash_at_any_point_raises_no_false_alarm() {
     for subject in SUBJECTS {
         let disk = Disk::new();
@@ -199,6 +200,7 @@ fn the_marker_adds_no_flush_to_a_batch() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_marker_is_compacted_at_its_limit() {
     let (disk, elsewhere) = (Disk::new(), Disk::new());
     drop(open(&FilesSubject, &disk).unwrap());

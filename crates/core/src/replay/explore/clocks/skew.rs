@@ -201,6 +201,7 @@ impl World for Skew {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_skew_retirement_is_safe_between_honest_clocks() {
     let broken = [
         Mutant::RetiresAtTheRecordedInstant,
@@ -210,6 +211,7 @@ fn law_skew_retirement_is_safe_between_honest_clocks() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_skew_a_floor_written_under_a_smaller_bound_still_holds() {
     let [(_, live_ms, _), (_, mail_ms, _)] = STREAMS;
     let broken = [Mutant::OverridesANearFloor];

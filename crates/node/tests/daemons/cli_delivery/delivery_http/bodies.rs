@@ -32,6 +32,7 @@ fn utf16(text: &str) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn binary_bodies_travel_in_cbor() {
     let pair = Pair::linked();
     let target = format!("/v1/messages/batch?to={}&wait=90s", pair.receiver.did());
@@ -90,6 +91,7 @@ fn binary_bodies_travel_in_cbor() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_json_of_ordinary_messages_is_that_of_the_list() {
     let pair = Pair::linked();
     let target = format!("/v1/messages?to={}&wait=90s", pair.receiver.did());
@@ -108,6 +110,7 @@ fn the_json_of_ordinary_messages_is_that_of_the_list() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_receive_carries_acks_and_its_cbor_is_that_of_the_list() {
     let pair = Pair::linked();
     for query in ["", "&header=a=b", "&file_name=c"] {
@@ -141,6 +144,7 @@ fn a_receive_carries_acks_and_its_cbor_is_that_of_the_list() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_batch_is_understood_or_refused_by_name() {
     let pair = Pair::linked();
     let target = format!("/v1/messages/batch?to={}&wait=90s", pair.receiver.did());
@@ -222,6 +226,7 @@ fn a_batch_is_understood_or_refused_by_name() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn send_lines_drops_a_byte_order_mark_and_refuses_utf16() {
     let pair = Pair::linked();
     let input = pair.here.dir.path().join("lines");
@@ -285,6 +290,7 @@ fn only_a_request_that_can_succeed_later_gets_409() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn json_fields_take_durations() {
     let pair = Pair::linked();
     let request = json!({"destination": pair.receiver.did(), "namespace": "text", "body": "68", "wait_ms": "1m 30s", "receipt_ms": "90000"});

@@ -84,6 +84,7 @@ fn law_fence_a_linked_origin_gets_only_new_transactions_through() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_fence_a_relayed_origin_gets_through_after_a_challenge() {
     for mut mesh in meshes() {
         let old = lose_store(&mut mesh, false);
@@ -106,6 +107,7 @@ fn law_fence_a_relayed_origin_gets_through_after_a_challenge() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_fence_two_recovered_nodes_answer_each_others_challenges() {
     for mut mesh in meshes() {
         lose_store(&mut mesh, false);
