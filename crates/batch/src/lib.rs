@@ -1,10 +1,6 @@
 //! Reads and writes the batches of messages that pass through the daemon's local API.
 //!
-//! This is the part of the API that runs once for each message. It is a crate of its own so that a release can
-//! optimise it for speed, and compile the far larger remainder of the daemon cheaply. Its entry points are therefore
-//! not generic: generic code is compiled with the settings of its caller.
-//!
-//! Only `overlane-daemon` uses this crate, and its interface may change in any release.
+//! This is the part of the API that runs once for each message. Only `overlane-daemon` uses it.
 
 #![doc(hidden)]
 

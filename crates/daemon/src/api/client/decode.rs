@@ -1,4 +1,4 @@
-//! Decodes responses in this crate's code, because a release does not optimise the command line that calls the client.
+//! Decodes responses in this crate's code, so that each caller of the client does not compile the decoders again.
 
 use serde::de::DeserializeOwned;
 
