@@ -26,8 +26,8 @@ impl<S: LogStore> Groups<S> {
         }
         self.maintain_ms = now.steady_ms;
         self.close_streams();
-        let courses = self.groups.values_mut().flat_map(|it| &mut it.courses);
-        for (_, sync) in courses {
+        let syncs = self.groups.values_mut().flat_map(|it| &mut it.syncs);
+        for (_, sync) in syncs {
             (sync.failures, sync.resumes_ms) = (0, None);
             sync.due_ms = now.steady_ms;
         }

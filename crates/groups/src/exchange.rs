@@ -16,7 +16,7 @@ use overlane_relay::log::{Access, LogId, LogStore};
 use super::history::{History, Role};
 use super::rows::{HISTORY_ROWS, key};
 use super::state::Group;
-use super::wire::Said;
+use super::wire::WireMessage;
 use super::{Groups, GroupsError};
 use crate::Now;
 
@@ -100,9 +100,9 @@ impl<S: LogStore> Groups<S> {
         let histories = group.histories.branches.iter().map(|it| to_vec(&it.0));
         for history in &histories.collect::<Vec<_>>() {
             let roster = &roster;
-            self.send(to, &Said::History { roster, history });
+            self.send(to, &WireMessage::History { roster, history });
         }
-        self.send(to, &Said::Roster(&roster));
+        self.send(to, &WireMessage::Roster(&roster));
     }
 
     /// Handles a roster from another node.
@@ -225,7 +225,7 @@ impl<S: LogStore> Groups<S> {
         for to in nodes.into_iter().flatten().filter(|it| *it != own) {
             self.send_roster(to, log);
             if let Some(rival) = &rival {
-                self.send(to, &Said::Roster(rival));
+                self.send(to, &WireMessage::Roster(rival));
             }
         }
     }

@@ -41,12 +41,12 @@ impl<S: LogStore> Groups<S> {
             return;
         };
         let wanted = group.counterparts(&own, home, self.host_gone_ms, now);
-        let (kept, gone): (BTreeMap<_, _>, BTreeMap<_, _>) = std::mem::take(&mut group.courses)
+        let (kept, gone): (BTreeMap<_, _>, BTreeMap<_, _>) = std::mem::take(&mut group.syncs)
             .into_iter()
             .partition(|(host, _)| wanted.contains(host));
-        group.courses = kept;
+        group.syncs = kept;
         for host in wanted {
-            group.courses.entry(host).or_insert_with(|| HostSync {
+            group.syncs.entry(host).or_insert_with(|| HostSync {
                 due_ms: now.steady_ms,
                 ..HostSync::default()
             });
@@ -105,7 +105,7 @@ impl<S: LogStore> Groups<S> {
             Some(host) if host != self.did && known.is_host(&host) => Ok(host),
             Some(host) => Err(GroupsError::NotAHost { host }),
             None => {
-                let hosts: Vec<_> = known.courses.keys().copied().collect();
+                let hosts: Vec<_> = known.syncs.keys().copied().collect();
                 let mut hosts = hosts.into_iter();
                 let host = hosts.find(|host| self.reconciles(&log, host));
                 host.ok_or(GroupsError::Alone)
@@ -123,7 +123,7 @@ impl<S: LogStore> Groups<S> {
         };
         let gone = home.is_none_or(|home| group.is_gone(&home, gone_ms, now));
         let stands_in = group.is_host(&from) && !group.is_host(&own) && home != Some(from);
-        let Some(sync) = group.courses.get_mut(&from) else {
+        let Some(sync) = group.syncs.get_mut(&from) else {
             return;
         };
         sync.failing_since_ms = None;
@@ -271,7 +271,7 @@ impl<S: LogStore> Groups<S> {
     pub(super) fn link_lost(&mut self, host: Did, now: Now) {
         let soon_ms = now.steady_ms.saturating_add(super::PAUSE_MS);
         for group in self.groups.values_mut() {
-            if let Some(sync) = group.courses.get_mut(&host)
+            if let Some(sync) = group.syncs.get_mut(&host)
                 && sync.stage == Stage::Idle
             {
                 sync.due_ms = sync.due_ms.min(soon_ms);

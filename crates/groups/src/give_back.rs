@@ -11,7 +11,7 @@ use overlane_relay::log::{
     Entry, Frame, LogId, LogStore, LogsError, NOT_ITS_AUTHOR, Refused, is_evicted, is_passing,
 };
 
-use super::wire::{FrameBytes, Said};
+use super::wire::{FrameBytes, WireMessage};
 use super::{Groups, GroupsError, Now, PAUSE_MS};
 
 /// The pause after a host has refused an offer, in milliseconds. A new link ends it.
@@ -92,7 +92,7 @@ impl<S: LogStore> Groups<S> {
         let envelope = self.logs.store().envelope(&log, entry.seq);
         if let Some(envelope) = &self.check(envelope.map_err(LogsError::Store))? {
             let frame = Frame::Send { log, envelope }.to_bytes();
-            self.send(host, &Said::Frames(vec![FrameBytes(&frame)]));
+            self.send(host, &WireMessage::Frames(vec![FrameBytes(&frame)]));
         }
         Ok(())
     }

@@ -5,47 +5,49 @@ use overlane_core::wire::cbor::Reader;
 use overlane_relay::log::{Access, LogId, LogStore, LogsError, Peer, Rules};
 
 use super::state::Follower;
-use super::wire::{FrameBytes, Said};
+use super::wire::{FrameBytes, WireMessage};
 use super::{FOLLOW_MS, Groups};
 use crate::Now;
 
 impl<S: LogStore> Groups<S> {
     pub(super) fn dispatch_message(&mut self, from: Did, body: &[u8], now: Now) {
         self.counters.heard += 1;
-        match Said::read(body) {
-            Ok(Said::Frames(frames)) => self.handle_frames(from, &frames, now),
-            Ok(Said::Greet {
+        match WireMessage::read(body) {
+            Ok(WireMessage::Frames(frames)) => self.handle_frames(from, &frames, now),
+            Ok(WireMessage::Greet {
                 log,
                 revision,
                 follows,
             }) => self.handle_greeting(from, log, revision, follows, now),
-            Ok(Said::Greeted {
+            Ok(WireMessage::Greeted {
                 log,
                 revision,
                 entries,
                 bytes,
             }) => self.greeting_answered(from, log, revision, (entries, bytes), now),
-            Ok(Said::Roster(bytes)) => self.handle_roster(from, bytes, None, now),
-            Ok(Said::History { roster, history }) => {
+            Ok(WireMessage::Roster(bytes)) => self.handle_roster(from, bytes, None, now),
+            Ok(WireMessage::History { roster, history }) => {
                 self.handle_roster(from, roster, Some(history), now);
             }
-            Ok(Said::News(log)) => {
+            Ok(WireMessage::News(log)) => {
                 self.handle_news(from, log, now);
                 self.handle_other_news(from, log);
             }
-            Ok(Said::Keys(bytes)) => self.handle_shared_keys(from, bytes),
-            Ok(Said::Watch(log)) => self.handle_watch(from, log),
-            Ok(Said::Watching(log)) => self.handle_watching(from, log),
-            Ok(Said::Unwatch(log)) => self.note_follower(from, log, false),
-            Ok(Said::Leave(log)) => self.handle_leave(from, log, now),
-            Ok(Said::NotHere(log)) => self.handle_not_here(from, log, now),
-            Ok(Said::AskEarlier {
+            Ok(WireMessage::Keys(bytes)) => self.handle_shared_keys(from, bytes),
+            Ok(WireMessage::Watch(log)) => self.handle_watch(from, log),
+            Ok(WireMessage::Watching(log)) => self.handle_watching(from, log),
+            Ok(WireMessage::Unwatch(log)) => self.note_follower(from, log, false),
+            Ok(WireMessage::Leave(log)) => self.handle_leave(from, log, now),
+            Ok(WireMessage::NotHere(log)) => self.handle_not_here(from, log, now),
+            Ok(WireMessage::AskEarlier {
                 log,
                 epoch,
                 revision,
             }) => self.serve_earlier(from, log, epoch, revision),
-            Ok(Said::Earlier(bytes)) => self.handle_earlier(from, bytes, now),
-            Ok(Said::NoEarlier { log, epoch }) => self.handle_no_earlier(from, log, epoch, now),
+            Ok(WireMessage::Earlier(bytes)) => self.handle_earlier(from, bytes, now),
+            Ok(WireMessage::NoEarlier { log, epoch }) => {
+                self.handle_no_earlier(from, log, epoch, now)
+            }
             Err(_) => self.counters.malformed += 1,
         }
     }
@@ -129,7 +131,7 @@ impl<S: LogStore> Groups<S> {
         if own > revision {
             self.send_roster(from, log);
         }
-        let greeted = Said::Greeted {
+        let greeted = WireMessage::Greeted {
             log,
             revision: own,
             entries,
@@ -157,7 +159,7 @@ impl<S: LogStore> Groups<S> {
         }
         for did in told {
             self.counters.news += 1;
-            self.send(did, &Said::News(log));
+            self.send(did, &WireMessage::News(log));
         }
     }
 

@@ -9,7 +9,7 @@ use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, to_ve
 use overlane_relay::log::{LogId, LogStore};
 
 use super::rows::{LEAVING_ROWS, key};
-use super::wire::Said;
+use super::wire::WireMessage;
 use super::{Groups, RETRY};
 use crate::Now;
 
@@ -73,7 +73,7 @@ impl<S: LogStore> Groups<S> {
             }
         }
         for (owner, log) in due {
-            self.send(owner, &Said::Leave(log));
+            self.send(owner, &WireMessage::Leave(log));
         }
     }
 

@@ -103,7 +103,7 @@ pub use ticket::{BadGroupTicket, GROUP_TICKET_URL_MAX_BYTES, GroupTicket};
 pub use view::{GroupCounters, GroupNumbers};
 pub use wire::{FRAMES_PER_MESSAGE, GROUPS_NAMESPACE};
 #[doc(hidden)]
-pub use wire::{FrameBytes, Said};
+pub use wire::{FrameBytes, WireMessage};
 
 use leaving::Leaving;
 use send_queue::SendQueue;
@@ -259,7 +259,7 @@ impl<S: LogStore> Groups<S> {
     pub fn handle_linked(&mut self, peer: Did, now: Now) {
         self.note(now);
         for group in self.groups.values_mut() {
-            if let Some(sync) = group.courses.get_mut(&peer) {
+            if let Some(sync) = group.syncs.get_mut(&peer) {
                 sync.failures = 0;
                 sync.give_back.due_ms = 0;
                 sync.resumes_ms = None;

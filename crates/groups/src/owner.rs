@@ -18,7 +18,7 @@ use overlane_relay::log::{LogId, LogStore};
 use super::exchange::Histories;
 use super::history::{History, Role, roles};
 use super::state::Group;
-use super::wire::Said;
+use super::wire::WireMessage;
 use super::{Groups, GroupsError};
 use crate::Now;
 
@@ -75,7 +75,7 @@ impl<S: LogStore> Groups<S> {
             *it != own && !group.members.contains_key(it) && only.is_none_or(|only| only == *it)
         });
         for member in unknown.collect::<Vec<_>>() {
-            let greet = Said::Greet {
+            let greet = WireMessage::Greet {
                 log,
                 revision: 0,
                 follows: false,

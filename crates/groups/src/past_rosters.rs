@@ -26,7 +26,7 @@ use overlane_relay::log::{Access, LogId, LogStore, LogsError};
 
 use super::rows::{EARLIER_ROWS, FLOOR_ROWS, key};
 use super::state::{Group, HostSync};
-use super::wire::Said;
+use super::wire::WireMessage;
 use super::{Effect, GroupEvent, Groups, GroupsError, KEYS_MAX, PAUSE_MS};
 
 /// Retries of a request that the host could not serve; at most about 18 hours apart.
@@ -179,7 +179,7 @@ impl<S: LogStore> Groups<S> {
         let last = before.subject().revision().checked_add(1) == Some(now.subject().revision());
         self.store_earlier(log, before, last);
         if let Some(group) = self.groups.get_mut(&log) {
-            for sync in group.courses.values_mut() {
+            for sync in group.syncs.values_mut() {
                 sync.asking = RosterFetch::default();
             }
         }
@@ -234,17 +234,17 @@ impl<S: LogStore> Groups<S> {
         let Some(group) = self.groups.get_mut(&log) else {
             return;
         };
-        let Some(asking) = group.courses.get(&host).map(|it| it.asking) else {
+        let Some(asking) = group.syncs.get(&host).map(|it| it.asking) else {
             return;
         };
         let lacks = group.lacks(&own, asking.below.unwrap_or(u64::MAX));
         let lacks = lacks.filter(|_| group.is_host(&host));
-        if let Some(sync) = group.courses.get_mut(&host) {
+        if let Some(sync) = group.syncs.get_mut(&host) {
             sync.asking.asked = lacks;
         }
         let revision = group.least_earlier(&own);
         if let Some(epoch) = lacks {
-            let ask = Said::AskEarlier {
+            let ask = WireMessage::AskEarlier {
                 log,
                 epoch,
                 revision,
@@ -279,10 +279,10 @@ impl<S: LogStore> Groups<S> {
         match bytes {
             Some(bytes) => {
                 self.counters.earlier_given += 1;
-                self.send(from, &Said::Earlier(&bytes));
+                self.send(from, &WireMessage::Earlier(&bytes));
             }
             None => {
-                self.send(from, &Said::NoEarlier { log, epoch });
+                self.send(from, &WireMessage::NoEarlier { log, epoch });
             }
         }
     }
@@ -311,7 +311,7 @@ impl<S: LogStore> Groups<S> {
         let known = self.groups.get(&log);
         let known = known.ok_or(GroupsError::NotKnown { group })?;
         let (owner, keeps) = (known.row.owner, known.is_host(&own));
-        let asked = known.courses.get(&from).and_then(|it| it.asking.asked);
+        let asked = known.syncs.get(&from).and_then(|it| it.asking.asked);
         let (current, found) = (known.revision(), claimed.subject().revision());
         let least = known.least_earlier(&own);
         let asked = asked.filter(|asked| epoch <= *asked && (least..current).contains(&found));

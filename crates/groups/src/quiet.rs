@@ -18,7 +18,7 @@ use overlane_relay::log::{LogId, LogStore};
 
 use super::history::roles;
 use super::state::{Group, Stage};
-use super::wire::Said;
+use super::wire::WireMessage;
 use super::{EVERY_MS, GREETING_MS, Groups, MAINTAIN_MS};
 use crate::Now;
 
@@ -88,7 +88,7 @@ impl Account {
 impl Group {
     /// Brings forward the syncs that do not poll to `pause_ms` after their last end.
     fn wake(&mut self, pause_ms: u64) {
-        for (host, sync) in &mut self.courses {
+        for (host, sync) in &mut self.syncs {
             let watch = self.quiet.hosts.get(host);
             if watch.is_some_and(|watch| watch.is_confirmed) && sync.stage == Stage::Idle {
                 sync.due_ms = sync.due_ms.min(sync.ended_ms.saturating_add(pause_ms));
@@ -102,7 +102,7 @@ impl Group {
             let account = self.quiet.accounts.get(host);
             let reminder = account.and_then(|account| account.reminder.as_ref());
             reminder.is_some_and(|reminder| reminder.repeats > 0)
-                || self.courses.get(host).is_some_and(|sync| sync.failures > 0)
+                || self.syncs.get(host).is_some_and(|sync| sync.failures > 0)
         };
         self.hosts().iter().copied().filter(is_offline).collect()
     }
@@ -134,7 +134,7 @@ impl<S: LogStore> Groups<S> {
         // The answer to its greeting tells a follower that it, or this host, was removed.
         former.retain(|_, account| account.follows);
         for did in former.into_keys() {
-            self.send(did, &Said::News(log));
+            self.send(did, &WireMessage::News(log));
         }
     }
 
@@ -158,7 +158,7 @@ impl<S: LogStore> Groups<S> {
             }
         }
         for did in resting {
-            self.send(did, &Said::News(log));
+            self.send(did, &WireMessage::News(log));
         }
     }
 
@@ -198,7 +198,7 @@ impl<S: LogStore> Groups<S> {
             }
         }
         for did in overdue {
-            self.send(did, &Said::News(log));
+            self.send(did, &WireMessage::News(log));
         }
     }
 
@@ -210,7 +210,7 @@ impl<S: LogStore> Groups<S> {
             if group.is_host(&from) {
                 self.handle_watching(from, log);
             }
-            self.send(from, &Said::Watching(log));
+            self.send(from, &WireMessage::Watching(log));
         }
     }
 }
@@ -226,7 +226,7 @@ impl<S: LogStore> Groups<S> {
             let watch = group.quiet.hosts.entry(host).or_default();
             watch.polls = watch.polls.saturating_add(1);
             if !watch.is_confirmed && watch.polls.is_power_of_two() {
-                self.send(host, &Said::Watch(log));
+                self.send(host, &WireMessage::Watch(log));
             }
         }
         self.postpone_poll(log, host);
@@ -264,7 +264,7 @@ impl<S: LogStore> Groups<S> {
         self.unsent(log) == Ok(0)
             && self.groups.get(log).is_some_and(|group| {
                 let (held, _) = group.order.held(now_ms);
-                let gives_back = group.courses.values().any(|sync| sync.give_back.is_wanted);
+                let gives_back = group.syncs.values().any(|sync| sync.give_back.is_wanted);
                 held == 0 && !gives_back && !group.is_diverged()
             })
     }
@@ -280,10 +280,10 @@ impl<S: LogStore> Groups<S> {
     /// Handles a notification from a host that this node does not follow. Its own may be offline.
     pub(super) fn handle_other_news(&mut self, from: Did, log: LogId) {
         let is_other =
-            |group: &&mut Group| group.is_host(&from) && !group.courses.contains_key(&from);
+            |group: &&mut Group| group.is_host(&from) && !group.syncs.contains_key(&from);
         if let Some(group) = self.groups.get_mut(&log).filter(is_other) {
             group.wake(GREETING_MS);
-            self.send(from, &Said::Unwatch(log));
+            self.send(from, &WireMessage::Unwatch(log));
         }
     }
 

@@ -219,10 +219,10 @@ impl<S: LogStore> Groups<S> {
             .stamp_ms(now.wall_ms)
             .saturating_sub(entry.stored_ms);
         let due_ms = now.wall_ms.saturating_sub(age_ms).saturating_add(EVERY_MS);
-        let synced_ms = match known.courses.is_empty() {
+        let synced_ms = match known.syncs.is_empty() {
             true => Some(now.wall_ms),
             false => known
-                .courses
+                .syncs
                 .values()
                 .filter_map(|sync| sync.settled_ms)
                 .max(),

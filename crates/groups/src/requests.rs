@@ -270,7 +270,7 @@ impl<S: LogStore> Groups<S> {
             return Vec::new();
         };
         let mut ids = std::mem::take(&mut group.joining);
-        for sync in group.courses.values_mut() {
+        for sync in group.syncs.values_mut() {
             let requests = std::mem::take(&mut sync.requests).into_iter();
             ids.extend(requests.map(|(HostRequest::Sync(id) | HostRequest::Plan(id))| id));
         }

@@ -13,7 +13,7 @@ use super::rows::{
     MEMBER_ROWS, SHARED_KEY_ROWS, key,
 };
 use super::state::Group;
-use super::wire::Said;
+use super::wire::WireMessage;
 use super::{
     Effect, GroupEvent, Groups, GroupsError, KEYS_MAX, MAINTAIN_MS, REFUSED_KEPT_MS, REFUSED_MAX,
     TRIM_AGAIN_MS, TRIM_PARTS_MAX,
@@ -86,7 +86,7 @@ impl<S: LogStore> Groups<S> {
         }
         // The other hosts get it with a greeting, which is due now.
         if let Some(group) = self.groups.get_mut(&log) {
-            for sync in group.courses.values_mut() {
+            for sync in group.syncs.values_mut() {
                 sync.due_ms = sync.due_ms.min(now.steady_ms);
                 sync.again = true;
             }
@@ -271,7 +271,7 @@ impl<S: LogStore> Groups<S> {
         let group = GroupId(log.0);
         match self.remove(group, from, now) {
             // The reply is sent once the removal is durable. Until then the member retries.
-            Ok(()) => drop(self.send(from, &Said::NotHere(log))),
+            Ok(()) => drop(self.send(from, &WireMessage::NotHere(log))),
             Err(error) => {
                 tracing::warn!(%group, %from, %error, "cannot remove a departing member from the roster");
             }

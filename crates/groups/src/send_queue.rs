@@ -6,7 +6,7 @@ use overlane_core::Did;
 use overlane_core::transaction::Data;
 use overlane_relay::log::{LogId, LogStore};
 
-use super::wire::{FRAME_HEAD_BYTES, FRAMES_BYTES, FRAMES_PER_MESSAGE, FrameBytes, Said};
+use super::wire::{FRAME_HEAD_BYTES, FRAMES_BYTES, FRAMES_PER_MESSAGE, FrameBytes, WireMessage};
 use super::{Effect, Groups, IN_HAND_MAX, LINES_MAX, STRAYS_MAX, WORDS_MAX, WORDS_MAX_BYTES};
 
 /// The outgoing queue for one node.
@@ -23,7 +23,7 @@ pub(super) struct SendQueue {
 impl<S: LogStore> Groups<S> {
     /// Queues a control message for a node of one of this node's groups. Returns whether there was
     /// room.
-    pub(super) fn send(&mut self, to: Did, said: &Said<'_>) -> bool {
+    pub(super) fn send(&mut self, to: Did, said: &WireMessage<'_>) -> bool {
         if !self.lines.contains_key(&to) && self.lines.len() >= LINES_MAX {
             self.counters.not_said += 1;
             return false;
@@ -48,7 +48,7 @@ impl<S: LogStore> Groups<S> {
         if self.strays >= STRAYS_MAX {
             return;
         }
-        if let Ok(data) = Said::NotHere(log).to_data() {
+        if let Ok(data) = WireMessage::NotHere(log).to_data() {
             self.strays += 1;
             let to = stranger;
             self.held.push(Effect::Say { to, data });
@@ -121,7 +121,7 @@ impl<S: LogStore> Groups<S> {
             return None;
         }
         let frames = frames.iter().map(|frame| FrameBytes(frame)).collect();
-        let said = Said::Frames(frames).to_data();
+        let said = WireMessage::Frames(frames).to_data();
         said.inspect_err(|error| tracing::error!(%error, "log frames do not fit in a transaction"))
             .ok()
     }
@@ -192,20 +192,20 @@ mod tests {
         let roster = vec![0; 50_000];
         let most = WORDS_MAX_BYTES / roster.len();
         for number in 0..WORDS_MAX {
-            let said = groups.send(to, &Said::Roster(&roster));
+            let said = groups.send(to, &WireMessage::Roster(&roster));
             assert_eq!(said, number < most, "{number}");
         }
         assert!(
-            groups.send(to, &Said::News(LogId([0; 32]))),
+            groups.send(to, &WireMessage::News(LogId([0; 32]))),
             "a short one fits"
         );
         assert_eq!(groups.counters.not_said, (WORDS_MAX - most) as u64);
         // Sent and dropped messages free their room.
         groups.pump();
-        assert!(groups.send(to, &Said::Roster(&roster)));
+        assert!(groups.send(to, &WireMessage::Roster(&roster)));
         groups.lost(to, "link/closed", NOW);
         for _ in 0..most {
-            assert!(groups.send(to, &Said::Roster(&roster)));
+            assert!(groups.send(to, &WireMessage::Roster(&roster)));
         }
     }
 }

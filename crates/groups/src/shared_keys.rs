@@ -21,7 +21,7 @@ use overlane_relay::log::{LogId, LogStore};
 use zeroize::Zeroizing;
 
 use super::rows::{SHARED_KEY_ROWS, key};
-use super::wire::Said;
+use super::wire::WireMessage;
 use super::{Effect, GroupEvent, Groups, GroupsError};
 use crate::Now;
 
@@ -166,7 +166,7 @@ impl<S: LogStore> Groups<S> {
         let shared = group.and_then(|group| group.shared_keys.as_ref());
         if let Some(shared) = shared.filter(|shared| is_wanted(shared)) {
             let signed = shared.signed.clone();
-            self.send(to, &Said::Keys(&signed));
+            self.send(to, &WireMessage::Keys(&signed));
         }
     }
 

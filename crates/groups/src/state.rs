@@ -39,7 +39,7 @@ pub(super) struct Group {
     pub(super) quiet: Quiet,
     /// At the owner: the members' sealing keys, to which the group key is wrapped.
     pub(super) members: BTreeMap<Did, SealingKey>,
-    pub(super) courses: BTreeMap<Did, HostSync>,
+    pub(super) syncs: BTreeMap<Did, HostSync>,
     /// At a host: the members to notify of new posts.
     pub(super) followers: BTreeMap<Did, Follower>,
     /// The primary host of a member that numbers posts itself. It is stored in a row.
@@ -130,7 +130,7 @@ impl Group {
             shared_keys: None,
             quiet: Quiet::default(),
             members: BTreeMap::new(),
-            courses: BTreeMap::new(),
+            syncs: BTreeMap::new(),
             followers: BTreeMap::new(),
             home: None,
             numbers_waiting: false,
@@ -172,7 +172,7 @@ impl Group {
 
     /// Whether a host has been silent long enough to try the others.
     pub(super) fn is_gone(&self, host: &Did, gone_ms: u64, now: Now) -> bool {
-        let sync = self.courses.get(host);
+        let sync = self.syncs.get(host);
         let since_ms = sync.and_then(|sync| sync.failing_since_ms);
         since_ms.is_some_and(|since_ms| since_ms.saturating_add(gone_ms) <= now.steady_ms)
     }
@@ -198,7 +198,7 @@ impl Group {
             them.insert(owner);
         }
         let asked = |host: &&Did| {
-            let sync = self.courses.get(*host);
+            let sync = self.syncs.get(*host);
             sync.is_some_and(|sync| !sync.requests.is_empty())
         };
         them.extend(self.hosts().iter().filter(asked).copied());

@@ -5,7 +5,7 @@ use overlane_core::group::{GroupError, GroupId, Roster};
 use overlane_relay::log::{LogId, LogStore, LogsError};
 
 use super::rows::{REMOVED_ROWS, key};
-use super::wire::Said;
+use super::wire::WireMessage;
 use super::{Gap, Groups, GroupsError, Now, PAUSE_MS};
 
 /// The entries that one read examines when unsent posts are counted.
@@ -127,10 +127,10 @@ impl<S: LogStore> Groups<S> {
         let Some(group) = group.filter(|group| group.has(&own) && group.row.owner != own) else {
             return;
         };
-        let course = |host: &Did| group.courses.get(host);
+        let sync_with = |host: &Did| group.syncs.get(host);
         let others = || group.hosts().iter().filter(|host| **host != own);
-        let all_fail =
-            others().all(|host| course(host).is_some_and(|sync| sync.failing_since_ms.is_some()));
+        let all_fail = others()
+            .all(|host| sync_with(host).is_some_and(|sync| sync.failing_since_ms.is_some()));
         if from == group.row.owner || all_fail && primary == Some(from) {
             self.set_removed(log, true);
         }
@@ -141,7 +141,7 @@ impl<S: LogStore> Groups<S> {
         let Some(known) = self.groups.get_mut(&log).filter(|group| group.is_removed) else {
             return Ok(());
         };
-        for sync in known.courses.values_mut() {
+        for sync in known.syncs.values_mut() {
             let soon_ms = sync.ended_ms.saturating_add(PAUSE_MS).max(now.steady_ms);
             sync.due_ms = sync.due_ms.min(soon_ms);
         }
@@ -178,8 +178,8 @@ impl<S: LogStore> Groups<S> {
             .collect();
         // A follower asks in turn, so the notice does not interrupt an exchange.
         let notice = |did| match group.followers.contains_key(&did) {
-            true => (did, Said::News(log)),
-            false => (did, Said::NotHere(log)),
+            true => (did, WireMessage::News(log)),
+            false => (did, WireMessage::NotHere(log)),
         };
         for (did, notice) in removed.into_iter().map(notice).collect::<Vec<_>>() {
             self.send(did, &notice);

@@ -5,7 +5,7 @@ use overlane_recon::{Bound, End, Report};
 use overlane_relay::log::{LogId, LogStore, LogsError, Numbering, is_numbered_anew, is_passing};
 
 use super::state::{HostRequest, HostSync, Stage};
-use super::wire::Said;
+use super::wire::WireMessage;
 use super::{
     AskId, EVERY_MS, Effect, GREETING_MS, Groups, GroupsError, PAUSE_MS, RETRY, Reply, SYNCS_MAX,
 };
@@ -22,7 +22,7 @@ impl<S: LogStore> Groups<S> {
     pub(super) fn queue_request(&mut self, log: LogId, host: Did, want: HostRequest, now: Now) {
         if let Some(group) = self.groups.get_mut(&log) {
             // A host that is not synced with regularly is contacted only for this request.
-            let sync = group.courses.entry(host).or_insert_with(|| HostSync {
+            let sync = group.syncs.entry(host).or_insert_with(|| HostSync {
                 due_ms: u64::MAX,
                 ..HostSync::default()
             });
@@ -48,7 +48,7 @@ impl<S: LogStore> Groups<S> {
         let mut due = Vec::new();
         let mut ready = Vec::new();
         for (log, group) in &self.groups {
-            for (host, sync) in &group.courses {
+            for (host, sync) in &group.syncs {
                 match sync.stage {
                     Stage::Idle if sync.due_ms <= now.steady_ms => due.push((*log, *host)),
                     Stage::Ready => ready.push((*log, *host)),
@@ -69,8 +69,8 @@ impl<S: LogStore> Groups<S> {
     }
 
     pub(super) fn syncs_due_ms(&self) -> Option<u64> {
-        let courses = self.groups.values().flat_map(|it| it.courses.values());
-        let due = courses.filter_map(|sync| match sync.stage {
+        let syncs = self.groups.values().flat_map(|it| it.syncs.values());
+        let due = syncs.filter_map(|sync| match sync.stage {
             Stage::Idle => Some(sync.due_ms),
             Stage::Greeting(since_ms) => Some(since_ms.saturating_add(GREETING_MS)),
             // A ready sync starts when another ends, not on a timer.
@@ -85,7 +85,7 @@ impl<S: LogStore> Groups<S> {
         };
         // Revision 0 makes the other host send its roster first.
         let asks_first = group.is_host(&self.did) && !group.compared.contains(&host);
-        let greet = Said::Greet {
+        let greet = WireMessage::Greet {
             log,
             revision: if asks_first { 0 } else { group.revision() },
             follows: true,
@@ -307,7 +307,7 @@ impl<S: LogStore> Groups<S> {
         }
         self.logs.handle_disconnected(&node);
         let greeting = |it: &super::state::Group| {
-            let sync = it.courses.get(&node);
+            let sync = it.syncs.get(&node);
             let driven = |it: Stage| matches!(it, Stage::Idle | Stage::Planning | Stage::Syncing);
             sync.is_some_and(|it| !driven(it.stage))
         };
@@ -321,7 +321,7 @@ impl<S: LogStore> Groups<S> {
     pub(super) fn greetings_late(&mut self, now: Now) {
         let mut late = Vec::new();
         for (log, group) in &self.groups {
-            for (host, sync) in &group.courses {
+            for (host, sync) in &group.syncs {
                 if let Stage::Greeting(since_ms) = sync.stage
                     && since_ms.saturating_add(GREETING_MS) <= now.steady_ms
                 {
@@ -369,7 +369,7 @@ impl<S: LogStore> Groups<S> {
         let Some(group) = group.filter(|it| it.roster.is_none()) else {
             return;
         };
-        if group.courses.values().all(|sync| sync.failures > 0) {
+        if group.syncs.values().all(|sync| sync.failures > 0) {
             let joins = std::mem::take(&mut group.joining);
             self.answer_joins(log, joins);
         }
@@ -396,7 +396,7 @@ impl<S: LogStore> Groups<S> {
         let mut ids = Vec::new();
         for group in self.groups.values_mut() {
             ids.append(&mut group.joining);
-            for sync in group.courses.values_mut() {
+            for sync in group.syncs.values_mut() {
                 let requests = std::mem::take(&mut sync.requests).into_iter();
                 ids.extend(requests.map(|(HostRequest::Sync(id) | HostRequest::Plan(id))| id));
             }
@@ -411,7 +411,7 @@ impl<S: LogStore> Groups<S> {
         let Some(group) = self.groups.get_mut(log) else {
             return;
         };
-        for (host, sync) in &mut group.courses {
+        for (host, sync) in &mut group.syncs {
             if home.is_none_or(|home| home == *host) && sync.failures == 0 {
                 sync.due_ms = sync.due_ms.min(now.steady_ms);
                 sync.resumes_ms = None;
@@ -421,7 +421,7 @@ impl<S: LogStore> Groups<S> {
     }
 
     pub(super) fn sync(&mut self, log: &LogId, host: &Did) -> Option<&mut HostSync> {
-        self.groups.get_mut(log)?.courses.get_mut(host)
+        self.groups.get_mut(log)?.syncs.get_mut(host)
     }
 
     /// Jitter, so that nodes that started together do not sync together.

@@ -105,7 +105,7 @@ impl<S: LogStore> Groups<S> {
             () if group.lacks_key(&self.did) => Some("group/member_key_unknown"),
             () => None,
         };
-        let courses = group.courses.iter().map(|(with, sync)| CourseView {
+        let syncs = group.syncs.iter().map(|(with, sync)| CourseView {
             with: *with,
             stage: sync.stage.name(),
             settled_ms: sync.settled_ms,
@@ -131,7 +131,7 @@ impl<S: LogStore> Groups<S> {
             bytes,
             waiting,
             keys: group.keys.len(),
-            courses: courses.collect(),
+            courses: syncs.collect(),
         })
     }
 }

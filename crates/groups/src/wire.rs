@@ -29,7 +29,7 @@ const _: () = assert!(
 /// A wire message of the group protocol.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[doc(hidden)]
-pub enum Said<'a> {
+pub enum WireMessage<'a> {
     /// `[0, frames]`: frames of logs, in this order.
     Frames(Vec<FrameBytes<'a>>),
     /// `[1, log, revision, follows]`: I have this revision of the roster, or zero for none.
@@ -101,7 +101,7 @@ pub enum Said<'a> {
 #[doc(hidden)]
 pub struct FrameBytes<'a>(pub &'a [u8]);
 
-impl<'a> Said<'a> {
+impl<'a> WireMessage<'a> {
     /// Decodes the body of a message in [`GROUPS_NAMESPACE`].
     pub fn read(body: &'a [u8]) -> Result<Self, CborError> {
         from_slice(body)
@@ -130,7 +130,7 @@ impl<'a> Decode<'a> for FrameBytes<'a> {
     }
 }
 
-impl Encode for Said<'_> {
+impl Encode for WireMessage<'_> {
     fn encode(&self, writer: &mut Writer) {
         match self {
             Self::Frames(frames) => writer.array(2).uint(0).list(frames),
@@ -176,7 +176,7 @@ impl Encode for Said<'_> {
     }
 }
 
-impl<'a> Decode<'a> for Said<'a> {
+impl<'a> Decode<'a> for WireMessage<'a> {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
         let at = reader.at();
         let fields = reader.array()?;
@@ -236,45 +236,45 @@ mod tests {
         let small = [9; 10];
         let many = vec![FrameBytes(&small); FRAMES_PER_MESSAGE];
         for said in [
-            Said::Frames(vec![FrameBytes(&frame)]),
-            Said::Frames(many),
-            Said::Greet {
+            WireMessage::Frames(vec![FrameBytes(&frame)]),
+            WireMessage::Frames(many),
+            WireMessage::Greet {
                 log,
                 revision: u64::MAX,
                 follows: true,
             },
-            Said::Greeted {
+            WireMessage::Greeted {
                 log,
                 revision: 1,
                 entries: 2,
                 bytes: u64::MAX,
             },
-            Said::Roster(&small),
-            Said::News(log),
-            Said::Keys(&small),
-            Said::Watch(log),
-            Said::Watching(log),
-            Said::Unwatch(log),
-            Said::Leave(log),
-            Said::NotHere(log),
-            Said::AskEarlier {
+            WireMessage::Roster(&small),
+            WireMessage::News(log),
+            WireMessage::Keys(&small),
+            WireMessage::Watch(log),
+            WireMessage::Watching(log),
+            WireMessage::Unwatch(log),
+            WireMessage::Leave(log),
+            WireMessage::NotHere(log),
+            WireMessage::AskEarlier {
                 log,
                 epoch: u64::MAX,
                 revision: 3,
             },
-            Said::Earlier(&small),
-            Said::History {
+            WireMessage::Earlier(&small),
+            WireMessage::History {
                 roster: &small,
                 history: &small,
             },
-            Said::NoEarlier { log, epoch: 1 },
+            WireMessage::NoEarlier { log, epoch: 1 },
         ] {
             let data = said.to_data().unwrap();
             let message = data.message();
-            assert_eq!(Said::read(message.body()), Ok(said));
+            assert_eq!(WireMessage::read(message.body()), Ok(said));
         }
         let over = vec![FrameBytes(&small); FRAMES_PER_MESSAGE + 1];
-        assert!(Said::read(&to_vec(&Said::Frames(over))).is_err());
-        assert!(Said::read(&[0x82, 9, 9]).is_err());
+        assert!(WireMessage::read(&to_vec(&WireMessage::Frames(over))).is_err());
+        assert!(WireMessage::read(&[0x82, 9, 9]).is_err());
     }
 }

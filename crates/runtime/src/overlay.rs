@@ -61,7 +61,7 @@ impl Node {
 
     async fn ask_ring(&self, ask: Ask) -> Result<RingAnswer, NodeError> {
         let (reply, answer) = oneshot::channel();
-        self.command(Command::Ask(ask, reply)).await?;
+        self.command(Command::Request(ask, reply)).await?;
         let answer: Result<RingAnswer, RingError> = answer.await.map_err(|_| NodeError::Closed)?;
         Ok(answer?)
     }

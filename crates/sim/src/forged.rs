@@ -2,7 +2,7 @@
 
 use overlane_core::group::{GroupId, Post};
 use overlane_core::wire::cbor::from_slice;
-use overlane_peer::groups::Said;
+use overlane_peer::groups::WireMessage;
 use overlane_relay::log::group::GroupRules;
 use overlane_relay::log::{Frame, LogId, address};
 
@@ -16,7 +16,7 @@ pub(super) struct Forged(Vec<(GroupId, Read)>);
 impl Forged {
     /// Records the forged posts in a group message. The production code rejects all of them.
     pub(super) fn inspect(&mut self, body: &[u8], rules: &GroupRules) {
-        let Ok(Said::Frames(frames)) = Said::read(body) else {
+        let Ok(WireMessage::Frames(frames)) = WireMessage::read(body) else {
             return;
         };
         for bytes in frames {

@@ -7,7 +7,7 @@ use overlane_core::Did;
 use overlane_core::group::GroupId;
 use overlane_core::transaction::Data;
 use overlane_host::{Report, feed_groups};
-use overlane_peer::groups::{Ask, AskId, Effect, GroupTicket, Groups, Own, Said};
+use overlane_peer::groups::{Ask, AskId, Effect, GroupTicket, Groups, Own, WireMessage};
 use overlane_peer::{Heard, Now};
 use overlane_relay::log::{EnvelopeId, Frame, LogId, Turn};
 use overlane_storage_native::LogsStore;
@@ -123,9 +123,9 @@ impl GroupWorker {
 
     /// Counts an outgoing message's reconciliation rounds, and fails if there are too many.
     fn count_rounds(&mut self, to: Did, data: &Data) -> Result<(), String> {
-        match Said::read(data.message().body()) {
-            Ok(Said::Greet { log, .. }) => drop(self.rounds.insert((to, log), 0)),
-            Ok(Said::Frames(frames)) => {
+        match WireMessage::read(data.message().body()) {
+            Ok(WireMessage::Greet { log, .. }) => drop(self.rounds.insert((to, log), 0)),
+            Ok(WireMessage::Frames(frames)) => {
                 for frame in frames {
                     let frame = Frame::from_bytes(frame.0);
                     if let Ok(Frame::Recon { log, turn, .. }) = frame

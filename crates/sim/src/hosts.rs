@@ -9,7 +9,7 @@ use overlane_core::group::{GroupId, GroupKey, Post};
 use overlane_core::transaction::{Data, Message, Namespace};
 use overlane_core::wire::cbor::{Writer, to_vec};
 use overlane_peer::Heard;
-use overlane_peer::groups::{FrameBytes, GROUPS_NAMESPACE, Said};
+use overlane_peer::groups::{FrameBytes, GROUPS_NAMESPACE, WireMessage};
 use overlane_recon::Id;
 use overlane_relay::log::bounds::NUMBER_MAX;
 use overlane_relay::log::{Frame, LogId, Refused, Turn, address};
@@ -110,7 +110,7 @@ impl World<'_> {
         let Message::Application { body, .. } = payload.message() else {
             return None;
         };
-        let Ok(Said::Frames(frames)) = Said::read(body) else {
+        let Ok(WireMessage::Frames(frames)) = WireMessage::read(body) else {
             return None;
         };
         let (mut left, mut answers) = (Vec::new(), Vec::new());
@@ -124,7 +124,7 @@ impl World<'_> {
         }
         let from = payload.origin();
         self.send_group_frames(node, from, &answers);
-        Some((from, to_vec(&Said::Frames(left))))
+        Some((from, to_vec(&WireMessage::Frames(left))))
     }
 
     /// Whether a frame reaches the group worker. Forged responses are appended to `answers`.
@@ -204,8 +204,8 @@ impl World<'_> {
         }
         let attack = self.active_attack(node);
         let body = data.message().body().to_vec();
-        let changed = match (attack, Said::read(&body)) {
-            (_, Ok(Said::Frames(frames))) => {
+        let changed = match (attack, WireMessage::read(&body)) {
+            (_, Ok(WireMessage::Frames(frames))) => {
                 let mut said = Vec::new();
                 for bytes in frames {
                     match Frame::from_bytes(bytes.0) {
@@ -220,11 +220,11 @@ impl World<'_> {
                     return None;
                 }
                 let frames = said.iter().map(|it| FrameBytes(it)).collect();
-                Said::Frames(frames).to_data()
+                WireMessage::Frames(frames).to_data()
             }
-            (Some(Attack::Numbers), Ok(Said::Greeted { log, .. })) => {
+            (Some(Attack::Numbers), Ok(WireMessage::Greeted { log, .. })) => {
                 self.counts.groups.lies += 1;
-                let said = Said::Greeted {
+                let said = WireMessage::Greeted {
                     log,
                     revision: self.any_number(),
                     entries: self.any_number(),
@@ -232,12 +232,12 @@ impl World<'_> {
                 };
                 said.to_data()
             }
-            (attack, Ok(Said::Roster(roster))) => {
+            (attack, Ok(WireMessage::Roster(roster))) => {
                 let liar = self.hostile_hosts.entry(node).or_default();
                 liar.roster.get_or_insert_with(|| roster.to_vec());
                 return Some(data).filter(|_| attack != Some(Attack::Keeps));
             }
-            (Some(Attack::Keeps), Ok(Said::History { .. })) => return None,
+            (Some(Attack::Keeps), Ok(WireMessage::History { .. })) => return None,
             _ => return Some(data),
         };
         // If the result exceeds the message size limit, send the original.
@@ -287,17 +287,17 @@ impl World<'_> {
             .and_then(|it| it.roster.clone());
         let roster = roster.unwrap_or_else(|| drawn.to_vec());
         let said = match kind {
-            0 => Said::News(log),
-            1 => Said::NotHere(log),
-            2 => Said::Greeted {
+            0 => WireMessage::News(log),
+            1 => WireMessage::NotHere(log),
+            2 => WireMessage::Greeted {
                 log,
                 revision: number,
                 entries: u64::MAX,
                 bytes: u64::MAX,
             },
-            3 => Said::Roster(&roster),
-            4 => Said::Earlier(&roster),
-            5 => Said::NoEarlier {
+            3 => WireMessage::Roster(&roster),
+            4 => WireMessage::Earlier(&roster),
+            5 => WireMessage::NoEarlier {
                 log,
                 epoch: self.rng.below(3),
             },
@@ -326,7 +326,7 @@ impl World<'_> {
     fn send_group_frames(&mut self, node: usize, to: Did, frames: &[Vec<u8>]) {
         if !frames.is_empty() {
             let frames = frames.iter().map(|it| FrameBytes(it)).collect();
-            self.send_group_body(node, to, &to_vec(&Said::Frames(frames)));
+            self.send_group_body(node, to, &to_vec(&WireMessage::Frames(frames)));
         }
     }
 

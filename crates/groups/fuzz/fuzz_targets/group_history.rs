@@ -1,11 +1,11 @@
 #![no_main]
 
 use overlane_core::wire::cbor::{from_slice, to_vec};
-use overlane_groups::{History, KeyBundle, Said};
+use overlane_groups::{History, KeyBundle, WireMessage};
 
 // A group message, and the body of a signed history, is either canonical or rejected.
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
-    if let Ok(said) = Said::read(bytes) {
+    if let Ok(said) = WireMessage::read(bytes) {
         assert_eq!(to_vec(&said), bytes);
     }
     if let Ok(bundle) = from_slice::<KeyBundle>(bytes) {

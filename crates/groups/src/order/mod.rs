@@ -324,7 +324,7 @@ impl<S: LogStore> Groups<S> {
         order.note_store(self.copy, self.restored_ms);
         let outcome = Pass::new(order, self.logs.store(), context).run(staged)?;
         let is_syncing = group
-            .courses
+            .syncs
             .values()
             .any(|sync| sync.stage == Stage::Syncing);
         order.is_catching_up |= outcome.has_held && !follows && (is_syncing || order.is_muted);

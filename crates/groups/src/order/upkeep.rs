@@ -74,13 +74,13 @@ impl<S: LogStore> Groups<S> {
         let Some(group) = self.groups.get_mut(log) else {
             return Ok(());
         };
-        let mut courses = group.courses.values();
+        let mut syncs = group.syncs.values();
         let is_offline =
-            !group.is_host(&self.did) && courses.all(|sync| sync.failing_since_ms.is_some());
+            !group.is_host(&self.did) && syncs.all(|sync| sync.failing_since_ms.is_some());
         let order = &mut group.order;
         order.is_behind |= std::mem::take(&mut order.is_muted);
         // Time that the node spent switched off gave the missing posts no chance to arrive.
-        let has_synced = group.courses.values().any(|sync| sync.settled_ms.is_some());
+        let has_synced = group.syncs.values().any(|sync| sync.settled_ms.is_some());
         if !has_synced && now.steady_ms < self.opened_ms.saturating_add(GAP_WAIT_MS) {
             return Ok(());
         }

@@ -151,7 +151,7 @@ pub(crate) struct LaneEntry {
     /// The payload, if its lane signs it. The receipt then has no bytes.
     pub(crate) deferred: Option<Box<Deferred>>,
     /// The inputs of its routing decision, kept in case it must be rerouted.
-    pub(crate) course: RouteInput,
+    pub(crate) route: RouteInput,
     /// The stream and bytes that pacing charged; `None` for a retransmitted or forwarded message.
     pub(crate) paced: Option<Paced>,
     /// The chunking state of a message that is too large for one frame.

@@ -88,7 +88,7 @@ impl Peer {
         let entry = LaneEntry {
             id,
             receipt,
-            course: RouteInput::own(relay),
+            route: RouteInput::own(relay),
             deferred: None,
             paced: None,
             cut,
@@ -273,7 +273,7 @@ impl Peer {
                 let entry = LaneEntry {
                     id,
                     receipt,
-                    course: RouteInput::own(relay),
+                    route: RouteInput::own(relay),
                     deferred,
                     paced: Some((stream, bytes)),
                     cut,
@@ -334,7 +334,7 @@ impl Peer {
         let beside = self.outbound.waiting().filter(|&(from, at, it)| {
             from != lane && it.receipt.stream == *stream && !self.outbound.is_with_driver(from, at)
         });
-        let follows = |it: &LaneEntry| self.reroute(it.course).filter(|way| way.0 == link);
+        let follows = |it: &LaneEntry| self.reroute(it.route).filter(|way| way.0 == link);
         let following = beside.filter_map(|(from, at, it)| Some((from, at, follows(it)?.1)));
         let following: Vec<_> = following.collect();
         let mut moved = Vec::new();
@@ -358,7 +358,7 @@ impl Peer {
         let known = self.outbound.strays.take();
         let strays = known.unwrap_or_else(|| {
             let strays = self.outbound.waiting().filter_map(|((from, _), _, it)| {
-                let (to, _) = self.reroute(it.course)?;
+                let (to, _) = self.reroute(it.route)?;
                 (to != from).then_some((it.receipt.stream, to))
             });
             strays.collect()
@@ -413,7 +413,7 @@ impl Peer {
         let neighbour = self.links.link(link).map(|link| link.peer);
         let other = neighbour.and_then(|neighbour| self.links.to(neighbour));
         let other = other.or_else(|| {
-            let (other, relay) = self.reroute(entry.course)?;
+            let (other, relay) = self.reroute(entry.route)?;
             self.redirect(&mut entry, relay, now).then_some(other)
         });
         match other {

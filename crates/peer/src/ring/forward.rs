@@ -80,7 +80,7 @@ impl Peer {
         payload: Verified<Payload>,
         now: Now,
     ) {
-        let way = self.course(&payload).and_then(|course| {
+        let way = self.route_input(&payload).and_then(|route| {
             let out = self.links.to(lane.0).ok_or(WhyUnreachable::NoRoute)?;
             if self.outbound.forwarded((out, lane.1)) >= FORWARDED_MAX {
                 return Err(WhyUnreachable::Congested);
@@ -88,9 +88,9 @@ impl Peer {
             let relay = RelayFields {
                 next_hop: lane.0,
                 handed_off: true,
-                ..course.relay
+                ..route.relay
             };
-            Ok((out, relay, course))
+            Ok((out, relay, route))
         });
         match way {
             Ok(way) => self.queue_forwarded(way, payload, now),
@@ -100,12 +100,12 @@ impl Peer {
 
     fn queue_forwarded(
         &mut self,
-        (out, relay, course): (LinkId, RelayFields, RouteInput),
+        (out, relay, route): (LinkId, RelayFields, RouteInput),
         payload: Verified<Payload>,
         now: Now,
     ) {
         let class = payload.class();
-        match self.forwarded_entry(payload, relay, course, now) {
+        match self.forwarded_entry(payload, relay, route, now) {
             Ok(entry) => {
                 let neighbour = relay.next_hop;
                 let step = Step::Way { neighbour, class };
@@ -160,9 +160,9 @@ impl Peer {
     }
 
     /// The link and relay fields for a queued message, given the current links.
-    pub(crate) fn reroute(&self, course: RouteInput) -> Option<(LinkId, RelayFields)> {
-        let way = self.next_hop(course);
-        way.filter(|way| self.may_reach(course.relay.destination, way.1.next_hop))
+    pub(crate) fn reroute(&self, route: RouteInput) -> Option<(LinkId, RelayFields)> {
+        let way = self.next_hop(route);
+        way.filter(|way| self.may_reach(route.relay.destination, way.1.next_hop))
     }
 
     /// A node outside any ring knows no relays.
@@ -215,8 +215,8 @@ impl Peer {
         payload: &Verified<Payload>,
         now: Now,
     ) -> Result<(LinkId, RelayFields, RouteInput), WhyUnreachable> {
-        let course = self.course(payload)?;
-        let (link, relay) = self.next_hop(course).ok_or(WhyUnreachable::NoRoute)?;
+        let route = self.route_input(payload)?;
+        let (link, relay) = self.next_hop(route).ok_or(WhyUnreachable::NoRoute)?;
         let lane = (link, payload.class());
         let has_room = |peer: &Self| peer.outbound.forwarded(lane) < FORWARDED_MAX;
         if has_room(self) {
@@ -224,12 +224,12 @@ impl Peer {
             self.pump_out_lane(lane, now);
         }
         match has_room(self) {
-            true => Ok((link, relay, course)),
+            true => Ok((link, relay, route)),
             false => Err(WhyUnreachable::Congested),
         }
     }
 
-    fn course(&self, payload: &Verified<Payload>) -> Result<RouteInput, WhyUnreachable> {
+    fn route_input(&self, payload: &Verified<Payload>) -> Result<RouteInput, WhyUnreachable> {
         let mut relay = *payload.relay();
         if relay.hop_budget <= 1 {
             return Err(WhyUnreachable::HopBudget);
@@ -254,7 +254,7 @@ impl Peer {
         &self,
         payload: Verified<Payload>,
         relay: RelayFields,
-        course: RouteInput,
+        route: RouteInput,
         now: Now,
     ) -> Result<LaneEntry, SignError> {
         let receipt = Receipt {
@@ -269,7 +269,7 @@ impl Peer {
             id: FORWARDED,
             receipt,
             deferred: Some(Deferred::new(payload)),
-            course,
+            route,
             paced: None,
             cut: None,
             bytes: 0,

@@ -79,7 +79,7 @@ impl Signalling {
 
     async fn carry(&self, peer: Did, offer: Vec<u8>) -> Result<Vec<u8>, LinkError> {
         let (reply, answer) = oneshot::channel();
-        self.tell(Command::Ask(Ask::Offer(peer, offer), reply))
+        self.tell(Command::Request(Ask::Offer(peer, offer), reply))
             .await;
         overlay_answer(peer, answer.await.map_err(|_| LinkError::ShuttingDown)?)
     }

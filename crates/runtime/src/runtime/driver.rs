@@ -54,7 +54,7 @@ const BACKLOG_SCAN_MAX: usize = 64;
 
 pub(crate) type SendReply = oneshot::Sender<Result<Receipt, SendError>>;
 
-pub(crate) type AskReply = oneshot::Sender<Result<RingAnswer, RingError>>;
+pub(crate) type RingReply = oneshot::Sender<Result<RingAnswer, RingError>>;
 
 pub(crate) type DialReply = oneshot::Sender<Result<LinkUp, LinkError>>;
 
@@ -101,7 +101,7 @@ pub(crate) type ReceiptReply = oneshot::Sender<ReceivedReceipt>;
 /// A request from a `Node` handle.
 pub(crate) enum Command {
     /// Sends a request to another node through the ring.
-    Ask(Ask, AskReply),
+    Request(Ask, RingReply),
     /// Dials a node through the ring.
     Dial(Did, DialReply),
     /// Calls the host on the driver's task.
@@ -165,7 +165,7 @@ pub(crate) struct Driver {
     pub(crate) courier: Signalling,
     pub(crate) observer: Observer,
     pub(crate) registrar: Registrar,
-    pub(crate) questions: BTreeMap<AskId, AskReply>,
+    pub(crate) questions: BTreeMap<AskId, RingReply>,
     pub(crate) receipts: BTreeMap<Admission, ReceiptReply>,
     pub(crate) next_ask: u64,
     pub(crate) refs: ReferenceWaiters,
@@ -407,7 +407,7 @@ impl Driver {
     fn handle_command(&mut self, command: Command) {
         let now = self.read_clock();
         match command {
-            Command::Ask(ask, reply) => {
+            Command::Request(ask, reply) => {
                 let id = AskId(self.next_ask);
                 self.next_ask += 1;
                 self.questions.insert(id, reply);

@@ -32,7 +32,7 @@ pub(crate) enum GroupInput {
     /// The overlay's membership changed.
     Membership,
     /// A request from an API caller.
-    Ask(GroupAsk),
+    Request(GroupRequest),
     /// A request for the posts of a group from a number on.
     Backlog(GroupId, u64, oneshot::Sender<Result<Backlog, GroupsError>>),
     /// A request for the posts after a cursor.
@@ -58,7 +58,7 @@ pub(crate) enum GroupInput {
 }
 
 /// A request and the channel for its reply.
-pub(crate) struct GroupAsk {
+pub(crate) struct GroupRequest {
     ask: Ask,
     /// The idempotency key of a post.
     key: Option<PostKey>,
@@ -167,7 +167,7 @@ impl GroupClient {
         ask: Ask,
         key: Option<PostKey>,
     ) -> Result<Reply, GroupsError> {
-        self.request(|reply| GroupInput::Ask(GroupAsk { ask, key, reply }))
+        self.request(|reply| GroupInput::Request(GroupRequest { ask, key, reply }))
             .await
     }
 
@@ -239,7 +239,7 @@ pub(super) fn stand_in(failure: &Failure) -> BoxMachine<GroupInput> {
         GroupInput::Heard(Heard::Message { .. }) => {
             Some(Output::Report(Report::Groups(Effect::Taken)))
         }
-        GroupInput::Ask(GroupAsk { reply, .. }) => refuse(reply, &cause),
+        GroupInput::Request(GroupRequest { reply, .. }) => refuse(reply, &cause),
         GroupInput::Backlog(_, _, reply) => refuse(reply, &cause),
         GroupInput::ReadAfter { reply, .. } => refuse(reply, &cause),
         GroupInput::Statuses(reply) => refuse(reply, &cause),
@@ -281,7 +281,7 @@ impl<S: LogStore> Machine for GroupMachine<S> {
             GroupInput::Membership => {}
             GroupInput::Heard(heard) => feed_groups(&mut self.groups, heard, now),
             GroupInput::Signer(signer) => self.groups.sign_with(signer),
-            GroupInput::Ask(GroupAsk { ask, key, reply }) => {
+            GroupInput::Request(GroupRequest { ask, key, reply }) => {
                 let id = AskId(self.next_ask);
                 self.next_ask += 1;
                 self.asked.insert(id, reply);

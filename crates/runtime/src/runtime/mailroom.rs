@@ -16,7 +16,7 @@ use super::worker::{BoxMachine, Machine, Output, catch_panic};
 use crate::error::NodeError;
 
 /// The mail machine, with the type of its store erased.
-trait AnyKeeper: Send {
+trait MailWorker: Send {
     fn handle(&mut self, work: Work, now: Now);
     fn flush(&mut self, now_ms: u64) -> Vec<Told>;
 
@@ -25,7 +25,7 @@ trait AnyKeeper: Send {
     }
 }
 
-impl<S: LogStore + Send> AnyKeeper for Keeper<S> {
+impl<S: LogStore + Send> MailWorker for Keeper<S> {
     fn handle(&mut self, work: Work, now: Now) {
         self.handle_clock(now);
         Keeper::handle(self, work);
@@ -55,7 +55,7 @@ pub(crate) struct MailSettings {
     pub(crate) now_ms: u64,
 }
 
-type Opened = Result<Box<dyn AnyKeeper>, String>;
+type Opened = Result<Box<dyn MailWorker>, String>;
 
 /// A mail store that is opened on its worker's thread.
 pub(crate) struct InboxStore(Box<dyn FnOnce(MailSettings) -> Opened + Send>);
@@ -75,7 +75,7 @@ impl InboxStore {
             let mut keeper = keeper.map_err(|error| error.to_string())?;
             keeper.ask_policy(policies);
             keeper.inboxes().set_lifetime_ms(lifetime_ms);
-            Ok(Box::new(keeper) as Box<dyn AnyKeeper>)
+            Ok(Box::new(keeper) as Box<dyn MailWorker>)
         }))
     }
 
@@ -119,7 +119,7 @@ fn failure_in(told: &[Told]) -> Option<Failure> {
 }
 
 struct MailMachine {
-    keeper: Box<dyn AnyKeeper>,
+    keeper: Box<dyn MailWorker>,
     /// Jobs since the last flush.
     pending: usize,
     /// The wall time of the latest job.
@@ -232,7 +232,7 @@ mod tests {
 
     struct Breaks;
 
-    impl AnyKeeper for Breaks {
+    impl MailWorker for Breaks {
         fn handle(&mut self, work: Work, _: Now) {
             assert!(!work.holds_place, "a keeper that breaks off");
         }

@@ -8,7 +8,7 @@ use overlane_core::identity::CLOCK_SKEW_MS;
 use overlane_core::mail::HeldMail;
 use overlane_core::transaction::Data;
 use overlane_core::wire::cbor::from_slice;
-use overlane_peer::groups::{EVERY_MS, Said};
+use overlane_peer::groups::{EVERY_MS, WireMessage};
 use overlane_relay::log::{EnvelopeId, Frame, LogId, LogStore};
 
 use crate::check::readers::ONCE;
@@ -37,7 +37,7 @@ impl World<'_> {
     /// A node sends a message about groups.
     pub(crate) fn note_group_traffic(&mut self, node: usize, data: &Data) {
         if self.tiny.is_some()
-            && let Ok(Said::Frames(frames)) = Said::read(data.message().body())
+            && let Ok(WireMessage::Frames(frames)) = WireMessage::read(data.message().body())
         {
             for frame in frames {
                 self.note_log_frame(node, frame.0, "post");

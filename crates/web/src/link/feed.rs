@@ -20,7 +20,7 @@ use super::platform::steady_ms;
 /// peer uses the upper half of the range.
 const ASK_ID_FIRST: u64 = 1 << 62;
 
-type AskReply = oneshot::Sender<Result<RingAnswer, RingError>>;
+type RingReply = oneshot::Sender<Result<RingAnswer, RingError>>;
 
 /// An input that is queued for the peer.
 pub(super) enum Input {
@@ -33,7 +33,7 @@ pub(super) enum Input {
     Frames(LinkId, Class, Vec<Bytes>),
     Room(LinkId, Class),
     Down(Link, DownReason),
-    Offer(Did, Vec<u8>, AskReply),
+    Offer(Did, Vec<u8>, RingReply),
     Answered(OfferId, Result<Vec<u8>, &'static str>),
     ConnectFailed(Did, &'static str),
     MembershipChanged,
@@ -43,9 +43,9 @@ pub(super) enum Input {
 
 /// The offers that wait for an answer through the overlay. The peer ends each with a result.
 #[derive(Default)]
-pub(super) struct Asks {
+pub(super) struct RingRequests {
     count: u64,
-    replies: BTreeMap<AskId, AskReply>,
+    replies: BTreeMap<AskId, RingReply>,
 }
 
 impl Links {

@@ -40,7 +40,7 @@ pub(crate) use overlane_peer::driver::link::fallback::WebSocketMode;
 pub(crate) use webrtc::IceServer;
 
 use connection::Link;
-use feed::{Asks, Input};
+use feed::{Input, RingRequests};
 use membership::Registrar;
 use peers::JoinedPeer;
 use platform::{Listener, race};
@@ -91,7 +91,7 @@ struct Shared {
     guard: RefCell<OfferGuard>,
     /// Inputs queued for the peer. Each link's credit bounds its frames here.
     inputs: RefCell<VecDeque<Input>>,
-    asks: RefCell<Asks>,
+    asks: RefCell<RingRequests>,
     kept: RefCell<BTreeMap<String, JoinedPeer>>,
     /// Whether the application named a node on this machine. Only then may peers direct
     /// connectivity checks to loopback.

@@ -23,7 +23,7 @@ use overlane_delivery::{
     Response,
 };
 use overlane_host::{Report, StoreInput, feed_groups};
-use overlane_peer::groups::{self, Groups, Own, Said};
+use overlane_peer::groups::{self, Groups, Own, WireMessage};
 use overlane_peer::inbox::Keeper;
 use overlane_peer::membership::Removals;
 use overlane_peer::policy::Policies;
@@ -274,9 +274,9 @@ impl Stores {
     /// One message can carry hundreds of posts, so it is split into inputs that fit a round.
     fn handle_group_message(&mut self, from: Did, body: &[u8], now: Now) {
         match from_slice(body) {
-            Ok(Said::Frames(frames)) if frames.len() > POSTS_PER_STEP => {
+            Ok(WireMessage::Frames(frames)) if frames.len() > POSTS_PER_STEP => {
                 for (index, piece) in frames.chunks(POSTS_PER_STEP).rev().enumerate() {
-                    let body = to_vec(&Said::Frames(piece.to_vec()));
+                    let body = to_vec(&WireMessage::Frames(piece.to_vec()));
                     self.inputs
                         .push_front(Input::Frames(from, body, index == 0));
                 }

@@ -153,7 +153,7 @@ fn a_tab_joins_no_more_groups_than_its_limit() {
 fn law_a_split_group_message_is_taken_once() {
     let mut stores = Database::default().open(1);
     let frames = vec![groups::FrameBytes(b"malformed"); 2 * POSTS_PER_STEP + 1];
-    stores.handle_group_message(Did([2; 20]), &to_vec(&Said::Frames(frames)), NOW);
+    stores.handle_group_message(Did([2; 20]), &to_vec(&WireMessage::Frames(frames)), NOW);
     let taken = [(); 3].map(|()| {
         stores.round(NOW, || false);
         stores.handle_written();

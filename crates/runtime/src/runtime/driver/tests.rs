@@ -204,7 +204,7 @@ async fn requests_fail_during_a_shutdown() {
     let (ended_too, end_too) = oneshot::channel();
     for command in [
         Command::Shutdown(ended),
-        Command::Ask(Ask::Ping(signer.did()), asks),
+        Command::Request(Ask::Ping(signer.did()), asks),
         Command::Shutdown(ended_too),
     ] {
         assert!(driven.commands.send(command).await.is_ok());

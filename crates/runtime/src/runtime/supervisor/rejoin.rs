@@ -23,7 +23,7 @@ impl RingAccess {
         let (reply, answer) = oneshot::channel();
         let is_asked = match self.driver.upgrade() {
             Some(driver) => driver
-                .send(Command::Ask(Ask::Ping(did), reply))
+                .send(Command::Request(Ask::Ping(did), reply))
                 .await
                 .is_ok(),
             None => false,
