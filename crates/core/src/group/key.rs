@@ -7,7 +7,7 @@ use crate::ids::Did;
 use crate::seal::{SealError, SealingKey, SealingSecret, open_bytes, seal_bytes};
 use crate::wire::cbor::{Encode, Writer};
 use chacha20poly1305::aead::{Aead, KeyInit, Payload};
-use chacha20poly1305::{XChaCha20Poly1305, XNonce};
+use chacha20poly1305::{ChaCha20Poly1305, XChaCha20Poly1305, XNonce};
 use std::fmt;
 use zeroize::Zeroizing;
 
@@ -112,9 +112,32 @@ impl GroupKey {
         opened.map_err(|_| GroupError::DoesNotOpen { epoch: self.epoch })
     }
 
+    /// The subkey that XChaCha20 derives from the first 16 bytes of a nonce. It reveals nothing of this key.
+    pub(super) fn subkey(&self, nonce: &[u8; 24]) -> Zeroizing<[u8; 32]> {
+        let [head @ .., _, _, _, _, _, _, _, _] = nonce;
+        Zeroizing::new(chacha20::hchacha::<chacha20::R20>((&*self.key).into(), head.into()).into())
+    }
+
     fn cipher(&self) -> XChaCha20Poly1305 {
         XChaCha20Poly1305::new((&*self.key).into())
     }
+}
+
+/// Like [`GroupKey::open`], with only the [subkey](GroupKey::subkey) of this nonce.
+pub(super) fn open_with_subkey(
+    subkey: &[u8; 32],
+    bound: &Bound,
+    nonce: &[u8; 24],
+    sealed: &[u8],
+) -> Result<Vec<u8>, GroupError> {
+    let [.., a, b, c, d, e, f, g, h] = *nonce;
+    let aad = transcript(SEAL_CONTEXT, bound);
+    let (msg, aad) = (sealed, aad.as_slice());
+    let opened = ChaCha20Poly1305::new(subkey.into()).decrypt(
+        &[0, 0, 0, 0, a, b, c, d, e, f, g, h].into(),
+        Payload { msg, aad },
+    );
+    opened.map_err(|_| GroupError::DoesNotOpen { epoch: bound.1 })
 }
 
 impl fmt::Debug for GroupKey {
@@ -124,7 +147,7 @@ impl fmt::Debug for GroupKey {
 }
 
 /// The associated data that binds a ciphertext to its group, its epoch and one account.
-struct Bound(GroupId, u64, Did);
+pub(super) struct Bound(pub(super) GroupId, pub(super) u64, pub(super) Did);
 
 impl Encode for Bound {
     fn encode(&self, writer: &mut Writer) {

@@ -1,7 +1,7 @@
 //! Posts: sealed under the epoch's key, signed by their author.
 
 use super::error::GroupError;
-use super::key::GroupKey;
+use super::key::{Bound, GroupKey, open_with_subkey};
 use super::roster::GroupId;
 use crate::identity::{Life, Signer, Statement, Subject, Verified, VerifyContext, sealed};
 use crate::ids::{Did, NetworkId};
@@ -9,6 +9,7 @@ use crate::wire::bounds::DATA_MAX_BYTES;
 use crate::wire::cbor::{
     CborError, CborReason, Decode, Encode, Reader, Writer, from_slice, to_vec,
 };
+use zeroize::Zeroizing;
 
 /// The largest encoded post. It fits in a log envelope, with room for the enclosing frame.
 pub const POST_MAX_BYTES: usize = DATA_MAX_BYTES - 1024;
@@ -176,6 +177,23 @@ impl<'a> StoredPost<'a> {
         }
         key.open(self.group, author, &self.nonce, self.ciphertext)
     }
+
+    /// Derives the key of this post alone from its epoch's key.
+    ///
+    /// Anyone can copy a nonce into a post of their own. Give the result away only if it
+    /// [opens](Self::open_alone) this post.
+    pub fn own_key(&self, key: &GroupKey) -> Zeroizing<[u8; 32]> {
+        key.subkey(&self.nonce)
+    }
+
+    /// Decrypts the post with its [own key](Self::own_key).
+    ///
+    /// # Errors
+    /// The key is not this post's, or `author` did not seal it.
+    pub fn open_alone(&self, author: Did, key: &[u8; 32]) -> Result<Vec<u8>, GroupError> {
+        let bound = Bound(self.group, self.epoch, author);
+        open_with_subkey(key, &bound, &self.nonce, self.ciphertext)
+    }
 }
 
 impl sealed::Sealed for PostSubject {}
@@ -206,5 +224,29 @@ impl<'a> Decode<'a> for PostSubject {
             nonce: reader.value()?,
             ciphertext: reader.bytes()?.to_vec(),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn group_a_posts_own_key_opens_no_other_post() {
+        let (group, author) = (GroupId([1; 32]), Did([2; 20]));
+        let key = GroupKey::new(3, Zeroizing::new([4; 32]));
+        let nonces = [*b"the nonce of a first one", *b"that of some other post."];
+        let sealed = nonces.map(|nonce| key.seal(group, author, &nonce, b"text").unwrap());
+        let [post, other] = [0, 1].map(|index| StoredPost {
+            group,
+            epoch: 3,
+            nonce: nonces[index],
+            ciphertext: &sealed[index],
+            written_ms: 0,
+        });
+        let own_key = post.own_key(&key);
+        assert_eq!(post.open_alone(author, &own_key).unwrap(), b"text");
+        assert!(post.open_alone(Did([5; 20]), &own_key).is_err());
+        assert!(other.open_alone(author, &own_key).is_err());
     }
 }
