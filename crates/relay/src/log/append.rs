@@ -195,7 +195,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         if is_few(&retention) {
             self.check_slot(slot, bytes)?;
             if self.meta(log)?.is_full(bytes, &retention) {
-                self.expire_some(log, true, now_ms)?;
+                self.expire_some(log, true, &[], now_ms)?;
             }
         }
         let (mut evicted, mut pages) = (0, Pages::default());

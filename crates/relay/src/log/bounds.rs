@@ -113,6 +113,21 @@ pub const OVERFLOW_RETRY_MS: u64 = 3_600_000;
 /// side only.
 pub const FEW_ITEMS: usize = 255;
 
+/// Group logs leave free space of half their own size, and at least this much.
+pub const SPARE_MIN_BYTES: u64 = 8 << 20;
+
+/// The most that they leave, which is enough to receive and send a message of the largest size.
+pub const SPARE_MAX_BYTES: u64 = 128 << 20;
+
+/// Milliseconds after which a peer should send an envelope again that this node had no room for.
+pub const NO_ROOM_RETRY_MS: u64 = 10_000;
+
+/// The most entries that one search for the start of a peer's range reads.
+pub const LOCATE_ENTRIES_MAX: usize = 32_768;
+
+/// The same in bytes of envelopes.
+pub const LOCATE_BYTES_MAX: u64 = 32 << 20;
+
 /// Entries read per page when searching for an author's oldest entry.
 pub const OLDEST_PAGE: usize = 1_024;
 
@@ -147,6 +162,7 @@ const _: () = assert!(ENVELOPE_MAX_BYTES >= overlane_core::mail::HELD_MAIL_MAX_B
 const _: () = assert!(RECON_MAX_BYTES >= overlane_recon::bounds::MESSAGE_BYTES_MIN);
 const _: () = assert!(PUSH_IDS + IN_FLIGHT_FEW < OWED_MAX);
 const _: () = assert!(SKIPPED_MIN > 0);
+const _: () = assert!(NO_ROOM_RETRY_MS < RETRY_AWAITED_MS);
 // A compaction can drop only committed tombstones, so staged ones must be a small minority.
 const _: () = assert!(TOMBSTONES_KEPT >= 4 * STAGED_MAX);
 const _: () = assert!(FLOORS_MAX > overlane_core::group::GROUP_MEMBERS_MAX + SHARELESS_MAX);

@@ -83,7 +83,7 @@ pub(super) struct Progress {
     /// Envelopes of other authors that the peer lacks and that a member may not send.
     foreign: usize,
     /// All numbers below this are covered once the reconciliation settles.
-    covered_below: u64,
+    pub(super) covered_below: u64,
     /// The lowest number of a push that may be accepted later.
     lowest_refused: Option<u64>,
     /// Envelopes that the peer acknowledged.
@@ -209,7 +209,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             .differences
             .get(&key)
             .is_some_and(|difference| difference.len() > 0 || difference.compares_all);
-        if differs || self.meta(&key.0)?.evictions.any() {
+        if differs || self.rules.wanted_from(&key.0) > 0 || self.meta(&key.0)?.evictions.any() {
             return Ok(None);
         }
         let mut index = self.store.index(&key.0).map_err(LogsError::Store)?;

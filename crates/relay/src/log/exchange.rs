@@ -10,13 +10,15 @@ use super::evicted::{EVICTED, is_evicted};
 use super::frame::{self, Named, Space, Turn};
 use super::id::{EnvelopeId, LogId, shared_place};
 use super::logs::{Closing, Logs, Result};
-use super::meta::Numbering;
+use super::meta::{Numbering, is_few};
 use super::outbox::{Misdated, Posting, Waiting};
 use super::output::{Event, Failure, LogsError, NumberSource, Peer, Planned, QueuedFrame};
 use super::refusal::{NOT_ITS_AUTHOR, Refusal, is_numbered_anew, is_passing};
+use super::room::NO_ROOM;
 use super::rules::Rules;
 use super::serve::limits;
 use super::store::LogStore;
+use super::tail::Tail;
 use overlane_core::{Coded, Did};
 use overlane_recon::bounds::TOP;
 use overlane_recon::{
@@ -41,6 +43,8 @@ pub(super) struct Exchange {
     /// Set once the outbox is being sent. A dry run sends none, and neither does a node that numbers for itself.
     pub(super) posting: Option<Posting>,
     shortcut: Shortcut,
+    /// Set while it runs in the peer's numbered space, although `space` is the shared one.
+    pub(super) tail: Option<Tail>,
     /// The number below which the opening message gave only a fingerprint, until it is answered.
     summarised_below: u64,
     /// The envelopes that were received and sent before a shortcut failed.
@@ -82,6 +86,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             space,
             posting: None,
             shortcut: Shortcut::Summary,
+            tail: None,
             summarised_below: 0,
             earlier: (0, 0),
             opened: None,
@@ -206,9 +211,19 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     ) -> Result<(), S> {
         let with = peer.account;
         let asked = self.exchanges.get(&(log, with));
-        let Some(space) = asked.filter(|it| it.opened.is_some()).map(|it| it.space) else {
+        let asked = asked.filter(|exchange| exchange.is_open());
+        let Some((space, is_tail)) =
+            asked.map(|exchange| (exchange.space, exchange.tail.is_some()))
+        else {
             return Err(Refusal::NotAsked { log }.into());
         };
+        if self.check_room(&log, envelope.len()).is_err() {
+            if let Some((initiator, _)) = self.opened(log, with) {
+                initiator.handle_refusal(NO_ROOM.into());
+            }
+            self.end_if_ended(log, with);
+            return Ok(());
+        }
         let judged = self.rules.judge(&log, envelope, &with, now_ms);
         let place = match space {
             Space::Numbered => NumberSource::At(seq),
@@ -229,14 +244,16 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         if taken.is_ok() {
             self.refund_valid(&with, FRAME_WORK_BYTES);
         }
-        let seq = match space {
+        let position = match space {
             Space::Numbered => *taken.as_ref().unwrap_or(&seq),
             Space::Shared => shared_place(&id),
         };
-        let (item, done) = (Item { seq, id }, taken.is_ok() || evicted);
+        let done = taken.is_ok() || evicted;
         if done {
-            self.note_pushed((log, with), item, !evicted);
+            self.note_pushed((log, with), Item { seq: position, id }, !evicted);
         }
+        let seq = if is_tail { seq } else { position };
+        let item = Item { seq, id };
         let Some(exchange) = self.exchanges.get_mut(&(log, with)) else {
             return Ok(());
         };
@@ -280,6 +297,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         {
             self.outbox(&log)?.answered(&id, false, now_ms);
             let kept = match self.rules.judge(&log, &envelope, &from, now_ms) {
+                Ok(_) if self.rules.wanted_from(&log) == TOP => Ok(seq),
                 Ok(own) => self.take_pushed(log, &envelope, own, NumberSource::At(seq), now_ms),
                 Err(refusal) => Err(refusal.into()),
             };
@@ -304,7 +322,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         if let Some(code) = unnumbered.filter(|code| is_numbered_anew(code)) {
             exchange.anew.get_or_insert((id, code));
         }
-        let seq = match exchange.space {
+        let seq = match exchange.wire_space() {
             Space::Numbered => seq,
             Space::Shared => shared_place(&id),
         };
@@ -385,7 +403,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             }
             // An invalid answer ends the exchange and is recorded in its report.
             let _ = initiator.handle_answer(set, payload, now_ms);
-            if exchange.space == Space::Numbered {
+            if exchange.space == Space::Numbered || exchange.tail.is_some() {
                 // A long catch-up thus holds one round in memory.
                 set.remove_before(initiator.settled_below());
             }
@@ -429,13 +447,42 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     }
 
     fn open_exchange(&mut self, log: LogId, with: Did, now_ms: u64) -> Closing<(), S> {
-        let Some(&Exchange {
-            space, shortcut, ..
-        }) = self.exchanges.get(&(log, with))
-        else {
+        let Some(exchange) = self.exchanges.get(&(log, with)) else {
             return Ok(());
         };
+        let Exchange {
+            space,
+            shortcut,
+            tail,
+            ..
+        } = *exchange;
+        let fetches = exchange.plan.is_none() && !is_few(&self.rules.retention(&log));
+        let wanted_from = match space {
+            Space::Numbered => self.rules.wanted_from(&log),
+            Space::Shared => 0,
+        };
+        if wanted_from == TOP {
+            self.end_uncompared(log, with, End::Settled);
+            return Ok(());
+        }
+        if fetches && !self.has_room() {
+            let code = NO_ROOM.to_owned();
+            self.end_uncompared(log, with, End::Refused { code });
+            return Ok(());
+        }
         self.welcome(&with);
+        if let Some(tail) = tail {
+            let (mut set, progress) = self.tail_set((log, with), tail, now_ms)?;
+            let initiator = Initiator::open_following(
+                &mut set,
+                tail.from,
+                None,
+                limits(),
+                Patience::default(),
+                now_ms,
+            );
+            return self.begin_rounds((log, with), (initiator, set), progress, 0, now_ms);
+        }
         let start = match (space, shortcut) {
             (Space::Shared, _) | (_, Shortcut::None) => None,
             (_, Shortcut::Summary) => self.summary((log, with))?,
@@ -453,7 +500,10 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             start.map_or(0, |start| start.seq),
         )?;
         let progress = self.expect_at_peer((log, with), space, &mut set, start, now_ms)?;
-        let (from, below) = (progress.from, start.and_then(|start| start.below));
+        let (from, below) = (
+            progress.from.max(wanted_from),
+            start.and_then(|start| start.below),
+        );
         let mut initiator = match space {
             Space::Shared => Initiator::open(&mut set, limits(), Patience::default(), now_ms),
             Space::Numbered => Initiator::open_following(
@@ -468,10 +518,28 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         if space == Space::Shared {
             initiator.assume_fixed_seqs();
         }
+        let summarised_below = below.map_or(0, |_| from);
+        self.begin_rounds(
+            (log, with),
+            (initiator, set),
+            progress,
+            summarised_below,
+            now_ms,
+        )
+    }
+
+    fn begin_rounds(
+        &mut self,
+        (log, with): (LogId, Did),
+        opened: (Initiator, ItemSet),
+        progress: Progress,
+        summarised_below: u64,
+        now_ms: u64,
+    ) -> Closing<(), S> {
         if let Some(exchange) = self.exchanges.get_mut(&(log, with)) {
             exchange.progress = progress;
-            exchange.summarised_below = below.map_or(0, |_| from);
-            exchange.opened = Some((initiator, set));
+            exchange.summarised_below = summarised_below;
+            exchange.opened = Some(opened);
         }
         self.queue_output(log, with, now_ms)
     }
@@ -603,7 +671,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     fn queue_output(&mut self, log: LogId, with: Did, now_ms: u64) -> Closing<(), S> {
         let mut sends = Vec::new();
         while let Some(exchange) = self.exchanges.get_mut(&(log, with)) {
-            let (space, only) = (exchange.space, exchange.sends_only);
+            let (space, only) = (exchange.wire_space(), exchange.sends_only);
             let plans = exchange.plan.is_some();
             let turn = if plans { Turn::Plan } else { Turn::Ask };
             let initiator = exchange.opened.as_mut().map(|it| &mut it.0);
@@ -655,7 +723,10 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             && let Some((initiator, set)) = &exchange.opened
         {
             let mut report = initiator.report();
-            if report.end == Some(End::Settled) && exchange.progress.needs_full_comparison() {
+            let has_caught_up = exchange.tail.is_some_and(|tail| tail.uploads.is_none());
+            if report.end == Some(End::Settled)
+                && (has_caught_up || exchange.progress.needs_full_comparison())
+            {
                 exchange.start_again(Shortcut::Summary);
                 self.exchanges.insert((log, with), exchange);
                 return;
@@ -691,9 +762,13 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     /// Ends an exchange that never opened.
     fn end_unopened(&mut self, log: LogId, with: Did, bound: Bound) {
         self.pause_outbox(&log, &with);
+        self.end_uncompared(log, with, End::GaveUp(bound));
+    }
+
+    fn end_uncompared(&mut self, log: LogId, with: Did, end: End) {
         let exchange = self.exchanges.remove(&(log, with));
         let report = Report {
-            end: Some(End::GaveUp(bound)),
+            end: Some(end),
             ..Report::default()
         };
         self.emit_end(log, with, report, exchange.and_then(|it| it.plan));
@@ -705,13 +780,17 @@ impl Exchange {
         self.opened.is_some()
     }
 
-    /// Makes the next flush open the exchange again, after a shortcut failed.
+    fn wire_space(&self) -> Space {
+        self.tail.map_or(self.space, |_| Space::Numbered)
+    }
+
+    /// Makes the next flush open the exchange again, after a tail or a shortcut that failed.
     fn start_again(&mut self, shortcut: Shortcut) {
         if let Some((initiator, _)) = self.opened.take() {
             let (report, (received, sent)) = (initiator.report(), self.earlier);
             self.earlier = (received + report.received, sent + report.sent);
         }
-        self.shortcut = shortcut;
+        (self.shortcut, self.tail) = (shortcut, None);
         self.progress = Progress::default();
     }
 }

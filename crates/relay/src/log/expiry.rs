@@ -67,7 +67,15 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     /// # Errors
     /// The store fails.
     pub fn expire(&mut self, log: &LogId, now_ms: u64) -> Closing<bool, S> {
-        self.expire_some(log, false, now_ms)
+        self.expire_sparing(log, &[], now_ms)
+    }
+
+    /// Like [`expire`](Self::expire), but keeps the envelopes with these numbers.
+    ///
+    /// # Errors
+    /// The store fails.
+    pub fn expire_sparing(&mut self, log: &LogId, spared: &[u64], now_ms: u64) -> Closing<bool, S> {
+        self.expire_some(log, false, spared, now_ms)
     }
 
     /// With `is_full`, also deletes what no peer would accept at the date that peers confirm.
@@ -75,13 +83,17 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         &mut self,
         log: &LogId,
         is_full: bool,
+        spared: &[u64],
         now_ms: u64,
     ) -> Closing<bool, S> {
         let retention = self.rules.retention(log);
         let first = self.meta(log)?.first_seq;
-        let entries = self.store.entries(log, first, EVICTED_PER_CALL);
+        let entries = self
+            .store
+            .entries(log, first, EVICTED_PER_CALL + spared.len());
         let mut entries = entries.map_err(|error| self.close(LogsError::Store(error)))?;
-        entries.retain(|it| !self.stage.is_gone(log, it.seq));
+        entries.retain(|entry| !self.stage.is_gone(log, entry.seq) && !spared.contains(&entry.seq));
+        entries.truncate(EVICTED_PER_CALL);
         let mut deleted = 0;
         for entry in entries {
             if self.is_expired(&entry, &retention, is_full, now_ms) {

@@ -35,6 +35,22 @@ pub struct GroupRules {
     recovers_hosts: bool,
     /// When each former member of a group was removed.
     removals: BTreeMap<LogId, BTreeMap<Did, u64>>,
+    /// The groups that differ from the node's settings.
+    settings: BTreeMap<LogId, LogSettings>,
+}
+
+/// A node's settings for one group's log.
+#[derive(Debug, Clone, Copy, Default)]
+#[non_exhaustive]
+pub struct LogSettings {
+    /// Replaces the node's [`Retention::entries`].
+    pub entries: Option<u64>,
+    /// Replaces the node's [`Retention::bytes`].
+    pub bytes: Option<u64>,
+    /// Replaces the node's [`Retention::age_ms`].
+    pub age_ms: Option<u64>,
+    /// See [`Rules::wanted_from`].
+    pub wanted_from: u64,
 }
 
 impl GroupRules {
@@ -50,6 +66,7 @@ impl GroupRules {
             verified: 0,
             recovers_hosts: false,
             removals: BTreeMap::new(),
+            settings: BTreeMap::new(),
         }
     }
 
@@ -110,6 +127,11 @@ impl GroupRules {
         self.retention = retention;
     }
 
+    /// The settings of one group's log, which last until it is forgotten.
+    pub fn settings(&mut self, log: LogId) -> &mut LogSettings {
+        self.settings.entry(log).or_default()
+    }
+
     /// Prepares the logs for a host that loses posts, as in a restore. A host then accepts the posts
     /// of current members from any member, and a follower never moves a post to another number.
     pub fn recover_hosts(&mut self) {
@@ -167,6 +189,7 @@ impl GroupRules {
     /// Forgets a group: it is neither served nor followed any more.
     pub fn forget(&mut self, log: &LogId) -> bool {
         self.removals.remove(log);
+        self.settings.remove(log);
         self.rosters.remove(log).is_some()
     }
 }
@@ -180,8 +203,18 @@ impl Rules for GroupRules {
         }
     }
 
-    fn retention(&self, _: &LogId) -> Retention {
-        self.retention
+    fn retention(&self, log: &LogId) -> Retention {
+        let own = self.settings.get(log).copied().unwrap_or_default();
+        Retention {
+            entries: own.entries.unwrap_or(self.retention.entries),
+            bytes: own.bytes.unwrap_or(self.retention.bytes),
+            age_ms: own.age_ms.unwrap_or(self.retention.age_ms),
+            full: self.retention.full,
+        }
+    }
+
+    fn wanted_from(&self, log: &LogId) -> u64 {
+        self.settings.get(log).map_or(0, |own| own.wanted_from)
     }
 
     /// Only current members have a share. All former members share a single one, so a malicious

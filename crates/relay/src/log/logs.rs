@@ -168,6 +168,19 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(())
     }
 
+    /// Makes a follower pass its host's numbers below `seq`, which it does not fetch.
+    ///
+    /// # Errors
+    /// The store fails.
+    pub fn skip_to(&mut self, log: LogId, seq: u64) -> Closing<(), S> {
+        let meta = self.meta(&log)?;
+        if meta.next_seq < seq {
+            meta.next_seq = seq;
+            self.stage.metas.insert(log);
+        }
+        Ok(())
+    }
+
     /// Makes this node assign the log's numbers from now on. Stored envelopes keep theirs. Use it
     /// when this node becomes a host, or when the host has renumbered the log. The log is then
     /// reconciled in the shared sequence space.
@@ -358,10 +371,12 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             return Err(LogsError::Closed);
         }
         self.stage_clock();
+        self.stage.room = None;
         if !self.stage.is_empty() || !self.stage.metas.is_empty() {
             self.commit()?;
         }
         let answered = self.answer_all(now_ms);
+        self.stage.room = None;
         if self.metas.len() > BOOKS_CACHED {
             self.metas.clear();
         }
@@ -387,8 +402,20 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                 payload,
             } => self.handle_recon(peer.account, log, space, turn, payload),
             Frame::Refuse {
-                log, what, code, ..
-            } => self.handle_refused(peer.account, log, what, code, now_ms),
+                log,
+                what,
+                code,
+                retry_ms,
+            } => {
+                if let Some(state) = self
+                    .peers
+                    .get_mut(&peer.account)
+                    .filter(|_| is_passing(code))
+                {
+                    state.retry_ms = state.retry_ms.max(retry_ms);
+                }
+                self.handle_refused(peer.account, log, what, code, now_ms)
+            }
             Frame::Named { log, items } => self.handle_named(peer.account, log, items, now_ms),
         }
     }
@@ -406,6 +433,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             let peer = peer.account;
             return Err(Refusal::NotHere { log, peer }.into());
         }
+        self.check_caught_up(&log, &peer.account)?;
         let judged = match self.rules.judge(&log, envelope, &peer.account, now_ms) {
             Ok(judged) => judged,
             // Report an envelope that arrived earlier as evicted, so its author does not think it
@@ -431,6 +459,11 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         } else {
             peer.slot
         };
+        if let Err(refusal) = self.check_room(&log, envelope.len())
+            && !self.has_seen(&log, &judged.id)?
+        {
+            return Err(refusal.into());
+        }
         let seq = self.accept(log, judged, envelope, NumberSource::Next, slot, now_ms)?;
         self.refund_valid(&peer.account, SEND_WORK_BYTES);
         let ack = QueuedFrame::Ack(log, judged.id, seq);

@@ -36,6 +36,7 @@ mod frame;
 pub mod group;
 mod id;
 mod image;
+mod locate;
 mod logs;
 mod meta;
 mod mutant;
@@ -44,11 +45,13 @@ mod output;
 mod recount;
 mod refusal;
 mod retention;
+mod room;
 mod rules;
 mod send_queue;
 mod serve;
 mod stage;
 mod store;
+mod tail;
 #[cfg(feature = "testkit")]
 pub mod testkit;
 
@@ -58,6 +61,8 @@ pub use frame::{Frame, Named, Refused, Space, Turn};
 pub(crate) use id::mail_id;
 pub use id::{EnvelopeId, LogId, address, shared_place};
 pub use image::{ImageIndex, LogImage};
+#[doc(hidden)]
+pub use locate::{Bookmark, Located, Wanted};
 pub use logs::Logs;
 pub use meta::Numbering;
 #[cfg(not(feature = "testkit"))]
@@ -69,5 +74,6 @@ pub use output::{Counters, Event, LogsError, Peer, Planned, Transmit};
 pub use recount::recount;
 pub use refusal::{NOT_ITS_AUTHOR, Refusal, TOO_OLD, is_numbered_anew, is_passing};
 pub use retention::{Full, Retention};
+pub use room::NO_ROOM;
 pub use rules::{Access, Allowance, Judged, Rules};
 pub use store::{Change, Entry, LogStore, Row};

@@ -178,6 +178,8 @@ pub(super) struct PeerState {
     /// Whether it referred to a log that it has access to, or this node opened an exchange with it.
     pub(super) welcome: bool,
     pub(super) budget: Budget,
+    /// The pause that it last asked for when it refused an envelope for now.
+    pub(super) retry_ms: u64,
     /// For each log, the envelope that must come before any other from this member.
     pub(super) awaited: BTreeMap<LogId, AwaitedRetry>,
 }

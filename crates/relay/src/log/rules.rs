@@ -59,6 +59,12 @@ pub trait Rules {
         true
     }
 
+    /// The host's number from which a followed log is fetched. With `u64::MAX`, this node only sends its own
+    /// envelopes, and does not keep them.
+    fn wanted_from(&self, _log: &LogId) -> u64 {
+        0
+    }
+
     /// The ID of an envelope that has not been validated, for use in a refusal.
     fn name(&self, envelope: &[u8]) -> EnvelopeId {
         address(envelope)

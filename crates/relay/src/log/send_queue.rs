@@ -82,6 +82,12 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         self.end_exchanges(peer);
     }
 
+    /// The pause in milliseconds that a peer has asked for since the last call, when it refused an envelope for now.
+    pub fn take_retry_ms(&mut self, peer: &Did) -> u64 {
+        let peer = self.peers.get_mut(peer);
+        peer.map_or(0, |peer| std::mem::take(&mut peer.retry_ms))
+    }
+
     /// Forgets peers that have nothing queued and have been silent for [`PEER_IDLE_MS`]. Their rate
     /// limits have fully refilled by then.
     pub fn forget_idle(&mut self, now_ms: u64) {
@@ -221,6 +227,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             asked: VecDeque::new(),
             received_ms: 0,
             welcome: false,
+            retry_ms: 0,
             awaited: BTreeMap::new(),
             budget: Budget::per_minute(allowance.work_bytes, allowance.push_bytes),
         }))

@@ -77,7 +77,11 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         turn: Turn,
         payload: &[u8],
     ) -> Closing<(), S> {
-        match self.respond(peer, log, space, payload) {
+        let response = match self.check_caught_up(&log, &peer) {
+            Err(refusal) if space == Space::Shared => Err(refusal.into()),
+            _ => self.respond(peer, log, space, payload),
+        };
+        match response {
             Ok(response) => {
                 self.counters.answered += 1;
                 let answer = QueuedFrame::Recon(log, space, Turn::Answer, response.reply);

@@ -27,6 +27,8 @@ pub struct MemoryLogs {
     pub reads: u64,
     /// The commit to fail, counted from one, and whether its changes are applied anyway.
     pub fail_at: Option<(u64, bool)>,
+    /// What [`LogStore::room`] reports.
+    pub room: Option<u64>,
     failed: bool,
 }
 
@@ -129,6 +131,10 @@ impl LogStore for MemoryLogs {
         }
         self.failed = fails.is_some();
         self.check()
+    }
+
+    fn room(&mut self) -> Option<u64> {
+        self.room
     }
 }
 

@@ -1,0 +1,123 @@
+//! Fetches the end of a peer's log in the peer's order, into a log that this node numbers itself.
+//!
+//! Two such logs are compared in the shared space, whose batches are chosen by ID. That would store a long run of
+//! missing envelopes in a random order, and so evict them in one. It also cannot skip the older envelopes. A **tail** is
+//! a reconciliation in the peer's numbered space instead, which starts from an empty set.
+
+use overlane_core::Did;
+use overlane_recon::{Item, ItemSet};
+
+use super::bounds::PUSH_IDS;
+use super::differences::Progress;
+use super::frame::Space;
+use super::id::{EnvelopeId, LogId};
+use super::logs::{Closing, Logs};
+use super::output::{LogsError, Peer};
+use super::refusal::Refusal;
+use super::rules::{Access, Rules};
+use super::store::LogStore;
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Tail {
+    /// The peer's number at which it starts.
+    pub(super) from: u64,
+    /// Set if no comparison follows, so that the tail must also send this node's envelopes.
+    pub(super) uploads: Option<Uploads>,
+}
+
+/// The envelopes that `own` has written, from this node's number `from` on.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Uploads {
+    own: Peer,
+    from: u64,
+}
+
+impl<S: LogStore, R: Rules> Logs<S, R> {
+    /// Makes a reconciliation that has just been started fetch the peer's envelopes from its number `from` on, oldest
+    /// first, before it compares the logs. Other holders are refused meanwhile, because they would send in any order.
+    pub fn catch_up_first(&mut self, log: LogId, with: Did, from: u64) {
+        self.set_tail(
+            log,
+            with,
+            Tail {
+                from,
+                uploads: None,
+            },
+        );
+    }
+
+    /// Makes a reconciliation that has just been started fetch only the peer's envelopes from its number `from` on.
+    /// It sends those that `own` has written from this node's number `unsent_from` on.
+    pub fn fetch_only(&mut self, log: LogId, with: Did, from: u64, own: Peer, unsent_from: u64) {
+        let uploads = Some(Uploads {
+            own,
+            from: unsent_from,
+        });
+        self.set_tail(log, with, Tail { from, uploads });
+    }
+
+    /// Whether the log holds an envelope, or remembers that it has evicted it.
+    ///
+    /// # Errors
+    /// The store fails.
+    pub fn has_seen(&mut self, log: &LogId, id: &EnvelopeId) -> Closing<bool, S> {
+        Ok(self.find(log, id)?.is_some() || self.is_evicted(log, id)?)
+    }
+
+    fn set_tail(&mut self, log: LogId, with: Did, tail: Tail) {
+        if let Some(exchange) = self.exchanges.get_mut(&(log, with)) {
+            exchange.tail = Some(tail);
+        }
+    }
+
+    /// Refuses another holder's turn while the log is catching up.
+    pub(super) fn check_caught_up(&self, log: &LogId, peer: &Did) -> Result<(), Refusal> {
+        let mut tails = self.exchanges.iter().filter(|((of, _), _)| of == log);
+        let catches_up =
+            tails.any(|(_, exchange)| exchange.tail.is_some_and(|tail| tail.uploads.is_none()));
+        match catches_up && self.rules.access(log, peer) == Access::Holder {
+            true => Err(Refusal::Busy),
+            false => Ok(()),
+        }
+    }
+
+    /// The set with which a tail opens. This node's envelopes stand at its start until the peer numbers them.
+    pub(super) fn tail_set(
+        &mut self,
+        key: (LogId, Did),
+        tail: Tail,
+        now_ms: u64,
+    ) -> Closing<(ItemSet, Progress), S> {
+        // This records what the tail evicts, so that the next comparison does not fetch it again.
+        let mut progress =
+            self.expect_at_peer(key, Space::Shared, &mut ItemSet::new(), None, now_ms)?;
+        let mut set = ItemSet::new();
+        let Some(Uploads { own, mut from }) = tail.uploads else {
+            return Ok((set, progress));
+        };
+        loop {
+            let entries = self
+                .store
+                .entries(&key.0, from, PUSH_IDS)
+                .map_err(LogsError::Store)?;
+            let Some(last) = entries.last() else {
+                return Ok((set, progress));
+            };
+            from = last.seq.saturating_add(1);
+            for entry in entries
+                .iter()
+                .filter(|entry| (entry.author, entry.slot) == (own.account, own.slot))
+            {
+                if set.len() >= PUSH_IDS {
+                    progress.covered_below = entry.seq;
+                    return Ok((set, progress));
+                }
+                // No peer's number is the reserved one.
+                let _ = set.insert(Item {
+                    seq: tail.from,
+                    id: entry.id,
+                });
+            }
+        }
+    }
+}
