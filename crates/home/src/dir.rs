@@ -418,12 +418,13 @@ impl HomeDir {
         sizes.sum()
     }
 
-    /// Opens the group store, creating it if there is none.
+    /// Opens the group store, creating it if there is none. It can use the reserve, so that posts can be deleted
+    /// from a full disk.
     ///
     /// # Errors
     /// [`StoreError`]
     pub fn open_groups(&self) -> Result<LogsStore, StoreError> {
-        LogsStore::open(&self.groups_path())
+        LogsStore::open_on(self.reserve_vfs(), &self.groups_path())
     }
 
     /// Opens the mail store, creating it if there is none.

@@ -312,7 +312,10 @@ impl<S, I: 'static> Recovering<S, I> {
             }
             State::Reported { check_at_ms, .. } => *check_at_ms = now_ms + SEEN_CHECK_MS,
             State::Waiting { reopen_at_ms } if *reopen_at_ms <= now_ms => {
-                let has_reserve = matches!(self.store, StoreName::Replay | StoreName::Queues);
+                let has_reserve = matches!(
+                    self.store,
+                    StoreName::Replay | StoreName::Queues | StoreName::Groups
+                );
                 if has_reserve || self.opener.path.as_deref().is_none_or(has_room) {
                     return Some(self.reopen(now));
                 }

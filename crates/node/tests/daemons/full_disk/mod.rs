@@ -2,6 +2,7 @@
 
 mod drain;
 mod full_sender;
+mod groups;
 mod queues;
 mod resume;
 
