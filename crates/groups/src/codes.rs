@@ -77,6 +77,11 @@ pub const ENTRIES: &[Entry] = &[
         "check that the host is running and has joined the group; the node retries automatically",
     ),
     entry(
+        "group/no_room",
+        "The disk is nearly full. This node takes no more posts, and leaves the remaining space to messages.",
+        "free some space, lower a group's retention or leave a group; the node then resumes by itself",
+    ),
+    entry(
         "group/no_roster",
         "The node has joined the group but has not received the member list from a host yet.",
         "wait until a host is reachable; `{overlane} group list` shows the last error",

@@ -101,6 +101,12 @@ pub enum GroupsError {
          it is reachable, or switch hosts with `group sync --host`"
     )]
     PostsWaiting,
+    /// The disk is nearly full, and its remaining space is left to messages.
+    #[error(
+        "the disk is nearly full, so this node takes no more posts: free some space, lower a group's retention \
+         or leave a group"
+    )]
+    NoRoom,
     /// Too many requests are waiting for replies.
     #[error("too many group requests are waiting for replies (limit {ASKS_WAITING_MAX})")]
     AsksFull,
@@ -179,6 +185,7 @@ impl Coded for GroupsError {
             Self::OwnerStays { .. } => "group/owner_stays",
             Self::TooManyPosts { .. } => "group/too_many_posts",
             Self::PostsWaiting => "group/posts_waiting",
+            Self::NoRoom => "group/no_room",
             Self::AsksFull => "group/asks_full",
             Self::Alone => "group/alone",
             Self::NotAHost { .. } => "group/not_a_host",
@@ -197,7 +204,7 @@ impl Coded for GroupsError {
         match self {
             Self::Group(error) => error.fault(),
             Self::Log(refusal) => refusal.fault(),
-            Self::StoreFailed { .. } => Fault::StoreFailedClosed,
+            Self::StoreFailed { .. } | Self::NoRoom => Fault::StoreFailedClosed,
             Self::Full | Self::PostsWaiting | Self::AsksFull => Fault::RefusedByBound,
             Self::NoRoster
             | Self::Diverged

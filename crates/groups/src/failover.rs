@@ -154,6 +154,19 @@ impl<S: LogStore> Groups<S> {
 
     /// Switches a log to local numbering, including the posts that wait for a host's number.
     pub(super) fn number_here(&mut self, log: LogId) {
+        // A log without posts has no numbers to keep, and simply follows the next host.
+        if let Some(group) = self
+            .groups
+            .get(&log)
+            .filter(|group| group.part.only_publishes())
+        {
+            let chosen = group.home.filter(|home| group.is_host(home));
+            if let Some(host) = chosen.or(group.hosts().first().copied()) {
+                let follows = self.logs.follow(log, host);
+                let _ = self.check(follows);
+                return;
+            }
+        }
         let followed = matches!(self.logs.numbering(&log), Ok(Numbering::Of(_)));
         let held = self.logs.hold(log).and_then(|()| self.logs.next_seq(&log));
         let (Ok(next_seq), Some(group)) = (self.check(held), self.groups.get_mut(&log)) else {

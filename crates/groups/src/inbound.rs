@@ -37,6 +37,8 @@ impl<S: LogStore> Groups<S> {
             Ok(WireMessage::Watch(log)) => self.handle_watch(from, log),
             Ok(WireMessage::Watching(log)) => self.handle_watching(from, log),
             Ok(WireMessage::Unwatch(log)) => self.note_follower(from, log, false),
+            Ok(WireMessage::Locate(log, wanted)) => self.serve_start(from, log, wanted, now),
+            Ok(WireMessage::Located(log, located)) => self.handle_located(from, log, located),
             Ok(WireMessage::Leave(log)) => self.handle_leave(from, log, now),
             Ok(WireMessage::NotHere(log)) => self.handle_not_here(from, log, now),
             Ok(WireMessage::AskEarlier {

@@ -40,13 +40,17 @@ mod leaving;
 mod open;
 mod order;
 mod owner;
+mod partial;
 mod past_rosters;
 mod plans;
 mod quiet;
+mod range;
 mod read;
 mod refused;
 mod repair;
 mod requests;
+mod retention;
+mod room;
 mod rosters;
 mod rows;
 mod send_queue;
@@ -86,14 +90,16 @@ pub use invitation::Admissions;
 pub use leaving::{LEAVING_MAX, LEAVING_MS};
 pub use open::{OpenError, Own};
 pub use order::{
-    BadGroupCursor, CURSOR_SPANS_MAX, CursorPage, GAP_WAIT_MAX_MS, GAP_WAIT_MS, Gap, GroupCursor,
+    Backlog, BadGroupCursor, CURSOR_SPANS_MAX, CursorPage, GAP_WAIT_MAX_MS, GAP_WAIT_MS, Gap,
+    GroupCursor,
 };
 pub use overlane_relay::log::group::GROUPS_MAX;
+pub use partial::FetchFrom;
 pub use past_rosters::{EARLIER_MAX, EARLIER_MAX_BYTES};
 pub use quiet::{QUIET_SYNC_MS, REMINDERS_MAX};
-pub use read::Backlog;
 pub use refused::{REFUSED_KEPT_MS, REFUSED_MAX, RefusedPost};
 pub use repair::repair;
+pub use retention::GroupRetention;
 #[doc(hidden)]
 pub use shared_keys::KeyBundle;
 pub use shared_keys::SHARED_KEYS_MAX;
@@ -221,6 +227,8 @@ pub struct Groups<S: LogStore> {
     out: VecDeque<Effect>,
     opened_ms: u64,
     maintain_ms: u64,
+    /// When to look for room again, while syncs are paused for lack of it.
+    room_due_ms: Option<u64>,
     /// How long a primary host may be silent before failover.
     host_gone_ms: u64,
     leaf: bool,
@@ -263,6 +271,7 @@ impl<S: LogStore> Groups<S> {
                 sync.failures = 0;
                 sync.give_back.due_ms = 0;
                 sync.resumes_ms = None;
+                sync.search.answered_ms = None;
                 sync.due_ms = now.steady_ms;
             }
         }
@@ -305,6 +314,7 @@ impl<S: LogStore> Groups<S> {
         }
         self.logs.handle_timeout(now.wall_ms);
         self.greetings_late(now);
+        self.resume_with_room(now);
         if self.maintain_ms <= now.steady_ms {
             self.maintain_ms = now.steady_ms.saturating_add(MAINTAIN_MS);
             self.logs.rules().forget_verified();
@@ -344,14 +354,10 @@ impl<S: LogStore> Groups<S> {
     /// Makes a request. The reply comes as [`Effect::Answer`], once it is durable.
     pub fn ask(&mut self, id: AskId, ask: Ask, now: Now) {
         self.note(now);
-        let asked = match &self.failure {
-            Some(cause) => {
-                let cause = cause.clone();
-                Err(GroupsError::StoreFailed { cause })
-            }
-            None => self.handle_request(id, ask, now),
-        };
-        match asked {
+        match self
+            .check_open()
+            .and_then(|()| self.handle_request(id, ask, now))
+        {
             Ok(None) => {}
             Ok(Some(reply)) => self.held.push(Effect::Answer(id, Ok(reply))),
             Err(error) => self.held.push(Effect::Answer(id, Err(error))),
@@ -398,6 +404,7 @@ impl<S: LogStore> Groups<S> {
         let leaving = self.leaving_due_ms();
         let due = [
             Some(self.maintain_ms),
+            self.room_due_ms,
             logs,
             self.syncs_due_ms(),
             left,
@@ -487,6 +494,13 @@ impl<S: LogStore> Groups<S> {
         }
         self.lines.clear();
         self.out.push_back(Effect::Failed { cause });
+    }
+
+    fn check_open(&self) -> Result<(), GroupsError> {
+        match self.failure.clone() {
+            Some(cause) => Err(GroupsError::StoreFailed { cause }),
+            None => Ok(()),
+        }
     }
 
     /// Converts a log error, and fails closed if it is the store's.

@@ -16,7 +16,8 @@ use super::leaving::Leaving;
 use super::past_rosters::{EarlierRow, RosterInfo};
 use super::rows::{
     COMPLETE_ROWS, EARLIER_ROWS, FLOOR_ROWS, GROUP_ROWS, GroupRow, HISTORY_ROWS, HOME_ROWS,
-    KEY_ROWS, LEAVING_ROWS, LEFT_ROWS, MEMBER_ROWS, ORDER_ROWS, REMOVED_ROWS, of_key,
+    KEY_ROWS, LEAVING_ROWS, LEFT_ROWS, MEMBER_ROWS, ORDER_ROWS, PART_ROWS, REMOVED_ROWS,
+    RETENTION_ROWS, of_key,
 };
 use super::shared_keys::SharedKeys;
 use super::state::Group;
@@ -106,6 +107,7 @@ impl<S: LogStore> Groups<S> {
             out: VecDeque::new(),
             opened_ms: now.steady_ms,
             maintain_ms: now.steady_ms,
+            room_due_ms: None,
             host_gone_ms: GONE_MS,
             leaf: false,
             restored_ms: None,
@@ -118,6 +120,16 @@ impl<S: LogStore> Groups<S> {
             failure: None,
             counters: GroupCounters::default(),
         };
+        for (key, value) in rows(this.logs.store(), PART_ROWS)? {
+            let read = of_key(&key).zip(from_slice(&value).ok());
+            let ((log, _), part) = read.ok_or_else(|| corrupt(&key))?;
+            this.use_part(log, part);
+        }
+        for (key, value) in rows(this.logs.store(), RETENTION_ROWS)? {
+            let read = of_key(&key).zip(from_slice(&value).ok());
+            let ((log, _), retention) = read.ok_or_else(|| corrupt(&key))?;
+            this.use_retention(log, retention);
+        }
         let logs: Vec<_> = this.groups.keys().copied().collect();
         for log in logs {
             this.load_order(&log).map_err(|error| match error {

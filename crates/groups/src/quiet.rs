@@ -265,7 +265,10 @@ impl<S: LogStore> Groups<S> {
             && self.groups.get(log).is_some_and(|group| {
                 let (held, _) = group.order.held(now_ms);
                 let gives_back = group.syncs.values().any(|sync| sync.give_back.is_wanted);
-                held == 0 && !gives_back && !group.is_diverged()
+                // A host sends it no notifications, or it ignores them.
+                let polls =
+                    group.part.only_publishes() || group.syncs.values().any(|sync| sync.lacks_room);
+                held == 0 && !gives_back && !polls && !group.is_diverged()
             })
     }
 
@@ -279,8 +282,10 @@ impl<S: LogStore> Groups<S> {
 
     /// Handles a notification from a host that this node does not follow. Its own may be offline.
     pub(super) fn handle_other_news(&mut self, from: Did, log: LogId) {
-        let is_other =
-            |group: &&mut Group| group.is_host(&from) && !group.syncs.contains_key(&from);
+        let is_other = |group: &&mut Group| {
+            group.is_host(&from)
+                && (group.part.only_publishes() || !group.syncs.contains_key(&from))
+        };
         if let Some(group) = self.groups.get_mut(&log).filter(is_other) {
             group.wake(GREETING_MS);
             self.send(from, &WireMessage::Unwatch(log));

@@ -5,89 +5,18 @@ use overlane_relay::log::{Entry, LogId, LogStore, LogsError};
 
 use super::order::Run;
 use super::state::Group;
-use super::{
-    CursorPage, EVERY_MS, GroupCursor, Groups, GroupsError, Now, PAGE_MAX, Page, PostView,
-};
+use super::{EVERY_MS, Groups, GroupsError, Now, PAGE_MAX, Page, PostView};
 
 /// A page ends once its posts exceed this size.
 const PAGE_BYTES: usize = 4 * 1024 * 1024;
 
-/// The posts that a reader has yet to read.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
-#[non_exhaustive]
-pub struct Backlog {
-    /// The number from which only future posts are read.
-    pub end: u64,
-    /// The readable posts from the reader's number on. It may count some that were evicted.
-    pub posts: u64,
-}
-
 /// A page, and the nonce of each of its posts.
 pub(super) struct StoredPage {
     pub(super) page: Page,
-    nonces: Vec<Option<[u8; 24]>>,
+    pub(super) nonces: Vec<Option<[u8; 24]>>,
 }
 
 impl<S: LogStore> Groups<S> {
-    /// Reads up to `most` posts after a cursor. A page can be empty although more posts follow.
-    ///
-    /// # Errors
-    /// The group is unknown or not the cursor's, or the store fails.
-    pub fn read_after(
-        &mut self,
-        group: GroupId,
-        mut cursor: GroupCursor,
-        most: usize,
-        now: Now,
-    ) -> Result<CursorPage, GroupsError> {
-        self.note(now);
-        if let Some(other) = cursor.group().filter(|other| *other != group) {
-            return Err(GroupsError::NotKnown { group: other });
-        }
-        let (own, to) = (self.did, cursor.number().saturating_add(PAGE_MAX as u64));
-        cursor.align(group, own, &self.number_up_to(group, to, now)?.order);
-        let StoredPage { page, nonces } = self.page(group, cursor.number(), most, true, now)?;
-        let mut read = CursorPage {
-            posts: Vec::with_capacity(page.posts.len()),
-            cursor,
-            missed: 0,
-            has_more: page.next.is_some(),
-        };
-        for (post, nonce) in page.posts.into_iter().zip(nonces) {
-            read.pass(post, nonce);
-        }
-        Ok(read)
-    }
-
-    /// Counts the posts from number `from` on, without reading them.
-    ///
-    /// # Errors
-    /// The group is unknown, or the store fails.
-    pub fn backlog(
-        &mut self,
-        group: GroupId,
-        mut from: u64,
-        now: Now,
-    ) -> Result<Backlog, GroupsError> {
-        self.note(now);
-        let log = LogId::group(group);
-        let end = self.number_up_to(group, u64::MAX, now)?.order.end();
-        let first = self.logs.store().entries(&log, 0, 1);
-        let first = self.check(first.map_err(LogsError::Store))?.pop();
-        let first_seq = first.map_or(u64::MAX, |entry| entry.seq);
-        let mut posts = 0;
-        while let runs = self.runs_from(&log, from)?
-            && let Some(last) = runs.last()
-        {
-            from = last.end();
-            let stored = runs.iter().filter_map(|run| run.stored_from(first_seq));
-            posts += stored.map(|run| run.len).sum::<u64>();
-        }
-        let size = self.logs.size(&log);
-        let posts = posts.min(self.check(size)?.0);
-        Ok(Backlog { end, posts })
-    }
-
     /// Reads posts from number `from` on, decrypting each one whose epoch's key is known. With
     /// `complete`, it stops at a hole, and at a post whose key may still arrive.
     pub(super) fn page(
@@ -140,7 +69,12 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// Finishes the numbering of stored posts, as far as number `to`.
-    fn number_up_to(&mut self, group: GroupId, to: u64, now: Now) -> Result<&Group, GroupsError> {
+    pub(super) fn number_up_to(
+        &mut self,
+        group: GroupId,
+        to: u64,
+        now: Now,
+    ) -> Result<&Group, GroupsError> {
         let log = LogId::group(group);
         let is_due = |known: &Group| known.order.is_behind() && known.order.end() <= to;
         while self.failure.is_none() && self.groups.get(&log).is_some_and(is_due) {
@@ -153,7 +87,7 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// Up to `most` stored posts from number `from` on, each with its number.
-    fn numbered_entries(
+    pub(super) fn numbered_entries(
         &mut self,
         log: &LogId,
         mut from: u64,

@@ -188,6 +188,7 @@ impl<S: LogStore> Groups<S> {
         }
         let key = known.key().cloned().ok_or(GroupError::NoKey { epoch })?;
         let hosts = known.is_host(&author);
+        self.check_room(bodies)?;
         // Earlier posts that are still waiting must be numbered first.
         while self.groups.get(&log).is_some_and(|it| it.numbers_waiting) {
             self.commit(now);

@@ -10,7 +10,7 @@ use super::owner::wrapped_key;
 use super::past_rosters::earlier_row;
 use super::rows::{
     COMPLETE_ROWS, FLOOR_ROWS, GROUP_ROWS, HISTORY_ROWS, HOME_ROWS, KEY_ROWS, LEFT_ROWS,
-    MEMBER_ROWS, SHARED_KEY_ROWS, key,
+    MEMBER_ROWS, PART_ROWS, RETENTION_ROWS, SHARED_KEY_ROWS, key,
 };
 use super::state::Group;
 use super::wire::WireMessage;
@@ -57,6 +57,13 @@ impl<S: LogStore> Groups<S> {
             .is_some_and(|group| group.has(&self.did))
         {
             self.set_removed(log, false);
+        }
+        if self
+            .groups
+            .get(&log)
+            .is_some_and(|group| group.is_host(&self.did))
+        {
+            self.store_part(log, Default::default());
         }
         self.number(log, from)?;
         self.update_syncs(log, now);
@@ -219,6 +226,8 @@ impl<S: LogStore> Groups<S> {
         self.logs.put_row(key(COMPLETE_ROWS, &log, &[]), None);
         self.logs.put_row(key(FLOOR_ROWS, &log, &[]), None);
         self.logs.put_row(key(HOME_ROWS, &log, &[]), None);
+        self.logs.put_row(key(PART_ROWS, &log, &[]), None);
+        self.logs.put_row(key(RETENTION_ROWS, &log, &[]), None);
         self.logs.put_row(key(HISTORY_ROWS, &log, &[]), None);
         self.logs.put_row(key(SHARED_KEY_ROWS, &log, &[]), None);
         for epoch in group.earlier.epochs() {
@@ -288,8 +297,7 @@ impl<S: LogStore> Groups<S> {
         let logs: Vec<_> = self.groups.keys().copied().collect();
         let mut parts = TRIM_PARTS_MAX;
         for log in logs {
-            let expired = self.logs.expire(&log, now.wall_ms);
-            match self.check(expired) {
+            match self.expire(&log, now) {
                 // One batch a minute would not keep up with a busy group.
                 Ok(true) => self.maintain_ms = now.steady_ms.saturating_add(TRIM_AGAIN_MS),
                 Ok(false) => {}

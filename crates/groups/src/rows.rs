@@ -20,6 +20,8 @@
 //! | `9f`, log, author, awaited stream and count, stream, place in the log | `1`: a post that waits for an earlier one |
 //! | `a0`, log | `1`: this node was removed from the group |
 //! | `a8`, log | the owner's signed bundle of past keys |
+//! | `b0`, log | `[1, …]`: the part of the log that this member fetches |
+//! | `b1`, log | `[1, …]`: this node's retention for the group |
 
 use overlane_core::Did;
 use overlane_core::group::GROUP_HOSTS_MAX;
@@ -44,6 +46,8 @@ pub(super) const RUN_ROWS: u8 = 0x9e;
 pub(super) const HELD_ROWS: u8 = 0x9f;
 pub(super) const REMOVED_ROWS: u8 = 0xa0;
 pub(super) const SHARED_KEY_ROWS: u8 = 0xa8;
+pub(super) const PART_ROWS: u8 = 0xb0;
+pub(super) const RETENTION_ROWS: u8 = 0xb1;
 
 /// One group.
 #[derive(Debug, Clone, PartialEq, Eq)]

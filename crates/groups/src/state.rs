@@ -11,8 +11,11 @@ use super::AskId;
 use super::exchange::Histories;
 use super::give_back::GiveBack;
 use super::order::Order;
+use super::partial::Part;
 use super::past_rosters::{EarlierRosters, RosterFetch};
 use super::quiet::Quiet;
+use super::range::Search;
+use super::retention::GroupRetention;
 use super::rows::GroupRow;
 use super::shared_keys::SharedKeys;
 use super::status::Unconfirmed;
@@ -52,6 +55,8 @@ pub(super) struct Group {
     /// has confirmed the member's own posts below it.
     pub(super) complete_to: u64,
     pub(super) order: Order,
+    pub(super) part: Part,
+    pub(super) retention: GroupRetention,
     pub(super) unconfirmed: Option<Unconfirmed>,
     /// Whether this node was told that the roster no longer lists it. It is stored in a row.
     pub(super) is_removed: bool,
@@ -78,6 +83,9 @@ pub(super) struct HostSync {
     pub(super) settled_ms: Option<u64>,
     pub(super) requests: Vec<HostRequest>,
     pub(super) give_back: GiveBack,
+    pub(super) search: Search,
+    /// Whether the last sync ended because the disk has no room for posts.
+    pub(super) lacks_room: bool,
     /// The number and bytes of the posts that the host reported.
     pub(super) there: (u64, u64),
     /// When the next sync was due before a plan was requested, on the monotonic clock.
@@ -137,6 +145,8 @@ impl Group {
             joining: Vec::new(),
             complete_to: 0,
             order: Order::default(),
+            part: Part::default(),
+            retention: GroupRetention::default(),
             unconfirmed: None,
             is_removed: false,
         }

@@ -6,7 +6,7 @@ use overlane_relay::log::{LogId, LogStore, LogsError};
 
 use super::rows::{REMOVED_ROWS, key};
 use super::wire::WireMessage;
-use super::{Gap, Groups, GroupsError, Now, PAUSE_MS};
+use super::{FetchFrom, Gap, GroupRetention, Groups, GroupsError, Now, PAUSE_MS};
 
 /// The entries that one read examines when unsent posts are counted.
 const COUNTED_PER_READ: usize = 1_024;
@@ -37,6 +37,12 @@ pub struct GroupStatus {
     pub gaps: Vec<Gap>,
     /// The accounts that have posted, with release 0.5.0 or later.
     pub authors: Vec<Did>,
+    /// Whether the node takes no posts for now, because its disk is nearly full.
+    pub no_room: bool,
+    /// Which posts this node fetches.
+    pub fetch: FetchFrom,
+    /// This node's retention for the group.
+    pub retention: GroupRetention,
 }
 
 /// The count of a member's unconfirmed posts within a range of its log.
@@ -58,6 +64,16 @@ impl<S: LogStore> Groups<S> {
         logs.iter().map(|log| self.status(log, now)).collect()
     }
 
+    /// The status of one group.
+    ///
+    /// # Errors
+    /// The group is unknown, or the store fails.
+    pub fn status_of(&mut self, group: GroupId, now: Now) -> Result<GroupStatus, GroupsError> {
+        self.note(now);
+        self.check_open()?;
+        self.status(&LogId::group(group), now)
+    }
+
     fn status(&mut self, log: &LogId, now: Now) -> Result<GroupStatus, GroupsError> {
         let group = GroupId(log.0);
         let (unsent, refused) = (self.unsent(log)?, self.refused_posts(group)?.len());
@@ -77,6 +93,9 @@ impl<S: LogStore> Groups<S> {
             held_since_ms: waited_ms.map(|waited_ms| now.wall_ms.saturating_sub(waited_ms)),
             gaps: known.order.gaps().to_vec(),
             authors: known.order.authors(),
+            no_room: !self.logs.has_room(),
+            fetch: known.part.from,
+            retention: known.retention,
         })
     }
 

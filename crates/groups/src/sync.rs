@@ -1,8 +1,10 @@
 //! Schedules and runs the syncs with each host.
 
-use overlane_core::Did;
+use overlane_core::{Coded as _, Did};
 use overlane_recon::{Bound, End, Report};
-use overlane_relay::log::{LogId, LogStore, LogsError, Numbering, is_numbered_anew, is_passing};
+use overlane_relay::log::{
+    LogId, LogStore, LogsError, NO_ROOM, Numbering, Refusal, is_numbered_anew, is_passing,
+};
 
 use super::state::{HostRequest, HostSync, Stage};
 use super::wire::WireMessage;
@@ -16,6 +18,9 @@ const NEWS_PAUSE_MS: u64 = 100;
 
 /// That pause is longer after a sync that compared more than this many posts for each of its milliseconds.
 const COMPARED_PER_MS: u64 = 1_500;
+
+/// The longest pause that a host can ask for when it refuses posts for now, in milliseconds.
+const RETRY_PAUSE_MAX_MS: u64 = overlane_relay::log::bounds::NO_ROOM_RETRY_MS;
 
 impl<S: LogStore> Groups<S> {
     /// Queues a request for a host, and makes its sync due now.
@@ -88,8 +93,9 @@ impl<S: LogStore> Groups<S> {
         let greet = WireMessage::Greet {
             log,
             revision: if asks_first { 0 } else { group.revision() },
-            follows: true,
+            follows: !group.part.only_publishes(),
         };
+        self.ask_start(log, host, now);
         let said = self.send(host, &greet);
         if let Some(sync) = self.sync(&log, &host) {
             sync.stage = Stage::Greeting(now.steady_ms);
@@ -114,6 +120,9 @@ impl<S: LogStore> Groups<S> {
                 if !is_requested {
                     self.logs.skip_settled(log, host);
                 }
+                if !plans {
+                    self.apply_start(log, host);
+                }
                 let own = self.did;
                 if !gives_back && self.groups.get(&log).is_some_and(|it| !it.is_host(&own)) {
                     self.logs.send_only(log, host, own);
@@ -127,7 +136,6 @@ impl<S: LogStore> Groups<S> {
                 true
             }
             Err(LogsError::Peer(refusal)) => {
-                use overlane_core::Coded as _;
                 self.failed(log, host, refusal.code(), now);
                 false
             }
@@ -171,18 +179,31 @@ impl<S: LogStore> Groups<S> {
             return;
         };
         sync.there = there;
-        if own > 0 && (reconciles || sync.plans()) {
-            sync.stage = Stage::Ready;
-        } else {
+        if own == 0 || !(reconciles || sync.plans()) {
             sync.go_idle(now, pause_ms);
             sync.failures = 0;
             sync.error = None;
+            return;
+        }
+        let asks_again = reconciles
+            .then(|| self.choose_start(log, from, now))
+            .flatten();
+        let Some(sync) = self.sync(&log, &from) else {
+            return;
+        };
+        if let Some(pause_ms) = asks_again {
+            return sync.go_idle(now, pause_ms);
+        }
+        sync.stage = Stage::Ready;
+        // From then on it refuses the posts that another host would send in any order.
+        if sync.search.catches_up() && self.logs.syncing() < SYNCS_MAX {
+            self.begin(log, from, now);
         }
     }
 
     pub(super) fn handle_news(&mut self, from: Did, log: LogId, now: Now) {
         let pause_ms = self.news_pause_ms(&log, &from);
-        let Some(sync) = self.sync(&log, &from) else {
+        let Some(sync) = self.sync(&log, &from).filter(|sync| !sync.lacks_room) else {
             return;
         };
         let due_ms = sync.ended_ms.saturating_add(pause_ms).max(now.steady_ms);
@@ -228,7 +249,19 @@ impl<S: LogStore> Groups<S> {
         // The host has renumbered its log since this node began to follow it.
         let anew = |it: &overlane_recon::Refused| is_numbered_anew(&it.why);
         let anew = report.refused_here.iter().any(anew);
+        let ended_with = |wanted: &str| matches!(&end, End::Refused { code } if code == wanted);
+        // Neither is a failure of the host, which is busy while it catches up.
+        let (lacks_room, is_busy) = (ended_with(NO_ROOM), ended_with(Refusal::Busy.code()));
+        let retry_ms = self
+            .logs
+            .take_retry_ms(&with)
+            .clamp(PAUSE_MS, RETRY_PAUSE_MAX_MS);
         self.take_refusals(log, with, &report, now);
+        if lacks_room {
+            self.pause_for_room(log, with, now);
+        } else if end == End::Settled && !behind {
+            self.note_covered(log, with);
+        }
         if self.offer_lacked(log, with, &report, now).is_err() {
             return;
         }
@@ -251,10 +284,13 @@ impl<S: LogStore> Groups<S> {
             .requests
             .extract_if(.., |it| matches!(it, HostRequest::Sync(_)));
         let requests: Vec<_> = requests.collect();
-        if end == End::Settled || moved {
+        sync.lacks_room = lacks_room;
+        if end == End::Settled || moved || lacks_room || is_busy {
             let pause_ms = match () {
+                () if is_busy => PAUSE_MS,
+                () if retries && retry_ms > PAUSE_MS => retry_ms,
                 () if moved || sync.again => 0,
-                () if sync.news => news_pause_ms,
+                () if sync.news && !lacks_room => news_pause_ms,
                 () if behind || retries => PAUSE_MS,
                 () => EVERY_MS.saturating_add(jitter_ms),
             };
@@ -264,7 +300,7 @@ impl<S: LogStore> Groups<S> {
                 sync.settled_ms = Some(now.wall_ms);
             }
             sync.go_idle(now, pause_ms);
-            self.counters.settled += 1;
+            self.counters.settled += u64::from(!lacks_room && !is_busy);
             if anew {
                 self.fail_over(log, with, now);
             } else if end == End::Settled && !behind {
@@ -292,8 +328,18 @@ impl<S: LogStore> Groups<S> {
         };
         // A post acknowledged meanwhile may stand above one that the reconciliation did not cover.
         let to = to.min(self.logs.settled_below(&log, &with).unwrap_or(to));
-        let group = self.groups.get_mut(&log);
-        let Some(group) = group.filter(|it| host == with && it.complete_to < to) else {
+        if host == with {
+            self.complete_below(log, to);
+        }
+    }
+
+    /// Records that a follower has all of its host's posts below this number.
+    pub(super) fn complete_below(&mut self, log: LogId, to: u64) {
+        let Some(group) = self
+            .groups
+            .get_mut(&log)
+            .filter(|group| group.complete_to < to)
+        else {
             return;
         };
         group.order.note_complete();

@@ -84,6 +84,21 @@ impl<S: LogStore> Groups<S> {
         self.failure.as_deref()
     }
 
+    /// The group with this local name.
+    pub fn find(&self, name: &str) -> Option<GroupId> {
+        let named = self.groups.iter().find(|(_, group)| group.row.name == name);
+        named.map(|(log, _)| GroupId(log.0))
+    }
+
+    /// The view of one group.
+    ///
+    /// # Errors
+    /// The group is unknown, or the store fails.
+    pub fn view_of(&mut self, group: GroupId) -> Result<GroupView, GroupsError> {
+        self.check_open()?;
+        self.view(&LogId::group(group))
+    }
+
     pub(super) fn view(&mut self, log: &LogId) -> Result<GroupView, GroupsError> {
         let size = self.logs.size(log);
         let (posts, bytes) = self.check(size)?;

@@ -3,8 +3,8 @@
 use overlane_core::transaction::{Data, Message, Namespace};
 use overlane_core::wire::bounds::DATA_MAX_BYTES;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
-use overlane_relay::log::LogId;
 use overlane_relay::log::bounds::FRAME_MAX_BYTES;
+use overlane_relay::log::{Located, LogId, Wanted};
 
 /// The namespace that groups travel in.
 pub const GROUPS_NAMESPACE: &str = "overlane/groups";
@@ -87,6 +87,10 @@ pub enum WireMessage<'a> {
     Watching(LogId),
     /// `[53, log]`: I follow another host, and need no notifications from you.
     Unwatch(LogId),
+    /// `[60, log, wanted]`: at which of your numbers does this range start?
+    Locate(LogId, Wanted),
+    /// `[61, log, located]`: the reply.
+    Located(LogId, Located),
     /// `[45, roster, history]`: my roster, with one of the owner's signed histories.
     History {
         /// The roster.
@@ -157,6 +161,8 @@ impl Encode for WireMessage<'_> {
             Self::Watch(log) => writer.array(2).uint(51).value(&log.0),
             Self::Watching(log) => writer.array(2).uint(52).value(&log.0),
             Self::Unwatch(log) => writer.array(2).uint(53).value(&log.0),
+            Self::Locate(log, wanted) => writer.array(3).uint(60).value(&log.0).value(wanted),
+            Self::Located(log, located) => writer.array(3).uint(61).value(&log.0).value(located),
             Self::Leave(log) => writer.array(2).uint(5).value(&log.0),
             Self::NotHere(log) => writer.array(2).uint(6).value(&log.0),
             Self::AskEarlier {
@@ -212,6 +218,8 @@ impl<'a> Decode<'a> for WireMessage<'a> {
             (51, 2) => Self::Watch(log(reader)?),
             (52, 2) => Self::Watching(log(reader)?),
             (53, 2) => Self::Unwatch(log(reader)?),
+            (60, 3) => Self::Locate(log(reader)?, reader.value()?),
+            (61, 3) => Self::Located(log(reader)?, reader.value()?),
             (45, 3) => Self::History {
                 roster: reader.bytes()?,
                 history: reader.bytes()?,
@@ -255,6 +263,14 @@ mod tests {
             WireMessage::Watch(log),
             WireMessage::Watching(log),
             WireMessage::Unwatch(log),
+            WireMessage::Locate(
+                log,
+                Wanted::Last {
+                    entries: 1,
+                    bytes: 2,
+                },
+            ),
+            WireMessage::Located(log, Located::default()),
             WireMessage::Leave(log),
             WireMessage::NotHere(log),
             WireMessage::AskEarlier {

@@ -9,12 +9,21 @@ pub(super) const STREAMS_MAX: usize = 32;
 /// Gaps that show within this time of the first are waited for together, in milliseconds.
 const TOGETHER_MS: u64 = 15_000;
 
+/// An author's last post in its own order.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Latest {
+    pub(super) stream: Stream,
+    /// Where the log stores it.
+    pub(super) seq: u64,
+}
+
 #[derive(Debug, Clone, Default)]
 pub(super) struct Author {
     /// How far each stream has been numbered. The latest to advance comes last.
     pub(super) streams: Vec<Place>,
     /// Where the log stores the post that was numbered last.
     pub(super) last_seq: u64,
+    pub(super) latest: Latest,
     /// The posts that wait for an earlier one.
     pub(super) held: u64,
     /// When the current wait began or last made progress, by the store's time.
@@ -30,6 +39,14 @@ pub(super) struct Author {
 }
 
 impl Author {
+    /// Its last post, if its posts were stored in order.
+    pub(super) fn latest_by_arrival(&self) -> Latest {
+        Latest {
+            stream: self.streams.last().map_or(0, |place| place.stream),
+            seq: self.last_seq,
+        }
+    }
+
     /// How many posts before `place` have no number yet.
     pub(super) fn missing_before(&self, place: Place) -> u16 {
         place.count.saturating_sub(self.count_of(place.stream))

@@ -17,7 +17,11 @@ use super::mark::Mark;
 use super::numbers::JUMP_MIN;
 use crate::PostView;
 
-const VERSION: u8 = 1;
+/// A cursor has the second version only if it needs its further fields.
+const VERSIONS: [u8; 2] = [1, 2];
+
+/// The value of [`GroupCursor::latest_below`] before the first read.
+pub(super) const UNRESOLVED: u64 = u64::MAX;
 
 /// The most terms in a cursor. If the node has lost them all, the reader resumes at its oldest term.
 const CURSOR_TERMS_MAX: usize = 8;
@@ -31,7 +35,11 @@ pub const CURSOR_SPANS_MAX: usize = 256;
 /// Store it as [bytes](Self::to_bytes) or as text. The default is the start of any group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct GroupCursor {
-    next: u64,
+    pub(super) next: u64,
+    /// Below this number it reads only each member's last post.
+    pub(super) latest_below: u64,
+    /// How many of the posts ahead were evicted before its first read, and so do not count as missed.
+    pub(super) absent: u64,
     /// `None` until its first use.
     origin: Option<Origin>,
     /// The latest to grow comes last.
@@ -69,6 +77,8 @@ pub struct CursorPage {
     pub missed: u64,
     /// Whether the node has further posts.
     pub has_more: bool,
+    /// Whether the cursor has moved back or to other numbers, as after a restore. Posts from before its start can follow.
+    pub is_renumbered: bool,
 }
 
 /// The bytes or the text are not a cursor of this release.
@@ -82,6 +92,14 @@ impl GroupCursor {
     pub fn at(number: u64) -> Self {
         Self {
             next: number,
+            ..Self::default()
+        }
+    }
+
+    /// The position before each current member's last post. A reader gets those, and then every later post.
+    pub fn latest() -> Self {
+        Self {
+            latest_below: UNRESOLVED,
             ..Self::default()
         }
     }
@@ -110,24 +128,44 @@ impl GroupCursor {
     }
 
     /// Moves back to where its history and that of `order` may differ, and counts in that order from now on.
-    pub(crate) fn align(&mut self, group: GroupId, node: Did, order: &Order) {
-        let terms = &order.numbers.terms;
+    /// Returns whether it has moved.
+    pub(super) fn align(&mut self, group: GroupId, node: Did, order: &Order) -> bool {
+        let (terms, before) = (&order.numbers.terms, self.next);
         match &self.origin {
             // It waits for a future number.
-            None if self.next > order.end() => return,
+            None if self.next > order.end() => return false,
             None => {}
-            Some(origin) if origin.node != node => self.next = 0,
+            Some(origin) if origin.node != node => self.start_over(),
             Some(origin) => {
                 let unseen = terms
                     .iter()
                     .rev()
                     .take_while(|term| !origin.terms.contains(&term.id));
-                self.next = unseen.map(|term| term.first).fold(self.next, u64::min);
+                let differs_at = unseen
+                    .clone()
+                    .map(|term| term.first)
+                    .fold(u64::MAX, u64::min);
+                if self.latest_below > 0 && differs_at < self.next && unseen.count() == terms.len()
+                {
+                    self.start_over();
+                } else if self.next > 0 {
+                    self.next = self.next.min(differs_at);
+                    self.latest_below = self.latest_below.min(differs_at);
+                }
             }
         }
         let latest = terms.iter().rev().take(CURSOR_TERMS_MAX);
         let terms = latest.map(|term| term.id).collect();
         self.origin = Some(Origin { group, node, terms });
+        self.next != before
+    }
+
+    /// Returns to the start. A reader of the latest values gets those again, and not the ones that they replaced.
+    fn start_over(&mut self) {
+        (self.next, self.absent) = (0, 0);
+        if self.latest_below > 0 {
+            self.latest_below = UNRESOLVED;
+        }
     }
 
     /// Records a marked post, and returns whether it is new to the reader.
@@ -175,11 +213,20 @@ impl CursorPage {
         if mark.is_none_or(|mark| self.cursor.record(&post, mark)) {
             // A jump of the numbers passes no post.
             let passed = post.seq.saturating_sub(expected);
-            if expected > 0 && passed < JUMP_MIN / 2 {
-                self.missed += passed;
+            let has_jumped = passed >= JUMP_MIN / 2;
+            if expected > 0 && !has_jumped {
+                self.count_missed(passed);
             }
+            self.is_renumbered |= expected > 0 && has_jumped;
             self.posts.push(post);
         }
+    }
+
+    /// Counts evicted posts that the cursor has passed.
+    pub(super) fn count_missed(&mut self, posts: u64) {
+        let absent = posts.min(self.cursor.absent);
+        self.cursor.absent -= absent;
+        self.missed += posts - absent;
     }
 }
 
@@ -199,23 +246,31 @@ impl FromStr for GroupCursor {
 
 impl Encode for GroupCursor {
     fn encode(&self, writer: &mut Writer) {
-        writer
-            .array(4)
-            .value(&VERSION)
-            .uint(self.next)
-            .value(&self.origin)
-            .list(&self.spans);
+        let [first, second] = VERSIONS;
+        match (self.latest_below, self.absent) {
+            (0, 0) => writer.array(4).value(&first),
+            (latest_below, absent) => writer
+                .array(6)
+                .value(&second)
+                .uint(latest_below)
+                .uint(absent),
+        };
+        writer.uint(self.next).value(&self.origin).list(&self.spans);
     }
 }
 
 impl<'a> Decode<'a> for GroupCursor {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
         let at = reader.at();
-        reader.expect_array(4)?;
-        if reader.u8()? != VERSION {
-            return Err(Reader::invalid(at, "group cursor version"));
-        }
+        let [first, second] = VERSIONS;
+        let (latest_below, absent) = match (reader.array()?, reader.u8()?) {
+            (4, version) if version == first => (0, 0),
+            (6, version) if version == second => (reader.uint()?, reader.uint()?),
+            _ => return Err(Reader::invalid(at, "group cursor version")),
+        };
         Ok(Self {
+            latest_below,
+            absent,
             next: reader.uint()?,
             origin: reader.value()?,
             spans: reader.list(CURSOR_SPANS_MAX)?,

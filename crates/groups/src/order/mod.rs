@@ -22,6 +22,7 @@ mod cursor;
 mod mark;
 mod numbers;
 mod pass;
+mod reading;
 mod rows;
 #[cfg(test)]
 mod tests;
@@ -42,6 +43,7 @@ use mark::{Marker, Place};
 use numbers::Numbers;
 pub(super) use numbers::Run;
 use pass::{Arrival, Context, Pass};
+pub use reading::Backlog;
 pub(super) use upkeep::rebuild;
 
 /// How long posts wait for an earlier post of their author, in milliseconds. It outlasts the retry
@@ -173,7 +175,11 @@ impl Order {
 
     /// The authors of the stored posts that carry a mark.
     pub(super) fn authors(&self) -> Vec<Did> {
-        self.authors.keys().copied().collect()
+        let marked = self
+            .authors
+            .iter()
+            .filter(|(_, author)| author.held > 0 || !author.streams.is_empty());
+        marked.map(|(did, _)| *did).collect()
     }
 
     pub(super) fn gaps(&self) -> &[Gap] {
@@ -314,6 +320,7 @@ impl<S: LogStore> Groups<S> {
             log,
             own: self.did,
             follows,
+            is_partial: group.part.skips(),
             limit,
             now_ms: self.logs.stamp_ms(now.wall_ms),
             wall_ms: now.wall_ms,

@@ -42,11 +42,6 @@ impl Run {
         self.skip(number.saturating_sub(self.number))
     }
 
-    /// The part that the log stores from `seq` on, if there is one.
-    pub(crate) fn stored_from(self, seq: u64) -> Option<Self> {
-        self.skip(seq.saturating_sub(self.seq))
-    }
-
     /// The number of the post that the log stores at `seq`, if it is in this run.
     pub(crate) fn number_of(&self, seq: u64) -> Option<u64> {
         let offset = seq

@@ -46,6 +46,8 @@ pub(super) struct Context {
     pub(super) own: Did,
     /// Whether the log uses a host's numbering. A hole below `limit` is then an evicted post.
     pub(super) follows: bool,
+    /// Whether the log lacks the posts before a start, so that an author's first post here waits for none.
+    pub(super) is_partial: bool,
     /// Posts from here on must wait, because earlier ones may still arrive.
     pub(super) limit: u64,
     /// The store's time.
@@ -157,6 +159,9 @@ impl<'a, S: LogStore> Pass<'a, S> {
             order.scanned = arrival.seq.saturating_add(1);
         }
         let Some(mark) = arrival.mark else {
+            let author = order.author(arrival.author);
+            author.last_seq = author.last_seq.max(arrival.seq);
+            author.latest.seq = arrival.seq;
             return Ok(Some(self.number(arrival.seq)));
         };
         // Readers may have seen these under the numbers of the log.
@@ -166,6 +171,10 @@ impl<'a, S: LogStore> Pass<'a, S> {
         let author = order.author(arrival.author);
         let is_ready = is_inherited
             || author.missing_before(mark.after) == 0
+            || self.context.is_partial
+                && !self.context.follows
+                && author.held == 0
+                && author.streams.is_empty()
             || may_follow_eviction
                 && author.held == 0
                 && author.last_seq < last_hole
@@ -216,6 +225,10 @@ impl<'a, S: LogStore> Pass<'a, S> {
         author.reach(end);
         author.last_seq = author.last_seq.max(post.seq);
         let is_late = end <= author.skipped_to;
+        // A regained post of an earlier stream is not the last. An author that has lost its home follows no post.
+        if !is_late && (end.stream >= author.latest.stream || post.mark.after == Place::default()) {
+            (author.latest.stream, author.latest.seq) = (end.stream, post.seq);
+        }
         if author.held > 0 {
             self.unblock(post.author, end);
         }

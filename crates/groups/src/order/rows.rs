@@ -4,7 +4,7 @@ use overlane_core::Did;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
 use overlane_relay::log::{LogId, LogStore, LogsError, Row};
 
-use super::author::{Author, STREAMS_MAX};
+use super::author::{Author, Latest, STREAMS_MAX};
 use super::mark::{Mark, Marker, Place};
 use super::numbers::{Numbers, RUNS_PER_ROW, Run, TERMS_MAX, Term};
 use super::pass::Passed;
@@ -12,6 +12,9 @@ use super::{BRANCH_DEPTH_MAX, GAPS_MAX, Gap, Order};
 use crate::rows::{AUTHOR_ORDER_ROWS, HELD_ROWS, ORDER_ROWS, RUN_ROWS, key, of_key};
 
 const ROW_VERSION: u8 = 1;
+
+/// The version of an author's row that also names its last post, because that did not arrive last.
+const LATEST_ROW_VERSION: u8 = 2;
 
 /// The kinds of rows that a log's reading order has.
 pub(crate) const KINDS: [u8; 4] = [ORDER_ROWS, AUTHOR_ORDER_ROWS, RUN_ROWS, HELD_ROWS];
@@ -223,24 +226,33 @@ impl<'a> Decode<'a> for Unblocked {
 
 impl Encode for Author {
     fn encode(&self, writer: &mut Writer) {
-        writer
-            .array(8)
-            .value(&ROW_VERSION)
-            .list(&self.streams)
-            .uint(self.last_seq);
+        let names_latest = self.latest != self.latest_by_arrival();
+        match names_latest {
+            true => writer.array(10).value(&LATEST_ROW_VERSION),
+            false => writer.array(8).value(&ROW_VERSION),
+        };
+        writer.list(&self.streams).uint(self.last_seq);
         writer
             .uint(self.held)
             .uint(self.since_ms)
             .value(&self.horizon)
             .value(&self.highest)
             .value(&self.skipped_to);
+        if names_latest {
+            writer.uint(self.latest.stream).uint(self.latest.seq);
+        }
     }
 }
 
 impl<'a> Decode<'a> for Author {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        expect_row(reader, 7)?;
-        Ok(Self {
+        let at = reader.at();
+        let names_latest = match (reader.array()?, reader.u8()?) {
+            (8, ROW_VERSION) => false,
+            (10, LATEST_ROW_VERSION) => true,
+            _ => return Err(Reader::invalid(at, "reading order version")),
+        };
+        let mut author = Self {
             streams: reader.list(STREAMS_MAX)?,
             last_seq: reader.uint()?,
             held: reader.uint()?,
@@ -248,8 +260,16 @@ impl<'a> Decode<'a> for Author {
             horizon: reader.value()?,
             highest: reader.value()?,
             skipped_to: reader.value()?,
-            is_overdue: false,
-        })
+            ..Self::default()
+        };
+        author.latest = match names_latest {
+            true => Latest {
+                stream: reader.uint()?,
+                seq: reader.uint()?,
+            },
+            false => author.latest_by_arrival(),
+        };
+        Ok(author)
     }
 }
 

@@ -96,6 +96,7 @@ impl Reader {
             log: LOG,
             own: Did([9; 20]),
             follows: self.follows,
+            is_partial: false,
             limit: self.last_seq + 1,
             now_ms: NOW_MS,
             wall_ms: NOW_MS,
@@ -355,6 +356,7 @@ fn a_cursor_recognises_the_posts_of_its_latest_streams() {
         cursor: GroupCursor::default(),
         missed: 0,
         has_more: false,
+        is_renumbered: false,
     };
     let mut is_new = |mark: &Mark, written_ms| {
         let post = crate::PostView {

@@ -94,7 +94,8 @@ impl<S: LogStore> Groups<S> {
             author.is_overdue |= now_ms - author.since_ms >= wait_ms;
             order.is_behind |= author.is_overdue;
         }
-        if order.scanned < next_seq {
+        // The holes of a log without room are filled once it has room.
+        if order.scanned < next_seq && !group.syncs.values().any(|sync| sync.lacks_room) {
             let first = self.logs.store().entries(log, order.scanned, 1);
             let first = first.map_err(LogsError::Store)?.pop();
             if first.is_some_and(|entry| now_ms.saturating_sub(entry.stored_ms) >= GAP_WAIT_MAX_MS)

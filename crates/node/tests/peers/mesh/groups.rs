@@ -36,6 +36,8 @@ pub(crate) struct GroupWorker {
     pub(crate) drops_histories: bool,
     /// It drops the requests to repeat notifications, as release 0.4.0 does.
     pub(crate) drops_watches: bool,
+    /// It drops the questions where a range starts, as release 0.5.0 does.
+    pub(crate) drops_locates: bool,
     /// How far its wall clock is ahead of the peer's, which therefore keeps carrying its messages.
     pub(crate) ahead_ms: i64,
     /// It has inputs since its last flush.
@@ -143,6 +145,7 @@ impl Mesh {
         };
         let is_dropped = worker.drops_earlier && body.starts_with(&[0x82, 8])
             || worker.drops_histories && body.starts_with(&[0x83, 0x18, 45])
+            || worker.drops_locates && body.starts_with(&[0x83, 0x18, 60])
             || worker.drops_watches && body.starts_with(&[0x82, 0x18, 51]);
         if is_dropped || self.random.below(1_000) < self.group_loss_permille {
             return self.report(to, Report::Groups(Effect::Taken));

@@ -1,0 +1,205 @@
+//! Decides at which of a host's numbers a sync starts.
+//!
+//! A [partial](super::partial) log starts at its part. A log that numbers for itself and is far behind first fetches
+//! the host's newer posts oldest first, so that it evicts them in that order too.
+//!
+//! The question precedes a greeting. If the greeting is answered and the question is not, the host is too old for it.
+
+use overlane_core::Did;
+use overlane_relay::log::{Access, Bookmark, Located, LogId, LogStore, Wanted};
+
+use super::state::Stage;
+use super::wire::WireMessage;
+use super::{Groups, GroupsError, Now, PAUSE_MS};
+
+/// A log that lacks more of a host's posts than this fetches them in order. Fewer arrive in about one batch anyway.
+const FAR_BEHIND_POSTS: u64 = 512;
+
+/// The search for the start of a sync with one host.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Search {
+    /// The question that preceded the last greeting.
+    wanted: Option<Wanted>,
+    located: Option<Located>,
+    /// When a search last ended, on the monotonic clock. A lost link resets it.
+    pub(super) answered_ms: Option<u64>,
+    /// The host's number at which an unfinished search continues.
+    pub(super) resumes_at: u64,
+    /// The last settled sync covered the host's numbers below this.
+    covered_below: u64,
+    first: First,
+}
+
+/// What a sync fetches before it compares whole logs, or instead.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum First {
+    #[default]
+    Nothing,
+    /// The posts from this number of the host on.
+    CatchUp(u64),
+    /// Only those.
+    Part(u64),
+}
+
+impl Search {
+    pub(super) fn catches_up(&self) -> bool {
+        matches!(self.first, First::CatchUp(_))
+    }
+}
+
+impl<S: LogStore> Groups<S> {
+    /// Asks a host where the sync should start, if that matters. The greeting must follow.
+    pub(super) fn ask_start(&mut self, log: LogId, host: Did, now: Now) {
+        let wanted = match self.part(&log).skips() {
+            true => self.wanted_part(&log, &host, now),
+            false => self.wanted_catch_up(&log, &host, now),
+        };
+        if let Some(sync) = self.sync(&log, &host) {
+            let search = &mut sync.search;
+            (search.wanted, search.located, search.first) = (wanted, None, First::Nothing);
+        }
+        if let Some(wanted) = wanted {
+            self.send(host, &WireMessage::Locate(log, wanted));
+        }
+    }
+
+    fn wanted_catch_up(&mut self, log: &LogId, host: &Did, now: Now) -> Option<Wanted> {
+        let sync = self.sync(log, host)?;
+        let (there, from) = (sync.there.0, sync.search.resumes_at);
+        let here = self.logs.size(log);
+        if there.max(self.check(here).ok()?.0) <= FAR_BEHIND_POSTS || self.follows(log, host) {
+            return None;
+        }
+        let wanted = self.logs.wanted_next(log, from, now.wall_ms);
+        self.check(wanted).ok()
+    }
+
+    pub(super) fn serve_start(&mut self, from: Did, log: LogId, wanted: Wanted, now: Now) {
+        // The greeting that follows gets the refusal.
+        if self.access(&log, &from) == Access::None {
+            return;
+        }
+        let located = self.logs.locate(&log, &from, wanted, now.wall_ms);
+        if let Ok(located) = self.check(located) {
+            self.send(from, &WireMessage::Located(log, located));
+        }
+        // A host that is reachable again may have many new posts, and would send them in any order.
+        if let Some(sync) = self.sync(&log, &from)
+            && sync.stage == Stage::Idle
+            && sync.failing_since_ms.is_some()
+        {
+            sync.due_ms = now.steady_ms;
+        }
+    }
+
+    pub(super) fn handle_located(&mut self, from: Did, log: LogId, located: Located) {
+        if let Some(sync) = self.sync(&log, &from)
+            && matches!(sync.stage, Stage::Greeting(_))
+            && sync.search.wanted.is_some()
+        {
+            sync.search.located = Some(located);
+        }
+    }
+
+    /// A host has answered the greeting. Returns the pause after which to ask it again, or `None` if the sync can begin.
+    pub(super) fn choose_start(&mut self, log: LogId, host: Did, now: Now) -> Option<u64> {
+        let search = &mut self.sync(&log, &host)?.search;
+        let Search {
+            wanted, located, ..
+        } = *search;
+        let resumed_at = std::mem::take(&mut search.resumes_at);
+        if let Some(located) = located.filter(|located| !located.is_final) {
+            search.resumes_at = located.start.seq.max(resumed_at);
+            return Some(if located.start.seq > resumed_at {
+                0
+            } else {
+                PAUSE_MS
+            });
+        }
+        search.answered_ms = wanted.map(|_| now.steady_ms).or(search.answered_ms);
+        let first = match (self.part(&log).skips(), self.follows(&log, &host), wanted) {
+            (true, _, Some(wanted)) => {
+                let from = self.take_start(log, host, wanted, located, now);
+                from.map_or(First::Nothing, First::Part)
+            }
+            (_, true, _) => First::Nothing,
+            // It has begun to number for itself since the greeting.
+            (true, false, None) => return Some(0),
+            (false, false, _) => match self.catch_up_from(log, host, located) {
+                Ok(Some(from)) => First::CatchUp(from),
+                Ok(None)
+                    if wanted.is_none() && self.wanted_catch_up(&log, &host, now).is_some() =>
+                {
+                    return Some(0);
+                }
+                _ => First::Nothing,
+            },
+        };
+        self.sync(&log, &host)?.search.first = first;
+        None
+    }
+
+    /// The host's number from which to fetch in order, if this log is far behind.
+    fn catch_up_from(
+        &mut self,
+        log: LogId,
+        host: Did,
+        located: Option<Located>,
+    ) -> Result<Option<u64>, GroupsError> {
+        let next_seq = self.logs.next_seq(&log);
+        let is_new = self.check(next_seq)? == 1;
+        let Some(sync) = self
+            .sync(&log, &host)
+            .filter(|sync| sync.there.0 > FAR_BEHIND_POSTS)
+        else {
+            return Ok(None);
+        };
+        let covered_below = sync.search.covered_below;
+        let Some(Located {
+            start, end, first, ..
+        }) = located.filter(|_| !is_new)
+        else {
+            return Ok(is_new.then_some(0));
+        };
+        let from = start.seq.max(covered_below);
+        // The last post here may have come late, so that this log already has those behind it.
+        let has_first = first
+            .filter(|_| from == start.seq)
+            .map(|id| self.logs.has_seen(&log, &id));
+        let has_first = self.check(has_first.transpose())?.unwrap_or(false);
+        Ok((end.seq.saturating_sub(from) > FAR_BEHIND_POSTS && !has_first).then_some(from))
+    }
+
+    /// Applies the chosen start to a sync that has just begun.
+    pub(super) fn apply_start(&mut self, log: LogId, host: Did) {
+        let unsent_from = self.groups.get(&log).map_or(0, |group| group.complete_to);
+        match self.sync(&log, &host).map(|sync| sync.search.first) {
+            Some(First::CatchUp(from)) => self.logs.catch_up_first(log, host, from),
+            Some(First::Part(from)) => {
+                self.logs
+                    .fetch_only(log, host, from, self.own(), unsent_from)
+            }
+            _ => {}
+        }
+    }
+
+    /// A sync has settled, and has covered the host's log as it was at the greeting.
+    pub(super) fn note_covered(&mut self, log: LogId, host: Did) {
+        let Some(search) = self.sync(&log, &host).map(|sync| &mut sync.search) else {
+            return;
+        };
+        let end: Bookmark = search
+            .located
+            .map(|located| located.end)
+            .unwrap_or_default();
+        search.covered_below = end.seq;
+        if matches!(search.first, First::Part(_)) {
+            self.advance_part(log, host, end);
+            // One sync sends only a batch of this node's posts.
+            let has_more = self.unsent(&log).is_ok_and(|posts| posts > 0);
+            if let Some(sync) = self.sync(&log, &host) {
+                sync.news |= has_more;
+            }
+        }
+    }
+}
