@@ -190,6 +190,8 @@ fn law_a_partial_member_keeps_its_part_across_a_failover() {
     join_from(&mut net, group, FetchFrom::Now);
     post(&mut net, ANN, group, 100..105);
     add_host(&mut net, group);
+    // Ben learns of the new host when he next polls.
+    net.run_for(EVERY_MS);
     net.crash(ANN);
     post(&mut net, CEM, group, 105..110);
     post(&mut net, BEN, group, 110..140);
