@@ -503,6 +503,9 @@ pub fn restore(
     let mut writer = tree::Writer::new(home.dir());
     for name in COPIED.iter().filter(|name| !KEYS.contains(name)) {
         let path = home.dir().join(name);
+        if from.join(name).is_file() {
+            crate::gitignore::hide_new(&path, None);
+        }
         tree::read(from, Path::new(name), None, &mut |piece| {
             Ok(writer.write(piece).map_err(HomeError::io("write", &path))?)
         })?;

@@ -120,6 +120,7 @@ pub fn create(path: &Path, bytes: &[u8]) -> Result<(), HomeError> {
 /// and flushes the directory.
 pub fn replace(path: &Path, bytes: &[u8], mode: u32) -> Result<(), HomeError> {
     let temporary = path.with_extension("new");
+    crate::gitignore::hide_new(path, Some(&temporary));
     match fs::remove_file(&temporary) {
         Err(error) if error.kind() != ErrorKind::NotFound => {
             return Err(HomeError::io("remove", &temporary)(error));

@@ -9,7 +9,7 @@ use super::{Finding, Step};
 /// The exit code of `git check-ignore` for a path that is tracked or not ignored.
 const NOT_IGNORED: i32 = 1;
 
-/// A home from before release 0.6.0, or in a directory with the user's own `.gitignore`, does not ignore itself.
+/// A home from before release 0.6.0, or one whose `.gitignore` was reverted or is not writable, does not ignore itself.
 pub(super) fn step(home: &Home) -> Option<Step> {
     let dir = home.dir().canonicalize().ok()?;
     dir.ancestors()
