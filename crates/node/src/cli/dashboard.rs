@@ -62,13 +62,22 @@ fn open_page(home: &Home, url: &str) -> Result<(), Failure> {
         "<!doctype html><meta charset=\"utf-8\"><meta name=\"referrer\" content=\"no-referrer\">\
          <meta http-equiv=\"refresh\" content=\"0; url={url}\"><title>Overlane</title>\n"
     ));
-    home.write_dashboard(&page)?;
     let failed = |cause: String| {
         let message = format!("{OPENER} could not open the page: {cause}");
         Failure::new("cli/no_browser", Fault::Usage, message)
     };
+    // A home may share its directory with a project that has a page of this name.
+    let path = home.dashboard_path();
+    let is_foreign = |old: Vec<u8>| !old.ends_with(b"<title>Overlane</title>\n");
+    if !home.owns_directory() && std::fs::read(&path).is_ok_and(is_foreign) {
+        return Err(failed(format!(
+            "{} is not Overlane's, and will not be overwritten",
+            path.display()
+        )));
+    }
+    home.write_dashboard(&page)?;
     let opener = Command::new(OPENER)
-        .arg(home.dashboard_path())
+        .arg(path)
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(Stdio::null())

@@ -2,8 +2,9 @@
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::process::Command;
 
-use crate::support::Place;
+use crate::support::{Place, run_text};
 
 #[test]
 fn cli_init_creates_a_key_and_prints_the_did() {
@@ -233,4 +234,73 @@ fn cli_the_version_is_newer_than_every_recorded_release() {
     let package = fs::read(root.join("clients/javascript/package.json")).expect("the manifest");
     let package: serde_json::Value = serde_json::from_slice(&package).expect("JSON");
     assert_eq!(package["version"], version);
+}
+
+#[test]
+#[ignore = "needs git"]
+fn cli_git_sees_all_of_a_project_and_nothing_of_the_home_in_its_root() {
+    for store in ["journal", "files"] {
+        let place = Place::new();
+        let (root, mut own) = (place.home(), Vec::new());
+        let mut write = |names: &[&'static str]| {
+            for name in names {
+                fs::create_dir_all(root.join(name).parent().unwrap()).unwrap();
+                fs::write(root.join(name), "target\n").unwrap();
+                own.push(*name);
+            }
+        };
+        let git = |args: &[&str]| {
+            let output = Command::new("git").current_dir(&root).args(args).output();
+            String::from_utf8(output.unwrap().stdout).unwrap()
+        };
+        write(&[
+            ".gitignore",
+            "dashboard.html",
+            "references/paper.pdf",
+            "shares/2026/prices.csv",
+        ]);
+        git(&["init"]);
+        run_text(
+            &place,
+            &[
+                "init",
+                "--listen",
+                "127.0.0.1:0",
+                "--store",
+                store,
+                "--private",
+            ],
+        );
+        let mut daemon = place.daemon();
+        run_text(&place, &["send", "self", "hello"]);
+        run_text(&place, &["invite", "ann"]);
+        run_text(&place, &["group", "create", "team"]);
+        run_text(&place, &["share", "home/references"]);
+        let dashboard = place.overlane(["dashboard", "--open", "--json"]);
+        dashboard.is_refused(2, "cli/no_browser");
+        write(&[
+            "damaged/notes",
+            "groups/notes",
+            "migration/1.sql",
+            "references/later.pdf",
+        ]);
+        own.sort_unstable();
+        let visible = || git(&["ls-files", "--others", "--exclude-per-directory=.gitignore"]);
+        assert_eq!(Vec::from_iter(visible().lines()), own);
+        assert_eq!(daemon.running.terminate(), Some(0));
+        assert_eq!(Vec::from_iter(visible().lines()), own);
+        for name in own {
+            let text = fs::read_to_string(root.join(name)).unwrap();
+            assert!(text.starts_with("target\n"), "{name}");
+        }
+
+        run_text(&place, &["backup", "backup"]);
+        fs::remove_dir_all(&root).unwrap();
+        fs::create_dir(&root).unwrap();
+        git(&["init"]);
+        run_text(&place, &["restore", "backup"]);
+        // A backup copies the stores' directories whole.
+        let restored = ".gitignore\ngroups/notes\nreferences/later.pdf\nreferences/paper.pdf\n";
+        assert_eq!(visible(), restored);
+    }
 }

@@ -113,7 +113,9 @@ impl Indexes {
                 Note::Fetched { .. } => None,
             })
             .collect();
-        stored.retain(|it| !used.contains(&it.file_name()));
+        stored.retain(|index| {
+            is_index_name(&index.file_name()) && !used.contains(&index.file_name())
+        });
         // A failure leaves a small file for the next call.
         let _ = spawn_blocking(move || stored.iter().try_for_each(|it| fs::remove_file(it.path())))
             .await;
@@ -142,6 +144,12 @@ impl Indexes {
         file.write_all(index)?;
         overlane_os::flush_file(&file)
     }
+}
+
+/// Any other file in the directory is the user's.
+fn is_index_name(name: &std::ffi::OsStr) -> bool {
+    let hash = name.to_str().and_then(|name| name.split_once('-'));
+    hash.is_some_and(|(hash, _)| hex::decode_to_slice(hash, &mut [0; 32]).is_ok())
 }
 
 fn file_name(about: &About, fingerprint: u64) -> OsString {

@@ -41,7 +41,9 @@ impl Uploads {
             }
         }
         copies.retain(|it| !used.contains(&it.file_name()));
+        let home = home.clone();
         let removed = spawn_blocking(move || {
+            copies.retain(|copy| is_copy_name(&copy.file_name()) || home.owns_directory());
             for path in copies.iter().map(fs::DirEntry::path) {
                 if let Err(error) = fs::remove_dir_all(&path) {
                     tracing::warn!(path = %path.display(), %error, "cannot delete a shared copy");
@@ -50,4 +52,9 @@ impl Uploads {
         });
         let _ = removed.await;
     }
+}
+
+/// A home in a project's directory may share `shares` with the user, whose entries must stay.
+fn is_copy_name(name: &OsStr) -> bool {
+    hex::decode_to_slice(name.as_encoded_bytes(), &mut [0; 16]).is_ok()
 }
