@@ -25,6 +25,8 @@ pub(super) struct Joined {
     running: bool,
     /// Whether the ticket is an invitation to a private overlay.
     private: bool,
+    /// Whether this node had been admitted to that overlay before.
+    was_member: bool,
     /// `None` if no daemon runs or the caller did not wait.
     linked: Option<bool>,
     /// Why there is no link.
@@ -79,6 +81,9 @@ impl Joined {
         check(home, &ticket.node)?;
         // The addresses lead to one node, so they are one peer.
         let url = peers::named(&ticket.node.urls.join(","))?;
+        let saved = home.read_membership().ok().flatten();
+        let was_member =
+            ticket.invitation.is_some() && saved.is_some_and(|saved| saved.is_admitted());
         let answer = match &ticket.invitation {
             Some(invitation) => accept(home, invitation)?,
             None => peers::change(home, Method::POST, &PeerRequest { url: url.clone() })?,
@@ -95,6 +100,7 @@ impl Joined {
             changed,
             running,
             private: ticket.invitation.is_some(),
+            was_member,
             linked: None,
             failure: None,
         })
@@ -240,6 +246,9 @@ pub(super) fn describe(joined: &Joined, overlane: &str) -> Text {
         false => format!("the network of {did}"),
     };
     let mut lines = vec![match (joined.linked, joined.running) {
+        (Some(true), _) if joined.was_member => format!(
+            "had already joined {goal}; a new ticket stays unused, unless this node had been removed"
+        ),
         (Some(true), _) => format!("joined {goal}"),
         (Some(false), _) => {
             format!("not linked to {did}; the peer is saved and the node keeps dialling")

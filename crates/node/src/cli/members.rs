@@ -64,9 +64,10 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
         Member::RecoveryKey { file } => return recovery::create(home, file, output),
         Member::Recover { file } => return recovery::recover(home, file, output),
         Member::Revoke { id } => {
+            let id = invitation_id(id)?;
             let report: OverlayReport =
                 request::post(home, "/v1/overlay/revoke", &json!({"id": id}))?;
-            output.answer(&report, |_| format!("revoked invitation {}", id.trim()))?;
+            output.answer(&report, |_| format!("revoked invitation {id}"))?;
         }
         Member::Extend { id, expires, uses } => {
             let (id, lifetime_ms) = (

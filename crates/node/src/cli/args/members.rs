@@ -94,7 +94,7 @@ pub(in crate::cli) enum Member {
     /// Revoke an invitation, or end its adoption; the accounts that it admitted stay members
     #[command(after_help = "Example: overlane member revoke 3fa85f6457174562")]
     Revoke {
-        /// The invitation's id, as `overlane member list` shows it
+        /// The invitation's id, as `overlane member list` shows it, or its ticket
         id: String,
     },
     /// Extend an invitation, or reopen one that has expired or that a restore has closed

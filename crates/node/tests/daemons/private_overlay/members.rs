@@ -54,7 +54,10 @@ fn cli_an_invitation_tags_each_guest_once_even_across_a_crash() {
     assert_eq!(owner.entry("member", &ben)["name"], *name);
 
     owner.start(&[]);
-    cat.ok(&["join", &ticket]);
+    assert_eq!(cat.ok(&["join", &ticket])["was_member"], false);
+    let unused = owner.invite(&[]);
+    assert_eq!(cat.ok(&["join", &unused])["was_member"], true);
+    owner.ok(&["member", "revoke", &unused]);
     let id = text(&owner.ok(&["member", "list"])["invitations"][0]["id"]);
     owner.ok(&["member", "revoke", &id]);
     owner.kill();
