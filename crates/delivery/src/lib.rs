@@ -74,6 +74,6 @@ pub use request::{ConsumerId, Disposition, Request, RequestId, Response, Tally, 
 pub use serialise::to_json;
 pub use stats::{Depth, DestinationStats, QueueCounters, QueueStats, SkipStats};
 pub use subscriptions::{
-    Feed, FeedPost, SUBSCRIPTION_MAX_BYTES, SUBSCRIPTION_WINDOW, SUBSCRIPTIONS_MAX,
+    Feed, FeedPost, Refill, SUBSCRIPTION_MAX_BYTES, SUBSCRIPTION_WINDOW, SUBSCRIPTIONS_MAX,
     SubscriptionRequest, SubscriptionSpec, SubscriptionState, SubscriptionTotals,
 };

@@ -18,7 +18,7 @@ const _: () = assert!(HASH_BYTES < size_of::<Did>());
 
 /// The tables that hold no part of a message and no secret. The depths of the queues can be read
 /// from these alone.
-const BOOKKEEPING: [Table; 18] = [
+const BOOKKEEPING: [Table; 20] = [
     Table::Version,
     Table::Restored,
     Table::Outgoing,
@@ -37,6 +37,8 @@ const BOOKKEEPING: [Table; 18] = [
     Table::SharedBody,
     Table::Subscription,
     Table::SubscriptionTotals,
+    Table::SubscriptionStart,
+    Table::Refill,
 ];
 
 /// Whether a row's value must be encrypted.

@@ -27,6 +27,8 @@ pub struct QueueLosses {
     pub may_lack_apps: bool,
     /// Whether subscriptions may be gone.
     pub may_lack_subscriptions: bool,
+    /// Those of the lost received messages that are posts, which their subscriptions read from the log again.
+    pub posts: u64,
 }
 
 impl QueueLosses {
@@ -47,6 +49,13 @@ impl QueueLosses {
             count(self.received, traced.0),
             count(self.outgoing, traced.1),
         )];
+        if self.posts > 0 {
+            notes.push(format!(
+                "Lost messages that are posts of subscriptions: {}. The node queues them again when it starts, and \
+                 counts those that their group no longer has as missed.",
+                self.posts
+            ));
+        }
         if self.received.is_none() || self.outgoing.is_none() {
             notes.push(
                 "The totals are damaged too, so further messages may be lost without a trace."
@@ -148,7 +157,7 @@ impl QueueRepair {
         now: Now,
     ) -> Result<Self, StoreError> {
         let (mut rows, mut missing) = (Rows::new(store), Vec::new());
-        let (received, parked) = queue::repair(&mut rows, lost, lost_keys, &mut missing)?;
+        let received = queue::repair(&mut rows, lost, lost_keys, &mut missing)?;
         let outgoing = outbox::repair(&mut rows, own, (lost, lost_keys), &mut missing, now)?;
         let last_app = Table::LastApp.key(&[]);
         let may_lack_apps = lost_in(Table::App, &[], lost)
@@ -159,8 +168,9 @@ impl QueueRepair {
             lost_in(Table::Fanout, &[], lost) && rows.first_key(Table::Key)?.is_some();
         rows.commit()?;
         let losses = QueueLosses {
-            received,
-            parked,
+            received: received.lost,
+            parked: received.parked,
+            posts: received.posts,
             outgoing,
             may_lack_apps,
             may_lack_subscriptions,

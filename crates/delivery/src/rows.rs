@@ -79,6 +79,8 @@ pub(crate) enum Table {
     Anchor = 90,
     Subscription = 100,
     SubscriptionTotals = 101,
+    SubscriptionStart = 102,
+    Refill = 103,
 }
 
 impl Table {

@@ -13,6 +13,8 @@ use overlane_core::store::StoreError;
 
 use crate::apps::is_name;
 use crate::codec::{Field, record};
+use crate::id::ConversationId;
+use crate::queue::post_conversation;
 use crate::repair::{MayHaveLost, lost_in};
 use crate::rows::{Rows, Stored, Table, corrupt};
 use crate::wire::check_namespace;
@@ -29,7 +31,7 @@ pub const SUBSCRIPTION_WINDOW: u64 = 1_024;
 /// no other budget.
 pub const SUBSCRIPTION_MAX_BYTES: u64 = 16 << 20;
 
-/// The version of a subscription's row.
+/// The version of a subscription's rows.
 const ROW_VERSION: u64 = 1;
 
 /// What a subscription reads.
@@ -42,6 +44,9 @@ pub struct SubscriptionSpec {
     pub group: [u8; 32],
     /// Posts that were written before this time, in Unix milliseconds, are left out.
     pub since_ms: Option<u64>,
+    /// When it began, if it began in the middle of the log. This becomes `since_ms` once the log is
+    /// [renumbered](Feed::is_renumbered), because the cursor then no longer excludes the earlier posts.
+    pub started_ms: Option<u64>,
     /// Where its feeder continues. The queues do not interpret it.
     pub cursor: Bytes,
 }
@@ -53,6 +58,7 @@ impl SubscriptionSpec {
             name: name.into(),
             group,
             since_ms: None,
+            started_ms: None,
             cursor: cursor.into(),
         }
     }
@@ -113,6 +119,33 @@ pub struct SubscriptionState {
     pub created: bool,
     /// Why it takes no more posts although consumers keep up, as an error code.
     pub problem: Option<&'static str>,
+    /// The posts that its feeder must submit again after a repair. Consumers get none of its posts until then.
+    pub refill: Option<Refill>,
+}
+
+record! {
+    #[derive(Debug, Clone, Default, PartialEq, Eq)]
+    pub(crate) struct RefillRow {
+        /// The posts that a repair lost, sorted.
+        pub(crate) lost: Vec<ConversationId>,
+        /// The unparked posts that it kept, sorted. They are queued again with the others, to restore the order.
+        pub(crate) kept: Vec<ConversationId>,
+    }
+}
+
+/// The posts that were in a subscription's queue when a repair lost some of them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Refill {
+    key: u64,
+    row: RefillRow,
+}
+
+impl Refill {
+    /// Whether the post with this id is one of them.
+    pub fn includes(&self, post: &[u8; 32]) -> bool {
+        let id = post_conversation(self.key, post);
+        self.row.lost.binary_search(&id).is_ok() || self.row.kept.binary_search(&id).is_ok()
+    }
 }
 
 /// A post for a subscription.
@@ -142,6 +175,8 @@ pub struct Feed {
     pub skipped: u64,
     /// How many more are lost to this node.
     pub missed: u64,
+    /// Whether the numbers that `from` counts in no longer hold.
+    pub is_renumbered: bool,
 }
 
 /// A request about subscriptions. It is answered with `Subscriptions`.
@@ -160,6 +195,8 @@ pub enum SubscriptionRequest {
     AwaitRoom(u64),
     /// Queue posts for the subscription with this key, unless it is gone or has another cursor.
     Feed(u64, Feed),
+    /// Complete the [`Refill`] of the subscription with this key, with those of its posts that the log has, in order.
+    Refill(u64, Vec<FeedPost>),
 }
 
 record! {
@@ -176,12 +213,29 @@ pub(crate) struct Subscription {
     pub(crate) key: u64,
     pub(crate) spec: SubscriptionSpec,
     pub(crate) totals: SubscriptionTotals,
+    pub(crate) refill: Option<RefillRow>,
     /// Whether `totals` must be written.
     pub(crate) changed: bool,
 }
 
+/// A row is its version and its fields as a byte string, so that a later version is recognised as such.
+fn versioned(row: &impl Field) -> (u64, Bytes) {
+    (ROW_VERSION, row.to_bytes().into())
+}
+
+fn decode<T: Field>((version, row): (u64, Bytes)) -> Stored<T> {
+    if version != ROW_VERSION {
+        return Err(StoreError::WrongKind {
+            path: "the queue store".to_owned(),
+            cause: format!(
+                "a subscription has format version {version}: use the release that wrote it"
+            ),
+        });
+    }
+    T::from_bytes(&row).map_err(corrupt)
+}
+
 impl Subscription {
-    /// The row is its version and its fields as a byte string, so that a later version is recognised as such.
     pub(crate) fn save(&self, rows: &mut Rows) {
         let row = SubscriptionRow {
             key: self.key,
@@ -190,8 +244,22 @@ impl Subscription {
             since_ms: self.spec.since_ms,
             cursor: self.spec.cursor.clone(),
         };
-        let versioned = (ROW_VERSION, Bytes::from(row.to_bytes()));
-        rows.put(Table::Subscription.number(self.key), &versioned);
+        rows.put(Table::Subscription.number(self.key), &versioned(&row));
+    }
+
+    /// After a repair: records the posts that it lost and those that it kept, for the feeder.
+    pub(crate) fn await_refill(&mut self, rows: &mut Rows, mut row: RefillRow) {
+        row.lost.extend(
+            self.refill
+                .take()
+                .into_iter()
+                .flat_map(|earlier| earlier.lost),
+        );
+        if !row.lost.is_empty() {
+            row.lost.sort_unstable();
+            row.kept.sort_unstable();
+            rows.put(Table::Refill.number(self.key), &versioned(&row));
+        }
     }
 
     /// It may use as much of the disk as it leaves free for messages.
@@ -200,9 +268,11 @@ impl Subscription {
     }
 
     pub(crate) fn has_room(&self, rows: &mut Rows) -> bool {
-        self.totals.queued.saturating_sub(self.totals.parked) < SUBSCRIPTION_WINDOW
-            && self.totals.bytes < SUBSCRIPTION_MAX_BYTES
-            && !self.lacks_disk(rows)
+        // Consumers cannot make room before a refill.
+        self.refill.is_some()
+            || self.totals.queued.saturating_sub(self.totals.parked) < SUBSCRIPTION_WINDOW
+                && self.totals.bytes < SUBSCRIPTION_MAX_BYTES
+                && !self.lacks_disk(rows)
     }
 
     pub(crate) fn state(&self, rows: &mut Rows) -> SubscriptionState {
@@ -214,6 +284,7 @@ impl Subscription {
             totals: self.totals,
             created: false,
             problem: (all_parked && is_full).then_some("subscription/full"),
+            refill: self.refill.clone().map(|row| Refill { key: self.key, row }),
         }
     }
 }
@@ -232,21 +303,16 @@ pub(crate) struct Subscriptions {
 impl Subscriptions {
     pub(crate) fn open(rows: &mut Rows) -> Stored<Self> {
         let mut subscriptions = Self::default();
-        for (version, row) in rows.all::<(u64, Bytes)>(Table::Subscription)? {
-            if version != ROW_VERSION {
-                return Err(StoreError::WrongKind {
-                    path: "the queue store".to_owned(),
-                    cause: format!(
-                        "a subscription has format version {version}: use the release that wrote it"
-                    ),
-                });
-            }
-            let row = SubscriptionRow::from_bytes(&row).map_err(corrupt)?;
+        for row in rows.all(Table::Subscription)? {
+            let row: SubscriptionRow = decode(row)?;
             let totals = rows.get(&Table::SubscriptionTotals.number(row.key))?;
+            let start = rows.get(&Table::SubscriptionStart.number(row.key))?;
+            let refill = rows.get(&Table::Refill.number(row.key))?;
             let mut spec =
                 SubscriptionSpec::new(String::from_utf8_lossy(&row.name), row.group, row.cursor);
-            spec.since_ms = row.since_ms;
-            subscriptions.insert(row.key, spec, totals.unwrap_or_default());
+            (spec.since_ms, spec.started_ms) = (row.since_ms, start.map(decode).transpose()?);
+            let subscription = subscriptions.insert(row.key, spec, totals.unwrap_or_default());
+            subscription.refill = refill.map(decode).transpose()?;
         }
         Ok(subscriptions)
     }
@@ -260,6 +326,10 @@ impl Subscriptions {
         let surviving = rows.keys(Table::Subscription)?;
         // The rows of one subscription differ only in their table.
         let is_gone = |key: &Vec<u8>| surviving.iter().all(|row| row.get(1..) != key.get(1..));
+        for table in [Table::SubscriptionStart, Table::Refill] {
+            let keys = rows.keys(table)?.into_iter();
+            keys.filter(is_gone).for_each(|key| rows.delete(key));
+        }
         let mut orphans = rows.keys(Table::SubscriptionTotals)?;
         orphans.retain(is_gone);
         let is_lost = !orphans.is_empty()
@@ -277,12 +347,13 @@ impl Subscriptions {
         key: u64,
         spec: SubscriptionSpec,
         totals: SubscriptionTotals,
-    ) -> &Subscription {
+    ) -> &mut Subscription {
         self.by_name.insert(spec.name.clone().into_bytes(), key);
         self.by_key.entry(key).or_insert(Subscription {
             key,
             spec,
             totals,
+            refill: None,
             changed: false,
         })
     }
@@ -311,6 +382,12 @@ impl Subscriptions {
         }
         let added = self.insert(key, spec, SubscriptionTotals::default());
         added.save(rows);
+        if let Some(started_ms) = added.spec.started_ms {
+            rows.put(
+                Table::SubscriptionStart.number(key),
+                &versioned(&started_ms),
+            );
+        }
         Ok(SubscriptionState {
             created: true,
             ..added.state(rows)
@@ -318,14 +395,31 @@ impl Subscriptions {
     }
 
     pub(crate) fn remove(&mut self, rows: &mut Rows, key: u64) {
-        rows.delete(Table::Subscription.number(key));
-        rows.delete(Table::SubscriptionTotals.number(key));
+        for table in [
+            Table::Subscription,
+            Table::SubscriptionTotals,
+            Table::SubscriptionStart,
+            Table::Refill,
+        ] {
+            rows.delete(table.number(key));
+        }
         self.by_key.remove(&key);
         self.by_name.retain(|_, named| *named != key);
     }
 
     pub(crate) fn named(&self, namespace: &[u8]) -> Option<&Subscription> {
         self.by_key.get(self.by_name.get(namespace)?)
+    }
+
+    pub(crate) fn awaits_refill(&self, key: u64) -> bool {
+        let subscription = self.by_key.get(&key);
+        subscription.is_some_and(|subscription| subscription.refill.is_some())
+    }
+
+    /// The size of all their posts in the queue.
+    pub(crate) fn bytes(&self) -> u64 {
+        let all = self.by_key.values();
+        all.map(|subscription| subscription.totals.bytes).sum()
     }
 
     /// All of them, by name.

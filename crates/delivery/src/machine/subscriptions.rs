@@ -1,7 +1,11 @@
 //! Serves the requests about subscriptions.
 
 use super::{INPUT_BYTES, Queues};
-use crate::{DeliveryError, RequestId, Response, SubscriptionRequest};
+use crate::{DeliveryError, FeedPost, RequestId, Response, SubscriptionRequest};
+
+fn input_bytes(posts: &[FeedPost]) -> usize {
+    posts.iter().map(|post| INPUT_BYTES + post.body.len()).sum()
+}
 
 impl Queues {
     /// `None` if the request is answered later.
@@ -30,9 +34,13 @@ impl Queues {
                 return Ok(None);
             }
             SubscriptionRequest::Feed(key, feed) => {
-                let sizes = feed.posts.iter().map(|post| INPUT_BYTES + post.body.len());
-                self.round_bytes += sizes.sum::<usize>();
+                self.round_bytes += input_bytes(&feed.posts);
                 self.queue.feed(cx, key, feed)?;
+                Vec::new()
+            }
+            SubscriptionRequest::Refill(key, posts) => {
+                self.round_bytes += input_bytes(&posts);
+                self.queue.refill(cx, key, posts)?;
                 Vec::new()
             }
         };

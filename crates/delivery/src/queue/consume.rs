@@ -303,6 +303,12 @@ impl ReceiveQueue {
                 cursor.advance(end, &head);
                 break;
             };
+            // A refill puts these posts at the end of the queue.
+            if (page.source.subscription()).is_some_and(|key| cx.subscriptions.awaits_refill(key)) {
+                batch.scanned += 1;
+                cursor.advance(page.end(), &head);
+                continue;
+            }
             let mut numbers = Vec::new();
             for (number, entry) in select(page, filter, from..end, restored_to) {
                 let (record, mark) = entry;

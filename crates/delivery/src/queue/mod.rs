@@ -41,6 +41,7 @@ use intake::Intake;
 pub(crate) use intake::{dormant, may_hold_headers};
 use mailed_acks::MailedAcks;
 use pages::Pages;
+pub(crate) use posts::post_conversation;
 pub(crate) use receiptable::read_receiptable;
 pub(crate) use repair::repair;
 use requests::Requests;
@@ -99,7 +100,8 @@ impl ReceiveQueue {
 
     pub(crate) fn bytes(&self, cx: &Context) -> u64 {
         let apps = cx.apps.declared.iter();
-        self.pages.totals.bytes + apps.map(|it| it.totals.bytes).sum::<u64>()
+        let of_apps: u64 = apps.map(|declared| declared.totals.bytes).sum();
+        self.pages.totals.bytes + of_apps + cx.subscriptions.bytes()
     }
 
     pub(crate) fn unread(&self) -> (u64, u64) {

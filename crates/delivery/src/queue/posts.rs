@@ -5,6 +5,7 @@
 //!
 //! Invariant: where one filter can select both posts and messages, no message is shown with a post's headers.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
 use bytes::Bytes;
@@ -47,18 +48,50 @@ impl Source {
     }
 }
 
-fn prefix(key: u64) -> [u8; PREFIX_BYTES] {
+/// A post in the form in which the queue stores it.
+struct QueuedPost {
+    conversation: ConversationId,
+    source: Source,
+    label: Bytes,
+    body: Bytes,
+}
+
+impl QueuedPost {
+    fn new(cx: &Context, key: u64, spec: &SubscriptionSpec, post: FeedPost) -> Self {
+        let source = Source {
+            from: post.author,
+            class: Class::Application,
+            sealed: true,
+            carrier: Carrier {
+                sequence: key,
+                digest: NO_TRANSACTION,
+            },
+            mail: None,
+            received_ms: cx.now.wall_ms,
+            proofs: Bytes::new(),
+        };
+        Self {
+            conversation: post_conversation(key, &post.id),
+            source,
+            label: label(spec, &post),
+            body: post.body,
+        }
+    }
+}
+
+pub(super) fn prefix(key: u64) -> [u8; PREFIX_BYTES] {
     key.to_be_bytes().first_chunk().copied().unwrap_or_default()
 }
 
-fn message_id(key: u64, post: &FeedPost) -> MessageId {
+/// The id of a post's message is this, with the offset 0.
+pub(crate) fn post_conversation(key: u64, post: &[u8; 32]) -> ConversationId {
     let mut hasher = blake3::Hasher::new_derive_key("overlane subscription post id");
-    hasher.update(&key.to_be_bytes()).update(&post.id);
+    hasher.update(&key.to_be_bytes()).update(post);
     let mut conversation = ConversationId::default();
     let (start, rest) = conversation.split_at_mut(PREFIX_BYTES);
     start.copy_from_slice(&prefix(key));
     hasher.finalize_xof().fill(rest);
-    MessageId::new(conversation, 0)
+    conversation
 }
 
 fn label(spec: &SubscriptionSpec, post: &FeedPost) -> Bytes {
@@ -128,7 +161,11 @@ impl ReceiveQueue {
         let Some(subscription) = subscription.filter(|found| found.spec.cursor == feed.from) else {
             return Ok(());
         };
-        subscription.spec.cursor = feed.to;
+        let spec = &mut subscription.spec;
+        spec.cursor = feed.to;
+        if feed.is_renumbered {
+            spec.since_ms = spec.since_ms.or(spec.started_ms);
+        }
         subscription.save(&mut cx.rows);
         let spec = subscription.spec.clone();
         cx.subscriptions.count(key, |totals| {
@@ -136,36 +173,78 @@ impl ReceiveQueue {
             totals.missed += feed.missed;
         });
         for post in feed.posts {
-            self.store_post(cx, key, &spec, post)?;
+            let post = QueuedPost::new(cx, key, &spec, post);
+            self.store_post(cx, key, post)?;
         }
         Ok(())
     }
 
-    fn store_post(
+    /// Queues the posts that a repair lost and `found` has, and moves the surviving ones into their order.
+    pub(crate) fn refill(&mut self, cx: &mut Context, key: u64, found: Vec<FeedPost>) -> Stored {
+        let Some(subscription) = cx.subscriptions.by_key.get_mut(&key) else {
+            return Ok(());
+        };
+        let Some(refill) = subscription.refill.take() else {
+            return Ok(());
+        };
+        let (spec, acked) = (subscription.spec.clone(), subscription.totals.acked);
+        cx.rows.delete(Table::Refill.number(key));
+        let mut kept = BTreeMap::new();
+        for conversation in refill.kept {
+            kept.extend(self.take_post(cx, conversation)?);
+        }
+        self.pages.write(cx)?;
+        // A consumer may have acknowledged a surviving post by its id.
+        let mut wanted: BTreeSet<_> = refill.lost.into_iter().collect();
+        wanted.extend(kept.values().map(|post| post.conversation));
+        let mut found: Vec<_> = found
+            .into_iter()
+            .map(|post| QueuedPost::new(cx, key, &spec, post))
+            .collect();
+        found.retain(|post| wanted.remove(&post.conversation));
+        // Those that the log has evicted are the oldest.
+        let mut evicted: Vec<_> = kept.into_values().collect();
+        evicted.retain(|post| wanted.remove(&post.conversation));
+        cx.subscriptions.count(key, |totals| {
+            totals.acked = acked;
+            totals.missed += wanted.len() as u64;
+        });
+        let mut posts = evicted.into_iter().chain(found);
+        posts.try_for_each(|post| self.store_post(cx, key, post))
+    }
+
+    /// Removes a post from the queue, and returns it with its number there.
+    fn take_post(
         &mut self,
         cx: &mut Context,
-        key: u64,
-        spec: &SubscriptionSpec,
-        post: FeedPost,
-    ) -> Stored {
-        let id = message_id(key, &post);
+        conversation: ConversationId,
+    ) -> Stored<Option<(u64, QueuedPost)>> {
+        let id = MessageId::new(conversation, 0);
+        let Some(number) = self.pages.find(cx, id)? else {
+            return Ok(None);
+        };
+        let page = self.pages.load(cx, number)?;
+        let entry = page.and_then(|page| Some((&*page, &page.entry(number)?.0)));
+        let Some((page, record)) = entry else {
+            return Ok(None);
+        };
+        let post = QueuedPost {
+            conversation,
+            source: Source::clone(&page.source),
+            label: record.namespace.clone(),
+            body: page.body(cx, record)?,
+        };
+        let was_pending = self.settle(cx, id, number, Disposition::Ack)?;
+        Ok(was_pending.then_some((number, post)))
+    }
+
+    fn store_post(&mut self, cx: &mut Context, key: u64, post: QueuedPost) -> Stored {
+        let (id, source) = (MessageId::new(post.conversation, 0), post.source);
         if self.pages.find(cx, id)?.is_some() {
             cx.counters.duplicates += 1;
             return Ok(());
         }
-        let source = Source {
-            from: post.author,
-            class: Class::Application,
-            sealed: true,
-            carrier: Carrier {
-                sequence: key,
-                digest: NO_TRANSACTION,
-            },
-            mail: None,
-            received_ms: cx.now.wall_ms,
-            proofs: Bytes::new(),
-        };
-        for mut record in Record::split(id.offset, label(spec, &post), post.body) {
+        for mut record in Record::split(id.offset, post.label, post.body) {
             if is_large(&record) {
                 cx.rows.put(
                     Table::Part.at(&id.conversation, record.offset),

@@ -7,21 +7,32 @@ use overlane_core::Did;
 use super::intake::Incoming;
 use super::marks::{Run, from_runs, to_runs};
 use super::pages::{PageRow, Totals, is_large, overhead};
+use super::posts::prefix;
 use super::reclaim::expand;
 use super::shared::split_shared;
 use crate::MessageId;
+use crate::id::ConversationId;
 use crate::repair::{MayHaveLost, Missing, lost_in};
 use crate::rows::{Rows, Stored, Table, position};
-use crate::subscriptions::Subscriptions;
+use crate::subscriptions::{RefillRow, Subscriptions};
 use crate::wire::Record;
 
-/// Returns how many messages are lost, if that is known, and how many were parked as a precaution.
+/// What the repair of the receive queue found.
+pub(crate) struct Repaired {
+    /// How many messages are lost, if that is known.
+    pub(crate) lost: Option<u64>,
+    /// How many were parked as a precaution.
+    pub(crate) parked: u64,
+    /// How many of the lost ones are posts that their subscriptions will look for in the log.
+    pub(crate) posts: u64,
+}
+
 pub(crate) fn repair(
     rows: &mut Rows,
     lost: MayHaveLost<'_>,
     lost_keys: &[Vec<u8>],
     missing: &mut Vec<Missing>,
-) -> Stored<(Option<u64>, u64)> {
+) -> Stored<Repaired> {
     let without_marks = split_shared(rows, lost, missing)?;
     let totals_key = Table::Totals.key(&[]);
     let before: Option<Totals> = rows.get(&totals_key)?;
@@ -57,8 +68,10 @@ pub(crate) fn repair(
             .for_each(|key| rows.delete(key));
     }
     let mut subscriptions = Subscriptions::open(rows)?;
+    let (mut queued_before, mut refills) = (BTreeMap::new(), BTreeMap::<u64, RefillRow>::new());
     for subscription in subscriptions.by_key.values_mut() {
         let totals = &mut subscription.totals;
+        queued_before.insert(subscription.key, totals.queued);
         (totals.queued, totals.parked, totals.bytes) = (0, 0, 0);
         subscription.changed = true;
     }
@@ -127,6 +140,9 @@ pub(crate) fn repair(
                 totals.parked += parked_here;
                 totals.bytes += bytes;
             });
+            if parked_here == 0 {
+                refills.entry(key).or_default().kept.push(page.conversation);
+            }
         } else {
             *usage.entry(page.source.from).or_default() += bytes;
             totals.bytes += bytes;
@@ -138,6 +154,17 @@ pub(crate) fn repair(
     }
     let lost_pages = unused_index.iter().filter_map(|key| position(key));
     missing.extend(lost_pages.map(|(id, last)| Missing::ReceivedPage(MessageId::new(id, last))));
+    let mut posts = 0;
+    for (key, subscription) in &mut subscriptions.by_key {
+        let mut refill = refills.remove(key).unwrap_or_default();
+        refill.lost = lost_posts(*key, missing);
+        posts += refill.lost.len() as u64;
+        // A post whose id is lost too cannot be told from an acknowledged one.
+        let traced = subscription.totals.queued + refill.lost.len() as u64;
+        let untraced = queued_before.get(key).map(|all| all.saturating_sub(traced));
+        subscription.totals.missed += untraced.unwrap_or_default();
+        subscription.await_refill(rows, refill);
+    }
     // An incomplete message is not delivered yet, so its sender transmits it again.
     for key in rows.keys(Table::Incoming)? {
         if let Some(mut incoming) = rows.get::<Incoming>(&key)? {
@@ -158,14 +185,27 @@ pub(crate) fn repair(
     }
     rows.put(totals_key, &totals);
     subscriptions.write_totals(rows);
-    if !lost_in(Table::QueuePage, &[], lost) && unused_index.is_empty() && parked == 0 && !known {
-        // Every page has survived, so each lost message is listed.
-        return Ok((Some(missing.len() as u64), parked));
-    }
-    // Parked messages may include consumed ones, which would hide a loss in the difference.
-    let exact = known && parked == 0;
-    Ok((
-        exact.then(|| before.messages.saturating_sub(totals.messages)),
+    let has_all_pages = !lost_in(Table::QueuePage, &[], lost) && unused_index.is_empty();
+    let lost = match (parked, known) {
+        (0, true) => Some(before.messages.saturating_sub(totals.messages)),
+        // Each lost message is then listed.
+        (0, false) if has_all_pages => Some(missing.len() as u64),
+        // Parked messages may include consumed ones, which would hide a loss in the difference.
+        _ => None,
+    };
+    Ok(Repaired {
+        lost,
         parked,
-    ))
+        posts,
+    })
+}
+
+/// The missing messages that are posts of the subscription with this key.
+fn lost_posts(key: u64, missing: &[Missing]) -> Vec<ConversationId> {
+    let received = missing.iter().filter_map(|missing| match missing {
+        Missing::Received(id) | Missing::ReceivedPage(id) => Some(id.conversation),
+        Missing::Outgoing(..) => None,
+    });
+    let own = received.filter(|conversation| conversation.starts_with(&prefix(key)));
+    own.collect()
 }

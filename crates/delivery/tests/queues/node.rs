@@ -15,6 +15,7 @@ pub(crate) struct Contents {
     pub(crate) full: bool,
     /// The size of its volume, if that is small.
     pub(crate) volume_bytes: Option<u64>,
+    pub(crate) compactions: u64,
 }
 
 #[derive(Clone, Default)]
@@ -31,6 +32,11 @@ impl QueueStore for Memory {
         let contents = self.0.lock().unwrap();
         let sizes = contents.rows.values().map(|value| value.len() as u64);
         Some(contents.volume_bytes?.saturating_sub(sizes.sum()))
+    }
+
+    fn compact(&mut self) -> Result<(), StoreError> {
+        self.0.lock().unwrap().compactions += 1;
+        Ok(())
     }
 
     fn commit(&mut self, changes: &Changes) -> Result<(), StoreError> {

@@ -38,13 +38,18 @@ fn state(node: &mut Node, key: u64) -> SubscriptionState {
 fn posts(key: u64, numbers: Range<u64>, repeats: usize) -> Request {
     let mut feed = Feed::default();
     (feed.from, feed.to) = (cursor(numbers.start), cursor(numbers.end));
-    feed.posts.extend(numbers.map(|number| FeedPost {
+    feed.posts
+        .extend(numbers.map(|number| post(number, repeats)));
+    Request::Subscription(SubscriptionRequest::Feed(key, feed))
+}
+
+fn post(number: u64, repeats: usize) -> FeedPost {
+    FeedPost {
         id: blake3::hash(&number.to_be_bytes()).into(),
         author: A,
         written_ms: number,
         body: number.to_string().repeat(repeats).into(),
-    }));
-    Request::Subscription(SubscriptionRequest::Feed(key, feed))
+    }
 }
 
 fn only(namespace: &str) -> Filter {
@@ -273,6 +278,72 @@ fn a_repair_recounts_a_subscription_and_a_later_format_is_refused() {
         node.now,
     );
     assert!(later.unwrap_err().to_string().contains("format version 2"));
+}
+
+/// Repairs a store whose queue has lost the pages with these numbers, and their rows in the index if `with_ids`.
+fn lose_pages(node: &mut Node, numbers: &[u8], with_ids: bool) -> QueueLosses {
+    node.store.0.lock().unwrap().rows.retain(|key, value| {
+        let is_page = key[0] == 11 && numbers.contains(&key[8]);
+        let is_id = with_ids && key[0] == 7 && numbers.contains(&value[0]);
+        !is_page && !is_id
+    });
+    let losses = repair(Box::new(node.store.clone()), B, &|_, _| false, node.now).unwrap();
+    node.restart();
+    losses
+}
+
+#[test]
+fn posts_that_a_repair_lost_come_again_in_order_or_count_as_missed() {
+    let mut node = node();
+    let key = subscribe(&mut node, "audit");
+    node.ask(posts(key, 0..8, 1)).unwrap();
+    let first = node.lease(0, &only("audit"), 1);
+    node.settle(&first, Disposition::Ack);
+    assert_eq!(lose_pages(&mut node, &[1], false).posts, 1);
+    assert_eq!(lose_pages(&mut node, &[4], false).posts, 1);
+    lose_pages(&mut node, &[6], true);
+    assert!(
+        drain(&mut node, "audit").is_empty(),
+        "5 must not overtake 4"
+    );
+
+    let refill = state(&mut node, key).refill.unwrap();
+    let in_log = (3..9).map(|number| post(number, 1));
+    let found: Vec<_> = in_log.filter(|post| refill.includes(&post.id)).collect();
+    for _ in 0..2 {
+        ask(&mut node, SubscriptionRequest::Refill(key, found.clone())).unwrap();
+    }
+    assert_eq!(texts(&drain(&mut node, "audit")), ["2", "3", "4", "5", "7"]);
+    node.restart();
+    let SubscriptionState { totals, refill, .. } = state(&mut node, key);
+    assert_eq!((totals.acked, totals.missed), (6, 2));
+    assert_eq!((totals.queued, totals.bytes, refill), (0, 0, None));
+}
+
+#[test]
+fn a_subscription_falls_back_to_its_start_time_once_the_log_is_renumbered() {
+    let mut node = node();
+    let mut spec = SubscriptionSpec::new("alerts", GROUP, cursor(0));
+    spec.started_ms = Some(7);
+    let key = ask(&mut node, SubscriptionRequest::Add(spec)).unwrap()[0].key;
+    node.ask(posts(key, 0..1, 1)).unwrap();
+    node.restart();
+    assert_eq!(state(&mut node, key).spec.since_ms, None);
+    let mut feed = Feed::default();
+    (feed.from, feed.to, feed.is_renumbered) = (cursor(1), cursor(0), true);
+    ask(&mut node, SubscriptionRequest::Feed(key, feed)).unwrap();
+    node.restart();
+    assert_eq!(state(&mut node, key).spec.since_ms, Some(7));
+}
+
+#[test]
+fn a_deleted_subscription_returns_its_space() {
+    let mut node = node();
+    let key = subscribe(&mut node, "audit");
+    node.ask(posts(key, 0..100, 12_000)).unwrap();
+    ask(&mut node, SubscriptionRequest::Remove("audit".to_owned())).unwrap();
+    node.pass(2_000);
+    assert_eq!(node.store.0.lock().unwrap().compactions, 1);
 }
 
 #[test]
