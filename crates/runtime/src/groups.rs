@@ -9,6 +9,7 @@
 
 mod follow;
 mod invitation;
+mod joining;
 mod posting;
 mod subscriptions;
 
@@ -31,9 +32,11 @@ pub use overlane_peer::groups::{
 };
 
 pub use follow::Follow;
+pub use joining::JoinOptions;
+pub(crate) use joining::TicketDials;
 pub use overlane_delivery::{SUBSCRIPTION_MAX_BYTES, SUBSCRIPTION_WINDOW, SUBSCRIPTIONS_MAX};
 pub use overlane_peer::groups::{
-    Backlog, BadGroupCursor, CursorPage, Gap, GroupCursor, GroupStatus,
+    Backlog, BadGroupCursor, CursorPage, FetchFrom, Gap, GroupCursor, GroupRetention, GroupStatus,
 };
 pub use posting::{PostOptions, PostedBatch};
 pub(crate) use subscriptions::feed_subscriptions;
@@ -42,9 +45,10 @@ pub use subscriptions::{
 };
 
 use crate::node::Node;
+use crate::runtime::{GroupCommand, GroupQuery, GroupWatch};
 
-/// How long joining a group waits for a link that is already being opened.
-const LINK_WITHIN: Duration = Duration::from_secs(2);
+/// How long a reader that starts now waits for the posts that this node lacks.
+const SYNC_WITHIN: Duration = Duration::from_secs(5);
 
 /// A handle to one of a node's groups. Dropping it does not leave the group.
 ///
@@ -74,41 +78,20 @@ impl Node {
         Ok(self.group(view.group))
     }
 
-    /// Joins a group as a member, a host or both, as its roster specifies. The node first dials the
-    /// ticket's URL, if it has one.
-    ///
-    /// Returns once the roster has arrived or every host has been tried. In the second case, the
-    /// node keeps retrying in the background.
-    ///
-    /// # Cancel safety
-    /// A join that is past its dial goes on in the background. A repeat then fails with
-    /// [`GroupsError::KnownAlready`], and [`group`](Self::group) gives the handle.
-    ///
-    /// # Errors
-    /// [`GroupsError`]
-    pub async fn join_group(
-        &self,
-        ticket: &GroupTicket,
-        name: Option<&str>,
-    ) -> Result<Group, GroupsError> {
-        if let Some(url) = &ticket.url {
-            // The host may still be reachable through the ring, or through a link that is being
-            // opened.
-            if let Err(error) = self.connect(url).await {
-                tracing::debug!(%error, "no link to where the ticket says");
-                let host = ticket.hosts.first().copied().unwrap_or(ticket.owner);
-                let _ = timeout(LINK_WITHIN, self.reachable(host)).await;
-            }
-        }
-        let (ticket, name) = (ticket.clone(), name.map(str::to_owned));
-        let view = self.group_view(Ask::Join { ticket, name }).await?;
-        Ok(self.group(view.group))
-    }
-
     /// Returns a handle to the group with this id, without checking that it exists.
     pub fn group(&self, id: GroupId) -> Group {
         let node = self.clone();
         Group { node, id }
+    }
+
+    /// Finds a group by its local name or its id.
+    ///
+    /// # Errors
+    /// The group store is unavailable.
+    pub async fn find_group(&self, name: &str) -> Result<Option<Group>, GroupsError> {
+        let find = |reply| GroupQuery::Find(name.to_owned(), reply);
+        let found = self.parts().groups.query(find).await?;
+        Ok(found.map(|id| self.group(id)).filter(Group::is_granted))
     }
 
     /// Lists this node's groups.
@@ -147,7 +130,7 @@ impl Node {
     /// [`GroupsError::StoreFailed`], [`GroupsError::Closed`].
     pub async fn group_statuses(&self) -> Result<Vec<GroupStatus>, GroupsError> {
         match self.parts().groups.is_open() {
-            true => self.parts().groups.statuses().await,
+            true => self.parts().groups.query(GroupQuery::Statuses).await,
             false => Ok(Vec::new()),
         }
     }
@@ -155,7 +138,7 @@ impl Node {
     /// Subscribes to group events. A receiver that lags by more than
     /// [`EVENTS_KEPT_MAX`](crate::EVENTS_KEPT_MAX) events is told how many it missed.
     pub fn group_events(&self) -> broadcast::Receiver<GroupEvent> {
-        self.parts().groups.events()
+        self.parts().groups.events.subscribe()
     }
 
     async fn group_view(&self, ask: Ask) -> Result<GroupView, GroupsError> {
@@ -177,11 +160,11 @@ impl Group {
     /// # Errors
     /// [`GroupsError`]
     pub async fn view(&self) -> Result<GroupView, GroupsError> {
-        let groups = self.node.groups().await?;
-        let mut groups = groups.into_iter();
-        let group = self.id;
-        let view = groups.find(|it| it.group == group);
-        view.ok_or(GroupsError::NotKnown { group })
+        if !self.is_granted() {
+            return Err(GroupsError::NotKnown { group: self.id });
+        }
+        let view = |reply| GroupQuery::View(self.id, reply);
+        self.node.parts().groups.query(view).await
     }
 
     /// Adds an account as a member, and optionally as a host, and returns its ticket. The member
@@ -260,6 +243,9 @@ impl Group {
     /// Like [`read`](Self::read), from a cursor, which stays valid if this node goes back in time. Store the page's
     /// cursor together with the effects of its posts. The page is empty only if no post comes within `wait`.
     ///
+    /// The default cursor starts with the oldest retained post. [`CursorPage::missed`] counts the posts that retention
+    /// evicted before the reader reached them.
+    ///
     /// # Errors
     /// [`GroupsError::NotKnown`] if the node has left the group, or the cursor is of another group.
     pub async fn read_after(
@@ -268,25 +254,45 @@ impl Group {
         most: usize,
         wait: Duration,
     ) -> Result<CursorPage, GroupsError> {
-        let started = Instant::now();
+        let (started, mut watch, mut missed) = (Instant::now(), self.watch(), 0);
         loop {
-            let mut events = self.node.group_events();
             let mut page = self
                 .node
                 .parts()
                 .groups
                 .read_after(self.id, cursor, most)
                 .await?;
+            page.missed += missed;
             let left = wait.saturating_sub(started.elapsed());
             if !page.posts.is_empty() || !page.has_more && left.is_zero() {
                 self.hide_refused(&mut page.posts);
                 return Ok(page);
             }
             if !page.has_more {
-                let _ = timeout(left, subscriptions::changed(&mut events, self.id)).await;
+                let _ = timeout(left, watch.changed()).await;
             }
-            cursor = page.cursor;
+            (cursor, missed) = (page.cursor, page.missed);
         }
+    }
+
+    /// A cursor after the posts that the host has now. If no host answers within 5 seconds, it is after those that this
+    /// node has.
+    ///
+    /// # Errors
+    /// [`GroupsError`]
+    pub async fn cursor_at_end(&self) -> Result<GroupCursor, GroupsError> {
+        self.catches_up(&self.view().await?).await;
+        self.cursor_at_local_end().await
+    }
+
+    /// A cursor before each author's last post. Unlike [`GroupCursor::latest`], it first waits up to 5 seconds for a
+    /// sync, so that no post which its author has replaced passes for the last.
+    ///
+    /// # Errors
+    /// [`GroupsError`]
+    pub async fn cursor_at_last(&self) -> Result<GroupCursor, GroupsError> {
+        self.catches_up(&self.view().await?).await;
+        self.pin(GroupCursor::latest()).await
     }
 
     /// Streams stored posts and then new ones, starting at number `from`, in the order of
@@ -310,7 +316,17 @@ impl Group {
     /// # Errors
     /// [`GroupsError`]
     pub async fn backlog(&self, from: u64) -> Result<Backlog, GroupsError> {
-        self.node.parts().groups.backlog(self.id, from).await
+        let backlog = |reply| GroupQuery::Backlog(self.id, from, reply);
+        self.node.parts().groups.query(backlog).await
+    }
+
+    /// Counts the retained and the missed posts after a cursor, without reading them.
+    ///
+    /// # Errors
+    /// Those of [`read_after`](Self::read_after).
+    pub async fn backlog_after(&self, cursor: GroupCursor) -> Result<Backlog, GroupsError> {
+        let backlog = |reply| GroupQuery::BacklogAfter(self.id, cursor, reply);
+        self.node.parts().groups.query(backlog).await
     }
 
     /// Returns the group's unsent, refused and held posts, its gaps, and whether this node was removed.
@@ -318,9 +334,57 @@ impl Group {
     /// # Errors
     /// [`GroupsError`]
     pub async fn status(&self) -> Result<GroupStatus, GroupsError> {
-        let (statuses, group) = (self.node.group_statuses().await?, self.id);
-        let status = statuses.into_iter().find(|status| status.group == group);
-        status.ok_or(GroupsError::NotKnown { group })
+        let groups = &self.node.parts().groups;
+        match groups.is_open() {
+            true => {
+                groups
+                    .query(|reply| GroupQuery::Status(self.id, reply))
+                    .await
+            }
+            false => Err(GroupsError::NotKnown { group: self.id }),
+        }
+    }
+
+    /// The limits by which this node evicts the group's posts: the group's [own](GroupStatus::retention), or else
+    /// the node's.
+    ///
+    /// # Errors
+    /// [`GroupsError`]
+    pub async fn limits(&self) -> Result<Retention, GroupsError> {
+        let (own, node) = (
+            self.status().await?.retention,
+            self.node.parts().groups.retention,
+        );
+        Ok(Retention {
+            entries: own.keep_posts.unwrap_or(node.entries),
+            bytes: own.keep_max_bytes.unwrap_or(node.bytes),
+            age_ms: own.keep_ms.unwrap_or(node.age_ms),
+            full: node.full,
+        })
+    }
+
+    /// Replaces the group's own limits on this node. Lower ones evict posts. Limits that would not hold one post are
+    /// raised.
+    ///
+    /// ```
+    /// # use overlane_runtime::{Node, groups::GroupRetention};
+    /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let node = Node::in_memory().await?;
+    /// let config = node.create_group("config", &[]).await?;
+    /// let mut retention = GroupRetention::default();
+    /// retention.keep_latest = true;
+    /// config.set_retention(retention).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`GroupsError`]
+    pub async fn set_retention(&self, mut retention: GroupRetention) -> Result<(), GroupsError> {
+        let post_bytes = 2 * POST_BODY_MAX_BYTES as u64;
+        retention.keep_posts = retention.keep_posts.map(|posts| posts.max(1));
+        retention.keep_max_bytes = retention.keep_max_bytes.map(|bytes| bytes.max(post_bytes));
+        let set = GroupCommand::SetRetention(self.id, retention);
+        self.node.parts().groups.command(set).await.map(drop)
     }
 
     /// Syncs with the host `with`, or with the current host, and returns the host and the result.
@@ -363,7 +427,39 @@ impl Group {
     /// # Errors
     /// [`GroupsError`]
     pub async fn refused(&self) -> Result<Vec<RefusedPost>, GroupsError> {
-        self.node.parts().groups.refused(self.id).await
+        let refused = |reply| GroupQuery::Refused(self.id, reply);
+        self.node.parts().groups.query(refused).await
+    }
+
+    /// Whether the handle of an application may use the group.
+    fn is_granted(&self) -> bool {
+        let grant = self.node.grant();
+        grant.is_none_or(|grant| grant.groups.contains(&self.id))
+    }
+
+    fn watch(&self) -> GroupWatch {
+        self.node.parts().groups.events.watch(self.id)
+    }
+
+    /// Whether this node has every earlier post, after a sync if need be. Otherwise those would look new on arrival.
+    async fn catches_up(&self, view: &GroupView) -> bool {
+        let mut courses = view.courses.iter();
+        if view.host && courses.all(|course| course.settled_ms.is_some()) {
+            return true;
+        }
+        let synced = timeout(SYNC_WITHIN, self.sync(None)).await;
+        matches!(synced, Ok(Ok((_, report))) if report.end == Some(End::Settled))
+    }
+
+    async fn cursor_at_local_end(&self) -> Result<GroupCursor, GroupsError> {
+        self.pin(GroupCursor::at(self.backlog(u64::MAX).await?.end))
+            .await
+    }
+
+    /// Fixes a new cursor's start, so that it counts the posts that are evicted before its first read.
+    async fn pin(&self, cursor: GroupCursor) -> Result<GroupCursor, GroupsError> {
+        let pin = |reply| GroupQuery::Pin(self.id, cursor, reply);
+        self.node.parts().groups.query(pin).await
     }
 
     async fn invited(

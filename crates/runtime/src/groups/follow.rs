@@ -7,9 +7,9 @@ use std::sync::{Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
 
 use futures_util::stream::{self, BoxStream, Stream, StreamExt};
-use tokio::sync::broadcast::{self, error::RecvError};
 
-use super::{Group, GroupEvent, GroupId, GroupsError, PAGE_MAX, PostView};
+use super::{Group, GroupId, GroupsError, PAGE_MAX, PostView};
+use crate::runtime::GroupWatch;
 
 /// A group's posts, from [`Group::follow`]. As a [`Stream`], it ends after its first error.
 pub struct Follow {
@@ -23,7 +23,7 @@ impl Follow {
     pub(super) fn new(group: Group, from: u64) -> Self {
         let id = group.id;
         let reader = Reader {
-            events: group.node.group_events(),
+            watch: group.watch(),
             group,
             from,
             page: VecDeque::new(),
@@ -78,7 +78,7 @@ impl fmt::Debug for Follow {
 
 struct Reader {
     group: Group,
-    events: broadcast::Receiver<GroupEvent>,
+    watch: GroupWatch,
     from: u64,
     page: VecDeque<PostView>,
     /// Whether there may be posts that were not read.
@@ -91,22 +91,10 @@ impl Reader {
             if let Some(post) = self.page.pop_front() {
                 return Ok(post);
             }
-            while !self.more {
-                self.more = match self.events.recv().await {
-                    Ok(
-                        GroupEvent::Kept { group, .. }
-                        | GroupEvent::Complete { group, .. }
-                        | GroupEvent::Keys { group }
-                        | GroupEvent::Roster { group, .. },
-                    ) => group == self.group.id,
-                    Ok(GroupEvent::PostRefused { .. }) => false,
-                    // Missed events lose nothing: the posts are read from the store.
-                    Err(RecvError::Lagged(_)) => true,
-                    Err(RecvError::Closed) => return Err(GroupsError::Closed),
-                };
+            if !self.more {
+                self.watch.changed().await;
+                self.more = true;
             }
-            // The read covers all events so far.
-            self.events = self.events.resubscribe();
             let page = self.group.read(self.from, PAGE_MAX).await?;
             let after_last = page.posts.last().map(|last| last.seq.saturating_add(1));
             self.from = page.next.or(after_last).unwrap_or(self.from);

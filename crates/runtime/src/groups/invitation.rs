@@ -6,6 +6,7 @@ use overlane_core::seal::SealingKey;
 use overlane_peer::groups::{Admissions, GROUP_TICKET_URL_MAX_BYTES, Reply};
 
 use super::{Group, GroupTicket, GroupsError};
+use crate::runtime::GroupCommand;
 
 /// The accounts that [`Group::invite_all`] adds.
 #[derive(Debug, Clone, Default)]
@@ -70,8 +71,8 @@ impl Group {
         }
         admissions.hosts.extend(invitation.hosts);
         admissions.earlier_posts = invitation.history;
-        let groups = &self.node.parts().groups;
-        self.ticket_in(groups.invite_all(self.id, admissions).await?)
+        let invite = GroupCommand::Invite(self.id, admissions);
+        self.ticket_in(self.node.parts().groups.command(invite).await?)
     }
 
     /// The ticket of a reply, with this node's address.

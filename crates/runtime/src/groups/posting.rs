@@ -6,9 +6,8 @@ use overlane_peer::groups::{Ask, Reply};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
-use super::subscriptions::changed;
 use super::{Group, GroupsError, Posted};
-use crate::runtime::PostKey;
+use crate::runtime::{GroupCommand, PostKey};
 
 /// A host can confirm posts without an event, so a full backlog is also looked at this often.
 const ROOM_RECHECK: Duration = Duration::from_millis(250);
@@ -68,15 +67,14 @@ impl Group {
         bodies: &[Vec<u8>],
         options: &PostOptions,
     ) -> Result<PostedBatch, GroupsError> {
-        let started = Instant::now();
+        let (started, mut watch) = (Instant::now(), self.watch());
         loop {
-            let mut events = self.node.group_events();
             let posted = self.try_post(bodies.to_vec(), options).await;
             let left = options.wait.saturating_sub(started.elapsed());
             if !matches!(posted, Err(GroupsError::PostsWaiting)) || left.is_zero() {
                 return posted;
             }
-            let _ = timeout(left.min(ROOM_RECHECK), changed(&mut events, self.id)).await;
+            let _ = timeout(left.min(ROOM_RECHECK), watch.changed()).await;
         }
     }
 
@@ -92,11 +90,12 @@ impl Group {
             key.app = self.node.grant().map(|grant| grant.app.clone());
             PostKey { key, duplicates }
         });
-        let ask = Ask::Post {
-            group: self.id,
-            bodies,
+        let group = self.id;
+        let post = match key {
+            Some(key) => GroupCommand::PostKeyed(group, bodies, key),
+            None => GroupCommand::Ask(Ask::Post { group, bodies }),
         };
-        match self.node.parts().groups.ask_with_key(ask, key).await? {
+        match self.node.parts().groups.command(post).await? {
             Reply::Posted(posts) => Ok(PostedBatch {
                 posts,
                 duplicates: counted.try_recv().unwrap_or_default(),

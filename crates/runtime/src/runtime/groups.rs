@@ -8,17 +8,20 @@ use overlane_core::group::GroupId;
 use overlane_core::identity::Signer;
 use overlane_host::{Report, feed_groups};
 use overlane_peer::groups::{
-    ASKS_WAITING_MAX, Admissions, Ask, AskId, Backlog, CursorPage, Effect, GONE_MS, GroupCursor,
-    GroupEvent, GroupStatus, Groups, GroupsError, Own, RefusedPost, Reply, Workers,
+    ASKS_WAITING_MAX, Admissions, Ask, AskId, Backlog, CursorPage, Effect, FetchFrom, GONE_MS,
+    GroupCursor, GroupRetention, GroupStatus, GroupTicket, GroupView, Groups, GroupsError, Own,
+    RefusedPost, Reply, Workers,
 };
 use overlane_peer::membership::{Gate, Removals};
 use overlane_peer::{Heard, Now};
 use overlane_relay::log::{LogStore, Retention};
-use tokio::sync::{Semaphore, broadcast, oneshot};
+use tokio::sync::{Semaphore, oneshot};
 
+use super::group_events::GroupEvents;
 use super::recovery::{Failure, refusing};
 use super::worker::{BoxMachine, Machine, Output, Worker};
 use crate::error::NodeError;
+use crate::groups::TicketDials;
 
 /// The most requests in flight to the worker. Further callers wait.
 const GROUP_ASKS_MAX: usize = 2 * ASKS_WAITING_MAX;
@@ -32,37 +35,39 @@ pub(crate) enum GroupInput {
     /// The overlay's membership changed.
     Membership,
     /// A request from an API caller.
-    Request(GroupRequest),
-    /// A request for the posts of a group from a number on.
-    Backlog(GroupId, u64, oneshot::Sender<Result<Backlog, GroupsError>>),
-    /// A request for the posts after a cursor.
-    ReadAfter {
-        group: GroupId,
-        cursor: GroupCursor,
-        most: usize,
-        reply: oneshot::Sender<Result<CursorPage, GroupsError>>,
-    },
-    /// A request for the status of every group.
-    Statuses(oneshot::Sender<Result<Vec<GroupStatus>, GroupsError>>),
-    /// A request to add several accounts to a group.
-    Invite(
-        GroupId,
-        Admissions,
-        oneshot::Sender<Result<Reply, GroupsError>>,
-    ),
-    /// A request for this node's refused posts to a group.
-    Refused(
-        GroupId,
-        oneshot::Sender<Result<Vec<RefusedPost>, GroupsError>>,
-    ),
+    Command(GroupCommand, Answer<Reply>),
+    /// A request that the groups answer at once.
+    Query(GroupQuery),
 }
 
-/// A request and the channel for its reply.
-pub(crate) struct GroupRequest {
-    ask: Ask,
-    /// The idempotency key of a post.
-    key: Option<PostKey>,
-    reply: oneshot::Sender<Result<Reply, GroupsError>>,
+type Answer<T> = oneshot::Sender<Result<T, GroupsError>>;
+
+/// A request that changes nothing.
+pub(crate) enum GroupQuery {
+    /// The group with this local name or id.
+    Find(String, Answer<Option<GroupId>>),
+    View(GroupId, Answer<GroupView>),
+    Status(GroupId, Answer<GroupStatus>),
+    Statuses(Answer<Vec<GroupStatus>>),
+    /// The count of the posts from a number on.
+    Backlog(GroupId, u64, Answer<Backlog>),
+    BacklogAfter(GroupId, GroupCursor, Answer<Backlog>),
+    /// The cursor with its start fixed.
+    Pin(GroupId, GroupCursor, Answer<GroupCursor>),
+    /// At most this many posts after a cursor.
+    ReadAfter(GroupId, GroupCursor, usize, Answer<CursorPage>),
+    /// This node's refused posts.
+    Refused(GroupId, Answer<Vec<RefusedPost>>),
+}
+
+/// A request that is answered once it is durable.
+pub(crate) enum GroupCommand {
+    Ask(Ask),
+    PostKeyed(GroupId, Vec<Vec<u8>>, PostKey),
+    Invite(GroupId, Admissions),
+    /// A ticket, a local name, and the part of the log to fetch.
+    Join(GroupTicket, Option<String>, FetchFrom),
+    SetRetention(GroupId, GroupRetention),
 }
 
 /// The idempotency key of a request to post.
@@ -98,7 +103,7 @@ impl Default for GroupSettings {
 pub(crate) type OpenGroups = Box<
     dyn FnOnce(
             Own,
-            broadcast::Sender<GroupEvent>,
+            GroupEvents,
             GroupSettings,
             Gate,
             Arc<dyn Workers>,
@@ -142,52 +147,41 @@ pub(crate) fn opens_copy<S: LogStore + Send + 'static>(store: S, copy: Option<u6
 pub(crate) struct GroupClient {
     worker: Option<Worker<GroupInput>>,
     asks: Semaphore,
-    events: broadcast::Sender<GroupEvent>,
+    pub(crate) events: GroupEvents,
+    /// The limits of a group that has none of its own.
+    pub(crate) retention: Retention,
+    pub(crate) dials: TicketDials,
 }
 
 impl GroupClient {
-    pub(crate) fn new(
+    pub(super) fn new(
         worker: Option<Worker<GroupInput>>,
-        events: broadcast::Sender<GroupEvent>,
+        events: GroupEvents,
+        retention: Retention,
     ) -> Self {
-        let asks = Semaphore::new(GROUP_ASKS_MAX);
         Self {
             worker,
-            asks,
+            asks: Semaphore::new(GROUP_ASKS_MAX),
             events,
+            retention,
+            dials: TicketDials::default(),
         }
     }
 
     pub(crate) async fn ask(&self, ask: Ask) -> Result<Reply, GroupsError> {
-        self.ask_with_key(ask, None).await
+        self.command(GroupCommand::Ask(ask)).await
     }
 
-    pub(crate) async fn ask_with_key(
+    pub(crate) async fn command(&self, command: GroupCommand) -> Result<Reply, GroupsError> {
+        self.request(|reply| GroupInput::Command(command, reply))
+            .await
+    }
+
+    pub(crate) async fn query<T>(
         &self,
-        ask: Ask,
-        key: Option<PostKey>,
-    ) -> Result<Reply, GroupsError> {
-        self.request(|reply| GroupInput::Request(GroupRequest { ask, key, reply }))
-            .await
-    }
-
-    pub(crate) async fn invite_all(
-        &self,
-        group: GroupId,
-        admissions: Admissions,
-    ) -> Result<Reply, GroupsError> {
-        self.request(|reply| GroupInput::Invite(group, admissions, reply))
-            .await
-    }
-
-    pub(crate) async fn refused(&self, group: GroupId) -> Result<Vec<RefusedPost>, GroupsError> {
-        self.request(|reply| GroupInput::Refused(group, reply))
-            .await
-    }
-
-    pub(crate) async fn backlog(&self, group: GroupId, from: u64) -> Result<Backlog, GroupsError> {
-        self.request(|reply| GroupInput::Backlog(group, from, reply))
-            .await
+        query: impl FnOnce(Answer<T>) -> GroupQuery,
+    ) -> Result<T, GroupsError> {
+        self.request(|reply| GroupInput::Query(query(reply))).await
     }
 
     pub(crate) async fn read_after(
@@ -196,22 +190,13 @@ impl GroupClient {
         cursor: GroupCursor,
         most: usize,
     ) -> Result<CursorPage, GroupsError> {
-        self.request(|reply| GroupInput::ReadAfter {
-            group,
-            cursor,
-            most,
-            reply,
-        })
-        .await
-    }
-
-    pub(crate) async fn statuses(&self) -> Result<Vec<GroupStatus>, GroupsError> {
-        self.request(GroupInput::Statuses).await
+        self.query(|reply| GroupQuery::ReadAfter(group, cursor, most, reply))
+            .await
     }
 
     async fn request<T>(
         &self,
-        input: impl FnOnce(oneshot::Sender<Result<T, GroupsError>>) -> GroupInput,
+        input: impl FnOnce(Answer<T>) -> GroupInput,
     ) -> Result<T, GroupsError> {
         let worker = self.worker.as_ref().ok_or(GroupsError::NoStore)?;
         let _permit = self.asks.acquire().await.map_err(|_| GroupsError::Closed)?;
@@ -220,10 +205,6 @@ impl GroupClient {
             return Err(GroupsError::Closed);
         }
         answer.await.unwrap_or(Err(GroupsError::Closed))
-    }
-
-    pub(crate) fn events(&self) -> broadcast::Receiver<GroupEvent> {
-        self.events.subscribe()
     }
 
     /// Whether there is a store.
@@ -235,32 +216,45 @@ impl GroupClient {
 /// Refuses requests and drops messages while the store is closed.
 pub(super) fn stand_in(failure: &Failure) -> BoxMachine<GroupInput> {
     let cause = failure.cause();
-    refusing(move |input| match input {
-        GroupInput::Heard(Heard::Message { .. }) => {
-            Some(Output::Report(Report::Groups(Effect::Taken)))
+    refusing(move |input| {
+        match input {
+            GroupInput::Heard(Heard::Message { .. }) => {
+                return Some(Output::Report(Report::Groups(Effect::Taken)));
+            }
+            GroupInput::Command(_, reply) => refuse(reply, &cause),
+            GroupInput::Query(query) => query.refuse(&cause),
+            GroupInput::Heard(_) | GroupInput::Signer(_) | GroupInput::Membership => {}
         }
-        GroupInput::Request(GroupRequest { reply, .. }) => refuse(reply, &cause),
-        GroupInput::Backlog(_, _, reply) => refuse(reply, &cause),
-        GroupInput::ReadAfter { reply, .. } => refuse(reply, &cause),
-        GroupInput::Statuses(reply) => refuse(reply, &cause),
-        GroupInput::Refused(_, reply) => refuse(reply, &cause),
-        GroupInput::Invite(_, _, reply) => refuse(reply, &cause),
-        _ => None,
+        None
     })
 }
 
-fn refuse<T>(reply: oneshot::Sender<Result<T, GroupsError>>, cause: &str) -> Option<Output> {
+impl GroupQuery {
+    fn refuse(self, cause: &str) {
+        match self {
+            Self::Find(_, reply) => refuse(reply, cause),
+            Self::View(_, reply) => refuse(reply, cause),
+            Self::Status(_, reply) => refuse(reply, cause),
+            Self::Statuses(reply) => refuse(reply, cause),
+            Self::Backlog(.., reply) | Self::BacklogAfter(.., reply) => refuse(reply, cause),
+            Self::Pin(.., reply) => refuse(reply, cause),
+            Self::ReadAfter(.., reply) => refuse(reply, cause),
+            Self::Refused(_, reply) => refuse(reply, cause),
+        }
+    }
+}
+
+fn refuse<T>(reply: Answer<T>, cause: &str) {
     let cause = cause.to_owned();
     let _ = reply.send(Err(GroupsError::StoreFailed { cause }));
-    None
 }
 
 struct GroupMachine<S: LogStore> {
     groups: Groups<S>,
     removals: Removals,
-    asked: BTreeMap<AskId, oneshot::Sender<Result<Reply, GroupsError>>>,
+    asked: BTreeMap<AskId, Answer<Reply>>,
     next_ask: u64,
-    events: broadcast::Sender<GroupEvent>,
+    events: GroupEvents,
 }
 
 impl<S: LogStore> GroupMachine<S> {
@@ -268,6 +262,52 @@ impl<S: LogStore> GroupMachine<S> {
     fn exclude_removed(&mut self, now: Now) {
         if let Some(removed) = self.removals.poll() {
             self.groups.exclude(removed, now);
+        }
+    }
+
+    fn command(&mut self, command: GroupCommand, reply: Answer<Reply>, now: Now) {
+        let (id, groups) = (AskId(self.next_ask), &mut self.groups);
+        self.next_ask += 1;
+        self.asked.insert(id, reply);
+        match command {
+            GroupCommand::Ask(ask) => groups.ask(id, ask, now),
+            GroupCommand::PostKeyed(group, bodies, PostKey { key, duplicates }) => {
+                let _ = duplicates.send(groups.post_keyed(id, group, &bodies, &key, now));
+            }
+            GroupCommand::Invite(group, admissions) => {
+                groups.invite_all(id, group, &admissions, now);
+            }
+            GroupCommand::Join(ticket, name, from) => groups.join_from(id, ticket, name, from, now),
+            GroupCommand::SetRetention(group, retention) => {
+                groups.set_group_retention(id, group, retention, now);
+            }
+        }
+    }
+
+    fn query(&mut self, query: GroupQuery, now: Now) {
+        let groups = &mut self.groups;
+        match query {
+            GroupQuery::Find(text, reply) => {
+                let id = hex::FromHex::from_hex(&text).ok().map(GroupId);
+                let known = id.filter(|id| groups.view_of(*id).is_ok());
+                let _ = reply.send(Ok(known.or_else(|| groups.find(&text))));
+            }
+            GroupQuery::View(group, reply) => drop(reply.send(groups.view_of(group))),
+            GroupQuery::Status(group, reply) => drop(reply.send(groups.status_of(group, now))),
+            GroupQuery::Statuses(reply) => drop(reply.send(groups.statuses(now))),
+            GroupQuery::Backlog(group, from, reply) => {
+                let _ = reply.send(groups.backlog(group, from, now));
+            }
+            GroupQuery::BacklogAfter(group, cursor, reply) => {
+                let _ = reply.send(groups.backlog_after(group, &cursor, now));
+            }
+            GroupQuery::Pin(group, cursor, reply) => {
+                let _ = reply.send(groups.pin_cursor(group, cursor, now));
+            }
+            GroupQuery::ReadAfter(group, cursor, most, reply) => {
+                let _ = reply.send(groups.read_after(group, cursor, most, now));
+            }
+            GroupQuery::Refused(group, reply) => drop(reply.send(groups.refused_posts(group))),
         }
     }
 }
@@ -281,37 +321,11 @@ impl<S: LogStore> Machine for GroupMachine<S> {
             GroupInput::Membership => {}
             GroupInput::Heard(heard) => feed_groups(&mut self.groups, heard, now),
             GroupInput::Signer(signer) => self.groups.sign_with(signer),
-            GroupInput::Request(GroupRequest { ask, key, reply }) => {
-                let id = AskId(self.next_ask);
-                self.next_ask += 1;
-                self.asked.insert(id, reply);
-                match (ask, key) {
-                    (Ask::Post { group, bodies }, Some(PostKey { key, duplicates })) => {
-                        let _ =
-                            duplicates.send(self.groups.post_keyed(id, group, &bodies, &key, now));
-                    }
-                    (ask, _) => self.groups.ask(id, ask, now),
-                }
-            }
-            GroupInput::Backlog(group, from, reply) => {
-                let _ = reply.send(self.groups.backlog(group, from, now));
-            }
-            GroupInput::ReadAfter {
-                group,
-                cursor,
-                most,
-                reply,
-            } => drop(reply.send(self.groups.read_after(group, cursor, most, now))),
-            GroupInput::Statuses(reply) => drop(reply.send(self.groups.statuses(now))),
-            GroupInput::Invite(group, admissions, reply) => {
-                let id = AskId(self.next_ask);
-                self.next_ask += 1;
-                self.asked.insert(id, reply);
-                self.groups.invite_all(id, group, &admissions, now);
-            }
-            GroupInput::Refused(group, reply) => {
-                let _ = reply.send(self.groups.refused_posts(group));
-            }
+            GroupInput::Command(command, reply) => self.command(command, reply, now),
+            GroupInput::Query(query) => match self.groups.failure() {
+                Some(cause) => query.refuse(cause),
+                None => self.query(query, now),
+            },
         }
     }
 
@@ -340,7 +354,7 @@ impl<S: LogStore> Machine for GroupMachine<S> {
                         let _ = reply.send(answer);
                     }
                 }
-                Effect::Event(event) => drop(self.events.send(event)),
+                Effect::Event(event) => self.events.emit(event),
                 effect => {
                     if let Effect::Failed { cause } = &effect {
                         tracing::error!(cause, "the group store failed");

@@ -11,6 +11,7 @@ mod driver;
 #[cfg(test)]
 mod fixture;
 mod flusher;
+mod group_events;
 mod groups;
 mod identity;
 mod mailroom;
@@ -57,7 +58,11 @@ use crate::watch::WatchPublisher;
 pub(crate) use clock::Clock;
 pub use driver::Progress;
 pub(crate) use driver::{ArrivedReply, Command, Posted, SendWaiter};
-pub(crate) use groups::{GroupClient, GroupSettings, OpenGroups, PostKey, opens, opens_copy};
+use group_events::GroupEvents;
+pub(crate) use group_events::GroupWatch;
+pub(crate) use groups::{
+    GroupClient, GroupCommand, GroupQuery, GroupSettings, OpenGroups, PostKey, opens, opens_copy,
+};
 pub(crate) use identity::Identity;
 pub(crate) use mailroom::InboxStore;
 pub(crate) use neighbours::Keep;
@@ -119,7 +124,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     })?;
     let (store_workers, stored) = StoreWorkers::new(clock);
     let mut stores = Stores::new(store_workers);
-    let (group_events, _) = broadcast::channel(EVENTS_KEPT_MAX);
+    let (group_events, group_retention) = (GroupEvents::new(), builder.group_settings.retention);
     let opened = stores.open(
         &mut builder,
         &identity,
@@ -323,7 +328,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         queues,
         events,
         refs,
-        groups: Arc::new(GroupClient::new(groups, group_events)),
+        groups: Arc::new(GroupClient::new(groups, group_events, group_retention)),
         contacts,
         up,
         watches,

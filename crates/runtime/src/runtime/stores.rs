@@ -7,13 +7,13 @@ use overlane_home::StoreName;
 use overlane_host::parts::{OpenStores, StoredQueues};
 use overlane_host::{Report, StoreInput};
 use overlane_peer::Now;
-use overlane_peer::groups::{GroupEvent, Own, Workers};
+use overlane_peer::groups::{Own, Workers};
 use overlane_peer::inbox::Work;
 use overlane_peer::refs::{Commit, References, limits};
-use tokio::sync::broadcast;
 use zeroize::Zeroizing;
 
 use super::clock::Clock;
+use super::group_events::GroupEvents;
 use super::groups::{self, GroupInput, OpenGroups};
 use super::identity::Identity;
 use super::mailroom::{self, InboxStore, MailSettings};
@@ -77,7 +77,7 @@ impl Stores {
         builder: &mut NodeBuilder,
         identity: &Arc<Identity>,
         clock: Clock,
-        group_events: broadcast::Sender<GroupEvent>,
+        group_events: GroupEvents,
         helpers: Arc<dyn Workers>,
     ) -> Result<(OpenStores, Option<StoredQueues>, Vec<Outage>), NodeError> {
         let home = std::mem::take(&mut builder.home_stores);

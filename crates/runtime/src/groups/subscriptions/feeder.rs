@@ -8,15 +8,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use overlane_core::group::GroupId;
-use overlane_delivery::{DeliveryError, Feed, FeedPost, SubscriptionRequest, SubscriptionState};
-use tokio::sync::broadcast::{self, error::RecvError};
+use overlane_delivery::{
+    DeliveryError, Feed, FeedPost, Refill, SubscriptionRequest, SubscriptionState,
+};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::Node;
 use crate::contacts::Contacts;
 use crate::delivery::QueueClient;
-use crate::groups::{GroupCursor, GroupEvent, GroupsError, PAGE_MAX, PostView};
+use crate::groups::{GroupCursor, GroupsError, PAGE_MAX, PostView};
 use crate::runtime::GroupClient;
 
 /// How often a failed store is tried again.
@@ -72,16 +73,23 @@ impl Feeder {
 
     /// Returns when the subscription is gone or the node has stopped.
     async fn run(self, key: u64, group: GroupId) -> Option<()> {
+        // It exists before each read, so that no post can arrive unnoticed after one.
+        let mut watch = self.groups.events.watch(group);
         loop {
             let state = self.ask(SubscriptionRequest::AwaitRoom(key)).await?.pop()?;
             let cursor = GroupCursor::from_bytes(&state.spec.cursor).ok()?;
-            // Subscribed before the read, so that no post can arrive unnoticed between the two.
-            let mut events = self.groups.events();
-            match self.read(group, cursor, state.spec.since_ms).await {
-                Ok(feed) if feed.to != feed.from => {
-                    self.ask(SubscriptionRequest::Feed(key, feed)).await?;
-                }
-                Ok(_) | Err(GroupsError::NotKnown { .. }) => changed(&mut events, group).await?,
+            let request = match &state.refill {
+                Some(refill) => self
+                    .find(group, refill)
+                    .await
+                    .map(|posts| Some(SubscriptionRequest::Refill(key, posts))),
+                None => self.read(&state, cursor).await.map(|feed| {
+                    (feed.to != feed.from).then_some(SubscriptionRequest::Feed(key, feed))
+                }),
+            };
+            match request {
+                Ok(Some(request)) => drop(self.ask(request).await?),
+                Ok(None) | Err(GroupsError::NotKnown { .. }) => watch.changed().await,
                 Err(GroupsError::Closed) => return None,
                 Err(_) => sleep(FAILED_RETRY).await,
             }
@@ -91,51 +99,62 @@ impl Feeder {
     /// The next page of posts after `from`.
     async fn read(
         &self,
-        group: GroupId,
+        state: &SubscriptionState,
         from: GroupCursor,
-        since_ms: Option<u64>,
     ) -> Result<Feed, GroupsError> {
-        let mut feed = Feed::default();
-        feed.from = from.to_bytes().into();
+        let (spec, mut feed) = (&state.spec, Feed::default());
+        let group = GroupId(spec.group);
         let page = self.groups.read_after(group, from, PAGE_MAX).await?;
+        (feed.from, feed.to) = (spec.cursor.clone(), page.cursor.to_bytes().into());
+        feed.is_renumbered = page.is_renumbered;
+        let since_ms = (spec.since_ms).or(spec.started_ms.filter(|_| feed.is_renumbered));
         let is_wanted =
             |post: &PostView| since_ms.is_none_or(|since_ms| post.written_ms >= since_ms);
-        if page.posts.first().is_some_and(is_wanted) {
+        if page.posts.first().map_or(has_begun(state), is_wanted) {
             feed.missed = page.missed;
         }
-        let contacts = self.contacts.list();
         for post in page.posts.into_iter().filter(is_wanted) {
-            match post.body.filter(|_| contacts.shows_posts(post.author)) {
+            match self.readable(post) {
+                Some(post) => feed.posts.push(post),
                 None => feed.skipped += 1,
-                Some(body) => feed.posts.push(FeedPost {
-                    id: post.id.0,
-                    author: post.author,
-                    written_ms: post.written_ms,
-                    body: body.into(),
-                }),
             }
         }
-        feed.to = page.cursor.to_bytes().into();
         Ok(feed)
+    }
+
+    /// Searches the whole log for the posts of a refill.
+    async fn find(&self, group: GroupId, refill: &Refill) -> Result<Vec<FeedPost>, GroupsError> {
+        let (mut cursor, mut found) = (GroupCursor::default(), Vec::new());
+        loop {
+            let page = match self.groups.read_after(group, cursor, PAGE_MAX).await {
+                Err(GroupsError::NotKnown { .. }) => return Ok(found),
+                page => page?,
+            };
+            let posts = page.posts.into_iter();
+            let wanted = posts.filter(|post| refill.includes(&post.id.0));
+            found.extend(wanted.filter_map(|post| self.readable(post)));
+            if !page.has_more {
+                return Ok(found);
+            }
+            cursor = page.cursor;
+        }
+    }
+
+    /// `None` if this node lacks the post's key or refuses its author.
+    fn readable(&self, post: PostView) -> Option<FeedPost> {
+        let body = post.body?;
+        let is_shown = self.contacts.list().shows_posts(post.author);
+        is_shown.then(|| FeedPost {
+            id: post.id.0,
+            author: post.author,
+            written_ms: post.written_ms,
+            body: body.into(),
+        })
     }
 }
 
-/// Waits for an event of a group. `None` once the node has stopped.
-pub(in crate::groups) async fn changed(
-    events: &mut broadcast::Receiver<GroupEvent>,
-    id: GroupId,
-) -> Option<()> {
-    loop {
-        match events.recv().await {
-            Ok(
-                GroupEvent::Kept { group, .. }
-                | GroupEvent::Complete { group, .. }
-                | GroupEvent::Keys { group }
-                | GroupEvent::Roster { group, .. }
-                | GroupEvent::PostRefused { group, .. },
-            ) if group != id => {}
-            Ok(_) | Err(RecvError::Lagged(_)) => return Some(()),
-            Err(RecvError::Closed) => return None,
-        }
-    }
+/// Whether a subscription has reached its start time. Until then, it may not have wanted an evicted post.
+pub(super) fn has_begun(state: &SubscriptionState) -> bool {
+    let totals = &state.totals;
+    state.spec.since_ms.is_none() || totals.queued + totals.acked + totals.skipped > 0
 }

@@ -2,21 +2,15 @@
 
 mod feeder;
 
-use std::time::Duration;
-
+use futures_util::future::join_all;
 use overlane_core::group::{GroupError, GroupId};
 use overlane_core::{Coded, Fault};
 use overlane_delivery::{DeliveryError, SubscriptionRequest, SubscriptionSpec, SubscriptionState};
-use tokio::time::timeout;
 
-use super::{End, Group, GroupCursor, GroupsError};
+use super::{FetchFrom, Group, GroupCursor, GroupsError};
 use crate::Node;
 use crate::delivery::Receiver;
-pub(super) use feeder::changed;
 pub(crate) use feeder::feed_subscriptions;
-
-/// How long [`Start::Now`] waits for the posts that this node lacks.
-const SYNC_WITHIN: Duration = Duration::from_secs(5);
 
 /// The first post of a new subscription.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -29,6 +23,8 @@ pub enum Start {
     Now,
     /// Every post that was written at or after this time, in Unix milliseconds by its author's clock.
     Since(u64),
+    /// Each author's last post, and every later post.
+    Last,
 }
 
 /// Why a subscription could not be created or read.
@@ -79,7 +75,7 @@ pub struct SubscriptionStatus {
     pub acked: u64,
     /// Posts that were left out because this node lacks their key or refuses their author.
     pub skipped: u64,
-    /// Posts that retention evicted before they entered the queue.
+    /// Posts that retention evicted before they entered the queue, counted from their eviction on.
     pub missed: u64,
     /// Why it gets no posts, as an error code.
     pub problem: Option<&'static str>,
@@ -92,17 +88,17 @@ impl SubscriptionStatus {
     }
 
     async fn of(node: &Node, state: SubscriptionState) -> Self {
+        let has_begun = feeder::has_begun(&state);
         let SubscriptionState { spec, totals, .. } = state;
         let group = GroupId(spec.group);
         let unread = match GroupCursor::from_bytes(&spec.cursor).ok() {
-            Some(cursor) => node
-                .parts()
-                .groups
-                .backlog(group, cursor.number())
-                .await
-                .map_err(|error| error.code()),
+            Some(cursor) => {
+                (node.group(group).backlog_after(cursor).await).map_err(|error| error.code())
+            }
             None => Err(feeder::UNREADABLE_CURSOR),
         };
+        let evicted = unread.iter().filter(|_| has_begun);
+        let evicted: u64 = evicted.map(|backlog| backlog.missed).sum();
         Self {
             name: spec.name,
             group,
@@ -112,7 +108,7 @@ impl SubscriptionStatus {
             parked: totals.parked,
             acked: totals.acked,
             skipped: totals.skipped,
-            missed: totals.missed,
+            missed: totals.missed + evicted,
             problem: unread.err().or(state.problem),
         }
     }
@@ -148,7 +144,7 @@ impl Group {
     /// ```
     ///
     /// # Errors
-    /// This node is not a member, the name is invalid or belongs to another group, or a store is unavailable.
+    /// This node is not a member or only publishes, the name is invalid or belongs to another group, or a store is unavailable.
     pub async fn subscribe(
         &self,
         name: &str,
@@ -170,38 +166,41 @@ impl Group {
         })
     }
 
-    async fn position(&self, spec: &mut SubscriptionSpec, start: Start) -> Result<(), GroupsError> {
+    async fn position(
+        &self,
+        spec: &mut SubscriptionSpec,
+        start: Start,
+    ) -> Result<(), SubscriptionError> {
         let view = self.view().await?;
         if view.revision > 0 && !view.member {
             let (group, author) = (self.id, self.node.did());
-            return Err(GroupError::NotAMember { group, author }.into());
+            return Err(GroupsError::from(GroupError::NotAMember { group, author }).into());
         }
-        match start {
-            Start::Beginning => {}
-            Start::Since(since_ms) => spec.since_ms = Some(since_ms),
-            Start::Now => {
-                let now_ms = self.node.parts().clock.now().wall_ms;
-                // Otherwise earlier posts that arrive later would look new.
-                let is_current = view.host
-                    && view
-                        .courses
-                        .iter()
-                        .all(|course| course.settled_ms.is_some());
-                if is_current || self.catches_up().await {
-                    spec.cursor = GroupCursor::at(self.backlog(0).await?.end)
-                        .to_bytes()
-                        .into();
-                } else {
-                    spec.since_ms = Some(now_ms);
-                }
+        if !view.host && self.status().await?.fetch == FetchFrom::Nothing {
+            let cause = format!(
+                "this node joined {:?} only to publish, so it gets no posts: leave the group and join it again",
+                view.name
+            );
+            return Err(DeliveryError::BadSubscription { cause }.into());
+        }
+        let now_ms = self.node.parts().clock.now().wall_ms;
+        let cursor = match start {
+            Start::Now if self.catches_up(&view).await => {
+                spec.started_ms = Some(now_ms);
+                self.cursor_at_local_end().await?
             }
-        }
+            Start::Last => self.cursor_at_last().await?,
+            Start::Now | Start::Since(_) | Start::Beginning => {
+                spec.since_ms = match start {
+                    Start::Now => Some(now_ms),
+                    Start::Since(since_ms) => Some(since_ms),
+                    _ => None,
+                };
+                self.pin(GroupCursor::default()).await?
+            }
+        };
+        spec.cursor = cursor.to_bytes().into();
         Ok(())
-    }
-
-    async fn catches_up(&self) -> bool {
-        let synced = timeout(SYNC_WITHIN, self.sync(None)).await;
-        matches!(synced, Ok(Ok((_, report))) if report.end == Some(End::Settled))
     }
 }
 
@@ -231,16 +230,10 @@ impl Subscriptions {
     /// # Errors
     /// The queue store is unavailable.
     pub async fn list(&self) -> Result<Vec<SubscriptionStatus>, DeliveryError> {
-        let mut statuses = Vec::new();
-        for state in self
-            .0
-            .queues()
-            .subscriptions(SubscriptionRequest::List)
-            .await?
-        {
-            statuses.push(SubscriptionStatus::of(&self.0, state).await);
-        }
-        Ok(statuses)
+        let queues = self.0.queues();
+        let states = queues.subscriptions(SubscriptionRequest::List).await?;
+        let status = |state| SubscriptionStatus::of(&self.0, state);
+        Ok(join_all(states.into_iter().map(status)).await)
     }
 }
 

@@ -1,0 +1,129 @@
+//! Joins a group, with its whole log or a part of it.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use overlane_link::LinkStatus;
+use overlane_peer::groups::Reply;
+use tokio::time::{Duration, timeout};
+
+use super::{FetchFrom, Group, GroupTicket, GroupsError};
+use crate::node::Node;
+use crate::runtime::GroupCommand;
+
+/// How long joining a group waits for a link that is already being opened.
+const LINK_WITHIN: Duration = Duration::from_secs(2);
+
+/// The options of [`Node::join_group_with`].
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct JoinOptions {
+    /// A local name for the group, instead of the owner's.
+    pub name: Option<String>,
+    /// The part of the log that this node fetches. A host fetches all of it.
+    pub fetch: FetchFrom,
+}
+
+impl JoinOptions {
+    /// Sets the group's local name.
+    #[must_use]
+    pub fn name(mut self, name: impl Into<String>) -> Self {
+        self.name = Some(name.into());
+        self
+    }
+
+    /// Sets the part of the log to fetch.
+    #[must_use]
+    pub fn fetch(mut self, from: FetchFrom) -> Self {
+        self.fetch = from;
+        self
+    }
+}
+
+/// A lock for each URL that a join is dialling. A second dial would replace the link of the first.
+#[derive(Default)]
+pub(crate) struct TicketDials(Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>>);
+
+impl TicketDials {
+    fn lock_of(&self, url: &str) -> Arc<tokio::sync::Mutex<()>> {
+        let mut locks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        locks.retain(|_, lock| Arc::strong_count(lock) > 1);
+        Arc::clone(locks.entry(url.to_owned()).or_default())
+    }
+}
+
+impl Node {
+    /// Joins a group as a member, a host or both, as its roster specifies. Unless a host is linked,
+    /// the node first dials the ticket's URL.
+    ///
+    /// Returns once the roster has arrived or every host has been tried. In the second case, the
+    /// node keeps retrying in the background.
+    ///
+    /// # Cancel safety
+    /// A join that is past its dial goes on in the background. A repeat then fails with
+    /// [`GroupsError::KnownAlready`], and [`group`](Self::group) gives the handle.
+    ///
+    /// # Errors
+    /// [`GroupsError`]
+    pub async fn join_group(
+        &self,
+        ticket: &GroupTicket,
+        name: Option<&str>,
+    ) -> Result<Group, GroupsError> {
+        let options = JoinOptions {
+            name: name.map(str::to_owned),
+            ..JoinOptions::default()
+        };
+        self.join_group_with(ticket, options).await
+    }
+
+    /// Like [`join_group`](Self::join_group), but can fetch only a part of the log.
+    ///
+    /// ```no_run
+    /// # use overlane_runtime::{Node, groups::{FetchFrom, GroupTicket, JoinOptions}};
+    /// # async fn example(node: Node, ticket: GroupTicket) -> Result<(), Box<dyn std::error::Error>> {
+    /// let group = node.join_group_with(&ticket, JoinOptions::default().fetch(FetchFrom::Last(100))).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`GroupsError`]
+    pub async fn join_group_with(
+        &self,
+        ticket: &GroupTicket,
+        options: JoinOptions,
+    ) -> Result<Group, GroupsError> {
+        self.link_for(ticket).await;
+        let join = GroupCommand::Join(ticket.clone(), options.name, options.fetch);
+        match self.parts().groups.command(join).await? {
+            Reply::Group(view) => Ok(self.group(view.group)),
+            _ => Err(GroupsError::Closed),
+        }
+    }
+
+    async fn link_for(&self, ticket: &GroupTicket) {
+        let Some(url) = &ticket.url else {
+            return;
+        };
+        let lock = self.parts().groups.dials.lock_of(url);
+        let Ok(_dialling) = lock.try_lock() else {
+            // The dial in progress serves this join too.
+            return drop(lock.lock().await);
+        };
+        let serves = |link: &LinkStatus| {
+            link.peer == ticket.owner
+                || ticket.hosts.contains(&link.peer)
+                || link.dialed_url.as_ref() == Some(url)
+        };
+        let is_up = |link: &LinkStatus| self.parts().up.borrow().contains_key(&link.link);
+        if self.links().iter().any(|link| serves(link) && is_up(link)) {
+            return;
+        }
+        // The host may still be reachable through the ring, or through a link that is being opened.
+        if let Err(error) = self.connect(url).await {
+            tracing::debug!(%error, "no link to where the ticket says");
+            let host = ticket.hosts.first().copied().unwrap_or(ticket.owner);
+            let _ = timeout(LINK_WITHIN, self.reachable(host)).await;
+        }
+    }
+}
