@@ -179,7 +179,7 @@ pub(super) async fn add_app(
     let Json(Object(mut request)) = asked?;
     for group in &mut request.groups {
         *group = match super::groups::named(&daemon.node, group).await {
-            Ok((known, _)) => known.id().to_string(),
+            Ok(known) => known.id().to_string(),
             // The node may join this group later.
             Err(_) if <[u8; 32] as hex::FromHex>::from_hex(group.trim()).is_ok() => continue,
             Err(error) => return Err(error),

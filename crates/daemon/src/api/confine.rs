@@ -55,8 +55,8 @@ const MESSAGING: &[(&str, &str)] = &[
     ("POST", "/v1/reply"),
 ];
 
-/// Those for an application with groups. Each finds its group in [`Node::groups`], which lists
-/// only those of the application.
+/// Those for an application with groups. Each finds its group with [`Node::find_group`] or [`Node::groups`], which
+/// know only those of the application.
 const IN_GROUPS: &[(&str, &str)] = &[
     ("GET", "/v1/groups"),
     ("POST", "/v1/groups/post"),

@@ -1,6 +1,8 @@
 //! What stands between a group's posts and their readers, as `GET /v1/groups` reports it.
 
-use overlane_runtime::groups::{Gap, GroupStatus};
+use std::collections::BTreeMap;
+
+use overlane_runtime::groups::{FetchFrom, Gap, GroupStatus};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -33,6 +35,38 @@ pub struct FullGroupReport {
     /// The latest gaps that were skipped, oldest first.
     #[serde(default)]
     pub gaps: Vec<PostGapReport>,
+    /// Whether this node takes no posts, because its disk is nearly full.
+    #[serde(default)]
+    pub no_room: bool,
+    /// The part of the log that this node fetches, unless that is all of it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fetch: Option<GroupFetchReport>,
+}
+
+/// The part of a log that a member chose when it joined. Without a field that limits it, it begins at that time.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct GroupFetchReport {
+    /// It begins at this time, in Unix milliseconds.
+    pub since_ms: Option<u64>,
+    /// It begins this many posts before the join.
+    pub last: Option<u64>,
+    /// It is empty.
+    pub publish_only: bool,
+}
+
+impl GroupFetchReport {
+    fn of(fetch: FetchFrom) -> Option<Self> {
+        let mut report = Self::default();
+        match fetch {
+            FetchFrom::Now => {}
+            FetchFrom::Since(since_ms) => report.since_ms = Some(since_ms),
+            FetchFrom::Last(posts) => report.last = Some(posts),
+            FetchFrom::Nothing => report.publish_only = true,
+            _ => return None,
+        }
+        Some(report)
+    }
 }
 
 /// Posts that never arrived, so that their author's later posts were released without them.
@@ -52,9 +86,13 @@ pub struct PostGapReport {
 
 impl FullGroupsReport {
     pub(super) fn new(groups: Vec<GroupReport>, statuses: &[GroupStatus]) -> Self {
+        let by_name = statuses.iter().map(|status| (&status.name, status));
+        let by_name: BTreeMap<_, _> = by_name.collect();
         let with_status = |group: GroupReport| {
-            let status = statuses.iter().find(|status| status.name == group.name)?;
+            let status = by_name.get(&group.name)?;
             Some(FullGroupReport {
+                no_room: status.no_room,
+                fetch: GroupFetchReport::of(status.fetch).filter(|_| !group.host),
                 group,
                 removed: status.removed,
                 refused: status.refused,

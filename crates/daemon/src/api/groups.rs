@@ -1,8 +1,10 @@
 //! Groups on the local API.
 
 pub(super) mod invite;
+pub(super) mod join;
 pub(super) mod posts;
 pub(super) mod problems;
+pub(super) mod retention;
 pub(super) mod subscriptions;
 
 use std::collections::BTreeMap;
@@ -12,7 +14,7 @@ use axum::response::Response;
 use futures_util::stream::unfold;
 use overlane_runtime::Node;
 use overlane_runtime::groups::{
-    Follow, Group, GroupCounters, GroupNumbers, GroupTicket, GroupView, GroupsError, PostView,
+    Follow, Group, GroupCounters, GroupNumbers, GroupView, GroupsError, PostView,
 };
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -349,26 +351,9 @@ pub(super) async fn remove(
     asked: JsonRequest<RemoveGroupRequest>,
 ) -> Answer<GroupReport> {
     let Json(Object(asked)) = asked?;
-    let (group, _) = named(&daemon.node, &asked.group).await?;
+    let group = named(&daemon.node, &asked.group).await?;
     let view = group.remove(daemon.resolve(&asked.account)?).await?;
     Ok(Json(report(&view)))
-}
-
-/// Joins a group with a ticket.
-#[utoipa::path(post, path = "/v1/groups/join", request_body = JoinGroupRequest,
-    responses((status = 200, description = "success", body = GroupReport), Refused))]
-pub(super) async fn join(
-    State(daemon): Shared,
-    asked: JsonRequest<JoinGroupRequest>,
-) -> Answer<GroupReport> {
-    let Json(Object(JoinGroupRequest { ticket, name })) = asked?;
-    let ticket: GroupTicket = ticket.parse().map_err(ApiError::GroupTicket)?;
-    let (wanted, found) = (daemon.node.network(), ticket.network);
-    if wanted != found {
-        return Err(ApiError::GroupOfOtherNetwork { wanted, found });
-    }
-    let group = daemon.node.join_group(&ticket, name.as_deref()).await?;
-    Ok(Json(report(&group.view().await?)))
 }
 
 /// Streams posts until the client disconnects, the node leaves the group, or the node stops.
@@ -379,7 +364,7 @@ pub(super) async fn follow(
     asked: JsonRequest<ReadGroupRequest>,
 ) -> Result<Response, ApiError> {
     let Json(Object(ReadGroupRequest { group, from, .. })) = asked?;
-    let (group, _) = named(&daemon.node, &group).await?;
+    let group = named(&daemon.node, &group).await?;
     let follower = Follower {
         follow: Some(group.follow(from)),
         stopping: daemon.stopping.clone(),
@@ -399,7 +384,7 @@ pub(super) async fn sync(
     asked: JsonRequest<GroupRequest>,
 ) -> Answer<SyncedReport> {
     let Json(Object(GroupRequest { group, host })) = asked?;
-    let (group, _) = named(&daemon.node, &group).await?;
+    let group = named(&daemon.node, &group).await?;
     let host = host.as_deref().map(|it| daemon.resolve(it)).transpose()?;
     let (with, report) = group.sync(host).await?;
     let why = |refused: &[overlane_recon::Refused]| {
@@ -434,7 +419,7 @@ pub(super) async fn plan(
     asked: JsonRequest<GroupRequest>,
 ) -> Answer<PlanReport> {
     let Json(Object(GroupRequest { group, host })) = asked?;
-    let (group, _) = named(&daemon.node, &group).await?;
+    let group = named(&daemon.node, &group).await?;
     let host = host.as_deref().map(|it| daemon.resolve(it)).transpose()?;
     let plan = group.plan(host).await?;
     Ok(Json(PlanReport {
@@ -459,7 +444,7 @@ pub(super) async fn refused(
     asked: JsonRequest<GroupRequest>,
 ) -> Answer<RefusedPostsReport> {
     let Json(Object(GroupRequest { group, .. })) = asked?;
-    let (group, _) = named(&daemon.node, &group).await?;
+    let group = named(&daemon.node, &group).await?;
     let posts = group.refused().await?.into_iter();
     let posts = posts.map(|post| RefusedPostReport {
         id: post.id.to_string(),
@@ -478,7 +463,8 @@ pub(super) async fn leave(
     asked: JsonRequest<GroupRequest>,
 ) -> Answer<LeftReport> {
     let Json(Object(GroupRequest { group, .. })) = asked?;
-    let (group, view) = named(&daemon.node, &group).await?;
+    let group = named(&daemon.node, &group).await?;
+    let view = group.view().await?;
     group.leave().await?;
     Ok(Json(LeftReport {
         group: view.group.to_string(),
@@ -554,13 +540,9 @@ pub(super) fn numbers(
 }
 
 /// Finds a group by its local name or its network-wide id.
-pub(super) async fn named(node: &Node, text: &str) -> Result<(Group, GroupView), ApiError> {
-    let groups = node.groups().await?;
-    let found = groups
-        .into_iter()
-        .find(|it| it.name == text || it.group.to_string() == text);
-    let view = found.ok_or_else(|| super::confine::no_such_group(node, text))?;
-    Ok((node.group(view.group), view))
+pub(super) async fn named(node: &Node, text: &str) -> Result<Group, ApiError> {
+    let found = node.find_group(text).await?;
+    found.ok_or_else(|| super::confine::no_such_group(node, text))
 }
 
 struct Follower {

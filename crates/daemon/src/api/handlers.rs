@@ -153,14 +153,14 @@ pub(super) async fn streams(State(daemon): Shared) -> Answer<StreamsReport> {
 #[utoipa::path(get, path = "/v1/status",
     responses((status = 200, description = "success", body = FullStatusReport), Refused))]
 pub(super) async fn status(State(daemon): Shared) -> Answer<FullStatusReport> {
-    daemon.full_status().await.map(Json)
+    daemon.status_with_groups().await.map(Json)
 }
 
 /// Returns the node's metrics as OpenMetrics text.
 #[utoipa::path(get, path = "/metrics",
     responses((status = 200, description = "success", body = String, content_type = "application/openmetrics-text"), Refused))]
 pub(super) async fn metrics(State(daemon): Shared) -> Result<Response, ApiError> {
-    let status = daemon.full_status().await?;
+    let status = daemon.status_with_groups().await?;
     let bounds = daemon.bounds().await?;
     // Empty output would wrongly suggest that there are no metrics.
     let Ok(text) = status.metrics_text(bounds) else {

@@ -3,7 +3,7 @@
 //! The values come from [`StatusReport`] and the report of limits at the time of the request. They
 //! therefore agree with `overlane status`, and cost nothing between requests. One table of families
 //! generates both the text and the documentation page. Labels hold only fixed words, codes and the
-//! names of applications, never a DID or an address, so their cardinality is bounded.
+//! names of applications and subscriptions, never a DID or an address, so their cardinality is bounded.
 
 mod families;
 
@@ -35,6 +35,8 @@ struct Sample {
     status: StatusReport,
     leaves_refused: u64,
     ticket_warnings: std::collections::BTreeMap<String, u64>,
+    subscriptions: Vec<super::SubscriptionReport>,
+    group_problems: std::collections::BTreeMap<String, u64>,
     delivery: Option<DeliveryReport>,
     sql: Option<SqlReport>,
     bounds: Vec<BoundReport>,
@@ -80,6 +82,8 @@ pub fn metrics_text(status: StatusReport, bounds: Vec<BoundReport>) -> Result<St
         udp_port: None,
         udp_port_failed: None,
         ticket_warnings: Default::default(),
+        subscriptions: Vec::new(),
+        group_problem_counts: Default::default(),
     }
     .metrics_text(bounds)
 }
@@ -95,6 +99,8 @@ impl FullStatusReport {
             status: self.node,
             leaves_refused: self.role.leaves_refused,
             ticket_warnings: self.ticket_warnings,
+            subscriptions: self.subscriptions,
+            group_problems: self.group_problem_counts,
             delivery: self.delivery,
             sql: self.sql,
             bounds,

@@ -53,6 +53,7 @@
 //! | `POST /v1/groups/follow` with [`ReadGroupRequest`] | a [`FollowLine`] per line, in order and without a gap |
 //! | `POST /v1/groups/subscribe`, `POST /v1/groups/unsubscribe` | [`SubscriptionReport`] |
 //! | `GET /v1/groups/subscriptions` | [`SubscriptionsReport`] |
+//! | `POST /v1/groups/retention` with [`RetentionRequest`] | [`RetentionReport`] |
 //! | `POST /v1/groups/sync` with [`GroupRequest`] | [`SyncedReport`] |
 //! | `POST /v1/groups/plan` with [`GroupRequest`] | [`PlanReport`] |
 //! | `POST /v1/groups/refused` with [`GroupRequest`] | [`RefusedPostsReport`] |
@@ -140,12 +141,13 @@ pub use diagnosis::{ClockOffsetReport, DiagnosisReport, DuplicateReport};
 pub use embedded::ServeApi;
 pub use error::ApiError;
 pub use gate::{Gate, GateError, token_of};
-pub use group_status::{FullGroupReport, FullGroupsReport, PostGapReport};
+pub use group_status::{FullGroupReport, FullGroupsReport, GroupFetchReport, PostGapReport};
 pub use groups::invite::{GroupInvitationReport, GroupInvitationRequest, LeftOutReport};
 pub use groups::posts::PostsAccepted;
 #[doc(hidden)]
 pub use groups::posts::{NamedPage, NamedPost};
 pub use groups::problems::{GroupProblem, GroupProblemKind};
+pub use groups::retention::{RetentionReport, RetentionRequest};
 pub use groups::subscriptions::{SubscriptionReport, SubscriptionsReport};
 pub use groups::{
     CourseReport, CreateGroupRequest, FollowLine, GroupReport, GroupRequest, GroupsReport,

@@ -39,6 +39,12 @@ pub struct FullStatusReport {
     /// How many of this node's shared tickets with uses left are `expiring`, `expired` or `closed`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub ticket_warnings: BTreeMap<String, u64>,
+    /// The subscriptions to groups.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub subscriptions: Vec<super::SubscriptionReport>,
+    /// How many groups or subscriptions have each kind of problem that `GET /v1/health` describes.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub group_problem_counts: BTreeMap<String, u64>,
 }
 
 /// The state of the outbox and the receive queue.

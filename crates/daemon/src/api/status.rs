@@ -75,7 +75,17 @@ impl Daemon {
             sql: sql.map(|it| SqlReport::new(it, has_parked)),
             udp_port: port.and_then(|it| it.number()),
             udp_port_failed: port.and_then(|it| it.failure()).map(|it| it.to_string()),
+            subscriptions: Vec::new(),
+            group_problem_counts: Default::default(),
         })
+    }
+
+    /// Like [`full_status`](Self::full_status), with the fields that examine every group.
+    pub(super) async fn status_with_groups(&self) -> Result<FullStatusReport, ApiError> {
+        let mut status = self.full_status().await?;
+        (status.subscriptions, status.group_problem_counts) =
+            groups::problems::summary(&self.node).await;
+        Ok(status)
     }
 
     /// `None` if the node has no queue store.

@@ -365,6 +365,17 @@ fn cli_each_metric_moves_with_its_event() {
         &["invite", "--uses", "2", "--shared", "--expires", "1h"],
     );
     e.until(&families, &["ticket_warnings"]);
+    run(&collector, &["group", "create", "team"]);
+    run(&collector, &["group", "subscribe", "team", "feed"]);
+    run(&collector, &["group", "leave", "team", "--yes"]);
+    e.until(
+        &families,
+        &[
+            "group_problems",
+            "subscription_lag_posts",
+            "subscription_missed_posts",
+        ],
+    );
 
     let moved: BTreeSet<_> = [&a, &b, &c, &d, &e]
         .into_iter()

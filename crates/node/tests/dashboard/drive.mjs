@@ -397,6 +397,9 @@ await test("overview: groups and shares are created, handed out and revoked", as
   await press(page, "Post to team");
   await answer(page, "agenda ✓");
   assert.equal((await bob.overlane("group", "log", "team", "--follow", "--count", "1"))[0].text, "agenda ✓");
+  await ann.overlane("group", "subscribe", "team", "minutes");
+  await says(page, "groups", "Subscription minutes: 1 post behind");
+  await ann.overlane("group", "unsubscribe", "minutes");
   await press(page, "Remove member from team");
   await answer(page, "bob");
   await says(page, "groups-result", "Removed");

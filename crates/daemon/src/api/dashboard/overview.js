@@ -8,11 +8,12 @@ import { bytes, clock, count, did, isOwn, label, nameOf, number, short } from ".
 /**
  * @typedef {{ did: string, name: string | null, tags: string[], blocked: boolean }} Contact
  * @typedef {{ accept: string, contacts: Contact[] }} Contacts
- * @typedef {{ did: string, links: { peer: string, up: boolean }[], delivery: import("./queues.js").Delivery | null }} Status
+ * @typedef {{ did: string, links: { peer: string, up: boolean }[], delivery: import("./queues.js").Delivery | null, subscriptions?: Subscription[] }} Status
  * @typedef {{ severity: string, summary: string, explanation: string | null, remedy: string | null }} Problem
  * @typedef {{ id: string, from: string, namespace: string, bytes: number, received_ms: number, sealed: boolean, text: string | null }} Received
  * @typedef {{ id: string, to: string, state: string, problem: string | null, held_by?: { here: boolean }[], pending: { bytes: number, accepted_ms: number } | null }} Sent
- * @typedef {{ group: string, name: string, owned: boolean, member: boolean, members: string[], posts: number, waiting: number, courses: { error: string | null }[] }} Group
+ * @typedef {{ group: string, name: string, owned: boolean, member: boolean, members: string[], posts: number, waiting: number, no_room: boolean, courses: { error: string | null }[] }} Group
+ * @typedef {{ name: string, group: string, lag: number, missed: number, skipped: number, problem: string | null }} Subscription
  * @typedef {{ number: number, kind: string, state: string, reason: { text: string } | null, holders: string[], file: { name: string, size: number } | null }} Share
  */
 
@@ -102,8 +103,14 @@ function contact({ did: account, name, tags, blocked }, linked, removed) {
   ]);
 }
 
-/** @type {(group: Group, own: string) => HTMLElement} */
-function group({ group: id, name, owned, member, members, posts, waiting, courses }, own) {
+/** @param {Subscription} subscription */
+const progress = ({ name, lag, missed, skipped, problem }) => detail("Subscription ", peerText(name), `: ${count(lag, "post", "posts")} behind`,
+  missed > 0 && [", ", el("strong", { class: "bad" }, `${number(missed)} missed`)],
+  skipped > 0 && [", ", el("strong", { class: "warning" }, `${number(skipped)} unreadable`)],
+  problem && [", stuck: ", code(problem)]);
+
+/** @type {(group: Group, status: Status) => HTMLElement} */
+function group({ group: id, name, owned, member, members, posts, waiting, no_room: noRoom, courses }, { did: own, subscriptions = [] }) {
   const others = members.filter((it) => it !== own);
   const error = courses.find((it) => it.error)?.error;
   return item([
@@ -111,6 +118,8 @@ function group({ group: id, name, owned, member, members, posts, waiting, course
     detail(member ? "Members: you" : "You are not a member. Members: ", others.slice(0, LISTED).map((it, at) => [(member || at > 0) && ", ", did(it)]),
       others.length > LISTED && ` and ${number(others.length - LISTED)} more`),
     waiting > 0 && detail(`${count(waiting, "post is", "posts are")} waiting for a host.`),
+    subscriptions.filter((subscription) => subscription.group === id).map(progress),
+    noRoom && el("p", { class: "warning" }, "This node takes no posts until its disk has room."),
     error && el("p", { class: "warning" }, "The last sync failed: ", code(error)),
   ], [
     member && button("Post", `to ${name}`, "post", id),
@@ -199,7 +208,7 @@ export async function refreshOverview(status, { accept, contacts }, token, signa
     section("groups", async () => {
       /** @type {{ groups: Group[] }} */
       const { groups } = await get("/v1/groups");
-      return list(groups.map((it) => group(it, status.did)), "No groups.");
+      return list(groups.map((it) => group(it, status)), "No groups.");
     }),
     section("shares", async () => {
       /** @type {{ references: Share[] }} */

@@ -83,7 +83,8 @@ pub(in crate::api) async fn invite(
     asked: JsonRequest<GroupInvitationRequest>,
 ) -> Answer<GroupInvitationReport> {
     let Json(Object(asked)) = asked?;
-    let (group, view) = named(&daemon.node, &asked.group).await?;
+    let group = named(&daemon.node, &asked.group).await?;
+    let view = group.view().await?;
     let as_member = asked.member.unwrap_or(true);
     let as_host = asked.host || !as_member;
     if asked.history && !as_member {

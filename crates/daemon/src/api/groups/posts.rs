@@ -16,7 +16,7 @@ use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::{PageReport, PostedPost, ReadGroupRequest, named};
+use super::{PostReport, PostedPost, ReadGroupRequest, named};
 use crate::api::body::{ByteString, Content};
 use crate::api::error::{ApiError, Refused};
 use crate::api::extract::{
@@ -165,7 +165,7 @@ pub(in crate::api) async fn post(
     let (Query(params), started) = (params?, Instant::now());
     let key = idempotency_key(request.headers());
     let (group, bodies) = read_posts(params.group, request).await?;
-    let (group, _) = named(&daemon.node, &group).await?;
+    let group = named(&daemon.node, &group).await?;
     let (mut options, wait) = (PostOptions::default(), params.wait.unwrap_or_default().0);
     (options.key, options.first) = (key?, params.first);
     let posted = loop {
@@ -188,7 +188,7 @@ pub(in crate::api) async fn post(
     }))
 }
 
-/// A [`PageReport`] with the contact names that the API adds to it. A body is hexadecimal in JSON, and bytes in CBOR.
+/// A [`PageReport`](super::PageReport) with the contact names that the API adds to it. A body is hexadecimal in JSON, and bytes in CBOR.
 #[doc(hidden)]
 #[derive(Debug, Serialize, Deserialize)]
 pub struct NamedPage<B = String> {
@@ -196,6 +196,28 @@ pub struct NamedPage<B = String> {
     pub next: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cursor: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missed: Option<u64>,
+}
+
+/// A page of posts.
+#[derive(ToSchema)]
+#[schema(as = PageReport)]
+#[expect(
+    dead_code,
+    reason = "it describes a `NamedPage` in the OpenAPI document"
+)]
+struct PageSchema {
+    /// In ascending order of post number.
+    posts: Vec<PostReport>,
+    /// The `from` value for the next page, if there is one.
+    next: Option<u64>,
+    /// After a read with `cursor`: the position after this page.
+    #[schema(nullable = false)]
+    cursor: Option<String>,
+    /// After a read with `cursor`: how many posts were evicted before the reader reached them.
+    #[schema(nullable = false)]
+    missed: Option<u64>,
 }
 
 /// A post of a [`NamedPage`].
@@ -248,8 +270,8 @@ fn named_posts<B>(
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(in crate::api) struct ReadParams {
-    /// The `cursor` of the previous page, or `new` to begin at `from`. The response then has a `cursor`, which stays
-    /// valid if the node goes back in time.
+    /// The `cursor` of the previous page; or to begin, `new` for the number `from`, `now`, or `last` for each author's
+    /// last post. The response then has `missed`, and a `cursor` that stays valid if the node goes back in time.
     cursor: Option<String>,
     /// With `cursor`: how long to wait for a post, up to a second. The default is not to wait.
     #[param(value_type = Option<String>)]
@@ -264,6 +286,8 @@ async fn read_after(
 ) -> Result<CursorPage, ApiError> {
     let cursor = match cursor {
         "new" => GroupCursor::at(asked.from),
+        "now" => group.cursor_at_end().await?,
+        "last" => group.cursor_at_last().await?,
         text => text
             .parse::<GroupCursor>()
             .map_err(|error| bad_request(error.to_string()))?,
@@ -283,7 +307,7 @@ async fn read_after(
 ///
 /// With `Accept: application/cbor`, each `body` is a byte string and `text` is null.
 #[utoipa::path(post, path = "/v1/groups/read", request_body = ReadGroupRequest, params(ReadParams),
-    responses((status = 200, description = "success", body = PageReport), Refused))]
+    responses((status = 200, description = "success", body = PageSchema), Refused))]
 pub(in crate::api) async fn read(
     State(daemon): Shared,
     format: Format,
@@ -291,19 +315,20 @@ pub(in crate::api) async fn read(
     asked: JsonRequest<ReadGroupRequest>,
 ) -> Result<Response, ApiError> {
     let (Json(Object(asked)), Query(params)) = (asked?, params?);
-    let (group, _) = named(&daemon.node, &asked.group).await?;
-    let (posts, next, cursor) = match &params.cursor {
-        Some(cursor) => {
+    let group = named(&daemon.node, &asked.group).await?;
+    let (mut cursor, mut missed) = (None, None);
+    let (posts, next) = match &params.cursor {
+        Some(position) => {
             let page =
-                read_after(&group, cursor, &asked, params.wait.unwrap_or_default().0).await?;
-            let next = page.has_more.then_some(page.cursor.number());
-            (page.posts, next, Some(page.cursor.to_string()))
+                read_after(&group, position, &asked, params.wait.unwrap_or_default().0).await?;
+            (cursor, missed) = (Some(page.cursor.to_string()), Some(page.missed));
+            (page.posts, page.has_more.then_some(page.cursor.number()))
         }
         None => {
             let page = group
                 .read(asked.from, asked.most.unwrap_or(usize::MAX))
                 .await?;
-            (page.posts, page.next, None)
+            (page.posts, page.next)
         }
     };
     let contacts = daemon.node.contacts().list();
@@ -319,6 +344,7 @@ pub(in crate::api) async fn read(
                     posts,
                     next,
                     cursor,
+                    missed,
                 },
                 bytes,
             )
@@ -333,6 +359,7 @@ pub(in crate::api) async fn read(
                     posts,
                     next,
                     cursor,
+                    missed,
                 },
                 2 * bytes,
             )

@@ -1,13 +1,18 @@
 //! Finds what is stuck in the node's groups and subscriptions, for `health` and `doctor`.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
+use overlane_core::Coded;
 use overlane_runtime::Node;
 use overlane_runtime::contacts::ContactList;
-use overlane_runtime::groups::{GroupStatus, GroupView, SubscriptionStatus};
+use overlane_runtime::groups::{
+    GroupStatus, GroupView, GroupsError, SUBSCRIPTION_WINDOW, SubscriptionStatus,
+};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::subscriptions::{SubscriptionReport, report};
 use crate::api::counted;
 
 /// How long a health check waits for a busy store.
@@ -44,6 +49,10 @@ pub enum GroupProblemKind {
     SubscriptionStuck,
     /// A subscription has missed posts, because they were evicted or could not be read.
     SubscriptionMissed,
+    /// A subscription's consumers are so far behind that its backlog stays in the log, where retention can evict it.
+    SubscriptionBehind,
+    /// This node takes no posts, because its disk is nearly full.
+    NoRoom,
 }
 
 /// Something in a group or a subscription that needs attention.
@@ -66,21 +75,60 @@ pub struct GroupProblem {
 
 /// The problems, failures first. A store that is busy or has failed contributes none.
 pub(in crate::api) async fn of_node(node: &Node) -> Vec<GroupProblem> {
-    let (subscriptions, now_ms) = (node.subscriptions(), now_ms());
+    let subscriptions = node.subscriptions();
     let (views, statuses, subscriptions) = tokio::join!(
         listed(node.groups()),
         listed(node.group_statuses()),
         listed(subscriptions.list())
     );
-    let mut problems = Vec::new();
-    for view in &views {
-        problems.extend(diverged(view));
-        if let Some(status) = statuses.iter().find(|status| status.group == view.group) {
-            problems.extend(of_posting(view, status));
-            problems.extend(of_reading(view, status, now_ms));
-            problems.extend(confined(view, status, &node.contacts().list()));
+    find(node, &views, &statuses, &subscriptions)
+}
+
+/// The subscriptions, and the number of problems of each kind. A series of a metric must not vanish while a store is
+/// busy, so this waits for it.
+pub(in crate::api) async fn summary(
+    node: &Node,
+) -> (Vec<SubscriptionReport>, BTreeMap<String, u64>) {
+    let subscriptions = node.subscriptions();
+    let (views, statuses, subscriptions) =
+        tokio::join!(node.groups(), node.group_statuses(), subscriptions.list());
+    let (views, statuses) = (views.unwrap_or_default(), statuses.unwrap_or_default());
+    let (subscriptions, mut counts) = (subscriptions.unwrap_or_default(), BTreeMap::new());
+    for problem in find(node, &views, &statuses, &subscriptions) {
+        if let Ok(serde_json::Value::String(kind)) = serde_json::to_value(problem.kind) {
+            *counts.entry(kind).or_default() += 1;
         }
     }
+    let reports = subscriptions.into_iter();
+    (
+        reports.map(|status| report(status, &views)).collect(),
+        counts,
+    )
+}
+
+fn find(
+    node: &Node,
+    views: &[GroupView],
+    statuses: &[GroupStatus],
+    subscriptions: &[SubscriptionStatus],
+) -> Vec<GroupProblem> {
+    let (contacts, now_ms, mut problems) = (node.contacts().list(), now_ms(), Vec::new());
+    let by_id: BTreeMap<_, _> = statuses
+        .iter()
+        .map(|status| (status.group, status))
+        .collect();
+    for view in views {
+        problems.extend(diverged(view));
+        if let Some(status) = by_id.get(&view.group) {
+            problems.extend(of_posting(view, status));
+            problems.extend(of_reading(view, status, now_ms));
+            problems.extend(confined(view, status, &contacts));
+        }
+    }
+    // It affects every group, and the largest can return the most space.
+    let largest = views.iter().max_by_key(|view| view.bytes);
+    let has_no_room = statuses.iter().any(|status| status.no_room);
+    problems.extend(largest.filter(|_| has_no_room).map(no_room));
     problems.extend(subscriptions.iter().flat_map(of_subscription));
     problems.sort_by_key(|problem| !problem.is_failure);
     problems
@@ -119,6 +167,17 @@ fn diverged(view: &GroupView) -> Option<GroupProblem> {
         is_failure: true,
         ..problem(view, GroupProblemKind::Diverged, "")
     })
+}
+
+fn no_room(largest: &GroupView) -> GroupProblem {
+    GroupProblem {
+        message: format!(
+            "this node takes no posts, because its disk is nearly full; its largest group is {}",
+            largest.name
+        ),
+        code: Some(GroupsError::NoRoom.code().to_owned()),
+        ..problem(largest, GroupProblemKind::NoRoom, "")
+    }
 }
 
 fn of_posting(view: &GroupView, status: &GroupStatus) -> Vec<GroupProblem> {
@@ -227,5 +286,10 @@ fn of_subscription(status: &SubscriptionStatus) -> impl Iterator<Item = GroupPro
         let found = format!("has missed {}", lost.join(" and "));
         problem(GroupProblemKind::SubscriptionMissed, found)
     });
-    stuck.into_iter().chain(missed)
+    let is_behind = status.unread > 0 && status.lag() > SUBSCRIPTION_WINDOW;
+    let behind = (is_behind && stuck.is_none()).then(|| {
+        let found = format!("has a lag of {}", counted(status.lag(), "post"));
+        problem(GroupProblemKind::SubscriptionBehind, found)
+    });
+    stuck.into_iter().chain(missed).chain(behind)
 }

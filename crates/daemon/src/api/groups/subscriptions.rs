@@ -20,6 +20,8 @@ enum SubscriptionStart {
     Beginning,
     /// The next new post.
     Now,
+    /// Each author's last post.
+    Last,
 }
 
 /// A request to subscribe to a group.
@@ -84,7 +86,7 @@ pub struct SubscriptionsReport {
     pub subscriptions: Vec<SubscriptionReport>,
 }
 
-fn report(status: SubscriptionStatus, groups: &[GroupView]) -> SubscriptionReport {
+pub(super) fn report(status: SubscriptionStatus, groups: &[GroupView]) -> SubscriptionReport {
     let view = groups.iter().find(|view| view.group == status.group);
     SubscriptionReport {
         group: status.group.to_string(),
@@ -115,9 +117,11 @@ pub(in crate::api) async fn subscribe(
         (Some(_), Some(_)) => return Err(bad_request("give either \"from\" or \"since_ms\"")),
         (None, Some(since_ms)) => Start::Since(since_ms),
         (Some(SubscriptionStart::Now), None) => Start::Now,
+        (Some(SubscriptionStart::Last), None) => Start::Last,
         (Some(SubscriptionStart::Beginning) | None, None) => Start::Beginning,
     };
-    let (group, view) = named(&daemon.node, &asked.group).await?;
+    let group = named(&daemon.node, &asked.group).await?;
+    let view = group.view().await?;
     let subscription = group
         .subscribe(&asked.name, start)
         .await
@@ -150,7 +154,7 @@ pub(in crate::api) async fn list_subscriptions(
     let Query(params) = params?;
     let mut statuses = daemon.node.subscriptions().list().await?;
     if let Some(group) = params.group {
-        let (group, _) = named(&daemon.node, &group).await?;
+        let group = named(&daemon.node, &group).await?;
         statuses.retain(|status| status.group == group.id());
     }
     // A failed group store is each subscription's problem.

@@ -270,6 +270,35 @@ pub(super) const FAMILIES: &[Family] = &[
         |sample| table(&sample.status.groups),
     ),
     gauge(
+        "group_problems",
+        &["kind"],
+        "Groups and subscriptions with each kind of problem that the health check reports, such as no_room or gap",
+        |sample| table(&sample.group_problems),
+    ),
+    gauge(
+        "subscription_lag_posts",
+        &["subscription"],
+        "Posts on this node that a subscription's consumers have not acknowledged",
+        |sample| {
+            let all = sample.subscriptions.iter();
+            all.map(|report| (vec![report.name.clone()], report.lag as f64))
+                .collect()
+        },
+    ),
+    gauge(
+        "subscription_missed_posts",
+        &["subscription", "reason"],
+        "Posts that a subscription has missed since its creation, because they were evicted or unreadable",
+        |sample| {
+            let all = sample.subscriptions.iter().flat_map(|report| {
+                [("evicted", report.missed), ("unreadable", report.skipped)].map(
+                    |(reason, posts)| (vec![report.name.clone(), reason.to_owned()], posts as f64),
+                )
+            });
+            all.collect()
+        },
+    ),
+    gauge(
         "mail_durable",
         &[],
         "Whether the mail store accepts writes: 1, or 0 after a failure",

@@ -1,0 +1,79 @@
+//! Joins a group, with its whole log or a part of it.
+
+use axum::extract::State;
+use overlane_runtime::groups::{FetchFrom, GroupTicket, JoinOptions};
+use serde::Deserialize;
+use utoipa::ToSchema;
+
+use super::{GroupReport, report};
+use crate::api::error::{ApiError, Refused};
+use crate::api::extract::{Answer, JsonRequest, bad_request};
+use crate::api::json::Json;
+use crate::api::object::Object;
+use crate::api::state::Shared;
+
+/// The first post that a new member fetches.
+#[derive(Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum JoinStart {
+    /// The oldest retained post.
+    Beginning,
+    /// The next new post.
+    Now,
+}
+
+/// A request to join a group. It has at most one of `from`, `since_ms`, `last` and `publish_only`, which a host ignores.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = JoinGroupRequest)]
+pub(in crate::api) struct Join {
+    /// The ticket.
+    ticket: String,
+    /// A local name for the group. The default is the owner's name for it.
+    name: Option<String>,
+    /// From where to fetch the log. The default is the beginning.
+    from: Option<JoinStart>,
+    /// Fetch the posts from this time on, in Unix milliseconds.
+    since_ms: Option<u64>,
+    /// Fetch this many of the newest posts, and all later ones.
+    last: Option<u64>,
+    /// Fetch no posts.
+    #[serde(default)]
+    publish_only: bool,
+}
+
+impl Join {
+    fn fetch(&self) -> Result<FetchFrom, ApiError> {
+        match (&self.from, self.since_ms, self.last, self.publish_only) {
+            (None | Some(JoinStart::Beginning), None, None, false) => Ok(FetchFrom::All),
+            (Some(JoinStart::Now), None, None, false) | (None, None, Some(0), false) => {
+                Ok(FetchFrom::Now)
+            }
+            (None, Some(since_ms), None, false) => Ok(FetchFrom::Since(since_ms)),
+            (None, None, Some(posts), false) => Ok(FetchFrom::Last(posts)),
+            (None, None, None, true) => Ok(FetchFrom::Nothing),
+            _ => Err(bad_request(
+                "give only one of a start, a number of last posts and \"publish_only\"",
+            )),
+        }
+    }
+}
+
+/// Joins a group with a ticket.
+#[utoipa::path(post, path = "/v1/groups/join", request_body = Join,
+    responses((status = 200, description = "success", body = GroupReport), Refused))]
+pub(in crate::api) async fn join(
+    State(daemon): Shared,
+    asked: JsonRequest<Join>,
+) -> Answer<GroupReport> {
+    let Json(Object(asked)) = asked?;
+    let mut options = JoinOptions::default().fetch(asked.fetch()?);
+    options.name = asked.name;
+    let ticket: GroupTicket = asked.ticket.parse().map_err(ApiError::GroupTicket)?;
+    let (wanted, found) = (daemon.node.network(), ticket.network);
+    if wanted != found {
+        return Err(ApiError::GroupOfOtherNetwork { wanted, found });
+    }
+    let group = daemon.node.join_group_with(&ticket, options).await?;
+    Ok(Json(report(&group.view().await?)))
+}
