@@ -28,7 +28,9 @@ pub(super) use bench::Bench;
 pub(super) use contacts::Contact;
 use delivery::RECV_HELP;
 pub(super) use delivery::{Nack, Outbox, Queue, Recv, Selection};
-pub(super) use groups::{GroupInvite, Groups, Post, Subscribe};
+pub(super) use groups::{
+    GroupInvite, GroupJoin, GroupLimits, GroupLog, Groups, LogStart, Post, Subscribe,
+};
 pub(super) use keys::{Init, Key, Lock};
 pub(super) use members::{Invite, Member};
 pub(super) use replay::{CheckForks, Forks, Replay};

@@ -2,17 +2,18 @@
 
 mod cursor_file;
 mod invite;
+mod join;
 mod log;
 mod post;
+mod retention;
 mod subscriptions;
 
 use std::io::IsTerminal;
 
 use overlane_core::{Fault, NetworkId};
 use overlane_node::api::{
-    CreateGroupRequest, GroupReport, GroupRequest, GroupsReport, JoinGroupRequest, LeftReport,
-    PlanReport, ReadGroupRequest, RefusedPostsReport, RemoveGroupRequest, StatusReport,
-    SyncedReport, counted, instant,
+    CreateGroupRequest, GroupReport, GroupRequest, GroupsReport, LeftReport, PlanReport,
+    RefusedPostsReport, RemoveGroupRequest, StatusReport, SyncedReport, counted, instant,
 };
 use overlane_node::groups::{GroupId, GroupTicket};
 use overlane_node::home::Home;
@@ -56,6 +57,12 @@ pub(super) fn groups(home: &Home, asked: Groups, output: &Output) -> Result<Done
                 for full in &report.groups {
                     let group = &full.group;
                     let mut fields = fields(group);
+                    if let Some(fetch) = full.fetch {
+                        fields.field("fetches", join::part_in_words(fetch));
+                    }
+                    if full.no_room {
+                        fields.field("problem", "takes no posts, because the disk is nearly full");
+                    }
                     if full.held > 0 {
                         let held = full.held;
                         fields.field("held", format_args!("{held}, waiting for earlier posts"));
@@ -97,39 +104,10 @@ pub(super) fn groups(home: &Home, asked: Groups, output: &Output) -> Result<Done
                 text
             })?;
         }
-        Groups::Join { ticket, name } => {
-            let asked = JoinGroupRequest { ticket, name };
-            let joined: GroupReport = request::post(home, "/v1/groups/join", &asked)?;
-            output.answer(&joined, |joined| {
-                let mut text = Text::new(match joined.revision {
-                    0 => format!(
-                        "joining {}; no host has answered yet, and the node keeps trying",
-                        joined.name
-                    ),
-                    _ => format!("joined {}", joined.name),
-                });
-                text.append(fields(joined));
-                text
-            })?;
-        }
+        Groups::Join(args) => return join::join(home, &args, output),
         Groups::Post(asked) => return post::post(home, &asked, output),
-        Groups::Log {
-            group,
-            from,
-            count,
-            follow,
-            cursor_file,
-        } => {
-            let asked = ReadGroupRequest {
-                group,
-                from,
-                most: None,
-            };
-            return match cursor_file {
-                Some(path) => log::resume(home, asked, &path, count, follow, output),
-                None => log::log(home, asked, count, follow, output),
-            };
-        }
+        Groups::Log(args) => return log::log(home, args, output),
+        Groups::Retention(args) => return retention::retention(home, args, output),
         Groups::Subscribe(asked) => return subscriptions::subscribe(home, &asked, output),
         Groups::Subscriptions { group } => {
             return subscriptions::list(home, group.as_deref(), output);

@@ -101,7 +101,7 @@ pub(super) fn resolve(command: &mut Command, output: &Output) -> Result<(), Fail
             };
             (ticket, NETWORK)
         }
-        Command::Group(Groups::Join { ticket, .. }) => (ticket, GROUP),
+        Command::Group(Groups::Join(join)) => (&mut join.ticket, GROUP),
         Command::Fetch(fetch) => (&mut fetch.ticket, SHARE),
         Command::Bench(Bench {
             peer: Some(ticket), ..

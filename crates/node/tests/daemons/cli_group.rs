@@ -1,5 +1,6 @@
 //! Groups between real daemons on loopback, as people use them.
 
+mod parts;
 mod posts;
 mod teams;
 

@@ -4,8 +4,10 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use clap::{Args, Subcommand};
-use overlane_node::groups::Start;
-use overlane_node::input::{parse_duration, parse_time};
+use overlane_node::groups::{FetchFrom, Start};
+use overlane_node::input::{
+    parse_boolean, parse_duration, parse_duration_in, parse_size, parse_time,
+};
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum Groups {
@@ -51,14 +53,13 @@ pub(in crate::cli) enum Groups {
         account: String,
     },
     /// Join a group with a ticket, as a member or host
-    #[command(after_help = "Example: overlane group join TICKET")]
-    Join {
-        /// The ticket from `overlane group invite`
-        ticket: String,
-        /// A local name for the group [default: the owner's name for it]
-        #[arg(long)]
-        name: Option<String>,
-    },
+    ///
+    /// A member fetches the whole log, unless --from, --last or --publish-only limits it. A host always
+    /// fetches all of it.
+    #[command(
+        after_help = "Example: overlane group join TICKET\n         overlane group join TICKET --from now"
+    )]
+    Join(GroupJoin),
     /// Post to a group
     ///
     /// The post is on disk when the command returns. If the host is offline, the node sends it later.
@@ -67,25 +68,19 @@ pub(in crate::cli) enum Groups {
     )]
     Post(Post),
     /// Print a group's posts in order
+    #[command(after_help = "Example: overlane group log team --follow
+         overlane group log team --cursor-file team.cursor
+         overlane group log config --from last")]
+    Log(GroupLog),
+    /// Show or set how much of a group's log this node keeps
+    ///
+    /// A limit that is not given stays as it is, and at first is that of `groups.keep_ms`,
+    /// `groups.keep_posts` or `groups.keep_max_bytes`. Each node has its own limits.
     #[command(
-        after_help = "Example: overlane group log team --follow\n         overlane group log team --cursor-file team.cursor"
+        after_help = "Example: overlane group retention events --keep 7d --max-bytes 100MiB
+         overlane group retention config --keep-latest"
     )]
-    Log {
-        /// The group's local name or ID
-        group: String,
-        /// Start at this post number
-        #[arg(long, value_name = "NUMBER", default_value_t = 0)]
-        from: u64,
-        /// Stop after this many posts
-        #[arg(long, value_name = "NUMBER")]
-        count: Option<u64>,
-        /// Keep printing new posts; fails if the node stops
-        #[arg(long)]
-        follow: bool,
-        /// Resume at the position in this file, and update it; unlike a number, it survives a rollback of the node
-        #[arg(long, value_name = "FILE")]
-        cursor_file: Option<PathBuf>,
-    },
+    Retention(GroupLimits),
     /// Feed a group's posts into the receive queue, under a durable name
     ///
     /// The name is the namespace of the posts, so `recv --namespace NAME` handles them like messages.
@@ -179,6 +174,72 @@ pub(in crate::cli) struct GroupInvite {
 }
 
 #[derive(Debug, Args)]
+pub(in crate::cli) struct GroupJoin {
+    /// The ticket from `overlane group invite`
+    pub(in crate::cli) ticket: String,
+    /// A local name for the group [default: the owner's name for it]
+    #[arg(long)]
+    pub(in crate::cli) name: Option<String>,
+    /// Fetch the posts from here on: beginning, now, a time ago such as 2h, or a time such as 2026-03-01T09:30:00Z
+    #[arg(long, value_name = "START", value_parser = parse_fetch_start, allow_hyphen_values = true, group = "part")]
+    pub(in crate::cli) from: Option<FetchFrom>,
+    /// Fetch this many of the newest posts, and all later ones
+    #[arg(long, value_name = "NUMBER", group = "part")]
+    pub(in crate::cli) last: Option<u64>,
+    /// Fetch no posts
+    #[arg(long, group = "part")]
+    pub(in crate::cli) publish_only: bool,
+}
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct GroupLog {
+    /// The group's local name or ID
+    pub(in crate::cli) group: String,
+    /// Where to start: a post's number, now, or last for each author's last post
+    #[arg(long, value_name = "START", value_parser = parse_log_start, default_value = "0")]
+    pub(in crate::cli) from: LogStart,
+    /// Stop after this many posts
+    #[arg(long, value_name = "NUMBER")]
+    pub(in crate::cli) count: Option<u64>,
+    /// Keep printing new posts; fails if the node stops
+    #[arg(long)]
+    pub(in crate::cli) follow: bool,
+    /// Resume at the position in this file, and update it; unlike a number, it survives a rollback of the node
+    ///
+    /// If retention has evicted posts after that position, a warning on standard error counts them.
+    #[arg(long, value_name = "FILE")]
+    pub(in crate::cli) cursor_file: Option<PathBuf>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(in crate::cli) enum LogStart {
+    Number(u64),
+    Now,
+    Last,
+}
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct GroupLimits {
+    /// The group's local name or ID
+    pub(in crate::cli) group: String,
+    /// Keep a post this long, from 1h to 3650d
+    #[arg(long, value_name = "DURATION", value_parser = parse_age)]
+    pub(in crate::cli) keep: Option<Duration>,
+    /// Keep at most this many posts, from 256 to 1048576
+    #[arg(long, value_name = "NUMBER")]
+    pub(in crate::cli) posts: Option<u64>,
+    /// Keep at most this size of posts, from 1MiB to 1TiB
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    pub(in crate::cli) max_bytes: Option<u64>,
+    /// Spare each member's last post from expiry; set it on every host
+    #[arg(long, value_name = "BOOL", value_parser = parse_boolean, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub(in crate::cli) keep_latest: Option<bool>,
+    /// First return to the node's limits, without --keep-latest
+    #[arg(long)]
+    pub(in crate::cli) reset: bool,
+}
+
+#[derive(Debug, Args)]
 pub(in crate::cli) struct Post {
     /// The group's local name or ID
     pub(in crate::cli) group: String,
@@ -212,9 +273,10 @@ pub(in crate::cli) struct Subscribe {
     pub(in crate::cli) group: String,
     /// The subscription's name, and the namespace of its posts
     pub(in crate::cli) name: String,
-    /// Where to start: beginning, now, a time ago such as 2h, or a time such as 2026-03-01T09:30:00Z
+    /// Where to start: beginning, now, last, a time ago such as 2h, or a time such as 2026-03-01T09:30:00Z
     ///
-    /// A time without an offset is UTC, and is compared with the clock of each post's author.
+    /// `last` starts with each author's last post. A time without an offset is UTC, and is compared with the clock
+    /// of each post's author.
     #[arg(long, value_name = "START", value_parser = parse_start, default_value = "beginning", allow_hyphen_values = true)]
     pub(in crate::cli) from: Start,
 }
@@ -223,8 +285,33 @@ fn parse_start(text: &str) -> Result<Start, String> {
     match text.trim().to_ascii_lowercase().as_str() {
         "beginning" | "start" | "earliest" | "0" => Ok(Start::Beginning),
         "now" | "latest" => Ok(Start::Now),
+        "last" => Ok(Start::Last),
         _ => parse_time(text, SystemTime::now())
             .map(Start::Since)
             .map_err(|cause| format!("{cause}, or give beginning or now")),
     }
+}
+
+fn parse_fetch_start(text: &str) -> Result<FetchFrom, String> {
+    match parse_start(text)? {
+        Start::Beginning => Ok(FetchFrom::All),
+        Start::Now => Ok(FetchFrom::Now),
+        Start::Since(since_ms) => Ok(FetchFrom::Since(since_ms)),
+        _ => Err("for the newest posts, give --last NUMBER; for each author's last post, join without --from and read with --from last".to_owned()),
+    }
+}
+
+fn parse_log_start(text: &str) -> Result<LogStart, String> {
+    match (text.trim().parse(), parse_start(text)) {
+        (Ok(number), _) => Ok(LogStart::Number(number)),
+        (_, Ok(Start::Beginning)) => Ok(LogStart::Number(0)),
+        (_, Ok(Start::Now)) => Ok(LogStart::Now),
+        (_, Ok(Start::Last)) => Ok(LogStart::Last),
+        _ => Err("expected a post's number, beginning, now or last".to_owned()),
+    }
+}
+
+/// Unlike a wait, it may exceed a year.
+fn parse_age(text: &str) -> Result<Duration, String> {
+    parse_duration_in(text, Duration::from_secs(1))
 }

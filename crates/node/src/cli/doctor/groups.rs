@@ -62,6 +62,14 @@ fn step(problem: &GroupProblem, overlane: &str) -> Option<Step> {
             "retention overtook it, or this node lacks their keys or hides their authors",
             Some(format!("to read what is available again, `{overlane} group unsubscribe {name}` and subscribe from the beginning")),
         ),
+        GroupProblemKind::SubscriptionBehind => (
+            "its consumers are down or slow, and it misses the posts that retention evicts meanwhile",
+            Some(format!("run a consumer, such as `{overlane} recv --namespace {name}`, or raise the limits with `{overlane} group retention`")),
+        ),
+        GroupProblemKind::NoRoom => (
+            "the remaining space is kept for messages; posts resume once there is room",
+            Some(format!("free disk space, lower a limit with `{overlane} group retention {name} --max-bytes SIZE`, or `{overlane} group leave {name}`")),
+        ),
         _ => ("it needs attention", remedy),
     };
     let finding = match problem.is_failure {

@@ -26,13 +26,12 @@ pub(super) fn load(path: &Path) -> Result<Option<GroupCursor>, Failure> {
         _ if files::is_standard(path) => Err(invalid()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Ok(metadata) if !metadata.is_file() => Err(invalid()),
-        Ok(metadata) if metadata.len() == 0 => Ok(None),
         _ => {
             let bytes = files::read_limited(path, FILE_MAX_BYTES)?;
-            String::from_utf8_lossy(&bytes)
-                .parse()
-                .map(Some)
-                .map_err(|_| invalid())
+            match String::from_utf8_lossy(&bytes).trim() {
+                "" => Ok(None),
+                text => text.parse().map(Some).map_err(|_| invalid()),
+            }
         }
     }
 }

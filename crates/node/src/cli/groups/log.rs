@@ -1,49 +1,59 @@
 //! `group log`: prints a group's posts.
 
-use std::path::Path;
 use std::time::Duration;
 
 use overlane_core::Fault;
-use overlane_node::api::{Client, FollowLine, NamedPage, NamedPost, PostReport, ReadGroupRequest};
+use overlane_node::api::{
+    Client, FollowLine, NamedPage, NamedPost, PostReport, ReadGroupRequest, counted,
+};
 use overlane_node::groups::GroupCursor;
 use overlane_node::home::Home;
 
 use super::cursor_file;
-use crate::cli::ask;
+use crate::cli::args::{GroupLog, LogStart};
 use crate::cli::delivery::{interrupted, stopped, stopped_early};
-use crate::cli::output::{Done, Failure, Output, names};
+use crate::cli::output::{Done, Failure, Output, names, notice};
+use crate::cli::{ask, shell_word};
 
 /// Shows the stored posts and, with `follow`, new ones as they arrive.
-pub(super) fn log(
-    home: &Home,
-    asked: ReadGroupRequest,
-    count: Option<u64>,
-    follow: bool,
-    output: &Output,
-) -> Result<Done, Failure> {
+pub(super) fn log(home: &Home, args: GroupLog, output: &Output) -> Result<Done, Failure> {
+    let mut asked = ReadGroupRequest {
+        group: args.group.clone(),
+        from: 0,
+        most: None,
+    };
     let client = Client::of(home);
-    match follow {
-        true => ask(print_stream(client, asked, count, output)),
-        false => print_pages(client, asked, count, output),
+    match (args.from, &args.cursor_file) {
+        (LogStart::Number(number), None) => asked.from = number,
+        _ => return print_after_cursor(client, asked, &args, output),
+    }
+    match args.follow {
+        true => ask(print_stream(client, asked, args.count, output)),
+        false => print_pages(client, asked, args.count, output),
     }
 }
 
-/// Like [`log`], from the position in a file, which it updates after each printed page.
-pub(super) fn resume(
-    home: &Home,
+/// Reads with a cursor. If there is a cursor file, it is updated after each printed page.
+fn print_after_cursor(
+    client: Client,
     mut asked: ReadGroupRequest,
-    path: &Path,
-    count: Option<u64>,
-    follow: bool,
+    args: &GroupLog,
     output: &Output,
 ) -> Result<Done, Failure> {
-    let mut cursor = cursor_file::load(path)?
-        .unwrap_or_else(|| GroupCursor::at(asked.from))
-        .to_string();
-    // Nothing is printed unless the position can be kept.
-    cursor_file::save(path, &cursor)?;
-    let (mut connection, mut left) = (Client::of(home).connection(), count.unwrap_or(u64::MAX));
-    let wait = follow.then_some(Duration::from_secs(1));
+    let path = args.cursor_file.as_deref();
+    let save = |cursor: &str| path.map_or(Ok(()), |path| cursor_file::save(path, cursor));
+    let saved = path.map(cursor_file::load).transpose()?.flatten();
+    let mut cursor = match (saved, args.from) {
+        (Some(saved), _) => saved.to_string(),
+        (None, LogStart::Number(number)) => GroupCursor::at(number).to_string(),
+        (None, LogStart::Now) => "now".to_owned(),
+        (None, LogStart::Last) => "last".to_owned(),
+    };
+    // Nothing is printed unless the position can be kept. An empty file has no position yet.
+    let is_position = cursor.parse::<GroupCursor>().is_ok();
+    save(if is_position { &cursor } else { "" })?;
+    let (mut connection, mut left) = (client.connection(), args.count.unwrap_or(u64::MAX));
+    let wait = args.follow.then_some(Duration::from_secs(1));
     ask(async {
         while left > 0 {
             asked.most = usize::try_from(left).ok();
@@ -54,12 +64,20 @@ pub(super) fn resume(
                     "the running node is older than this program, and has no cursors: restart it";
                 return Err(Failure::new("api/bad_request", Fault::Usage, message));
             };
+            if let Some(missed @ 1..) = page.missed {
+                notice(format_args!(
+                    "warning: missed {} that retention evicted first; read more often, or see {} group retention {}",
+                    counted(missed, "post"),
+                    output.overlane,
+                    shell_word(&asked.group)
+                ));
+            }
             output.named_answers(&page.posts, NamedPost::to_json, stored_line)?;
             if after != cursor {
-                cursor_file::save(path, &after)?;
+                save(&after)?;
             }
             (cursor, left) = (after, left.saturating_sub(page.posts.len() as u64));
-            if page.next.is_none() && !follow {
+            if page.next.is_none() && !args.follow {
                 break;
             }
         }

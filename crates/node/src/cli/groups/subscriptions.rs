@@ -16,6 +16,7 @@ pub(super) fn subscribe(home: &Home, args: &Subscribe, output: &Output) -> Resul
     let asked = match from {
         Start::Since(since_ms) => json!({"group": group, "name": name, "since_ms": since_ms}),
         Start::Now => json!({"group": group, "name": name, "from": "now"}),
+        Start::Last => json!({"group": group, "name": name, "from": "last"}),
         _ => json!({"group": group, "name": name}),
     };
     let report: SubscriptionReport = request::post(home, "/v1/groups/subscribe", &asked)?;

@@ -14,11 +14,11 @@ use crate::cli_delivery::{daemon_with, object, objects, out, run};
 use crate::cli_group::{group_of, team};
 use crate::support::{Answer, Place, Running, eventually, text};
 
-fn lines(numbers: std::ops::Range<usize>) -> String {
+pub(super) fn lines(numbers: std::ops::Range<usize>) -> String {
     numbers.map(|number| format!("{number}\n")).collect()
 }
 
-fn import(place: &Place, input: &str, options: &str) -> Answer {
+pub(super) fn import(place: &Place, input: &str, options: &str) -> Answer {
     std::fs::write(place.dir.path().join("input"), input).expect("written");
     run(
         place,
@@ -26,7 +26,7 @@ fn import(place: &Place, input: &str, options: &str) -> Answer {
     )
 }
 
-fn subscription(place: &Place, name: &str) -> Value {
+pub(super) fn subscription(place: &Place, name: &str) -> Value {
     let listed = run(place, "group subscriptions --json").json();
     let mut all = listed["subscriptions"].as_array().expect("a list").iter();
     all.find(|found| found["name"] == name)
@@ -34,7 +34,7 @@ fn subscription(place: &Place, name: &str) -> Value {
         .clone()
 }
 
-fn recv(place: &Place, name: &str, count: usize) -> String {
+pub(super) fn recv(place: &Place, name: &str, count: usize) -> String {
     out(
         place,
         &format!("recv --namespace {name} --count {count} --timeout 90s"),
@@ -133,6 +133,31 @@ fn cli_a_subscription_reports_the_posts_that_retention_took_first() {
         eventually(|| subscription(&place, "slow")["queued"] == posted);
     }
     import(&place, &lines(posted..posted + 600), "");
+    let stalled = subscription(&place, "slow");
+    let [missed, lag] = ["missed", "lag"].map(|field| stalled[field].as_u64().expect("a count"));
+    assert!(
+        missed > 0 && missed + lag == posted as u64 + 600,
+        "{stalled}"
+    );
+    let [health, doctor, metrics] =
+        ["health", "doctor", "metrics"].map(|command| run(&place, command));
+    for report in [&health.out, &doctor.out] {
+        assert!(
+            report.contains(&format!("slow has missed {missed} evicted posts")),
+            "{report}"
+        );
+        assert!(
+            report.contains(&format!("slow has a lag of {lag} posts")),
+            "{report}"
+        );
+    }
+    assert_eq!(health.code, 0);
+    for sample in [
+        format!("subscription_lag_posts{{subscription=\"slow\"}} {lag}."),
+        format!("subscription_missed_posts{{subscription=\"slow\",reason=\"evicted\"}} {missed}."),
+    ] {
+        assert!(metrics.out.contains(&sample), "{sample}");
+    }
     recv(&place, "slow", posted);
     eventually(|| subscription(&place, "slow")["unread"] == 0);
     let slow = subscription(&place, "slow");

@@ -226,6 +226,33 @@ fn cli_damaged_queues_resume_after_repair() {
 
 #[test]
 #[ignore = "slow"]
+fn cli_a_subscription_regains_the_posts_that_a_repair_lost() {
+    let here = init(Place::new());
+    let daemon = here.daemon();
+    run(&here, &["group", "create", "team"]);
+    run(&here, &["group", "subscribe", "team", "feed"]);
+    let lines: String = (0..300)
+        .map(|number| format!("post {number} of 300\n"))
+        .collect();
+    here.overlane_reading(["group", "post", "team", "--lines"], lines.as_bytes());
+    let feed = || run(&here, &["group", "subscriptions"])["subscriptions"][0].clone();
+    until(|| feed()["queued"] == 300);
+    stop(daemon);
+    damage(&here, "queues", b"post 150 of", scratch);
+    let repaired = here.overlane(["store", "repair", "queues"]);
+    assert!(
+        repaired.out.contains("posts of subscriptions"),
+        "{repaired:?}"
+    );
+
+    let _daemon = here.daemon();
+    let received = here.overlane("recv --namespace feed --count 300 --timeout 60s".split(' '));
+    assert_eq!(received.out, lines);
+    assert_eq!((&feed()["lag"], &feed()["missed"]), (&json!(0), &json!(0)));
+}
+
+#[test]
+#[ignore = "slow"]
 fn cli_repair_never_revives_a_revoked_reference() {
     let (here, there) = (init(Place::new()), init(Place::new()));
     let (daemon, _other) = (here.daemon(), there.daemon());

@@ -1,0 +1,66 @@
+//! `group join`.
+
+use overlane_core::Fault;
+use overlane_node::api::{GroupFetchReport, GroupReport, counted, instant};
+use overlane_node::groups::FetchFrom;
+use overlane_node::home::Home;
+use serde_json::{Map, Value};
+
+use crate::cli::args::GroupJoin;
+use crate::cli::output::{Done, Failure, Output, Text, notice};
+use crate::cli::request;
+
+pub(super) fn join(home: &Home, args: &GroupJoin, output: &Output) -> Result<Done, Failure> {
+    let part: Option<(&str, Value)> = match (args.from, args.last) {
+        (Some(FetchFrom::Now), _) => Some(("from", "now".into())),
+        (Some(FetchFrom::Since(since_ms)), _) => Some(("since_ms", since_ms.into())),
+        (_, Some(posts)) => Some(("last", posts.into())),
+        _ => args.publish_only.then(|| ("publish_only", true.into())),
+    };
+    let is_partial = part.is_some();
+    let fields = [
+        ("ticket", args.ticket.clone().into()),
+        ("name", args.name.clone().into()),
+    ];
+    let fields = fields.into_iter().chain(part);
+    let asked: Map<_, _> = fields
+        .map(|(name, value)| (name.to_owned(), value))
+        .collect();
+    let joined: GroupReport =
+        request::post(home, "/v1/groups/join", &asked).map_err(|failure| {
+            match is_partial && failure.message().contains("unknown field") {
+                true => {
+                    let message = "the running node is older than this program, and fetches only whole logs: restart it";
+                    Failure::new("api/bad_request", Fault::Usage, message)
+                }
+                false => failure,
+            }
+        })?;
+    if is_partial && joined.host {
+        notice("warning: this node is a host of the group, so it fetches the whole log");
+    }
+    output.answer(&joined, |joined| {
+        let mut text = Text::new(match joined.revision {
+            0 => format!(
+                "joining {}; no host has answered yet, and the node keeps trying",
+                joined.name
+            ),
+            _ => format!("joined {}", joined.name),
+        });
+        text.append(super::fields(joined));
+        text
+    })?;
+    Ok(Done::Yes)
+}
+
+pub(super) fn part_in_words(fetch: GroupFetchReport) -> String {
+    match (fetch.since_ms, fetch.last) {
+        _ if fetch.publish_only => "nothing; it only publishes".to_owned(),
+        (Some(since_ms), _) => format!("posts since {}", instant(since_ms)),
+        (_, Some(posts)) => format!(
+            "{} before it joined, and all later ones",
+            counted(posts, "post")
+        ),
+        _ => "posts since it joined".to_owned(),
+    }
+}

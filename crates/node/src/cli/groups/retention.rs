@@ -1,0 +1,35 @@
+//! `group retention`: shows and sets the limits of one group.
+
+use overlane_node::api::{RetentionReport, RetentionRequest};
+use overlane_node::home::Home;
+
+use crate::cli::args::GroupLimits;
+use crate::cli::output::{Done, Failure, Output, Text, size, span};
+use crate::cli::request;
+
+pub(super) fn retention(home: &Home, args: GroupLimits, output: &Output) -> Result<Done, Failure> {
+    let mut asked = RetentionRequest::default();
+    (asked.group, asked.reset) = (args.group, args.reset);
+    asked.keep_ms = (args.keep).map(|keep| u64::try_from(keep.as_millis()).unwrap_or(u64::MAX));
+    (asked.keep_posts, asked.keep_max_bytes) = (args.posts, args.max_bytes);
+    asked.keep_latest = args.keep_latest;
+    let report: RetentionReport = request::post(home, "/v1/groups/retention", &asked)?;
+    output.answer(&report, |report| {
+        let mut text = Text::new(format_args!("the limits of {} on this node", asked.group));
+        for (label, key, value) in [
+            ("age", "keep_ms", span(report.keep_ms)),
+            ("posts", "keep_posts", report.keep_posts.to_string()),
+            ("size", "keep_max_bytes", size(report.keep_max_bytes)),
+        ] {
+            match report.inherited.iter().any(|inherited| inherited == key) {
+                true => text.field(label, format_args!("{value}, from groups.{key}")),
+                false => text.field(label, value),
+            };
+        }
+        if report.keep_latest {
+            text.field("latest", "each member's last post does not expire");
+        }
+        text
+    })?;
+    Ok(Done::Yes)
+}
