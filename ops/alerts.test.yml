@@ -26,6 +26,8 @@ tests:
       - { series: 'overlane_queue_blocked_senders{instance="a"}', values: '0x60' }
       - { series: 'overlane_queue_oldest_age_seconds{instance="a"}', values: '3600x60' }
       - { series: 'overlane_outbox_oldest_age_seconds{instance="a"}', values: '86400x60' }
+      - { series: 'overlane_subscription_lag_posts{instance="a",subscription="billing"}', values: '1024x60' }
+      - { series: 'overlane_subscription_missed_posts{instance="a",subscription="billing",reason="evicted"}', values: '0x60' }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertstate="firing"}) or vector(0)', eval_time: 60m, exp_samples: [{ labels: '{}', value: 0 }] }
   - name: each alert rings for what it is for
@@ -56,6 +58,11 @@ tests:
       - { series: 'overlane_delivery_events_total{instance="a",event="skipped"}', values: '0x30 20x30' }
       - { series: 'overlane_offers_refused_total{instance="a",code="overlay/invitation_expired"}', values: '1+1x60' }
       - { series: 'overlane_ticket_warnings{instance="a",state="expiring"}', values: '1x60' }
+      - { series: 'overlane_group_problems{instance="a",kind="no_room"}', values: '1x60' }
+      - { series: 'overlane_group_problems{instance="a",kind="gap"}', values: '_x30 1x30' }
+      - { series: 'overlane_group_problems{instance="a",kind="subscription_stuck"}', values: '1x60' }
+      - { series: 'overlane_subscription_lag_posts{instance="a",subscription="billing"}', values: '1025x60' }
+      - { series: 'overlane_subscription_missed_posts{instance="a",subscription="billing",reason="evicted"}', values: '3x30 4x30' }
     promql_expr_test:
       - expr: 'sort_desc(count by (alertname) (ALERTS{alertstate="firing"}))'
         eval_time: 60m
@@ -80,3 +87,16 @@ tests:
           - { labels: '{alertname="OverlaneMessagesSkipped"}', value: 1 }
           - { labels: '{alertname="OverlaneDevicesRefused"}', value: 1 }
           - { labels: '{alertname="OverlaneTicketEnding"}', value: 1 }
+          - { labels: '{alertname="OverlaneGroupsWithoutRoom"}', value: 1 }
+          - { labels: '{alertname="OverlaneGroupGap"}', value: 1 }
+          - { labels: '{alertname="OverlaneSubscriptionStuck"}', value: 1 }
+          - { labels: '{alertname="OverlaneSubscriptionBehind"}', value: 1 }
+          - { labels: '{alertname="OverlaneSubscriptionMissed"}', value: 1 }
+  - name: a loss rings for an hour
+    interval: 1m
+    input_series:
+      - { series: 'overlane_group_problems{instance="a",kind="gap"}', values: '1x70' }
+      - { series: 'overlane_subscription_missed_posts{instance="a",subscription="billing",reason="evicted"}', values: '3x70' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertstate="firing"}) or vector(0)', eval_time: 50m, exp_samples: [{ labels: '{}', value: 2 }] }
+      - { expr: 'count(ALERTS{alertstate="firing"}) or vector(0)', eval_time: 70m, exp_samples: [{ labels: '{}', value: 0 }] }

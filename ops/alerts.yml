@@ -135,3 +135,36 @@ groups:
         annotations:
           summary: A shared ticket is {{ $labels.state }}.
           what_to_do: "Run `overlane member extend`, or `overlane member revoke` if all devices have joined."
+      - alert: OverlaneGroupsWithoutRoom
+        expr: overlane_group_problems{kind="no_room"} > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: The node takes no posts, because its disk is nearly full.
+          what_to_do: "Free disk space, lower a limit with `overlane group retention`, or leave a group. The node resumes by itself."
+      - alert: OverlaneGroupGap
+        expr: overlane_group_problems{kind="gap"} > (overlane_group_problems{kind="gap"} offset 1h or overlane_group_problems * 0)
+        labels: { severity: ticket }
+        annotations:
+          summary: Readers of a group have skipped posts that could not be fetched.
+          what_to_do: "`overlane doctor` names the group and the author."
+      - alert: OverlaneSubscriptionStuck
+        expr: overlane_group_problems{kind="subscription_stuck"} > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: A subscription gets no posts.
+          what_to_do: "`overlane group subscriptions` names it and the cause."
+      - alert: OverlaneSubscriptionBehind
+        expr: overlane_subscription_lag_posts > 1024
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: The subscription {{ $labels.subscription }} is {{ $value }} posts behind, and misses those that retention evicts.
+          what_to_do: "Check that its consumer runs, or raise the limits with `overlane group retention`."
+      - alert: OverlaneSubscriptionMissed
+        expr: overlane_subscription_missed_posts > (overlane_subscription_missed_posts offset 1h or overlane_subscription_missed_posts * 0)
+        labels: { severity: ticket }
+        annotations:
+          summary: The subscription {{ $labels.subscription }} has missed posts ({{ $labels.reason }}).
+          what_to_do: "`overlane doctor` has the count and the remedy."
