@@ -229,6 +229,8 @@ def test_the_command_line_s_options(node: Node) -> None:
 def test_the_guide_s_group_and_file(shop: Path) -> None:
     for _ in range(2):
         assert subprocess.check_output([sys.executable, "-W", "error", "prices.py"]) == b"green tea: 4.50\n0 left\n"
+    for printed in b"['green tea: 4.50', 'green tea: 4.50'] 0 missed\n", b"[] 0 missed\n":
+        assert subprocess.check_output([sys.executable, "-W", "error", "report.py"]) == printed
     assert subprocess.check_output([sys.executable, "-W", "error", "catalogue.py"]) == b"green tea\n"
 
 

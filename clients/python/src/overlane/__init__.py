@@ -3,7 +3,19 @@
 from ._blocking import Consumer, Group, Node, Subscription
 from ._consumer import AsyncConsumer, ErrorReply, Retry
 from ._files import Fetched, Share, ShareStatus
-from ._groups import AsyncGroup, AsyncSubscription, GroupInfo, Invitation, Post, RefusedPost, Start, SubscriptionStatus
+from ._groups import (
+    AsyncGroup,
+    AsyncSubscription,
+    GroupInfo,
+    Invitation,
+    JoinStart,
+    Page,
+    Post,
+    RefusedPost,
+    Retention,
+    Start,
+    SubscriptionStatus,
+)
 from ._handlers import TimeLimitExceeded
 from ._node import AsyncNode
 from ._records import (
@@ -38,16 +50,19 @@ __all__ = [
     "Group",
     "GroupInfo",
     "Invitation",
+    "JoinStart",
     "Member",
     "Message",
     "Node",
     "Outgoing",
     "OverlaneError",
+    "Page",
     "Post",
     "QueuedMessage",
     "Recipient",
     "RefusedPost",
     "Reply",
+    "Retention",
     "Retry",
     "SendState",
     "SendStatus",

@@ -11,7 +11,7 @@ from typing import Any, Concatenate, ParamSpec, Self, TypeVar, Unpack
 from . import _fork
 from ._api import closed
 from ._consumer import AsyncConsumer, ConsumeOptions, running
-from ._groups import AsyncGroup, AsyncSubscription, Start
+from ._groups import AsyncGroup, AsyncSubscription, JoinStart, Start
 from ._handlers import Handler
 from ._node import AsyncNode
 from ._session import NodeOptions
@@ -139,9 +139,22 @@ class Node:
         """Creates a group that this node owns and hosts. With `exist_ok`, it may own one of this name already."""
         return Group(self, self._run(self._node.create_group(name, exist_ok=exist_ok)))
 
-    def join_group(self, ticket: str, *, name: str | None = None) -> "Group":
-        """Joins a group whose owner has invited this node. `name` replaces the owner's name. A repeat is harmless."""
-        return Group(self, self._run(self._node.join_group(ticket, name=name)))
+    def join_group(
+        self,
+        ticket: str,
+        *,
+        name: str | None = None,
+        start: JoinStart = "beginning",
+        last: int | None = None,
+        publish_only: bool = False,
+    ) -> "Group":
+        """Joins a group whose owner has invited this node. `name` replaces the owner's name. A repeat is harmless.
+
+        The node fetches the log from `start` on, or else its `last` posts and all later ones, or with `publish_only`,
+        nothing.
+        """
+        joining = self._node.join_group(ticket, name=name, start=start, last=last, publish_only=publish_only)
+        return Group(self, self._run(joining))
 
     def group(self, name: str) -> "Group":
         """Finds a group of this node by its name or id."""
@@ -209,6 +222,9 @@ class Group:
     post = _blocking_handle(AsyncGroup.post)
     post_batch = _blocking_handle(AsyncGroup.post_batch)
     read = _blocking_handle(AsyncGroup.read)
+    read_after = _blocking_handle(AsyncGroup.read_after)
+    retention = _blocking_handle(AsyncGroup.retention)
+    set_retention = _blocking_handle(AsyncGroup.set_retention)
     refused = _blocking_handle(AsyncGroup.refused)
     leave = _blocking_handle(AsyncGroup.leave)
 

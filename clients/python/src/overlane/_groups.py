@@ -16,8 +16,17 @@ if TYPE_CHECKING:
 # In hexadecimal, this much fits into a request to the daemon.
 POSTS_MAX_BYTES = 120 << 10
 
-Start = Literal["beginning", "now"] | datetime
-"""Where a new subscription starts. A time is compared with the clocks of the authors."""
+# The daemon waits no longer than this for a post, in seconds.
+READ_WAIT_MAX = 1
+
+# What a daemon says about a request that it is too old for.
+UNKNOWN_INPUT = ("unknown field", "unknown variant `last`")
+
+Start = Literal["beginning", "now", "last"] | datetime
+"""Where a new subscription starts. `last` is each author's last post. A time is compared with the authors' clocks."""
+
+JoinStart = Literal["beginning", "now"] | datetime
+"""From where a new member fetches the log."""
 
 
 @dataclass(slots=True)
@@ -35,6 +44,19 @@ class GroupInfo:
     """How many posts this node stores."""
     waiting: int
     """How many of this node's posts no host has accepted yet."""
+    no_room: bool = False
+    """True while this node takes no posts, because its disk is nearly full."""
+
+
+@dataclass(slots=True)
+class Retention:
+    """The limits by which this node evicts a group's posts."""
+
+    keep_ms: int
+    keep_posts: int
+    keep_max_bytes: int
+    keep_latest: bool
+    """Whether each author's last post is spared from expiry."""
 
 
 @dataclass(slots=True)
@@ -42,7 +64,7 @@ class Post:
     """A post in a group's log."""
 
     seq: int
-    """Its number on this node. To read on, pass `seq + 1` as `start`."""
+    """Its number on this node. To read on, pass `seq + 1` as `start`, or use `read_after`."""
     id: str
     """The same on every node."""
     author: str
@@ -56,6 +78,19 @@ class Post:
     def text(self) -> str:
         """The body, decoded as UTF-8; empty if there is none."""
         return (self.body or b"").decode()
+
+
+@dataclass(slots=True)
+class Page:
+    """The result of `read_after`."""
+
+    posts: list[Post]
+    cursor: str
+    """The position after them. Store it together with their effects, and pass it to the next call."""
+    missed: int
+    """How many posts retention evicted before this page, so that the reader never gets them."""
+    more: bool
+    """Whether the node has further posts already."""
 
 
 @dataclass(slots=True)
@@ -99,15 +134,42 @@ class SubscriptionStatus:
     """An error code that says why it is stuck."""
 
 
-async def _call_new(node: "AsyncNode", feature: str, method: str, path: str, body: object = None) -> Any:
-    """Makes a call that a daemon older than 0.5.0 does not know."""
+def _too_old(feature: str, release: str) -> OverlaneError:
+    message = f"{feature} need Overlane {release}, and the daemon is older; restart it with the new program"
+    return OverlaneError("api/no_such_request", "usage", message)
+
+
+async def _call_new(
+    node: "AsyncNode", feature: str, method: str, path: str, body: object = None, *, release: str = "0.5.0"
+) -> Any:
+    """Makes a call that a daemon older than `release` does not know."""
     try:
         return await node._api.call(method, path, None, body)
     except OverlaneError as error:
-        if error.code != "api/no_such_request" and "unknown field" not in error.message:
+        if error.code != "api/no_such_request" and not any(text in error.message for text in UNKNOWN_INPUT):
             raise
-        message = f"{feature} need Overlane 0.5.0, and the daemon is older; restart it with the new program"
-        raise OverlaneError("api/no_such_request", "usage", message) from error
+        raise _too_old(feature, release) from error
+
+
+def _position(start: Start) -> dict[str, object]:
+    return {"since_ms": round(start.timestamp() * 1000)} if isinstance(start, datetime) else {"from": start}
+
+
+def _parse_post(post: dict[str, Any]) -> Post:
+    # A daemon older than 0.5.0 answers in JSON.
+    body = post.get("body")
+    return parse(Post, {**post, "body": bytes.fromhex(body) if isinstance(body, str) else body})
+
+
+async def request_join(
+    node: "AsyncNode", ticket: str, name: str | None, start: JoinStart, last: int | None, publish_only: bool
+) -> Any:
+    if not isinstance(start, datetime) and start not in ("beginning", "now"):
+        raise ValueError(f"start must be 'beginning', 'now' or a datetime, not {start!r}")
+    part = {} if start == "beginning" else _position(start)
+    part |= ({} if last is None else {"last": last}) | ({"publish_only": True} if publish_only else {})
+    body = {"ticket": ticket, "name": name, **part}
+    return await _call_new(node, "joins with a part of the log", "POST", "/v1/groups/join", body, release="0.6.0")
 
 
 async def _statuses(node: "AsyncNode") -> list[Any]:
@@ -184,12 +246,66 @@ class AsyncGroup:
 
     async def read(self, start: int = 0, *, limit: int = 100) -> list[Post]:
         """Returns a page of the posts on this node, from number `start` on. The page is empty at the log's end."""
-        posts = (await self._call("read", {"from": start, "most": limit}))["posts"]
-        for post in posts:
-            # A daemon older than 0.5.0 answers in JSON.
-            body = post.get("body")
-            post["body"] = bytes.fromhex(body) if isinstance(body, str) else body
-        return [parse(Post, post) for post in posts]
+        return list(map(_parse_post, (await self._call("read", {"from": start, "most": limit}))["posts"]))
+
+    async def read_after(
+        self,
+        cursor: str | None = None,
+        *,
+        start: Literal["beginning", "now", "last"] = "beginning",
+        limit: int = 100,
+        wait: float = 0,
+    ) -> Page:
+        """Returns the posts after the `cursor` of an earlier page, or without one, from `start` on.
+
+        Unlike a number, a cursor neither skips nor repeats a post after the node was restored or has joined again.
+        `last` starts with each author's last post. The call waits for up to `wait` for a post.
+        """
+        if start not in ("beginning", "now", "last"):
+            raise ValueError(f"start must be 'beginning', 'now' or 'last', not {start!r}")
+        position, deadline = cursor or {"beginning": "new"}.get(start, start), time.monotonic() + wait
+        while True:
+            left = min(max(0, deadline - time.monotonic()), READ_WAIT_MAX)
+            try:
+                page = await self._node._api.call(
+                    "POST", "/v1/groups/read", {"cursor": position}, {"group": self.id, "most": limit}, wait=left
+                )
+            except OverlaneError as error:
+                if position in ("now", "last") and "not a group cursor" in error.message:
+                    raise _too_old("cursors that start later", "0.6.0") from error
+                raise
+            if "cursor" not in page:
+                raise _too_old("cursors", "0.5.0")
+            position, missed = page["cursor"], page.get("missed", 0)
+            if page["posts"] or missed or time.monotonic() >= deadline:
+                return Page(list(map(_parse_post, page["posts"])), position, missed, page.get("next") is not None)
+
+    async def retention(self) -> Retention:
+        """The limits by which this node evicts the group's posts."""
+        return await self.set_retention()
+
+    async def set_retention(
+        self,
+        *,
+        keep: float | None = None,
+        posts: int | None = None,
+        max_bytes: int | None = None,
+        keep_latest: bool | None = None,
+        reset: bool = False,
+    ) -> Retention:
+        """Sets how long and how many of the group's posts this node keeps. Omitted limits stay as they are.
+
+        `keep_latest` spares each author's last post from expiry. `reset` first returns to the node's own limits.
+        """
+        limits = {
+            "keep_ms": None if keep is None else round(keep * 1000),
+            "keep_posts": posts,
+            "keep_max_bytes": max_bytes,
+            "keep_latest": keep_latest,
+        }
+        body = {"group": self.id, "reset": reset, **limits}
+        report = await _call_new(self._node, "a group's limits", "POST", "/v1/groups/retention", body, release="0.6.0")
+        return parse(Retention, report)
 
     async def refused(self) -> list[RefusedPost]:
         """Lists this node's posts of the last 90 days that no host accepted."""
@@ -200,9 +316,9 @@ class AsyncGroup:
 
         If the subscription exists, it keeps its position, so a program can call this at every start.
         """
-        position = {"since_ms": round(start.timestamp() * 1000)} if isinstance(start, datetime) else {"from": start}
-        body = {"group": self.id, "name": name, **position}
-        report = await _call_new(self._node, "subscriptions", "POST", "/v1/groups/subscribe", body)
+        feature, release = ("starts at the last posts", "0.6.0") if start == "last" else ("subscriptions", "0.5.0")
+        body = {"group": self.id, "name": name, **_position(start)}
+        report = await _call_new(self._node, feature, "POST", "/v1/groups/subscribe", body, release=release)
         return AsyncSubscription(self._node, report["name"])
 
     async def subscriptions(self) -> list["AsyncSubscription"]:

@@ -10,7 +10,7 @@ from . import _files, _fork
 from ._api import Api, closed, duration
 from ._consumer import AsyncConsumer, ConsumeOptions, Worker
 from ._files import Fetched, Share, ShareStatus
-from ._groups import AsyncGroup, find_group
+from ._groups import AsyncGroup, JoinStart, find_group, request_join
 from ._handlers import Handler
 from ._home import Home
 from ._records import (
@@ -400,10 +400,22 @@ class AsyncNode:
                 return AsyncGroup(self, report)
             raise
 
-    async def join_group(self, ticket: str, *, name: str | None = None) -> AsyncGroup:
-        """Joins a group whose owner has invited this node. `name` replaces the owner's name. A repeat is harmless."""
+    async def join_group(
+        self,
+        ticket: str,
+        *,
+        name: str | None = None,
+        start: JoinStart = "beginning",
+        last: int | None = None,
+        publish_only: bool = False,
+    ) -> AsyncGroup:
+        """Joins a group whose owner has invited this node. `name` replaces the owner's name. A repeat is harmless.
+
+        The node fetches the log from `start` on, or else its `last` posts and all later ones, or with `publish_only`,
+        nothing.
+        """
         try:
-            report = await self._api.call("POST", "/v1/groups/join", None, {"ticket": ticket, "name": name})
+            report = await request_join(self, ticket, name, start, last, publish_only)
         except OverlaneError as error:
             for group in await self.groups() if error.code == "group/known_already" else []:
                 # A ticket contains its group's id.

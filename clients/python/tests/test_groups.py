@@ -1,0 +1,50 @@
+"""Cursors, parts of a log, and a group's limits."""
+
+import time
+from pathlib import Path
+
+import pytest
+
+from overlane import Node, OverlaneError, Page
+
+
+def texts(page: Page) -> list[str]:
+    return [post.text for post in page.posts]
+
+
+def test_a_cursor_resumes_and_counts_what_it_missed(tmp_path: Path) -> None:
+    with Node(tmp_path / "home") as node:
+        group = node.create_group("events")
+        group.post_batch(["old", "current"])
+        first = group.read_after(limit=1)
+        assert (texts(first), first.more) == (["old"], True)
+        assert texts(group.read_after(first.cursor, start="now")) == ["current"]
+        assert texts(group.read_after(start="last")) == ["current"]
+        end = group.read_after(start="now", wait=0.1)
+        assert (end.posts, end.missed, end.more) == ([], 0, False)
+
+        group.set_retention(keep=7200, keep_latest=True)
+        limits = group.set_retention(posts=256)
+        assert (limits.keep_ms, limits.keep_posts, limits.keep_latest) == (7_200_000, 256, True)
+        assert group.retention() == limits
+        group.post_batch(map(str, range(300)))
+        page = group.read_after(end.cursor, limit=256)
+        assert page.missed >= 44 and texts(page) == [str(number) for number in range(page.missed, 300)]
+        assert not group.set_retention(reset=True).keep_latest
+        with pytest.raises(OverlaneError, match="not a group cursor"):
+            group.read_after("00")
+
+
+def test_a_member_joins_with_the_last_posts(tmp_path: Path) -> None:
+    with Node(tmp_path / "hub") as hub, Node(tmp_path / "pump") as pump:
+        pump.join(hub.invite())
+        config = hub.create_group("config")
+        config.post_batch(["1", "2", "3"])
+        ticket = config.invite(pump.did)
+        with pytest.raises(OverlaneError, match="only one"):
+            pump.join_group(ticket, start="now", publish_only=True)
+        joined = pump.join_group(ticket, last=2)
+        joined.subscribe("settings", start="last")
+        assert [message.text for message in pump.receive(namespace="settings", limit=3, wait=60)] == ["3"]
+        while texts(joined.read_after()) != ["2", "3"]:
+            time.sleep(0.05)
