@@ -96,7 +96,7 @@ fn cli_tour_prints_what_the_page_shows() {
 #[ignore = "slow"]
 fn cli_recipes_are_short_and_work_as_printed() {
     let blocks = blocks(RECIPES);
-    assert_eq!(blocks.iter().filter(|it| it.printed.is_some()).count(), 4);
+    assert_eq!(blocks.iter().filter(|it| it.printed.is_some()).count(), 5);
     assert!(blocks.iter().all(|it| it.commands.lines().count() < 15));
     run(&blocks);
 }
