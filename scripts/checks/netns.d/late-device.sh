@@ -36,10 +36,14 @@ for node in first second; do
 done
 stop hub
 
+# Posts age by running time, so both of the hub's clocks advance.
+echo +0 >"$W/offset"
+WRAP="env LD_PRELOAD=$preload FAKETIME_TIMESTAMP_FILE=$W/offset FAKETIME_NO_CACHE=1 NO_FAKE_STAT=1" start hub l
+echo +400d >"$W/later" && mv "$W/later" "$W/offset"
+await "the expiry of the replaced versions" has_posts hub 1
+stop hub KILL
+
 on_day 400 hub
-enrol 400 early
-gets early interval=10
-WAIT=130 await "the expiry of the replaced versions" has_posts hub 1
 enrol 400 late
 gets late interval=10
 ask hub group post config interval=5 >/dev/null
