@@ -42,6 +42,15 @@ impl Histories {
         Self { branches, merged }
     }
 
+    /// When the latest was signed. The dates within a history never go back, so they can lie after that.
+    pub(super) fn signed_ms(&self) -> u64 {
+        let dates = self
+            .branches
+            .iter()
+            .map(|(signed, _)| signed.life().issued_ms);
+        dates.max().unwrap_or_default()
+    }
+
     /// Returns whether the history was new. Expired ones are dropped then, as no owner merges them.
     fn insert(&mut self, new: (SignedHistory, History), now: Now) -> Result<bool, GroupError> {
         if self.branches.iter().any(|it| it.1.covers(&new.1)) {
@@ -176,10 +185,11 @@ impl<S: LogStore> Groups<S> {
         if known.row.owner == self.did && known.roster.is_some() && self.secret.is_some() {
             return self.merge(log, &roster, history.map(|it| it.1), is_listed, now);
         }
-        if let (Some(history), Some(known)) = (history, self.groups.get_mut(&log))
-            && known.histories.insert(history, now)?
-        {
-            self.store_histories(log);
+        if let (Some(history), Some(known)) = (history, self.groups.get_mut(&log)) {
+            let before = known.histories.merged.clone();
+            if known.histories.insert(history, now)? {
+                self.store_histories(log, &before);
+            }
         }
         if self.may_adopt(log, &roster) {
             self.install_roster(log, roster, Some(from), now)?;
@@ -230,7 +240,9 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    pub(super) fn store_histories(&mut self, log: LogId) {
+    /// Stores the histories, whose merge was `before` until now.
+    pub(super) fn store_histories(&mut self, log: LogId, before: &History) {
+        self.note_ended_periods(log, before);
         if let Some(group) = self.groups.get(&log) {
             self.logs
                 .rules()

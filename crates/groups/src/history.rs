@@ -143,6 +143,18 @@ impl History {
         self.accounts.get(account).is_some_and(|it| it.is_listed())
     }
 
+    /// Since when a member has been one without a break.
+    pub(super) fn member_since_ms(&self, account: &Did) -> Option<u64> {
+        Some(self.accounts.get(account)?.member_ms).filter(|since_ms| *since_ms > 0)
+    }
+
+    /// When an account was last removed, or zero.
+    pub(super) fn removed_ms(&self, account: &Did) -> u64 {
+        self.accounts
+            .get(account)
+            .map_or(0, |standing| standing.removed_ms)
+    }
+
     /// The accounts with this role, ascending.
     pub(super) fn accounts(&self, role: Role) -> impl Iterator<Item = Did> {
         let accounts = self.accounts.keys().copied();

@@ -1,20 +1,26 @@
 //! Posts with an idempotency key.
 //!
 //! Invariant: a post and the row that records its key are in one transaction. A repeat therefore
-//! writes exactly the posts that are missing, also after a crash in the middle of a request.
+//! writes exactly the posts that are missing, also after a crash in the middle of a request. Posts
+//! whose rows a restore has lost count once they are [regained](super::regained).
 //!
 //! Keys and bodies are stored as keyed hashes, so the store confirms no guess of either. Releases up to 0.5.0 used
 //! unkeyed ones, and shared the keys among all applications. Their rows count until they expire.
 
+use std::collections::BTreeMap;
+
 use overlane_core::group::GroupId;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
-use overlane_relay::log::{EnvelopeId, LogId, LogStore, LogsError};
+use overlane_relay::log::{EnvelopeId, LogId, LogStore, LogsError, Row};
 
 use super::rows::IDEMPOTENCY_ROWS;
 use super::{AskId, Effect, Groups, GroupsError, MAINTAIN_MS, Now, POSTS_PER_ASK, Posted, Reply};
 
 /// How long an idempotency key is kept at least, in milliseconds.
 pub const POST_KEY_KEPT_MS: u64 = 7 * 24 * 3_600 * 1_000;
+
+/// The most rows of one kind that a maintenance examines.
+const PRUNED_ROWS_MAX: usize = 512;
 
 const UNKEYED_ROW_VERSION: u64 = 1;
 
@@ -39,7 +45,29 @@ pub struct PostKey {
 struct Recorded {
     prefix: Vec<u8>,
     request: [u8; 32],
-    rows: Vec<KeyRow>,
+    /// By the index of their post in the request.
+    rows: BTreeMap<u64, KeyRow>,
+}
+
+/// The record of one post of a request.
+struct Slot {
+    row: Vec<u8>,
+    request: [u8; 32],
+    posted_ms: u64,
+    post: Option<EnvelopeId>,
+}
+
+impl Recorded {
+    fn slot(&self, index: u64, now: Now) -> Slot {
+        // The rows of one key expire together.
+        let first = self.rows.values().next();
+        Slot {
+            row: [&self.prefix[..], &index.to_be_bytes()].concat(),
+            request: self.request,
+            posted_ms: first.map_or(now.wall_ms, |row| row.posted_ms),
+            post: self.rows.get(&index).map(|row| row.post),
+        }
+    }
 }
 
 impl<S: LogStore> Groups<S> {
@@ -119,44 +147,12 @@ impl<S: LogStore> Groups<S> {
             });
         }
         self.commit_keys(now)?;
-        let (mut earlier, mut missing, mut records) = (Vec::new(), Vec::new(), Vec::new());
+        let mut slots = Vec::with_capacity(bodies.len());
         for (body, key) in bodies.iter().zip(keys) {
-            let Recorded {
-                prefix,
-                request,
-                mut rows,
-            } = self.recorded(group, app, &key, std::slice::from_ref(body))?;
-            let row = rows.pop();
-            if row.is_none() {
-                missing.push(body.clone());
-                records.push((prefix, request));
-            }
-            earlier.push(row.map(|row| row.post));
+            let recorded = self.recorded(group, app, &key, std::slice::from_ref(body))?;
+            slots.push(recorded.slot(0, now));
         }
-        let mut records = records.into_iter();
-        let new = self.post(group, &missing, now, |this, post| {
-            if let Some((prefix, request)) = records.next() {
-                let posted_ms = now.wall_ms;
-                this.put_key_row(
-                    &prefix,
-                    0,
-                    &KeyRow {
-                        posted_ms,
-                        request,
-                        post,
-                        is_keyed: true,
-                    },
-                );
-            }
-        })?;
-        let (mut new, mut posted) = (new.into_iter(), Vec::with_capacity(bodies.len()));
-        for post in earlier {
-            match post {
-                Some(post) => posted.push(self.posted(&LogId::group(group), post)?),
-                None => posted.extend(new.next()),
-            }
-        }
-        Ok((posted, bodies.len() - missing.len()))
+        self.post_into(group, bodies, slots, now)
     }
 
     fn post_missing(
@@ -167,34 +163,53 @@ impl<S: LogStore> Groups<S> {
         now: Now,
     ) -> Result<Vec<Posted>, GroupsError> {
         self.commit_keys(now)?;
-        let Recorded {
-            prefix,
-            request,
-            rows,
-        } = self.recorded(group, key.app.as_deref(), &key.text, bodies)?;
-        // The rows of one key expire together.
-        let posted_ms = rows.first().map_or(now.wall_ms, |row| row.posted_ms);
-        let mut index = rows.len() as u64;
-        let missing = bodies.get(rows.len()..).unwrap_or_default();
-        let new = self.post(group, missing, now, |this, post| {
-            this.put_key_row(
-                &prefix,
-                index,
-                &KeyRow {
-                    posted_ms,
-                    request,
+        let recorded = self.recorded(group, key.app.as_deref(), &key.text, bodies)?;
+        let slots = (0..bodies.len() as u64).map(|index| recorded.slot(index, now));
+        Ok(self.post_into(group, bodies, slots.collect(), now)?.0)
+    }
+
+    /// Posts each body whose slot is empty. Returns all posts, and how many of them were posted before.
+    fn post_into(
+        &mut self,
+        group: GroupId,
+        bodies: &[Vec<u8>],
+        mut slots: Vec<Slot>,
+        now: Now,
+    ) -> Result<(Vec<Posted>, usize), GroupsError> {
+        let log = LogId::group(group);
+        let has_regained = self.has_regained(&log)?;
+        let (mut missing, mut tails) = (Vec::new(), Vec::new());
+        for (slot, body) in slots.iter_mut().zip(bodies) {
+            let tail = self.keyed(&slot.row, &slot.request);
+            let tail = tail.first_chunk().copied().unwrap_or_default();
+            if slot.post.is_none() && has_regained {
+                slot.post = self.regained(&log, &tail, body)?;
+            }
+            if slot.post.is_none() {
+                missing.push(body.clone());
+                tails.push(tail);
+            }
+        }
+        let mut empty = slots.iter().filter(|slot| slot.post.is_none());
+        let new = self.post(group, &missing, &tails, now, |this, post| {
+            if let Some(slot) = empty.next() {
+                let row = KeyRow {
+                    posted_ms: slot.posted_ms,
+                    request: slot.request,
                     post,
                     is_keyed: true,
-                },
-            );
-            index += 1;
+                };
+                this.logs.put_row(slot.row.clone(), Some(to_vec(&row)));
+            }
         })?;
-        let mut posted = Vec::with_capacity(bodies.len());
-        for row in rows {
-            posted.push(self.posted(&LogId::group(group), row.post)?);
+        let (mut new, mut posted) = (new.into_iter(), Vec::with_capacity(bodies.len()));
+        for slot in slots {
+            match slot.post {
+                Some(post) => posted.push(self.posted(&log, post)?),
+                None => posted.extend(new.next()),
+            }
         }
-        posted.extend(new);
-        Ok(posted)
+        Ok((posted, bodies.len() - missing.len()))
     }
 
     /// The first request may be staged, and only durable rows can be read.
@@ -238,13 +253,18 @@ impl<S: LogStore> Groups<S> {
         let log = LogId::group(group);
         let rows = self.logs.store().rows(&prefix).map_err(LogsError::Store);
         let rows = rows.and_then(|rows| {
-            let rows = rows.iter().map(|(_, value)| from_slice(value).ok());
-            let rows: Option<Vec<KeyRow>> = rows.collect();
+            let rows = rows.iter().map(|(key, value)| {
+                Some((
+                    u64::from_be_bytes(*key.last_chunk()?),
+                    from_slice(value).ok()?,
+                ))
+            });
+            let rows: Option<BTreeMap<u64, KeyRow>> = rows.collect();
             rows.ok_or(LogsError::Corrupt { log })
         });
         let rows = self.check(rows)?;
         let expected = |row: &KeyRow| if row.is_keyed { request } else { *bodies };
-        match rows.iter().any(|row| row.request != expected(row)) {
+        match rows.values().any(|row| row.request != expected(row)) {
             true => Err(GroupsError::KeyReused),
             false => Ok(Recorded {
                 prefix,
@@ -254,14 +274,23 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    fn put_key_row(&mut self, prefix: &[u8], index: u64, row: &KeyRow) {
-        self.logs
-            .put_row([prefix, &index.to_be_bytes()].concat(), Some(to_vec(row)));
+    /// The next page of a kind of rows, for a maintenance that goes round all of them.
+    pub(super) fn next_rows_to_prune(&mut self, kind: u8) -> Result<Vec<Row>, GroupsError> {
+        let from = self.pruned_to.remove(&kind).unwrap_or_else(|| vec![kind]);
+        let rows = self.logs.store().rows_from(&[kind], &from, PRUNED_ROWS_MAX);
+        let rows = self.check(rows.map_err(LogsError::Store))?;
+        if let Some((last, _)) = rows.get(PRUNED_ROWS_MAX - 1) {
+            self.pruned_to.insert(kind, last.clone());
+        }
+        Ok(rows)
     }
 
     /// Deletes the expired keys of one shard in 256, so that no call reads them all, and keys its old digests.
     pub(super) fn prune_post_keys(&mut self, now: Now) {
         if self.groups.is_empty() {
+            return;
+        }
+        if self.prune_regained(now).is_err() || self.prune_stored_post_keys().is_err() {
             return;
         }
         let [.., shard] = (now.wall_ms / MAINTAIN_MS).to_be_bytes();

@@ -4,6 +4,7 @@ use overlane_core::Did;
 use overlane_core::wire::cbor::Reader;
 use overlane_relay::log::{Access, LogId, LogStore, LogsError, Peer, Rules};
 
+use super::post_keys::AskedPost;
 use super::state::Follower;
 use super::wire::{FrameBytes, WireMessage};
 use super::{FOLLOW_MS, Groups};
@@ -40,7 +41,28 @@ impl<S: LogStore> Groups<S> {
             Ok(WireMessage::Locate(log, wanted)) => self.serve_start(from, log, wanted, now),
             Ok(WireMessage::Located(log, located)) => self.handle_located(from, log, located),
             Ok(WireMessage::Leave(log)) => self.handle_leave(from, log, now),
-            Ok(WireMessage::NotHere(log)) => self.handle_not_here(from, log, now),
+            Ok(WireMessage::NotHere(log)) => {
+                // A node that was only asked for keys may just lack the roster that lists this one.
+                let was_asked = self.key_request_refused(from, log, now);
+                if !was_asked || self.sync(&log, &from).is_some() {
+                    self.handle_not_here(from, log, now);
+                }
+            }
+            Ok(WireMessage::AskPostKeys { log, to, posts }) => {
+                let posts = posts.iter().map(AskedPost::Named);
+                let served = self.serve_post_keys(from, log, to, posts, now);
+                self.counters.malformed += u64::from(served.is_err());
+            }
+            Ok(WireMessage::ShowPosts { log, to, posts }) => {
+                let posts = posts.iter().map(|post| AskedPost::Shown(post.0));
+                let served = self.serve_post_keys(from, log, to, posts, now);
+                self.counters.malformed += u64::from(served.is_err());
+            }
+            Ok(WireMessage::Periods(log, periods)) => self.handle_periods(from, log, periods),
+            Ok(WireMessage::PostKeys { log, secret, keys }) => {
+                let handled = self.handle_post_keys(from, log, secret, &keys, now);
+                self.counters.malformed += u64::from(handled.is_err());
+            }
             Ok(WireMessage::AskEarlier {
                 log,
                 epoch,
@@ -83,8 +105,12 @@ impl<S: LogStore> Groups<S> {
             if self.handle_offer_answer(log, from, frame, now) {
                 continue;
             }
+            let events = self.logs.staged().len();
             match self.logs.handle_frame(peer, frame, now.wall_ms) {
-                Ok(()) => self.redate_refused(now),
+                Ok(()) => {
+                    self.note_regained(frame, events, now);
+                    self.redate_refused(now);
+                }
                 Err(LogsError::Peer(_)) => self.counters.malformed += 1,
                 Err(error) => return self.fail(&error),
             }
@@ -109,6 +135,7 @@ impl<S: LogStore> Groups<S> {
         let Some(group) = self.groups.get_mut(&log) else {
             return;
         };
+        group.search.note_reachable(from, now);
         if revision == 0 {
             // It has no roster, or it is about to compare this node's.
             group.compared.insert(from);

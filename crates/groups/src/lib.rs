@@ -36,17 +36,21 @@ mod history;
 mod idempotency;
 mod inbound;
 mod invitation;
+mod key_search;
 mod leaving;
 mod open;
 mod order;
 mod owner;
 mod partial;
 mod past_rosters;
+mod periods;
 mod plans;
+mod post_keys;
 mod quiet;
 mod range;
 mod read;
 mod refused;
+mod regained;
 mod repair;
 mod requests;
 mod retention;
@@ -96,6 +100,10 @@ pub use order::{
 pub use overlane_relay::log::group::GROUPS_MAX;
 pub use partial::FetchFrom;
 pub use past_rosters::{EARLIER_MAX, EARLIER_MAX_BYTES};
+#[doc(hidden)]
+pub use periods::Period;
+#[doc(hidden)]
+pub use post_keys::MaskedPostKey;
 pub use quiet::{QUIET_SYNC_MS, REMINDERS_MAX};
 pub use refused::{REFUSED_KEPT_MS, REFUSED_MAX, RefusedPost};
 pub use repair::repair;
@@ -238,12 +246,16 @@ pub struct Groups<S: LogStore> {
     copy: Option<u64>,
     /// Whether new posts carry their place in this node's order.
     marks_posts: bool,
+    /// Whether readers wait for the search for a key.
+    awaits_keys: bool,
     /// The posts stored since the last flush whose number is not their place in the log.
     shifted: BTreeMap<EnvelopeId, Option<u64>>,
     /// The logs from which the next commit removes an own post.
     losing: BTreeSet<LogId>,
     /// The accounts that this node keeps out of its own groups.
     excluded: BTreeSet<Did>,
+    /// Where the pruning of each kind of rows continues.
+    pruned_to: BTreeMap<u8, Vec<u8>>,
     /// The latest reading of both clocks.
     last: Now,
     failure: Option<String>,
@@ -267,6 +279,7 @@ impl<S: LogStore> Groups<S> {
     pub fn handle_linked(&mut self, peer: Did, now: Now) {
         self.note(now);
         for group in self.groups.values_mut() {
+            group.search.note_reachable(peer, now);
             if let Some(sync) = group.syncs.get_mut(&peer) {
                 sync.failures = 0;
                 sync.give_back.due_ms = 0;
@@ -379,6 +392,7 @@ impl<S: LogStore> Groups<S> {
         if self.start_due_work(now) || self.is_order_behind() {
             self.commit(now);
         }
+        self.continue_key_searches(now);
         self.correct_posted();
         self.out.extend(std::mem::take(&mut self.held));
         self.pump();
@@ -409,6 +423,7 @@ impl<S: LogStore> Groups<S> {
             self.syncs_due_ms(),
             left,
             leaving,
+            self.key_searches_due_ms(),
         ];
         due.into_iter().flatten().min()
     }
@@ -428,6 +443,7 @@ impl<S: LogStore> Groups<S> {
             return;
         }
         self.record_staged_refusals(now);
+        self.note_locked_arrivals(now);
         if self.advance_orders(now).is_err() {
             return;
         }

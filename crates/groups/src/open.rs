@@ -113,9 +113,11 @@ impl<S: LogStore> Groups<S> {
             restored_ms: None,
             copy: None,
             marks_posts: true,
+            awaits_keys: true,
             shifted: BTreeMap::new(),
             losing: BTreeSet::new(),
             excluded: BTreeSet::new(),
+            pruned_to: BTreeMap::new(),
             last: now,
             failure: None,
             counters: GroupCounters::default(),
@@ -215,6 +217,10 @@ fn read<S: LogStore>(
         for (key, value) in histories.map_err(unreadable)? {
             group.histories = from_slice(&value).map_err(|_| corrupt(&key))?;
             rules.set_removals(*log, group.histories.merged.removals());
+        }
+        let periods = store.rows(&super::rows::key(super::rows::PERIOD_ROWS, log, &[]));
+        for (key, value) in periods.map_err(unreadable)? {
+            group.periods = from_slice(&value).map_err(|_| corrupt(&key))?;
         }
         let shared = store.rows(&super::rows::key(super::rows::SHARED_KEY_ROWS, log, &[]));
         for (key, value) in shared.map_err(unreadable)? {

@@ -268,9 +268,10 @@ impl<S: LogStore> Groups<S> {
         let subject = HistorySubject::new(group, to_vec(&history));
         let signed = SignedHistory::sign(subject, &self.signer, life).map_err(GroupError::from)?;
         if let Some(known) = self.groups.get_mut(&log) {
-            known.histories = Histories::of(vec![(signed, history)]);
+            let histories = Histories::of(vec![(signed, history)]);
+            let before = std::mem::replace(&mut known.histories, histories);
+            self.store_histories(log, &before.merged);
         }
-        self.store_histories(log);
         self.install_roster(log, roster, None, now)
     }
 

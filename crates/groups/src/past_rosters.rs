@@ -1,16 +1,14 @@
 //! Recovers the keys of epochs that began and ended while a member was offline.
 //!
-//! A roster carries only the key of its own epoch. Hosts therefore keep the last roster of every
-//! past epoch, and send it to the members that it lists. Each member finds its own wrapped key
-//! there, and a host learns nothing new. An account that was not in the group then is not on that
-//! roster, and gets nothing, unless it was invited with the earlier posts.
+//! A roster carries only the key of its own epoch. Every node therefore keeps the last roster that
+//! it saw of each past epoch, and sends it to the members that it lists. Each member finds its own
+//! wrapped key there, and a host learns nothing new. An account that was not in the group then is
+//! not on that roster, and gets nothing, unless it was invited with the earlier posts.
 //!
-//! A node requests the epochs that it lacks one at a time, newest first, until it has them all or
-//! the host's next older roster does not list it.
+//! A node walks through the epochs that it lacks, newest first, until it has them all or the host's
+//! next older roster does not list it. [`key_search`](super::key_search) finds the other keys.
 //!
-//! Invariant: a returning member keeps every key that it had, and gets those of its current
-//! unbroken membership, as far back as its host keeps rosters ([`EARLIER_MAX`],
-//! [`EARLIER_MAX_BYTES`]). It does not get keys that it missed before a break in its membership.
+//! Invariant: readers stop waiting for a walk only once it has ended.
 //!
 //! A key is stored as it appears in its roster, sealed to the account. Each start unwraps it again,
 //! without reading any post.
@@ -24,22 +22,25 @@ use overlane_core::identity::{Verified, VerifyContext};
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
 use overlane_relay::log::{Access, LogId, LogStore, LogsError};
 
+use super::key_search::NO_EPOCH;
 use super::rows::{EARLIER_ROWS, FLOOR_ROWS, key};
-use super::state::{Group, HostSync};
+use super::state::Group;
 use super::wire::WireMessage;
-use super::{Effect, GroupEvent, Groups, GroupsError, KEYS_MAX, PAUSE_MS};
+use super::{Effect, GroupEvent, Groups, GroupsError, KEYS_MAX, Now, PAUSE_MS};
 
-/// Retries of a request that the host could not serve; at most about 18 hours apart.
-const RETRY_MISSED: Backoff = Backoff::new(PAUSE_MS, PAUSE_MS << 16);
-use crate::Now;
+/// Retries of a request that nobody could serve; at most about 18 hours apart.
+pub(super) const RETRY_MISSED: Backoff = Backoff::new(PAUSE_MS, PAUSE_MS << 16);
 
-/// The maximum number of past rosters that a host keeps per group. The oldest is evicted first.
+/// The maximum number of past rosters that a node keeps per group. The oldest is evicted first.
 pub const EARLIER_MAX: usize = KEYS_MAX;
 
 /// The byte limit of those rosters.
 pub const EARLIER_MAX_BYTES: usize = 16 * 1024 * 1024;
 
-/// A host's index of past rosters, by epoch.
+/// That limit at a member that does not host the group, and may have a small disk.
+const MEMBER_EARLIER_MAX_BYTES: usize = 1024 * 1024;
+
+/// The index of past rosters, by epoch.
 #[derive(Debug, Default)]
 pub(super) struct EarlierRosters {
     kept: BTreeMap<u64, RosterInfo>,
@@ -79,6 +80,10 @@ impl EarlierRosters {
     /// Inserts a roster, replacing an older one of its epoch. Returns the evicted epochs, which may
     /// include its own, or `None` if the stored roster is at least as new.
     pub(super) fn put(&mut self, epoch: u64, new: RosterInfo) -> Option<Vec<u64>> {
+        self.put_within(epoch, new, EARLIER_MAX_BYTES)
+    }
+
+    fn put_within(&mut self, epoch: u64, new: RosterInfo, max_bytes: usize) -> Option<Vec<u64>> {
         match self.kept.get(&epoch) {
             Some(old) if old.revision > new.revision => return None,
             Some(old) if old.revision == new.revision && (old.last || !new.last) => return None,
@@ -88,7 +93,7 @@ impl EarlierRosters {
         self.bytes += new.bytes;
         self.kept.insert(epoch, new);
         let mut gone = Vec::new();
-        while self.kept.len() > EARLIER_MAX || self.bytes > EARLIER_MAX_BYTES {
+        while self.kept.len() > EARLIER_MAX || self.bytes > max_bytes {
             let Some(oldest) = self.kept.first_key_value().map(|(epoch, _)| *epoch) else {
                 break;
             };
@@ -129,15 +134,6 @@ impl RosterFetch {
 }
 
 impl Group {
-    /// The lowest roster revision that this node needs. A member needs none from before its
-    /// invitation.
-    fn least_earlier(&self, own: &Did) -> u64 {
-        match self.is_host(own) {
-            true => 0,
-            false => self.row.least_revision,
-        }
-    }
-
     /// The newest past epoch below `below` whose roster this node needs.
     fn lacks(&self, own: &Did, below: u64) -> Option<u64> {
         let current = self.roster.as_ref()?.subject().epoch();
@@ -152,8 +148,7 @@ impl Group {
         (1..current.min(below)).rev().take(KEYS_MAX).find(lacks)
     }
 
-    /// Whether this epoch's key may still arrive. Until that is decided, in-order reads stop at its
-    /// posts.
+    /// Whether a walk may still bring this epoch's key.
     pub(super) fn awaits_key(&self, own: &Did, epoch: u64) -> bool {
         let current = self.roster.as_ref().map(|it| it.subject().epoch());
         let over = current.is_some_and(|current| epoch < current);
@@ -166,7 +161,7 @@ impl Group {
 }
 
 impl<S: LogStore> Groups<S> {
-    /// At a host: stores the previous roster if its epoch has ended.
+    /// Stores the previous roster if its epoch has ended.
     pub(super) fn store_previous_roster(&mut self, log: LogId, before: &Verified<Roster>) {
         let Some(now) = self.groups.get(&log).and_then(|it| it.roster.as_ref()) else {
             return;
@@ -193,8 +188,13 @@ impl<S: LogStore> Groups<S> {
         last: bool,
     ) -> bool {
         let own = self.did;
-        let Some(group) = self.groups.get_mut(&log).filter(|it| it.is_host(&own)) else {
+        let Some(group) = self.groups.get_mut(&log) else {
             return true;
+        };
+        let max_bytes = match group.is_host(&own) {
+            true => EARLIER_MAX_BYTES,
+            false if roster.subject().has(&own) => MEMBER_EARLIER_MAX_BYTES,
+            false => return true,
         };
         let epoch = roster.subject().epoch();
         let row = EarlierRow {
@@ -206,7 +206,7 @@ impl<S: LogStore> Groups<S> {
             bytes: row.roster.len(),
             last,
         };
-        let Some(gone) = group.earlier.put(epoch, kept) else {
+        let Some(gone) = group.earlier.put_within(epoch, kept, max_bytes) else {
             return true;
         };
         self.logs
@@ -220,38 +220,43 @@ impl<S: LogStore> Groups<S> {
 
     /// Requests missing rosters from a greeted host, unless it was asked recently.
     pub(super) fn ask_for_earlier(&mut self, log: LogId, host: Did, now: Now) {
+        if let Some(group) = self.groups.get_mut(&log) {
+            group.search.note_reachable(host, now);
+        }
         let Some(sync) = self.sync(&log, &host) else {
             return;
         };
         if sync.asking.missed > 0 && sync.asking.due_ms <= now.steady_ms {
             sync.asking.below = None;
         }
-        self.ask_next_earlier(log, host);
+        self.ask_next_earlier(log, host, now);
     }
 
-    fn ask_next_earlier(&mut self, log: LogId, host: Did) {
+    /// Returns whether there was a roster left to ask for.
+    fn ask_next_earlier(&mut self, log: LogId, host: Did, now: Now) -> bool {
         let own = self.did;
         let Some(group) = self.groups.get_mut(&log) else {
-            return;
+            return false;
         };
-        let Some(asking) = group.syncs.get(&host).map(|it| it.asking) else {
-            return;
+        let Some(asking) = group.syncs.get(&host).map(|sync| sync.asking) else {
+            return false;
         };
         let lacks = group.lacks(&own, asking.below.unwrap_or(u64::MAX));
         let lacks = lacks.filter(|_| group.is_host(&host));
         if let Some(sync) = group.syncs.get_mut(&host) {
             sync.asking.asked = lacks;
         }
-        let revision = group.least_earlier(&own);
-        if let Some(epoch) = lacks {
-            let ask = WireMessage::AskEarlier {
-                log,
-                epoch,
-                revision,
-            };
-            self.counters.earlier_asked += 1;
-            self.send(host, &ask);
+        let Some(epoch) = lacks else {
+            return false;
+        };
+        if asking.asked != lacks {
+            group
+                .search
+                .pause_to(now.steady_ms.saturating_add(PAUSE_MS));
         }
+        self.counters.earlier_asked += 1;
+        self.send(host, &ask_earlier(log, epoch));
+        true
     }
 
     /// Answers a member's or host's request for a past roster.
@@ -260,7 +265,12 @@ impl<S: LogStore> Groups<S> {
         if access == Access::None {
             return self.reject_stranger(from, log);
         }
-        if access != Access::Holder {
+        if access != Access::Holder
+            && self
+                .groups
+                .get(&log)
+                .is_some_and(|group| group.is_host(&self.did))
+        {
             self.serve_keys(from, log, epoch);
         }
         let found = self.groups.get(&log);
@@ -282,6 +292,7 @@ impl<S: LogStore> Groups<S> {
                 self.send(from, &WireMessage::Earlier(&bytes));
             }
             None => {
+                self.send_periods(from, log);
                 self.send(from, &WireMessage::NoEarlier { log, epoch });
             }
         }
@@ -294,7 +305,7 @@ impl<S: LogStore> Groups<S> {
         Ok(first.and_then(|(_, row)| from_slice(&row).ok()))
     }
 
-    /// Handles a past roster from a host.
+    /// Handles a past roster that a walk or a search has asked for.
     pub(super) fn handle_earlier(&mut self, from: Did, bytes: &[u8], now: Now) {
         match self.try_earlier(from, bytes, now) {
             Ok(()) => self.counters.earlier += 1,
@@ -311,11 +322,17 @@ impl<S: LogStore> Groups<S> {
         let known = self.groups.get(&log);
         let known = known.ok_or(GroupsError::NotKnown { group })?;
         let (owner, keeps) = (known.row.owner, known.is_host(&own));
-        let asked = known.syncs.get(&from).and_then(|it| it.asking.asked);
-        let (current, found) = (known.revision(), claimed.subject().revision());
-        let least = known.least_earlier(&own);
-        let asked = asked.filter(|asked| epoch <= *asked && (least..current).contains(&found));
-        let asked = asked.ok_or(GroupError::OldRevision { current, found })?;
+        let is_past = known
+            .roster
+            .as_ref()
+            .is_some_and(|current| epoch < current.subject().epoch());
+        let asked = known.syncs.get(&from).and_then(|sync| sync.asking.asked);
+        let asked = asked.filter(|asked| epoch <= *asked);
+        if !is_past || asked.is_none() && !known.search.has_asked(&from) {
+            let (current, found) = (known.revision(), claimed.subject().revision());
+            return Err(GroupError::OldRevision { current, found }.into());
+        }
+        let had_key = known.keys.contains_key(&epoch);
         // Its expiry does not matter: it only yields the key for posts of its own epoch.
         let context = VerifyContext {
             network: self.network,
@@ -324,49 +341,62 @@ impl<S: LogStore> Groups<S> {
         let roster = Roster::read(bytes, &context)?;
         self.take_key(log, &roster);
         let has_room = self.store_earlier(log, &roster, from == owner);
-        let known = self.groups.get(&log);
-        let has_key = known.is_some_and(|it| it.keys.contains_key(&epoch));
-        // No host will supply the skipped epochs, and a member has no keys from before it joined.
-        if !has_key || !keeps && epoch < asked {
-            self.raise_floor(log, asked);
-        }
-        if let Some(sync) = self.sync(&log, &from) {
-            sync.asking.asked = None;
-            sync.asking.below = Some(epoch);
-            if epoch < asked {
-                sync.asking.missed(now);
-            }
-        }
-        match if keeps { has_room } else { has_key } {
-            true => self.ask_next_earlier(log, from),
-            false => self.denied_earlier(log, from, now),
-        }
         self.held.push(Effect::Event(GroupEvent::Keys { group }));
+        let Some(known) = self.groups.get_mut(&log) else {
+            return Ok(());
+        };
+        if !had_key && known.keys.contains_key(&epoch) {
+            known.search.note_helper(from, now);
+        }
+        let Some((asked, sync)) = asked.zip(known.syncs.get_mut(&from)) else {
+            return Ok(());
+        };
+        sync.asking.below = Some(epoch);
+        if epoch < asked {
+            sync.asking.missed(now);
+        }
+        if keeps && !has_room {
+            self.denied_earlier(log, from, now);
+        } else if !self.ask_next_earlier(log, from, now) {
+            self.end_walk(log, now);
+        }
         Ok(())
     }
 
-    /// The host has no roster of this epoch or an earlier one for this node.
+    /// The node has no roster of this epoch or an earlier one for this node.
     pub(super) fn handle_no_earlier(&mut self, from: Did, log: LogId, epoch: u64, now: Now) {
-        let asked = self.sync(&log, &from).and_then(|it| it.asking.asked);
-        if asked != Some(epoch) {
-            return;
+        if epoch == NO_EPOCH {
+            self.key_request_answered(from, log, now);
+        } else if self.sync(&log, &from).and_then(|sync| sync.asking.asked) == Some(epoch) {
+            self.denied_earlier(log, from, now);
+            let group = GroupId(log.0);
+            self.held.push(Effect::Event(GroupEvent::Keys { group }));
         }
-        self.denied_earlier(log, from, now);
-        self.raise_floor(log, epoch);
-        let group = GroupId(log.0);
-        self.held.push(Effect::Event(GroupEvent::Keys { group }));
     }
 
     /// Stops requesting past rosters from this host until the next retry.
     fn denied_earlier(&mut self, log: LogId, host: Did, now: Now) {
-        if let Some(HostSync { asking, .. }) = self.sync(&log, &host) {
-            asking.asked = None;
-            asking.below = Some(0);
-            asking.missed(now);
+        if let Some(sync) = self.sync(&log, &host) {
+            (sync.asking.asked, sync.asking.below) = (None, Some(0));
+            sync.asking.missed(now);
         }
+        self.end_walk(log, now);
     }
 
-    /// Stops waiting for the keys of this epoch and earlier ones.
+    /// A host was asked for every past epoch that it may have a roster of.
+    fn end_walk(&mut self, log: LogId, now: Now) {
+        let Some(group) = self.groups.get_mut(&log) else {
+            return;
+        };
+        group.search.pause_to(now.steady_ms);
+        let current = group
+            .roster
+            .as_ref()
+            .map_or(0, |roster| roster.subject().epoch());
+        self.raise_floor(log, current.saturating_sub(1));
+    }
+
+    /// Stops waiting for a walk to bring the keys of this epoch and earlier ones.
     pub(super) fn raise_floor(&mut self, log: LogId, epoch: u64) {
         let group = self.groups.get_mut(&log);
         let Some(group) = group.filter(|it| it.floor < epoch) else {
@@ -375,6 +405,15 @@ impl<S: LogStore> Groups<S> {
         group.floor = epoch;
         let row = key(FLOOR_ROWS, &log, &[]);
         self.logs.put_row(row, Some(epoch.to_be_bytes().to_vec()));
+    }
+}
+
+/// Any revision will do, since a roster goes only to the accounts that it lists.
+pub(super) fn ask_earlier(log: LogId, epoch: u64) -> WireMessage<'static> {
+    WireMessage::AskEarlier {
+        log,
+        epoch,
+        revision: 0,
     }
 }
 

@@ -5,7 +5,7 @@ use overlane_relay::log::{Entry, LogId, LogStore, LogsError};
 
 use super::order::Run;
 use super::state::Group;
-use super::{EVERY_MS, Groups, GroupsError, Now, PAGE_MAX, Page, PostView};
+use super::{EVERY_MS, GAP_WAIT_MAX_MS, Groups, GroupsError, Now, PAGE_MAX, Page, PostView};
 
 /// A page ends once its posts exceed this size.
 const PAGE_BYTES: usize = 4 * 1024 * 1024;
@@ -42,7 +42,7 @@ impl<S: LogStore> Groups<S> {
         let mut next = entries.get(most).map(|(number, _)| *number).or(unnumbered);
         let mut posts = Vec::with_capacity(entries.len());
         let mut nonces = Vec::with_capacity(entries.len());
-        let mut bytes = 0;
+        let (mut bytes, mut has_stopped) = (0, false);
         for (number, entry) in entries.iter().take(most) {
             if bytes > PAGE_BYTES {
                 next = Some(*number);
@@ -53,16 +53,21 @@ impl<S: LogStore> Groups<S> {
             let Some(envelope) = self.check(envelope.map_err(LogsError::Store))? else {
                 continue;
             };
-            let known = self.groups.get(&log);
-            let known = known.ok_or(GroupsError::NotKnown { group })?;
             let stored = StoredPost::read(&envelope).ok();
-            let post = view_post(known, *number, entry, stored);
-            if complete && self.awaits_roster(known, &post, entry, now) {
-                next = None;
-                break;
+            let post = self.view_post(&log, *number, entry, stored)?;
+            // The rest of the page is still examined, so that one request asks for all its keys.
+            let is_awaited = stored
+                .filter(|_| post.body.is_none())
+                .is_some_and(|stored| self.awaits_key(&log, entry, &stored, now));
+            has_stopped |= complete && is_awaited;
+            if !has_stopped {
+                posts.push(post);
+                nonces.push(stored.map(|stored| *stored.nonce()));
             }
-            posts.push(post);
-            nonces.push(stored.map(|stored| *stored.nonce()));
+        }
+        if let Some(known) = self.groups.get_mut(&log).filter(|_| has_stopped) {
+            known.search.note_waiting(now);
+            next = None;
         }
         let page = Page { posts, next };
         Ok(StoredPage { page, nonces })
@@ -138,20 +143,25 @@ impl<S: LogStore> Groups<S> {
             .collect())
     }
 
-    /// Whether a post's key is in a roster that has yet to arrive. An author can name any epoch, so
+    /// Whether the key of a post that does not open may still come.
+    fn awaits_key(&mut self, log: &LogId, entry: &Entry, post: &StoredPost<'_>, now: Now) -> bool {
+        let age_ms = self.age_ms(entry, now);
+        self.search_key(log, entry, post, now)
+            || age_ms < GAP_WAIT_MAX_MS
+                && (self.groups.get(log))
+                    .is_some_and(|known| self.awaits_roster(known, post.epoch(), age_ms, now))
+    }
+
+    /// Whether an epoch's key is in a roster that has yet to arrive. An author can name any epoch, so
     /// the wait for a later one ends once a sync has not brought it.
-    fn awaits_roster(&self, known: &Group, post: &PostView, entry: &Entry, now: Now) -> bool {
+    fn awaits_roster(&self, known: &Group, epoch: u64, age_ms: u64, now: Now) -> bool {
         let current = known
             .roster
             .as_ref()
             .map_or(0, |roster| roster.subject().epoch());
-        if post.epoch <= current {
-            return known.awaits_key(&self.did, post.epoch);
+        if epoch <= current {
+            return known.awaits_key(&self.did, epoch);
         }
-        let age_ms = self
-            .logs
-            .stamp_ms(now.wall_ms)
-            .saturating_sub(entry.stored_ms);
         let due_ms = now.wall_ms.saturating_sub(age_ms).saturating_add(EVERY_MS);
         let synced_ms = match known.syncs.is_empty() {
             true => Some(now.wall_ms),
@@ -163,17 +173,22 @@ impl<S: LogStore> Groups<S> {
         };
         synced_ms.is_none_or(|synced_ms| synced_ms < due_ms)
     }
-}
 
-/// Decrypts a stored post. Its signatures were verified when it arrived.
-fn view_post(known: &Group, number: u64, entry: &Entry, post: Option<StoredPost<'_>>) -> PostView {
-    let open = |post: StoredPost<'_>| post.open(entry.author, known.keys.get(&post.epoch())?).ok();
-    PostView {
-        seq: number,
-        id: entry.id,
-        author: entry.author,
-        written_ms: post.map_or(entry.stored_ms, |post| post.written_ms()),
-        epoch: post.map_or(0, |post| post.epoch()),
-        body: post.and_then(open),
+    /// Decrypts a stored post. Its signatures were verified when it arrived.
+    fn view_post(
+        &mut self,
+        log: &LogId,
+        number: u64,
+        entry: &Entry,
+        post: Option<StoredPost<'_>>,
+    ) -> Result<PostView, GroupsError> {
+        Ok(PostView {
+            seq: number,
+            id: entry.id,
+            author: entry.author,
+            written_ms: post.map_or(entry.stored_ms, |post| post.written_ms()),
+            epoch: post.map_or(0, |post| post.epoch()),
+            body: post.map_or(Ok(None), |post| self.open_post(log, entry, &post))?,
+        })
     }
 }

@@ -5,6 +5,7 @@ use overlane_core::group::{GroupError, GroupId};
 use overlane_relay::log::{EnvelopeId, LogId, LogStore, LogsError, Numbering, Refusal};
 
 use super::history::{History, Role};
+use super::regained::{NonceTail, end_nonces_with};
 use super::rows::GroupRow;
 use super::state::{Group, HostRequest};
 use super::{
@@ -42,7 +43,7 @@ impl<S: LogStore> Groups<S> {
                 return Ok(None);
             }
             Ask::Post { group, bodies } => {
-                Reply::Posted(self.post(group, &bodies, now, |_, _| {})?)
+                Reply::Posted(self.post(group, &bodies, &[], now, |_, _| {})?)
             }
             Ask::Read {
                 group,
@@ -155,6 +156,7 @@ impl<S: LogStore> Groups<S> {
         &mut self,
         group: GroupId,
         bodies: &[Vec<u8>],
+        tails: &[NonceTail],
         now: Now,
         mut record: impl FnMut(&mut Self, EnvelopeId),
     ) -> Result<Vec<Posted>, GroupsError> {
@@ -198,7 +200,8 @@ impl<S: LogStore> Groups<S> {
             }
         }
         // All are built before any is stored, so that one oversized post leaves none behind.
-        let (marks, nonces) = self.next_marks(&log, posts, now)?;
+        let (marks, mut nonces) = self.next_marks(&log, posts, now)?;
+        end_nonces_with(&mut nonces, tails);
         let envelopes = self.write_posts(group, key, bodies, nonces, now)?;
         let mut posted = Vec::with_capacity(posts);
         if self.unsent(&log)? == 0

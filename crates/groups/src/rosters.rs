@@ -4,13 +4,14 @@ use overlane_core::Did;
 use overlane_core::group::{GroupId, GroupKey, Roster};
 use overlane_core::identity::{CLOCK_SLACK_MS, Life, Verified};
 use overlane_core::wire::cbor::to_vec;
-use overlane_relay::log::{Access, EARLIEST_MS, LogId, LogStore, Numbering};
+use overlane_relay::log::{Access, EARLIEST_MS, LogId, LogStore, LogsError, Numbering};
 
 use super::owner::wrapped_key;
 use super::past_rosters::earlier_row;
 use super::rows::{
     COMPLETE_ROWS, FLOOR_ROWS, GROUP_ROWS, HISTORY_ROWS, HOME_ROWS, KEY_ROWS, LEFT_ROWS,
-    MEMBER_ROWS, PART_ROWS, RETENTION_ROWS, SHARED_KEY_ROWS, key,
+    MEMBER_ROWS, PART_ROWS, PERIOD_ROWS, POST_KEY_ROWS, REGAINED_ROWS, RETENTION_ROWS,
+    SHARED_KEY_ROWS, key,
 };
 use super::state::Group;
 use super::wire::WireMessage;
@@ -156,6 +157,7 @@ impl<S: LogStore> Groups<S> {
             return;
         };
         self.logs.put_row(key_row(&log, key.epoch()), Some(wrapped));
+        group.search.found_epoch(key.epoch());
         group.keys.insert(key.epoch(), key);
         let oldest = group.keys.first_key_value().map(|(epoch, _)| *epoch);
         if let Some(oldest) = oldest.filter(|_| group.keys.len() > KEYS_MAX) {
@@ -230,6 +232,15 @@ impl<S: LogStore> Groups<S> {
         self.logs.put_row(key(RETENTION_ROWS, &log, &[]), None);
         self.logs.put_row(key(HISTORY_ROWS, &log, &[]), None);
         self.logs.put_row(key(SHARED_KEY_ROWS, &log, &[]), None);
+        for kind in [PERIOD_ROWS, POST_KEY_ROWS, REGAINED_ROWS] {
+            let rows = self.logs.store().rows(&key(kind, &log, &[]));
+            for (row, _) in self
+                .check(rows.map_err(LogsError::Store))
+                .unwrap_or_default()
+            {
+                self.logs.put_row(row, None);
+            }
+        }
         for epoch in group.earlier.epochs() {
             self.logs.put_row(earlier_row(&log, epoch), None);
         }
@@ -253,7 +264,7 @@ impl<S: LogStore> Groups<S> {
             return;
         }
         let entries = self.logs.store().entries(&log, 0, DELETED_PER_CALL);
-        let entries = entries.map_err(overlane_relay::log::LogsError::Store);
+        let entries = entries.map_err(LogsError::Store);
         let Ok(entries) = self.check(entries) else {
             return;
         };

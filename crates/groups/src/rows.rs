@@ -8,8 +8,8 @@
 //! | `93`, log | empty: the group was left, and its log is being deleted |
 //! | `94`, log | this node has all of the host's posts below this number |
 //! | `95`, log | `[owner, until_ms]`: a leave notice that the owner has not confirmed |
-//! | `96`, log, epoch | `[is last, roster]`: at a host, the latest known roster of a past epoch |
-//! | `97`, log | missing keys of this epoch and earlier ones are unavailable |
+//! | `96`, log, epoch | `[is last, roster]`: the latest known roster of a past epoch |
+//! | `97`, log | the host was asked for the keys of this epoch and earlier ones |
 //! | `98`, log | a member's primary host after a failover |
 //! | `99`, log, post | `[1, refused_ms, code]`: an own post that no host accepted |
 //! | `9a`, keyed digest of application and idempotency key, index | `[2, posted_ms, keyed digest of the bodies, post]` |
@@ -20,6 +20,9 @@
 //! | `9f`, log, author, awaited stream and count, stream, place in the log | `1`: a post that waits for an earlier one |
 //! | `a0`, log | `1`: this node was removed from the group |
 //! | `a8`, log | the owner's signed bundle of past keys |
+//! | `a9`, log, post | `1`, then the post's own key, encrypted for this account |
+//! | `aa`, log | `[1, [[account, from_ms, to_ms], …]]`: memberships that have ended |
+//! | `ab`, log, end of a nonce | `[1, written_ms, post]`: an own post that another node has brought back |
 //! | `b0`, log | `[1, …]`: the part of the log that this member fetches |
 //! | `b1`, log | `[1, …]`: this node's retention for the group |
 
@@ -46,6 +49,9 @@ pub(super) const RUN_ROWS: u8 = 0x9e;
 pub(super) const HELD_ROWS: u8 = 0x9f;
 pub(super) const REMOVED_ROWS: u8 = 0xa0;
 pub(super) const SHARED_KEY_ROWS: u8 = 0xa8;
+pub(super) const POST_KEY_ROWS: u8 = 0xa9;
+pub(super) const PERIOD_ROWS: u8 = 0xaa;
+pub(super) const REGAINED_ROWS: u8 = 0xab;
 pub(super) const PART_ROWS: u8 = 0xb0;
 pub(super) const RETENTION_ROWS: u8 = 0xb1;
 

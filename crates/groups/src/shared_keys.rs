@@ -40,7 +40,7 @@ const LABEL: &str = "keys";
 const VERSION: u64 = 1;
 
 /// A bundle's secret is wrapped like the key of this epoch, which no roster has.
-const SECRET_EPOCH: u64 = 0;
+pub(super) const SECRET_EPOCH: u64 = 0;
 
 /// A bundle of past keys. Its signed body is `["keys", 1, revision, keys, readers]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -85,10 +85,10 @@ impl SharedKeys {
     }
 }
 
-/// Encrypts or decrypts an epoch's key. No pad repeats, because each bundle has a fresh secret, and
-/// the owner's signature protects the result from changes.
-fn mask(secret: &GroupKey, epoch: u64, key: &[u8; 32]) -> Zeroizing<[u8; 32]> {
-    let pad = blake3::keyed_hash(&secret.to_secret(), &epoch.to_be_bytes());
+/// Encrypts or decrypts the key of an epoch or post, which `name` identifies. One secret must never
+/// encrypt two keys of the same name. A signature, or the post itself, protects the result from changes.
+pub(super) fn mask(secret: &[u8; 32], name: &[u8], key: &[u8; 32]) -> Zeroizing<[u8; 32]> {
+    let pad = blake3::keyed_hash(secret, name);
     let mut masked = Zeroizing::new(*pad.as_bytes());
     for (byte, of_key) in masked.iter_mut().zip(key) {
         *byte ^= of_key;
@@ -112,7 +112,7 @@ impl<S: LogStore> Groups<S> {
         let newest = group.keys.iter().rev().take(SHARED_KEYS_MAX);
         let keys = newest.map(|(&epoch, key)| MaskedKey {
             epoch,
-            key: *mask(&secret, epoch, &key.to_secret()),
+            key: *mask(&secret.to_secret(), &epoch.to_be_bytes(), &key.to_secret()),
         });
         let mut bundle = KeyBundle {
             revision: group.revision(),
@@ -214,7 +214,8 @@ impl<S: LogStore> Groups<S> {
         for MaskedKey { epoch, key } in &bundle.keys {
             let known = self.groups.get(&log);
             if known.is_some_and(|known| !known.keys.contains_key(epoch)) {
-                let key = GroupKey::new(*epoch, mask(&secret, *epoch, key));
+                let key =
+                    GroupKey::new(*epoch, mask(&secret.to_secret(), &epoch.to_be_bytes(), key));
                 let wrapped = key.wrap(group, own, &own_key, self.draw())?;
                 self.store_key(log, key, wrapped);
             }

@@ -10,9 +10,11 @@ use overlane_core::seal::SealingKey;
 use super::AskId;
 use super::exchange::Histories;
 use super::give_back::GiveBack;
+use super::key_search::KeySearch;
 use super::order::Order;
 use super::partial::Part;
 use super::past_rosters::{EarlierRosters, RosterFetch};
+use super::periods::Periods;
 use super::quiet::Quiet;
 use super::range::Search;
 use super::retention::GroupRetention;
@@ -33,9 +35,11 @@ pub(super) struct Group {
     pub(super) compared: BTreeSet<Did>,
     /// The group keys, by epoch.
     pub(super) keys: BTreeMap<u64, GroupKey>,
-    /// No missing key of this epoch or an earlier one is awaited.
+    /// A host was asked for the keys of this epoch and the earlier ones.
     pub(super) floor: u64,
-    /// At a host: the rosters of past epochs.
+    pub(super) search: KeySearch,
+    pub(super) periods: Periods,
+    /// The rosters of past epochs.
     pub(super) earlier: EarlierRosters,
     /// The past keys for the members that were invited with the earlier posts.
     pub(super) shared_keys: Option<SharedKeys>,
@@ -134,6 +138,8 @@ impl Group {
             compared: BTreeSet::new(),
             keys: BTreeMap::new(),
             floor: 0,
+            search: KeySearch::default(),
+            periods: Periods::default(),
             earlier: EarlierRosters::default(),
             shared_keys: None,
             quiet: Quiet::default(),

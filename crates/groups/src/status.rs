@@ -37,6 +37,8 @@ pub struct GroupStatus {
     pub gaps: Vec<Gap>,
     /// The accounts that have posted, with release 0.5.0 or later.
     pub authors: Vec<Did>,
+    /// Since when a reader has been waiting for the key of a post, in Unix milliseconds.
+    pub key_awaited_since_ms: Option<u64>,
     /// Whether the node takes no posts for now, because its disk is nearly full.
     pub no_room: bool,
     /// Which posts this node fetches.
@@ -93,6 +95,7 @@ impl<S: LogStore> Groups<S> {
             held_since_ms: waited_ms.map(|waited_ms| now.wall_ms.saturating_sub(waited_ms)),
             gaps: known.order.gaps().to_vec(),
             authors: known.order.authors(),
+            key_awaited_since_ms: known.search.awaited_since_ms(now),
             no_room: !self.logs.has_room(),
             fetch: known.part.from,
             retention: known.retention,

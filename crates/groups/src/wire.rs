@@ -6,6 +6,9 @@ use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_
 use overlane_relay::log::bounds::FRAME_MAX_BYTES;
 use overlane_relay::log::{Located, LogId, Wanted};
 
+use super::periods::{PERIODS_SENT_MAX, Period};
+use super::post_keys::{MaskedPostKey, POST_KEYS_MAX};
+
 /// The namespace that groups travel in.
 pub const GROUPS_NAMESPACE: &str = "overlane/groups";
 
@@ -87,6 +90,35 @@ pub enum WireMessage<'a> {
     Watching(LogId),
     /// `[53, log]`: I follow another host, and need no notifications from you.
     Unwatch(LogId),
+    /// `[54, log, sealing key, posts]`: send the keys of those posts that I may read.
+    AskPostKeys {
+        /// The group's log.
+        log: LogId,
+        /// The public key to seal them to.
+        to: [u8; 32],
+        /// The ids of the posts.
+        posts: Vec<[u8; 32]>,
+    },
+    /// `[56, log, sealing key, posts]`: the same, for posts that you may not have.
+    ShowPosts {
+        /// The group's log.
+        log: LogId,
+        /// The public key to seal their keys to.
+        to: [u8; 32],
+        /// The posts.
+        posts: Vec<FrameBytes<'a>>,
+    },
+    /// `[55, log, secret, keys]`: those of the requested keys that I have.
+    PostKeys {
+        /// The group's log.
+        log: LogId,
+        /// A fresh secret, sealed to the receiver.
+        secret: &'a [u8],
+        /// The keys, encrypted under it.
+        keys: Vec<MaskedPostKey>,
+    },
+    /// `[57, log, periods]`: you were a member at these times before.
+    Periods(LogId, Vec<Period>),
     /// `[60, log, wanted]`: at which of your numbers does this range start?
     Locate(LogId, Wanted),
     /// `[61, log, located]`: the reply.
@@ -161,6 +193,19 @@ impl Encode for WireMessage<'_> {
             Self::Watch(log) => writer.array(2).uint(51).value(&log.0),
             Self::Watching(log) => writer.array(2).uint(52).value(&log.0),
             Self::Unwatch(log) => writer.array(2).uint(53).value(&log.0),
+            Self::AskPostKeys { log, to, posts } => {
+                writer.array(4).uint(54).value(&log.0).value(to).list(posts)
+            }
+            Self::ShowPosts { log, to, posts } => {
+                writer.array(4).uint(56).value(&log.0).value(to).list(posts)
+            }
+            Self::PostKeys { log, secret, keys } => writer
+                .array(4)
+                .uint(55)
+                .value(&log.0)
+                .bytes(secret)
+                .list(keys),
+            Self::Periods(log, periods) => writer.array(3).uint(57).value(&log.0).list(periods),
             Self::Locate(log, wanted) => writer.array(3).uint(60).value(&log.0).value(wanted),
             Self::Located(log, located) => writer.array(3).uint(61).value(&log.0).value(located),
             Self::Leave(log) => writer.array(2).uint(5).value(&log.0),
@@ -218,6 +263,22 @@ impl<'a> Decode<'a> for WireMessage<'a> {
             (51, 2) => Self::Watch(log(reader)?),
             (52, 2) => Self::Watching(log(reader)?),
             (53, 2) => Self::Unwatch(log(reader)?),
+            (54, 4) => Self::AskPostKeys {
+                log: log(reader)?,
+                to: reader.value()?,
+                posts: reader.list(POST_KEYS_MAX)?,
+            },
+            (56, 4) => Self::ShowPosts {
+                log: log(reader)?,
+                to: reader.value()?,
+                posts: reader.list(POST_KEYS_MAX)?,
+            },
+            (55, 4) => Self::PostKeys {
+                log: log(reader)?,
+                secret: reader.bytes()?,
+                keys: reader.list(POST_KEYS_MAX)?,
+            },
+            (57, 3) => Self::Periods(log(reader)?, reader.list(PERIODS_SENT_MAX)?),
             (60, 3) => Self::Locate(log(reader)?, reader.value()?),
             (61, 3) => Self::Located(log(reader)?, reader.value()?),
             (45, 3) => Self::History {
@@ -236,6 +297,7 @@ fn log(reader: &mut Reader<'_>) -> Result<LogId, CborError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::post_keys::POST_KEYS_MAX_BYTES;
 
     #[test]
     fn law_group_messages_round_trip_and_fit() {
@@ -284,6 +346,24 @@ mod tests {
                 history: &small,
             },
             WireMessage::NoEarlier { log, epoch: 1 },
+            WireMessage::AskPostKeys {
+                log,
+                to: [1; 32],
+                posts: vec![[2; 32]; POST_KEYS_MAX],
+            },
+            WireMessage::ShowPosts {
+                log,
+                to: [1; 32],
+                posts: vec![
+                    FrameBytes(&frame[..POST_KEYS_MAX_BYTES / POST_KEYS_MAX]);
+                    POST_KEYS_MAX
+                ],
+            },
+            WireMessage::PostKeys {
+                log,
+                secret: &small,
+                keys: vec![MaskedPostKey::default(); POST_KEYS_MAX],
+            },
         ] {
             let data = said.to_data().unwrap();
             let message = data.message();

@@ -103,7 +103,8 @@ fn a_key_of_release_0_5_prevents_a_double_before_and_after_its_digest_is_keyed()
         post: id,
         is_keyed: false,
     };
-    groups.put_key_row(&[&[IDEMPOTENCY_ROWS][..], &name].concat(), 0, &row);
+    let key = [&[IDEMPOTENCY_ROWS][..], &name, &[0; 8]].concat();
+    groups.logs.put_row(key, Some(to_vec(&row)));
     for is_unkeyed in [true, false] {
         assert_eq!(post(&mut groups, None, "1", "coffee"), Ok(id));
         assert_eq!(post(&mut groups, Some("till"), "1", "coffee"), Ok(id));

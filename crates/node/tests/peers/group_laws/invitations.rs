@@ -58,6 +58,7 @@ fn law_a_host_serves_earlier_keys_while_the_owner_is_offline() {
     for node in [2, 3] {
         net.asked(node, Ask::Leave { group }).unwrap();
     }
+    net.run_for(EVERY_MS);
     post_and_remove(&mut net, group, 4, "by a former member", 4);
     net.post(0, group, &["current"]);
     let with = invite(&mut net, group, &[2], true);

@@ -377,9 +377,7 @@ fn in_again_after_a_break(given: bool) -> Result<(), String> {
         read.collect::<Vec<_>>()
     };
     let read = reads(&mut net, false);
-    // It cannot read the second epoch although it was a member then, because its requests for past
-    // rosters stop at the epoch in which it was out.
-    if read != [1, 4, 5] {
+    if read != [1, 2, 4, 5] {
         return Err(format!("it reads epochs {read:?}"));
     }
     assert_eq!(reads(&mut net, true), read, "nothing is held back for it");

@@ -9,6 +9,7 @@ mod fixture;
 mod homes;
 mod hostile;
 mod invitations;
+mod key_rule;
 mod keys;
 mod latest;
 mod leaves;

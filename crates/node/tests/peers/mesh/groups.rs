@@ -30,8 +30,10 @@ pub(crate) struct GroupWorker {
     pub(crate) inbound: BTreeMap<usize, VecDeque<Vec<u8>>>,
     /// It reads no messages, so that a test can answer on its behalf.
     pub(crate) is_deaf: bool,
-    /// It drops the messages that carry the roster of a past epoch.
+    /// It drops the messages that carry the roster of a past epoch, or the keys of single posts.
     pub(crate) drops_earlier: bool,
+    /// It drops the requests for the keys of single posts, as release 0.5.0 does.
+    pub(crate) drops_post_keys: bool,
     /// It drops the messages that carry a history, as release 0.2.0 does.
     pub(crate) drops_histories: bool,
     /// It drops the requests to repeat notifications, as release 0.4.0 does.
@@ -144,6 +146,9 @@ impl Mesh {
             return;
         };
         let is_dropped = worker.drops_earlier && body.starts_with(&[0x82, 8])
+            || worker.drops_earlier && body.starts_with(&[0x84, 0x18, 55])
+            || worker.drops_post_keys && body.starts_with(&[0x84, 0x18, 54])
+            || worker.drops_post_keys && body.starts_with(&[0x84, 0x18, 56])
             || worker.drops_histories && body.starts_with(&[0x83, 0x18, 45])
             || worker.drops_locates && body.starts_with(&[0x83, 0x18, 60])
             || worker.drops_watches && body.starts_with(&[0x82, 0x18, 51]);

@@ -1,0 +1,198 @@
+//! When each account was a member, which decides whether it may get the key of a post.
+//!
+//! The owner's history dates only an account's current membership. A node therefore records each membership that it
+//! sees end, and a host tells a member of its own, which it may have forgotten or never seen.
+//!
+//! Invariant: another account's period contains no time at which it was out. This node's own may, since it only
+//! decides what the node asks for.
+
+use overlane_core::Did;
+use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, to_vec};
+use overlane_relay::log::{LogId, LogStore};
+
+use super::Groups;
+use super::history::{HISTORY_ACCOUNTS_MAX, History, Role};
+use super::rows::{PERIOD_ROWS, key};
+use super::state::Group;
+use super::wire::WireMessage;
+
+/// The most ended memberships on record per group. The one that was recorded first is dropped.
+const PERIODS_MAX: usize = HISTORY_ACCOUNTS_MAX;
+
+/// The most periods in one message, counted from the latest.
+pub(super) const PERIODS_SENT_MAX: usize = 32;
+
+const ROW_VERSION: u64 = 1;
+
+/// The ended memberships of one group. Its row is `[1, [[account, from_ms, to_ms], …]]`.
+#[derive(Debug, Default)]
+pub(super) struct Periods(Vec<Period>);
+
+/// `[account, from_ms, to_ms]`: a membership that has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[doc(hidden)]
+pub struct Period {
+    account: Did,
+    from_ms: u64,
+    to_ms: u64,
+}
+
+impl Periods {
+    /// Returns whether the period was new.
+    fn insert(&mut self, new: Period) -> bool {
+        let covers = |outer: &Period, inner: &Period| {
+            outer.account == inner.account
+                && outer.from_ms <= inner.from_ms
+                && inner.to_ms <= outer.to_ms
+        };
+        if new.from_ms >= new.to_ms || self.0.iter().any(|known| covers(known, &new)) {
+            return false;
+        }
+        self.0.retain(|known| !covers(&new, known));
+        if self.0.len() >= PERIODS_MAX {
+            self.0.remove(0);
+        }
+        self.0.push(new);
+        true
+    }
+}
+
+impl Group {
+    /// Whether an account has been a member without a break since this Unix time.
+    pub(super) fn is_member_since(&self, account: &Did, at_ms: u64) -> bool {
+        let since_ms = self.histories.merged.member_since_ms(account);
+        let since_ms =
+            since_ms.map(|since_ms| since_ms.min(self.histories.signed_ms().saturating_add(1)));
+        *account == self.row.owner || since_ms.is_some_and(|since_ms| since_ms <= at_ms)
+    }
+
+    /// Whether a current member was also one at this Unix time.
+    pub(super) fn was_member_at(&self, account: &Did, at_ms: u64) -> bool {
+        let contains = |period: &Period| {
+            period.account == *account && (period.from_ms..period.to_ms).contains(&at_ms)
+        };
+        self.is_member_since(account, at_ms)
+            || self.histories.merged.has(account, Role::Member)
+                && self.periods.0.iter().any(contains)
+    }
+}
+
+impl<S: LogStore> Groups<S> {
+    /// Records the memberships that have ended since the history was `before`.
+    pub(super) fn note_ended_periods(&mut self, log: LogId, before: &History) {
+        let Some(group) = self.groups.get(&log) else {
+            return;
+        };
+        let after = &group.histories.merged;
+        // Revisions that this node has missed may hide an earlier removal.
+        let is_exact = before.revision.checked_add(1) == Some(after.revision);
+        let accounts = before.accounts(Role::Member);
+        let ended = accounts
+            .filter(|account| is_exact || *account == self.did)
+            .filter_map(|account| {
+                Some(Period {
+                    account,
+                    from_ms: before.member_since_ms(&account)?,
+                    to_ms: after.removed_ms(&account).min(group.histories.signed_ms()),
+                })
+            });
+        self.store_periods(log, ended.collect());
+    }
+
+    /// Tells a member that asks for earlier keys when it was a member before.
+    pub(super) fn send_periods(&mut self, to: Did, log: LogId) {
+        let group = self
+            .groups
+            .get(&log)
+            .filter(|group| group.is_host(&self.did));
+        let periods = group.iter().flat_map(|group| group.periods.0.iter().rev());
+        let periods = periods
+            .filter(|period| period.account == to)
+            .take(PERIODS_SENT_MAX);
+        let periods: Vec<_> = periods.copied().collect();
+        if !periods.is_empty() {
+            self.send(to, &WireMessage::Periods(log, periods));
+        }
+    }
+
+    pub(super) fn handle_periods(&mut self, from: Did, log: LogId, mut periods: Vec<Period>) {
+        let Some(group) = self.groups.get(&log).filter(|group| group.is_host(&from)) else {
+            return;
+        };
+        let removed_ms = group.histories.merged.removed_ms(&self.did);
+        periods.retain(|period| period.account == self.did && period.to_ms <= removed_ms);
+        self.store_periods(log, periods);
+    }
+
+    fn store_periods(&mut self, log: LogId, periods: Vec<Period>) {
+        let Some(group) = self.groups.get_mut(&log) else {
+            return;
+        };
+        let mut is_changed = false;
+        for period in periods {
+            is_changed |= group.periods.insert(period);
+        }
+        if is_changed {
+            let row = key(PERIOD_ROWS, &log, &[]);
+            self.logs.put_row(row, Some(to_vec(&group.periods)));
+        }
+    }
+}
+
+impl Encode for Periods {
+    fn encode(&self, writer: &mut Writer) {
+        writer.array(2).uint(ROW_VERSION).list(&self.0);
+    }
+}
+
+impl<'a> Decode<'a> for Periods {
+    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
+        let at = reader.at();
+        reader.expect_array(2)?;
+        if reader.uint()? != ROW_VERSION {
+            return Err(Reader::invalid(at, "group periods: version"));
+        }
+        reader.list(PERIODS_MAX).map(Self)
+    }
+}
+
+impl Encode for Period {
+    fn encode(&self, writer: &mut Writer) {
+        let writer = writer.array(3).value(&self.account);
+        writer.uint(self.from_ms).uint(self.to_ms);
+    }
+}
+
+impl<'a> Decode<'a> for Period {
+    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
+        reader.expect_array(3)?;
+        Ok(Self {
+            account: reader.value()?,
+            from_ms: reader.uint()?,
+            to_ms: reader.uint()?,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use overlane_core::wire::cbor::from_slice;
+
+    use super::*;
+
+    #[test]
+    fn periods_are_bounded_and_recorded_once() {
+        let mut periods = Periods::default();
+        for from_ms in 0..=PERIODS_MAX as u64 {
+            let period = Period {
+                account: Did([1; 20]),
+                from_ms,
+                to_ms: from_ms + 1,
+            };
+            assert!(periods.insert(period));
+            assert!(!periods.insert(period));
+        }
+        let stored: Periods = from_slice(&to_vec(&periods)).unwrap();
+        assert_eq!((stored.0.len(), stored.0[0].from_ms), (PERIODS_MAX, 1));
+    }
+}
