@@ -269,6 +269,12 @@ impl Queues {
         self.queue.trials.excuse_interrupted(&mut self.cx);
     }
 
+    /// From now on, no lease that ended with an earlier run counts against its message. That is how a web page
+    /// normally ends. Call it before the first [`flush`](Self::flush).
+    pub fn excuse_restarts(&mut self) {
+        self.queue.trials.excuse_restarts(&mut self.cx);
+    }
+
     /// What the receive queue can take as of the last [`flush`](Self::flush).
     pub fn allowance(&self) -> crate::Allowance {
         let allowance = self.queue.singles.allowance.clone();

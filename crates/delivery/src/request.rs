@@ -113,6 +113,18 @@ pub enum Request {
     Outlook(ConsumerId, Filter),
     /// End a consumer's leases. Its oldest message counts as failed. Answered with `Done`.
     Close(ConsumerId),
+    /// Like `Close`, for a consumer whose end says nothing about its messages. None counts as failed.
+    Release(ConsumerId),
+    /// Give a consumer back the leases that a restart or a `Release` has ended, unless another consumer has their
+    /// message by now. Answered like `Nack`.
+    Reclaim {
+        /// The consumer that holds them from now on.
+        consumer: ConsumerId,
+        /// The leases.
+        leases: Vec<LeaseToken>,
+        /// How long they last. `None` is until the consumer ends.
+        lease_ms: Option<u64>,
+    },
     /// List received messages without their bodies, oldest first. Answered with `Messages`.
     ListQueue {
         /// Which messages.

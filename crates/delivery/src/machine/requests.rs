@@ -233,6 +233,17 @@ impl Queues {
             Request::Inspect { id, body } => Some(Response::Messages(Vec::from_iter(
                 queue.inspect(cx, id, body)?,
             ))),
+            Request::Release(consumer) => {
+                queue.release_consumer(cx, consumer)?;
+                Some(Response::Done)
+            }
+            Request::Reclaim {
+                consumer,
+                leases,
+                lease_ms,
+            } => Some(Response::Ids(
+                queue.reclaim_leases(cx, consumer, &leases, lease_ms)?,
+            )),
             Request::Close(consumer) => {
                 queue.close(cx, consumer)?;
                 Some(Response::Done)

@@ -15,7 +15,7 @@ use super::leases::{Lease, Leases};
 use super::marks::Mark;
 use super::pages::{Page, Totals, add_reason, is_large};
 use super::retries::Lane;
-use super::suspects::{History, Selection, TURN_CHECK_MS};
+use super::suspects::{Selection, TURN_CHECK_MS};
 use crate::machine::Context;
 use crate::rows::Stored;
 use crate::wire::{Record, split_label};
@@ -329,7 +329,8 @@ impl ReceiveQueue {
                     stopped_at = Some(number);
                     break;
                 }
-                let trial = History::of(cx, number, mark)?
+                let trial = trials
+                    .history(cx, number, mark)?
                     .trial(mark)
                     .filter(|_| isolates);
                 let is_suspect = trial.is_some();

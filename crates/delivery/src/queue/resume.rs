@@ -56,7 +56,20 @@ impl ReceiveQueue {
         tokens: Vec<LeaseToken>,
         lease_ms: u64,
     ) -> Stored<Vec<MessageId>> {
-        for token in &tokens {
+        self.reclaim_leases(cx, RETURNED, &tokens, Some(lease_ms))?;
+        Ok(self.extend(cx, tokens, lease_ms))
+    }
+
+    /// Renews those leases for `consumer`. Returns the ids of the tokens that name no current lease even then.
+    pub(crate) fn reclaim_leases(
+        &mut self,
+        cx: &mut Context,
+        consumer: ConsumerId,
+        tokens: &[LeaseToken],
+        lease_ms: Option<u64>,
+    ) -> Stored<Vec<MessageId>> {
+        let mut missed = Vec::new();
+        for token in tokens {
             if self.consumers.leases.len() < LEASES_MAX
                 && self.consumers.leases.get(token.id).is_none()
                 && let Some(number) = self.pages.find(cx, token.id)?
@@ -69,8 +82,8 @@ impl ReceiveQueue {
                 let lease = Lease {
                     number,
                     serial: token.serial,
-                    consumer: RETURNED,
-                    until_ms: Some(cx.after(lease_ms)),
+                    consumer,
+                    until_ms: lease_ms.map(|lease_ms| cx.after(lease_ms)),
                     at_most_once: false,
                     isolates: true,
                     selection: Selection::default(),
@@ -79,7 +92,10 @@ impl ReceiveQueue {
                 };
                 self.consumers.begin(token.id, lease);
             }
+            if self.consumers.lease_of(*token).is_none() {
+                missed.push(token.id);
+            }
         }
-        Ok(self.extend(cx, tokens, lease_ms))
+        Ok(missed)
     }
 }

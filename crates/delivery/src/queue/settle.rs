@@ -153,6 +153,7 @@ impl ReceiveQueue {
         } = *mark;
         if acked {
             page.count_ack(&mut cx.apps, number);
+            self.trials.set_silenced(number, false);
             if let Some(lease) = lease.filter(|lease| lease.is_suspect) {
                 self.trials.note_cleared(lease.selection);
             }
@@ -257,6 +258,23 @@ impl ReceiveQueue {
         self.end_leases(cx, reason, |lease| lease.consumer == consumer)
     }
 
+    /// Ends a consumer's leases, and counts nothing against their messages.
+    pub(crate) fn release_consumer(&mut self, cx: &mut Context, consumer: ConsumerId) -> Stored {
+        self.consumers.dismiss(cx, consumer);
+        let is_held = |lease: &Lease| lease.consumer == consumer;
+        for (id, lease) in Vec::from_iter(self.consumers.leases.matching(is_held)) {
+            self.consumers.end(id);
+            self.trials.end(cx, lease.number);
+            if let Some(page) = self.pages.load(cx, lease.number)?
+                && let Some(mark) = page.mark_mut(lease.number)
+            {
+                History::reset(cx, lease.number, mark);
+            }
+            self.offer_again(cx, lease.number)?;
+        }
+        Ok(())
+    }
+
     /// Only each consumer's oldest message counts as failed: it may never have reached the others.
     fn end_leases(
         &mut self,
@@ -273,6 +291,7 @@ impl ReceiveQueue {
             *counts.entry(lease.consumer).or_default() += 1;
         }
         for (number, (id, lease)) in ended {
+            self.trials.set_silenced(number, true);
             if let Some(count) = counts.remove(&lease.consumer) {
                 self.trials.note_silence(lease.selection);
                 let ending = match lease.isolates && count > 1 {

@@ -9,9 +9,11 @@
 //! are therefore leased in growing batches. Each further silence shrinks the batches of the messages that it hit, so
 //! a culprit is soon alone again.
 //!
+//! A web page ends without notice, so there only the silences of the current run make suspects.
+//!
 //! Invariant: a crash of the node counts only against a message on trial.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use super::marks::Mark;
@@ -161,6 +163,8 @@ pub(crate) struct Trials {
     cleared: BTreeMap<Selection, usize>,
     /// Those that ran when the node crashed. The first round counts them.
     pub(super) interrupted: Vec<(MessageId, u64)>,
+    /// If restarts are excused: the unacknowledged messages that a silence has hit in this run.
+    silenced: Option<BTreeSet<u64>>,
 }
 
 impl Trials {
@@ -173,6 +177,30 @@ impl Trials {
             trials.excuse_interrupted(cx);
         }
         Ok(trials)
+    }
+
+    pub(crate) fn excuse_restarts(&mut self, cx: &mut Context) {
+        self.excuse_interrupted(cx);
+        self.silenced.get_or_insert_default();
+    }
+
+    /// The history of a message that is about to be leased, without the leases that are excused.
+    pub(super) fn history(&self, cx: &mut Context, number: u64, mark: &Mark) -> Stored<History> {
+        let history = History::of(cx, number, mark)?;
+        let is_excused = |silenced: &BTreeSet<u64>| !silenced.contains(&number);
+        if history.unanswered(mark) == 0 || !self.silenced.as_ref().is_some_and(is_excused) {
+            return Ok(history);
+        }
+        History::reset(cx, number, mark);
+        History::of(cx, number, mark)
+    }
+
+    pub(super) fn set_silenced(&mut self, number: u64, is_silenced: bool) {
+        match &mut self.silenced {
+            Some(silenced) if is_silenced => _ = silenced.insert(number),
+            Some(silenced) => _ = silenced.remove(&number),
+            None => {}
+        }
     }
 
     pub(super) fn get(&self, number: u64) -> Option<Trial> {

@@ -239,3 +239,51 @@ fn law_a_job_that_outlasts_its_node_runs_nowhere_else() {
     node.settle(&jobs, Disposition::Ack);
     assert!(!resume(&mut node, &jobs[0]));
 }
+
+#[test]
+fn the_end_of_a_page_counts_against_no_message() {
+    let reload = |node: &mut Node| {
+        node.restart();
+        node.queues.excuse_restarts();
+    };
+    let mut node = node_with(1, &["a", "poison", "c"]);
+    for round in 0..24 {
+        match round % 4 {
+            0 | 1 => reload(&mut node),
+            _ => _ = node.submit(Request::Release(ConsumerId(1))),
+        }
+        let batch = take(&mut node);
+        assert_eq!(texts(&batch), ["a", "poison", "c"]);
+        assert!(batch.iter().all(|message| message.failures == 0));
+    }
+    // Within one run, a culprit is still found.
+    reload(&mut node);
+    for _ in 0..6 {
+        let batch = take(&mut node);
+        match texts(&batch).contains(&"poison") {
+            true => kill_worker(&mut node),
+            false => _ = node.settle(&batch, Disposition::Ack),
+        }
+    }
+    assert_eq!(texts(&parked(&mut node)), ["poison"]);
+}
+
+#[test]
+fn a_reclaimed_lease_belongs_to_its_consumer_again() {
+    let mut node = node_with(5, &["taken", "kept"]);
+    let leases = Vec::from_iter(take(&mut node).iter().map(|message| message.lease));
+    node.restart();
+    let other = poll(&mut node, 2, "jobs", 1);
+    let taken = leased(&mut node, other);
+    let reclaimed = node.ask(Request::Reclaim {
+        consumer: ConsumerId(1),
+        leases,
+        lease_ms: None,
+    });
+    assert!(matches!(reclaimed, Ok(Response::Ids(missed)) if missed == [taken[0].id]));
+    let next = poll(&mut node, 3, "jobs", 9);
+    node.pass(60_000);
+    assert!(leased(&mut node, next).is_empty());
+    node.submit(Request::Release(ConsumerId(1)));
+    assert_eq!(texts(&leased(&mut node, next)), ["kept"]);
+}
