@@ -64,6 +64,7 @@ mod state;
 mod status;
 mod sync;
 mod ticket;
+mod unsent;
 mod view;
 mod wire;
 
@@ -114,6 +115,7 @@ pub use shared_keys::SHARED_KEYS_MAX;
 pub use signatures::{Task, Workers};
 pub use status::GroupStatus;
 pub use ticket::{BadGroupTicket, GROUP_TICKET_URL_MAX_BYTES, GroupTicket};
+pub use unsent::UnsentPost;
 pub use view::{GroupCounters, GroupNumbers};
 pub use wire::{FRAMES_PER_MESSAGE, GROUPS_NAMESPACE};
 #[doc(hidden)]

@@ -187,6 +187,23 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(self.outbox(log)?.waiting.len())
     }
 
+    /// The committed envelopes of a log's outbox with their ids, in the order in which they were written.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub fn waiting_envelopes(&mut self, log: &LogId) -> Closing<Vec<(EnvelopeId, Vec<u8>)>, S> {
+        let pages = self.stored_pages(log, None)?.into_iter();
+        let mut all = Vec::from_iter(pages.flat_map(|(_, page)| page.0));
+        for single in self.stored_singles(log, None)? {
+            let at = all.partition_point(|other| other.written_ms < single.written_ms);
+            all.insert(at, single);
+        }
+        let envelopes = all
+            .into_iter()
+            .map(|waiting| (waiting.id, waiting.envelope));
+        Ok(envelopes.collect())
+    }
+
     /// A log's outbox, loaded on first use. Call this before staging a change to the outbox, because the store does
     /// not show staged changes.
     pub(super) fn outbox(&mut self, log: &LogId) -> Closing<&mut Outbox, S> {
