@@ -4,6 +4,8 @@
 //! transaction's `durability` attribute reads `strict`. That check is needed because browsers that
 //! lack the option silently ignore it.
 
+pub(crate) mod fence;
+
 use std::cell::RefCell;
 use std::rc::Rc;
 
@@ -16,7 +18,7 @@ use web_sys::{
     IdbVersionChangeEvent,
 };
 
-use crate::platform::{Database, Transaction, indexed_db, object};
+use crate::platform::{Database, Transaction, commit_ignores_errors, indexed_db, object};
 use crate::rows::{Key, Row};
 
 /// The one object store of a database.
@@ -24,6 +26,9 @@ const OBJECT_STORE: &str = "records";
 
 /// The largest integer that a JavaScript number represents exactly.
 const NUMBER_MAX: f64 = 9_007_199_254_740_991.0;
+
+/// The cause after a `close` event, which does not say whether the data is gone.
+pub(crate) const CLOSED: &str = "the browser closed the database: reload the page";
 
 /// A shared poison flag: once a cause is set, the open store refuses all further use.
 #[derive(Debug, Clone, Default)]
@@ -52,6 +57,8 @@ impl Health {
 pub(crate) struct Idb {
     path: String,
     database: Database,
+    /// The key that a later owner stores, once this one has set its [`fence`].
+    fence_key: Option<JsValue>,
     // Keeps the database's `close` handler alive while it is open.
     _on_close: Closure<dyn FnMut(Event)>,
 }
@@ -86,13 +93,13 @@ impl Idb {
         let database: Database = request.result().unwrap_or_default().unchecked_into();
         let on_close = {
             let health = health.clone();
-            let cause = "the browser closed the database: its data was cleared, or its disk failed";
-            Closure::new(move |_: Event| health.fail(cause.into()))
+            Closure::new(move |_: Event| health.fail(CLOSED.into()))
         };
         database.set_onclose(Some(on_close.as_ref().unchecked_ref()));
         let idb = Self {
             path: path.to_owned(),
             database,
+            fence_key: None,
             _on_close: on_close,
         };
         idb.check_kind()?;
@@ -122,12 +129,13 @@ impl Idb {
             Ok((store.get_all_keys()?, store.get_all()?))
         };
         let (keys, values) = read().map_err(|error| failed(&error))?;
-        let keys: Array = answer(&keys).await.map_err(|error| failed(&error))?.into();
-        let values: Array = answer(&values)
-            .await
-            .map_err(|error| failed(&error))?
-            .into();
-        let rows = keys.iter().zip(values.iter()).map(|(key, value)| Row {
+        // Requests complete in order.
+        let values = last_answer(&values).await;
+        let values: Array = values.map_err(|error| failed(&error))?.into();
+        let keys: Array = keys.result().map_err(|error| failed(&error))?.into();
+        let rows = keys.iter().zip(values.iter());
+        let rows = rows.filter(|(key, _)| fence::number_of(key).is_none());
+        let rows = rows.map(|(key, value)| Row {
             key: key_of(&key),
             bytes: bytes_of(&value),
         });
@@ -172,8 +180,13 @@ impl Idb {
             transaction.set_oncomplete(Some(&resolve));
             transaction.set_onabort(Some(&reject));
         });
-        let changed = change(&store).await;
+        let changed = match self.check_fence(&store) {
+            Ok(()) => change(&store).await,
+            Err(error) => Err(error),
+        };
         let ended = match &changed {
+            // It then commits by itself, once the page has seen that every request succeeded.
+            Ok(_) if commit_ignores_errors() => Ok(()),
             Ok(_) => Transaction::commit(&transaction),
             Err(_) => transaction.abort(),
         };
@@ -219,6 +232,12 @@ impl Idb {
         if name == "QuotaExceededError" {
             return StoreError::Full {
                 path: self.path.clone(),
+            };
+        }
+        if name == "ConstraintError" {
+            return StoreError::Locked {
+                path: self.path.clone(),
+                pid: None,
             };
         }
         StoreError::Io {
@@ -304,6 +323,15 @@ pub(crate) async fn answer(request: &IdbRequest) -> Result<JsValue, JsValue> {
         Ok(_) => request.result(),
         Err(event) => Err(request.error()?.map_or(event, JsValue::from)),
     }
+}
+
+/// Commits the transaction of its last request, and waits for the result. The transaction then ends even if this page
+/// freezes, and holds up no other page.
+pub(crate) async fn last_answer(request: &IdbRequest) -> Result<JsValue, JsValue> {
+    if let Some(transaction) = request.transaction() {
+        Transaction::commit(transaction.unchecked_ref())?;
+    }
+    answer(request).await
 }
 
 /// The key of a record's row.

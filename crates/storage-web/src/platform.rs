@@ -66,6 +66,15 @@ pub(crate) fn indexed_db() -> Option<IdbFactory> {
     INDEXED_DB.with(Clone::clone)
 }
 
+/// Whether `commit()` stores a transaction although one of its requests has failed. Gecko checks only the last request.
+pub(crate) fn commit_ignores_errors() -> bool {
+    thread_local! {
+        // Only Gecko's errors have this field. Unlike the user agent, it cannot be configured.
+        static IS_GECKO: bool = js_sys::Reflect::has(&js_sys::Error::new(""), &"fileName".into()) == Ok(true);
+    }
+    IS_GECKO.with(Clone::clone)
+}
+
 /// The origin's lock manager, if available.
 pub(crate) fn locks() -> Option<LockManager> {
     LOCKS.with(Clone::clone)

@@ -88,7 +88,8 @@ pub struct WebStore {
     /// The records read on opening, until the first scan takes them.
     opened: Option<Scan>,
     // Declared last, so that the lock is released after the database is closed.
-    _lock: Lock,
+    // The lock of a shared store is its caller's.
+    lock: Option<Lock>,
 }
 
 /// The in-memory state of one record.
@@ -138,12 +139,40 @@ impl WebStore {
         let path = database_name(node);
         let health = Health::default();
         let lock = Lock::take(&path, config.lock_wait_ms, &health).await?;
+        Self::open_database(path, config, version, health, Some(lock)).await
+    }
+
+    /// Like [`open`](Self::open), for a caller that holds the Web Lock named by [`path`](Self::path) itself, and may
+    /// have stolen it from a page that hangs. Once this has returned, the writes of earlier owners fail with
+    /// [`StoreError::Locked`].
+    ///
+    /// # Errors
+    /// The same as for [`open`](Self::open).
+    pub async fn open_shared(node: &str, config: WebConfig) -> Result<Self, StoreError> {
+        Self::open_database(
+            database_name(node),
+            config,
+            VERSION,
+            Health::default(),
+            None,
+        )
+        .await
+    }
+
+    async fn open_database(
+        path: String,
+        config: WebConfig,
+        version: u32,
+        health: Health,
+        lock: Option<Lock>,
+    ) -> Result<Self, StoreError> {
         let first = Directory {
             frames_from: 1,
             names: BTreeSet::new(),
         };
-        let idb = Idb::open(&path, version, &directory_rows(&first), &health).await?;
+        let mut idb = Idb::open(&path, version, &directory_rows(&first), &health).await?;
         idb.check_strict().await?;
+        idb.fence(lock.is_none()).await?;
         let loaded = rows::load(&path, idb.rows().await?, config.apply)?;
         let mut store = Self {
             path,
@@ -160,7 +189,7 @@ impl WebStore {
             foreign_rows: 0,
             cleared_kept: 0,
             opened: None,
-            _lock: lock,
+            lock,
         };
         store.opened = Some(store.take_in(loaded));
         store.check_capacity(0, store.held.len())?;

@@ -2,7 +2,8 @@
 //!
 //! It is a separate database from the replay store, but shares that store's lock. Once either has
 //! failed, both refuse all operations. A write is one strict transaction. Reads and writes are
-//! split into slices, so that no single task blocks the page for long.
+//! split into slices, so that no single task blocks the page for long. The writes of a shared table
+//! are not: a page that froze between two slices would block the page that takes over.
 
 use js_sys::{Array, Promise, Uint8Array};
 use overlane_core::store::StoreError;
@@ -11,7 +12,7 @@ use wasm_bindgen::prelude::*;
 use wasm_bindgen_futures::JsFuture;
 use web_sys::{Event, IdbKeyRange, IdbObjectStore};
 
-use crate::idb::{Health, Idb, answer, value, words};
+use crate::idb::{CLOSED, Health, Idb, answer, fence, last_answer, value, words};
 use crate::lock::Lock;
 use crate::platform::indexed_db;
 use crate::store::database_name;
@@ -27,7 +28,7 @@ const SLICE_BYTES: usize = 1 << 20;
 
 /// The events that signal the loss of the database, and their causes.
 const LOSSES: [(&str, &str); 2] = [
-    ("close", "the browser cleared this site's data"),
+    ("close", CLOSED),
     (
         "versionchange",
         "another page is deleting or upgrading the database",
@@ -39,20 +40,27 @@ const LOSSES: [(&str, &str); 2] = [
 pub struct WebTable {
     idb: Idb,
     health: Health,
+    is_shared: bool,
     on_loss: Option<Closure<dyn FnMut(Event)>>,
 }
 
 impl WebTable {
-    pub(crate) async fn open(node: &str, health: Health) -> Result<Self, StoreError> {
-        let idb = Idb::open(&table_name(node), VERSION, &[], &health).await?;
+    pub(crate) async fn open(
+        node: &str,
+        health: Health,
+        is_shared: bool,
+    ) -> Result<Self, StoreError> {
+        let mut idb = Idb::open(&table_name(node), VERSION, &[], &health).await?;
+        idb.fence(is_shared).await?;
         Ok(Self {
             idb,
             health,
+            is_shared,
             on_loss: None,
         })
     }
 
-    /// Calls `lost` when the browser clears the database, or another page deletes or upgrades it.
+    /// Calls `lost` when the browser closes the database, or another page deletes or upgrades it.
     /// Drop the table then.
     pub fn on_loss(&mut self, lost: impl Fn(StoreError) + 'static) {
         self.listen(false);
@@ -96,7 +104,8 @@ impl WebTable {
                 .idb
                 .read(async |store| slice(store, after).await)
                 .await?;
-            for (key, value) in keys.iter().zip(values.iter()) {
+            let rows = keys.iter().zip(values.iter());
+            for (key, value) in rows.filter(|(key, _)| fence::number_of(key).is_none()) {
                 let row = key.dyn_ref::<js_sys::ArrayBuffer>().zip(value.dyn_ref());
                 let (key, value): (_, &Uint8Array) = row.ok_or_else(|| self.idb.foreign())?;
                 each((Uint8Array::new(key).to_vec(), value.to_vec()))?;
@@ -122,7 +131,7 @@ impl WebTable {
                     None => store.delete(&value(&key))?,
                 };
                 (rows, bytes) = (rows + 1, bytes + row.map_or(0, |it| it.len()));
-                if rows >= SLICE_ROWS || bytes >= SLICE_BYTES {
+                if !self.is_shared && (rows >= SLICE_ROWS || bytes >= SLICE_BYTES) {
                     // The transaction is active again in the task that reports this request.
                     answer(&request).await?;
                     (rows, bytes) = (0, 0);
@@ -150,7 +159,7 @@ async fn slice(store: &IdbObjectStore, after: Option<JsValue>) -> Result<(Array,
     let keys = store.get_all_keys_with_key_and_limit(&range, SLICE_ROWS)?;
     let values = store.get_all_with_key_and_limit(&range, SLICE_ROWS)?;
     // Requests complete in order.
-    let values = answer(&values).await?;
+    let values = last_answer(&values).await?;
     Ok((keys.result()?.into(), values.into()))
 }
 

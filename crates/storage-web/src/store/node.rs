@@ -7,7 +7,7 @@ use wasm_bindgen::{JsCast, JsValue};
 use web_sys::IdbObjectStore;
 
 use super::WebStore;
-use crate::idb::{answer, value};
+use crate::idb::{last_answer, value};
 use crate::rows::OWNER;
 use crate::table::WebTable;
 
@@ -18,7 +18,7 @@ impl WebStore {
     /// # Errors
     /// As [`open`](Self::open).
     pub async fn open_table(&self, node: &str) -> Result<WebTable, StoreError> {
-        WebTable::open(node, self.health.clone()).await
+        WebTable::open(node, self.health.clone(), self.lock.is_none()).await
     }
 
     /// Records that `owner` signs from this store. Call it before the identity is first saved.
@@ -37,7 +37,7 @@ impl WebStore {
     /// # Errors
     /// [`StoreError::RolledBack`] if the database was deleted since: the node would sign sequences again.
     pub async fn check_owner(&self, owner: Did) -> Result<(), StoreError> {
-        let get = async |store: &IdbObjectStore| answer(&store.get(&OWNER.into())?).await;
+        let get = async |store: &IdbObjectStore| last_answer(&store.get(&OWNER.into())?).await;
         let found = self.idb.read(get).await?;
         if found.dyn_ref().map(Uint8Array::to_vec).as_deref() == Some(&owner.0) {
             return Ok(());

@@ -237,3 +237,26 @@ async fn foreign_and_wrong(subject: &InBrowser) {
 async fn rows_that_the_store_did_not_write_are_named_kept_and_counted() {
     foreign_and_wrong(&in_rows()).await;
 }
+
+#[wasm_bindgen_test]
+async fn a_shared_store_refuses_the_writes_of_earlier_owners() {
+    const NODE: &str = "fenced";
+    let config = WebConfig::default();
+    let change = |number| batch(&[(name(number), Some(vec![1]))]);
+    let mut first = WebStore::open_shared(NODE, config).await.unwrap();
+    let mut table = first.open_table(NODE).await.unwrap();
+    first.write(&change(1)).await.unwrap();
+    let mut second = WebStore::open_shared(NODE, config).await.unwrap();
+    drop(second.open_table(NODE).await.unwrap());
+    let late = table.write([(vec![1], Some(vec![1]))].into()).await;
+    assert_eq!(late.unwrap_err().code(), "store/locked");
+    second.write(&change(2)).await.unwrap();
+
+    // An owner that does not share fences too.
+    let mut third = WebStore::open(NODE, config).await.unwrap();
+    let late = second.write(&change(3)).await;
+    assert_eq!(late.unwrap_err().code(), "store/locked");
+    assert_eq!(third.scan().await.unwrap().records.len(), 2);
+    let table = third.open_table(NODE).await.unwrap();
+    table.read(|row| panic!("{row:?}")).await.unwrap();
+}
