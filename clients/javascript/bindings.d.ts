@@ -1,7 +1,7 @@
 // The interface of bindings.js, which wasm-bindgen generates from the overlane-web crate.
 import type {
-  GroupInfo, MessageInfo, NackOptions, NodeEvent, NodeOptions, Post, ReceiveOptions, Reply, Selection, SendOptions,
-  SendStatus, Status, TicketInfo, Usage,
+  GroupInfo, MessageInfo, NackOptions, NodeEvent, NodeOptions, Page, Post, ReceiveOptions, RefusedPost, Reply,
+  Selection, SendOptions, SendStatus, Status, TicketInfo, UnsentPost, Usage,
 } from "./records.js";
 
 type Bytes = Uint8Array<ArrayBuffer>;
@@ -9,10 +9,19 @@ type Outgoing = Omit<SendOptions, "receipt"> & { body: string | Uint8Array; alon
 type Listed = MessageInfo & { body: Bytes };
 export type Received = Listed & { lease: string };
 
+interface StartOptions extends NodeOptions {
+  name: string;
+  lockWaitMs?: number;
+  resumes?: string | undefined;
+  draining?: boolean;
+  onEvent?: (event: NodeEvent) => void;
+  /** For a shared node, whose lock the caller holds. After false, the node waits for `proceed`. */
+  holdsLock?: () => boolean;
+}
+
 export default function init(options: { module_or_path: BufferSource | Response }): Promise<unknown>;
-export function openNode(
-  options: NodeOptions & { name: string; lockWaitMs?: number; resumes?: string | undefined; onEvent?: (event: NodeEvent) => void },
-): Promise<WebNode>;
+export function openNode(options: StartOptions): Promise<WebNode>;
+export function checkOptions(options: StartOptions): void;
 export function importIdentity(name: string, file: Uint8Array, passphrase: string): Promise<{ did: string; network: number }>;
 export function deleteNode(name: string): Promise<void>;
 export function describeTicket(text: string): TicketInfo;
@@ -22,6 +31,8 @@ export interface WebNode {
   readonly didKey: string;
   readonly network: number;
   readonly created: boolean;
+  /** Only the stand-in for a shared node has this, because its leases can pass to another tab. */
+  readonly leases?: { areCertain(): boolean; has(received: Received): boolean; confirm(signal?: AbortSignal): Promise<void> };
   join(ticket: string, signal?: AbortSignal): Promise<{ did: string; url: string }>;
   leave(url: string): Promise<boolean>;
   connect(peer: string, signal?: AbortSignal): Promise<void>;
@@ -29,11 +40,13 @@ export interface WebNode {
   stats(): Promise<Usage>;
   exportIdentity(passphrase: string): Promise<Bytes>;
   wake(): void;
+  proceed(): void;
+  endDraining(): void;
   suspend(): void;
   close(): Promise<void>;
   send(to: string, messages: Outgoing[]): Promise<SendStatus[]>;
   ask(to: string, message: Outgoing, signal?: AbortSignal): Promise<Omit<Reply, "text">>;
-  reply(id: string, message: Outgoing): Promise<SendStatus[]>;
+  reply(id: string, message: Outgoing & { failed?: boolean }): Promise<SendStatus[]>;
   sendStatus(id: string, until: "now" | "settled" | "final", signal?: AbortSignal): Promise<SendStatus>;
   cancel(id: string): Promise<SendStatus>;
   cancelAll(to: string): Promise<{ messages: number; unconfirmed: number }>;
@@ -42,20 +55,32 @@ export interface WebNode {
   outbox(options: { to?: string; failed?: boolean; after?: string; limit?: number }): Promise<SendStatus[]>;
   receipt(id: string, signal?: AbortSignal): Promise<Bytes>;
   receive(
-    options: ReceiveOptions & { consumer: number; limit: number | undefined; prefetch?: number | undefined }, signal?: AbortSignal,
+    options: ReceiveOptions & { consumer: number; limit: number | undefined; prefetch?: number | undefined; wait: boolean },
+    signal?: AbortSignal,
   ): Promise<Received[]>;
   nack(leases: string[], options: NackOptions): Promise<string[]>;
   extend(leases: string[], leaseMs: number): Promise<string[]>;
   inspect(id: string): Promise<Listed[]>;
   settle(ids: string[], how: "ack" | "fail" | "unread" | "retry", consumer?: number): Promise<string[]>;
   closeConsumer(consumer: number): Promise<void>;
+  releaseConsumer(consumer: number): Promise<void>;
+  reclaim(leases: string[], options: { consumer: number; leaseMs: number | undefined }): Promise<string[]>;
+  nextRetry(options: Selection): Promise<number | undefined>;
   listQueue(options: Selection & { parked?: boolean; limit?: number; bodies?: boolean }): Promise<Listed[]>;
   groups(): Promise<GroupInfo[]>;
-  joinGroup(ticket: string, name?: string, signal?: AbortSignal): Promise<GroupInfo>;
-  postGroup(group: string, bodies: (string | Uint8Array)[]): Promise<{ id: string; seq?: number }[]>;
+  joinGroup(
+    ticket: string, options: { name?: string; from?: "now"; sinceMs?: number; last?: number; publishOnly?: true }, signal?: AbortSignal,
+  ): Promise<GroupInfo>;
+  postGroup(group: string, bodies: (string | Uint8Array)[], key?: string): Promise<{ id: string; seq?: number }[]>;
   readGroup(
     group: string, options: { from?: number; limit?: number; wait?: boolean }, signal?: AbortSignal,
   ): Promise<{ posts: Omit<Post, "text">[]; next?: number }>;
+  readAfter(
+    group: string, options: { cursor: string; limit: number; wait: boolean }, signal?: AbortSignal,
+  ): Promise<Omit<Page, "posts"> & { posts: Omit<Post, "text">[] }>;
+  groupEnd(group: string): Promise<number>;
+  unsentPosts(group: string): Promise<Omit<UnsentPost, "text">[]>;
+  refusedPosts(group: string): Promise<RefusedPost[]>;
   leaveGroup(group: string): Promise<void>;
   fetch(ticket: string, signal?: AbortSignal): Promise<WebFetch>;
 }

@@ -18,6 +18,14 @@ export class OverlaneError extends Error {
 }
 
 /**
+ * @param {unknown} error
+ * @param {string[]} codes
+ */
+export const hasCode = (error, ...codes) => error instanceof OverlaneError && codes.includes(error.code);
+
+export const closedError = () => new OverlaneError("node/closed", "usage", "the node is closed: open it again");
+
+/**
  * Converts an error from wasm to an `OverlaneError`. Returns any other value, such as an abort reason, unchanged.
  * @template T
  * @param {T} error
@@ -52,7 +60,7 @@ export async function callUnlessClosed(operation) {
   try {
     return await call(operation);
   } catch (error) {
-    if (error instanceof OverlaneError && error.code === "node/closed") return undefined;
+    if (hasCode(error, "node/closed")) return undefined;
     throw error;
   }
 }

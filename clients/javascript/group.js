@@ -1,12 +1,13 @@
-import { decodeText } from "./bodies.js";
-import { call, callUnlessClosed, OverlaneError } from "./errors.js";
+import { call, OverlaneError } from "./errors.js";
+import { warnOfUnknown } from "./options.js";
+import { GroupReader, withText } from "./posts.js";
 
 /** @import { WebNode } from "./bindings.js" */
 /** @import { BodyReader } from "./bodies.js" */
-/** @import { Abortable, Body, GroupInfo, Post } from "./records.js" */
+/** @import { Body, GroupInfo, PostOptions, RefusedPost, UnsentPost } from "./records.js" */
 
-/** An encrypted log that this node is a member of. `joinGroup` and `groups` return these. */
-export class Group {
+/** An encrypted log that this node is a member of. `joinGroup`, `group` and `groups` return these. */
+export class Group extends GroupReader {
   #node;
   #bodies;
 
@@ -16,6 +17,11 @@ export class Group {
    * @param {GroupInfo} info
    */
   constructor(node, bodies, info) {
+    super({
+      page: async (from, { limit, wait, signal }) => (await call(() => node.readGroup(info.id, { from, limit, wait }, signal))).posts,
+      after: (cursor, { limit, wait = false, signal }) => call(() => node.readAfter(info.id, { cursor, limit, wait }, signal)),
+      end: () => call(() => node.groupEnd(info.id)),
+    });
     this.#node = node;
     this.#bodies = bodies;
     /** @readonly */
@@ -36,29 +42,51 @@ export class Group {
 
   /**
    * Resolves to the post's id when it is durable here. The node sends it when a host is reachable.
+   * Calls keep their order without being awaited.
    * @param {Body} body
+   * @param {PostOptions} [options]
    * @returns {Promise<string>}
    */
-  async post(body) {
-    const [posted] = await call(() => this.#bodies.submit([body], (bodies) => this.#node.postGroup(this.id, bodies)));
-    return posted.id;
+  async post(body, options) {
+    warnOfUnknown("post", options, ["key"]);
+    return (await this.#post([body], options?.key))[0];
   }
 
   /**
-   * Yields the posts in order, starting at number `from`, and then waits for more. Ends when the node is closed.
-   * @param {{ from?: number } & Abortable} [options]
-   * @returns {AsyncGenerator<Post, void, void>}
+   * Like `post`, for up to 1,024 posts in one commit, all or none. `key` names the whole batch.
+   * @param {Body[]} bodies
+   * @param {PostOptions} [options]
+   * @returns {Promise<string[]>}
    */
-  async *posts({ from = 0, signal } = {}) {
-    for (;;) {
-      const page = await callUnlessClosed(() => this.#node.readGroup(this.id, { from, wait: true }, signal));
-      if (!page) return;
-      for (const post of page.posts) {
-        signal?.throwIfAborted();
-        from = post.seq + 1;
-        yield { ...post, text: () => decodeText(post.body) };
-      }
-    }
+  async postBatch(bodies, { key, ...unknown } = {}) {
+    warnOfUnknown("postBatch", unknown);
+    if (!Array.isArray(bodies)) throw new TypeError("postBatch takes an array of bodies; use post for one");
+    return this.#post(bodies, key);
+  }
+
+  /**
+   * @param {Body[]} bodies
+   * @param {string | undefined} key
+   */
+  async #post(bodies, key) {
+    const posted = await call(() => this.#bodies.submit(bodies, (bodies) => this.#node.postGroup(this.id, bodies, key)));
+    return posted.map(({ id }) => id);
+  }
+
+  /**
+   * Lists this node's posts that wait for a host, oldest first. Each keeps its id when it appears among the posts.
+   * @returns {Promise<UnsentPost[]>}
+   */
+  async unsent() {
+    return (await call(() => this.#node.unsentPosts(this.id))).map(withText);
+  }
+
+  /**
+   * Lists this node's posts of the last 90 days that no host accepted, each with an error code.
+   * @returns {Promise<RefusedPost[]>}
+   */
+  refused() {
+    return call(() => this.#node.refusedPosts(this.id));
   }
 
   /** Leaves the group and deletes the local copy. */

@@ -2,24 +2,36 @@ import init, * as bindings from "./bindings.js";
 import { call, OverlaneError } from "./errors.js";
 import { Events } from "./events.js";
 import { OverlaneNode } from "./node.js";
+import { warnOfUnknown } from "./options.js";
+import { deleteReserve, openWithReserve } from "./reserve.js";
 import { losesLocks, openResumable } from "./resume.js";
+import { openShared } from "./shared/client.js";
 
 export { Download } from "./download.js";
 export { Group } from "./group.js";
+export { ErrorReply, Retry } from "./worker.js";
 export { OverlaneError, OverlaneNode };
 
 /**
  * @typedef {import("./records.js").Abortable} Abortable
  * @typedef {import("./records.js").Body} Body
+ * @typedef {import("./records.js").ConsumeOptions} ConsumeOptions
+ * @typedef {import("./records.js").Consumer} Consumer
  * @typedef {import("./records.js").Fault} Fault
  * @typedef {import("./records.js").GroupInfo} GroupInfo
+ * @typedef {import("./records.js").Handler} Handler
+ * @typedef {import("./records.js").JoinGroupOptions} JoinGroupOptions
  * @typedef {import("./records.js").Message} Message
  * @typedef {import("./records.js").MessageInfo} MessageInfo
  * @typedef {import("./records.js").NackOptions} NackOptions
  * @typedef {import("./records.js").NodeEvent} NodeEvent
  * @typedef {import("./records.js").OpenOptions} OpenOptions
+ * @typedef {import("./records.js").Page} Page
  * @typedef {import("./records.js").Post} Post
+ * @typedef {import("./records.js").ReadAfterOptions} ReadAfterOptions
+ * @typedef {import("./records.js").ReadOptions} ReadOptions
  * @typedef {import("./records.js").ReceiveOptions} ReceiveOptions
+ * @typedef {import("./records.js").RefusedPost} RefusedPost
  * @typedef {import("./records.js").Reply} Reply
  * @typedef {import("./records.js").RequestOptions} RequestOptions
  * @typedef {import("./records.js").Selection} Selection
@@ -28,11 +40,14 @@ export { OverlaneError, OverlaneNode };
  * @typedef {import("./records.js").SendStatus} SendStatus
  * @typedef {import("./records.js").Status} Status
  * @typedef {import("./records.js").TicketInfo} TicketInfo
+ * @typedef {import("./records.js").UnsentPost} UnsentPost
  * @typedef {import("./records.js").Usage} Usage
  */
 
 /** More than an identity with the roster of the largest overlay. */
 const EXPORT_MAX_BYTES = 16 << 20;
+
+const NODE_OPTIONS = ["network", "webSocket", "iceServers", "relayOnly", "outboxBytes", "queueBytes", "retryMs"];
 
 /** @type {Promise<void> | undefined} */
 let loading;
@@ -81,19 +96,21 @@ export function open(name = "default", options = {}) {
  * @param {string} name
  * @param {OpenOptions} options
  */
-async function openNode(name, { signal, wait, ...options }) {
+async function openNode(name, { signal, wait, shared, ...options }) {
+  warnOfUnknown("open", options, NODE_OPTIONS);
   await load();
   const events = new Events();
+  if (shared) return new OverlaneNode(await openShared(name, { ...options, signal, wait }, events), events);
   /** @type {import("./resume.js").Open} */
   const openWhenUnlocked = async (onEvent, resumes, waiting = signal) => {
     if (!resumes) signal?.throwIfAborted();
     for (;;) {
       try {
-        return await call(() => bindings.openNode({ ...options, name, onEvent, resumes }));
+        return await openWithReserve({ ...options, name, onEvent, resumes });
       } catch (error) {
         // Each attempt itself waits for the lock for a while.
         if (isLocked(error) && wait && !waiting?.aborted) continue;
-        if (isLocked(error)) error.message = `${alreadyOpen(name)}: close it, or open with { wait: true }`;
+        if (isLocked(error)) error.message = `${alreadyOpen(name)}: close it, or open with { wait: true }, or everywhere with { shared: true }`;
         throw error;
       }
     }
@@ -140,6 +157,7 @@ export async function importIdentity(name, file, passphrase) {
 export async function deleteNode(name) {
   await load();
   await call(() => bindings.deleteNode(name));
+  await deleteReserve(name);
 }
 
 /**

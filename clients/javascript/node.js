@@ -1,11 +1,16 @@
 import { BodyReader, decodeText } from "./bodies.js";
+import { Consumer, TabWorker } from "./consumer.js";
 import { Download } from "./download.js";
-import { call, callUnlessClosed, convert } from "./errors.js";
+import { call, callUnlessClosed, closedError, convert, OverlaneError } from "./errors.js";
 import { Group } from "./group.js";
+import { warnOfUnknown } from "./options.js";
+import { joinStart } from "./posts.js";
+import { retryParked } from "./worker.js";
 
-/** @import { Received, WebNode } from "./bindings.js" */
+/** @import { WebNode } from "./bindings.js" */
 /** @import { Events } from "./events.js" */
 /** @import { Abortable, Body, CodedError, Message, ReceiveOptions, Reply, RequestOptions, Selection, SendOptions } from "./records.js" */
+/** @import { ConsumeOptions, Handler, JoinGroupOptions } from "./records.js" */
 
 /** After these events the network may have changed, or timers may have been suspended. */
 const WAKE_EVENTS = ["online", "pageshow", "resume", "visibilitychange"];
@@ -15,12 +20,21 @@ const SINGLE_CONSUMER = 1;
 
 const REQUEST_TIMEOUT_MS = 5000;
 
+const SEND_OPTIONS = ["body", "key", "namespace", "fileName", "ttlMs", "receipt", "headers"];
+
+/** Only a daemon lists its consumers by name, but code that both run may give one. */
+const CONSUMER_NAME = ["name"];
+
 /** A peer that runs in this tab. `open` returns one. A peer argument is a DID, a `did:key` or a peer ID. */
 export class OverlaneNode {
   #node;
   #events;
   #bodies = new BodyReader();
   #lastConsumer = SINGLE_CONSUMER;
+  /** @type {Set<TabWorker>} */
+  #workers = new Set();
+  /** @type {Promise<void> | undefined} */
+  #closing;
 
   /**
    * @param {WebNode} node
@@ -56,11 +70,12 @@ export class OverlaneNode {
 
   /**
    * Links to a daemon and resolves to its DID. The node saves the peer and redials it, also after a reload.
-   * For a saved peer, it also resolves while that peer is offline or full. A new peer that is full is saved, although this rejects.
+   * For a saved peer, it resolves within two seconds unless that peer refuses this node. A new peer that is full is saved, although this rejects.
    * @param {string} ticket The output of `overlane invite`, or the daemon's URL.
    * @param {Abortable} [options]
    */
-  async join(ticket, { signal } = {}) {
+  async join(ticket, { signal, ...unknown } = {}) {
+    warnOfUnknown("join", unknown);
     return (await call(() => this.#node.join(ticket, signal))).did;
   }
 
@@ -77,7 +92,8 @@ export class OverlaneNode {
    * @param {string} peer
    * @param {Abortable} [options]
    */
-  connect(peer, { signal } = {}) {
+  connect(peer, { signal, ...unknown } = {}) {
+    warnOfUnknown("connect", unknown);
     return call(() => this.#node.connect(peer, signal));
   }
 
@@ -89,7 +105,7 @@ export class OverlaneNode {
    * @param {SendOptions} [options]
    */
   async send(to, body, options) {
-    const [status] = await this.sendBatch(to, [{ ...options, body }]);
+    const [status] = await this.#send("send", to, [{ ...options, body }]);
     return status;
   }
 
@@ -99,7 +115,17 @@ export class OverlaneNode {
    * @param {({ body: Body } & SendOptions)[]} messages
    */
   sendBatch(to, messages) {
+    return this.#send("sendBatch", to, messages);
+  }
+
+  /**
+   * @param {string} method
+   * @param {string} to
+   * @param {({ body: Body } & SendOptions)[]} messages
+   */
+  #send(method, to, messages) {
     return call(() => {
+      for (const message of messages) warnOfUnknown(method, message, SEND_OPTIONS);
       const options = messages.map(({ body, key, namespace, fileName, ttlMs, receipt, headers }) => (
         { key, namespace, ttlMs, headers, alone: receipt, fileName: fileName ?? (body instanceof File ? body.name : undefined) }
       ));
@@ -111,14 +137,15 @@ export class OverlaneNode {
   }
 
   /**
-   * Sends a request and resolves to its reply. Rejects with `request/offline`, `request/no_consumer` or `request/timed_out`.
+   * Sends a request and resolves to its reply. Rejects with `request/failed`, `request/offline`, `request/no_consumer` or `request/timed_out`.
    * @param {string} to
    * @param {Body} body
    * @param {RequestOptions} [options]
    * @returns {Promise<Reply>}
    */
-  async request(to, body, { namespace, headers, timeoutMs = REQUEST_TIMEOUT_MS, signal } = {}) {
-    const options = { namespace, headers, ttlMs: timeoutMs };
+  async request(to, body, { key, namespace, headers, timeoutMs = REQUEST_TIMEOUT_MS, signal, ...unknown } = {}) {
+    warnOfUnknown("request", unknown);
+    const options = { key, namespace, headers, ttlMs: timeoutMs };
     const reply = await call(() => this.#bodies.submit([body], ([body]) => this.#node.ask(this.#peer(to), { ...options, body }, signal)));
     return { ...reply, text: () => decodeText(reply.body) };
   }
@@ -141,7 +168,8 @@ export class OverlaneNode {
    * @param {string} id
    * @param {Abortable} [options]
    */
-  outcome(id, { signal } = {}) {
+  outcome(id, { signal, ...unknown } = {}) {
+    warnOfUnknown("outcome", unknown);
     return call(() => this.#node.sendStatus(id, "final", signal));
   }
 
@@ -150,7 +178,8 @@ export class OverlaneNode {
    * @param {string} id A message that was sent with `receipt: true`.
    * @param {Abortable} [options]
    */
-  receipt(id, { signal } = {}) {
+  receipt(id, { signal, ...unknown } = {}) {
+    warnOfUnknown("receipt", unknown);
     return call(() => this.#node.receipt(id, signal));
   }
 
@@ -184,6 +213,7 @@ export class OverlaneNode {
    * @param {{ unconfirmed?: boolean }} [options]
    */
   retryAll(to, options = {}) {
+    warnOfUnknown("retryAll", options, ["unconfirmed"]);
     return call(() => this.#node.retryAll(to, options));
   }
 
@@ -192,6 +222,7 @@ export class OverlaneNode {
    * @param {{ to?: string, failed?: boolean, after?: string, limit?: number }} [options]
    */
   outbox(options = {}) {
+    warnOfUnknown("outbox", options, ["to", "failed", "after", "limit"]);
     return call(() => this.#node.outbox(options));
   }
 
@@ -200,12 +231,19 @@ export class OverlaneNode {
    * @param {ReceiveOptions} [options]
    * @returns {Promise<Message>}
    */
-  async receive({ from, namespace, unordered, leaseMs, signal } = {}) {
-    const request = { consumer: SINGLE_CONSUMER, limit: 1, from, namespace, unordered, leaseMs };
-    for (;;) {
-      const [received] = await call(() => this.#node.receive(request, signal));
-      if (received) return this.#message(received);
+  async receive({ from, namespace, unordered, leaseMs, signal, ...unknown } = {}) {
+    warnOfUnknown("receive", unknown, CONSUMER_NAME);
+    const consumer = this.#consumer({ consumer: SINGLE_CONSUMER, from, namespace, unordered, leaseMs });
+    try {
+      return consumer.message(await consumer.next(1, signal));
+    } finally {
+      void consumer.giveBack();
     }
+  }
+
+  /** @param {ConstructorParameters<typeof Consumer>[1]} request */
+  #consumer(request) {
+    return new Consumer({ node: this.#node, events: this.#events, bodies: this.#bodies }, request);
   }
 
   /**
@@ -214,47 +252,36 @@ export class OverlaneNode {
    * @param {ReceiveOptions & { prefetch?: number | undefined }} [options]
    * @returns {AsyncGenerator<Message, void, void>}
    */
-  async *messages({ from, namespace, unordered, leaseMs, prefetch, signal } = {}) {
-    const consumer = ++this.#lastConsumer;
+  async *messages({ from, namespace, unordered, leaseMs, prefetch, signal, ...unknown } = {}) {
+    warnOfUnknown("messages", unknown, CONSUMER_NAME);
+    const consumer = this.#consumer({ consumer: ++this.#lastConsumer, from, namespace, unordered, leaseMs, prefetch });
     // A timed lease must not run while its message waits here.
     const limit = prefetch ?? (leaseMs === undefined ? undefined : 1);
-    const request = { consumer, limit, from, namespace, unordered, leaseMs, prefetch };
-    /** @type {Received[] | undefined} */
-    let unread;
-    const giveBack = () => unread?.length ? this.#node.settle(unread.splice(0).map(({ id }) => id), "unread", consumer) : undefined;
     try {
-      while ((unread = await callUnlessClosed(() => this.#node.receive(request, signal)))) {
-        const [leasedAt, { suspensions }] = [performance.now(), this.#events];
-        while (unread.length > 0 && !this.#events.ended && suspensions === this.#events.suspensions) {
-          signal?.throwIfAborted();
-          const received = /** @type {Received} */ (unread.shift());
-          // The node deletes a request that has expired while it waited here.
-          if (received.timeoutMs !== undefined && (received.timeoutMs -= performance.now() - leasedAt) <= 0) continue;
-          yield this.#message(received, unordered ? undefined : giveBack);
-        }
+      for (;;) {
+        if (signal instanceof AbortSignal && !this.#events.ended) signal.throwIfAborted();
+        const received = await callUnlessClosed(() => consumer.next(limit, signal));
+        if (!received) return;
+        yield consumer.message(received);
       }
     } finally {
-      // These fail only if the node has stopped, which returns the messages too.
-      await Promise.allSettled([giveBack(), this.#node.closeConsumer(consumer)]);
+      // An application aborts its loops when the user navigates, which says nothing about their messages.
+      await consumer.close(!signal?.aborted);
     }
   }
 
   /**
-   * @param {Received} received
-   * @param {() => unknown} [giveBack] Returns the prefetched messages, so that they wait behind a retry.
-   * @returns {Message}
+   * Calls `handler` with each message. A return acknowledges the message, unless the handler has settled it. An exception
+   * is logged, and the message is retried with backoff until it is parked.
+   * @param {Handler} handler
+   * @param {ConsumeOptions} [options]
+   * @returns {Promise<import("./records.js").Consumer>}
    */
-  #message(received, giveBack) {
-    return {
-      ...received,
-      text: () => decodeText(received.body),
-      ack: () => this.ack([received.id]),
-      reply: async (body, { headers } = {}) => void (
-        await call(() => this.#bodies.submit([body], ([body]) => this.#node.reply(received.id, { headers, body })))
-      ),
-      nack: async (options = {}) => void (await call(() => Promise.all([this.#node.nack([received.lease], options), giveBack?.()]))),
-      extend: async (leaseMs) => (await call(() => this.#node.extend([received.lease], leaseMs))).length === 0,
-    };
+  async consume(handler, { from, namespace, unordered, signal, concurrency, timeLimitMs, prefetch, count, idleTimeoutMs, ...unknown } = {}) {
+    warnOfUnknown("consume", unknown, CONSUMER_NAME);
+    if (this.#closing) throw closedError();
+    const consumer = this.#consumer({ consumer: ++this.#lastConsumer, from, namespace, unordered });
+    return new TabWorker(consumer, handler, { signal, concurrency, timeLimitMs, prefetch, count, idleTimeoutMs }).start(this.#workers);
   }
 
   /**
@@ -270,6 +297,7 @@ export class OverlaneNode {
    * @param {Selection & { parked?: boolean, limit?: number, bodies?: boolean }} [options]
    */
   queue(options = {}) {
+    warnOfUnknown("queue", options, ["from", "namespace", "parked", "limit", "bodies"]);
     return call(() => this.#node.listQueue(options));
   }
 
@@ -290,12 +318,33 @@ export class OverlaneNode {
   }
 
   /**
-   * Joins a group whose owner has invited this node's `didKey`.
-   * @param {string} ticket The output of `overlane group invite`.
-   * @param {{ name?: string } & Abortable} [options]
+   * Returns all parked messages to the receive queue, each once, and resolves to their number.
+   * @param {Selection} [selection]
+   * @returns {Promise<number>}
    */
-  async joinGroup(ticket, { name, signal } = {}) {
-    return new Group(this.#node, this.#bodies, await call(() => this.#node.joinGroup(ticket, name, signal)));
+  retryParked(selection = {}) {
+    return retryParked(this, selection);
+  }
+
+  /**
+   * Joins a group whose owner has invited this node's `didKey`. A repeat needs no network, and changes nothing.
+   * @param {string} ticket The output of `overlane group invite`.
+   * @param {JoinGroupOptions} [options]
+   */
+  async joinGroup(ticket, { name, from, last, publishOnly, signal, ...unknown } = {}) {
+    warnOfUnknown("joinGroup", unknown);
+    const options = { name, ...joinStart({ from, last, publishOnly }) };
+    return new Group(this.#node, this.#bodies, await call(() => this.#node.joinGroup(ticket, options, signal)));
+  }
+
+  /**
+   * Finds a group of this node by its name or id.
+   * @param {string} name
+   */
+  async group(name) {
+    const group = (await this.groups()).find((group) => group.name === name || group.id === name);
+    if (group) return group;
+    throw new OverlaneError("api/no_such_group", "usage", `this node has no group "${name}"; join it first`);
   }
 
   /** Returns the groups that this node has joined. */
@@ -308,7 +357,8 @@ export class OverlaneNode {
    * @param {string} ticket The output of `overlane share`.
    * @param {Abortable} [options]
    */
-  async fetch(ticket, { signal } = {}) {
+  async fetch(ticket, { signal, ...unknown } = {}) {
+    warnOfUnknown("fetch", unknown);
     return new Download(await call(() => this.#node.fetch(ticket, signal)), signal);
   }
 
@@ -337,13 +387,23 @@ export class OverlaneNode {
    * Yields events from now on. The last one is `closed`.
    * @param {Abortable} [options]
    */
-  events({ signal } = {}) {
+  events({ signal, ...unknown } = {}) {
+    warnOfUnknown("events", unknown);
     return this.#events.subscribe(signal);
   }
 
-  /** Commits pending writes, closes the links and lets another tab open the node. */
+  /**
+   * Lets running handlers finish, commits pending writes, closes the links and lets another tab open the node. It waits
+   * for a handler at most a second, and `closed` then tells of the end. A shared node goes on in the other tabs.
+   */
   async close() {
-    await this.#bodies.drained();
-    await callUnlessClosed(() => this.#node.close());
+    const workers = [...this.#workers], stopped = workers.map((worker) => worker.stop());
+    this.#closing ??= (async () => {
+      if (workers.length > 0) await Promise.allSettled(workers.map((worker) => worker.done));
+      await this.#bodies.drained();
+      await callUnlessClosed(() => this.#node.close());
+    })();
+    await Promise.allSettled(stopped);
+    if (!workers.some((worker) => worker.isBusy)) await this.#closing;
   }
 }

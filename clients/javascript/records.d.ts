@@ -37,6 +37,8 @@ export interface NodeOptions {
 export interface OpenOptions extends NodeOptions, Abortable {
   /** If another tab has this node open, wait until it closes instead of failing with `store/locked`. */
   wait?: boolean | undefined;
+  /** Share the node with the other tabs that pass this. One of them runs it, with its own options, and another takes over when it ends. */
+  shared?: boolean | undefined;
 }
 
 export interface SendOptions {
@@ -57,6 +59,8 @@ export interface SendOptions {
 export interface RequestOptions extends Pick<SendOptions, "namespace" | "headers">, Abortable {
   /** How long to wait for the reply: 5000 by default, an hour at most. No consumer gets the request after that. */
   timeoutMs?: number | undefined;
+  /** An idempotency key. For 7 days, a repeat fails with `request/repeated` instead of running again. */
+  key?: string | undefined;
 }
 
 export interface Reply {
@@ -119,6 +123,36 @@ export interface NackOptions {
   delayMs?: number | undefined;
   /** Why it failed. The first 1,000 bytes are kept with the message. */
   reason?: string | undefined;
+  /** Count neither the attempt nor a failure. */
+  unread?: boolean | undefined;
+}
+
+export interface ConsumeOptions extends Selection, Pick<ReceiveOptions, "unordered"> {
+  /** The consumer's name in a daemon's `overlane queue list` and on its dashboard. */
+  name?: string | undefined;
+  /** How many handlers run at once, 1 by default. With more, messages can finish out of order. */
+  concurrency?: number | undefined;
+  /** After this time, abort the handler's signal and count a failure. By default there is no limit. */
+  timeLimitMs?: number | undefined;
+  /** How many messages are leased at once. The default is `concurrency`. */
+  prefetch?: number | undefined;
+  /** Stop after the handler has completed this many messages. */
+  count?: number | undefined;
+  /** Stop after this long without a message, unless a retry is due within 5 minutes. */
+  idleTimeoutMs?: number | undefined;
+  /** Stops the consumer, as `stop` does. */
+  signal?: AbortSignal | undefined;
+}
+
+/** For a request, the result is the reply: a `Body`, `{ body, headers }`, or nothing. The signal aborts at the time limit. */
+export type Handler = (message: Message, context: { signal: AbortSignal }) => unknown;
+
+/** A running consumer. */
+export interface Consumer {
+  /** Resolves when the consumer has stopped, or rejects with the error that stopped it. */
+  wait(): Promise<void>;
+  /** Lets the running handlers finish, and returns the prefetched messages. A handler may call this too. */
+  stop(): Promise<void>;
 }
 
 export interface MessageInfo {
@@ -162,6 +196,8 @@ export interface Message extends MessageInfo {
   ack(): Promise<void>;
   /** Answers a request and acknowledges it in the same commit. Rejects with `request/not_waiting` if it has expired. */
   reply(body: Body, options?: Pick<SendOptions, "headers">): Promise<void>;
+  /** Like `reply`, but the caller gets the error `request/failed` with this reason. */
+  replyError(reason: string): Promise<void>;
   /** Counts a failure and retries the message with backoff. The fifth failure parks it. Does nothing once the lease has ended. */
   nack(options?: NackOptions): Promise<void>;
   /** Lets a timed lease end this long from now. Resolves to false if it had already ended. */
@@ -192,6 +228,66 @@ export interface Post {
   body?: Uint8Array<ArrayBuffer>;
   /** Decodes the body as UTF-8; empty if there is none. */
   text(): string;
+}
+
+/** One of this node's posts that no host has accepted yet. */
+export interface UnsentPost extends Pick<Post, "id" | "writtenMs" | "body" | "text"> {}
+
+/** One of this node's posts that no host accepted. */
+export interface RefusedPost {
+  id: string;
+  /** An error code that says why. */
+  code: string;
+  refusedMs: number;
+}
+
+/** At most one of `from`, `last` and `publishOnly` may be given. They apply only to the first join. */
+export interface JoinGroupOptions extends Abortable {
+  /** The group's name on this node, instead of the owner's name for it. */
+  name?: string | undefined;
+  /** Fetch only the posts from this point on. The default is "beginning". */
+  from?: "beginning" | "now" | Date | undefined;
+  /** Fetch only this many of the earlier posts. */
+  last?: number | undefined;
+  /** Fetch no posts of others. */
+  publishOnly?: boolean | undefined;
+}
+
+export interface PostOptions {
+  /** An idempotency key. For 7 days, a repeat returns the first post. */
+  key?: string | undefined;
+}
+
+/** Either `from` and `limit`, or `last` and `before`. */
+export interface ReadOptions {
+  /** The first number, 0 by default. */
+  from?: number | undefined;
+  /** The most posts, 100 by default. A page has at most 256. */
+  limit?: number | undefined;
+  /** Read this many of the latest posts. Fewer come only if this node has no more. */
+  last?: number | undefined;
+  /** Only posts with a lower number. The `seq` of a page's first post gives the page before it. */
+  before?: number | undefined;
+}
+
+export interface ReadAfterOptions extends Abortable {
+  /** Where to start without a cursor. "last" gives each author's last post, and then all later ones. */
+  from?: "beginning" | "now" | "last" | undefined;
+  /** The most posts, 100 by default. */
+  limit?: number | undefined;
+  /** How long to wait for a post. The default is not to wait. */
+  waitMs?: number | undefined;
+}
+
+/** The posts after a cursor. */
+export interface Page {
+  posts: Post[];
+  /** The position after them. Save it, and pass it to the next `readAfter`. */
+  cursor: string;
+  /** How many posts before them were evicted unread. */
+  missed: number;
+  /** Whether the node has further posts. */
+  more: boolean;
 }
 
 export interface Status {

@@ -2,7 +2,7 @@
 //
 // Another page may use the store meanwhile. So the node stops as the page enters the cache, and opens again when it returns.
 // A call that the old node did not answer has had no effect, and is repeated on the new one in its original order.
-import { convert, OverlaneError } from "./errors.js";
+import { closedError, convert, OverlaneError } from "./errors.js";
 
 /** @import { WebFetch, WebNode } from "./bindings.js" */
 /** @import { Events } from "./events.js" */
@@ -43,18 +43,26 @@ function copy(value) {
 export async function openResumable(open, events) {
   const resumer = new Resumer(open, events);
   const { did, didKey, network, created } = await resumer.start();
-  /** @type {Record<string | symbol, unknown>} */
-  const own = {
+  return standIn((method, args) => resumer.call(method, args), {
     did, didKey, network, created,
-    // Otherwise the stand-in would pass for a promise.
-    then: undefined,
     status: () => resumer.status(),
     wake: () => resumer.wake(),
     close: () => resumer.close(),
-    fetch: (/** @type {string} */ ticket, /** @type {AbortSignal} */ signal) => fetchResumably(resumer, events, ticket, signal),
-  };
+    fetch: (ticket, signal) => fetchResumably((signal) => resumer.call("fetch", [ticket, signal]), events, signal),
+  });
+}
+
+/**
+ * Returns a node whose methods go to `call`, except for those in `members`.
+ * @param {(method: string, args: unknown[]) => Promise<unknown>} call
+ * @param {Partial<WebNode>} members
+ * @returns {WebNode}
+ */
+export function standIn(call, members) {
+  // With a `then`, the stand-in would pass for a promise.
+  const own = { then: undefined, leases: undefined, ...members };
   return new Proxy(/** @type {WebNode} */ ({}), {
-    get: (_, name) => (name in own ? own[name] : (/** @type {unknown[]} */ ...args) => resumer.call(String(name), args)),
+    get: (_, name) => (name in own ? Reflect.get(own, name) : (/** @type {unknown[]} */ ...args) => call(String(name), args)),
   });
 }
 
@@ -160,7 +168,7 @@ class Resumer {
   /** Leaves a closed node's store alone, because the page may open it anew when it returns. */
   #endUnlessWriting() {
     if ([...this.#calls].some(({ method }) => WRITES.includes(method))) return;
-    this.#end ??= new OverlaneError("node/closed", "usage", "the node is closed: open it again");
+    this.#end ??= closedError();
     this.#show();
   }
 
@@ -220,15 +228,13 @@ class Resumer {
 
 /**
  * After a suspension, fetches the file again and skips what was read.
- * @param {Resumer} resumer
- * @param {Events} events
- * @param {string} ticket
+ * @param {(signal: AbortSignal | undefined) => Promise<WebFetch>} start
+ * @param {{ suspensions: number }} events
  * @param {AbortSignal | undefined} signal
  * @returns {Promise<WebFetch>}
  */
-async function fetchResumably(resumer, events, ticket, signal) {
-  /** @type {WebFetch} */
-  let source = await resumer.call("fetch", [ticket, signal]);
+export async function fetchResumably(start, events, signal) {
+  let source = await start(signal);
   const { name, size, hash, from } = source;
   let { suspensions } = events;
   let [position, read] = [0, 0];
@@ -239,10 +245,10 @@ async function fetchResumably(resumer, events, ticket, signal) {
       for (;;) {
         if (suspensions !== events.suspensions) {
           const stale = source;
-          source = await resumer.call("fetch", [ticket, signal]);
+          source = await start(signal);
           stale.free();
           [suspensions, position] = [events.suspensions, 0];
-          if (source.hash !== hash) throw new OverlaneError("node/suspended", "usage", "the file changed while the page was cached");
+          if (source.hash !== hash) throw new OverlaneError("node/suspended", "usage", "the file changed while the page was suspended");
         }
         try {
           const part = await source.next(signal);

@@ -2,7 +2,8 @@ import { Agent, ClientRequest } from "node:http";
 import { json } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { urlToHttpOptions } from "node:url";
-import { OverlaneError } from "../errors.js";
+import { hasCode, OverlaneError } from "../errors.js";
+import { TIMER_MAX_MS } from "../worker.js";
 
 /** @import { Fault } from "../records.js" */
 
@@ -19,10 +20,9 @@ import { OverlaneError } from "../errors.js";
  * @property {Promise<unknown>} [after] The call starts after this, which counts towards its time limit.
  */
 
-export const BATCH_MAX = 8192;
+export { hasCode };
+
 export const RECONNECT_MS = 200;
-/** A longer timer would fire at once. */
-export const TIMER_MAX_MS = 2 ** 31 - 1;
 /** How long the daemon may take beyond a call's own wait. */
 export const GRACE_MS = 5000;
 /** How long it may take for a call that has no wait. */
@@ -38,12 +38,6 @@ const DAEMON_GONE = ["api/not_running", "api/broken", "api/stopping", "api/stand
 const agent = new Agent({ keepAlive: true, timeout: 5000 });
 
 class Unanswered extends OverlaneError {}
-
-/**
- * @param {unknown} error
- * @param {string[]} codes
- */
-export const hasCode = (error, ...codes) => error instanceof OverlaneError && codes.includes(error.code);
 
 /**
  * Whether a consumer waits the error out.

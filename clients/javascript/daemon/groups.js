@@ -1,17 +1,49 @@
 // Groups and their subscriptions.
-import { BodyReader, decodeText } from "../bodies.js";
+import { BodyReader } from "../bodies.js";
 import { OverlaneError } from "../errors.js";
+import { warnOfUnknown } from "../options.js";
+import { GroupReader } from "../posts.js";
 import { hasCode } from "./api.js";
-import { warnOfUnknown } from "./options.js";
 import { present } from "./reports.js";
 
-/** @import { Body, GroupInfo, Post } from "../records.js" */
+/** @import { PostSource, Reading, StoredPost } from "../posts.js" */
+/** @import { Body, ConsumeOptions, Consumer, RefusedPost } from "../records.js" */
 /** @import { Api } from "./api.js" */
-/** @import { ConsumeOptions, Consumer, GroupInviteOptions, Handler, Invitation, PostOptions, SubscriptionStatus } from "./records.js" */
+/** @import { GroupInfo, GroupInviteOptions, Handler, Invitation, PostOptions, Retention, RetentionOptions, SubscriptionStatus } from "./records.js" */
 
 const POST_WAIT_DEFAULT_MS = 30_000;
 /** In hexadecimal, this much fits into a request to the daemon. */
 const POSTS_MAX_BYTES = 120 << 10;
+
+/** The longest that the daemon waits for a post. */
+const READ_WAIT_MS = 1000;
+
+/**
+ * @param {string} feature
+ * @param {string} release
+ */
+const tooOld = (feature, release) => (
+  new OverlaneError("api/no_such_request", "usage", `${feature} need Overlane ${release}, and the daemon is older; restart it with the new program`)
+);
+
+/**
+ * Returns a handler of errors that explains the refusal of a daemon older than `release`.
+ * @param {string} feature
+ * @param {string} release
+ * @param {RegExp} [refusal]
+ * @returns {(error: any) => never}
+ */
+export const needs = (feature, release, refusal = /unknown field/) => (error) => {
+  throw hasCode(error, "api/no_such_request") || (error instanceof OverlaneError && refusal.test(error.message)) ? tooOld(feature, release) : error;
+};
+
+/**
+ * @param {any} report
+ * @returns {StoredPost}
+ */
+const storedPost = ({ seq, id, author, written_ms: writtenMs, body: hex }) => (
+  present({ seq, id, author, writtenMs, body: hex == null ? undefined : new Uint8Array(Buffer.from(hex, "hex")) })
+);
 
 /** What all handles of one client share. */
 export class Groups {
@@ -22,10 +54,36 @@ export class Groups {
   /**
    * @param {Api} api
    * @param {(handler: Handler, options: ConsumeOptions) => Promise<Consumer>} consume
+   * @param {(operation: () => Promise<any>, signal?: AbortSignal) => Promise<any>} persist Outlasts restarts of the daemon.
    */
-  constructor(api, consume) {
+  constructor(api, consume, persist) {
     this.api = api;
     this.consume = consume;
+    this.persist = persist;
+  }
+
+  /**
+   * @param {string} group
+   * @returns {PostSource}
+   */
+  source(group) {
+    /** @type {(cursor: string | undefined, from: number, reading: Reading) => Promise<any>} */
+    const read = async (cursor, from, { limit, wait, signal }) => {
+      const call = { query: { cursor }, json: { group, from, most: limit }, waitMs: wait ? READ_WAIT_MS : undefined, signal };
+      const attempt = () => this.api.call("POST", "/v1/groups/read", call);
+      const page = await (wait ? this.persist(attempt, signal) : attempt());
+      if (cursor && !page.cursor) throw tooOld("cursors", "0.5.0");
+      return page;
+    };
+    return {
+      // Only a read with a cursor can wait.
+      page: async (from, reading) => (await read(reading.wait ? "new" : undefined, from, reading)).posts.map(storedPost),
+      after: async (cursor, reading) => {
+        const explain = ["now", "last"].includes(cursor) ? needs("cursors from a later point", "0.6.0", /not a group cursor/) : undefined;
+        const page = await read(cursor, 0, reading).catch(explain);
+        return { posts: page.posts.map(storedPost), cursor: page.cursor, missed: page.missed ?? 0, more: page.next != null };
+      },
+    };
   }
 
   /** @returns {Promise<any[]>} */
@@ -53,11 +111,7 @@ export class Groups {
    * @param {object} [json]
    */
   callNew(feature, method, path, json) {
-    return this.api.call(method, path, { json }).catch((error) => {
-      if (!hasCode(error, "api/no_such_request") && !error.message.includes("unknown field")) throw error;
-      const message = `${feature} need Overlane 0.5.0, and the daemon is older; restart it with the new program`;
-      throw new OverlaneError("api/no_such_request", "usage", message);
-    });
+    return this.api.call(method, path, { json }).catch(needs(feature, "0.5.0"));
   }
 
   /**
@@ -92,7 +146,7 @@ export class Groups {
 }
 
 /** An encrypted log that its members write and read. `createGroup`, `joinGroup` and `group` resolve to one. */
-export class Group {
+export class Group extends GroupReader {
   #groups;
 
   /**
@@ -100,6 +154,7 @@ export class Group {
    * @param {{ group: string, name: string }} report
    */
   constructor(groups, report) {
+    super(groups.source(report.group));
     this.#groups = groups;
     /** @readonly The same on every node. */
     this.id = report.group;
@@ -120,8 +175,8 @@ export class Group {
    * @returns {Promise<GroupInfo>}
    */
   async info() {
-    const { name, owner, members, hosts, member, posts, waiting } = await this.#groups.find(this.id);
-    return { id: this.id, name, owner, members, hosts, member, posts, waiting };
+    const { name, owner, members, hosts, member, posts, waiting, no_room: noRoom } = await this.#groups.find(this.id);
+    return { id: this.id, name, owner, members, hosts, member, posts, waiting, ...(noRoom && { noRoom }) };
   }
 
   /**
@@ -191,22 +246,28 @@ export class Group {
   }
 
   /**
-   * Resolves to a page of the posts on this node, from number `from` on. The page is empty at the log's end.
-   * @param {{ from?: number, limit?: number }} [options]
-   * @returns {Promise<Post[]>}
+   * Resolves to how much of the group this node keeps.
+   * @returns {Promise<Retention>}
    */
-  async read({ from = 0, limit = 100, ...unknown } = {}) {
-    warnOfUnknown("read", unknown);
-    const { posts } = await this.#call("read", { from, most: limit });
-    return posts.map((/** @type {any} */ { seq, id, author, written_ms: writtenMs, body: hex }) => {
-      const body = hex == null ? undefined : new Uint8Array(Buffer.from(hex, "hex"));
-      return present({ seq, id, author, writtenMs, body, text: () => decodeText(body) });
-    });
+  retention() {
+    return this.setRetention({});
+  }
+
+  /**
+   * Changes how much of the group this node keeps, and resolves to the limits in force.
+   * @param {RetentionOptions} options
+   * @returns {Promise<Retention>}
+   */
+  async setRetention({ keepMs, posts, maxBytes, keepLatest, reset, ...unknown }) {
+    warnOfUnknown("setRetention", unknown);
+    const fields = { keep_ms: keepMs, keep_posts: posts, keep_max_bytes: maxBytes, keep_latest: keepLatest, reset };
+    const report = await this.#call("retention", fields).catch(needs("limits for one group", "0.6.0"));
+    return { keepMs: report.keep_ms, keepPosts: report.keep_posts, keepMaxBytes: report.keep_max_bytes, keepLatest: report.keep_latest };
   }
 
   /**
    * Lists this node's posts of the last 90 days that no host accepted, each with an error code.
-   * @returns {Promise<{ id: string, code: string, refusedMs: number }[]>}
+   * @returns {Promise<RefusedPost[]>}
    */
   async refused() {
     const { posts } = await this.#call("refused");
@@ -216,16 +277,17 @@ export class Group {
   /**
    * Feeds the posts into the receive queue, in the namespace `name`, also while no program consumes them.
    * If the subscription exists, it keeps its position, so a program can call this at every start.
-   * A `Date` is compared with the clocks of the authors.
+   * A `Date` is compared with the clocks of the authors, and "last" starts with each author's last post.
    * @param {string} name
-   * @param {{ from?: "beginning" | "now" | Date }} [options]
+   * @param {{ from?: "beginning" | "now" | "last" | Date }} [options]
    * @returns {Promise<Subscription>}
    */
   async subscribe(name, { from = "beginning", ...unknown } = {}) {
     warnOfUnknown("subscribe", unknown);
     if (from instanceof Date && Number.isNaN(from.getTime())) throw new RangeError("`from` is an invalid date");
     const json = { group: this.id, name, ...(from instanceof Date ? { since_ms: from.getTime() } : { from }) };
-    const report = await this.#groups.callNew("subscriptions", "POST", "/v1/groups/subscribe", json);
+    const report = await this.#groups.callNew("subscriptions", "POST", "/v1/groups/subscribe", json)
+      .catch((error) => (from === "last" ? needs("subscriptions from the last posts", "0.6.0", /unknown variant/)(error) : Promise.reject(error)));
     return new Subscription(this.#groups, report.name);
   }
 

@@ -1,40 +1,47 @@
 import { OverlaneError } from "../errors.js";
-import { TIMER_MAX_MS } from "./api.js";
+import { requireInteger, warnOfUnknown } from "../options.js";
+import { TIMER_MAX_MS } from "../worker.js";
 import { OverlaneNode } from "./node.js";
-import { requireInteger, warnOfUnknown } from "./options.js";
 import { Session } from "./session.js";
 
+export { ErrorReply, Retry } from "../worker.js";
 export { Group, Subscription } from "./groups.js";
-export { ErrorReply, Retry } from "./worker.js";
 export { OverlaneError, OverlaneNode };
 
 /**
  * @typedef {import("../records.js").Abortable} Abortable
  * @typedef {import("../records.js").Body} Body
+ * @typedef {import("../records.js").ConsumeOptions} ConsumeOptions
+ * @typedef {import("../records.js").Consumer} Consumer
  * @typedef {import("../records.js").Fault} Fault
- * @typedef {import("../records.js").GroupInfo} GroupInfo
+ * @typedef {import("../records.js").JoinGroupOptions} JoinGroupOptions
+ * @typedef {import("../records.js").NackOptions} NackOptions
+ * @typedef {import("../records.js").Page} Page
  * @typedef {import("../records.js").Post} Post
+ * @typedef {import("../records.js").ReadAfterOptions} ReadAfterOptions
+ * @typedef {import("../records.js").ReadOptions} ReadOptions
+ * @typedef {import("../records.js").RefusedPost} RefusedPost
  * @typedef {import("../records.js").Reply} Reply
  * @typedef {import("../records.js").Selection} Selection
  * @typedef {import("../records.js").SendState} SendState
  * @typedef {import("../records.js").SendStatus} SendStatus
  * @typedef {import("../records.js").Usage} Usage
  * @typedef {import("./records.js").BatchMessage} BatchMessage
- * @typedef {import("./records.js").ConsumeOptions} ConsumeOptions
- * @typedef {import("./records.js").Consumer} Consumer
  * @typedef {import("./records.js").Contact} Contact
  * @typedef {import("./records.js").Fetched} Fetched
+ * @typedef {import("./records.js").GroupInfo} GroupInfo
  * @typedef {import("./records.js").GroupInviteOptions} GroupInviteOptions
  * @typedef {import("./records.js").Handler} Handler
  * @typedef {import("./records.js").Invitation} Invitation
  * @typedef {import("./records.js").InviteOptions} InviteOptions
  * @typedef {import("./records.js").MessageInfo} MessageInfo
  * @typedef {import("./records.js").Message} Message
- * @typedef {import("./records.js").NackOptions} NackOptions
  * @typedef {import("./records.js").OpenOptions} OpenOptions
  * @typedef {import("./records.js").PostOptions} PostOptions
  * @typedef {import("./records.js").ReceiveOptions} ReceiveOptions
  * @typedef {import("./records.js").RequestOptions} RequestOptions
+ * @typedef {import("./records.js").Retention} Retention
+ * @typedef {import("./records.js").RetentionOptions} RetentionOptions
  * @typedef {import("./records.js").SendOptions} SendOptions
  * @typedef {import("./records.js").Share} Share
  * @typedef {import("./records.js").ShareStatus} ShareStatus

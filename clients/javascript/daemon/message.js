@@ -1,6 +1,6 @@
 import { decodeText } from "../bodies.js";
+import { warnOfUnknown } from "../options.js";
 import { duration, hasCode } from "./api.js";
-import { warnOfUnknown } from "./options.js";
 import * as reports from "./reports.js";
 
 /** @import { BodyReader } from "../bodies.js" */

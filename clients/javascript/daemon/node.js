@@ -4,18 +4,20 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { BodyReader, decodeText } from "../bodies.js";
 import { OverlaneError } from "../errors.js";
-import { BATCH_MAX, RECONNECT_MS, duration, hasCode, isGone, isUnanswered } from "./api.js";
+import { keyOf, warnOfUnknown } from "../options.js";
+import { joinStart } from "../posts.js";
+import { retryParked } from "../worker.js";
+import { RECONNECT_MS, duration, hasCode, isGone, isUnanswered } from "./api.js";
 import { Consumer } from "./consumer.js";
-import { Group, Groups } from "./groups.js";
+import { Group, Groups, needs } from "./groups.js";
 import { leasedMessage } from "./message.js";
-import { keyOf, warnOfUnknown } from "./options.js";
 import * as reports from "./reports.js";
 import { Sends } from "./sends.js";
-import { Worker } from "./worker.js";
+import { DaemonWorker } from "./worker.js";
 
-/** @import { Abortable, Body, CodedError, Reply, Selection, SendStatus, Usage } from "../records.js" */
+/** @import { Abortable, Body, CodedError, ConsumeOptions, JoinGroupOptions, Reply, Selection, SendStatus, Usage } from "../records.js" */
 /** @import { Call } from "./api.js" */
-/** @import { BatchMessage, ConsumeOptions, Contact, Handler, InviteOptions, Message, MessageInfo, ReceiveOptions, RequestOptions, SendOptions } from "./records.js" */
+/** @import { BatchMessage, Contact, Handler, InviteOptions, Message, MessageInfo, ReceiveOptions, RequestOptions, SendOptions } from "./records.js" */
 /** @import { Fetched, Share, ShareStatus } from "./records.js" */
 /** @import { Session } from "./session.js" */
 
@@ -57,7 +59,7 @@ export class OverlaneNode {
   #holders = new Map();
   /** @type {Promise<void> | undefined} */
   #closing;
-  /** @type {Set<Worker>} */
+  /** @type {Set<DaemonWorker>} */
   #workers = new Set();
   /** @type {(failure: CodedError | undefined) => void} */
   #resolveClosed = () => {};
@@ -70,7 +72,7 @@ export class OverlaneNode {
     const { api, home } = (this.#session = session);
     this.#api = api;
     this.#sends = new Sends(api);
-    this.#groups = new Groups(api, (handler, options) => this.consume(handler, options));
+    this.#groups = new Groups(api, (handler, options) => this.consume(handler, options), (operation, signal) => this.#persist(operation, signal));
     this.#home = home;
     /** @readonly This node's address. It is empty with an application's token, which cannot read it. */
     this.did = identity.did;
@@ -416,19 +418,13 @@ export class OverlaneNode {
    * handler has settled it. An exception is logged, and the message is retried with backoff until it is parked.
    * @param {Handler} handler
    * @param {ConsumeOptions} [options]
-   * @returns {Promise<import("./records.js").Consumer>}
+   * @returns {Promise<import("../records.js").Consumer>}
    */
   async consume(handler, { from, namespace, unordered, name, signal, concurrency, timeLimitMs, prefetch, count, idleTimeoutMs, ...unknown } = {}) {
     warnOfUnknown("consume", unknown);
     if (this.#closing) throw new OverlaneError("node/closed", "usage", "this client is closed");
     const options = { from, namespace, unordered, name, signal, concurrency, timeLimitMs, prefetch, count, idleTimeoutMs };
-    return new Promise((resolve, reject) => {
-      const opened = () => resolve({ wait: () => worker.done, stop: () => worker.stop() });
-      /** @type {Worker} */
-      const worker = new Worker(this.#session, handler, options, opened);
-      this.#workers.add(worker);
-      void worker.done.then(opened, reject).then(() => this.#workers.delete(worker));
-    });
+    return new DaemonWorker(this.#session, handler, options).start(this.#workers);
   }
 
   /**
@@ -471,14 +467,8 @@ export class OverlaneNode {
    * @param {Selection} [selection]
    * @returns {Promise<number>}
    */
-  async retryParked(selection = {}) {
-    for (const retried = new Set(); ;) {
-      const parked = await this.queue({ ...selection, parked: true, limit: BATCH_MAX });
-      const ids = parked.map(({ id }) => id).filter((id) => !retried.has(id));
-      if (ids.length === 0) return retried.size;
-      await this.retry(ids);
-      for (const id of ids) retried.add(id);
-    }
+  retryParked(selection = {}) {
+    return retryParked(this, selection);
   }
 
   /**
@@ -496,14 +486,17 @@ export class OverlaneNode {
   }
 
   /**
-   * Joins a group whose owner has invited this node. `name` replaces the owner's name. A repeat is harmless.
+   * Joins a group whose owner has invited this node. A repeat is harmless.
    * @param {string} ticket
-   * @param {{ name?: string } & Abortable} [options]
+   * @param {JoinGroupOptions} [options]
    * @returns {Promise<Group>}
    */
-  async joinGroup(ticket, { name, signal, ...unknown } = {}) {
+  async joinGroup(ticket, { name, from, last, publishOnly, signal, ...unknown } = {}) {
     warnOfUnknown("joinGroup", unknown);
-    return new Group(this.#groups, await this.#api.call("POST", "/v1/groups/join", { json: { ticket, name }, signal }).catch(async (error) => {
+    const start = joinStart({ from, last, publishOnly });
+    const json = { ticket, name, from: start.from, since_ms: start.sinceMs, last: start.last, publish_only: start.publishOnly };
+    const joining = this.#api.call("POST", "/v1/groups/join", { json, signal }).catch(needs("joins from a later point", "0.6.0"));
+    return new Group(this.#groups, await joining.catch(async (error) => {
       if (!hasCode(error, "group/known_already")) throw error;
       // A ticket contains its group's id.
       const joined = (await this.#groups.list()).find((report) => ticket.toLowerCase().includes(report.group));

@@ -1,6 +1,6 @@
 // The plain objects that only a daemon's client takes and returns.
 import type * as Tab from "../records.js";
-import type { Body, Selection } from "../records.js";
+import type { Body } from "../records.js";
 
 export interface OpenOptions {
   /** Whether to start a daemon if the home has none, which is the default. */
@@ -28,46 +28,15 @@ export interface SendOptions extends Tab.SendOptions {
   waitMs?: number | undefined;
 }
 
-export interface RequestOptions extends Tab.RequestOptions, Pick<SendOptions, "id"> {
-  /** An idempotency key. For 7 days, a repeat fails with `request/repeated` instead of running again. */
-  key?: string | undefined;
-}
+export interface RequestOptions extends Tab.RequestOptions, Pick<SendOptions, "id"> {}
 
 export interface ReceiveOptions extends Tab.ReceiveOptions {
   /** The consumer's name in `overlane queue list` and on the dashboard. */
   name?: string | undefined;
 }
 
-export interface NackOptions extends Tab.NackOptions {
-  /** Count neither the attempt nor a failure. */
-  unread?: boolean | undefined;
-}
-
-export interface ConsumeOptions extends Selection, Pick<ReceiveOptions, "name" | "unordered"> {
-  /** How many handlers run at once, 1 by default. With more, messages can finish out of order. */
-  concurrency?: number | undefined;
-  /** After this time, abort the handler's signal and count a failure. By default there is no limit. */
-  timeLimitMs?: number | undefined;
-  /** How many messages are leased at once. The default is `concurrency`. */
-  prefetch?: number | undefined;
-  /** Stop after the handler has completed this many messages. */
-  count?: number | undefined;
-  /** Stop after this long without a message, unless a retry is due within 5 minutes. */
-  idleTimeoutMs?: number | undefined;
-  /** Stops the consumer, as `stop` does. */
-  signal?: AbortSignal | undefined;
-}
-
 /** For a request, the result is the reply: a `Body`, `{ body, headers }`, or nothing. The signal aborts at the time limit. */
 export type Handler = (message: Message, context: { signal: AbortSignal }) => unknown;
-
-/** A running consumer. */
-export interface Consumer {
-  /** Resolves when the consumer has stopped, or rejects with the error that stopped it. */
-  wait(): Promise<void>;
-  /** Lets the running handlers finish, and returns the prefetched messages. A handler may call this too. */
-  stop(): Promise<void>;
-}
 
 export interface InviteOptions {
   /** In a private overlay, the ticket's one user becomes a contact of this name. It excludes `uses`. */
@@ -105,10 +74,6 @@ export interface MessageInfo extends Omit<Tab.MessageInfo, "mail"> {
 export interface Message extends MessageInfo, Omit<Tab.Message, "mail"> {
   /** Answers a request and acknowledges it in the same commit. If its caller has given up, this only logs a warning. */
   reply(body: Body, options?: Pick<SendOptions, "headers">): Promise<void>;
-  /** Like `reply`, but the caller gets the error `request/failed` with this reason. */
-  replyError(reason: string): Promise<void>;
-  /** Counts a failure and retries the message with backoff. The fifth failure parks it. Does nothing once the lease has ended. */
-  nack(options?: NackOptions): Promise<void>;
 }
 
 export interface GroupInviteOptions {
@@ -131,9 +96,31 @@ export interface Invitation {
   leftOut: Record<string, string>;
 }
 
-export interface PostOptions {
-  /** An idempotency key. For 7 days, a repeat returns the first post. */
-  key?: string | undefined;
+export interface GroupInfo extends Tab.GroupInfo {
+  /** Set while this node's disk has no room for posts. */
+  noRoom?: true;
+}
+
+/** How much of a group this node keeps. It evicts the oldest posts beyond any limit. */
+export interface Retention {
+  keepMs: number;
+  keepPosts: number;
+  keepMaxBytes: number;
+  /** Whether each author's last post outlasts the limits. */
+  keepLatest: boolean;
+}
+
+/** The limits that `setRetention` changes. Omitted ones stay. */
+export interface RetentionOptions {
+  keepMs?: number | undefined;
+  posts?: number | undefined;
+  maxBytes?: number | undefined;
+  keepLatest?: boolean | undefined;
+  /** First return to the node's `groups.keep_*` settings. */
+  reset?: boolean | undefined;
+}
+
+export interface PostOptions extends Tab.PostOptions {
   /** How long to wait for room while too many posts are unsent, 30 s by default. */
   waitMs?: number | undefined;
 }

@@ -34,8 +34,8 @@ const { open } = await import(join(root, "entry.mjs"));
 
 /**
  * Type-checks only while the client has a tab's signatures, apart from the differences that the manual lists.
- * @typedef {"joinGroup" | "groups" | "exportIdentity" | "fetch" | "events" | "connect" | "leave" | "receipt" | "status" | "sendBatch"} Different
- * @typedef {"receive" | "messages" | "queue" | "inspect"} WithoutMail
+ * @typedef {"joinGroup" | "group" | "groups" | "exportIdentity" | "fetch" | "events" | "connect" | "leave" | "receipt" | "status" | "sendBatch"} Different
+ * @typedef {"receive" | "messages" | "queue" | "inspect" | "consume"} WithoutMail
  * @type {(node: OverlaneNode) => Omit<TabNode, Different | WithoutMail> & Record<WithoutMail, Function>}
  */
 export const sameShape = (node) => node;
@@ -197,10 +197,11 @@ test("the guide's shop runs", LIMIT, async (t) => {
 
 test("the guide's group and file examples run, and the declarations check them", LIMIT, async () => {
   const guide = readFileSync("docs/guides/node.md", "utf8");
-  const [prices, catalogue] = ["prices", "catalogue"].map((name) => guide.split(`// ${name}.mjs\n`)[1].split("```")[0]);
+  const [prices, cursor, catalogue] = ["prices", "cursor", "catalogue"].map((name) => guide.split(`// ${name}.mjs\n`)[1].split("```")[0]);
   const evaluate = (/** @type {string} */ source) => run(process.execPath, "--input-type=module", "-e", source);
   assert.equal(await evaluate(prices), "green tea: 4.50\n0 left\n");
   assert.equal(await evaluate(prices), "green tea: 4.50\n0 left\n");
+  assert.deepEqual([await evaluate(cursor), await evaluate(cursor)], ["2 new, 0 missed\n", "0 new, 0 missed\n"]);
   assert.equal(await evaluate(catalogue), "green tea\n");
   writeFileSync(join(root, "prices.mts"), `${prices}
     // @ts-expect-error
@@ -208,6 +209,29 @@ test("the guide's group and file examples run, and the declarations check them",
     // @ts-expect-error
     const size: string = (await till.fetch(ticket)).size;`);
   await run("tsc", "--noEmit", "--strict", "--skipDefaultLibCheck", "--target", "es2022", "--module", "nodenext", "prices.mts");
+});
+
+test("a member joins from a point, reads the latest values and limits what it keeps", LIMIT, async (t) => {
+  const [owner, member] = await Promise.all([open(join(root, "owner")), open(join(root, "member"))]);
+  t.after(() => Promise.all([owner.close(), member.close()]));
+  await member.join(await owner.invite());
+  const group = await owner.createGroup("values"), texts = (/** @type {{ text(): string }[]} */ posts) => posts.map((post) => post.text());
+  await group.postBatch(["1", "2", "3"]);
+  const ticket = await group.invite(member.did, { history: true });
+  await assert.rejects(member.joinGroup(ticket, { from: "now", last: 2 }), TypeError);
+  await assert.rejects(member.joinGroup(ticket, { from: new Date(NaN) }), RangeError);
+  const joined = await member.joinGroup(ticket, { last: 2 });
+  assert.deepEqual(texts((await joined.readAfter(undefined, { waitMs: 60_000 })).posts), ["2", "3"]);
+  assert.deepEqual(texts((await group.readAfter(undefined, { from: "last" })).posts), ["3"]);
+  await group.subscribe("latest", { from: "last" });
+  assert.equal((await owner.receive({ namespace: "latest" })).text(), "3");
+
+  const { posts, cursor } = await group.readAfter(undefined, { from: "now" }), usual = await group.retention();
+  assert.deepEqual([posts, await group.setRetention({ posts: 256, keepLatest: true })], [[], { ...usual, keepPosts: 256, keepLatest: true }]);
+  await group.postBatch(Array.from({ length: 258 }, (_, number) => `new ${number}`));
+  const page = await group.readAfter(cursor, { limit: 1 });
+  assert.deepEqual([texts(page.posts), page.missed, page.more], [["new 2"], 2, true]);
+  assert.deepEqual(await group.setRetention({ reset: true }), usual);
 });
 
 test("options follow the command line, and a slow loop leaves the backlog to others", LIMIT, async (t) => {

@@ -50,6 +50,11 @@ export class Daemon {
     await once(child, "exit");
   }
 
+  /** @param {"SIGSTOP" | "SIGCONT"} signal */
+  signal(signal) {
+    this.#process?.kill(signal);
+  }
+
   /** @param {string[]} args */
   spawn(...args) {
     const child = spawn(PROGRAM, ["--home", this.home, ...args], { env: this.env });

@@ -22,7 +22,7 @@ const TRANSFER_BYTES = 4_000_000;
  * @param {Tab} tab
  * @param {Daemon} daemon
  */
-async function assertNoForkOrDuplicate(tab, daemon) {
+export async function assertNoForkOrDuplicate(tab, daemon) {
   await until("the tab's outbox is empty", () => tab.run(async (node) => (await node.usage()).outbox.messages === 0));
   await until("the daemon's outbox is empty", async () => (await daemon.json("outbox", "list")).messages.length === 0);
   assert.deepEqual((await daemon.json("queue", "list")).messages, []);

@@ -158,8 +158,10 @@ export default [
         assert.deepEqual([await tab.join(ticket), await tab.join(url)], [daemon.did, daemon.did]);
         await assert.rejects(stranger.join(ticket), { code: "link/unreachable", message: new RegExp(`${status}`) });
       }
-      status = 404;
-      await assert.rejects(tab.join(ticket), { code: "link/not_a_node" });
+      for (status of [404, 429]) {
+        assert.equal(await tab.join(ticket), daemon.did);
+        await assert.rejects(stranger.join(ticket), { code: "link/not_a_node" });
+      }
       status = 0;
       await tab.join(ticket);
       await exchange(tab, daemon);

@@ -20,4 +20,6 @@ mod scheduler;
 mod stores;
 
 #[cfg(target_family = "wasm")]
-pub use api::{WebFetch, WebNode, delete_node, describe_ticket, import_identity, open_node};
+pub use api::{
+    WebFetch, WebNode, check_options, delete_node, describe_ticket, import_identity, open_node,
+};

@@ -49,6 +49,8 @@ export async function exportAll() {
   /** @type {Database[]} */
   const databases = [];
   for (const { name = "" } of await indexedDB.databases()) {
+    // The reserve only occupies space, and its filler does not compress.
+    if (name.startsWith("overlane-reserve/")) continue;
     const database = await result(indexedDB.open(name));
     /** @type {Database["stores"]} */
     const stores = {};

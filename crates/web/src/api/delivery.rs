@@ -73,7 +73,13 @@ impl WebNode {
     /// Answers a request, and acknowledges it in the same commit.
     pub fn reply(&self, id: JsValue, message: JsValue) -> Promise {
         let request = || {
-            let reply = new_message(&Arg("options", message))?;
+            let options = Arg("options", message);
+            let mut reply = new_message(&options)?;
+            if options.get("failed").optional(Arg::flag)? == Some(true) {
+                let failure = NewMessage::failure(&String::from_utf8_lossy(&reply.body));
+                let key = std::mem::replace(&mut reply, failure).key;
+                reply.key = key;
+            }
             Ok(Request::Reply(Arg("id", id).parsed()?, reply))
         };
         self.request(request(), JsValue::UNDEFINED)
@@ -183,6 +189,7 @@ impl WebNode {
         let request = || {
             let (options, mut nack) = (Arg("options", options), Nack::default());
             nack.reason = options.get("reason").optional(Arg::text)?;
+            nack.unread = options.get("unread").optional(Arg::flag)? == Some(true);
             nack.delay_ms = options.get("delayMs").optional(Arg::number)?;
             if nack.delay_ms > Some(DELAY_MAX_MS) {
                 return Err(options.get("delayMs").expected("at most 30 days"));
@@ -219,6 +226,34 @@ impl WebNode {
     pub fn close_consumer(&self, consumer: JsValue) -> Promise {
         let consumer = Arg("consumer", consumer).number().map(ConsumerId);
         self.request(consumer.map(Request::Close), JsValue::UNDEFINED)
+    }
+
+    /// Like `closeConsumer`, but counts no failure.
+    #[wasm_bindgen(js_name = releaseConsumer)]
+    pub fn release_consumer(&self, consumer: JsValue) -> Promise {
+        let consumer = Arg("consumer", consumer).number().map(ConsumerId);
+        self.request(consumer.map(Request::Release), JsValue::UNDEFINED)
+    }
+
+    /// Gives a consumer the leases that it had before. Resolves to the ids that others have taken.
+    pub fn reclaim(&self, leases: JsValue, options: JsValue) -> Promise {
+        let options = Arg("options", options);
+        let request = || {
+            Ok(Request::Reclaim {
+                consumer: ConsumerId(options.get("consumer").number()?),
+                leases: Arg("leases", leases).list(Arg::parsed)?,
+                lease_ms: options.get("leaseMs").optional(Arg::number)?,
+            })
+        };
+        self.request(request(), JsValue::UNDEFINED)
+    }
+
+    /// The time until the next retry that these options select, if there is one.
+    #[wasm_bindgen(js_name = nextRetry)]
+    pub fn next_retry(&self, options: JsValue) -> Promise {
+        let filter = filter(&Arg("options", options));
+        let request = filter.map(|filter| Request::Outlook(ConsumerId(0), filter));
+        self.request(request, JsValue::UNDEFINED)
     }
 
     /// Lists received messages, on request with their short bodies.

@@ -1,15 +1,66 @@
 //! Group membership.
 
 use js_sys::Promise;
-use overlane_peer::groups::{Ask, PAGE_MAX};
+use overlane_core::group::GroupId;
+use overlane_peer::Now;
+use overlane_peer::groups::{Ask, FetchFrom, GroupCursor, Groups, GroupsError, PAGE_MAX};
+use overlane_relay::log::LogImage;
 use wasm_bindgen::prelude::*;
 
 use super::args::Arg;
 use super::open::group_ticket;
 use super::{WebNode, values};
-use crate::error::Result;
+use crate::error::{Error, Result};
+
+type Query = fn(&mut Groups<LogImage>, GroupId, Now) -> Result<JsValue, GroupsError>;
+
+/// `None` is the position after the last post.
+fn cursor(arg: &Arg, group: GroupId) -> Result<Option<GroupCursor>> {
+    let cursor = match arg.text()?.as_str() {
+        "now" => return Ok(None),
+        "new" => Ok(GroupCursor::default()),
+        "last" => Ok(GroupCursor::latest()),
+        text => text.parse(),
+    };
+    let cursor = cursor.map_err(|error| Error::usage("api/bad_request", error))?;
+    match cursor.group().is_none_or(|own| own == group) {
+        true => Ok(Some(cursor)),
+        false => Err(arg.expected("one of this group: keep one for each group")),
+    }
+}
+
+/// By default a tab fetches only the history that it can keep.
+fn fetch_from(options: &Arg) -> Result<FetchFrom> {
+    let choices = [("now", FetchFrom::Now)];
+    let publishes = options.get("publishOnly").optional(Arg::flag)? == Some(true);
+    let given = [
+        options.get("from").optional(|arg| arg.choice(&choices))?,
+        options
+            .get("sinceMs")
+            .optional(Arg::number)?
+            .map(FetchFrom::Since),
+        options
+            .get("last")
+            .optional(Arg::number)?
+            .map(FetchFrom::Last),
+        publishes.then_some(FetchFrom::Nothing),
+    ];
+    Ok(given
+        .into_iter()
+        .flatten()
+        .next()
+        .unwrap_or(FetchFrom::Retained))
+}
 
 impl WebNode {
+    fn query_group(&self, group: JsValue, query: Query) -> Promise {
+        let group = Arg("group", group).group();
+        self.promise((group, JsValue::UNDEFINED), async move |node, group| {
+            node.query_groups(move |groups, now| query(groups, group, now))
+                .await
+        })
+    }
+
     fn ask_groups(&self, ask: Result<Ask>) -> Promise {
         self.promise((ask, JsValue::UNDEFINED), async |node, ask| {
             node.ask_groups(ask).await.map(values::group_reply)
@@ -26,26 +77,89 @@ impl WebNode {
 
     /// Joins a group whose owner has invited this node's `didKey`.
     #[wasm_bindgen(js_name = joinGroup)]
-    pub fn join_group(&self, ticket: JsValue, name: JsValue, signal: JsValue) -> Promise {
+    pub fn join_group(&self, ticket: JsValue, options: JsValue, signal: JsValue) -> Promise {
+        let options = Arg("options", options);
         let args = || {
             let ticket = group_ticket(&Arg("ticket", ticket))?;
-            Ok((ticket, Arg("name", name).optional(Arg::text)?))
+            let name = options.get("name").optional(Arg::text)?;
+            Ok((ticket, name, fetch_from(&options)?))
         };
-        self.promise((args(), signal), async |node, (ticket, name)| {
-            node.join_group(ticket, name).await.map(values::group_reply)
+        self.promise((args(), signal), async |node, (ticket, name, from)| {
+            node.join_group(ticket, name, from)
+                .await
+                .map(values::group_reply)
         })
     }
 
     /// Writes posts, and resolves once they are durable in this browser.
     #[wasm_bindgen(js_name = postGroup)]
-    pub fn post_group(&self, group: JsValue, bodies: JsValue) -> Promise {
-        let ask = || {
-            Ok(Ask::Post {
-                group: Arg("group", group).group()?,
-                bodies: Arg("bodies", bodies).list(Arg::bytes)?,
-            })
+    pub fn post_group(&self, group: JsValue, bodies: JsValue, key: JsValue) -> Promise {
+        let args = || {
+            let bodies = Arg("bodies", bodies).list(Arg::bytes)?;
+            let key = Arg("key", key).optional(Arg::text)?;
+            Ok((Arg("group", group).group()?, bodies, key))
         };
-        self.ask_groups(ask())
+        self.promise(
+            (args(), JsValue::UNDEFINED),
+            async |node, (group, bodies, key)| {
+                node.post(group, bodies, key).await.map(values::group_reply)
+            },
+        )
+    }
+
+    /// The number of a group's next post.
+    #[wasm_bindgen(js_name = groupEnd)]
+    pub fn group_end(&self, group: JsValue) -> Promise {
+        let group = Arg("group", group).group();
+        self.promise((group, JsValue::UNDEFINED), async |node, group| {
+            node.group_end(group).await.map(values::number)
+        })
+    }
+
+    /// This node's posts that wait for a host.
+    #[wasm_bindgen(js_name = unsentPosts)]
+    pub fn unsent_posts(&self, group: JsValue) -> Promise {
+        self.query_group(group, |groups, group, now| {
+            Ok(values::list(
+                groups.unsent_posts(group, now)?,
+                values::unsent_post,
+            ))
+        })
+    }
+
+    /// This node's posts that no host accepted.
+    #[wasm_bindgen(js_name = refusedPosts)]
+    pub fn refused_posts(&self, group: JsValue) -> Promise {
+        self.query_group(group, |groups, group, _| {
+            Ok(values::list(
+                groups.refused_posts(group)?,
+                values::refused_post,
+            ))
+        })
+    }
+
+    /// Reads the page after a cursor.
+    #[wasm_bindgen(js_name = readAfter)]
+    pub fn read_after(&self, group: JsValue, options: JsValue, signal: JsValue) -> Promise {
+        let options = Arg("options", options);
+        let args = || {
+            let group = Arg("group", group).group()?;
+            let cursor = cursor(&options.get("cursor"), group)?;
+            let limit = options.get("limit").number()?;
+            let wait = options.get("wait").flag()?;
+            Ok((group, cursor, limit, wait))
+        };
+        self.promise(
+            (args(), signal),
+            async |node, (group, cursor, limit, wait)| {
+                let cursor = match cursor {
+                    Some(cursor) => cursor,
+                    None => GroupCursor::at(node.group_end(group).await?),
+                };
+                let page = node.read_after(group, cursor, limit, wait).await?;
+                Ok(values::cursor_page(page))
+            },
+        )
     }
 
     /// Reads a page of posts.

@@ -23,7 +23,7 @@ use args::Arg;
 use values::{object, text};
 
 pub use fetch::WebFetch;
-pub use open::{delete_node, describe_ticket, import_identity, open_node};
+pub use open::{check_options, delete_node, describe_ticket, import_identity, open_node};
 
 /// A running node.
 #[wasm_bindgen]
@@ -111,6 +111,17 @@ impl WebNode {
         self.node.links.redial_now();
     }
 
+    /// Goes on after `holdsLock` has returned false.
+    pub fn proceed(&self) {
+        self.node.proceed();
+    }
+
+    /// Lets the queues take new messages again.
+    #[wasm_bindgen(js_name = endDraining)]
+    pub fn end_draining(&self) {
+        self.node.set_draining(false);
+    }
+
     /// The identity, its membership and its saved peers, sealed with `passphrase`.
     #[wasm_bindgen(js_name = exportIdentity)]
     pub fn export_identity(&self, passphrase: JsValue) -> Promise {
@@ -121,7 +132,7 @@ impl WebNode {
         )
     }
 
-    /// Stops at once, because the page is entering the back/forward cache.
+    /// Stops at once, because the page is losing the lock.
     pub fn suspend(&self) {
         self.node.suspend();
     }

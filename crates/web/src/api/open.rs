@@ -38,6 +38,15 @@ pub fn open_node(options: JsValue) -> Promise {
     })
 }
 
+/// Checks the options of `openNode`, for a page that may open the node later.
+///
+/// # Errors
+/// An option is invalid.
+#[wasm_bindgen(js_name = checkOptions)]
+pub fn check_options(options: JsValue) -> Result<(), JsValue> {
+    Ok(read_options(&Arg("options", options)).map(drop)?)
+}
+
 /// Stores an exported identity as a node that is not open.
 #[wasm_bindgen(js_name = importIdentity)]
 pub fn import_identity(name: JsValue, file: JsValue, passphrase: JsValue) -> Promise {
@@ -134,10 +143,12 @@ fn read_options(options: &Arg) -> Result<Options> {
     (limits.outbox_bytes, limits.queue_bytes) = (budget("outboxBytes")?, budget("queueBytes")?);
     let retry_ms = options.get("retryMs").optional(Arg::number)?;
     limits.retry_ms = retry_ms.unwrap_or(limits.retry_ms);
-    let on_event = options.get("onEvent").optional(|arg| {
-        let listener = arg.1.dyn_ref::<Function>().cloned();
-        listener.ok_or_else(|| arg.expected("a function"))
-    })?;
+    let function = |arg: &Arg| {
+        let function = arg.1.dyn_ref::<Function>().cloned();
+        function.ok_or_else(|| arg.expected("a function"))
+    };
+    let on_event = options.get("onEvent").optional(function)?;
+    let holds_lock = options.get("holdsLock").optional(function)?;
     let lock_wait_ms = options.get("lockWaitMs").optional(Arg::number)?;
     Ok(Options {
         name: read_name(&options.get("name"))?,
@@ -146,6 +157,10 @@ fn read_options(options: &Arg) -> Result<Options> {
         lock_wait_ms: lock_wait_ms.unwrap_or(LOCK_WAIT_MS),
         limits,
         links: read_link_options(options)?,
+        is_draining: options.get("draining").optional(Arg::flag)? == Some(true),
+        holds_lock: holds_lock.map(|check| {
+            Box::new(move || check.call0(&JsValue::UNDEFINED) == Ok(JsValue::TRUE)) as _
+        }),
         on_event: Box::new(move |event| {
             if let Some(listener) = &on_event
                 && let Err(error) = listener.call1(&JsValue::UNDEFINED, &values::event(event))

@@ -10,7 +10,9 @@ use overlane_core::{Did, Fault};
 use overlane_delivery::{
     Depth, Headers, MessageId, PART_BYTES, QueuedMessage, Response, SendStatus,
 };
-use overlane_peer::groups::{GroupView, Page, Reply};
+use overlane_peer::groups::{
+    CursorPage, GroupView, Page, PostView, RefusedPost, Reply, UnsentPost,
+};
 use wasm_bindgen::prelude::*;
 
 use crate::error::{Error, Result};
@@ -143,14 +145,17 @@ pub(super) fn status(node: &Node) -> JsValue {
         }
     });
     let leaf = node.look(|peer, _| peer.leaf_status()).flatten();
+    let saved = node.saved_peers();
     let peers = list(node.links.peers(), |peer| {
+        let saved = saved.iter().find(|saved| saved.url == peer.url);
+        let did = peer.did.or(saved.and_then(|saved| saved.did));
         let mut refusals = leaf.iter().flat_map(|it| &it.refused);
         let refusal = refusals.find(|it| Some(it.0) == peer.did && !peer.linked);
         let message = "the node did not accept this tab as a leaf";
         let refusal = refusal.map(|it| Error::new(it.1, Fault::Unreachable, message));
         object! {
             "url": peer.url,
-            "did": peer.did.map(text),
+            "did": did.map(text),
             "linked": peer.linked,
             "error": peer.last_error.map(Error::from).or(refusal).map(JsValue::from),
         }
@@ -193,6 +198,7 @@ pub(super) async fn response(node: &Node, response: Response, is_leased: bool) -
         Response::Tally(it) => {
             object! {"messages": number(it.messages), "unconfirmed": number(it.unconfirmed)}
         }
+        Response::Outlook(outlook) => outlook.retry_in_ms.map(number).into(),
         Response::Stats(stats) => {
             let depth =
                 |it: Depth| object! {"messages": number(it.messages), "bytes": number(it.bytes)};
@@ -326,15 +332,37 @@ fn group(view: GroupView) -> JsValue {
     }
 }
 
+fn post(post: PostView) -> JsValue {
+    object! {
+        "seq": number(post.seq),
+        "id": text(post.id),
+        "author": text(post.author),
+        "writtenMs": number(post.written_ms),
+        "body": post.body.as_deref().map(bytes),
+    }
+}
+
 pub(super) fn page(page: Page) -> JsValue {
-    let posts = list(page.posts, |post| {
-        object! {
-            "seq": number(post.seq),
-            "id": text(post.id),
-            "author": text(post.author),
-            "writtenMs": number(post.written_ms),
-            "body": post.body.as_deref().map(bytes),
-        }
-    });
-    object! {"posts": posts, "next": page.next.map(number)}
+    object! {"posts": list(page.posts, post), "next": page.next.map(number)}
+}
+
+pub(super) fn cursor_page(page: CursorPage) -> JsValue {
+    object! {
+        "posts": list(page.posts, post),
+        "cursor": text(page.cursor),
+        "missed": number(page.missed),
+        "more": page.has_more,
+    }
+}
+
+pub(super) fn unsent_post(post: UnsentPost) -> JsValue {
+    object! {
+        "id": text(post.id),
+        "writtenMs": number(post.written_ms),
+        "body": post.body.as_deref().map(bytes),
+    }
+}
+
+pub(super) fn refused_post(post: RefusedPost) -> JsValue {
+    object! {"id": text(post.id), "code": post.code, "refusedMs": number(post.refused_ms)}
 }

@@ -21,7 +21,14 @@ pub(crate) struct Joined {
 #[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum JoinError {
     #[error(transparent)]
-    Link(#[from] LinkError),
+    Link(LinkError),
+    #[error(
+        "this device's clock is too far {side} the node's: correct the one that is wrong ({cause})"
+    )]
+    Clock {
+        side: &'static str,
+        cause: LinkError,
+    },
     #[error(transparent)]
     MixedContent(#[from] MixedContent),
     #[error(transparent)]
@@ -32,13 +39,31 @@ pub(crate) enum JoinError {
     OtherNetwork { ticket: NetworkId, own: NetworkId },
 }
 
+impl From<LinkError> for JoinError {
+    fn from(cause: LinkError) -> Self {
+        // The node judges the date of the offer, and this tab that of the answer.
+        let (code, is_offer) = match &cause {
+            LinkError::RefusedByPeer { code, .. } => (code.as_str(), true),
+            error => (error.code(), false),
+        };
+        let is_ahead = match code {
+            "signal/from_the_future" | "delegation/from_the_future" => is_offer,
+            "signal/expired" | "delegation/expired" => !is_offer,
+            _ => return Self::Link(cause),
+        };
+        let side = if is_ahead { "ahead of" } else { "behind" };
+        Self::Clock { side, cause }
+    }
+}
+
 impl JoinError {
-    /// Whether the node is down, or went down during the handshake.
-    pub(crate) fn is_offline(&self) -> bool {
+    /// Whether the node has given no verdict: it is down, or a proxy or a captive portal answered instead.
+    pub(crate) fn is_unanswered(&self) -> bool {
         match self {
             Self::Link(LinkError::NotOpened { reason, .. }) => reason.may_pass(),
             Self::Link(LinkError::RefusedByPeer { code, .. }) => code == "link/shutting_down",
-            error => error.code() == "link/unreachable",
+            Self::Link(LinkError::Http(_)) => true,
+            error => matches!(error.code(), "signal/malformed" | "signal/oversized"),
         }
     }
 
@@ -73,7 +98,7 @@ impl Coded for JoinError {
                 let mut codes = denials.iter().map(Denied::code);
                 codes.find(|it| it == code).unwrap_or(error.code())
             }
-            Self::Link(error) => error.code(),
+            Self::Link(error) | Self::Clock { cause: error, .. } => error.code(),
             Self::MixedContent(error) => error.code(),
             Self::Membership(error) => error.code(),
             Self::Ticket(error) => error.code(),
@@ -83,7 +108,7 @@ impl Coded for JoinError {
 
     fn fault(&self) -> Fault {
         match self {
-            Self::Link(error) => error.fault(),
+            Self::Link(error) | Self::Clock { cause: error, .. } => error.fault(),
             Self::Membership(error) => error.fault(),
             Self::MixedContent(_) | Self::Ticket(_) | Self::OtherNetwork { .. } => Fault::Usage,
         }

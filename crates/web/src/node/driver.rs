@@ -72,6 +72,9 @@ impl Node {
     pub(super) fn turn(&self) {
         let shared = &self.shared;
         shared.scheduler.begin();
+        if !(shared.may_run)() {
+            return;
+        }
         let mut slot = shared.driver.borrow_mut();
         let Some(driver) = slot.as_mut().filter(|_| !self.is_suspended()) else {
             return;
@@ -249,6 +252,7 @@ impl Driver {
                 self.respond(id, response);
             }
             Output::Groups(effect) => self.do_group_effect(effect, now),
+            Output::Handover(handover) => handover.0(),
             Output::Saved(DAILY_KEYS_SAVE) => self.host.handle_daily_keys_saved(Ok(()), now),
             Output::Saved(id) => {
                 let _ = self.saves.remove(&id).map(|reply| reply.send(()));

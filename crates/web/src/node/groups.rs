@@ -1,16 +1,24 @@
 //! Requests about groups.
 
+use std::rc::Rc;
+
+use futures_channel::oneshot;
+use futures_util::lock::Mutex;
 use overlane_core::Coded;
 use overlane_core::group::GroupId;
 use overlane_host::Report;
 use overlane_peer::Now;
 use overlane_peer::groups::{
-    Ask, AskId, Effect, GroupEvent, GroupTicket, GroupsError, Page, Reply,
+    Ask, AskId, CursorPage, Effect, FetchFrom, GroupCursor, GroupEvent, GroupTicket, GroupView,
+    Groups, GroupsError, Page, PostView, Reply,
 };
+use overlane_relay::log::LogImage;
 
+use super::peers::REJOIN_MS;
 use super::{Driver, Event, Node};
 use crate::error::{Error, Result};
-use crate::stores::{GROUPS_MAX, Input, POSTS_PER_STEP};
+use crate::link::platform::timeout;
+use crate::stores::{GROUPS_MAX, Handover, Input, POSTS_PER_STEP};
 
 impl Driver {
     pub(super) fn do_group_effect(&mut self, effect: Effect, now: Now) {
@@ -50,9 +58,13 @@ impl Driver {
 impl Node {
     pub(crate) async fn ask_groups(&self, ask: Ask) -> Result<Reply> {
         let id = AskId(self.shared.next_id());
+        self.submit_to_groups(id, Input::Groups(id, ask)).await
+    }
+
+    async fn submit_to_groups(&self, id: AskId, input: Input) -> Result<Reply> {
         let answer = self.ask(move |driver, reply| {
             driver.group_asks.insert(id, reply);
-            driver.stores.push(Input::Groups(id, ask));
+            driver.stores.push(input);
         });
         answer.await?.map_err(|error| match error {
             // Its own message names the daemon's limit.
@@ -64,17 +76,61 @@ impl Node {
         })
     }
 
-    /// Joins a group. A tab without a network joins that of the ticket's node first.
+    /// Runs `query` in the next round, and returns its result once that round is durable.
+    pub(crate) async fn query_groups<T: 'static>(
+        &self,
+        query: impl FnOnce(&mut Groups<LogImage>, Now) -> Result<T, GroupsError> + 'static,
+    ) -> Result<T> {
+        let answer = self.ask(|driver, reply| {
+            driver.stores.push(Input::Query(Box::new(|groups, now| {
+                let result = query(groups, now);
+                Handover(Box::new(|| drop(reply.send(result))))
+            })));
+        });
+        Ok(answer.await??)
+    }
+
+    pub(crate) async fn post(
+        &self,
+        group: GroupId,
+        bodies: Vec<Vec<u8>>,
+        key: Option<String>,
+    ) -> Result<Reply> {
+        let id = AskId(self.shared.next_id());
+        let input = match key {
+            Some(key) => Input::PostOnce {
+                id,
+                group,
+                bodies,
+                key,
+            },
+            None => Input::Groups(id, Ask::Post { group, bodies }),
+        };
+        let posted = self.submit_to_groups(id, input).await?;
+        self.shared.post(move |driver| driver.group_changed(group));
+        Ok(posted)
+    }
+
+    /// Joins a group, unless this node has it already. A tab without a network joins that of the ticket's node first.
     pub(crate) async fn join_group(
         &self,
         ticket: GroupTicket,
         name: Option<String>,
+        from: FetchFrom,
     ) -> Result<Reply> {
         let (found, own) = (ticket.network, self.identity().network);
         if found != own {
             let message =
                 format_args!("the group is on network {found}, but this node is on network {own}");
             return Err(Error::usage("api/group_of_other_network", message));
+        }
+        let lock = self.join_lock(ticket.group);
+        let _turn = lock.lock().await;
+        if let Some(known) = self.known_group(ticket.group).await? {
+            return match name.is_none_or(|name| name == known.name) {
+                true => Ok(Reply::Group(Box::new(known))),
+                false => Err(GroupsError::KnownAlready { name: known.name }.into()),
+            };
         }
         if let Some(url) = &ticket.url {
             let host = ticket.hosts.first().copied().unwrap_or(ticket.owner);
@@ -87,7 +143,59 @@ impl Node {
                 }
             }
         }
-        self.ask_groups(Ask::Join { ticket, name }).await
+        let id = AskId(self.shared.next_id());
+        self.submit_to_groups(
+            id,
+            Input::Join {
+                id,
+                ticket,
+                name,
+                from,
+            },
+        )
+        .await
+    }
+
+    fn join_lock(&self, group: GroupId) -> Rc<Mutex<()>> {
+        let mut joining = self.shared.joining.borrow_mut();
+        joining.retain(|(_, lock)| lock.strong_count() > 0);
+        let running = joining.iter().find(|(other, _)| *other == group);
+        running
+            .and_then(|(_, lock)| lock.upgrade())
+            .unwrap_or_else(|| {
+                let lock = Rc::default();
+                joining.push((group, Rc::downgrade(&lock)));
+                lock
+            })
+    }
+
+    /// If a reload has interrupted the first join, this gives the roster a moment to arrive.
+    async fn known_group(&self, group: GroupId) -> Result<Option<GroupView>> {
+        let changed = self.next_change(group);
+        let Reply::Groups(views) = self.ask_groups(Ask::List).await? else {
+            return Err(Error::closed());
+        };
+        let known = views.into_iter().find(|view| view.group == group);
+        if known.as_ref().is_some_and(|view| view.revision == 0) {
+            timeout(REJOIN_MS, changed).await;
+        }
+        Ok(known)
+    }
+
+    /// Call it before a read, so that no change after that read is missed.
+    fn next_change(&self, group: GroupId) -> oneshot::Receiver<()> {
+        self.shared.ask(move |driver, reply| {
+            driver
+                .group_readers
+                .retain(|(_, reader)| !reader.is_canceled());
+            driver.group_readers.push((group, reply));
+        })
+    }
+
+    /// The number of a group's next post.
+    pub(crate) async fn group_end(&self, group: GroupId) -> Result<u64> {
+        self.query_groups(move |groups, now| Ok(groups.backlog(group, u64::MAX, now)?.end))
+            .await
     }
 
     pub(crate) async fn leave_group(&self, group: GroupId) -> Result {
@@ -104,16 +212,40 @@ impl Node {
         wait: bool,
     ) -> Result<Page> {
         loop {
-            // Subscribes before it reads, so that it misses no change.
-            let changed = self.shared.ask(move |driver, reply| {
-                driver.group_readers.retain(|it| !it.1.is_canceled());
-                driver.group_readers.push((group, reply));
-            });
+            let changed = self.next_change(group);
             let page = self.read_page(group, (from, most)).await?;
             if !wait || !page.posts.is_empty() {
                 return Ok(page);
             }
             self.answer(changed).await?;
+        }
+    }
+
+    /// Reads after a cursor. With `wait`, the page has a post, a count of missed ones, or more to follow.
+    pub(crate) async fn read_after(
+        &self,
+        group: GroupId,
+        mut cursor: GroupCursor,
+        most: usize,
+        wait: bool,
+    ) -> Result<CursorPage> {
+        loop {
+            let changed = self.next_change(group);
+            let read =
+                self.query_groups(move |groups, now| groups.read_after(group, cursor, most, now));
+            let mut page = read.await?;
+            if !wait || !page.posts.is_empty() || page.missed > 0 || page.has_more {
+                self.hide_refused_authors(&mut page.posts);
+                return Ok(page);
+            }
+            cursor = page.cursor;
+            self.answer(changed).await?;
+        }
+    }
+
+    fn hide_refused_authors(&self, posts: &mut [PostView]) {
+        for post in posts {
+            post.body.take_if(|_| !self.gate().accepts(post.author));
         }
     }
 
@@ -130,9 +262,7 @@ impl Node {
             let Reply::Page(mut step) = self.ask_groups(read).await? else {
                 return Err(Error::closed());
             };
-            for post in &mut step.posts {
-                post.body.take_if(|_| !self.gate().accepts(post.author));
-            }
+            self.hide_refused_authors(&mut step.posts);
             posts.extend(step.posts);
             next = step.next;
         }

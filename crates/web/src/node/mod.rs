@@ -18,11 +18,12 @@ mod writers;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use futures_channel::oneshot;
 use futures_util::future::LocalBoxFuture;
+use futures_util::lock::Mutex;
 use overlane_core::group::GroupId;
 use overlane_core::identity::Signer;
 use overlane_core::{Did, Fault};
@@ -89,7 +90,11 @@ struct Shared {
     releases: RefCell<Option<Vec<Reply<()>>>>,
     /// The URLs that are redialled, and why.
     kept: RefCell<BTreeMap<String, peers::LinkReasons>>,
+    /// The groups that are being joined, each with the lock that its calls take in turn.
+    joining: RefCell<Vec<(GroupId, Weak<Mutex<()>>)>>,
     on_event: Box<dyn Fn(Event)>,
+    /// Asked before each turn. After a refusal, the node waits for [`Node::proceed`].
+    may_run: Box<dyn Fn() -> bool>,
 }
 
 impl Shared {
@@ -237,6 +242,16 @@ impl Node {
         if let Some(driver) = self.shared.driver.borrow().as_ref() {
             driver.end_writes();
         }
+    }
+
+    /// Takes the turn that was refused.
+    pub(crate) fn proceed(&self) {
+        self.shared.scheduler.wake();
+    }
+
+    pub(crate) fn set_draining(&self, is_draining: bool) {
+        self.shared
+            .post(move |driver| driver.stores.set_draining(is_draining));
     }
 
     fn is_suspended(&self) -> bool {

@@ -53,6 +53,10 @@ pub(crate) struct Options {
     pub(crate) limits: QueueLimits,
     pub(crate) links: LinkOptions,
     pub(crate) on_event: Box<dyn Fn(Event)>,
+    /// Whether the node starts by [draining](Stores::set_draining).
+    pub(crate) is_draining: bool,
+    /// For a node that tabs share, whose lock the caller holds: says whether that is still certain.
+    pub(crate) holds_lock: Option<Box<dyn Fn() -> bool>>,
 }
 
 impl Node {
@@ -62,7 +66,10 @@ impl Node {
             lock_wait_ms: options.lock_wait_ms,
             ..WebConfig::default()
         };
-        let mut store = WebStore::open(&options.name, config).await?;
+        let mut store = match options.holds_lock {
+            Some(_) => WebStore::open_shared(&options.name, config).await?,
+            None => WebStore::open(&options.name, config).await?,
+        };
         let mut table = store.open_table(&options.name).await?;
         let mut image = Image::default();
         table.read(|row| image.restore(row)).await?;
@@ -82,10 +89,11 @@ impl Node {
         let saved_peers = peers::saved(&image);
         let signer = identity.delegate(random()?.into(), now().wall_ms)?;
         let rows = (store.scan().await?, image);
-        let machines = restore(rows, (&identity, &signer), &gate, options.limits)?;
+        let (host, mut stores) = restore(rows, (&identity, &signer), &gate, options.limits)?;
+        stores.set_draining(options.is_draining);
 
         let ((batches, batches_in), (changes, changes_in)) = (unbounded(), unbounded());
-        let driver = Driver::new(machines, Arc::clone(&signer), (batches, changes));
+        let driver = Driver::new((host, stores), Arc::clone(&signer), (batches, changes));
         let scheduler = Scheduler::new().map_err(|_| {
             Error::new(
                 "node/broken",
@@ -106,7 +114,9 @@ impl Node {
             stopped: RefCell::default(),
             releases: RefCell::new(Some(Vec::new())),
             kept: RefCell::default(),
+            joining: RefCell::default(),
             on_event: options.on_event,
+            may_run: options.holds_lock.unwrap_or_else(|| Box::new(|| true)),
         });
         let links = Links::new(options.links, gate, Rc::clone(&shared) as _)?;
         let node = Self { shared, links };
@@ -123,7 +133,7 @@ impl Node {
 }
 
 fn deleted() -> Error {
-    let cause = "the node was deleted while this page was in the back/forward cache".to_owned();
+    let cause = "the node was deleted while this page was not running it".to_owned();
     StoreError::Poisoned { cause }.into()
 }
 

@@ -1,9 +1,11 @@
 //! Joins a network, and remembers whom to dial at the next start.
 
+use futures_channel::oneshot;
 use overlane_core::identity::AccountKey;
 use overlane_core::{Did, Fault};
 use overlane_peer::{Ask, AskId};
 use overlane_storage_web::now;
+use wasm_bindgen_futures::spawn_local;
 
 use super::{Driver, Node};
 use crate::error::{Error, Result};
@@ -19,6 +21,9 @@ const PEER_VERSION: u8 = 1;
 
 /// How long a linked node may take to accept this one as a leaf.
 const ACCEPT_MS: u64 = 15_000;
+
+/// How long joining a known peer or group waits for the network.
+pub(super) const REJOIN_MS: u64 = 2_000;
 
 /// The reasons to stay linked to a URL.
 #[derive(Debug, Default)]
@@ -76,6 +81,30 @@ impl Node {
     /// A page joins at every load, so a saved peer may be offline or full. A new one that is full is saved and
     /// redialled, although the call fails.
     pub(crate) async fn join(&self, text: &str) -> Result<(Did, String)> {
+        let Some(known) = self.known_peer(text) else {
+            return self.dial_and_save(text, false).await;
+        };
+        // The dial goes on after the wait.
+        let (node, text, (reply, joined)) = (self.clone(), text.to_owned(), oneshot::channel());
+        spawn_local(async move { drop(reply.send(node.dial_and_save(&text, true).await)) });
+        match timeout(REJOIN_MS, joined).await {
+            Some(Ok(joined)) => joined,
+            _ => Ok(known),
+        }
+    }
+
+    /// The DID and URL of the saved peer that `text` names.
+    fn known_peer(&self, text: &str) -> Option<(Did, String)> {
+        let (url, named) = target_of(text)?;
+        let saved = self
+            .saved_peers()
+            .into_iter()
+            .find(|peer| peer.url == url)?;
+        let did = saved.did.or(named)?;
+        named.is_none_or(|named| named == did).then_some((did, url))
+    }
+
+    async fn dial_and_save(&self, text: &str, was_saved: bool) -> Result<(Did, String)> {
         let dialled = match self.links.join(text).await {
             Ok(joined) => self.hold(joined),
             Err(error) => return self.join_later(text, error).await,
@@ -84,7 +113,8 @@ impl Node {
         let accepted = timeout(ACCEPT_MS, self.until(move |it| it.acceptance(peer))).await;
         let refusal = accepted.unwrap_or(Ok(Err("ring/no_answer")))?.err();
         let refusal = refusal.filter(|it| *it == "leaf/unsupported" || !self.is_saved(&url));
-        if matches!(refusal, None | Some("leaf/full")) {
+        let has_left = was_saved && !self.is_saved(&url);
+        if matches!(refusal, None | Some("leaf/full")) && !has_left {
             self.save_peer(&url, Some(peer)).await?;
         }
         let Some(code) = refusal else {
@@ -104,7 +134,7 @@ impl Node {
         if let Some(failure) = self.failure() {
             return Err(failure);
         }
-        let target = target_of(text).filter(|_| error.is_offline() || error.is_full());
+        let target = target_of(text).filter(|_| error.is_unanswered() || error.is_full());
         let Some((url, named)) = target else {
             return Err(error.into());
         };
@@ -148,7 +178,7 @@ impl Node {
         self.shared.post(move |it| it.host.learn(&key, now()));
     }
 
-    pub(super) fn saved_peers(&self) -> Vec<SavedPeer> {
+    pub(crate) fn saved_peers(&self) -> Vec<SavedPeer> {
         let kept = self.shared.kept.borrow();
         let saved = kept.iter().filter(|(_, it)| it.is_saved);
         Vec::from_iter(saved.map(|(url, it)| SavedPeer {

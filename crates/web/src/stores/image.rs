@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use overlane_core::store::StoreError;
@@ -100,6 +101,8 @@ impl Journal {
 pub(super) struct QueueImage {
     pub(super) rows: BTreeMap<Vec<u8>, Vec<u8>>,
     pub(super) journal: Journal,
+    /// Whether the browser's quota leaves room only for emptying the queues.
+    pub(super) is_draining: Arc<AtomicBool>,
 }
 
 impl QueueStore for QueueImage {
@@ -123,5 +126,9 @@ impl QueueStore for QueueImage {
         let changed = changed.map(|(key, value)| (key, value.clone()));
         self.journal.record(Table::Queues, changed);
         Ok(())
+    }
+
+    fn room(&mut self) -> Option<u64> {
+        self.is_draining.load(Ordering::Relaxed).then_some(0)
     }
 }

@@ -12,8 +12,10 @@ mod tests;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
+use overlane_core::group::GroupId;
 use overlane_core::identity::{AccountKey, Signer};
 use overlane_core::store::StoreError;
 use overlane_core::wire::cbor::{from_slice, to_vec};
@@ -55,6 +57,18 @@ const GROUP_RETENTION: Retention = Retention {
 /// Posts that are stored or read in one step. Each costs a signature check.
 pub(crate) const POSTS_PER_STEP: usize = 16;
 
+/// Reads the groups, and returns the step that hands over the result.
+pub(crate) type GroupQuery = Box<dyn FnOnce(&mut Groups<LogImage>, Now) -> Handover>;
+
+/// Gives a result to its caller.
+pub(crate) struct Handover(pub(crate) Box<dyn FnOnce()>);
+
+impl std::fmt::Debug for Handover {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str("Handover")
+    }
+}
+
 /// An input of the next round.
 pub(crate) enum Input {
     Host(StoreInput),
@@ -62,6 +76,20 @@ pub(crate) enum Input {
     /// Some of the frames of a groups message from this node, and whether they are its last.
     Frames(Did, Vec<u8>, bool),
     Groups(groups::AskId, groups::Ask),
+    Join {
+        id: groups::AskId,
+        ticket: groups::GroupTicket,
+        name: Option<String>,
+        from: groups::FetchFrom,
+    },
+    /// Posts with an idempotency key.
+    PostOnce {
+        id: groups::AskId,
+        group: GroupId,
+        bodies: Vec<Vec<u8>>,
+        key: String,
+    },
+    Query(GroupQuery),
     /// Saves or deletes a setting, and is answered with [`Output::Saved`] and this number.
     Setting(u64, String, Option<Vec<u8>>),
     /// From now on the queues defer no commit.
@@ -75,6 +103,7 @@ pub(crate) enum Output {
     Response(RequestId, Result<Response, DeliveryError>),
     Groups(groups::Effect),
     Saved(u64),
+    Handover(Handover),
 }
 
 /// The machines' settings.
@@ -92,6 +121,7 @@ pub(crate) struct Stores {
     groups: Groups<LogImage>,
     removals: Removals,
     journal: Journal,
+    is_draining: Arc<AtomicBool>,
     /// The peer bounds its inputs by dispatch slots, and the application's are its pending promises.
     inputs: VecDeque<Input>,
     /// The outputs of the latest round.
@@ -112,14 +142,16 @@ impl Stores {
         now: Now,
     ) -> Result<(Self, Vec<(Did, TransactionDigest)>)> {
         let (did, network) = (setup.own.signer.did(), setup.own.signer.network());
-        let journal = Journal::default();
+        let (journal, is_draining) = (Journal::default(), Arc::default());
         let store = Box::new(QueueImage {
             rows: image.queues,
             journal: journal.clone(),
+            is_draining: Arc::clone(&is_draining),
         });
         let mut queues = Queues::open(store, did, setup.limits, setup.queue_seed, now)?;
         queues.lease_without_large_bodies();
         queues.always_isolate_suspects();
+        queues.excuse_restarts();
         queues.use_allowance();
         let receiptable = queues.receiptable()?;
         let mut mail = Keeper::open(image.mail, network, did, INBOX_MAILS, now.wall_ms)
@@ -135,6 +167,7 @@ impl Stores {
             groups,
             removals,
             journal,
+            is_draining,
             inputs: VecDeque::new(),
             outputs: VecDeque::new(),
             unfinished: 0,
@@ -152,6 +185,11 @@ impl Stores {
 
     pub(crate) fn use_entropy(&mut self, entropy: Entropy) {
         self.groups.use_entropy(entropy);
+    }
+
+    /// While it drains, the outbox and the receive queue take no new messages.
+    pub(crate) fn set_draining(&mut self, is_draining: bool) {
+        self.is_draining.store(is_draining, Ordering::Relaxed);
     }
 
     pub(crate) fn push(&mut self, input: Input) {
@@ -233,13 +271,27 @@ impl Stores {
                 self.unfinished += usize::from(!is_last);
                 self.groups.handle_message(from, &body, now);
             }
-            Input::Groups(id, groups::Ask::Join { .. })
-                if self.groups.numbers().groups >= GROUPS_MAX =>
-            {
+            Input::Join { id, .. } if self.groups.numbers().groups >= GROUPS_MAX => {
                 let full = groups::Effect::Answer(id, Err(groups::GroupsError::Full));
                 self.outputs.push_back(Output::Groups(full));
             }
+            Input::Join {
+                id,
+                ticket,
+                name,
+                from,
+            } => self.groups.join_from(id, ticket, name, from, now),
             Input::Groups(id, ask) => self.groups.ask(id, ask, now),
+            Input::PostOnce {
+                id,
+                group,
+                bodies,
+                key,
+            } => self.groups.post_once(id, group, &bodies, &key, now),
+            Input::Query(query) => {
+                let handover = query(&mut self.groups, now);
+                self.outputs.push_back(Output::Handover(handover));
+            }
             Input::Close => self.is_closing = true,
             Input::Setting(id, name, value) => {
                 self.journal.record(Table::Settings, [(name, value)]);

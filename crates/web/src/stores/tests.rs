@@ -133,11 +133,13 @@ fn a_tab_joins_no_more_groups_than_its_limit() {
             name: number.to_string(),
             url: None,
         };
-        let join = groups::Ask::Join { ticket, name: None };
-        let outputs = database.round(
-            &mut stores,
-            Input::Groups(groups::AskId(number as u64), join),
-        );
+        let join = Input::Join {
+            id: groups::AskId(number as u64),
+            ticket,
+            name: None,
+            from: groups::FetchFrom::Retained,
+        };
+        let outputs = database.round(&mut stores, join);
         let is_full = |output: &Output| {
             matches!(
                 output,

@@ -3,18 +3,22 @@
 const WARNINGS_MAX = 100;
 /** @type {Set<string>} */
 const warned = new Set();
+const inNode = Boolean(globalThis.process?.versions?.node);
 
 /**
  * Warns once of each option.
  * @param {string} method
- * @param {object} unknown What remains after the method has taken its options.
+ * @param {object | undefined} unknown What remains after the method has taken its options.
+ * @param {string[]} [known] The options that it has left in there.
  */
-export function warnOfUnknown(method, unknown) {
-  for (const [name, value] of Object.entries(unknown)) {
-    const warning = `${method}() ignores the unknown option "${name}"; see the Node.js reference for its options`;
+export function warnOfUnknown(method, unknown, known = []) {
+  for (const [name, value] of Object.entries(unknown ?? {})) {
+    if (known.includes(name)) continue;
+    const warning = `${method}() ignores the unknown option "${name}"; see ${inNode ? "the Node.js reference" : "its types"} for its options`;
     if (value === undefined || warned.has(warning) || warned.size >= WARNINGS_MAX) continue;
     warned.add(warning);
-    process.emitWarning(warning, { type: "OverlaneWarning", code: "OVERLANE_UNKNOWN_OPTION" });
+    if (inNode) process.emitWarning(warning, { type: "OverlaneWarning", code: "OVERLANE_UNKNOWN_OPTION" });
+    else console.warn(`overlane: ${warning}`);
   }
 }
 

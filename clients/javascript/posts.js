@@ -1,0 +1,168 @@
+// Reads a group, in a tab and in Node.js.
+import { decodeText } from "./bodies.js";
+import { hasCode } from "./errors.js";
+import { requireInteger, warnOfUnknown } from "./options.js";
+import { TIMER_MAX_MS } from "./worker.js";
+
+/** @import { Abortable, JoinGroupOptions, Page, Post, ReadAfterOptions, ReadOptions } from "./records.js" */
+
+/**
+ * @typedef {Omit<Post, "text">} StoredPost
+ * @typedef {{ limit: number, wait?: boolean, signal?: AbortSignal | undefined }} Reading With `wait`, a source waits
+ * for a post, but may also return an empty page.
+ */
+/**
+ * @typedef {object} PostSource One group on a node.
+ * @property {(from: number, reading: Reading) => Promise<StoredPost[]>} page
+ * @property {(cursor: string, reading: Reading) => Promise<Omit<Page, "posts"> & { posts: StoredPost[] }>} after
+ * Also takes `new`, `now` and `last` for a cursor.
+ * @property {() => Promise<number>} [end] The number of the next post.
+ */
+
+/** The most posts that a node returns at once. */
+const PAGE_MAX = 256;
+const LIMIT_DEFAULT = 100;
+const NEW_CURSORS = new Map([["beginning", "new"], ["now", "now"], ["last", "last"]]);
+
+/**
+ * @template {{ body?: Uint8Array }} T
+ * @param {T} post
+ */
+export const withText = (post) => ({ ...post, text: () => decodeText(post.body) });
+
+/**
+ * Checks the options of `joinGroup` that say where to start. The default has no field, so that older nodes accept it.
+ * @param {JoinGroupOptions} options
+ * @returns {{ from?: "now", sinceMs?: number, last?: number, publishOnly?: true }}
+ */
+export function joinStart({ from, last, publishOnly }) {
+  if ([from !== undefined, last !== undefined, publishOnly].filter(Boolean).length > 1) {
+    throw new TypeError("pass only one of `from`, `last` and `publishOnly`");
+  }
+  requireInteger("last", last, 1, Number.MAX_SAFE_INTEGER);
+  if (publishOnly) return { publishOnly: true };
+  if (last !== undefined) return { last };
+  if (from === undefined || from === "beginning") return {};
+  if (from === "now") return { from };
+  if (from instanceof Date && from.getTime() >= 0) return { sinceMs: from.getTime() };
+  throw new RangeError(`from must be "beginning", "now" or a Date since 1970, not ${from}`);
+}
+
+/** The methods that read a group. */
+export class GroupReader {
+  #source;
+
+  /** @param {PostSource} source */
+  constructor(source) {
+    this.#source = source;
+  }
+
+  /**
+   * Resolves to posts on this node, oldest first: a page from number `from` on, or the `last` ones. The page is empty
+   * at the log's end.
+   * @param {ReadOptions} [options]
+   * @returns {Promise<Post[]>}
+   */
+  async read({ from, limit, last, before, ...unknown } = {}) {
+    warnOfUnknown("read", unknown);
+    if (last === undefined && before === undefined) {
+      return (await this.#source.page(from ?? 0, { limit: limit ?? LIMIT_DEFAULT })).map(withText);
+    }
+    if (from !== undefined || limit !== undefined) throw new TypeError("pass either `from` and `limit`, or `last` and `before`");
+    requireInteger("last", last, 1, Number.MAX_SAFE_INTEGER);
+    requireInteger("before", before, 0, Number.MAX_SAFE_INTEGER);
+    return (await this.#last(last ?? LIMIT_DEFAULT, before)).map(withText);
+  }
+
+  /**
+   * @param {number} count
+   * @param {number | undefined} before
+   */
+  async #last(count, before) {
+    /** @type {StoredPost[]} */
+    let posts = [];
+    let end = before ?? (await this.#source.end?.()) ?? (await this.#endBefore(Infinity));
+    for (let span = count; end > 0; span = Math.max(count, PAGE_MAX)) {
+      const from = Math.max(0, end - span);
+      posts = (await this.#range(from, end)).concat(posts);
+      // Numbers are not always consecutive.
+      end = posts.length < count ? await this.#endBefore(from) : 0;
+    }
+    return posts.slice(-count);
+  }
+
+  /**
+   * @param {number} from
+   * @param {number} end
+   */
+  async #range(from, end) {
+    const posts = [];
+    while (from < end) {
+      const page = await this.#source.page(from, { limit: Math.min(end - from, PAGE_MAX) });
+      posts.push(...page.filter(({ seq }) => seq < end));
+      from = (page.at(-1)?.seq ?? end) + 1;
+    }
+    return posts;
+  }
+
+  /**
+   * Finds the number after the last post below `bound` by exponential search. It is 0 if there is no such post.
+   * @param {number} bound
+   */
+  async #endBefore(bound) {
+    let [low, high] = [0, bound];
+    for (let step = 1; low < high; step *= 2) {
+      const probe = low + Math.min(step - 1, Math.floor((high - low) / 2));
+      const [post] = await this.#source.page(probe, { limit: 1 });
+      if (post && post.seq < bound) low = post.seq + 1;
+      else high = probe;
+    }
+    return low;
+  }
+
+  /**
+   * Resolves to the posts after a cursor, and the next cursor. Unlike a number, a saved cursor makes its reader neither
+   * miss nor repeat a post after a restore, or on another member's node.
+   * @param {string | null} [cursor] That of the previous page. Without one, reading starts at `from`.
+   * @param {ReadAfterOptions} [options]
+   * @returns {Promise<Page>}
+   */
+  async readAfter(cursor, { from = "beginning", limit = LIMIT_DEFAULT, waitMs = 0, signal, ...unknown } = {}) {
+    warnOfUnknown("readAfter", unknown);
+    const start = NEW_CURSORS.get(from);
+    if (!start) throw new RangeError(`from must be "beginning", "now" or "last", not ${from}`);
+    if (typeof (cursor ?? "") !== "string") throw new TypeError("readAfter takes a cursor or undefined first, and then its options");
+    requireInteger("limit", limit, 1, Number.MAX_SAFE_INTEGER);
+    requireInteger("waitMs", waitMs, 0, TIMER_MAX_MS);
+    const timeout = AbortSignal.timeout(waitMs), either = signal ? AbortSignal.any([signal, timeout]) : timeout;
+    let page = await this.#source.after(cursor ?? start, { limit, signal });
+    while (page.posts.length === 0 && page.missed === 0 && (page.more || waitMs > 0)) {
+      try {
+        page = await this.#source.after(page.cursor, page.more ? { limit, signal } : { limit, wait: true, signal: either });
+      } catch (error) {
+        if (!timeout.aborted || error !== timeout.reason) throw error;
+        break;
+      }
+    }
+    return { ...page, posts: page.posts.map(withText) };
+  }
+
+  /**
+   * Yields the posts in order, starting at number `from`, and then waits for more. Ends when the node is closed.
+   * @param {{ from?: number } & Abortable} [options]
+   * @returns {AsyncGenerator<Post, void, void>}
+   */
+  async *posts({ from = 0, signal, ...unknown } = {}) {
+    warnOfUnknown("posts", unknown);
+    for (;;) {
+      const page = await this.#source.page(from, { limit: PAGE_MAX, wait: true, signal })
+        .catch((error) => (hasCode(error, "node/closed") ? undefined : Promise.reject(error)));
+      if (!page) return;
+      for (const post of page) {
+        signal?.throwIfAborted();
+        from = post.seq + 1;
+        yield withText(post);
+      }
+    }
+  }
+}

@@ -1,0 +1,229 @@
+// Tabs that share one node, while they close, crash, freeze and hang.
+import assert from "node:assert/strict";
+import { FIREFOX, killTabs } from "./browser.mjs";
+import { assertNoForkOrDuplicate } from "./faults.test.mjs";
+import { exchange } from "./messages.test.mjs";
+import { numbered, until } from "./support.mjs";
+import { randomFile } from "./world.mjs";
+
+/** @import { Tab } from "./browser.mjs" */
+/** @import { World } from "./world.mjs" */
+
+/** @param {World} world */
+const sharedTab = (world) => world.tab("tab", { shared: true });
+
+/** Whether this tab runs the node. @param {Tab} tab */
+const leads = (tab) => tab.run(() => navigator.locks.request("probe", async () => {
+  const { held = [] } = await navigator.locks.query();
+  const holder = (/** @type {string} */ name) => held.find((lock) => lock.name === name)?.clientId;
+  return holder("probe") === holder("overlane-replay/tab");
+}));
+
+/** @param {Tab[]} tabs */
+const leaderOf = (tabs) => until("a tab runs the node", async () => {
+  for (const tab of tabs) if (await leads(tab)) return tab;
+});
+
+/**
+ * Stops a tab, and returns the function that lets it go on. A frozen page gets an event first, and a hung one does not.
+ * @param {Tab} tab
+ * @param {"freeze" | "hang"} how
+ */
+async function stop(tab, how) {
+  const session = await tab.page.createCDPSession();
+  if (how === "freeze") {
+    await session.send("Page.setWebLifecycleState", { state: "frozen" });
+    return () => session.send("Page.setWebLifecycleState", { state: "active" });
+  }
+  await session.send("Debugger.enable");
+  await session.send("Debugger.pause");
+  return () => session.send("Debugger.disable");
+}
+
+/**
+ * Kills the process of one tab.
+ * @param {Tab} tab
+ */
+async function crash(tab) {
+  const crashed = new Promise((resolve) => tab.page.once("error", resolve));
+  (await tab.page.createCDPSession()).send("Page.crash").catch(() => {});
+  await crashed;
+}
+
+/** @type {import("./world.mjs").Test[]} */
+export default [
+  {
+    name: "shared: three tabs send and consume 1,000 messages while tabs end",
+    core: true,
+    async run(world) {
+      const TOTAL = 1000;
+      /** @type {["close" | "crash" | "freeze" | "hang", "leader" | "follower"][]} */
+      const faults = FIREFOX
+        ? [["close", "leader"], ["close", "follower"], ["close", "leader"]]
+        : [["crash", "leader"], ["freeze", "leader"], ["crash", "follower"], ["hang", "leader"], ["freeze", "follower"], ["close", "leader"]];
+      const daemon = await world.daemon();
+      const [up, down] = [numbered("up ", TOTAL), numbered("down ", TOTAL)];
+      /** @type {Map<string, { id: string, tabs: Tab[] }>} Who has handled each text. */
+      const handled = new Map();
+      /** @type {Set<Tab>} */
+      const struck = new Set();
+      /** @type {Map<Tab, string[]>} The texts that each tab was given to send, and has not confirmed. */
+      const unconfirmed = new Map();
+      /** @type {string[]} */
+      const problems = [];
+      let repeats = 0;
+
+      async function start() {
+        const tab = await sharedTab(world);
+        unconfirmed.set(tab, []);
+        await tab.page.exposeFunction("report", (/** @type {string} */ text, /** @type {string} */ id) => {
+          if (!id) return void unconfirmed.set(tab, unconfirmed.get(tab)?.filter((other) => other !== text) ?? []);
+          const first = handled.get(text) ?? { id, tabs: [] };
+          if (first.id !== id) problems.push(`${text} was queued twice`);
+          // Only the end of its own tab may interrupt a handler.
+          if (first.tabs.length > 0 && ![tab, ...first.tabs].some((other) => struck.has(other))) problems.push(`${text} was handled twice`);
+          if (first.tabs.push(tab) > 1) repeats += 1;
+          handled.set(text, first);
+        });
+        await tab.run((node) => node.consume((message) => Reflect.get(window, "report")(message.text(), message.id), { concurrency: 4, prefetch: 16 }));
+        return tab;
+      }
+
+      /** @type {(tab: Tab, texts: string[], keyed: boolean) => Promise<unknown>} */
+      const send = (tab, texts, keyed) => {
+        unconfirmed.get(tab)?.push(...texts);
+        return tab.run((node, to, texts, keyed) => void (async () => {
+          for (let at = 0; at < texts.length; at += 4) {
+            await Promise.all(texts.slice(at, at + 4).map(async (text) => {
+              await node.send(to, text, keyed ? { key: text } : {});
+              void Reflect.get(window, "report")(text, "");
+            }));
+          }
+        })(), daemon.did, texts, keyed);
+      };
+
+      const tabs = [await start(), await start(), await start()];
+      assert.deepEqual(tabs.map(({ did }) => did), Array(3).fill(tabs[0].did));
+      await tabs[2].join(daemon.url);
+      const share = Math.ceil(TOTAL / faults.length);
+      for (const [round, [fault, role]] of faults.entries()) {
+        const leader = await leaderOf(tabs), victim = role === "leader" ? leader : tabs[(tabs.indexOf(leader) + 1) % 3];
+        const [from, to] = [round * share, Math.min(TOTAL, (round + 1) * share)], isFinal = fault === "crash" || fault === "close";
+        await daemon.text(["send", victim.did, "--lines", "--wait", "0"], `${down.slice(from, to).join("\n")}\n`);
+        // Only a tab that will not return needs keys, for its successor's repeats.
+        await Promise.all(tabs.map((tab, index) => send(tab, up.slice(from, to).filter((_, n) => n % 3 === index), tab === victim && isFinal)));
+        struck.add(victim);
+        let goOn;
+        if (fault === "crash") await crash(victim);
+        if (isFinal) await victim.close();
+        else goOn = await stop(victim, fault);
+        const others = tabs.filter((tab) => tab !== victim);
+        await until(`the others carry on after a ${fault}`, () => handled.size === to && others.every((tab) => unconfirmed.get(tab)?.length === 0));
+        await goOn?.();
+        if (isFinal) await send((tabs[tabs.indexOf(victim)] = await start()), unconfirmed.get(victim) ?? [], true);
+        await until("all sends are confirmed", () => tabs.every((tab) => unconfirmed.get(tab)?.length === 0));
+        await until("all are acknowledged", () => others[0].run(async (node) => (await node.usage()).queue.messages === 0));
+        struck.clear();
+      }
+
+      assert.deepEqual((await daemon.receive(TOTAL)).map(({ text }) => text).sort(), up.toSorted());
+      assert.deepEqual([[...handled.keys()].sort(), problems], [down.toSorted(), []]);
+      assert.ok(repeats <= 4 * faults.length, `${repeats} repeats are more than the interrupted handlers`);
+      await assertNoForkOrDuplicate(tabs[0], daemon);
+    },
+  },
+  {
+    name: "shared: every tab has the whole API, and its errors",
+    core: true,
+    async run(world) {
+      const [daemon, first, second] = await Promise.all([world.daemon(), world.page(), world.page()]);
+      assert.deepEqual([await first.open("tab", { shared: true }), await second.open("tab", { shared: true })], [true, false]);
+      const linked = await second.run(async (node, url) => {
+        const events = node.events();
+        await node.join(url);
+        return [node.status().peers[0].linked, (await events.next()).value?.type];
+      }, daemon.url);
+      assert.deepEqual([linked, await second.links()], [[true, "link_up"], [{ peer: daemon.did, transport: "webrtc" }]]);
+      await exchange(second, daemon);
+
+      await assert.rejects(second.deliver("bob", ""), { name: "OverlaneError", code: "api/bad_destination", fault: "usage" });
+      await assert.rejects(second.run((node) => node.send("self", "", { headers: /** @type {any} */ ({ a() {} }) })), { code: "api/bad_request" });
+      await assert.rejects(second.run((node) => node.receive({ signal: AbortSignal.timeout(20) })), { name: "TimeoutError" });
+      await assert.rejects(second.open("tab", { shared: true, network: 7 }), { code: "ticket/other_network" });
+      await assert.rejects(second.open("tab", { shared: true, queueBytes: 0 }), { code: "api/bad_request" });
+      await second.run(() => window.overlane.open("plain"));
+      await Promise.all([
+        assert.rejects(second.open("tab"), { code: "store/locked" }),
+        assert.rejects(first.open("plain", { shared: true }), { code: "store/locked" }),
+      ]);
+
+      await first.run((node) => node.consume((request) => request.text().toUpperCase(), { namespace: "shout" }));
+      assert.equal(await second.run(async (node) => (await node.request("self", "hi", { namespace: "shout", timeoutMs: 60_000 })).text()), "HI");
+
+      // A held message, a download and a reader of a group outlast the leader.
+      await daemon.json("group", "create", "team");
+      const { path, digest } = randomFile("film", 1_000_000);
+      const tickets = [await daemon.text(["share", path]), (await daemon.json("group", "invite", "team", first.didKey)).ticket];
+      await second.run(async (node, [file, ticket]) => {
+        await node.send("self", "held");
+        const parts = (await node.fetch(file))[Symbol.asyncIterator](), group = await node.joinGroup(ticket);
+        window.kept = { held: await node.receive(), parts, file: [(await parts.next()).value], group, post: group.posts().next() };
+      }, tickets);
+      const third = await sharedTab(world);
+      await third.run((node) => void (window.kept = node.receive()));
+      await first.run((node) => node.close());
+      await assert.rejects(first.deliver("self", ""), { code: "node/closed" });
+      const seen = await second.run(async (node) => {
+        const { held, parts, file, group, post } = window.kept;
+        await Promise.all([group.post("after"), node.send("self", "next")]);
+        for await (const part of parts) file.push(part);
+        return [await held.extend(1000), (await post).value.text(), await window.sha256(new Blob(file))];
+      });
+      assert.deepEqual([seen, await third.run(async () => (await window.kept).text())], [[true, "after", digest], "next"]);
+
+      // The messages of a tab that has gone return without a failure.
+      await second.close();
+      assert.deepEqual(await third.run(async (node) => node.receive().then(({ text, failures }) => [text(), failures])), ["held", 0]);
+    },
+  },
+  {
+    name: "shared: a leader's write fails once a later owner has begun",
+    core: true,
+    async run(world) {
+      const tab = await sharedTab(world);
+      const seen = await tab.run(async (node) => {
+        await node.usage();
+        const opening = indexedDB.open("overlane-node/tab");
+        await new Promise((resolve) => (opening.onsuccess = resolve));
+        const fence = (/** @type {number} */ number) => new TextEncoder().encode(`\0fence/${String(number).padStart(20, "0")}`);
+        const store = () => opening.result.transaction("records", "readwrite").objectStore("records");
+        await new Promise((resolve) => (store().add(Uint8Array.of(1), fence(1)).onsuccess = resolve));
+        // Had the refused write been stored, its repeat would be a duplicate.
+        const { duplicate } = await node.send("ab".repeat(20), "once", { key: "k" }), reopened = store().count(fence(2));
+        await new Promise((resolve) => (reopened.onsuccess = resolve));
+        return [duplicate, reopened.result, (await node.usage()).outbox.messages];
+      });
+      assert.deepEqual(seen, [false, 1, 1]);
+    },
+  },
+  {
+    name: "shared: navigation, the end of all tabs, and a failure of the node",
+    async run(world) {
+      const [first, second] = [await sharedTab(world), await sharedTab(world)];
+      // The leader navigates away, and returns from the back/forward cache.
+      await first.page.goto(`${world.url}empty.html`);
+      await second.run((node) => node.send("self", "kept"));
+      await first.page.goBack();
+      assert.equal(await first.run(async (node) => (await (node ?? await window.overlane.open("tab", { shared: true })).usage()).queue.messages), 1);
+      killTabs(world.browser);
+      await Promise.all([first.close(), second.close()]);
+      const tabs = [await sharedTab(world), await sharedTab(world)];
+      assert.equal((await tabs[1].receive(1))[0].text, "kept");
+      const session = await tabs[0].page.createCDPSession();
+      await session.send("Storage.clearDataForOrigin", { origin: new URL(world.url).origin, storageTypes: "all" });
+      for (const tab of tabs) {
+        assert.deepEqual(await tab.run(async (node) => [(await node.closed)?.code, node.status().error?.code]), Array(2).fill("store/poisoned"));
+      }
+    },
+  },
+];
