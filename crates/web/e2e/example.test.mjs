@@ -5,22 +5,26 @@ import { once } from "node:events";
 import { mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
-import { required, scratch } from "./support.mjs";
+import { required, scratch, until } from "./support.mjs";
 import { randomFile, sha256 } from "./world.mjs";
 
 /** @import { Page } from "puppeteer-core" */
 
 const HOSTILE = '<img src=x onerror="document.title=1"> <b>bold?</b>';
 
-/** @param {import("./world.mjs").World} world */
-async function startExample(world) {
+/**
+ * @param {import("./world.mjs").World} world
+ * @param {{ home?: string, port?: number }} [options]
+ */
+async function startExample(world, { home = join(scratch(), "home"), port = 7481 } = {}) {
   const child = spawn(process.execPath, [join(import.meta.dirname, "../example/start.mjs")], {
-    env: { ...process.env, EXAMPLE_HOME: join(scratch(), "home") },
+    env: { ...process.env, EXAMPLE_HOME: home, PORT: String(port) },
     stdio: ["ignore", "pipe", "inherit"],
   });
   const exited = once(child, "exit");
-  world.defer(() => child.kill() && exited);
-  for await (const line of createInterface(child.stdout)) if (line.startsWith("Open ")) return line.slice(5);
+  const stop = () => child.kill() && exited;
+  world.defer(stop);
+  for await (const line of createInterface(child.stdout)) if (line.startsWith("Open ")) return { url: line.slice(5), stop };
   throw new Error("the example did not start");
 }
 
@@ -69,7 +73,7 @@ export default [
   {
     name: "the example: chat and file drop",
     async run(world) {
-      const { page: ann } = await world.page(await startExample(world));
+      const { page: ann } = await world.page((await startExample(world)).url);
       await ann.setViewport({ width: 1000, height: 680 });
       await shows(ann, "status", "Online");
       assert.equal(await ann.evaluate(() => location.hash), "");
@@ -116,6 +120,52 @@ export default [
       await inspect(ben, "phone-people");
       await ann.bringToFront();
       await inspect(ann, "desktop");
+    },
+  },
+  {
+    name: "the example: a room in two tabs, and offline",
+    async run(world) {
+      const daemon = world.stoppedDaemon(), place = { home: daemon.home, port: 7471 };
+      const { url, stop } = await startExample(world, place);
+      const notes = Array.from({ length: 60 }, (_, number) => `Build ${number + 101} has passed.`);
+      await daemon.text(["group", "post", "lobby", "--lines"], `${notes.toSpliced(30, 0, HOSTILE).join("\n")}\n`);
+      await daemon.text(["group", "post", "lobby", "--lines"], "Release candidate 2 is out.\nWho tests it on the train?\n");
+      const { page: wide } = await world.page(url);
+      await wide.setViewport({ width: 1000, height: 680 });
+      await shows(wide, "rooms", "# lobby");
+      await wide.click("#rooms button");
+      await shows(wide, "log", "on the train?");
+      assert.deepEqual([(await wide.$$(".entry")).length, await wide.$("#log img, #log b")], [50, null]);
+      await wide.click("#log button");
+      await shows(wide, "log", notes[0]);
+      assert.deepEqual([(await wide.$$(".entry")).length, await wide.$("#log button")], [63, null]);
+
+      const { page: narrow } = await world.page(url);
+      await narrow.setViewport({ width: 360, height: 640 });
+      await shows(narrow, "log", "on the train?");
+      await narrow.keyboard.type("I will. We leave in five minutes.\n");
+      await shows(wide, "log", "five minutes");
+      await shows(wide, "log", "sent");
+      await daemon.text(["group", "post", "lobby", "Thanks! Tell us how the tunnels go."]);
+      await shows(wide, "log", "the tunnels");
+
+      await wide.evaluate(() => navigator.serviceWorker.ready.then(() => {}));
+      await stop();
+      await until("the daemon has stopped", () => daemon.text(["health"]).then(() => false, () => true));
+      await wide.reload();
+      await shows(wide, "log", "the tunnels");
+      await wide.keyboard.type("No signal here, and the room still opens.\n");
+      await shows(wide, "log", "waiting");
+      await shows(wide, "status", "Offline");
+      await inspect(wide, "room");
+      await shows(narrow, "log", "No signal here");
+      await inspect(narrow, "room-phone");
+
+      await wide.close();
+      await startExample(world, place);
+      await narrow.evaluate(() => dispatchEvent(new Event("online")));
+      await narrow.waitForFunction(() => !document.querySelector(".waiting"), { polling: 50 });
+      assert.equal((await daemon.text(["group", "log", "lobby", "--from", "60"])).split("No signal here").length, 2);
     },
   },
 ];

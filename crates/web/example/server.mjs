@@ -10,19 +10,26 @@ const CONTENT_TYPES = {
   ".css": "text/css",
   ".html": "text/html; charset=utf-8",
   ".js": "text/javascript",
+  ".mjs": "text/javascript",
   ".wasm": "application/wasm",
 };
 
 /**
  * Serves directories on loopback.
  * @param {Record<string, string>} mounts Directories by URL prefix. The first matching prefix is used.
- * @param {{ port?: number, tls?: https.ServerOptions }} [options]
+ * @param {{ port?: number, tls?: https.ServerOptions, post?: (url: URL) => Promise<string> }} [options] `post` answers
+ * the POST requests of the served pages.
  */
-export async function serve(mounts, { port = 0, tls } = {}) {
+export async function serve(mounts, { port = 0, tls, post } = {}) {
   /** @type {(request: http.IncomingMessage, response: http.ServerResponse) => Promise<void>} */
   const respond = async (request, response) => {
     try {
-      let path = normalize(decodeURIComponent(new URL(request.url ?? "", "http://localhost").pathname));
+      const url = new URL(request.url ?? "", "http://localhost");
+      if (post && request.method === "POST" && request.headers.origin === `http://localhost:${bound}`) {
+        const text = await post(url);
+        return void response.writeHead(200, { "content-type": "text/plain" }).end(text);
+      }
+      let path = normalize(decodeURIComponent(url.pathname));
       if (path.endsWith("/")) path += "index.html";
       const mount = Object.entries(mounts).find(([prefix]) => path.startsWith(prefix));
       const type = CONTENT_TYPES[extname(path)];

@@ -1,7 +1,8 @@
-// Chat and file drop. With a bundler, import from "overlane".
+// Chat, rooms and file drop. With a bundler, import from "overlane".
 import { describeTicket, open, OverlaneError } from "/package/index.js";
 import { openHistory } from "./history.js";
-import { element, select, selectedPeer, showDaemons, showEntry, showList, showProblem } from "./view.js";
+import { Room } from "./room.js";
+import { element, lastSelected, select, selectedPeer, showDaemons, showEntry, showList, showProblem } from "./view.js";
 
 /** @import { Message } from "/package/index.js" */
 /** @import { Entry } from "./history.js" */
@@ -28,13 +29,7 @@ async function openNode(link) {
   const ticket = await describeTicket(link.get("join") ?? "").catch(() => undefined);
   // A URL names no network, so the link carries it.
   const network = ticket?.network ?? (link.has("network") ? Number(link.get("network")) : undefined);
-  try {
-    return await open(name, { network });
-  } catch (error) {
-    if (!(error instanceof OverlaneError && error.code === "store/locked")) throw error;
-    element("status").textContent = "This chat is open in another tab. Close that tab to continue here.";
-    return open(name, { network, wait: true });
-  }
+  return open(name, { network, shared: true });
 }
 
 const firstLink = takeLink();
@@ -44,6 +39,39 @@ const node = await openNode(firstLink).catch((error) => {
   throw error;
 });
 const history = await openHistory(node.did);
+/** Each message reaches one tab, which passes its entry on to the others. */
+const otherTabs = new BroadcastChannel(`overlane-chat/${node.did}`);
+otherTabs.addEventListener("message", ({ data: entry }) => showEntry(entry, !entry.own));
+/** @type {Map<string, Room>} */
+const rooms = new Map();
+
+/** @param {Entry} entry */
+async function record(entry) {
+  await history.save(entry);
+  showEntry(entry, !entry.own);
+  otherTabs.postMessage(entry);
+}
+
+/** @param {string} [id] The group that has changed; all by default. */
+async function updateRooms(id) {
+  for (const group of await node.groups()) {
+    if (!rooms.has(group.id)) rooms.set(group.id, new Room(group, node.did));
+    if (group.id === (id ?? group.id)) await rooms.get(group.id)?.update();
+  }
+}
+
+/** @param {string} ticket */
+async function joinRoom(ticket) {
+  const { id } = await node.joinGroup(ticket);
+  await updateRooms(id);
+  return id;
+}
+
+/** The example's server invites every visitor to its daemon's room. An application would check who is asking. */
+async function joinLobby() {
+  const response = await fetch(`invitation?${new URLSearchParams({ key: node.didKey })}`, { method: "POST" }).catch(() => undefined);
+  if (response?.ok) await joinRoom(await response.text());
+}
 
 let lastTimeMs = 0;
 /** Strictly increasing, because the history is ordered by it. */
@@ -64,18 +92,19 @@ async function deliver(entry) {
     entry.outcome = entry.messageId ? "unknown" : "not sent";
     showProblem(error);
   }
-  showEntry(entry);
-  await history.save(entry);
+  await record(entry);
 }
 
 /** @param {string | File} content */
 async function send(content) {
   showProblem();
   if (!selectedPeer()) throw new Error("Choose a conversation first.");
+  const room = rooms.get(selectedPeer());
+  if (room && typeof content !== "string") throw new Error("A room takes only text. Send the file to a person.");
+  if (room) return room.post(String(content));
   if (content instanceof File && content.size > FILE_MAX_BYTES) throw new Error(`${content.name} is larger than 60 MB.`);
   const entry = { id: crypto.randomUUID(), peer: selectedPeer(), own: true, timeMs: nextTimeMs(), content };
-  await history.save(entry);
-  showEntry(entry);
+  await record(entry);
   void deliver(entry);
 }
 
@@ -89,16 +118,15 @@ async function receive() {
   for await (const message of node.messages()) {
     const entry = { id: message.id, peer: message.from, own: false, timeMs: nextTimeMs(), content: contentOf(message) };
     // Saving before the ack means that a crash repeats the message instead of losing it.
-    await history.save(entry);
+    await record(entry);
     void message.ack();
-    showEntry(entry, true);
     if (!selectedPeer()) select(entry.peer);
   }
 }
 
 function showStatus() {
   const { links, peers } = node.status();
-  const offline = peers.length > 0 ? "Offline, reconnecting…" : "Not joined yet";
+  const offline = peers.length > 0 ? "Offline" : "Not joined";
   // The link for others is complete only once the peer is saved.
   element("status").textContent = links.length > 0 && peers.length > 0 ? "Online" : offline;
   showDaemons(peers.flatMap(({ did }) => did ?? []));
@@ -110,7 +138,8 @@ function showStatus() {
 
 async function watch() {
   for await (const event of node.events()) {
-    if (event.type !== "closed") showStatus();
+    if (event.type === "group") void updateRooms(event.group);
+    else if (event.type !== "closed") showStatus();
     else {
       element("status").textContent = "Stopped. Reload the page to continue.";
       showProblem(event.error);
@@ -126,9 +155,11 @@ async function follow(link) {
   if (Number(link.get("network") ?? node.network) !== node.network) throw new Error("That link is for another network. Open it in a private window.");
   if (to && to !== node.did) select(to);
   if (!ticket) return;
+  if (ticket.startsWith("group:")) return select(await joinRoom(ticket));
   element("status").textContent = "Joining…";
   await node.join(ticket).finally(showStatus);
   if (!selectedPeer()) showList(true);
+  if (rooms.size === 0) await joinLobby();
 }
 
 /**
@@ -194,12 +225,18 @@ for (const entry of entries) {
   showEntry(entry);
   if (entry.own && !entry.outcome) void deliver(entry);
 }
-const latest = entries.at(-1);
-element("did").textContent = node.did;
-element("side").inert = false;
-if (latest) select(latest.peer);
-else showList(true);
-showStatus();
 void watch();
+await updateRooms();
+showStatus();
+const latest = lastSelected() ?? entries.at(-1)?.peer;
+element("did").textContent = node.did;
+element("key").textContent = node.didKey;
+element("side").inert = false;
+if (latest) select(latest);
+else showList(true);
 void receive();
 void follow(firstLink);
+
+// The page's Content Security Policy accepts a script's URL only from a policy.
+const policy = Reflect.get(window, "trustedTypes")?.createPolicy("offline", { createScriptURL: () => "offline.js" });
+navigator.serviceWorker?.register(policy?.createScriptURL("") ?? "offline.js").catch(() => {});

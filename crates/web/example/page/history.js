@@ -4,6 +4,7 @@
  * @typedef {object} Entry
  * @property {string} id The message id, or for an outgoing message its idempotency key.
  * @property {string} peer
+ * @property {string} [author] Set in a room, whose group's id is the `peer`.
  * @property {boolean} own
  * @property {number} timeMs
  * @property {string | File} content

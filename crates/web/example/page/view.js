@@ -41,7 +41,7 @@ function downloadLink(file) {
   return create("a", { href, download: name, textContent: `${name} (${size(file.size)})` });
 }
 
-/** @typedef {{ button: HTMLButtonElement, rows: Map<string, HTMLElement>, unread: number }} Conversation */
+/** @typedef {{ button: HTMLButtonElement, rows: Map<string, HTMLElement>, unread: number, room?: string }} Conversation */
 
 /** @type {Map<string, Conversation>} */
 const conversations = new Map();
@@ -51,8 +51,20 @@ let selected = "";
 
 export const selectedPeer = () => selected;
 
+const selectionKey = `overlane-chat/selected${location.search}`;
+
+/** The conversation that this identity selected last, in any tab. */
+export function lastSelected() {
+  const peer = localStorage.getItem(selectionKey) ?? "";
+  return conversations.has(peer) ? peer : undefined;
+}
+
 /** @param {string} peer */
-const label = (peer) => (daemons.has(peer) ? `Daemon ${short(peer)}` : short(peer));
+function label(peer) {
+  const room = conversations.get(peer)?.room;
+  if (room !== undefined) return `# ${room}`;
+  return daemons.has(peer) ? `Daemon ${short(peer)}` : short(peer);
+}
 
 function renderLabels() {
   let total = 0;
@@ -66,13 +78,16 @@ function renderLabels() {
   document.title = total ? `(${total}) Overlane chat` : "Overlane chat";
 }
 
-/** @param {string} peer */
-function conversationWith(peer) {
+/**
+ * @param {string} peer
+ * @param {string} [room] The name, if `peer` is a group.
+ */
+function conversationWith(peer, room) {
   let conversation = conversations.get(peer);
   if (!conversation) {
-    conversation = { button: create("button", { type: "button", onclick: () => select(peer) }), rows: new Map(), unread: 0 };
+    conversation = { button: create("button", { type: "button", onclick: () => select(peer) }), rows: new Map(), unread: 0, room };
     conversations.set(peer, conversation);
-    element("peers").appendChild(create("li")).append(conversation.button);
+    element(room === undefined ? "peers" : "rooms").appendChild(create("li")).append(conversation.button);
   }
   return conversation;
 }
@@ -80,7 +95,7 @@ function conversationWith(peer) {
 /** @param {string[]} dids The daemons that this tab has joined. */
 export function showDaemons(dids) {
   daemons = new Set(dids);
-  dids.forEach(conversationWith);
+  for (const did of dids) conversationWith(did);
   renderLabels();
 }
 
@@ -89,6 +104,8 @@ export function select(peer) {
   const conversation = conversationWith(peer);
   selected = peer;
   conversation.unread = 0;
+  localStorage.setItem(selectionKey, peer);
+  document.body.classList.toggle("room", conversation.room !== undefined);
   renderLabels();
   showList(false);
   const log = element("log");
@@ -99,30 +116,66 @@ export function select(peer) {
 }
 
 /**
- * Adds an entry to its conversation, or updates its state.
+ * Creates an entry's row, or updates its state.
  * @param {Entry} entry
- * @param {boolean} [unread]
+ * @param {HTMLElement | undefined} row
  */
-export function showEntry(entry, unread = false) {
-  const conversation = conversationWith(entry.peer);
-  let row = conversation.rows.get(entry.id);
+function render(entry, row) {
   if (!row) {
     row = create("div", { className: entry.own ? "entry own" : "entry" });
     const body = row.appendChild(create("p", { dir: "auto" }));
     if (typeof entry.content === "string") body.textContent = entry.content;
     else body.append(downloadLink(entry.content));
     row.append(create("small"));
-    conversation.rows.set(entry.id, row);
-    if (unread && entry.peer !== selected) conversation.unread += 1;
   }
-  const time = new Date(entry.timeMs).toLocaleString([], { dateStyle: "short", timeStyle: "short" });
+  const date = new Date(entry.timeMs), isToday = date.toDateString() === new Date().toDateString();
+  const time = date.toLocaleString([], { dateStyle: isToday ? undefined : "short", timeStyle: "short" });
   const state = entry.outcome?.replace("_", ", ") ?? "waiting";
-  /** @type {HTMLElement} */ (row.lastChild).textContent = entry.own ? `You · ${time} · ${state}` : time;
+  const details = entry.own ? ["You", time, state] : [entry.author && label(entry.author), time];
+  /** @type {HTMLElement} */ (row.lastChild).textContent = details.filter(Boolean).join(" · ");
+  row.classList.toggle("waiting", entry.own && !entry.outcome);
+  return row;
+}
+
+/** How far the log is scrolled from its end. */
+const distanceToEnd = () => element("log").scrollHeight - element("log").scrollTop - element("log").clientHeight;
+
+/**
+ * Adds an entry to its conversation, or updates its state.
+ * @param {Entry} entry
+ * @param {boolean} [unread]
+ */
+export function showEntry(entry, unread = false) {
+  const conversation = conversationWith(entry.peer), known = conversation.rows.get(entry.id), row = render(entry, known);
+  conversation.rows.set(entry.id, row);
+  if (!known && unread && entry.peer !== selected) conversation.unread += 1;
   if (entry.peer === selected && !row.isConnected) {
-    const log = element("log");
-    const following = entry.own || log.scrollHeight - log.scrollTop - log.clientHeight < 40;
+    const log = element("log"), following = entry.own || distanceToEnd() < 40;
     log.append(row);
     if (following) log.scrollTop = log.scrollHeight;
   }
   renderLabels();
+}
+
+/**
+ * Replaces a room's content.
+ * @param {{ id: string, name: string }} group
+ * @param {{ entries: Entry[], note: string, showEarlier: (() => void) | undefined }} content
+ */
+export function showRoom({ id, name }, { entries, note, showEarlier }) {
+  const conversation = conversationWith(id, name), known = conversation.rows;
+  const rows = (conversation.rows = new Map());
+  if (showEarlier) rows.set("earlier", known.get("earlier") ?? create("button", { textContent: "Show earlier posts", onclick: showEarlier }));
+  for (const entry of entries) rows.set(entry.id, render(entry, known.get(entry.id)));
+  if (note) rows.set("note", create("p", { className: "hint", textContent: note }));
+  const lastKnown = entries.findLastIndex((entry) => known.has(entry.id)), added = entries.slice(lastKnown + 1);
+  if (id !== selected && lastKnown >= 0) conversation.unread += added.filter(({ own }) => !own).length;
+  renderLabels();
+  if (id !== selected) return;
+  // Rows that stay are not inserted again, so that a screen reader announces only the new ones.
+  const log = element("log"), following = added.some(({ own }) => own) || distanceToEnd() < 40;
+  const anchor = log.querySelector(".entry"), anchorTop = anchor?.getBoundingClientRect().top ?? 0;
+  for (const [key, row] of known) if (rows.get(key) !== row) row.remove();
+  [...rows.values()].forEach((row, index) => log.children[index] === row || log.insertBefore(row, log.children[index] ?? null));
+  log.scrollTop = following ? log.scrollHeight : log.scrollTop + (anchor?.getBoundingClientRect().top ?? 0) - anchorTop;
 }
