@@ -28,10 +28,18 @@ Scenario = Callable[[Stage], None]
 EVERY_CLIENT: list[Scenario] = []
 DAEMON_LIBRARIES: list[Scenario] = []
 every_client, daemon_libraries = EVERY_CLIENT.append, DAEMON_LIBRARIES.append
+IN_A_TAB: list[Scenario] = []
 A_FAILURE = ".*(failed|panicked)"
 
 
+def also_in_a_tab(scenario: Scenario) -> Scenario:
+    """Marks a scenario that needs neither a child process nor the worker's queue on the daemon."""
+    IN_A_TAB.append(scenario)
+    return scenario
+
+
 @every_client
+@also_in_a_tab
 def handler_fails(stage: Stage) -> None:
     stage.send("fail", "ok")
     stage.worker()
@@ -42,6 +50,7 @@ def handler_fails(stage: Stage) -> None:
 
 
 @every_client
+@also_in_a_tab
 def handler_is_cancelled(stage: Stage) -> None:
     stage.send("cancel")
     stage.worker()
@@ -51,6 +60,7 @@ def handler_is_cancelled(stage: Stage) -> None:
 
 
 @every_client
+@also_in_a_tab
 def handler_hangs(stage: Stage) -> None:
     stage.send("hang")
     worker = stage.worker(time_limit=1)
@@ -74,6 +84,7 @@ def handler_forks(stage: Stage) -> None:
 
 
 @every_client
+@also_in_a_tab
 def handlers_run_concurrently(stage: Stage) -> None:
     stage.send("hold a", "hold b", "ok c", "ok d", "hold e", "ok f")
     stage.worker(concurrency=3)
@@ -86,6 +97,7 @@ def handlers_run_concurrently(stage: Stage) -> None:
 
 
 @every_client
+@also_in_a_tab
 def worker_gets_sigterm(stage: Stage) -> None:
     stage.send("hold a", "hold b", "ok later")
     worker = stage.worker(concurrency=2)
@@ -98,6 +110,7 @@ def worker_gets_sigterm(stage: Stage) -> None:
 
 
 @every_client
+@also_in_a_tab
 def worker_gets_sigkill(stage: Stage) -> None:
     stage.send("ok before", "hold", "ok later")
     worker = stage.worker()
@@ -111,6 +124,7 @@ def worker_gets_sigkill(stage: Stage) -> None:
 
 
 @every_client
+@also_in_a_tab
 def daemon_restarts(stage: Stage) -> None:
     stage.send("hold")
     worker = stage.worker(concurrency=2)
@@ -130,6 +144,7 @@ def daemon_restarts(stage: Stage) -> None:
 
 
 @every_client
+@also_in_a_tab
 def job_outlasts_its_daemon(stage: Stage) -> None:
     stage.send("hold")
     stage.worker()
@@ -146,6 +161,7 @@ def job_outlasts_its_daemon(stage: Stage) -> None:
 
 
 @every_client
+@also_in_a_tab
 def daemon_is_killed(stage: Stage) -> None:
     stage.send("hold")
     worker = stage.worker(concurrency=2)
@@ -166,6 +182,7 @@ def daemon_is_killed(stage: Stage) -> None:
 
 
 @every_client
+@also_in_a_tab
 def daemon_freezes(stage: Stage) -> None:
     stage.send(f"call {stage.node.did}")
     stage.worker()
@@ -179,6 +196,7 @@ def daemon_freezes(stage: Stage) -> None:
 
 
 @every_client
+@also_in_a_tab
 def caller_gives_up(stage: Stage) -> None:
     stage.ready_worker()
     # On a busy machine, a request can expire before it reaches the handler.
@@ -190,6 +208,7 @@ def caller_gives_up(stage: Stage) -> None:
 
 
 @every_client
+@also_in_a_tab
 def request_gets_an_error_reply(stage: Stage) -> None:
     stage.ready_worker()
     assert stage.request("refuse").endswith("no such order [request/failed]")
@@ -197,6 +216,7 @@ def request_gets_an_error_reply(stage: Stage) -> None:
 
 
 @every_client
+@also_in_a_tab
 def request_runs_out_of_retries(stage: Stage) -> None:
     stage.ready_worker()
     assert stage.request("cancel") == "cancel"
@@ -224,6 +244,7 @@ def handler_always_hangs(stage: Stage) -> None:
 
 
 @daemon_libraries
+@also_in_a_tab
 def retry_delay_is_out_of_range(stage: Stage) -> None:
     stage.send("delay 1e30", "delay -5", "delay NaN")
     stage.ready_worker(unordered=True)
@@ -232,6 +253,7 @@ def retry_delay_is_out_of_range(stage: Stage) -> None:
 
 
 @daemon_libraries
+@also_in_a_tab
 def error_has_no_text(stage: Stage) -> None:
     stage.send("unprintable")
     stage.ready_worker()
@@ -239,6 +261,7 @@ def error_has_no_text(stage: Stage) -> None:
 
 
 @daemon_libraries
+@also_in_a_tab
 def reply_is_not_a_body(stage: Stage) -> None:
     stage.ready_worker()
     assert stage.request("object").endswith("[request/failed]")
@@ -269,6 +292,7 @@ def daemon_is_frozen_during_a_stop(stage: Stage) -> None:
 
 
 @daemon_libraries
+@also_in_a_tab
 def process_has_many_consumers(stage: Stage) -> None:
     worker = stage.worker(consumers=20, concurrency=15)
     stage.expect("ready")
@@ -300,6 +324,7 @@ def handler_sends_during_a_stop(stage: Stage) -> None:
 
 
 @daemon_libraries
+@also_in_a_tab
 def count_and_idle_timeout(stage: Stage) -> None:
     stage.send("ok", "ok", "ok", "delay 0.5")
     assert stage.worker(count=2, concurrency=5, name="first").wait(PATIENCE_SECONDS) == 0 and stage.count("begin") == 2

@@ -32,6 +32,10 @@ def until(condition: Callable[[], object], what: str) -> None:
         time.sleep(0.03)
 
 
+def tab_command(options: dict[str, Any]) -> list[str]:
+    return ["node", str(HERE / "tab-worker.mjs"), json.dumps(options)]
+
+
 @contextmanager
 def mock_server(answer: Callable[[str], tuple[int, object]]) -> Iterator[tuple[str, list[str]]]:
     """Answers each path with a status and JSON. Yields its URL, and the paths that have been asked for."""
@@ -85,7 +89,7 @@ class Caller:
 
 
 class Site:
-    """One client's daemon. The Rust worker embeds a second node, and this daemon is its sender."""
+    """One client's daemon. The Rust worker and the tabs have a second node, and this daemon is its sender."""
 
     def __init__(self, client: str, directory: Path, program: str, rust_worker: str) -> None:
         self.client, self.directory, self.program, self.rust_worker = client, directory, program, rust_worker
@@ -102,6 +106,8 @@ class Site:
         self.start_daemon()
         self.node = overlane.Node(self.home, start=False, program=program)
         self._peer: Site | None = None
+        if client == "tab":
+            self.destination = subprocess.check_output(tab_command({"ticket": self.node.invite()}), text=True)
 
     def peer(self) -> "Site":
         """A second daemon, which is linked to this one."""
@@ -173,6 +179,8 @@ class Stage:
             flags = [f"--namespace={self.namespace}", f"--concurrency={concurrency}", "--reply", "--error-exit=65"]
             flags += [f"--time-limit={limit_ms}ms"] if limit_ms else []
             return [site.program, "recv", f"--exec=exec {shlex.quote(str(HERE / 'handler.sh'))}", *flags]
+        if site.client == "tab":
+            return tab_command({"namespace": self.namespace} | options)
         encoded = json.dumps({"namespace": self.namespace, "start": False, "program": site.program} | options)
         if site.client == "Node.js":
             return ["node", str(HERE / "node-worker.mjs"), encoded]
@@ -204,6 +212,8 @@ class Stage:
 
     def send(self, *bodies: str) -> None:
         self.node.send_batch(self.site.destination, bodies, namespace=self.namespace)
+        if self.site.client == "tab":
+            until(lambda: not self.site.cli(self.site.home, "outbox", "list")["messages"], "the delivery to the tab")
 
     def request(self, body: str, timeout: float = PATIENCE_SECONDS) -> str:
         """Returns the reply or the error."""

@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from group_scenarios import GROUPS_AND_FILES
-from scenarios import DAEMON_LIBRARIES, EVERY_CLIENT, Scenario
+from scenarios import DAEMON_LIBRARIES, EVERY_CLIENT, IN_A_TAB, Scenario
 from stage import Site, Stage
 from surroundings import BLOCKING_PYTHON, SURROUNDINGS
 
@@ -21,6 +21,7 @@ TABLES = [
     ("Groups and files", GROUPS_AND_FILES, LIBRARIES),
     ("Services, pipes and proxies", SURROUNDINGS, LIBRARIES),
     ("Blocking handlers", BLOCKING_PYTHON, ["Python"]),
+    ("Tabs that share a node", IN_A_TAB, ["tab"]),
 ]
 
 
@@ -42,7 +43,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="scripts/checks/conformance", description=__doc__)
     parser.add_argument("program", type=os.path.abspath)
     parser.add_argument("scenario", nargs="*")
-    parser.add_argument("--client", action="append", choices=CLIENTS)
+    parser.add_argument("--client", action="append", choices=[*CLIENTS, "tab"])
     parser.add_argument("--rust-worker", type=os.path.abspath)
     options = parser.parse_intermixed_args()
     clients, parts = options.client or CLIENTS, [part.replace(" ", "_") for part in options.scenario] or [""]
