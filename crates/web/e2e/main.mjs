@@ -3,6 +3,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { FIREFOX, launch } from "./browser.mjs";
 import example from "./example.test.mjs";
 import faults from "./faults.test.mjs";
+import groups from "./groups.test.mjs";
+import guide from "./guide.test.mjs";
 import identity from "./identity.test.mjs";
 import links from "./links.test.mjs";
 import messages from "./messages.test.mjs";
@@ -10,12 +12,16 @@ import packaging from "./package.test.mjs";
 import pages from "./pages.test.mjs";
 import released from "./released.test.mjs";
 import services from "./services.test.mjs";
+import shared from "./shared.test.mjs";
+import starts from "./starts.test.mjs";
 import stores from "./stores.test.mjs";
 import { TIMEOUT_MS } from "./support.mjs";
 import { World } from "./world.mjs";
 
 const filters = process.argv.slice(2);
-const all = [...messages, ...links, ...services, ...stores, ...faults, ...identity, ...pages, ...packaging, ...released, ...example];
+const all = [
+  messages, links, services, stores, faults, shared, starts, groups, guide, identity, pages, packaging, released, example,
+].flat();
 const selected = all.filter(({ name, core }) => (filters.length > 0 ? filters.some((it) => name.includes(it)) : core || !FIREFOX));
 if (selected.length === 0) {
   console.error(`No test matches. The tests are:\n${all.map(({ name }) => `  ${name}`).join("\n")}`);

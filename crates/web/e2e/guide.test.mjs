@@ -1,0 +1,54 @@
+// Runs each snippet of the guide twice, across a reload.
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { until } from "./support.mjs";
+import { randomFile } from "./world.mjs";
+
+const guide = readFileSync(join(import.meta.dirname, "../../../docs/guides/browser.md"), "utf8");
+
+/** The snippets by the heading of their section. */
+const snippets = guide.split("\n## ").flatMap((section) => (
+  [...section.matchAll(/```js\n(.*?)```/gs)].map(([, code]) => ({ heading: section.split("\n")[0], code }))
+));
+
+/** @type {import("./world.mjs").Test[]} */
+export default [
+  {
+    name: "the guide's snippets run twice, across a reload",
+    async run(world) {
+      const [daemon, tab] = await Promise.all([world.daemon(), world.tab("my-app")]);
+      await daemon.json("group", "create", "team");
+      const given = {
+        ticket: await daemon.invite(),
+        groupTicket: (await daemon.json("group", "invite", "team", tab.didKey)).ticket,
+        fileTicket: await daemon.text(["share", randomFile("plan", 1000).path]),
+        passphrase: "correct horse",
+      };
+      const answer = async (/** @type {string[]} */ ...options) => void (await daemon.json("send", tab.did, "welcome", ...options));
+      /** @type {Record<string, { act?: () => Promise<unknown>, logs: string }>} What each section's snippets wait for, and print. */
+      const scenes = {
+        "Send and receive": { act: () => daemon.receive(1).then(() => answer()), logs: `${daemon.did} welcome` },
+        "Consume with a handler": { act: () => answer("--namespace", "notices"), logs: "notice: welcome" },
+        "Several tabs": { logs: tab.did },
+        "Groups": { logs: `${tab.did} hello` },
+        "Shared files": { logs: "plan 1000" },
+        "Back up the identity": { logs: tab.did },
+      };
+      assert.deepEqual([...new Set(snippets.map(({ heading }) => heading))], Object.keys(scenes));
+      for (const { heading, code } of snippets.flatMap((snippet) => [snippet, snippet])) {
+        await tab.page.reload();
+        tab.log = "";
+        // A snippet that opens no node continues the first one.
+        const start = code.includes("await open(") ? "" : 'const node = await open("my-app");';
+        await tab.page.evaluate(`void (async ({ ${Object.keys(given)} }, { open, importIdentity }, signal) => {
+          ${start} ${code.replace(/^import .*/, "")}
+        })(${JSON.stringify(given)}, overlane)`);
+        await scenes[heading].act?.();
+        await until(`"${heading}" prints its result`, () => tab.log.includes(scenes[heading].logs) || tab.uncaught.length > 0);
+        world.verify();
+        assert.doesNotMatch(tab.log, /overlane:/);
+      }
+    },
+  },
+];
