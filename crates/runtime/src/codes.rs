@@ -326,7 +326,7 @@ pub const ENTRIES: &[Entry] = &[
     ),
     entry(
         "node/suspended",
-        "The page entered the back/forward cache while a request waited for its reply.",
+        "The page was cached, or another tab took over its node, while a request waited for its reply.",
         "repeat the request if that is safe: a consumer may have handled it",
     ),
     entry(
