@@ -357,11 +357,14 @@ fn in_again_after_a_break(given: bool) -> Result<(), String> {
     }
     rotate(&mut net, group, 2);
     post(&mut net, 2);
+    net.run_for(1_000);
     let account = net.nodes[3].did;
     net.asked(0, Ask::Remove { group, account }).unwrap();
+    net.run_for(1_000);
     post(&mut net, 3);
     rotate(&mut net, group, 2);
     post(&mut net, 4);
+    net.run_for(1_000);
     net.invite(0, group, 3);
     rotate(&mut net, group, 2);
     post(&mut net, 5);
