@@ -21,6 +21,9 @@ const STORE_WITHIN: Duration = Duration::from_secs(1);
 /// Posts that wait for less than this are probably in transit.
 const IN_TRANSIT_MS: u64 = 30_000;
 
+/// A key that readers have awaited for less than this is probably in flight.
+const KEY_IN_TRANSIT_MS: u64 = 180_000;
+
 /// How long a skipped gap is reported.
 const GAP_REPORTED_MS: u64 = 7 * 24 * 3_600 * 1_000;
 
@@ -53,6 +56,8 @@ pub enum GroupProblemKind {
     SubscriptionBehind,
     /// This node takes no posts, because its disk is nearly full.
     NoRoom,
+    /// Readers wait for the key of a post.
+    KeyAwaited,
 }
 
 /// Something in a group or a subscription that needs attention.
@@ -218,6 +223,10 @@ fn of_reading(view: &GroupView, status: &GroupStatus, now_ms: u64) -> Vec<GroupP
     if status.held_since_ms.map(age_ms) >= Some(IN_TRANSIT_MS) {
         let found = format!("a gap holds back {}", counted(status.held, "post"));
         problems.push(problem(view, GroupProblemKind::Held, &found));
+    }
+    if status.key_awaited_since_ms.map(age_ms) >= Some(KEY_IN_TRANSIT_MS) {
+        let found = "readers wait for the key of a post";
+        problems.push(problem(view, GroupProblemKind::KeyAwaited, found));
     }
     let gaps = status.gaps.iter();
     let recent = gaps.filter(|gap| age_ms(gap.skipped_ms) < GAP_REPORTED_MS);

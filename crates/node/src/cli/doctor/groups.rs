@@ -70,6 +70,10 @@ fn step(problem: &GroupProblem, overlane: &str) -> Option<Step> {
             "the remaining space is kept for messages; posts resume once there is room",
             Some(format!("free disk space, lower a limit with `{overlane} group retention {name} --max-bytes SIZE`, or `{overlane} group leave {name}`")),
         ),
+        GroupProblemKind::KeyAwaited => (
+            "they get no later post until it arrives, and go on without it after a day",
+            Some("bring the owner or the post's author online".to_owned()),
+        ),
         _ => ("it needs attention", remedy),
     };
     let finding = match problem.is_failure {
