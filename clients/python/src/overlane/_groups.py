@@ -22,11 +22,11 @@ READ_WAIT_MAX = 1
 # What a daemon says about a request that it is too old for.
 UNKNOWN_INPUT = ("unknown field", "unknown variant `last`")
 
-Start = Literal["beginning", "now", "last"] | datetime
-"""Where a new subscription starts. `last` is each author's last post. A time is compared with the authors' clocks."""
-
 JoinStart = Literal["beginning", "now"] | datetime
 """From where a new member fetches the log."""
+
+Start = JoinStart | Literal["last"]
+"""Where a new subscription starts. `last` is each author's last post. A time is compared with the authors' clocks."""
 
 
 @dataclass(slots=True)
