@@ -13,7 +13,13 @@ pub(super) fn retention(home: &Home, args: GroupLimits, output: &Output) -> Resu
     asked.keep_ms = (args.keep).map(|keep| u64::try_from(keep.as_millis()).unwrap_or(u64::MAX));
     (asked.keep_posts, asked.keep_max_bytes) = (args.posts, args.max_bytes);
     asked.keep_latest = args.keep_latest;
-    let report: RetentionReport = request::post(home, "/v1/groups/retention", &asked)?;
+    let explain = |failure: Failure| match failure.code() {
+        "api/bad_request" => failure
+            .with_remedy("give a limit within its range in `overlane group retention --help`"),
+        _ => failure,
+    };
+    let report: RetentionReport =
+        request::post(home, "/v1/groups/retention", &asked).map_err(explain)?;
     output.answer(&report, |report| {
         let mut text = Text::new(format_args!("the limits of {} on this node", asked.group));
         for (label, key, value) in [
