@@ -65,6 +65,13 @@ impl<S: LogStore> Groups<S> {
             }
         }
         for (post, nonce) in page.posts.into_iter().zip(nonces) {
+            let from = read.cursor.next;
+            if from > 0 && post.seq.saturating_sub(from) >= JUMP_MIN / 2 {
+                // The numbers alone do not show how many posts were evicted around a jump.
+                let ahead = self.backlog(group, from, now)?.missed;
+                let beyond = self.backlog(group, post.seq, now)?.missed;
+                read.count_missed(ahead.saturating_sub(beyond));
+            }
             read.pass(post, nonce);
         }
         Ok(read)
