@@ -49,8 +49,12 @@ fn behind_a_second_host(is_marked: bool) -> (Net, GroupId) {
     if !is_marked {
         net.groups(0).forget_order();
     }
+    // A log with posts catches up in order only if the other host says where to start.
+    net.nodes[0].groups.drops_locates = true;
+    post(&mut net, 0, group, 0..1);
+    net.run_until(|net| net.held(1, group) == 1);
     net.unlink(0, 1);
-    post(&mut net, 0, group, 0..600);
+    post(&mut net, 0, group, 1..600);
     post(&mut net, 0, group, 600..1_200);
     net.link(0, 1);
     net.run_until_all_hold(&[2], group, 1_200);
