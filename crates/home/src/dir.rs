@@ -2,10 +2,12 @@
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use overlane_core::identity::{Account, AccountKey};
 use overlane_core::store::StoreError;
 use overlane_peer::membership::{Membership, MembershipError};
+use overlane_storage_native::vfs::{RealVfs, ReserveVfs};
 use overlane_storage_native::{LogsStore, QueuesStore, RefsStore, StoreAdmin, StoreKind};
 
 use crate::{
@@ -424,7 +426,8 @@ impl HomeDir {
     /// # Errors
     /// [`StoreError`]
     pub fn open_groups(&self) -> Result<LogsStore, StoreError> {
-        LogsStore::open_on(self.reserve_vfs(), &self.groups_path())
+        let vfs = ReserveVfs::new(Arc::new(RealVfs), &self.queues_path());
+        LogsStore::open_on(Arc::new(vfs.uncounted()), &self.groups_path())
     }
 
     /// Opens the mail store, creating it if there is none.

@@ -66,11 +66,6 @@ pub const ENTRIES: &[Entry] = &[
         THEIRS,
     ),
     entry(
-        "log/no_room",
-        "A sync fetched no more posts, because this node's disk is nearly full.",
-        "free some space, lower a group's retention or leave a group; the node then resumes by itself",
-    ),
-    entry(
         "log/not_asked",
         "A peer sent log entries that were not requested.",
         THEIRS,

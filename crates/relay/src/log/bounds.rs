@@ -114,7 +114,7 @@ pub const OVERFLOW_RETRY_MS: u64 = 3_600_000;
 pub const FEW_ITEMS: usize = 255;
 
 /// Group logs leave free space of half their own size, and at least this much.
-pub const SPARE_MIN_BYTES: u64 = 8 << 20;
+pub const SPARE_MIN_BYTES: u64 = 1 << 20;
 
 /// The most that they leave, which is enough to receive and send a message of the largest size.
 pub const SPARE_MAX_BYTES: u64 = 128 << 20;

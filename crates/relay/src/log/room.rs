@@ -12,7 +12,7 @@ use super::rules::Rules;
 use super::store::LogStore;
 
 /// The code with which a reconciliation ends if this node has no room for envelopes. It is not sent to peers.
-pub const NO_ROOM: &str = "log/no_room";
+pub const NO_ROOM: &str = "group/no_room";
 
 /// What a store writes for one envelope besides its bytes: its entry and its indexes.
 const ENTRY_BYTES: u64 = 1_024;

@@ -23,13 +23,27 @@ const SLACK_BYTES: u64 = 256 << 10;
 pub struct ReserveVfs {
     inner: Arc<dyn Vfs>,
     folder: Arc<Path>,
+    counts_reserve: bool,
 }
 
 impl ReserveVfs {
     /// Draws on the reserve in `folder`, if there is one. The queue store keeps it filled.
     pub fn new(inner: Arc<dyn Vfs>, folder: &Path) -> Self {
         let folder = folder.into();
-        Self { inner, folder }
+        Self {
+            inner,
+            folder,
+            counts_reserve: true,
+        }
+    }
+
+    /// Leaves the reserve out of the free space, for a store that may use it to delete but not to grow.
+    #[must_use]
+    pub fn uncounted(self) -> Self {
+        Self {
+            counts_reserve: false,
+            ..self
+        }
     }
 
     fn path(&self) -> PathBuf {
@@ -132,9 +146,10 @@ impl Vfs for ReserveVfs {
         Ok(self.wrap(self.retrying(|| self.inner.lock(path))?))
     }
 
-    /// The reserve counts as free.
+    /// The reserve usually counts as free.
     fn free_bytes(&self, path: &Path) -> Option<u64> {
-        Some(self.inner.free_bytes(path)?.saturating_add(self.bytes()))
+        let reserve_bytes = if self.counts_reserve { self.bytes() } else { 0 };
+        Some(self.inner.free_bytes(path)?.saturating_add(reserve_bytes))
     }
 }
 

@@ -11,7 +11,7 @@ use crate::support::Place;
 #[test]
 #[ignore = "slow"]
 fn cli_a_group_leaves_room_for_messages_and_can_be_left_on_a_full_disk() {
-    let Some(disk) = Disk::of("32m") else { return };
+    let Some(disk) = Disk::of("60m") else { return };
     let dir = TempDir::new_in(&disk.root).expect("a folder on it");
     let (device, hub) = (init(Place { dir }), init(Place::new()));
     let (small, large) = (device.daemon(), hub.daemon());
@@ -19,7 +19,7 @@ fn cli_a_group_leaves_room_for_messages_and_can_be_left_on_a_full_disk() {
     run(&hub, &["group", "create", "team"]);
     let invited = run(&hub, &["group", "invite", "team", small.did()]);
     run(&device, &["group", "join", text(&invited["ticket"])]);
-    let lines = format!("{}\n", "x".repeat(50_000)).repeat(600);
+    let lines = format!("{}\n", "x".repeat(50_000)).repeat(400);
     assert_eq!(
         hub.overlane_reading(["group", "post", "team", "--lines"], lines.as_bytes())
             .code,
