@@ -157,6 +157,14 @@ export default [
         assert.rejects(first.open("plain", { shared: true }), { code: "store/locked" }),
       ]);
 
+      assert.equal(await second.run(() => new Promise((resolve) => {
+        const code = `import { open } from "${location.origin}/package/index.js";
+          const node = await open("tab", { shared: true });
+          await node.close();
+          postMessage(node.did);`;
+        new Worker(URL.createObjectURL(new Blob([code], { type: "text/javascript" })), { type: "module" }).onmessage = ({ data }) => resolve(data);
+      })), first.did);
+
       await first.run((node) => node.consume((request) => request.text().toUpperCase(), { namespace: "shout" }));
       assert.equal(await second.run(async (node) => (await node.request("self", "hi", { namespace: "shout", timeoutMs: 60_000 })).text()), "HI");
 
