@@ -12,6 +12,8 @@ pub mod identity;
 pub mod ids;
 pub mod lane;
 pub mod mail;
+#[doc(hidden)]
+pub mod ordered;
 pub mod overlay;
 pub mod receipt;
 pub mod replay;
