@@ -3,11 +3,12 @@
 //! A declaration is local to its node. The sender's gives the application a conversation of its own
 //! with each destination, and the destination's gives it a budget in the receive queue.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use overlane_core::Did;
 use overlane_core::group::GroupId;
+use overlane_core::ordered::OrderedMap;
 
 use crate::codec::{CborError, Field, Reader, Writer, record};
 use crate::rows::{Rows, Stored, Table};
@@ -332,7 +333,7 @@ pub(crate) struct Apps {
     /// The number of the latest declaration, even if it was removed.
     last_number: u64,
     /// Pending bytes in the conversations of each application, removed ones included.
-    outbox_bytes: BTreeMap<Bytes, u64>,
+    outbox_bytes: OrderedMap<Bytes, u64>,
 }
 
 impl Apps {
@@ -340,7 +341,7 @@ impl Apps {
         let mut apps = Self {
             declared: Vec::new(),
             last_number: rows.get(&Table::LastApp.key(&[]))?.unwrap_or_default(),
-            outbox_bytes: BTreeMap::new(),
+            outbox_bytes: OrderedMap::new(),
         };
         for StoredApp(row, access) in rows.all(Table::App)? {
             let groups = access.iter().flat_map(|access| &access.groups);

@@ -11,9 +11,8 @@
 //! A new era starts at the reading that the last one reaches if its downtime is confirmed. The two
 //! then agree and share one entry, so the state stays small however often the node starts.
 
-use std::collections::BTreeMap;
-
 use overlane_core::identity::CLOCK_SKEW_MS;
+use overlane_core::ordered::OrderedMap;
 use overlane_core::replay::Now;
 
 use crate::codec::record;
@@ -459,8 +458,8 @@ impl State {
     }
 
     /// Dates each era by its latest known past, so that nothing expires early.
-    fn guess(timers: &BTreeMap<u64, u64>, accepted: &[u64], wall_ms: u64) -> Self {
-        let mut eras = BTreeMap::new();
+    fn guess(timers: &OrderedMap<u64, u64>, accepted: &[u64], wall_ms: u64) -> Self {
+        let mut eras = OrderedMap::new();
         for (&era, &first) in timers {
             let now = match era {
                 0 => first.min(wall_ms),

@@ -9,11 +9,12 @@ mod inputs;
 mod requests;
 mod subscriptions;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::fmt;
 
 use bytes::Bytes;
 use overlane_core::identity::AccountKey;
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::replay::Now;
 use overlane_core::store::StoreError;
 use overlane_core::{Did, TransactionDigest};
@@ -83,9 +84,9 @@ pub struct Queues {
     jobs: Vec<(RequestId, Job)>,
     /// Cancellations that wait for the mail store.
     cancels: Vec<(RequestId, crate::Request)>,
-    unanswered: BTreeSet<RequestId>,
+    unanswered: OrderedSet<RequestId>,
     /// The unanswered requests that are confined to an application.
-    confined: BTreeMap<RequestId, Grant>,
+    confined: OrderedMap<RequestId, Grant>,
     /// This round's arrivals that their senders retransmit.
     retransmittable: Vec<u64>,
     /// When the first of the current links came up.
@@ -98,7 +99,7 @@ pub struct Queues {
     /// When changes are committed even if no output waits for them.
     commit_at_ms: Option<u64>,
     /// The consumers' acks whose answers are staged; `None` if those never wait.
-    acks: Option<BTreeSet<RequestId>>,
+    acks: Option<OrderedSet<RequestId>>,
     asides: VecDeque<Aside>,
     /// Until when the next message is expected.
     arriving_until_ms: u64,
@@ -163,7 +164,7 @@ impl Queues {
             rows,
             own,
             now,
-            linked: BTreeSet::new(),
+            linked: OrderedSet::new(),
             peers: Default::default(),
             limits,
             counters: QueueCounters::default(),
@@ -189,8 +190,8 @@ impl Queues {
             sends: Vec::new(),
             jobs: Vec::new(),
             cancels: Vec::new(),
-            unanswered: BTreeSet::new(),
-            confined: BTreeMap::new(),
+            unanswered: OrderedSet::new(),
+            confined: OrderedMap::new(),
             retransmittable: Vec::new(),
             linked_ms: 0,
             stopping: Vec::new(),

@@ -1,25 +1,24 @@
 //! What the outbox and the receive queue have learned about other nodes. Each set holds at most
 //! [`CONVERSATIONS_MAX`] nodes.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use overlane_core::Did;
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 
 use crate::{CONVERSATIONS_MAX, QueueStats};
 
 #[derive(Default)]
 pub(crate) struct Peers {
-    with_lineage: BTreeSet<Did>,
+    with_lineage: OrderedSet<Did>,
     /// The features in their cards, less those that a later answer lacked.
-    announced: BTreeMap<Did, u64>,
+    announced: OrderedMap<Did, u64>,
     /// Those whose history shows that this home went back in time.
-    witnesses: BTreeSet<Did>,
+    witnesses: OrderedSet<Did>,
     /// Those whose own home did.
-    rolled_back: BTreeSet<Did>,
+    rolled_back: OrderedSet<Did>,
 }
 
 /// Returns whether the node was added.
-fn add(nodes: &mut BTreeSet<Did>, node: Did) -> bool {
+fn add(nodes: &mut OrderedSet<Did>, node: Did) -> bool {
     nodes.len() < CONVERSATIONS_MAX && nodes.insert(node)
 }
 

@@ -1,11 +1,11 @@
 //! Typed access to the store, with the changes of the next commit laid over it.
 
-use std::collections::BTreeMap;
 use std::ops::Bound::Included;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
+use overlane_core::ordered::OrderedMap;
 use overlane_core::store::StoreError;
 use overlane_core::store::queue::{Flush, SharedRow};
 
@@ -128,10 +128,10 @@ pub(crate) struct Rows {
     /// The store's room, once this round has asked for it.
     room: Option<u64>,
     /// Room that incomplete incoming messages still need.
-    promised: BTreeMap<ConversationId, u64>,
+    promised: OrderedMap<ConversationId, u64>,
     promised_bytes: u64,
     /// For each era with timers, a stamp before which none is due.
-    timers: BTreeMap<u64, u64>,
+    timers: OrderedMap<u64, u64>,
     /// The store's salt, once it was looked up.
     salt: Option<Option<[u8; 32]>>,
 }
@@ -145,9 +145,9 @@ impl Rows {
             aside: None,
             changed_bytes: 0,
             room: None,
-            promised: BTreeMap::new(),
+            promised: OrderedMap::new(),
             promised_bytes: 0,
-            timers: BTreeMap::new(),
+            timers: OrderedMap::new(),
             salt: None,
         }
     }
@@ -316,7 +316,7 @@ impl Rows {
     }
 
     /// Reads the first timer of each era, and returns their stamps by era.
-    pub(crate) fn find_timers(&mut self) -> Stored<BTreeMap<u64, u64>> {
+    pub(crate) fn find_timers(&mut self) -> Stored<OrderedMap<u64, u64>> {
         let mut from = 0;
         while from < u64::MAX
             && let Some((stamp, _)) = self.first_timer(from)?

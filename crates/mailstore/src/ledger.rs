@@ -4,8 +4,9 @@
 //! known. A holder's report is acknowledged only once it is durable. So the outcome is emitted
 //! once, even across a restart of the sender.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
 use overlane_core::{Did, TransactionDigest};
 use overlane_relay::inbox::bounds::OUTCOME_LIFE_MS;
@@ -55,10 +56,10 @@ pub struct MailEnd {
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Entry {
     destination: Did,
-    by: BTreeMap<Did, Holding>,
+    by: OrderedMap<Did, Holding>,
     /// Nodes that were asked to hold it and may still send a receipt. This is not stored, so after
     /// a restart late receipts are ignored.
-    asked: BTreeSet<Did>,
+    asked: OrderedSet<Did>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -82,7 +83,7 @@ pub(super) struct Changed {
 /// The ledger.
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
-    mails: BTreeMap<TransactionDigest, Entry>,
+    mails: OrderedMap<TransactionDigest, Entry>,
 }
 
 impl Entry {
@@ -164,8 +165,8 @@ impl Ledger {
         }
         let entry = self.mails.entry(digest).or_insert_with(|| Entry {
             destination,
-            by: BTreeMap::new(),
-            asked: BTreeSet::new(),
+            by: OrderedMap::new(),
+            asked: OrderedSet::new(),
         });
         entry.asked = asked.iter().copied().take(HELD_BY_MAX).collect();
         for &(by, until_ms) in by {
@@ -301,7 +302,7 @@ impl<'a> Decode<'a> for Entry {
         let holders: Vec<Row> = reader.list(HELD_BY_MAX)?;
         let by = holders.into_iter().map(|Row(by, holding)| (by, holding));
         let by = by.collect();
-        let asked = BTreeSet::new();
+        let asked = OrderedSet::new();
         Ok(Self {
             destination,
             by,

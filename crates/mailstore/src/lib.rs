@@ -20,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::mpsc;
 
 use overlane_core::identity::{Signer, VerifyContext};
+use overlane_core::ordered::OrderedSet;
 use overlane_core::replay::Now;
 use overlane_core::transaction::Payload;
 use overlane_core::{Coded, Did, Fault, NetworkId, TransactionDigest};
@@ -70,14 +71,14 @@ pub struct Keeper<S: LogStore> {
     drain: Drain,
     /// Queued reconciliations: the inbox's owner, and the other holder.
     waiting: VecDeque<(Did, Did)>,
-    in_flight: BTreeSet<(Did, Did)>,
+    in_flight: OrderedSet<(Did, Did)>,
     ledger: Ledger,
     unshared: Unshared,
     told: Vec<Told>,
     places: usize,
     reports_holdings: bool,
     /// The owners of inboxes that changed since the last report.
-    touched: BTreeSet<Did>,
+    touched: OrderedSet<Did>,
     bad_frames: u64,
     /// The deposits since the last flush and their depositors, to be refused if the flush fails.
     brought: Vec<(Did, TransactionDigest)>,
@@ -123,10 +124,10 @@ impl<S: LogStore> Keeper<S> {
             inboxes,
             drain,
             waiting: VecDeque::new(),
-            in_flight: BTreeSet::new(),
+            in_flight: OrderedSet::new(),
             places: 0,
             reports_holdings: true,
-            touched: BTreeSet::new(),
+            touched: OrderedSet::new(),
             bad_frames: 0,
             brought: Vec::new(),
             policy_refusals: None,

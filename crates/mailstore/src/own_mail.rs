@@ -3,8 +3,7 @@
 //! Invariant: while a mail has a row here, no mail of its inbox has gone to another node since its
 //! deposit. The row outlives the mail, and is deleted durably before any is given out.
 
-use std::collections::BTreeMap;
-
+use overlane_core::ordered::OrderedMap;
 use overlane_core::wire::cbor::{CborError, Reader, Writer};
 use overlane_core::{Did, TransactionDigest};
 use overlane_relay::inbox::{Inboxes, InboxesError, Outcome, OutcomeKind};
@@ -72,7 +71,7 @@ impl Recall {
 }
 
 /// The times of the deposits, by the keys of their rows.
-pub(crate) type Unshared = BTreeMap<Vec<u8>, u64>;
+pub(crate) type Unshared = OrderedMap<Vec<u8>, u64>;
 
 fn row(inbox: LogId, digest: [u8; 32]) -> Vec<u8> {
     [&UNSHARED_ROWS[..], &inbox.0, &digest].concat()

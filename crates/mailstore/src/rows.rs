@@ -1,8 +1,7 @@
 //! The worker's own rows in the mail store: taken mail, and the ledger.
 
-use std::collections::BTreeSet;
-
 use overlane_core::TransactionDigest;
+use overlane_core::ordered::OrderedSet;
 use overlane_relay::inbox::{Drain, Inboxes, InboxesError};
 use overlane_relay::log::{LogStore, LogsError};
 
@@ -23,7 +22,7 @@ pub(super) fn read_taken<S: LogStore>(
     let rows = inboxes.logs().store().rows(&[TAKEN_ROWS]);
     let rows = rows.map_err(LogsError::Store)?;
     let mut over = Vec::new();
-    let mut taken = BTreeSet::new();
+    let mut taken = OrderedSet::new();
     for (name, value) in rows {
         let at_ms = value.as_slice().try_into().map(u64::from_be_bytes).ok();
         match (digest_of(&name), at_ms) {

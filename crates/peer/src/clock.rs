@@ -3,10 +3,9 @@
 //! Nodes whose clocks disagree refuse each other's messages but stay linked, so both ends back off. After a step the node
 //! treats every link as new, and sends a notice that makes the other end do the same. Older releases drop the notice.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use overlane_core::Did;
 use overlane_core::identity::CLOCK_SLACK_MS;
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::transaction::{Data, Message, Namespace};
 use overlane_core::wire::cbor::to_vec;
 
@@ -26,14 +25,14 @@ const NOTICE_PAUSE_MS: u64 = 1_000;
 pub(crate) struct ClockWatch {
     last: Now,
     /// When each linked peer's notice last took effect, on the monotonic clock.
-    notices: BTreeMap<Did, u64>,
+    notices: OrderedMap<Did, u64>,
 }
 
 impl ClockWatch {
     pub(crate) fn new(now: Now) -> Self {
         Self {
             last: now,
-            notices: BTreeMap::new(),
+            notices: OrderedMap::new(),
         }
     }
 
@@ -68,7 +67,7 @@ impl Peer {
             self.follow_clock();
         }
         self.services.mail.restart_round(now);
-        for remote in BTreeSet::from_iter(self.links.iter().map(|(_, remote)| remote)) {
+        for remote in OrderedSet::from_iter(self.links.iter().map(|(_, remote)| remote)) {
             if let Some(notice) = notice() {
                 self.send_own(&ClockSubsystem, remote, notice, now);
             }

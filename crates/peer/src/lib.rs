@@ -47,10 +47,11 @@ pub mod inbox {
     pub use crate::mail::*;
 }
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use overlane_core::identity::{Signer, Verified, VerifyContext};
+use overlane_core::ordered::OrderedMap;
 use overlane_core::replay::{BatchId, Engine, EngineConfig, Gather, Introducer, Outcome, Ticket};
 use overlane_core::store::{Scan, StoreError};
 use overlane_core::transaction::{Message, Payload};
@@ -128,7 +129,7 @@ pub struct Peer {
     has_store: bool,
     links: LinkTable,
     inbound: InboundState,
-    staged: BTreeMap<Ticket, Staged>,
+    staged: OrderedMap<Ticket, Staged>,
     outbound: Outbound,
     ring: RingState,
     sealing: Sealing,
@@ -181,7 +182,7 @@ impl Peer {
             has_store,
             links: LinkTable::default(),
             inbound: InboundState::default(),
-            staged: BTreeMap::new(),
+            staged: OrderedMap::new(),
             outbound: Outbound::default(),
             ring: RingState::new(did, now.steady_ms),
             sealing: Sealing::default(),

@@ -1,8 +1,7 @@
 //! Suspends and resumes the parts of a peer whose stores are closed and reopened while it runs.
 
-use std::collections::BTreeSet;
-
 use overlane_core::identity::Verified;
+use overlane_core::ordered::OrderedSet;
 use overlane_core::store::{Scan, StoreError};
 use overlane_core::transaction::Payload;
 use overlane_core::{Class, Did};
@@ -38,7 +37,7 @@ impl Peer {
         }
     }
 
-    pub(crate) fn linked_peers(&self) -> BTreeSet<Did> {
+    pub(crate) fn linked_peers(&self) -> OrderedSet<Did> {
         self.links().map(|(_, remote)| remote).collect()
     }
 }

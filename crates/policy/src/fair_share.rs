@@ -6,9 +6,8 @@
 //! fewer holders than slots, so a stalled peer cannot block the others. Signalling limits its
 //! sources by the same rule.
 
-use std::collections::BTreeMap;
-
 use overlane_core::Did;
+use overlane_core::ordered::OrderedMap;
 
 /// A limit on slots and bytes, and each holder's share of it.
 #[derive(Debug)]
@@ -17,7 +16,7 @@ pub struct Shares {
     most: Usage,
     all: Usage,
     high_water: Usage,
-    held: BTreeMap<Did, Usage>,
+    held: OrderedMap<Did, Usage>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -33,7 +32,7 @@ impl Shares {
             most: Usage { places, bytes },
             all: Usage::default(),
             high_water: Usage::default(),
-            held: BTreeMap::new(),
+            held: OrderedMap::new(),
         }
     }
 

@@ -41,10 +41,11 @@ mod view;
 mod wire;
 mod witnesses;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use overlane_core::lane::bounds::{GONE_MS, PROBE_IDLE_MS};
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::replay::Now;
 use overlane_core::{Coded, Did};
 use overlane_policy::Policies;
@@ -143,19 +144,19 @@ pub struct References {
     /// The offset from the monotonic clock to the tables' clock, which starts at the wall clock and
     /// never jumps.
     base_ms: u64,
-    linked: BTreeSet<Did>,
+    linked: OrderedSet<Did>,
     remotes: Remotes,
     routes: routes::Routes,
     witnesses: witnesses::Witnesses,
     strays: usize,
     numbers: Numbers,
-    kept: BTreeMap<Token, KeptRow>,
-    tickets: BTreeMap<[u8; 32], Token>,
-    calls: BTreeMap<CallId, OpenCall>,
-    calls_of: BTreeMap<Source, usize>,
-    attached: BTreeSet<LocalObject>,
+    kept: OrderedMap<Token, KeptRow>,
+    tickets: OrderedMap<[u8; 32], Token>,
+    calls: OrderedMap<CallId, OpenCall>,
+    calls_of: OrderedMap<Source, usize>,
+    attached: OrderedSet<LocalObject>,
     /// The reason and explanation of each revoked object.
-    said: BTreeMap<LocalObject, (Reason, Arc<[u8]>)>,
+    said: OrderedMap<LocalObject, (Reason, Arc<[u8]>)>,
     changes: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
     held: Vec<Deferred>,
     writing: Option<(CommitId, Vec<Deferred>)>,

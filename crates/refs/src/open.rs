@@ -1,8 +1,9 @@
 //! Loads references from their store, and releases those that the previous process held without
 //! storing.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::wire::cbor::{CborError, from_slice};
 use overlane_core::{Coded, Did, Fault};
 use overlane_relay::refs::Limits;
@@ -66,18 +67,18 @@ impl References {
             limits,
             tables: Tables::load(limits, of_tables)?,
             base_ms: now.wall_ms.saturating_sub(now.steady_ms),
-            linked: BTreeSet::new(),
+            linked: OrderedSet::new(),
             remotes: Remotes::default(),
             routes: super::routes::Routes::default(),
             witnesses: super::witnesses::Witnesses::default(),
             strays: 0,
             numbers: Numbers::default(),
-            kept: BTreeMap::new(),
-            tickets: BTreeMap::new(),
-            calls: BTreeMap::new(),
-            calls_of: BTreeMap::new(),
-            attached: BTreeSet::new(),
-            said: BTreeMap::new(),
+            kept: OrderedMap::new(),
+            tickets: OrderedMap::new(),
+            calls: OrderedMap::new(),
+            calls_of: OrderedMap::new(),
+            attached: OrderedSet::new(),
+            said: OrderedMap::new(),
             changes: BTreeMap::new(),
             held: Vec::new(),
             writing: None,
@@ -145,13 +146,13 @@ impl References {
         }
         let expected = self.expected_handles();
         let found: Vec<_> = self.tables.concerns().collect();
-        let known: BTreeSet<_> = found.iter().map(|found| found.local).collect();
+        let known: OrderedSet<_> = found.iter().map(|found| found.local).collect();
         if expected.keys().any(|local| !known.contains(local)) {
             return Err(OpenError::Stray {
                 what: "a reference",
             });
         }
-        let kept: BTreeSet<_> = self.kept.values().map(|row| row.local).collect();
+        let kept: OrderedSet<_> = self.kept.values().map(|row| row.local).collect();
         for concern in found {
             let local = concern.local;
             let due = expected.get(&local).copied().unwrap_or_default();
@@ -197,7 +198,7 @@ impl References {
 
     /// The handles that outlive a process: those of stored references, unanswered calls and
     /// bootstrap objects.
-    fn expected_handles(&self) -> BTreeMap<Local, u32> {
+    fn expected_handles(&self) -> OrderedMap<Local, u32> {
         let kept = self.kept.values().map(|row| row.local);
         let calls = self
             .calls
@@ -208,7 +209,7 @@ impl References {
             .iter()
             .filter_map(|(_, remote)| remote.bootstrap);
         let bootstraps = bootstraps.chain(self.numbers.bootstrap).map(Local::Object);
-        let mut expected = BTreeMap::new();
+        let mut expected = OrderedMap::new();
         for local in kept.chain(calls).chain(bootstraps) {
             *expected.entry(local).or_default() += 1;
         }

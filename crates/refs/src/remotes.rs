@@ -5,10 +5,11 @@
 //! unnumbered message of each kind. The queue is dropped when the node becomes unreachable; the
 //! tables' outbox still has the frames.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use overlane_core::Did;
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_relay::refs::table::{LinkId, LocalObject};
 use overlane_relay::refs::wire::{Epoch, Resume, Seq};
 
@@ -63,7 +64,7 @@ pub(super) enum Queued {
 #[derive(Debug, Default)]
 struct Queue {
     line: VecDeque<Queued>,
-    numbered: BTreeSet<Seq>,
+    numbered: OrderedSet<Seq>,
 }
 
 impl Queue {
@@ -181,8 +182,8 @@ impl Remote {
 /// All remote nodes.
 #[derive(Debug, Default)]
 pub(super) struct Remotes {
-    fars: BTreeMap<LinkId, Remote>,
-    by_did: BTreeMap<Did, LinkId>,
+    fars: OrderedMap<LinkId, Remote>,
+    by_did: OrderedMap<Did, LinkId>,
     next_link: u32,
 }
 

@@ -3,8 +3,7 @@
 //! Invariant: eviction releases only what a ticket can bring back, what is already revoked, or what
 //! belongs to a node that the overlay has removed. It never touches a download that is running here.
 
-use std::collections::BTreeSet;
-
+use overlane_core::ordered::OrderedSet;
 use overlane_relay::refs::table::{LinkId, Local};
 
 use super::files::Note;
@@ -75,7 +74,7 @@ impl References {
     }
 
     /// The objects that a peer can get again: shared files, finished downloads and the bootstrap object.
-    fn replaceable(&self) -> BTreeSet<Local> {
+    fn replaceable(&self) -> OrderedSet<Local> {
         let is_share = |row: &KeptRow| matches!(Note::read(&row.note), Some(Note::Shared { .. }));
         let rows = self.kept.values();
         let files = rows.filter(|row| is_share(row) || self.is_finished_download(row));

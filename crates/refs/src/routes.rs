@@ -6,8 +6,9 @@
 //! [`ROUTE_IDLE_MS`] after the last sign of life. While it is closed, frames stay in the outbox and
 //! the node is pinged with backoff. Routes with nothing to send cause no traffic.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
+use overlane_core::ordered::OrderedMap;
 use overlane_core::{Backoff, Did};
 use overlane_relay::refs::table::LinkId;
 
@@ -35,8 +36,8 @@ const ANNOUNCEMENTS_MAX: u32 = 5;
 pub(super) struct Routes {
     enabled: bool,
     /// When each open route closes.
-    open: BTreeMap<LinkId, u64>,
-    probes: BTreeMap<LinkId, Probe>,
+    open: OrderedMap<LinkId, u64>,
+    probes: OrderedMap<LinkId, Probe>,
     next_retry_ms: u64,
     pings: VecDeque<Did>,
 }

@@ -6,9 +6,9 @@
 //! Invariant: a peer can only repeat a revocation. A tag is a keyed hash of a ticket's digest, under a key that derives
 //! from the owner's account, so not even a holder of the ticket can compute it.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::seal::SealingSecret;
 use overlane_core::transaction::{Data, Message, Namespace};
 use overlane_core::wire::cbor::{from_slice, to_vec};
@@ -40,13 +40,13 @@ const REVOKED_EARLIER: &str = "it was revoked before its owner's home went back 
 pub(super) struct Witnesses {
     secret: Option<Arc<SealingSecret>>,
     /// The revocations of each owner, including this node.
-    pub(super) tags: BTreeMap<Did, Tags>,
+    pub(super) tags: OrderedMap<Did, Tags>,
     /// The linked peers that this node reports its own to.
-    chosen: BTreeSet<Did>,
+    chosen: OrderedSet<Did>,
     /// Counts the changes of its own.
     serial: u64,
-    unacknowledged: BTreeMap<Did, Retry>,
-    in_flight: BTreeMap<Did, usize>,
+    unacknowledged: OrderedMap<Did, Retry>,
+    in_flight: OrderedMap<Did, usize>,
 }
 
 #[derive(Debug, Default)]
@@ -201,7 +201,7 @@ impl References {
 
     fn revoke_again(&mut self, reported: &Tags, now_ms: u64) {
         let tags = reported.0.iter();
-        let unknown: BTreeSet<_> = tags
+        let unknown: OrderedSet<_> = tags
             .filter(|tag| !self.witnesses.has(&self.did, tag))
             .collect();
         if unknown.is_empty() {

@@ -4,8 +4,7 @@
 //! the contents of its files in order. Invariant: every path of a [`Manifest`] is relative, stays
 //! inside the folder, is listed once, and follows the directory that contains it.
 
-use std::collections::BTreeSet;
-
+use overlane_core::ordered::OrderedSet;
 use overlane_core::wire::cbor::{CborError, Reader, Writer};
 
 /// The most files and directories in a folder.
@@ -91,7 +90,7 @@ impl Manifest {
         if entries.len() > ENTRIES_MAX {
             return Err(ManifestError::TooLarge);
         }
-        let (mut directories, mut previous) = (BTreeSet::new(), [].as_slice());
+        let (mut directories, mut previous) = (OrderedSet::new(), [].as_slice());
         let mut content_bytes = 0_u64;
         for Entry { path, kind, size } in &entries {
             let components = path.split(|byte| *byte == b'/');

@@ -4,10 +4,10 @@
 //! linked peers, and so the open sockets. No single [`Source`] can fill the slots for incoming
 //! handshakes or links.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use overlane_core::Did;
+use overlane_core::ordered::OrderedMap;
 use overlane_core::signal::Source;
 
 pub use super::reason::{EndReason, HandshakeError};
@@ -93,9 +93,9 @@ pub struct Registry<H> {
     handshakes_max: usize,
     last: u64,
     shutting_down: bool,
-    entries: BTreeMap<LinkId, Entry<H>>,
+    entries: OrderedMap<LinkId, Entry<H>>,
     /// The entries of each authenticated peer.
-    by_peer: BTreeMap<Did, Vec<LinkId>>,
+    by_peer: OrderedMap<Did, Vec<LinkId>>,
 }
 
 impl<H: Handle + Clone> Registry<H> {
@@ -106,8 +106,8 @@ impl<H: Handle + Clone> Registry<H> {
             handshakes_max,
             last: 0,
             shutting_down: false,
-            entries: BTreeMap::new(),
-            by_peer: BTreeMap::new(),
+            entries: OrderedMap::new(),
+            by_peer: OrderedMap::new(),
         }
     }
 

@@ -5,7 +5,6 @@
 //! Dropping a call's future stops the wait but never cancels the effect.
 
 use std::cell::{Cell, RefCell, RefMut};
-use std::collections::BTreeMap;
 use std::future::Future;
 use std::rc::Rc;
 
@@ -13,6 +12,7 @@ use futures_channel::oneshot;
 use js_sys::Date;
 use overlane_core::StreamKey;
 use overlane_core::identity::Verified;
+use overlane_core::ordered::OrderedMap;
 use overlane_core::replay::{
     Batch, BatchId, Candidate, Custodial, Engine, EngineConfig, Introducer, Now, Outcome, Ticket,
 };
@@ -54,7 +54,7 @@ struct Shared<T> {
     engine: RefCell<Engine<T>>,
     /// The store, unless the writer task has taken it.
     store: RefCell<Option<WebStore>>,
-    waiting: RefCell<BTreeMap<Ticket, oneshot::Sender<Outcome<T>>>>,
+    waiting: RefCell<OrderedMap<Ticket, oneshot::Sender<Outcome<T>>>>,
     /// Hands the store to a pending `close` once the writer is idle.
     closing: RefCell<Option<oneshot::Sender<WebStore>>>,
     closed: Cell<bool>,

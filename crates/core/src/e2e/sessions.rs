@@ -11,10 +11,11 @@ use super::noise::{self, FIRST_BYTES, SECOND_BYTES, TAG_BYTES};
 use crate::Entropy;
 use crate::identity::transcript;
 use crate::ids::{Did, NetworkId};
+use crate::ordered::OrderedMap;
 use crate::seal::{SealingKey, SealingSecret};
 use crate::wire::cbor::{Encode, Writer};
 use snow::{HandshakeState, StatelessTransportState};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
@@ -98,7 +99,7 @@ pub struct Sessions {
     secret: Arc<SealingSecret>,
     random: Zeroizing<[u8; 32]>,
     entropy: Option<Entropy>,
-    peers: BTreeMap<Did, PeerSessions>,
+    peers: OrderedMap<Did, PeerSessions>,
     uses: u64,
     counters: SessionCounters,
     actions: VecDeque<SessionAction>,
@@ -173,7 +174,7 @@ impl Sessions {
             secret,
             random: seed,
             entropy: None,
-            peers: BTreeMap::new(),
+            peers: OrderedMap::new(),
             uses: 0,
             counters: SessionCounters::default(),
             actions: VecDeque::new(),

@@ -5,7 +5,6 @@
 //!
 //! Invariant: it accepts exactly the posts that [`Post::read`] accepts, and refuses the others with the same error.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::error::GroupError;
@@ -14,6 +13,7 @@ use super::post::{POST_MAX_BYTES, Post, PostSubject};
 use super::roster::GroupId;
 use crate::identity::{Delegation, Life, RawStatement, Signer};
 use crate::ids::{Did, NetworkId};
+use crate::ordered::OrderedMap;
 use crate::wire::cbor::from_slice;
 
 /// The most delegations that a [`PostVerifier`] remembers. At the limit it forgets them all.
@@ -84,7 +84,7 @@ impl ValidPost {
 #[derive(Debug, Clone)]
 pub struct PostVerifier {
     network: NetworkId,
-    delegations: Arc<BTreeMap<Vec<u8>, Arc<Delegation>>>,
+    delegations: Arc<OrderedMap<Vec<u8>, Arc<Delegation>>>,
 }
 
 impl PostVerifier {

@@ -13,10 +13,11 @@
 //!   and the replay window refuses it after that.
 //! - **Again.** A complete message that was refused for a transient reason may be sent again.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use crate::fault::{Coded, Fault};
 use crate::ids::{Class, Did, TxId};
+use crate::ordered::OrderedMap;
 use crate::replay::Now;
 use crate::transaction::{Chunk, ChunkHead};
 use crate::wire::bounds::{MESSAGE_MAX_BYTES, PAYLOAD_OVERHEAD_MAX_BYTES};
@@ -142,10 +143,10 @@ impl Coded for ChunkRefusal {
 /// The reassembly buffer. `L` identifies the link that is charged for a message.
 #[derive(Debug)]
 pub struct Chunks<L> {
-    sets: BTreeMap<ChunksOf, Set<L>>,
+    sets: OrderedMap<ChunksOf, Set<L>>,
     /// The link and cost of each complete message that has not been released.
-    wholes: BTreeMap<ChunksOf, (L, u64)>,
-    held: BTreeMap<L, LinkUsage>,
+    wholes: OrderedMap<ChunksOf, (L, u64)>,
+    held: OrderedMap<L, LinkUsage>,
     held_bytes: u64,
     high_water_bytes: u64,
     max_bytes: u64,
@@ -158,7 +159,7 @@ struct Set<L> {
     link: L,
     total: u32,
     expiry_ms: u64,
-    parts: BTreeMap<u32, Vec<u8>>,
+    parts: OrderedMap<u32, Vec<u8>>,
     bytes: u64,
     last_steady_ms: u64,
     /// Since when it is idle: its last chunk, or the last time that its link moved a backlog.
@@ -182,9 +183,9 @@ struct LinkUsage {
 impl<L> Default for Chunks<L> {
     fn default() -> Self {
         Self {
-            sets: BTreeMap::new(),
-            wholes: BTreeMap::new(),
-            held: BTreeMap::new(),
+            sets: OrderedMap::new(),
+            wholes: OrderedMap::new(),
+            held: OrderedMap::new(),
             held_bytes: 0,
             high_water_bytes: 0,
             max_bytes: CHUNKS_MAX_BYTES,
@@ -281,7 +282,7 @@ impl<L: Copy + Ord> Chunks<L> {
             link,
             total: chunk.head.total,
             expiry_ms: chunk.head.expiry_ms,
-            parts: BTreeMap::new(),
+            parts: OrderedMap::new(),
             bytes: 0,
             last_steady_ms: now.steady_ms,
             idle_since_ms: now.steady_ms,

@@ -17,7 +17,6 @@
 //! frame is credited, replies with SHOW. Without a reply in `MISSED_WAITS_MS`, the frame is
 //! delivered unexpanded, and its reader refuses it.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -30,6 +29,7 @@ use super::per_lane::PerLane;
 use super::rules::Rules;
 use crate::identity::DelegationDigest;
 use crate::ids::Class;
+use crate::ordered::{OrderedMap, OrderedSet};
 use crate::transaction::{NamedBy, named};
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 
@@ -111,9 +111,9 @@ impl ReceivedFrame {
 #[derive(Debug)]
 pub(super) struct SentDelegations {
     /// Keyed by their bytes, so that a frame with known delegations needs no hashing.
-    delegations: BTreeMap<Vec<u8>, SentDelegation>,
+    delegations: OrderedMap<Vec<u8>, SentDelegation>,
     /// The delegations to resend in SHOW frames.
-    to_show: BTreeSet<DelegationDigest>,
+    to_show: OrderedSet<DelegationDigest>,
     uses: u64,
     rules: Rules,
     /// References sent.
@@ -141,8 +141,8 @@ impl SentDelegation {
 impl SentDelegations {
     pub(super) fn new(rules: Rules) -> Self {
         Self {
-            delegations: BTreeMap::new(),
-            to_show: BTreeSet::new(),
+            delegations: OrderedMap::new(),
+            to_show: OrderedSet::new(),
             uses: 0,
             rules,
             referred: 0,
@@ -250,11 +250,11 @@ impl SentDelegations {
 /// The receiver's delegation cache.
 #[derive(Debug)]
 pub(super) struct DelegationCache {
-    delegations: BTreeMap<DelegationDigest, CachedDelegation>,
+    delegations: OrderedMap<DelegationDigest, CachedDelegation>,
     /// Unsent statements: `true` for KNOWN, `false` for DISCLAIM.
-    owed: BTreeMap<DelegationDigest, bool>,
+    owed: OrderedMap<DelegationDigest, bool>,
     /// The digests for the next MISSING frames.
-    missing: BTreeSet<DelegationDigest>,
+    missing: OrderedSet<DelegationDigest>,
     rules: Rules,
     /// The number of references that missed the cache.
     pub(super) missed: u64,
@@ -285,9 +285,9 @@ enum Lease {
 impl DelegationCache {
     pub(super) fn new(rules: Rules) -> Self {
         Self {
-            delegations: BTreeMap::new(),
-            owed: BTreeMap::new(),
-            missing: BTreeSet::new(),
+            delegations: OrderedMap::new(),
+            owed: OrderedMap::new(),
+            missing: OrderedSet::new(),
             rules,
             missed: 0,
             lost: 0,

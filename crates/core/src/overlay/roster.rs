@@ -4,11 +4,10 @@
 //! only if it knows every change that the other knows. An owner restored from a backup therefore
 //! cannot undo a removal; it merges the roster that its members return.
 
-use std::collections::BTreeMap;
-
 use super::{Charter, VERSION, expect_versioned, sign};
 use crate::identity::{Signer, Statement, StatementError, Subject, Verified, sealed, transcript};
 use crate::ids::Did;
+use crate::ordered::OrderedMap;
 use crate::wire::bounds::DATA_MAX_BYTES;
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 
@@ -48,7 +47,7 @@ pub struct Standing {
 pub struct Roster {
     /// An account without an entry counts as removed at this time.
     floor_ms: u64,
-    entries: BTreeMap<Did, Standing>,
+    entries: OrderedMap<Did, Standing>,
     scope: Option<Did>,
 }
 
@@ -195,7 +194,7 @@ impl<'a> Decode<'a> for Roster {
         if count > ROSTER_ENTRIES_MAX {
             return Err(Reader::invalid(at, "roster: too many entries"));
         }
-        let mut entries = BTreeMap::new();
+        let mut entries = OrderedMap::new();
         for _ in 0..count {
             reader.expect_array(3)?;
             let account: Did = reader.value()?;

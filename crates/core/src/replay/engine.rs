@@ -29,7 +29,7 @@ mod table;
 pub use judge::{LEASE_LIFE_MS, SIGN_WITHIN_MS};
 pub use restore::restored;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use self::batch::Touched;
@@ -52,6 +52,7 @@ use super::verdicts::ByClass;
 use super::volatile::Volatile;
 use crate::identity::Verified;
 use crate::ids::{Did, StreamKey};
+use crate::ordered::OrderedMap;
 use crate::store::{Change, Scan, StoreError};
 use crate::transaction::{Fork, ForkEvidence};
 use crate::wire::cbor::to_vec;
@@ -147,7 +148,7 @@ impl<T: Candidate> Engine<T> {
                 volatile: Volatile::default(),
                 witness: Witness::default(),
                 probation: None,
-                clock_readings: BTreeMap::new(),
+                clock_readings: OrderedMap::new(),
                 open: Touched::default(),
             },
             authority: Authority::Absent,

@@ -11,13 +11,13 @@
 //!
 //! [`Candidate::is_first_hand`]: super::Candidate::is_first_hand
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::record::Table;
 use super::unrestorable::Bad;
 use crate::identity::CLOCK_SKEW_MS;
 use crate::ids::StreamKey;
+use crate::ordered::OrderedMap;
 use crate::store::{Change, Effect, Found, RecordName};
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
 
@@ -36,7 +36,7 @@ const FORMAT: u8 = 1;
 pub struct Fence {
     version: u64,
     all_ms: u64,
-    records: BTreeMap<RecordName, u64>,
+    records: OrderedMap<RecordName, u64>,
 }
 
 impl Fence {
@@ -149,7 +149,7 @@ impl<'a> Decode<'a> for Fence {
         if count > FENCED_RECORDS_MAX {
             return Err(Reader::invalid(at, "too many fenced records"));
         }
-        let mut records = BTreeMap::new();
+        let mut records = OrderedMap::new();
         for _ in 0..count {
             reader.expect_array(2)?;
             let name = RecordName(reader.byte_array()?);

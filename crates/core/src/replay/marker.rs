@@ -8,11 +8,10 @@
 //! later one the changes of a batch. A power cut may cut the log short, which leaves an earlier
 //! state and so keeps the invariant.
 
-use std::collections::BTreeMap;
-
 use super::engine::restored;
 use super::fence::Fence;
 use super::record::RecordId;
+use crate::ordered::OrderedMap;
 use crate::store::{Change, Effect, Found, RecordName, Scan};
 
 const HEADER: &[u8] = b"overlane replay marker 1\n";
@@ -47,7 +46,7 @@ pub struct Behind {
 /// The least version of every record in a store.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Marker {
-    versions: BTreeMap<RecordName, u64>,
+    versions: OrderedMap<RecordName, u64>,
     /// The checksum of the last entry that was encoded.
     check: [u8; CHECK_BYTES],
 }
@@ -118,7 +117,7 @@ impl Marker {
             let version = version_of(*name, found.clone());
             (*name, version.unwrap_or_else(|| expected(name)))
         });
-        let versions: BTreeMap<_, _> = found.collect();
+        let versions: OrderedMap<_, _> = found.collect();
         let (floor, fence) = (RecordId::Floor.name(), Fence::name());
         let retired_since = versions
             .get(&floor)

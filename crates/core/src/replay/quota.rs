@@ -7,9 +7,10 @@
 //! neither is. They exist only in memory. Levels are in thousandths, so that a rate per second is a
 //! whole number per millisecond.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use crate::ids::{Class, Did, StreamKey};
+use crate::ordered::{OrderedMap, OrderedSet};
 
 /// The maximum number of streams per class whose buckets are tracked.
 pub const QUOTA_RECORDS: usize = 1_024;
@@ -221,12 +222,12 @@ pub(super) struct Quota {
 /// One class's buckets, by index. An index is smaller than a key, which keeps `resting` cheap.
 #[derive(Debug, Clone, Default, Hash)]
 struct Records {
-    places: BTreeMap<StreamKey, usize>,
+    places: OrderedMap<StreamKey, usize>,
     buckets: Vec<(StreamKey, Bucket)>,
     /// Unused indexes.
     free: Vec<usize>,
     /// Each used index once, with a lower bound on the time at which its bucket is full.
-    resting: BTreeSet<(u64, usize)>,
+    resting: OrderedSet<(u64, usize)>,
 }
 
 impl Quota {

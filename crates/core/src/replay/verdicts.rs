@@ -1,17 +1,16 @@
 //! Counts of window verdicts, by class.
 
-use std::collections::BTreeMap;
-
 use super::outcome::{Candidate, Staged};
 use super::refusal::Refusal;
 use super::window::Verdict;
 use crate::ids::Class;
+use crate::ordered::OrderedMap;
 
 /// The stable names of the verdicts. Those that admit come first.
 pub const VERDICTS: [&str; 6] = ["first", "advance", "late", "replay", "fork", "stale"];
 
 #[derive(Debug, Clone, Default)]
-pub(super) struct ByClass(BTreeMap<(Class, &'static str), u64>);
+pub(super) struct ByClass(OrderedMap<(Class, &'static str), u64>);
 
 impl ByClass {
     /// Counts an outcome when it is released, if it has a window verdict.

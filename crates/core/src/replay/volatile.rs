@@ -5,11 +5,10 @@
 //! checked against a window that is never written and is dropped with the connection. Only the
 //! origin can then replay it, and the namespace deduplicates its payloads by its own durable key.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use super::slots::Slot;
 use super::window::Window;
 use crate::ids::StreamKey;
+use crate::ordered::{OrderedMap, OrderedSet};
 
 /// The maximum number of link-local streams per connection.
 pub const VOLATILE_STREAMS: usize = 64;
@@ -20,9 +19,9 @@ pub const DELEGATING_NAMESPACES: usize = 64;
 /// The windows of every connection, and the namespaces that may use them.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Volatile {
-    namespaces: BTreeSet<String>,
+    namespaces: OrderedSet<String>,
     /// Boxed, because a map reserves room for eleven values and most connections have two.
-    windows: BTreeMap<Slot, BTreeMap<StreamKey, Box<Window>>>,
+    windows: OrderedMap<Slot, OrderedMap<StreamKey, Box<Window>>>,
     fullest_ever: usize,
 }
 
@@ -46,12 +45,16 @@ impl Volatile {
 
     /// How many link-local streams the connection in this slot has.
     pub(super) fn streams(&self, slot: Slot) -> usize {
-        self.windows.get(&slot).map_or(0, BTreeMap::len)
+        self.windows.get(&slot).map_or(0, OrderedMap::len)
     }
 
     /// The most link-local streams any connection has.
     pub(super) fn fullest(&self) -> usize {
-        self.windows.values().map(BTreeMap::len).max().unwrap_or(0)
+        self.windows
+            .values()
+            .map(OrderedMap::len)
+            .max()
+            .unwrap_or(0)
     }
 
     /// The most link-local streams any connection has had.

@@ -3,8 +3,6 @@
 //! Invariant: each queried node is closer to the ID than the node that named it, so every lookup
 //! ends. Any other response is a protocol violation. Each response is signed by the queried node.
 
-use std::collections::BTreeSet;
-
 use super::bounds::LOOKUP_STEPS_MAX;
 use super::error::RingRefusal;
 use super::machine::Ring;
@@ -13,6 +11,7 @@ use super::message::{RequestId, RingMessage};
 use super::place::{Distance, is_between, is_owned};
 use super::requests::Purpose;
 use crate::ids::Did;
+use crate::ordered::OrderedSet;
 
 /// A lookup in progress.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -192,7 +191,7 @@ impl Ring {
         let linked = backwards.find(|node| Some(**node) != but);
         let mut wrapped = self.linked.iter().rev();
         let linked = linked.or_else(|| wrapped.find(|node| Some(**node) != but));
-        let known: BTreeSet<Did> = first.into_iter().chain(linked.copied()).collect();
+        let known: OrderedSet<Did> = first.into_iter().chain(linked.copied()).collect();
         let fitting = known.into_iter().filter(fits);
         fitting.max_by_key(|&node| Distance::between(self.own, node))
     }

@@ -3,7 +3,7 @@
 //! Invariant: a request has one ID, one destination and one type of response. It ends exactly once:
 //! with its response, an error report or a timeout.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use super::bounds::{LATE_MAX, OWN_REQUESTS, REQUESTS_MAX};
 use super::chain::ChainLookup;
@@ -11,6 +11,7 @@ use super::lookup::Lookup;
 use super::message::{RequestId, RingMessage};
 use super::trace::{Path, Trace};
 use crate::ids::Did;
+use crate::ordered::OrderedMap;
 
 /// The result of a caller's request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -81,7 +82,7 @@ pub(super) struct Request {
 /// The requests of one node.
 #[derive(Debug, Clone)]
 pub(super) struct Requests {
-    open: BTreeMap<RequestId, Request>,
+    open: OrderedMap<RequestId, Request>,
     late: VecDeque<(RequestId, Did)>,
     next: u64,
 }
@@ -90,7 +91,7 @@ impl Requests {
     /// Creates an empty set whose IDs start at `first`.
     pub(super) fn new(first: u64) -> Self {
         Self {
-            open: BTreeMap::new(),
+            open: OrderedMap::new(),
             late: VecDeque::new(),
             next: first,
         }

@@ -3,8 +3,6 @@
 //! Missing links are requested neighbours first, at most [`CONNECTS_MAX`] at once, with exponential
 //! backoff after failures.
 
-use std::collections::BTreeMap;
-
 use super::bounds::{
     CONNECT_AGAIN_MAX_MS, CONNECT_AGAIN_MS, CONNECT_MS, CONNECTS_MAX, PREDECESSOR_DIALS_MS,
 };
@@ -12,13 +10,14 @@ use super::rounds::with_jitter;
 use crate::Backoff;
 use crate::Seeded;
 use crate::ids::Did;
+use crate::ordered::OrderedMap;
 
 const RECONNECT: Backoff = Backoff::new(CONNECT_AGAIN_MS, CONNECT_AGAIN_MAX_MS);
 
 /// The links that are needed but missing.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Wants {
-    wanted: BTreeMap<Did, Want>,
+    wanted: OrderedMap<Did, Want>,
     /// The nodes in priority order.
     order: Vec<Did>,
 }

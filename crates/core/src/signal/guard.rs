@@ -8,7 +8,7 @@ use super::error::{SignalError, SignalRefusal};
 use super::source::Source;
 use crate::identity::Verified;
 use crate::ids::Did;
-use std::collections::{BTreeMap, BTreeSet};
+use crate::ordered::{OrderedMap, OrderedSet};
 
 /// The most unexpired offers remembered. Further offers are refused, because forgetting one would
 /// allow its replay. An offer is remembered for its lifetime plus the tolerated clock skew, so this
@@ -21,19 +21,19 @@ const FORGOTTEN_RANGES_MAX: usize = 32;
 /// Remembers unexpired offers, by nonce and by session description.
 #[derive(Debug, Clone, Default)]
 pub struct OfferGuard {
-    nonces: BTreeSet<[u8; 32]>,
+    nonces: OrderedSet<[u8; 32]>,
     /// The signer of each session description, by hash.
-    descriptions: BTreeMap<[u8; 32], Did>,
+    descriptions: OrderedMap<[u8; 32], Did>,
     /// Ordered by last accepted instant and nonce.
-    expiries: BTreeMap<(u64, [u8; 32]), SeenOffer>,
-    held: BTreeMap<Source, usize>,
+    expiries: OrderedMap<(u64, [u8; 32]), SeenOffer>,
+    held: OrderedMap<Source, usize>,
     forgotten: EvictedRanges,
 }
 
 /// Ranges that cover the last instant of every forgotten offer. An offer that ends in one is refused, so setting the
 /// clock back revives none. A single floor would also refuse every new offer once the clock had been ahead.
 #[derive(Debug, Clone, Default)]
-struct EvictedRanges(BTreeMap<u64, u64>);
+struct EvictedRanges(OrderedMap<u64, u64>);
 
 impl EvictedRanges {
     /// The end of the range that contains this instant.

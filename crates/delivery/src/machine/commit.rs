@@ -1,8 +1,8 @@
 //! Ends a round: runs timers, commits or delays the commit, and releases the staged outputs.
 
-use std::collections::BTreeSet;
 use std::mem::take;
 
+use overlane_core::ordered::OrderedSet;
 use overlane_core::replay::Now;
 use overlane_core::store::StoreError;
 
@@ -64,7 +64,7 @@ impl Queues {
     }
 
     fn release_staged(&mut self) {
-        self.acks.iter_mut().for_each(BTreeSet::clear);
+        self.acks.iter_mut().for_each(OrderedSet::clear);
         for output in self.cx.staged.drain(..) {
             if let Output::Response(id, _) = &output {
                 self.unanswered.remove(id);

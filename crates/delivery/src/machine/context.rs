@@ -1,9 +1,8 @@
 //! The state that the outbox and the receive queue share, and through which they stage outputs.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 use overlane_core::Did;
+use overlane_core::ordered::OrderedSet;
 use overlane_core::replay::Now;
 
 use super::Output;
@@ -23,7 +22,7 @@ pub(crate) struct Context {
     pub(crate) now: Now,
     pub(crate) clock: Clock,
     /// The nodes that have a link to this one.
-    pub(crate) linked: BTreeSet<Did>,
+    pub(crate) linked: OrderedSet<Did>,
     pub(crate) peers: Peers,
     pub(crate) limits: QueueLimits,
     pub(crate) apps: Apps,

@@ -1,9 +1,7 @@
 //! Accepts messages into the outbox: validation, idempotency keys and the budget.
 
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
-
 use overlane_core::Did;
+use overlane_core::ordered::{Entry, OrderedMap};
 
 use super::keys::Keyed;
 use super::{Outbox, expired, keys};
@@ -112,7 +110,7 @@ impl Outbox {
             }
             checked => checked?,
         }
-        let mut conversations = BTreeMap::new();
+        let mut conversations = OrderedMap::new();
         for message in &messages {
             let app = cx.apps.number_of(message.namespace.as_bytes());
             if let Entry::Vacant(entry) = conversations.entry(app) {
@@ -182,7 +180,7 @@ impl Outbox {
         to: Did,
         messages: &[NewMessage],
     ) -> Result<Vec<Plan>, DeliveryError> {
-        let mut seen = BTreeMap::new();
+        let mut seen = OrderedMap::new();
         let plan = |(index, message): (usize, &NewMessage)| {
             validate(message)?;
             let Some(key) = &message.key else {

@@ -11,9 +11,8 @@
 //! A send to many applies the rule to each recipient. Its body is charged to the budget once, but
 //! counts in full towards every backlog that keeps it in the outbox.
 
-use std::collections::BTreeMap;
-
 use overlane_core::Did;
+use overlane_core::ordered::OrderedMap;
 
 use super::Outbox;
 use super::conversation::Conversation;
@@ -92,7 +91,7 @@ impl Outbox {
         to: Did,
         messages: impl Iterator<Item = (&'a str, u64)>,
     ) -> Result<(), DeliveryError> {
-        let mut by_app = BTreeMap::<u64, (usize, u64)>::new();
+        let mut by_app = OrderedMap::<u64, (usize, u64)>::new();
         let (mut count, mut largest_bytes) = (0, 0);
         for (namespace, cost) in messages {
             (count, largest_bytes) = (count + 1, cost.max(largest_bytes));

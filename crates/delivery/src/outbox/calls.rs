@@ -7,10 +7,10 @@
 //! reply counts once the destination has proved that it stored this request under the id that the reply names. A
 //! destination can go back too, so its reply also names the request's [term](crate::lineage).
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
 use overlane_core::Did;
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 
 use super::Outbox;
 use super::transmit::{NO_ANSWER, OFFLINE, is_about_mail};
@@ -50,7 +50,7 @@ struct Call {
     delivered: bool,
     problem: Option<&'static str>,
     /// By the id that they name. A request has a bounded number of ids.
-    replies: BTreeMap<MessageId, Candidate>,
+    replies: OrderedMap<MessageId, Candidate>,
 }
 
 /// A reply that may be to another request with the same id.
@@ -64,11 +64,11 @@ struct Candidate {
 
 #[derive(Default)]
 pub(super) struct Calls {
-    waiting: BTreeMap<MessageId, Call>,
+    waiting: OrderedMap<MessageId, Call>,
     /// The requests of calls that have ended, which are withdrawn.
     abandoned: Vec<MessageId>,
     /// The calls with a reply that has come before their request's acknowledgement.
-    unproved: BTreeSet<MessageId>,
+    unproved: OrderedSet<MessageId>,
     pub(super) due_ms: Option<u64>,
 }
 
@@ -125,7 +125,7 @@ impl Outbox {
                 route_failed: false,
                 tag: term.map(name).and_then(reply_tag),
                 reports_unsent,
-                replies: BTreeMap::new(),
+                replies: OrderedMap::new(),
             };
             self.calls.waiting.insert(status.id, call);
             self.calls.check_within(cx, timeout_ms);

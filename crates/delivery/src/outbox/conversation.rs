@@ -3,9 +3,9 @@
 //! Pending records lie in pages, keyed by their last offset. A message that ends is cut out of its
 //! page. Everything below the lowest pending offset is delivered unless an `Ended` row says otherwise.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
+use overlane_core::ordered::OrderedMap;
 use overlane_core::{Did, TransactionDigest};
 
 use super::copies::Copies;
@@ -134,7 +134,7 @@ pub(super) struct Conversation {
     /// The page that this round is filling, and its size.
     tail: Option<(Page, usize)>,
     /// Queries that wait, by their message's offset.
-    pub(super) waiters: BTreeMap<(u64, RequestId), Until>,
+    pub(super) waiters: OrderedMap<(u64, RequestId), Until>,
     /// Queries that were answered in this round.
     pub(super) answered: Vec<RequestId>,
 }
@@ -162,7 +162,7 @@ impl Conversation {
             linked: false,
             in_doubt: false,
             tail: None,
-            waiters: BTreeMap::new(),
+            waiters: OrderedMap::new(),
             answered: Vec::new(),
         }
     }

@@ -4,9 +4,9 @@
 //! Invariant: a message ends as one that never arrives only if no transaction with its first record
 //! has left, and the mail store has confirmed that it deleted its copies and gave none out.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
+use overlane_core::ordered::OrderedMap;
 use overlane_core::{Backoff, TransactionDigest};
 
 use super::conversation::Conversation;
@@ -94,7 +94,7 @@ struct Attempt {
 pub(super) struct Copies {
     state: State,
     stored: State,
-    flights: BTreeMap<u64, Flight>,
+    flights: OrderedMap<u64, Flight>,
     /// Whether the mail store has vouched for every own mail that is no longer listed.
     vouched: bool,
     /// Whether a cancellation or an expiry waits for the mail store. Nothing is mailed meanwhile.

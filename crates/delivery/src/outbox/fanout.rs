@@ -3,11 +3,12 @@
 //! Each recipient gets an ordinary message in its own conversation. One commit accepts them all.
 //! The message of a recipient that has used up its share of the outbox ends in that commit too.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::mem::take;
 
 use bytes::Bytes;
 use overlane_core::Did;
+use overlane_core::ordered::OrderedSet;
 
 use super::accept::{content_hash, validate};
 use super::keys::Keyed;
@@ -51,7 +52,7 @@ record! {
 pub(super) struct Starts {
     /// Each with its share of [`START_BYTES`].
     queue: VecDeque<(Did, u64)>,
-    queued: BTreeSet<Did>,
+    queued: OrderedSet<Did>,
     next_ms: u64,
 }
 
@@ -61,7 +62,7 @@ impl Starts {
     }
 
     /// Moves those that may start now to `touched`.
-    pub(super) fn release(&mut self, cx: &Context, touched: &mut BTreeSet<Did>) {
+    pub(super) fn release(&mut self, cx: &Context, touched: &mut OrderedSet<Did>) {
         if self.due_ms().is_none_or(|it| it > cx.now.steady_ms) {
             return;
         }
@@ -139,7 +140,7 @@ impl Outbox {
             }
             keyed = Some((row, hash));
         }
-        let recipients: BTreeSet<Did> = audience.recipients.into_iter().collect();
+        let recipients: OrderedSet<Did> = audience.recipients.into_iter().collect();
         if !(1..=RECIPIENTS_MAX).contains(&recipients.len()) {
             let (audience, count) = (name, recipients.len());
             return Err(DeliveryError::BadAudience { audience, count });
@@ -154,7 +155,7 @@ impl Outbox {
         };
         let needed = bytes + (stub.cost() * recipients.len()) as u64;
         let app = cx.apps.number_of(message.namespace.as_bytes());
-        let mut full = BTreeSet::new();
+        let mut full = OrderedSet::new();
         for &to in &recipients {
             match self.check_share(cx, (to, app), needed) {
                 Err(error) if lacks_room(&error) && full.len() + 1 < recipients.len() => {
@@ -247,7 +248,7 @@ impl Outbox {
 
     /// Writes the state of the destinations that were touched since `before`, and lets them wait
     /// for their turn to transmit a body of this size.
-    fn stagger(&mut self, cx: &mut Context, before: BTreeSet<Did>, bytes: u64) {
+    fn stagger(&mut self, cx: &mut Context, before: OrderedSet<Did>, bytes: u64) {
         let share = bytes.clamp(START_BYTES / STARTS_MAX, 2 * BUNDLE_BYTES as u64);
         for &to in take(&mut self.touched).difference(&before) {
             for id in self.to(to).map(|it| it.id).collect::<Vec<_>>() {

@@ -29,11 +29,12 @@ mod summary;
 mod terms;
 mod transmit;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::mem::take;
 
 use bytes::Bytes;
 use overlane_core::Did;
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::replay::Now;
 
 use crate::apps::UNDECLARED;
@@ -76,20 +77,20 @@ struct Destination {
 
 #[derive(Default)]
 pub(crate) struct Outbox {
-    conversations: BTreeMap<ConversationId, Conversation>,
-    destinations: BTreeMap<Did, Destination>,
-    timers: BTreeSet<(u64, Did)>,
+    conversations: OrderedMap<ConversationId, Conversation>,
+    destinations: OrderedMap<Did, Destination>,
+    timers: OrderedSet<(u64, Did)>,
     /// Destinations that this round has touched.
-    touched: BTreeSet<Did>,
+    touched: OrderedSet<Did>,
     starts: Starts,
-    waiting: BTreeMap<RequestId, MessageId>,
+    waiting: OrderedMap<RequestId, MessageId>,
     calls: Calls,
     bulk: VecDeque<Bulk>,
     resends: resend::Resends,
     /// Whether a cancellation that waited for the mail store may be able to end.
     pub(crate) recalled: bool,
     /// Until when the destinations that have answered count as online.
-    answered: BTreeMap<Did, u64>,
+    answered: OrderedMap<Did, u64>,
     /// The disk's room when it last caused a refusal.
     refused_room_bytes: Option<u64>,
     high_water_bytes: u64,

@@ -4,10 +4,9 @@
 //! share theirs. Invariant: a conversation transmits only when no earlier message of its order is
 //! pending in another one. That happens after a restore, and when an application is added or removed.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 use overlane_core::Did;
+use overlane_core::ordered::OrderedSet;
 
 use super::Outbox;
 use super::conversation::{Conversation, Head, Progress};
@@ -82,7 +81,7 @@ impl Outbox {
 
     /// The conversations that may transmit to a destination: at most one of each scope.
     pub(super) fn active(&self, to: Did) -> Vec<ConversationId> {
-        let mut scopes = BTreeSet::new();
+        let mut scopes = OrderedSet::new();
         let live = self.to(to).filter(|it| it.is_live());
         live.filter(|it| scopes.insert(it.scope.app.as_deref()) && it.scope.after.is_empty())
             .map(|it| it.id)

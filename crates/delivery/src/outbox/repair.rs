@@ -1,8 +1,7 @@
 //! Rebuilds the outbox from its surviving pages.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use overlane_core::Did;
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::replay::Now;
 
 use super::anchor;
@@ -25,7 +24,7 @@ pub(crate) fn repair(
     missing: &mut Vec<Missing>,
     now: Now,
 ) -> Stored<Option<u64>> {
-    let (mut known, mut messages) = (BTreeSet::new(), 0);
+    let (mut known, mut messages) = (OrderedSet::new(), 0);
     let mut heads = rows.all::<Head>(Table::Outgoing)?;
     for mut head in anchor::lost_heads(rows, own)? {
         let id = conversation_id(own, head.to, head.epoch);
@@ -132,7 +131,7 @@ fn repair_conversation(
     missing: &mut Vec<Missing>,
 ) -> Stored {
     // The surviving records of each message, and the offset after it.
-    let mut survivors = BTreeMap::<u64, (u64, u64)>::new();
+    let mut survivors = OrderedMap::<u64, (u64, u64)>::new();
     let mut from = 0;
     while let Some((last, page)) = rows.seek::<Page>(Table::OutboxPage, &id, from)? {
         from = last + 1;
@@ -152,7 +151,7 @@ fn repair_conversation(
     // The head can be older than its pages if commits of the store's log are lost.
     let ends = survivors.values().map(|(_, end)| *end);
     progress.next = ends.fold(progress.next, u64::max);
-    let mut unaccounted: BTreeSet<u64> = (progress.low..progress.next).collect();
+    let mut unaccounted: OrderedSet<u64> = (progress.low..progress.next).collect();
     progress.messages = survivors.len() as u64;
     progress.low = survivors
         .keys()

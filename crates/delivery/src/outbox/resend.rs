@@ -2,9 +2,8 @@
 //!
 //! Invariant: only messages that never left the node are sent, so none arrives twice.
 
-use std::collections::BTreeMap;
-
 use overlane_core::Did;
+use overlane_core::ordered::OrderedMap;
 
 use super::Outbox;
 use super::expired::{self, ExpiredPage};
@@ -29,7 +28,7 @@ struct Progress {
 
 /// The destinations that may have expired messages.
 #[derive(Default)]
-pub(super) struct Resends(BTreeMap<Did, Progress>);
+pub(super) struct Resends(OrderedMap<Did, Progress>);
 
 impl Resends {
     pub(super) fn note(&mut self, cx: &Context, to: Did) {

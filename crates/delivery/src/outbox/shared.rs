@@ -4,9 +4,8 @@
 //! exists exactly as long as a pending or an expired page names it. It is charged once: to the
 //! outbox while any such page is pending, and then to the expired messages.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use bytes::Bytes;
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 
 use super::expired;
 use super::page::Page;
@@ -122,15 +121,15 @@ pub(super) fn part(cx: &mut Context, id: BodyId, part: u64) -> Stored<Bytes> {
 /// Counts the pages of a store that is being repaired.
 pub(super) struct Census {
     /// The keys of the surviving parts.
-    parts: BTreeSet<Vec<u8>>,
-    bodies: BTreeMap<BodyId, Body>,
+    parts: OrderedSet<Vec<u8>>,
+    bodies: OrderedMap<BodyId, Body>,
 }
 
 impl Census {
     pub(super) fn begin(rows: &mut Rows) -> Stored<Self> {
         Ok(Self {
             parts: rows.keys(Table::SharedPart)?.into_iter().collect(),
-            bodies: BTreeMap::new(),
+            bodies: OrderedMap::new(),
         })
     }
 

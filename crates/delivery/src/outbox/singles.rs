@@ -8,12 +8,12 @@
 //! Some messages cannot wait as a single transaction: a large one, a file, or one whose signature
 //! and mail have expired. For those one bundle is mailed, which any newer node acknowledges.
 
-use std::collections::BTreeSet;
 use std::mem::take;
 use std::ops::Range;
 
 use bytes::Bytes;
 use overlane_core::identity::CLOCK_SKEW_MS;
+use overlane_core::ordered::OrderedSet;
 use overlane_core::transaction::PROOF_TTL_MAX_MS;
 use overlane_core::wire::bounds::{MESSAGE_MAX_BYTES, NAMESPACE_MAX_BYTES};
 
@@ -92,7 +92,7 @@ pub(super) struct Singles {
     /// Whether `busy` is a twin on its way to the holders.
     twin: bool,
     /// Messages with headers that have a receipt, and until when they wait for a report on those.
-    confirmed: BTreeSet<u64>,
+    confirmed: OrderedSet<u64>,
     pub(super) report_due_ms: Option<u64>,
     /// When to probe a reachable destination that has not confirmed the offer in `busy`.
     pub(super) probe_due_ms: Option<u64>,

@@ -5,8 +5,7 @@
 //! time that the slowest line would need is offline, unless it has a link to this node. The sender
 //! then probes with backoff and meanwhile deposits bundles with mail holders.
 
-use std::collections::BTreeMap;
-
+use overlane_core::ordered::OrderedMap;
 use overlane_core::{Backoff, Did};
 
 use super::confirm::Standing;
@@ -110,7 +109,7 @@ pub(super) struct Transmitter {
     /// Records below this waited for an offline destination.
     pub(super) delayed_to: u64,
     /// Live bundles whose transaction matters, by token.
-    receiptable: BTreeMap<u64, Span>,
+    receiptable: OrderedMap<u64, Span>,
     /// See [`Lineage::skips`](crate::lineage::Lineage::skips).
     pub(super) skips: Vec<(Skip, u64)>,
     /// The destination's mails in other conversations, if this node has applications.

@@ -1,8 +1,7 @@
 //! Reports the consumers and the messages that they hold.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
+use overlane_core::ordered::OrderedSet;
 
 use super::ReceiveQueue;
 use super::consume::select;
@@ -56,7 +55,7 @@ impl ReceiveQueue {
         limit: usize,
     ) -> Stored<Activity> {
         let demands = self.consumers.demands.iter();
-        let waiting: BTreeSet<_> = demands.map(|demand| demand.consumer).collect();
+        let waiting: OrderedSet<_> = demands.map(|demand| demand.consumer).collect();
         let describe = |id| ConsumerActivity {
             id,
             filter: self.requests.filter_of(id).cloned().unwrap_or_default(),

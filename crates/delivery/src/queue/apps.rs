@@ -4,9 +4,8 @@
 //! The pages that were stored before a declaration are moved a few in each round. The cost of a
 //! single transaction is never moved, because the transport must judge it before it is opened.
 
-use std::collections::BTreeMap;
-
 use overlane_core::Did;
+use overlane_core::ordered::OrderedMap;
 
 use super::ReceiveQueue;
 use super::pages::{Page, Pages, Room, overhead};
@@ -27,7 +26,7 @@ pub(super) enum Move {
 }
 
 /// The bytes and unacknowledged messages that one sender's page holds, by application.
-pub(super) struct Shares(Did, BTreeMap<u64, (u64, u64)>);
+pub(super) struct Shares(Did, OrderedMap<u64, (u64, u64)>);
 
 pub(super) fn namespace(record: &Record) -> &[u8] {
     split_label(&record.namespace).0
@@ -47,7 +46,8 @@ fn counted_for(apps: &Apps, page: &Page, record: &Record) -> Option<u64> {
 impl Page {
     pub(super) fn shares(&self, apps: &Apps) -> Shares {
         let single = MessageId::of_transaction(self.source.carrier.digest).conversation;
-        let (mut shares, mut extra) = (BTreeMap::<u64, (u64, u64)>::new(), overhead(&self.source));
+        let (mut shares, mut extra) =
+            (OrderedMap::<u64, (u64, u64)>::new(), overhead(&self.source));
         for (record, mark) in self
             .entries
             .iter()

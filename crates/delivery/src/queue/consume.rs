@@ -4,10 +4,11 @@
 //!
 //! Invariant: an ordered consumer gets no message while an earlier one of its lane waits for a retry.
 
-use std::collections::BTreeMap;
 use std::mem::take;
 use std::num::NonZeroU64;
 use std::ops::Range;
+
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 
 use super::ReceiveQueue;
 use super::cursor::{Cursor, Cursors};
@@ -60,7 +61,7 @@ struct Holding {
 #[derive(Default)]
 pub(super) struct Consumers {
     pub(super) leases: Leases,
-    holdings: BTreeMap<ConsumerId, Holding>,
+    holdings: OrderedMap<ConsumerId, Holding>,
     pub(super) demands: Vec<Demand>,
     pub(super) cursors: Cursors,
     /// No lease ends before this.
@@ -75,7 +76,7 @@ impl Consumers {
     }
 
     /// The consumers that wait for a message or hold one.
-    pub(super) fn active(&self) -> std::collections::BTreeSet<ConsumerId> {
+    pub(super) fn active(&self) -> OrderedSet<ConsumerId> {
         let waiting = self.demands.iter().map(|it| it.consumer);
         waiting.chain(self.holdings.keys().copied()).collect()
     }

@@ -4,7 +4,7 @@
 //! search. A message that returns adds only itself, and the messages behind a retry are set aside
 //! once, by lane. So the cost of a retry does not depend on the queue's length.
 
-use std::collections::BTreeMap;
+use overlane_core::ordered::OrderedMap;
 
 use super::retries::Lane;
 use crate::Filter;
@@ -25,7 +25,7 @@ type Head<'h> = &'h dyn Fn(&Lane) -> Option<u64>;
 
 /// Disjoint ranges of message numbers, as their start and end.
 #[derive(Default)]
-struct Ranges(BTreeMap<u64, u64>);
+struct Ranges(OrderedMap<u64, u64>);
 
 impl Ranges {
     fn first(&self, from: u64) -> Option<u64> {
@@ -67,7 +67,7 @@ pub(super) struct Cursor {
     /// Messages below `next` that became available again.
     returned: Ranges,
     /// Messages that were behind a retry when the search passed them.
-    held: BTreeMap<Lane, Ranges>,
+    held: OrderedMap<Lane, Ranges>,
     /// The same for lanes beyond [`LANES_MAX`].
     overflow: Ranges,
     /// Nothing from here on was searched.
@@ -120,7 +120,7 @@ impl Cursor {
 
 #[derive(Default)]
 pub(super) struct Cursors {
-    by_filter: BTreeMap<Filter, Cursor>,
+    by_filter: OrderedMap<Filter, Cursor>,
     uses: u64,
 }
 

@@ -1,8 +1,7 @@
 //! Takes in bundles whose records have headers, or are requests or replies.
 
-use std::collections::BTreeMap;
-
 use overlane_core::Did;
+use overlane_core::ordered::OrderedMap;
 
 use super::ReceiveQueue;
 use super::intake::Intake;
@@ -28,7 +27,7 @@ fn row(cx: &Context, (from, epoch): Key) -> Vec<u8> {
 /// acknowledgement for them. The sender may also have sent copies without headers, in case this
 /// node is an older release. These ranges tell it which version was stored.
 #[derive(Default)]
-pub(super) struct Intact(BTreeMap<Key, Ranges>);
+pub(super) struct Intact(OrderedMap<Key, Ranges>);
 
 impl Intact {
     pub(super) fn open(cx: &mut Context, intake: &Intake) -> Stored<Self> {

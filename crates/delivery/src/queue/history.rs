@@ -8,9 +8,8 @@ mod branches;
 mod contact;
 mod parting;
 
-use std::collections::BTreeMap;
-
 use overlane_core::Did;
+use overlane_core::ordered::OrderedMap;
 
 use crate::codec::record;
 use crate::hint::Tag;
@@ -209,7 +208,7 @@ impl History {
 /// at the `inherited` offsets count as stored whole, in the epochs that it gives.
 pub(super) fn extents_of(
     records: &[Record],
-    (lineage, inherited): (&Lineage, &BTreeMap<u64, u64>),
+    (lineage, inherited): (&Lineage, &OrderedMap<u64, u64>),
     source: &Source,
     mut next: u64,
 ) -> Vec<Extent> {
@@ -256,7 +255,7 @@ pub(super) fn extents_of(
 /// conversation's next offset and the end of its last skip.
 #[derive(Default)]
 pub(super) struct Histories {
-    all: BTreeMap<Key, History>,
+    all: OrderedMap<Key, History>,
     rows: u64,
 }
 

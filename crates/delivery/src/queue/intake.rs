@@ -5,11 +5,11 @@ mod mail;
 mod records;
 mod unplaced;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
 use bytes::Bytes;
 use overlane_core::Did;
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::replay::{DELIVERY_NAMESPACE, MAIL_LIFE_MAX_MS, RIPE_MS};
 
 use super::ReceiveQueue;
@@ -81,7 +81,7 @@ impl Incoming {
     }
 
     /// Adds its sender to `restore_gaps` if that has had more acknowledged than this store knows.
-    fn report_loss(&self, cx: &mut Context, acked: u64, restore_gaps: &mut BTreeSet<Did>) {
+    fn report_loss(&self, cx: &mut Context, acked: u64, restore_gaps: &mut OrderedSet<Did>) {
         if acked > self.next {
             cx.counters.restore_gaps += 1;
             if restore_gaps.len() < CONVERSATIONS_MAX {
@@ -121,25 +121,25 @@ type Key = (Did, u64);
 
 #[derive(Default)]
 pub(super) struct Intake {
-    conversations: BTreeMap<Key, Incoming>,
+    conversations: OrderedMap<Key, Incoming>,
     /// Conversations by the peer that introduced them.
-    introduced: BTreeMap<Did, usize>,
+    introduced: OrderedMap<Did, usize>,
     /// Conversations that wait for room: in which application, and how many bytes.
-    blocked: BTreeMap<Key, (u64, u64)>,
+    blocked: OrderedMap<Key, (u64, u64)>,
     /// Conversations whose latest bundle came out of order.
-    gaps: BTreeSet<Key>,
+    gaps: OrderedSet<Key>,
     /// This round's acknowledgements, each with its introducer and the nonce to echo.
-    owed: BTreeMap<Key, (Did, Option<u64>)>,
+    owed: OrderedMap<Key, (Did, Option<u64>)>,
     refusals: Refusals,
     histories: Histories,
     pub(super) unplaced: unplaced::Unplaced,
     /// Conversations that a bundle has extended in this round.
-    extended: BTreeSet<Key>,
+    extended: OrderedSet<Key>,
     /// Single transactions that were stored beyond their sender's share and hold it back.
-    held: BTreeMap<Did, Vec<u64>>,
+    held: OrderedMap<Did, Vec<u64>>,
     sweep_at_ms: u64,
     /// Senders that had more acknowledged than this restored store knows; at most [`CONVERSATIONS_MAX`].
-    pub(super) restore_gaps: BTreeSet<Did>,
+    pub(super) restore_gaps: OrderedSet<Did>,
     pub(super) skips: super::skips::Skips,
 }
 
@@ -183,7 +183,7 @@ impl Intake {
         self.blocked.len() + self.held.len()
     }
 
-    pub(super) fn blocked_senders(&self) -> BTreeSet<Did> {
+    pub(super) fn blocked_senders(&self) -> OrderedSet<Did> {
         self.blocked
             .keys()
             .map(|key| &key.0)
@@ -499,7 +499,7 @@ impl ReceiveQueue {
             sizes.is_some_and(|(record, bytes)| u64::from(record.total_bytes) != bytes)
         });
         let (before, position, source) = (incoming.next, incoming.position(), &arrival.source);
-        let mut inherited = BTreeMap::new();
+        let mut inherited = OrderedMap::new();
         let extents = match lineage {
             Some(lineage) => {
                 inherited = intake.histories.inherited(cx, from, &bundle, lineage)?;
@@ -641,7 +641,7 @@ impl ReceiveQueue {
     pub(crate) fn blocked_in(&self, app: u64) -> Vec<Did> {
         let blocked = self.intake.blocked.iter().filter(|(_, it)| it.0 == app);
         let held = self.intake.held.keys().filter(|_| app == UNDECLARED);
-        let senders: BTreeSet<_> = blocked.map(|(key, _)| &key.0).chain(held).collect();
+        let senders: OrderedSet<_> = blocked.map(|(key, _)| &key.0).chain(held).collect();
         senders.into_iter().copied().collect()
     }
 

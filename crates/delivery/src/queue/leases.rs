@@ -1,7 +1,8 @@
 //! The current leases. Consecutive messages that are leased together share one entry.
 
-use std::collections::BTreeMap;
 use std::num::NonZeroU64;
+
+use overlane_core::ordered::OrderedMap;
 
 use super::suspects::Selection;
 use crate::{ConsumerId, MessageId};
@@ -49,7 +50,7 @@ fn index_of(id: MessageId, first: MessageId) -> Option<u64> {
 #[derive(Default)]
 pub(super) struct Leases {
     /// By the id of their first message.
-    ranges: BTreeMap<MessageId, Range>,
+    ranges: OrderedMap<MessageId, Range>,
     len: usize,
 }
 
@@ -138,7 +139,7 @@ mod tests {
 
     #[test]
     fn prop_ranges_of_leases_behave_as_single_ones() {
-        let (mut leases, mut model) = (Leases::default(), BTreeMap::new());
+        let (mut leases, mut model) = (Leases::default(), OrderedMap::new());
         let mut random = overlane_core::Seeded::new(1);
         for _ in 0..2_000 {
             let (start, consumer) = (random.below(64), random.below(3));

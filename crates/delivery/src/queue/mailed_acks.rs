@@ -3,9 +3,8 @@
 //! The debt is committed with the bundle and cleared only once the acknowledgement is delivered or
 //! held, so it survives a stop.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use overlane_core::Did;
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 
 use crate::id::conversation_id;
 use crate::machine::Context;
@@ -37,8 +36,8 @@ fn row(cx: &Context, (from, epoch): Key) -> Vec<u8> {
 /// When each acknowledgement is due, and after how many retries.
 #[derive(Default)]
 struct Schedule {
-    by_key: BTreeMap<Key, (u64, u32)>,
-    by_time: BTreeSet<(u64, Key)>,
+    by_key: OrderedMap<Key, (u64, u32)>,
+    by_time: OrderedSet<(u64, Key)>,
 }
 
 impl Schedule {
@@ -60,15 +59,15 @@ impl Schedule {
 pub(crate) struct MailedAcks {
     due: Schedule,
     /// Those without a result, by token.
-    mailing: BTreeMap<u64, (Key, u32)>,
+    mailing: OrderedMap<u64, (Key, u32)>,
     /// The same tokens, by conversation.
-    tokens: BTreeSet<(Key, u64)>,
+    tokens: OrderedSet<(Key, u64)>,
     /// Those that go to the holders without an attempt to deliver them live, which takes seconds.
-    urgent: BTreeSet<Key>,
+    urgent: OrderedSet<Key>,
     /// Those that this run has incurred. If only this node holds one, the next run mails it once more.
-    fresh: BTreeSet<Key>,
+    fresh: OrderedSet<Key>,
     /// Those that only this node holds.
-    held_here: BTreeSet<Key>,
+    held_here: OrderedSet<Key>,
     /// Requests that wait until none is left.
     waiting: Vec<RequestId>,
 }

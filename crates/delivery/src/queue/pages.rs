@@ -5,11 +5,11 @@
 //! messages stay, the room of the others is [reclaimed](super::reclaim). Small single transactions
 //! [share pages](super::shared) too.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use overlane_core::Did;
+use overlane_core::ordered::OrderedMap;
 
 use super::apps::Move;
 use super::marks::{Mark, Run, from_runs, to_runs};
@@ -215,7 +215,7 @@ pub(super) struct Pages {
     pub(super) totals: Totals,
     pub(super) totals_changed: bool,
     /// By the number of their last message.
-    pub(super) cache: BTreeMap<u64, Page>,
+    pub(super) cache: OrderedMap<u64, Page>,
     /// Whether space was freed since senders that wait for it were looked at.
     pub(super) freed: bool,
     /// The pages below this number were examined for room to reclaim.

@@ -1,8 +1,7 @@
 //! Remembers which offsets were refused, so that a copy cannot arrive once its sender is accepted.
 
-use std::collections::BTreeMap;
-
 use overlane_core::Did;
+use overlane_core::ordered::OrderedMap;
 
 use crate::codec::record;
 use crate::machine::Context;
@@ -25,8 +24,8 @@ record! {
 
 #[derive(Default)]
 pub(super) struct Refusals {
-    by_conversation: BTreeMap<(Did, u64), Refusal>,
-    by_number: BTreeMap<u64, (Did, u64)>,
+    by_conversation: OrderedMap<(Did, u64), Refusal>,
+    by_number: OrderedMap<u64, (Did, u64)>,
 }
 
 impl Refusals {

@@ -1,8 +1,7 @@
 //! Rebuilds the receive queue from its surviving pages.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use overlane_core::Did;
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 
 use super::intake::Incoming;
 use super::marks::{Run, from_runs, to_runs};
@@ -44,13 +43,13 @@ pub(crate) fn repair(
         receiptable: before.receiptable,
         ..Totals::default()
     };
-    let mut unused_parts: BTreeSet<_> = rows.keys(Table::Part)?.into_iter().collect();
-    let mut unused_marks: BTreeSet<_> = rows.keys(Table::Marks)?.into_iter().collect();
+    let mut unused_parts: OrderedSet<_> = rows.keys(Table::Part)?.into_iter().collect();
+    let mut unused_marks: OrderedSet<_> = rows.keys(Table::Marks)?.into_iter().collect();
     unused_marks.extend(rows.keys(Table::Retry)?);
     unused_marks.extend(rows.keys(Table::Reason)?);
     unused_marks.extend(rows.keys(Table::Suspicion)?);
     unused_marks.extend(rows.keys(Table::Trial)?);
-    let mut unused_index: BTreeSet<_> = rows.keys(Table::Index)?.into_iter().collect();
+    let mut unused_index: OrderedSet<_> = rows.keys(Table::Index)?.into_iter().collect();
     unused_index.extend(
         lost_keys
             .iter()
@@ -68,14 +67,14 @@ pub(crate) fn repair(
             .for_each(|key| rows.delete(key));
     }
     let mut subscriptions = Subscriptions::open(rows)?;
-    let (mut queued_before, mut refills) = (BTreeMap::new(), BTreeMap::<u64, RefillRow>::new());
+    let (mut queued_before, mut refills) = (OrderedMap::new(), OrderedMap::<u64, RefillRow>::new());
     for subscription in subscriptions.by_key.values_mut() {
         let totals = &mut subscription.totals;
         queued_before.insert(subscription.key, totals.queued);
         (totals.queued, totals.parked, totals.bytes) = (0, 0, 0);
         subscription.changed = true;
     }
-    let (mut usage, mut parked, mut from) = (BTreeMap::<Did, u64>::new(), 0, 0);
+    let (mut usage, mut parked, mut from) = (OrderedMap::<Did, u64>::new(), 0, 0);
     while let Some((last, mut page)) = rows.seek::<PageRow>(Table::QueuePage, &[], from)? {
         from = last + 1;
         page.records = expand(page.records);

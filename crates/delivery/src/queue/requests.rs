@@ -5,9 +5,8 @@
 //! wall clock. So does skew. A bundle that lags more than usual is therefore discarded: its sender
 //! transmits it again only if it still waits, which shows that the lag is skew.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use overlane_core::Did;
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 
 use super::ReceiveQueue;
 use crate::clock::era_of;
@@ -56,18 +55,18 @@ struct Lag {
 
 #[derive(Default)]
 pub(crate) struct Requests {
-    waiting: BTreeMap<MessageId, Waiting>,
-    deadlines: BTreeSet<(u64, MessageId)>,
+    waiting: OrderedMap<MessageId, Waiting>,
+    deadlines: OrderedSet<(u64, MessageId)>,
     /// When each request arrived that no consumer has taken.
-    untaken: BTreeMap<MessageId, u64>,
+    untaken: OrderedMap<MessageId, u64>,
     /// Requests that the node answers in the next round, for itself or for a consumer that failed.
     declined: Vec<(MessageId, Answer)>,
     check_ms: Option<u64>,
     /// Recent consumers, and when each was last active.
-    consumers: BTreeMap<ConsumerId, (Filter, u64)>,
+    consumers: OrderedMap<ConsumerId, (Filter, u64)>,
     consumers_checked_ms: u64,
     /// By sender and epoch.
-    lags: BTreeMap<(Did, u64), Lag>,
+    lags: OrderedMap<(Did, u64), Lag>,
 }
 
 impl Requests {
@@ -231,7 +230,7 @@ impl ReceiveQueue {
             });
         }
         if due {
-            let filters: BTreeSet<_> = requests.consumers.values().map(|it| &it.0).collect();
+            let filters: OrderedSet<_> = requests.consumers.values().map(|it| &it.0).collect();
             for (id, arrived_ms) in &requests.untaken {
                 if let Some(it) = requests.waiting.get(id)
                     && arrived_ms + CONSUMER_WAIT_MS <= now_ms

@@ -2,10 +2,9 @@
 //!
 //! Each has a row, so its delay outlasts a restart.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use bytes::Bytes;
 use overlane_core::Did;
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 
 use crate::Filter;
 use crate::codec::record;
@@ -31,9 +30,9 @@ record! {
 #[derive(Default)]
 pub(super) struct Retries {
     /// The lane, and when it is due on the monotonic clock.
-    by_number: BTreeMap<u64, (Lane, u64)>,
-    by_due: BTreeSet<(u64, u64)>,
-    by_lane: BTreeMap<Lane, BTreeSet<u64>>,
+    by_number: OrderedMap<u64, (Lane, u64)>,
+    by_due: OrderedSet<(u64, u64)>,
+    by_lane: OrderedMap<Lane, OrderedSet<u64>>,
 }
 
 impl Retries {

@@ -1,7 +1,8 @@
 //! Ends leases: acknowledges messages, returns them for a retry, or parks them.
 
-use std::collections::BTreeMap;
 use std::mem::take;
+
+use overlane_core::ordered::OrderedMap;
 
 use super::ReceiveQueue;
 use super::consume::select;
@@ -283,10 +284,10 @@ impl ReceiveQueue {
         ended: impl Fn(&Lease) -> bool,
     ) -> Stored {
         let leases = self.consumers.leases.matching(ended);
-        let ended: BTreeMap<_, _> = leases
+        let ended: OrderedMap<_, _> = leases
             .map(|(id, lease)| (lease.number, (id, lease)))
             .collect();
-        let mut counts = BTreeMap::<_, usize>::new();
+        let mut counts = OrderedMap::<_, usize>::new();
         for (_, lease) in ended.values() {
             *counts.entry(lease.consumer).or_default() += 1;
         }

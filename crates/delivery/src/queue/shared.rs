@@ -4,12 +4,13 @@
 //! digests and have no order, so those lists are loaded into memory at a start. Each transaction keeps its own number,
 //! mark and proofs, and its room in the budget is free as soon as it is acknowledged.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::mem::take;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use overlane_core::Did;
+use overlane_core::ordered::OrderedSet;
 
 use super::marks::{Mark, Run, from_runs, to_runs};
 use super::pages::{Page, PageRow, Pages, overhead};
@@ -351,7 +352,7 @@ pub(super) fn split_shared(
     rows: &mut Rows,
     lost: MayHaveLost<'_>,
     missing: &mut Vec<Missing>,
-) -> Stored<BTreeSet<u64>> {
+) -> Stored<OrderedSet<u64>> {
     let mut from = 0;
     while let Some((last, index)) = rows.seek::<Vec<Listing>>(Table::SharedIndex, &[], from)? {
         from = last + 1;
@@ -370,7 +371,7 @@ pub(super) fn split_shared(
                 }));
         }
     }
-    let mut uncertain = BTreeSet::new();
+    let mut uncertain = OrderedSet::new();
     from = 0;
     while let Some((last, page)) = rows.seek(Table::QueuePage, &[], from)? {
         from = last + 1;

@@ -4,9 +4,10 @@
 //! They are not retransmitted once admitted, so the transport checks an [`Allowance`] before
 //! admission, and the queue stores every transaction that passed the check.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use overlane_core::Did;
+use overlane_core::ordered::OrderedMap;
 
 use super::ReceiveQueue;
 use crate::Arrival;
@@ -32,7 +33,7 @@ pub struct Allowance {
     free_bytes: u64,
     budget_bytes: u64,
     /// The queued bytes of each large sender. The others are far from their limit and count as 0.
-    held_bytes: BTreeMap<Did, u64>,
+    held_bytes: OrderedMap<Did, u64>,
 }
 
 impl Allowance {

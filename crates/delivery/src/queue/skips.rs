@@ -2,10 +2,10 @@
 //!
 //! A large message has several offsets, so each count is an upper bound. Counts are kept in memory.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 use overlane_core::Did;
+use overlane_core::ordered::OrderedMap;
 
 use crate::lineage::Lineage;
 use crate::machine::Context;
@@ -24,7 +24,7 @@ struct Skipped {
 }
 
 #[derive(Default)]
-pub(super) struct Skips(BTreeMap<Did, Skipped>);
+pub(super) struct Skips(OrderedMap<Did, Skipped>);
 
 /// The offsets from `next` on that a bundle leaves out, or whose records have expired in transit.
 pub(super) fn holes(

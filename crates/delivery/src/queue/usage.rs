@@ -2,9 +2,10 @@
 //!
 //! Only senders with queued messages have an entry, so the queue's budget bounds the table.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 
 use overlane_core::Did;
+use overlane_core::ordered::OrderedSet;
 
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
@@ -37,7 +38,7 @@ impl Charges {
 pub(super) struct Usage {
     senders: HashMap<Did, Charges>,
     /// The large senders, ordered by their bytes.
-    pub(super) large: BTreeSet<(u64, Did)>,
+    pub(super) large: OrderedSet<(u64, Did)>,
 }
 
 impl Usage {

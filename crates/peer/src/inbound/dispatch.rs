@@ -7,8 +7,9 @@
 //! Peers take turns for freed slots, each within its **share**, so that a lane whose messages are
 //! not consumed leaves room for the others.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
+use overlane_core::ordered::OrderedSet;
 use overlane_core::{Class, Did};
 
 use crate::fair_share::Shares;
@@ -40,7 +41,7 @@ struct ClassSlots {
     shares: Shares,
     waiting: VecDeque<(Did, u64)>,
     /// The peers in `waiting`.
-    waiters: BTreeSet<Did>,
+    waiters: OrderedSet<Did>,
 }
 
 impl Default for ClassSlots {
@@ -48,7 +49,7 @@ impl Default for ClassSlots {
         Self {
             shares: Shares::new(DISPATCH_QUEUE_MAX, DISPATCH_QUEUE_MAX_BYTES),
             waiting: VecDeque::new(),
-            waiters: BTreeSet::new(),
+            waiters: OrderedSet::new(),
         }
     }
 }

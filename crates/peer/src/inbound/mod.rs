@@ -7,11 +7,11 @@ mod reassembly;
 pub(crate) mod refusal;
 pub(crate) mod reorder;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use overlane_core::identity::{Delegation, Verified, VerifyContext};
 use overlane_core::lane::chunks::{Chunks, ChunksOf};
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::replay::{self, Forked, Introducer, Outcome};
 use overlane_core::transaction::{Accepted, ForkEvidence, Payload, VerifyError};
 use overlane_core::wire::cbor::from_slice;
@@ -41,15 +41,15 @@ pub(crate) struct InboundState {
     pub(crate) arrivals: InboundLanes<Arrival>,
     pub(crate) chunks: Chunks<LinkId>,
     /// Reassembled messages that a worker is verifying.
-    wholes: BTreeMap<VerifyTicket, ChunksOf>,
+    wholes: OrderedMap<VerifyTicket, ChunksOf>,
     pub(crate) dispatch: Dispatch,
     /// The lane and size of each message that the application has yet to consume.
-    pub(crate) dispatched: BTreeMap<PlaceId, (InboundLane, u64)>,
+    pub(crate) dispatched: OrderedMap<PlaceId, (InboundLane, u64)>,
     pub(crate) next_place: u64,
     /// The room in the receive queue. `None` if the driver passes none on.
     allowance: Option<Allowance>,
     /// Lanes whose first message waits until those ahead of it are stored.
-    undecided: BTreeSet<InboundLane>,
+    undecided: OrderedSet<InboundLane>,
 }
 
 /// A frame's verified payload or its refusal, before it is staged.

@@ -5,8 +5,9 @@
 //! behind those of the old one, so that a stream cannot overtake itself. Credit bounds the frames
 //! that a link has here, because it is returned only when they leave.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
+use overlane_core::ordered::OrderedMap;
 use overlane_core::{Class, Did};
 
 use crate::LinkId;
@@ -21,8 +22,8 @@ pub(crate) type InboundLane = (Did, Class);
 /// The inbound lanes of every peer. `T` is a frame's verification result.
 #[derive(Debug)]
 pub(crate) struct InboundLanes<T> {
-    lanes: BTreeMap<InboundLane, VecDeque<Slot<T>>>,
-    working: BTreeMap<VerifyTicket, InboundLane>,
+    lanes: OrderedMap<InboundLane, VecDeque<Slot<T>>>,
+    working: OrderedMap<VerifyTicket, InboundLane>,
     next_ticket: u64,
 }
 
@@ -43,8 +44,8 @@ enum State<T> {
 impl<T> Default for InboundLanes<T> {
     fn default() -> Self {
         Self {
-            lanes: BTreeMap::new(),
-            working: BTreeMap::new(),
+            lanes: OrderedMap::new(),
+            working: OrderedMap::new(),
             next_ticket: 0,
         }
     }
@@ -195,7 +196,7 @@ mod tests {
             let tickets: Vec<_> = (0..24)
                 .map(|index| lanes.push_working(if index % 2 == 0 { LANE } else { other }, LINK))
                 .collect();
-            let mut left = BTreeMap::<InboundLane, Vec<usize>>::new();
+            let mut left = OrderedMap::<InboundLane, Vec<usize>>::new();
             for index in order {
                 let lane = lanes.finish(tickets[index], index);
                 let (lane, _) = lane.ok_or(TestCaseError::fail("the lane is known"))?;

@@ -1,14 +1,15 @@
 //! A bounded cache of verified delegations.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use overlane_core::identity::{Delegation, DelegationDigest, Verified};
+use overlane_core::ordered::OrderedMap;
 
 /// Holds `MAX` delegations, and evicts the oldest first.
 #[derive(Debug, Default)]
 pub(super) struct Delegations<const MAX: usize> {
-    known: BTreeMap<DelegationDigest, Arc<Verified<Delegation>>>,
+    known: OrderedMap<DelegationDigest, Arc<Verified<Delegation>>>,
     order: VecDeque<DelegationDigest>,
 }
 

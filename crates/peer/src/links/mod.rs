@@ -4,11 +4,11 @@ mod delegations;
 pub(crate) mod fast_path;
 mod idle;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use overlane_core::Did;
 use overlane_core::identity::{Delegation, DelegationDigest, Verified};
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::replay::{Bucket, QuotaLimits, Slot};
 
 use crate::LinkId;
@@ -36,8 +36,8 @@ pub const BAD_ORIGINS: QuotaLimits = QuotaLimits {
 /// The admitted links.
 #[derive(Debug, Default)]
 pub(crate) struct LinkTable {
-    links: BTreeMap<LinkId, Link>,
-    by_peer: BTreeSet<(Did, LinkId)>,
+    links: OrderedMap<LinkId, Link>,
+    by_peer: OrderedSet<(Did, LinkId)>,
     ups: u64,
     forwarded: Delegations<FORWARDED_DELEGATIONS_MAX>,
 }

@@ -8,8 +8,7 @@
 //! Invariant: the searches for one destination back off exponentially, and only a bounded number
 //! run at once. A reported outcome counts only if the ring names the reporter as a current holder.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::{Backoff, Did};
 use overlane_relay::inbox::Outcome;
 
@@ -36,7 +35,7 @@ pub(super) struct Handoffs {
     /// reporter.
     said: Vec<(Did, Outcome)>,
     /// The searches, by destination.
-    sought: BTreeMap<Did, Search>,
+    sought: OrderedMap<Did, Search>,
 }
 
 /// The search for one destination's holders.
@@ -51,7 +50,7 @@ struct Search {
 
 impl Handoffs {
     /// Selects the destinations to look up now, among those with `open` mail.
-    fn due(&mut self, open: &BTreeSet<Did>, now_ms: u64) -> Vec<Did> {
+    fn due(&mut self, open: &OrderedSet<Did>, now_ms: u64) -> Vec<Did> {
         self.sought
             .retain(|destination, sought| sought.asked || open.contains(destination));
         for &destination in open {
@@ -163,12 +162,12 @@ mod tests {
     #[test]
     fn law_holder_searches_are_bounded_and_back_off() {
         let mut handoffs = Handoffs::default();
-        let open: BTreeSet<Did> = (0..100).map(did).collect();
+        let open: OrderedSet<Did> = (0..100).map(did).collect();
         // Every destination has its turn before any has a second.
         let first = handoffs.due(&open, 0);
         // No further search starts while lookups are unanswered, even if their mail has ended.
         assert!(handoffs.due(&open, PAUSE_MS).is_empty());
-        assert!(handoffs.due(&BTreeSet::new(), PAUSE_MS).is_empty());
+        assert!(handoffs.due(&OrderedSet::new(), PAUSE_MS).is_empty());
         assert!(handoffs.answered(&first[0], true));
         assert_eq!(handoffs.due(&open, PAUSE_MS).len(), 1);
         let mut handoffs = Handoffs::default();
@@ -176,11 +175,11 @@ mod tests {
         assert!(first.iter().all(|it| handoffs.answered(it, true)));
         let second = handoffs.due(&open, PAUSE_MS);
         assert_eq!((first.len(), second.len()), (HEIRS_SOUGHT_MAX, 64));
-        let both: BTreeSet<Did> = first.iter().chain(&second).copied().collect();
+        let both: OrderedSet<Did> = first.iter().chain(&second).copied().collect();
         assert_eq!(both, open);
         // A destination whose mail has ended is forgotten.
         assert!(second.iter().all(|it| handoffs.answered(it, true)));
-        let one = BTreeSet::from([did(7)]);
+        let one = OrderedSet::from([did(7)]);
         assert!(handoffs.due(&one, PAUSE_MS).len() <= 1);
         assert_eq!(handoffs.sought.len(), 1);
         let mut handoffs = Handoffs::default();

@@ -1,8 +1,9 @@
 //! Looks up the chain of an inbox, which is the list of ring nodes that hold it. Lookups serve the
 //! mail held here, deposits from other nodes, and this node's own mail.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::ring::{RequestId, RingAnswer, RingError};
 use overlane_core::{Coded, Did, Fault};
 use overlane_delivery::Input;
@@ -50,16 +51,16 @@ const _: () = assert!(
 /// Cached chains and pending lookups.
 #[derive(Debug, Default)]
 pub(super) struct Chains {
-    known: BTreeMap<Did, (Vec<Did>, u64)>,
-    lookups: BTreeMap<RequestId, Did>,
+    known: OrderedMap<Did, (Vec<Did>, u64)>,
+    lookups: OrderedMap<RequestId, Did>,
     waiting: VecDeque<Did>,
     /// Lookups for the user's own sends, which have priority.
     first: VecDeque<Did>,
-    wanted: BTreeSet<Did>,
-    deposits: BTreeMap<Did, Vec<Deposit>>,
+    wanted: OrderedSet<Did>,
+    deposits: OrderedMap<Did, Vec<Deposit>>,
     deposited: usize,
     /// The nodes that announced mail for an account that waits for a lookup.
-    announced: BTreeMap<Did, BTreeSet<Did>>,
+    announced: OrderedMap<Did, OrderedSet<Did>>,
 }
 
 /// A mail that another node asks this one to hold.

@@ -25,9 +25,10 @@ mod sender;
 mod service;
 mod types;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use overlane_core::lane::bounds::BACKLOG_WAIT_MAX_MS;
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::replay::Now;
 use overlane_core::transaction::Payload;
 use overlane_core::{Coded, Did, TransactionDigest};
@@ -115,12 +116,12 @@ pub(crate) struct MailState {
     failure: Option<String>,
     out: SendQueues,
     /// Nodes whose send queue can continue.
-    freed: BTreeSet<Did>,
+    freed: OrderedSet<Did>,
     /// The lanes whose messages hold a dispatch slot until the store has processed them, oldest
     /// first.
     places: VecDeque<InboundLane>,
     /// The holders that mail is being fetched from, and since when.
-    fetching: BTreeMap<Did, u64>,
+    fetching: OrderedMap<Did, u64>,
     chains: Chains,
     sender: Sender,
     handoffs: Handoffs,
@@ -133,7 +134,7 @@ pub(crate) struct MailState {
     before: Option<Did>,
     counters: MailCounters,
     /// The senders of lost mail from which nothing has been admitted since.
-    lost_from: BTreeSet<Did>,
+    lost_from: OrderedSet<Did>,
     next_tick_ms: u64,
     ticks: u64,
 }
@@ -144,7 +145,7 @@ struct Admitted {
     /// The origin of each admitted transaction.
     digests: HashMap<TransactionDigest, Did>,
     order: VecDeque<TransactionDigest>,
-    asked: BTreeMap<TransactionDigest, Did>,
+    asked: OrderedMap<TransactionDigest, Did>,
     asked_order: VecDeque<TransactionDigest>,
 }
 

@@ -10,10 +10,9 @@
 //! - **Released when taken.** Holders are asked to delete a mail only once the application has
 //!   durably taken it, now or earlier.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use overlane_core::identity::Verified;
 use overlane_core::mail::{HoldProof, Mail};
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::replay::{self, CUSTODY_CAPACITY, Candidate, Custodial, Outcome};
 use overlane_core::transaction::Payload;
 use overlane_core::{Coded, Did, StreamKey, TransactionDigest};
@@ -43,22 +42,22 @@ pub(super) struct Recipient {
     /// The holders of this node's inbox, according to the ring.
     pub(super) holders: Vec<Did>,
     /// The holders whose mail has all been fetched.
-    pub(super) drained: BTreeSet<Did>,
+    pub(super) drained: OrderedSet<Did>,
     /// The fetches in progress, each with the value of `fetched_ever` at its start.
-    asked: BTreeMap<Did, u64>,
+    asked: OrderedMap<Did, u64>,
     /// The nodes that announced mail during a fetch from them, which is repeated if it fails.
-    announced: BTreeSet<Did>,
+    announced: OrderedSet<Did>,
     gather_until_ms: Option<u64>,
     /// The number of mails fetched since the start.
     fetched_ever: u64,
-    fetched: BTreeMap<(StreamKey, u64, TransactionDigest), Box<Mail>>,
+    fetched: OrderedMap<(StreamKey, u64, TransactionDigest), Box<Mail>>,
     fetched_bytes: usize,
     /// Mails that the replay engine is admitting.
-    pub(super) admitting: BTreeMap<TransactionDigest, HoldProof>,
-    custody: BTreeMap<TransactionDigest, InCustody>,
-    taking: BTreeSet<TransactionDigest>,
+    pub(super) admitting: OrderedMap<TransactionDigest, HoldProof>,
+    custody: OrderedMap<TransactionDigest, InCustody>,
+    taking: OrderedSet<TransactionDigest>,
     /// Mails that leave custody because the receive queue refused them.
-    refused: BTreeSet<TransactionDigest>,
+    refused: OrderedSet<TransactionDigest>,
     came: u64,
     /// Some mail did not fit, so the holders are asked again once there is room.
     left_some: bool,
@@ -326,7 +325,7 @@ impl MailContext<'_> {
             return;
         }
         let keys: Vec<_> = self.state().recipient.fetched.keys().copied().collect();
-        let mut blocked = BTreeSet::new();
+        let mut blocked = OrderedSet::new();
         for key in keys {
             let (stream, sequence, digest) = key;
             let known = self.engine().receiver(&stream).is_some_and(|record| {

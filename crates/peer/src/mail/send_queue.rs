@@ -4,8 +4,9 @@
 //! A message that finds no room is dropped and counted. That loses nothing for good, because
 //! deposits and reconciliations are retried by the node that needs them.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
+use overlane_core::ordered::OrderedMap;
 use overlane_core::transaction::Data;
 use overlane_core::{Did, TransactionDigest, TxId};
 
@@ -36,7 +37,7 @@ const _: () = assert!(OWN_SENDS + (OWN_SENDS - 1) < SESSION_SENDS);
 pub(super) struct SendQueues {
     seed: [u8; 32],
     drawn: u64,
-    to: BTreeMap<Did, NodeQueue>,
+    to: OrderedMap<Did, NodeQueue>,
     bytes: usize,
     recent: VecDeque<TransactionDigest>,
     pub(super) dropped: u64,

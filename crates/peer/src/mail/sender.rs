@@ -10,10 +10,11 @@
 
 mod presigned;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use overlane_core::lane::bounds::BACKLOG_WAIT_MAX_MS;
 use overlane_core::mail::{HoldProof, MAIL_DATA_MAX_BYTES, check_holdable};
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::transaction::Payload;
 use overlane_core::{Class, Coded, Did, TransactionDigest};
 use overlane_relay::inbox::{Outcome, OutcomeKind};
@@ -43,14 +44,14 @@ pub const DEPOSITS_MAX: u8 = 3;
 #[derive(Debug, Default)]
 pub(super) struct Sender {
     /// Sends that have no result yet.
-    asked: BTreeSet<SendId>,
+    asked: OrderedSet<SendId>,
     /// The subset that can be held, as far as is known before signing.
-    holdable: BTreeSet<SendId>,
-    sending: BTreeMap<TransactionDigest, Sending>,
+    holdable: OrderedSet<SendId>,
+    sending: OrderedMap<TransactionDigest, Sending>,
     /// Held messages whose ledger entry is being written.
-    recording: BTreeMap<TransactionDigest, Recording>,
+    recording: OrderedMap<TransactionDigest, Recording>,
     /// A copy of the ledger.
-    held: BTreeMap<TransactionDigest, HeldElsewhere>,
+    held: OrderedMap<TransactionDigest, HeldElsewhere>,
 }
 
 #[derive(Debug)]
@@ -64,7 +65,7 @@ struct Sending {
     tries: u8,
     /// Every node that it was deposited with. Invariant: no other node's receipt counts, even if
     /// valid.
-    asked: BTreeSet<Did>,
+    asked: OrderedSet<Did>,
 }
 
 #[derive(Debug)]
@@ -73,7 +74,7 @@ struct Recording {
     destination: Did,
     receipts: Vec<HoldProof>,
     /// The nodes that were asked and have sent no receipt.
-    asked: BTreeSet<Did>,
+    asked: OrderedSet<Did>,
 }
 
 #[derive(Debug)]
@@ -84,7 +85,7 @@ enum State {
     Looking,
     /// Deposited, and waiting for receipts from `to`.
     Given {
-        to: BTreeSet<Did>,
+        to: OrderedSet<Did>,
         receipts: Vec<HoldProof>,
         refused: BTreeMap<Did, String>,
     },
@@ -111,13 +112,13 @@ impl Sender {
     }
 
     /// The holders of this node's mail whose outcome is unknown.
-    pub(super) fn holders(&self) -> BTreeSet<Did> {
+    pub(super) fn holders(&self) -> OrderedSet<Did> {
         let open = self.held.values().filter(|it| it.end.is_none());
         open.flat_map(|it| it.by.keys().copied()).collect()
     }
 
     /// The destinations of this node's mail whose outcome is unknown.
-    pub(super) fn open_destinations(&self) -> BTreeSet<Did> {
+    pub(super) fn open_destinations(&self) -> OrderedSet<Did> {
         let open = self.held.values().filter(|it| it.end.is_none());
         open.map(|it| it.destination).collect()
     }
@@ -139,7 +140,7 @@ impl MailState {
                 due_ms: 0,
                 postponed_ms: None,
                 tries: 0,
-                asked: BTreeSet::new(),
+                asked: OrderedSet::new(),
             };
             self.sender.sending.insert(digest, sending);
             self.begun.push(digest);
@@ -691,7 +692,7 @@ mod tests {
             state: State::Given {
                 to: to.iter().copied().collect(),
                 receipts: Vec::new(),
-                refused: BTreeMap::new(),
+                refused: OrderedMap::new(),
             },
             due_ms: NOW.steady_ms + HELD_WITHIN_MS,
             postponed_ms: None,

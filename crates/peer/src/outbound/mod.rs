@@ -15,13 +15,14 @@ mod pipeline;
 pub(crate) mod request;
 mod runs;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use overlane_core::lane::bounds::{
     LANE_PAYLOADS_MAX, LINK_WINDOW_WIDE_BYTES, QUEUED_MAX, QUEUED_MAX_BYTES, WINDOW_SCALE_MAX,
 };
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::transaction::{Cutter, RelayFields};
 use overlane_core::wire::bounds::FRAME_MAX_BYTES;
 use overlane_core::{Class, Did, StreamKey, TransactionDigest};
@@ -76,18 +77,18 @@ pub enum LaneAnswer {
 #[derive(Debug, Default)]
 pub(crate) struct Outbound {
     /// Sends that are signed but not routed.
-    sign_only: BTreeSet<SendId>,
-    streams: BTreeMap<OutKey, OutStream>,
+    sign_only: OrderedSet<SendId>,
+    streams: OrderedMap<OutKey, OutStream>,
     /// The streams that the last sweep left. The next one waits for twice as many.
     swept: usize,
-    lanes: BTreeMap<LaneKey, VecDeque<LaneEntry>>,
-    link_frames: BTreeMap<LaneKey, link_frames::Waiting>,
+    lanes: OrderedMap<LaneKey, VecDeque<LaneEntry>>,
+    link_frames: OrderedMap<LaneKey, link_frames::Waiting>,
     /// Lanes whose first frame is with the driver.
-    with_driver: BTreeSet<LaneKey>,
+    with_driver: OrderedSet<LaneKey>,
     /// Lanes that reported being full.
-    full: BTreeSet<LaneKey>,
+    full: OrderedSet<LaneKey>,
     /// Streams with waiting messages that have regained room between pacing and the lane.
-    freed: BTreeSet<OutKey>,
+    freed: OrderedSet<OutKey>,
     pending: Pending,
     runs: RunCounts,
     /// The application's pending sends, if its driver limits them. They are only counted here.
@@ -95,15 +96,15 @@ pub(crate) struct Outbound {
     /// A send that is signed and queued, but that no lane may take yet.
     pub(crate) withheld: Option<SendId>,
     /// Sends whose cancellation could not take effect at once.
-    withdrawn: BTreeSet<SendId>,
+    withdrawn: OrderedSet<SendId>,
     /// When each stream that waits for pacing may continue.
-    paced_streams: BTreeMap<OutKey, u64>,
+    paced_streams: OrderedMap<OutKey, u64>,
     /// When each lane whose next chunk waits for pacing may continue.
-    paced_lanes: BTreeMap<LaneKey, u64>,
+    paced_lanes: OrderedMap<LaneKey, u64>,
     /// Streams with messages queued for a link that is no longer on their route, each with its new
     /// link. `None` if links changed since it was computed. The number of queued messages bounds
     /// its size.
-    pub(crate) strays: Option<BTreeSet<(StreamKey, LinkId)>>,
+    pub(crate) strays: Option<OrderedSet<(StreamKey, LinkId)>>,
 }
 
 /// The sends that have no result yet, by destination.

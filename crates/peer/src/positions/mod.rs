@@ -14,9 +14,8 @@
 mod notice;
 mod survey;
 
-use std::collections::BTreeSet;
-
 use overlane_core::identity::{CLOCK_SKEW_MS, Verified};
+use overlane_core::ordered::OrderedSet;
 use overlane_core::replay::{Engine, Lease, Refusal};
 use overlane_core::transaction::{Data, Message, Namespace, Payload};
 use overlane_core::wire::cbor::{from_slice, to_vec};
@@ -54,7 +53,7 @@ const LEAD_MIN_MS: u64 = 1_000;
 #[derive(Debug, Default)]
 pub(crate) struct Positions {
     /// The stored streams that this process has not signed on.
-    unused: BTreeSet<StreamKey>,
+    unused: OrderedSet<StreamKey>,
     notified: RateLimit,
     warned: RateLimit,
     /// A process starts at most one, so that no peer can make it repeat the traffic.
@@ -218,7 +217,7 @@ impl Peer {
     }
 
     /// The nodes that share a stored stream with this one and have no link on which to report their positions.
-    fn unlinked_correspondents(&self) -> BTreeSet<Did> {
+    fn unlinked_correspondents(&self) -> OrderedSet<Did> {
         let destinations = self
             .engine
             .senders()

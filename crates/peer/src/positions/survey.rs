@@ -1,8 +1,9 @@
 //! Schedules the queries with which a node asks its unlinked correspondents for their positions.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use overlane_core::Did;
+use overlane_core::ordered::OrderedSet;
 
 const ROUND_MS: u64 = 5_000;
 
@@ -25,7 +26,7 @@ pub(super) struct Survey {
 }
 
 impl Survey {
-    pub(super) fn new(nodes: BTreeSet<Did>, steady_ms: u64) -> Self {
+    pub(super) fn new(nodes: OrderedSet<Did>, steady_ms: u64) -> Self {
         let unanswered = nodes.into_iter().map(|node| Unanswered { node, tries: 0 });
         Self {
             unanswered: unanswered.collect(),
@@ -64,7 +65,7 @@ mod tests {
 
     #[test]
     fn queries_are_paced_and_end_with_an_answer_or_the_last_try() {
-        let nodes: BTreeSet<Did> = (0..100).map(|byte| Did([byte; 20])).collect();
+        let nodes: OrderedSet<Did> = (0..100).map(|byte| Did([byte; 20])).collect();
         let answering = Did([0; 20]);
         let (mut survey, mut asked) = (Survey::new(nodes.clone(), 0), Vec::new());
         for at_ms in (0..100).map(|round| round * ROUND_MS) {

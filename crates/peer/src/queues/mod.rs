@@ -8,8 +8,9 @@ mod commands;
 mod link_acks;
 mod sends;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::replay::DELIVERY_NAMESPACE;
 use overlane_core::ring::WhyUnreachable;
 use overlane_core::transaction::Message;
@@ -43,20 +44,20 @@ pub(crate) struct QueuePort {
     /// Sealing randomness is derived from this, and it is replaced on every use.
     seed: Zeroizing<[u8; 32]>,
     inputs: VecDeque<Input>,
-    tickets: BTreeMap<u64, Ticket>,
+    tickets: OrderedMap<u64, Ticket>,
     next_ticket: u64,
     /// The senders of unreleased acknowledgements that came as link frames, by ticket.
-    link_acks: BTreeMap<u64, Did>,
+    link_acks: OrderedMap<u64, Did>,
     /// How many of the tickets are for mail.
     pub(crate) mails: usize,
-    sends: BTreeMap<SendId, Tracked>,
+    sends: OrderedMap<SendId, Tracked>,
     /// The token of a bundle that is being signed while its messages are written.
     prepared: Option<u64>,
     /// Transactions that were signed in order to be mailed.
     to_mail: Vec<(Tracked, bytes::Bytes)>,
-    pings: BTreeMap<AskId, Did>,
+    pings: OrderedMap<AskId, Did>,
     /// The nodes whose keys the queues have been given.
-    keys_reported: BTreeSet<Did>,
+    keys_reported: OrderedSet<Did>,
 }
 
 impl std::fmt::Debug for QueuePort {

@@ -4,9 +4,8 @@
 //! a peer with its own quota when it links, and to a relayed origin whose quota is not the default
 //! or was exceeded.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use overlane_core::lane::{QuotaHint, QuotaNotice};
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::replay::QuotaLimits;
 use overlane_core::transaction::{Data, Message, Namespace};
 use overlane_core::wire::cbor::{from_slice, to_vec};
@@ -37,14 +36,14 @@ const NOTICE_TTL_MAX_MS: u64 = 3_600_000;
 #[derive(Debug, Default)]
 pub(super) struct Announcements {
     /// The direct quotas of linked peers that apply backpressure.
-    direct: BTreeMap<Did, QuotaLimits>,
+    direct: OrderedMap<Did, QuotaLimits>,
     /// The relayed quotas of destinations, and when each expires.
-    relayed: BTreeMap<Did, (QuotaLimits, u64)>,
+    relayed: OrderedMap<Did, (QuotaLimits, u64)>,
     period: u64,
     /// Origins notified in `period`.
-    notified: BTreeSet<Did>,
+    notified: OrderedSet<Did>,
     /// Origins whose notice has yet to be sent.
-    pub(super) pending: BTreeSet<Did>,
+    pub(super) pending: OrderedSet<Did>,
 }
 
 impl Announcements {

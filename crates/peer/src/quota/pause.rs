@@ -3,10 +3,9 @@
 //! The pause is a notice with a direct quota of zero. The sender then holds back its application's
 //! transactions and nothing else, so the link stays free. Version 0.2.0 slows to one message a second.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use overlane_core::Did;
 use overlane_core::lane::QuotaHint;
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 
 use crate::{Now, Peer};
 
@@ -33,11 +32,11 @@ pub(super) const PAUSED: QuotaHint = QuotaHint {
 #[derive(Debug, Default)]
 pub(crate) struct Pauses {
     /// The linked senders that this node has paused.
-    pub(super) senders: BTreeSet<Did>,
+    pub(super) senders: OrderedSet<Did>,
     pub(super) renew_at_ms: Option<u64>,
     grace_used_bytes: u64,
     /// The linked destinations that have paused this node, and until when.
-    pub(super) destinations: BTreeMap<Did, u64>,
+    pub(super) destinations: OrderedMap<Did, u64>,
 }
 
 impl Pauses {

@@ -1,8 +1,7 @@
 //! The direct quota. A message over it waits at the head of its lane and keeps its credit, so even
 //! a sender that ignores the announced quota is slowed down without loss.
 
-use std::collections::BTreeMap;
-
+use overlane_core::ordered::OrderedMap;
 use overlane_core::{Class, Did};
 
 use super::{Quota, QuotaState, limits_of};
@@ -15,9 +14,9 @@ const METERS_MAX: usize = 4_096;
 
 #[derive(Debug, Default)]
 pub(super) struct Throttle {
-    meters: BTreeMap<InboundLane, Meter>,
+    meters: OrderedMap<InboundLane, Meter>,
     /// When each waiting lane may continue.
-    waiting: BTreeMap<InboundLane, u64>,
+    waiting: OrderedMap<InboundLane, u64>,
 }
 
 impl Throttle {

@@ -11,9 +11,10 @@
 
 mod owed;
 
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{HashMap, VecDeque};
 
 use overlane_core::identity::{Life, Statement, Verified};
+use overlane_core::ordered::OrderedSet;
 use overlane_core::receipt::{
     self, AdmissionReceipt, AdmissionSubject, Entered, RECEIPT_TTL_MAX_MS,
 };
@@ -75,7 +76,7 @@ pub(crate) struct Receipts {
     remembered: HashMap<Admission, (Entered, u64)>,
     order: VecDeque<Admission>,
     owed: Owed,
-    waited: BTreeSet<Admission>,
+    waited: OrderedSet<Admission>,
 }
 
 impl Peer {

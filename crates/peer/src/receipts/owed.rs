@@ -3,9 +3,10 @@
 //! Invariant (**fair**): at the limit, the oldest request of the origin with the most is evicted.
 //! So an origin loses none while another has more, however many that one sends.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use overlane_core::Did;
+use overlane_core::ordered::OrderedMap;
 
 use super::Admission;
 
@@ -16,7 +17,7 @@ pub const RECEIPTS_OWED_MAX: usize = 256;
 #[derive(Debug, Default)]
 pub(super) struct Owed {
     /// Each origin's requests, oldest first, with their arrival numbers. No queue is empty.
-    of: BTreeMap<Did, VecDeque<(u64, Admission)>>,
+    of: OrderedMap<Did, VecDeque<(u64, Admission)>>,
     count: usize,
     came: u64,
 }

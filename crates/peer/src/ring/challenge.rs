@@ -6,10 +6,9 @@
 //! own clock. The pong was signed after this node started, so transactions that the origin issues
 //! from the pong's timestamp on cannot be replays from before the recovery.
 
-use std::collections::BTreeMap;
-
 use overlane_core::Did;
 use overlane_core::identity::{CLOCK_SKEW_MS, Verified};
+use overlane_core::ordered::OrderedMap;
 use overlane_core::replay::Candidate;
 use overlane_core::ring::{RequestId, RingMessage};
 use overlane_core::transaction::{HOP_BUDGET_MAX, Message, Payload};
@@ -34,7 +33,7 @@ pub(super) struct Challenges {
 
 /// When each origin last got a message, on the monotonic clock.
 #[derive(Debug, Default)]
-pub(crate) struct RateLimit(BTreeMap<Did, u64>);
+pub(crate) struct RateLimit(OrderedMap<Did, u64>);
 
 impl Challenges {
     /// `seed` must be random.

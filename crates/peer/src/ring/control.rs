@@ -1,7 +1,6 @@
 //! Sends ring messages as signed control transactions, and handles admitted ones.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::replay::Admitted;
 use overlane_core::ring::bounds::REQUESTS_MAX;
 use overlane_core::ring::{LeafMessage, RingAction, RingMessage};
@@ -33,12 +32,12 @@ const OWN_SEND: u64 = 1 << 63;
 pub(super) struct Controls {
     seed: [u8; 32],
     sent: u64,
-    in_flight: BTreeMap<SendId, InFlight>,
+    in_flight: OrderedMap<SendId, InFlight>,
     places: Shares,
     /// Requests whose sends failed, to be reported to the ring.
     failed: Vec<(RequestId, &'static str)>,
     /// The sends that carry a Leave message.
-    leave_notices: BTreeSet<SendId>,
+    leave_notices: OrderedSet<SendId>,
 }
 
 /// A ring message that waits for a lane.
@@ -54,10 +53,10 @@ impl Controls {
         Self {
             seed,
             sent: 0,
-            in_flight: BTreeMap::new(),
+            in_flight: OrderedMap::new(),
             places: Shares::new(OWN_SENDS_MAX, u64::MAX),
             failed: Vec::new(),
-            leave_notices: BTreeSet::new(),
+            leave_notices: OrderedSet::new(),
         }
     }
 

@@ -20,9 +20,10 @@ mod reports;
 mod requests;
 mod slots;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use overlane_core::Did;
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::ring::{RequestId, Ring, RingConfig, Route, route};
 
 use crate::driver::LinkBudget;
@@ -65,8 +66,8 @@ pub(crate) struct RingState {
     reports: Reports,
     relay_limit: RelayLimit,
     budget: LinkBudget,
-    pinned: BTreeSet<Did>,
-    failures: BTreeMap<Did, &'static str>,
+    pinned: OrderedSet<Did>,
+    failures: OrderedMap<Did, &'static str>,
 }
 
 impl RingState {
@@ -84,8 +85,8 @@ impl RingState {
             reports: Reports::new(steady_ms),
             relay_limit: RelayLimit::default(),
             budget: LinkBudget::new(LINKS_DEFAULT_MAX, None),
-            pinned: BTreeSet::new(),
-            failures: BTreeMap::new(),
+            pinned: OrderedSet::new(),
+            failures: OrderedMap::new(),
         }
     }
 

@@ -4,9 +4,8 @@
 //! link. The origin of a declined message gets the `route/congested` report that every release
 //! understands, and a notice that makes it dial the destination itself.
 
-use std::collections::BTreeSet;
-
 use overlane_core::identity::Verified;
+use overlane_core::ordered::OrderedSet;
 use overlane_core::replay::{Bucket, QuotaLimits};
 use overlane_core::ring::RingMessage;
 use overlane_core::transaction::{Data, Message, Namespace, Payload};
@@ -58,11 +57,11 @@ pub(super) struct RelayLimit {
     limit: Option<(QuotaLimits, Bucket)>,
     period: u64,
     /// The origins and destinations that were notified in `period`.
-    notified: BTreeSet<(Did, Did)>,
+    notified: OrderedSet<(Did, Did)>,
     /// Those whose notice has yet to be sent.
     pending: Vec<(Did, Did)>,
     /// The destinations that were dialled in `period`.
-    dialled: BTreeSet<Did>,
+    dialled: OrderedSet<Did>,
 }
 
 impl RelayLimit {

@@ -11,9 +11,10 @@
 //! - **No report of a report.** Undeliverable ring replies and reports are dropped silently, and
 //!   reports are rate-limited, so they cannot multiply.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use overlane_core::identity::Verified;
+use overlane_core::ordered::OrderedMap;
 use overlane_core::replay::{Bucket, QuotaLimits};
 use overlane_core::ring::{RequestId, RingMessage, WhyUnreachable};
 use overlane_core::transaction::{Message, Payload};
@@ -41,10 +42,10 @@ pub const REPORTS: QuotaLimits = QuotaLimits {
 #[derive(Debug)]
 pub(super) struct Reports {
     pace: Bucket,
-    recent: BTreeMap<TransactionDigest, Recent>,
+    recent: OrderedMap<TransactionDigest, Recent>,
     order: VecDeque<TransactionDigest>,
     /// Maps the digest of each chunk to the digest of its message.
-    chunks: BTreeMap<TransactionDigest, TransactionDigest>,
+    chunks: OrderedMap<TransactionDigest, TransactionDigest>,
     chunk_order: VecDeque<TransactionDigest>,
 }
 
@@ -59,9 +60,9 @@ impl Reports {
     pub(super) fn new(steady_ms: u64) -> Self {
         Self {
             pace: Bucket::full(&REPORTS, steady_ms),
-            recent: BTreeMap::new(),
+            recent: OrderedMap::new(),
             order: VecDeque::new(),
-            chunks: BTreeMap::new(),
+            chunks: OrderedMap::new(),
             chunk_order: VecDeque::new(),
         }
     }

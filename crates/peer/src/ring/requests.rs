@@ -1,7 +1,6 @@
 //! The user's requests to other nodes over the ring, and link offers in both directions.
 
-use std::collections::BTreeMap;
-
+use overlane_core::ordered::OrderedMap;
 use overlane_core::ring::{RequestId, RingAnswer, RingError};
 use overlane_core::{Coded, Did, Fault};
 
@@ -56,8 +55,8 @@ impl Coded for Declined {
 /// The requests and offers in progress.
 #[derive(Debug, Default)]
 pub(super) struct Requests {
-    asked: BTreeMap<RequestId, AskId>,
-    offers: BTreeMap<OfferId, Requester>,
+    asked: OrderedMap<RequestId, AskId>,
+    offers: OrderedMap<OfferId, Requester>,
     offers_taken: u64,
 }
 

@@ -7,10 +7,9 @@
 //!
 //! Invariant: a check delays a message by at most [`CHECK_WAIT_MS`], and never fails it.
 
-use std::collections::BTreeMap;
-
 use overlane_core::Did;
 use overlane_core::identity::Life;
+use overlane_core::ordered::OrderedMap;
 use overlane_core::replay::DELIVERY_NAMESPACE;
 use overlane_core::ring::RequestId;
 use overlane_core::seal::{DailyCard, DailySubject, SealingKey};
@@ -39,7 +38,7 @@ pub(crate) const UNASKED: RequestId = RequestId(0);
 const CARD_FRAME: [u8; 4] = [0x83, 1, 0x18, 50];
 
 /// The destinations whose messages wait for a check, and until when.
-pub(super) type Waits = BTreeMap<Did, u64>;
+pub(super) type Waits = OrderedMap<Did, u64>;
 
 /// The account that a check of `did` asks for, and the reverse.
 pub(super) fn complement(did: Did) -> Did {

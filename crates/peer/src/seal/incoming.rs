@@ -4,8 +4,9 @@
 //! that is being opened, whether or not they are sealed. Each already holds a dispatch slot, which
 //! bounds these queues.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
+use overlane_core::ordered::OrderedMap;
 use overlane_core::{Class, Did, TransactionDigest};
 
 use super::job::SealTicket;
@@ -26,9 +27,9 @@ pub(super) struct Arrived {
 /// The queues whose first message is being opened.
 #[derive(Debug, Default)]
 pub(super) struct OpenQueues {
-    queues: BTreeMap<Origin, VecDeque<Entry>>,
+    queues: OrderedMap<Origin, VecDeque<Entry>>,
     /// Each with its digest if its sender may wait for a confirmation.
-    working: BTreeMap<SealTicket, (Origin, Option<TransactionDigest>)>,
+    working: OrderedMap<SealTicket, (Origin, Option<TransactionDigest>)>,
 }
 
 #[derive(Debug)]

@@ -5,10 +5,9 @@
 //! Other accounts use their contact card while it is valid, and until a newer delegation shows that
 //! the account may have moved to another node. A daily card counts only beside its long-term key.
 
-use std::collections::BTreeMap;
-
 use overlane_core::Did;
 use overlane_core::identity::{AccountKey, Life, Verified};
+use overlane_core::ordered::OrderedMap;
 use overlane_core::seal::{CARD_TTL_MAX_MS, ContactCard, DailyCard, DailySubject, SealingKey};
 use overlane_core::wire::cbor::to_vec;
 
@@ -21,9 +20,9 @@ pub const KEYS_MAX: usize = 4_096;
 /// The cached accounts.
 #[derive(Debug, Default)]
 pub(super) struct Keys {
-    known: BTreeMap<Did, Known>,
+    known: OrderedMap<Did, Known>,
     /// The accounts in order of last use.
-    order: BTreeMap<u64, Did>,
+    order: OrderedMap<u64, Did>,
     uses: u64,
 }
 

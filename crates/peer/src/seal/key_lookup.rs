@@ -5,9 +5,8 @@
 //! for the chain, then the chain's nodes one at a time. A key from any source counts if it hashes
 //! to the account's DID. Daily cards are looked up in the same way.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use overlane_core::identity::{AccountKey, KeyKind, Life};
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::ring::{RequestId, RingAnswer, RingError};
 use overlane_core::seal::{CARD_TTL_MAX_MS, CardSubject, ContactCard};
 use overlane_core::wire::cbor::{from_slice, to_vec};
@@ -25,8 +24,8 @@ const LINKED_RETRIES: u8 = 2;
 /// The key lookups in progress.
 #[derive(Debug, Default)]
 pub(super) struct KeyLookups {
-    asked: BTreeSet<Lookup>,
-    requests: BTreeMap<RequestId, (Lookup, Step)>,
+    asked: OrderedSet<Lookup>,
+    requests: OrderedMap<RequestId, (Lookup, Step)>,
 }
 
 /// Which of an account's keys a lookup is for. Each kind has its own limit.

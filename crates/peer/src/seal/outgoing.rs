@@ -4,8 +4,9 @@
 //! cannot be sealed, its send fails with the reason. **Signing order** still holds: a message that
 //! waits to be sealed blocks later sends of its stream, whether or not they are sealed.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
+use overlane_core::ordered::OrderedMap;
 use overlane_core::{Class, Coded, Did};
 
 use super::job::SealTicket;
@@ -19,8 +20,8 @@ pub const ASKED_KEYS_MAX: usize = 64;
 /// The queues of streams whose first message is not sealed yet.
 #[derive(Debug, Default)]
 pub(super) struct SealQueues {
-    queues: BTreeMap<OutKey, VecDeque<Waiting>>,
-    working: BTreeMap<SealTicket, OutKey>,
+    queues: OrderedMap<OutKey, VecDeque<Waiting>>,
+    working: OrderedMap<SealTicket, OutKey>,
 }
 
 #[derive(Debug)]

@@ -7,9 +7,8 @@
 //! Invariant (a body has one result): each send in a session gets either a receipt, once its
 //! message is in its lane, or an error.
 
-use std::collections::BTreeMap;
-
 use overlane_core::e2e::{SessionAction, SessionError, Sessions};
+use overlane_core::ordered::OrderedMap;
 use overlane_core::seal::SealingKey;
 use overlane_core::transaction::{Data, Message};
 use overlane_core::wire::cbor::to_vec;
@@ -33,7 +32,7 @@ pub(crate) const SESSION_SENDS: u64 = 1 << 61;
 pub(super) struct SessionState {
     machine: Option<Sessions>,
     /// The sends that wait for a session, by their token.
-    waiting: BTreeMap<u64, (OutKey, Outgoing)>,
+    waiting: OrderedMap<u64, (OutKey, Outgoing)>,
     /// Secret, so that transaction ids are unpredictable.
     seed: [u8; 32],
     drawn: u64,

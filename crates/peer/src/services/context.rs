@@ -7,12 +7,12 @@ mod delivery;
 mod mail;
 mod receipts;
 
-use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
 use overlane_core::identity::{Signer, Verified};
+use overlane_core::ordered::OrderedSet;
 use overlane_core::replay::Engine;
 use overlane_core::ring::RequestId;
 use overlane_core::transaction::{Data, Message, Payload};
@@ -141,7 +141,7 @@ impl<'a, S: Service> Context<'a, S> {
         self.peer.links.to(remote).is_some()
     }
 
-    pub(crate) fn linked_peers(&self) -> BTreeSet<Did> {
+    pub(crate) fn linked_peers(&self) -> OrderedSet<Did> {
         self.peer.linked_peers()
     }
 

@@ -14,9 +14,9 @@ pub(crate) mod groups;
 mod refs;
 mod roster;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::transaction::{Data, Message};
 use overlane_core::{Did, TransactionDigest, TxId};
 
@@ -152,9 +152,9 @@ struct OwnSends {
     /// Secret, so that transaction ids are unpredictable.
     seed: [u8; 32],
     drawn: u64,
-    in_flight: BTreeMap<SendId, (&'static dyn Subsystem, Did)>,
+    in_flight: OrderedMap<SendId, (&'static dyn Subsystem, Did)>,
     /// Unsealed sends that must not pass through a relay.
-    direct_only: BTreeSet<SendId>,
+    direct_only: OrderedSet<SendId>,
 }
 
 /// Key derivation context of [`OwnSends::seed`].

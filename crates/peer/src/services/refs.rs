@@ -8,9 +8,10 @@
 //!   link, which encrypts it. If that link ends first, the message is dropped and the tables
 //!   retransmit it.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use overlane_core::Did;
+use overlane_core::ordered::OrderedMap;
 use overlane_core::replay::Now;
 use overlane_core::ring::RequestId;
 use overlane_core::transaction::{Data, Message};
@@ -34,7 +35,7 @@ pub(super) struct ReferenceService {
     /// The lanes whose messages hold a dispatch slot until their changes are durable, oldest first.
     slots: VecDeque<InboundLane>,
     /// Pings in flight; the ring bounds their number.
-    pings: BTreeMap<RequestId, Did>,
+    pings: OrderedMap<RequestId, Did>,
     seeds: SealSeeds,
 }
 

@@ -3,9 +3,10 @@
 //! [`Gossip`] decides what to send. All of it travels in the control class, which no slow
 //! application can block.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use overlane_core::Did;
+use overlane_core::ordered::OrderedMap;
 use overlane_core::overlay::{Charter, ROSTER_MARKER, RosterMessage, SignedRoster};
 use overlane_core::transaction::{Data, Message};
 use overlane_core::wire::cbor::{from_slice, to_vec};
@@ -20,9 +21,9 @@ use crate::{Effect, Now, Peer};
 pub(super) struct RosterService {
     gossip: Gossip,
     /// The latest unverified charter of each neighbour.
-    charters: BTreeMap<Did, Charter>,
+    charters: OrderedMap<Did, Charter>,
     /// Each neighbour's latest unverified roster of up to [`SIGNERS_MAX`] signers, oldest first.
-    received: BTreeMap<Did, VecDeque<SignedRoster>>,
+    received: OrderedMap<Did, VecDeque<SignedRoster>>,
 }
 
 impl Peer {

@@ -6,9 +6,10 @@
 //! evicts the application's traces. [`STORIES_MAX`] bounds each buffer and [`STORY_STEPS_MAX`] each
 //! trace. Evictions are counted.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 
 use overlane_core::identity::Verified;
+use overlane_core::ordered::OrderedMap;
 use overlane_core::replay::Verdict;
 use overlane_core::ring::WhyUnreachable;
 use overlane_core::transaction::{HOP_BUDGET_MAX, Payload};
@@ -221,7 +222,7 @@ pub(crate) struct Traces {
     internal: TraceBuffer,
     carried: TraceBuffer,
     /// The transactions that hold a dispatch slot.
-    places: BTreeMap<PlaceId, TraceKey>,
+    places: OrderedMap<PlaceId, TraceKey>,
 }
 
 pub(crate) fn trace_key(payload: &Verified<Payload>) -> TraceKey {

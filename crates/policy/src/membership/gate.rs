@@ -1,9 +1,9 @@
 //! Shares the current [`Membership`] between the parts of a node.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use overlane_core::Did;
+use overlane_core::ordered::OrderedMap;
 use overlane_core::overlay::Credential;
 
 use super::{Denied, Membership};
@@ -14,7 +14,7 @@ use super::{Denied, Membership};
 pub struct Gate {
     current: Arc<RwLock<Option<Arc<Membership>>>>,
     /// At most one entry for each member.
-    mismatches: Arc<Mutex<BTreeMap<Did, Mismatch>>>,
+    mismatches: Arc<Mutex<OrderedMap<Did, Mismatch>>>,
 }
 
 /// Why a member cannot follow the overlay's charter, as of its last handshake with this node.
@@ -107,7 +107,7 @@ impl Gate {
         noted.into_iter().collect()
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Did, Mismatch>> {
+    fn lock(&self) -> MutexGuard<'_, OrderedMap<Did, Mismatch>> {
         self.mismatches
             .lock()
             .unwrap_or_else(PoisonError::into_inner)

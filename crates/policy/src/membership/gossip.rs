@@ -7,11 +7,11 @@
 //!
 //! Invariant: a slow queue has no neighbour that is known to lack more than admissions.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use overlane_core::Did;
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::overlay::{RosterMessage, SignedRoster};
 
 use super::{Gate, Membership, SIGNERS_MAX};
@@ -45,13 +45,13 @@ pub struct Gossip {
     current: Option<View>,
     /// The membership that every neighbour has been queued for.
     announced: Option<View>,
-    neighbours: BTreeMap<Did, Neighbour>,
+    neighbours: OrderedMap<Did, Neighbour>,
     fast: Queue,
     /// Ring nodes and administrators, which must not wait behind a fleet of leaves.
     ring: Queue,
     leaves: Queue,
     /// Neighbours that are due this node's digest.
-    digests: BTreeSet<Did>,
+    digests: OrderedSet<Did>,
     next_digests_ms: Option<u64>,
 }
 
@@ -70,13 +70,13 @@ struct Neighbour {
     /// Whether a different digest was answered in this period. It limits amplification.
     is_answered: bool,
     /// The signers and digests of up to [`SIGNERS_MAX`] rosters that it sent, and needs no echo of.
-    holds: BTreeSet<(Did, Digest)>,
+    holds: OrderedSet<(Did, Digest)>,
 }
 
 /// A round robin with a token bucket.
 #[derive(Debug, Default)]
 struct Queue {
-    due: BTreeSet<Did>,
+    due: OrderedSet<Did>,
     last: Option<Did>,
     /// When the rate will have paid for everything sent.
     paid_ms: u64,

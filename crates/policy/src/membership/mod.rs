@@ -26,9 +26,8 @@ mod shared;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
-
 use overlane_core::identity::{Signer, Verified};
+use overlane_core::ordered::OrderedMap;
 use overlane_core::overlay::{
     Certificate, Claim, Credential, Invitation, InvitationId, MEMBERS_MAX, OverlayId, Pass,
     PassSubject, Roster, SignedRoster, Standing,
@@ -74,7 +73,7 @@ pub struct Membership {
     /// The merge of `rosters`.
     roster: Roster,
     /// Admissions known from a peer's pass and not yet from the roster.
-    vouched: BTreeMap<Did, u64>,
+    vouched: OrderedMap<Did, u64>,
     invitations: Invitations,
     /// Whether this node has ever taken a confining invitation to this overlay.
     is_confined: bool,
@@ -126,7 +125,7 @@ impl Membership {
             certificate: None,
             rosters: Rosters::default(),
             roster: Roster::default(),
-            vouched: BTreeMap::new(),
+            vouched: OrderedMap::new(),
             invitations: Invitations::default(),
             is_confined: false,
         }

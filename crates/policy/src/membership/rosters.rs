@@ -6,11 +6,11 @@
 //! Invariant (removals outlive their signer): when an account stops governing, its admissions count
 //! only if the owner has copied them, but the removals that it made before then stay in force.
 
-use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use overlane_core::Did;
 use overlane_core::identity::{Signer, Verified};
+use overlane_core::ordered::OrderedMap;
 use overlane_core::overlay::{
     APPOINTMENTS_MAX, ROSTER_ENTRIES_MAX, Roster, SignedRoster, Standing,
 };
@@ -23,7 +23,7 @@ use super::authority::Authority;
 pub const SIGNERS_MAX: usize = 2 * APPOINTMENTS_MAX;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Rosters(BTreeMap<Did, Verified<SignedRoster>>);
+pub(super) struct Rosters(OrderedMap<Did, Verified<SignedRoster>>);
 
 impl Rosters {
     pub(super) fn signed_by(&self, signer: Did) -> Option<&SignedRoster> {

@@ -25,9 +25,10 @@ use overlane_core::identity::{Life, Signer, VerifyContext};
 use overlane_core::mail::{
     HeldMail, MAIL_LIFE_MAX_MS, Mail, MailError, REMOVAL_DIGESTS_MAX, Removal, RemovalSubject,
 };
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::{Coded, Did, TransactionDigest};
 use overlane_recon::{Initiator, Item, ItemSet, Limits, Patience, Report, Request};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 /// An event from fetching mail.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,16 +58,16 @@ pub struct Drain {
     own: Did,
     log: LogId,
     /// Mail that is fetched and awaits admission, or is in custody and not yet taken.
-    in_hand: BTreeSet<EnvelopeId>,
+    in_hand: OrderedSet<EnvelopeId>,
     /// Mail that can no longer be admitted, oldest first.
     lost: VecDeque<EnvelopeId>,
     /// Taken mail, with the holders that have not yet acknowledged its removal.
-    removing: BTreeMap<TransactionDigest, BTreeSet<Did>>,
+    removing: OrderedMap<TransactionDigest, OrderedSet<Did>>,
     /// Taken mail. `taken_order` lists it oldest first.
-    taken: BTreeSet<TransactionDigest>,
+    taken: OrderedSet<TransactionDigest>,
     taken_order: VecDeque<TransactionDigest>,
-    holders: BTreeSet<Did>,
-    exchanges: BTreeMap<Did, (Initiator, ItemSet)>,
+    holders: OrderedSet<Did>,
+    exchanges: OrderedMap<Did, (Initiator, ItemSet)>,
     due: VecDeque<Transmit>,
     log_due: VecDeque<Transmit>,
     events: VecDeque<DrainEvent>,
@@ -79,13 +80,13 @@ impl Drain {
             context,
             own,
             log: LogId::inbox(&own),
-            in_hand: BTreeSet::new(),
+            in_hand: OrderedSet::new(),
             lost: VecDeque::new(),
-            removing: BTreeMap::new(),
-            taken: BTreeSet::new(),
+            removing: OrderedMap::new(),
+            taken: OrderedSet::new(),
             taken_order: VecDeque::new(),
-            holders: BTreeSet::new(),
-            exchanges: BTreeMap::new(),
+            holders: OrderedSet::new(),
+            exchanges: OrderedMap::new(),
             due: VecDeque::new(),
             log_due: VecDeque::new(),
             events: VecDeque::new(),
@@ -95,7 +96,7 @@ impl Drain {
     /// Sets the inbox's current holders. Pending removals are sent to new holders too. Former
     /// holders learn of them from the current ones.
     pub fn set_holders(&mut self, holders: impl IntoIterator<Item = Did>) {
-        let holders: BTreeSet<Did> = holders.into_iter().collect();
+        let holders: OrderedSet<Did> = holders.into_iter().collect();
         let new: Vec<Did> = holders.difference(&self.holders).copied().collect();
         self.holders = holders;
         for waiting in self.removing.values_mut() {
@@ -251,7 +252,7 @@ impl Drain {
                 continue;
             };
             let waiting = |it: &TransactionDigest| self.removing.get(it).into_iter().flatten();
-            let to: BTreeSet<Did> = some.iter().flat_map(waiting).copied().collect();
+            let to: OrderedSet<Did> = some.iter().flat_map(waiting).copied().collect();
             let frame = Frame::Remove(Box::new(removal)).to_bytes();
             for to in to {
                 let frame = frame.clone();

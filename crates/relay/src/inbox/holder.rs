@@ -12,11 +12,12 @@ use overlane_core::identity::{Signer, Verified, VerifyContext};
 use overlane_core::mail::{
     HeldMail, HoldProof, MAIL_LIFE_DEFAULT_MS, MAIL_LIFE_MAX_MS, Mail, Removal,
 };
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::transaction::Payload;
 use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_core::{Coded, Did, Fault, NetworkId, TransactionDigest};
 use overlane_recon::End;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 /// An event at a holder. It is emitted only after the change is durable.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -104,9 +105,9 @@ struct HandOff {
     /// The mail held when the reconciliation with each current holder started. Later mail is handed
     /// off in a later round. A reconciliation that was already running when this node left does not
     /// count, because it may cover less mail.
-    asked: BTreeMap<Did, BTreeSet<EnvelopeId>>,
+    asked: OrderedMap<Did, OrderedSet<EnvelopeId>>,
     /// For each holder whose reconciliation settled, the part of that mail that it now has.
-    settled: BTreeMap<Did, BTreeSet<EnvelopeId>>,
+    settled: OrderedMap<Did, OrderedSet<EnvelopeId>>,
 }
 
 /// The inboxes that one node holds.
@@ -114,14 +115,14 @@ struct HandOff {
 pub struct Inboxes<S: LogStore> {
     logs: Logs<S, InboxRules>,
     lifetime_ms: u64,
-    outcomes: BTreeMap<Did, BTreeMap<TransactionDigest, Outcome>>,
+    outcomes: OrderedMap<Did, OrderedMap<TransactionDigest, Outcome>>,
     outcomes_lost: u64,
-    hand_offs: BTreeMap<LogId, HandOff>,
+    hand_offs: OrderedMap<LogId, HandOff>,
     /// Outcomes since the last transaction. They are sent after the next, in case the origin is
     /// online.
-    fresh: BTreeMap<Did, Vec<Outcome>>,
+    fresh: OrderedMap<Did, Vec<Outcome>>,
     /// Removals already sent since the last transaction to holders that offered the removed mail.
-    handed: BTreeSet<(Did, TransactionDigest)>,
+    handed: OrderedSet<(Did, TransactionDigest)>,
     /// Frames to release after the next transaction.
     staged: Vec<Transmit>,
     /// The index of each receipt in `staged`, and its mail.
@@ -164,11 +165,11 @@ impl<S: LogStore> Inboxes<S> {
         }
         let mut this = Self {
             lifetime_ms: MAIL_LIFE_DEFAULT_MS,
-            outcomes: BTreeMap::new(),
+            outcomes: OrderedMap::new(),
             outcomes_lost: 0,
-            hand_offs: BTreeMap::new(),
-            fresh: BTreeMap::new(),
-            handed: BTreeSet::new(),
+            hand_offs: OrderedMap::new(),
+            fresh: OrderedMap::new(),
+            handed: OrderedSet::new(),
             staged: Vec::new(),
             receipts: Vec::new(),
             due: VecDeque::new(),
@@ -447,7 +448,7 @@ impl<S: LogStore> Inboxes<S> {
     pub fn forget_empty(&mut self, now_ms: u64) -> Result<(), S> {
         let now_ms = self.logs.settled_ms(now_ms);
         // Keep inboxes with staged evictions: their outcomes still need the inbox's owner.
-        let leaving: BTreeSet<LogId> = self.logs.leaving().map(|it| it.0).collect();
+        let leaving: OrderedSet<LogId> = self.logs.leaving().map(|it| it.0).collect();
         let logs: Vec<LogId> = self.logs.rules().inboxes.keys().copied().collect();
         for log in logs.into_iter().filter(|log| !leaving.contains(log)) {
             for address in self.logs.rules().end_removals(&log, now_ms) {
@@ -604,7 +605,7 @@ impl<S: LogStore> Inboxes<S> {
     }
 
     fn keep_outcome(&mut self, origin: Did, outcome: Outcome) {
-        let all: usize = self.outcomes.values().map(BTreeMap::len).sum();
+        let all: usize = self.outcomes.values().map(OrderedMap::len).sum();
         let kept = self.outcomes.entry(origin).or_default();
         if kept.len() >= OUTCOMES_PER_ORIGIN || all >= OUTCOMES_MAX {
             self.outcomes_lost += 1;
@@ -697,7 +698,7 @@ impl<S: LogStore> Inboxes<S> {
     fn delete_replicated(
         &mut self,
         log: &LogId,
-        held: &BTreeSet<EnvelopeId>,
+        held: &OrderedSet<EnvelopeId>,
         now_ms: u64,
     ) -> Result<(), S> {
         for id in held {

@@ -7,8 +7,8 @@ use super::bounds::{
 use crate::log::{Access, EnvelopeId, Judged, LogId, Refusal, Retention, Rules};
 use overlane_core::identity::{Verified, VerifyContext};
 use overlane_core::mail::{HeldMail, Mail, MailError, Removal};
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::{Coded, Did, Fault, NetworkId, TransactionDigest};
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// Why a holder refused a request.
@@ -71,11 +71,11 @@ impl Coded for InboxRefusal {
 pub(super) struct Inbox {
     pub(super) owner: Did,
     /// Its holders, by this node's view of the ring.
-    pub(super) chain: BTreeSet<Did>,
+    pub(super) chain: OrderedSet<Did>,
     /// Its recent former holders, which may still hand off mail.
-    pub(super) former: BTreeSet<Did>,
+    pub(super) former: OrderedSet<Did>,
     /// The owner's removals, ordered by expiry time.
-    pub(super) removals: BTreeMap<(u64, [u8; 32]), Verified<Removal>>,
+    pub(super) removals: OrderedMap<(u64, [u8; 32]), Verified<Removal>>,
 }
 
 /// A policy that decides whether to store mail from another holder. Its arguments are the
@@ -89,7 +89,7 @@ pub(super) type MayHoldFrom = Box<dyn FnMut(Did) -> Result<(), Refusal> + Send>;
 pub struct InboxRules {
     pub(super) network: NetworkId,
     pub(super) own: Did,
-    pub(super) inboxes: BTreeMap<LogId, Inbox>,
+    pub(super) inboxes: OrderedMap<LogId, Inbox>,
     pub(super) may_hold: Option<MayHold>,
     pub(super) may_hold_from: Option<MayHoldFrom>,
     retention: Retention,
@@ -110,7 +110,7 @@ impl InboxRules {
         Self {
             network,
             own,
-            inboxes: BTreeMap::new(),
+            inboxes: OrderedMap::new(),
             may_hold: None,
             may_hold_from: None,
             retention: retention(INBOX_MAILS),
@@ -130,9 +130,9 @@ impl InboxRules {
             }
             let inbox = Inbox {
                 owner,
-                chain: BTreeSet::new(),
-                former: BTreeSet::new(),
-                removals: BTreeMap::new(),
+                chain: OrderedSet::new(),
+                former: OrderedSet::new(),
+                removals: OrderedMap::new(),
             };
             self.inboxes.insert(log, inbox);
         }
@@ -149,7 +149,7 @@ impl InboxRules {
             let chain = chain.into_iter().take(CHAIN).collect();
             let before = std::mem::replace(&mut inbox.chain, chain);
             let left = before.into_iter().filter(|it| !inbox.chain.contains(it));
-            let mut former: BTreeSet<Did> = former.into_iter().take(CHAIN).chain(left).collect();
+            let mut former: OrderedSet<Did> = former.into_iter().take(CHAIN).chain(left).collect();
             if former.is_empty() {
                 former = std::mem::take(&mut inbox.former);
             }

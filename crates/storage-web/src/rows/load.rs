@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 
+use overlane_core::ordered::OrderedMap;
 use overlane_core::store::{Found, RecordName, StoreError, envelope};
 use overlane_core::wire::cbor::Reader;
 
@@ -109,9 +110,9 @@ pub fn load(path: &str, rows: Vec<Row>, apply: ApplyDeltas) -> Result<Loaded, St
 #[derive(Default)]
 struct Sorted {
     directories: Vec<Directory>,
-    frames: BTreeMap<u64, Option<Vec<u8>>>,
-    rows: BTreeMap<RecordName, Option<Vec<u8>>>,
-    bad: BTreeMap<String, Option<Vec<u8>>>,
+    frames: OrderedMap<u64, Option<Vec<u8>>>,
+    rows: OrderedMap<RecordName, Option<Vec<u8>>>,
+    bad: OrderedMap<String, Option<Vec<u8>>>,
     seal: Option<(u64, Vec<RecordName>)>,
     foreign: usize,
     cleared: usize,
@@ -151,8 +152,8 @@ impl Sorted {
     }
 
     /// Each record's state as of the last fold.
-    fn base(&mut self, directory: &Directory) -> BTreeMap<RecordName, Folding> {
-        let mut records = BTreeMap::new();
+    fn base(&mut self, directory: &Directory) -> OrderedMap<RecordName, Folding> {
+        let mut records = OrderedMap::new();
         for name in &directory.names {
             let found = match self.rows.remove(name) {
                 None => Found::Missing,
@@ -184,7 +185,7 @@ fn cause_of(row: Option<&[u8]>) -> String {
 /// The frames since the last fold. A missing or unreadable one is `None`.
 struct Frames {
     read: Vec<(u64, Option<Frame>)>,
-    raw: BTreeMap<u64, Vec<u8>>,
+    raw: OrderedMap<u64, Vec<u8>>,
     from: u64,
     seal: Option<(u64, Vec<RecordName>)>,
     stale: usize,
@@ -230,7 +231,7 @@ impl Frames {
 
     fn follow(
         self,
-        records: &mut BTreeMap<RecordName, Folding>,
+        records: &mut OrderedMap<RecordName, Folding>,
         loaded: &mut Loaded,
     ) -> Result<(), String> {
         let Self {
@@ -286,7 +287,7 @@ fn follow_frame(
     number: u64,
     frame: Option<&Frame>,
     whose: &[RecordName],
-    records: &mut BTreeMap<RecordName, Folding>,
+    records: &mut OrderedMap<RecordName, Folding>,
 ) -> bool {
     let Some(frame) = frame else {
         for name in whose {

@@ -7,11 +7,11 @@
 //! Invariant (order): a record that changes several times in one batch is written once, with its
 //! last value.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::table::{Receiver, Sender, Tables};
 use crate::ids::StreamKey;
+use crate::ordered::OrderedMap;
 use crate::replay::quota::{Bucket, Quota};
 use crate::replay::record::{DELTA_OPS_MAX, Op, RecordId, RecordImage, Table};
 use crate::replay::record::{FloorRecord, ForkRecord};
@@ -84,13 +84,13 @@ pub(super) struct Retired {
 /// Everything a batch has changed so far.
 #[derive(Debug, Clone, Default, Hash)]
 pub(super) struct Touched {
-    receivers: BTreeMap<StreamKey, Touch<Receiver>>,
-    senders: BTreeMap<StreamKey, Touch<Sender>>,
+    receivers: OrderedMap<StreamKey, Touch<Receiver>>,
+    senders: OrderedMap<StreamKey, Touch<Sender>>,
     floor: Option<Touch<Arc<FloorRecord>>>,
-    forks: BTreeMap<StreamKey, Touch<Arc<ForkRecord>>>,
+    forks: OrderedMap<StreamKey, Touch<Arc<ForkRecord>>>,
     /// The quota of each link-local stream before the batch first charged it.
-    link_local: BTreeMap<StreamKey, Option<Bucket>>,
-    windows: BTreeMap<(Slot, StreamKey), Option<Window>>,
+    link_local: OrderedMap<StreamKey, Option<Bucket>>,
+    windows: OrderedMap<(Slot, StreamKey), Option<Window>>,
     pub(super) retired: Retired,
     writes: bool,
 }

@@ -5,10 +5,9 @@
 //! schedule. When its old deadline arrives, the stream is rechecked and rescheduled if necessary.
 //! Admissions therefore cost the schedule nothing, and each deadline is examined once.
 
-use std::collections::BTreeSet;
-
 use crate::identity::CLOCK_SKEW_MS;
 use crate::ids::StreamKey;
+use crate::ordered::OrderedSet;
 use crate::replay::clock::Now;
 use crate::replay::spent::RIPE_MS;
 
@@ -34,8 +33,8 @@ pub(super) struct Due {
 /// The streams of one table, each scheduled no later than its true deadline.
 #[derive(Debug, Clone, Default, Hash)]
 pub(super) struct Schedule {
-    unripe: BTreeSet<(u64, StreamKey)>,
-    ripe: BTreeSet<(u64, StreamKey)>,
+    unripe: OrderedSet<(u64, StreamKey)>,
+    ripe: OrderedSet<(u64, StreamKey)>,
 }
 
 impl Schedule {
@@ -80,7 +79,7 @@ impl Schedule {
     }
 }
 
-fn take_until(set: &mut BTreeSet<(u64, StreamKey)>, instant_ms: u64) -> Option<StreamKey> {
+fn take_until(set: &mut OrderedSet<(u64, StreamKey)>, instant_ms: u64) -> Option<StreamKey> {
     let first = *set.first().filter(|(at_ms, _)| *at_ms <= instant_ms)?;
     set.remove(&first);
     Some(first.1)

@@ -3,13 +3,13 @@
 //! Callers have already made the admission checks. Every method saves the old value before changing
 //! it, so that [`Touched::undo`](super::batch::Touched::undo) is exact.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::batch::Touched;
 use super::schedule::{Due, ripe_ms};
 use super::table::{Receiver, Sender, Tables};
 use crate::ids::{Did, StreamKey};
+use crate::ordered::OrderedMap;
 use crate::replay::clock::{Now, Probation, Witness};
 use crate::replay::lease::Lease;
 use crate::replay::quota::{Bucket, Quota};
@@ -29,7 +29,7 @@ pub(super) struct State {
     pub(super) witness: Witness,
     pub(super) probation: Option<Probation>,
     /// For each origin that answered a challenge, the issue time of its answer.
-    pub(super) clock_readings: BTreeMap<Did, u64>,
+    pub(super) clock_readings: OrderedMap<Did, u64>,
     pub(super) open: Touched,
 }
 

@@ -4,11 +4,11 @@
 //! the next change copies it once. Derived state (slot charges, the custody index, the retirement
 //! schedule) is updated here together with its record, so undoing the record undoes that too.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::schedule::{Schedule, ripe_ms};
 use crate::ids::StreamKey;
+use crate::ordered::{OrderedMap, OrderedSet};
 use crate::replay::fence::Fence;
 use crate::replay::lease::Lease;
 use crate::replay::record::{FloorRecord, ForkRecord, ReceiverRecord, SenderRecord};
@@ -38,15 +38,15 @@ pub(super) struct Sender {
 /// Every table.
 #[derive(Debug, Clone)]
 pub(super) struct Tables {
-    pub(super) receivers: BTreeMap<StreamKey, Receiver>,
-    pub(super) senders: BTreeMap<StreamKey, Sender>,
+    pub(super) receivers: OrderedMap<StreamKey, Receiver>,
+    pub(super) senders: OrderedMap<StreamKey, Sender>,
     pub(super) floor: Arc<FloorRecord>,
     pub(super) fence: Fence,
-    pub(super) forks: BTreeMap<StreamKey, Arc<ForkRecord>>,
+    pub(super) forks: OrderedMap<StreamKey, Arc<ForkRecord>>,
     pub(super) unrestorable: Unrestorable,
     pub(super) slots: Slots,
     /// Every mail in custody, as its expiry time, stream and sequence.
-    pub(super) custody: BTreeSet<(u64, StreamKey, u64)>,
+    pub(super) custody: OrderedSet<(u64, StreamKey, u64)>,
     pub(super) receivers_due: Schedule,
     pub(super) senders_due: Schedule,
 }
@@ -54,14 +54,14 @@ pub(super) struct Tables {
 impl Tables {
     pub(super) fn new(slots: Slots) -> Self {
         Self {
-            receivers: BTreeMap::new(),
-            senders: BTreeMap::new(),
+            receivers: OrderedMap::new(),
+            senders: OrderedMap::new(),
             floor: Arc::default(),
             fence: Fence::default(),
-            forks: BTreeMap::new(),
+            forks: OrderedMap::new(),
             unrestorable: Unrestorable::new(),
             slots,
-            custody: BTreeSet::new(),
+            custody: OrderedSet::new(),
             receivers_due: Schedule::default(),
             senders_due: Schedule::default(),
         }

@@ -3,9 +3,8 @@
 //! The conflict that made a message move keeps it out of the epoch that it left. A destination that
 //! goes back in time forgets that conflict, so it also looks for the message in the other epochs.
 
-use std::collections::BTreeMap;
-
 use overlane_core::Did;
+use overlane_core::ordered::OrderedMap;
 
 use super::{Histories, History, Key};
 use crate::lineage::{Extent, Fate, LEGACY, Lineage, UNKNOWN, branch_epoch, name};
@@ -65,9 +64,9 @@ impl Histories {
         from: Did,
         bundle: &Bundle,
         lineage: &Lineage,
-    ) -> Stored<BTreeMap<u64, u64>> {
+    ) -> Stored<OrderedMap<u64, u64>> {
         let (mut inherited, root) = (
-            BTreeMap::new(),
+            OrderedMap::new(),
             (from, lineage.root.unwrap_or(bundle.epoch)),
         );
         // After a memory snapshot, an offset and its term can name two messages.

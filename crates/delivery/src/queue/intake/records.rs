@@ -1,10 +1,9 @@
 //! Takes the records of a bundle that come next, as far as budgets and applications allow.
 
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::mem::take;
 
 use overlane_core::Did;
+use overlane_core::ordered::{Entry, OrderedMap};
 
 use super::{Incoming, without_body};
 use crate::id::ConversationId;
@@ -81,7 +80,7 @@ pub(super) fn take_records(
 ) -> Stored<Appended> {
     let (id, from, mut charged) = (incoming.id(cx), incoming.from, 0);
     let (mut messages, mut needed, mut missing) = (Vec::new(), None, records.len());
-    let (mut shares, mut denied, mut records) = (BTreeMap::new(), None, records.into_iter());
+    let (mut shares, mut denied, mut records) = (OrderedMap::new(), None, records.into_iter());
     let mut rejected_bytes = None;
     while let Some(record) = records.next() {
         if record.offset < incoming.next {

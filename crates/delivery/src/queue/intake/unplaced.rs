@@ -1,8 +1,7 @@
 //! Reports mail that was fetched but could not be queued. Its holders delete it, so only its sender still has it.
 
-use std::collections::BTreeMap;
-
 use overlane_core::Did;
+use overlane_core::ordered::OrderedMap;
 
 use super::Key;
 use crate::CONVERSATIONS_MAX;
@@ -11,7 +10,7 @@ use crate::machine::Context;
 #[derive(Default)]
 pub(crate) struct Unplaced {
     /// The end of the discarded records of at most [`CONVERSATIONS_MAX`] conversations.
-    missing: BTreeMap<Key, u64>,
+    missing: OrderedMap<Key, u64>,
     /// The same for the current mail, which another epoch may still take.
     pub(super) current: Option<(Key, u64)>,
 }

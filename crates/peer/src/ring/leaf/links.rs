@@ -1,8 +1,7 @@
 //! A leaf's links: it announces its role on each, chooses a gateway, and links to other leaves.
 
-use std::collections::BTreeMap;
-
 use overlane_core::identity::Verified;
+use overlane_core::ordered::OrderedMap;
 use overlane_core::ring::{LeafMessage, RingAnswer, RingError, WhyUnreachable};
 use overlane_core::transaction::Payload;
 use overlane_core::{Class, Coded, Did};
@@ -28,12 +27,12 @@ const DIAL_FAILED_MS: u64 = 600_000;
 
 #[derive(Debug, Default)]
 pub(super) struct LeafLinks {
-    links: BTreeMap<Did, LeafLink>,
+    links: OrderedMap<Did, LeafLink>,
     opened: u64,
     /// Messages that a node routed here before it knew that this is a leaf.
     strays: Vec<(LinkId, InboundLane, Verified<Payload>)>,
     /// The leaves that were dialled without result so far, and when each may be dialled again.
-    dialled: BTreeMap<Did, u64>,
+    dialled: OrderedMap<Did, u64>,
     idle_check_ms: Option<u64>,
 }
 

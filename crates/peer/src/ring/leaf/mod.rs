@@ -15,8 +15,7 @@ mod registration;
 mod renewal;
 mod serving;
 
-use std::collections::BTreeMap;
-
+use overlane_core::ordered::OrderedMap;
 use overlane_core::ring::{LeafMessage, RenewalMessage, RequestId, Ring, RingAnswer, RingError};
 use overlane_core::{Backoff, Coded, Did, Fault};
 
@@ -108,9 +107,9 @@ enum Request {
 pub(super) struct Leaf {
     links: LeafLinks,
     registration: Registration,
-    requests: BTreeMap<RequestId, Request>,
+    requests: OrderedMap<RequestId, Request>,
     /// Each refusal, when the node may be tried again, and how many came in a row.
-    refusals: BTreeMap<Did, (LeafRefusal, u64, u32)>,
+    refusals: OrderedMap<Did, (LeafRefusal, u64, u32)>,
     /// Differs between leaves, so that those refused together do not return together.
     jitter: u64,
     is_metered: bool,

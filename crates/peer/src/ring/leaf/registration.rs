@@ -5,8 +5,7 @@
 //!
 //! Once the result is stable, the leaf asks its gateway to maintain it, and the rounds pause.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::ring::bounds::{CONNECT_AGAIN_MAX_MS, CONNECT_MS, REQUEST_MS};
 use overlane_core::ring::{LeafMessage, RenewalMessage, RingAnswer, RingError};
 use overlane_core::{Backoff, Did};
@@ -49,9 +48,9 @@ pub(super) struct Registration {
     /// The same, from when their replies can reach the leaf.
     holders: Vec<Did>,
     /// The nodes that accepted the gateway, and when each lease ends.
-    registrars: BTreeMap<Did, u64>,
+    registrars: OrderedMap<Did, u64>,
     /// The nodes whose reply this round still waits for.
-    waiting: BTreeSet<Did>,
+    waiting: OrderedSet<Did>,
     standby_dials: u32,
     standby_ms: u64,
     is_maintained: bool,
@@ -194,7 +193,7 @@ impl Peer {
         let Some(gateway) = leaf.registration.gateway else {
             return;
         };
-        let mut nodes = BTreeSet::new();
+        let mut nodes = OrderedSet::new();
         if let Ok(RingAnswer::Chain(chain)) = result {
             nodes.extend(ring.node_before_leaf());
             nodes.extend(chain.first());

@@ -6,9 +6,8 @@
 //! Invariant: after a renewal fails for any reason, the leaf is sent Refresh until it replies or its
 //! link ends. It then registers by itself again.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use overlane_core::Did;
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::ring::{LeafMessage, RenewalMessage, RequestId, RingAnswer, RingError};
 
 use super::LeafRefusal;
@@ -25,11 +24,11 @@ const REJOIN_MS: u64 = 1_000;
 #[derive(Debug, Default)]
 pub(super) struct Renewals {
     /// The registrars of each leaf that asked. A leaf without any is due a Refresh.
-    registrars: BTreeMap<Did, Vec<Did>>,
+    registrars: OrderedMap<Did, Vec<Did>>,
     /// The leaves that this round has yet to renew, by registrar.
-    to_renew: BTreeMap<Did, Vec<Did>>,
-    to_refresh: BTreeSet<Did>,
-    requests: BTreeMap<RequestId, (Did, RenewalMessage)>,
+    to_renew: OrderedMap<Did, Vec<Did>>,
+    to_refresh: OrderedSet<Did>,
+    requests: OrderedMap<RequestId, (Did, RenewalMessage)>,
     pub(super) next_ms: Option<u64>,
 }
 

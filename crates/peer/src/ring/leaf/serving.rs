@@ -4,10 +4,9 @@
 //! share the link limit, a leaf is accepted only while several slots stay free, and is evicted when
 //! ring links need them.
 
-use std::collections::BTreeMap;
-
 use overlane_core::Did;
 use overlane_core::identity::Verified;
+use overlane_core::ordered::OrderedMap;
 use overlane_core::replay::Bound;
 use overlane_core::ring::{LeafMessage, RequestId, RingMessage, is_owned};
 use overlane_core::transaction::{HOP_BUDGET_MAX, Message, Payload, RelayFields};
@@ -46,20 +45,20 @@ const _: () = assert!(FREE_TO_KEEP < FREE_TO_ACCEPT);
 /// The leaves that a ring node serves.
 #[derive(Debug, Default)]
 pub(in crate::ring) struct Serving {
-    leaves: BTreeMap<Did, Attached>,
+    leaves: OrderedMap<Did, Attached>,
     /// Leaves whose link closed, until their registrations have expired.
-    departed: BTreeMap<Did, u64>,
+    departed: OrderedMap<Did, u64>,
     /// The gateway of each registered leaf, and when its lease ends.
-    routes: BTreeMap<Did, (Did, u64)>,
+    routes: OrderedMap<Did, (Did, u64)>,
     /// New links beyond the ring's slots whose role is unknown, and when the wait for it ends.
-    pub(in crate::ring) undecided: BTreeMap<Did, u64>,
+    pub(in crate::ring) undecided: OrderedMap<Did, u64>,
     pub(super) renewals: Renewals,
     sweep_ms: Option<u64>,
     high_water: usize,
     /// How many leaves without a gateway were refused, and when the last was.
     refusals: (u64, Option<u64>),
     /// When each of them was last refused, until it is accepted.
-    refused: BTreeMap<Did, u64>,
+    refused: OrderedMap<Did, u64>,
 }
 
 #[derive(Debug, Clone, Copy)]

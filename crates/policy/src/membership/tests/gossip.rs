@@ -161,7 +161,7 @@ fn admissions_are_coalesced_and_reach_every_leaf() {
     }
     sent.extend(collector.rosters(2_000..150_000));
     assert!(sent.len() < leaves + 2 * joins, "{}", sent.len());
-    let latest: BTreeMap<_, _> = sent.into_iter().collect();
+    let latest: OrderedMap<_, _> = sent.into_iter().collect();
     assert_eq!(
         Vec::from_iter(latest.into_values()),
         vec![leaves + joins; leaves]
@@ -181,7 +181,7 @@ fn law_only_admissions_wait_in_a_slow_queue() {
     collector.gossip.handle_digest(&gate, returning, [0; 32], 0);
     gate.note(older, Some(&Credential::new(collector.party.did())));
     collector.link(older, 0);
-    let prompt: BTreeMap<_, _> = collector.rosters(0..1).into_iter().collect();
+    let prompt: OrderedMap<_, _> = collector.rosters(0..1).into_iter().collect();
     assert!(prompt.len() < 20);
     assert!(
         [returning, older, ring]

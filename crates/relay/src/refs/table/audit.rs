@@ -2,12 +2,13 @@
 //! every step, and diagnostics such as `doctor` may run it too. `papers/references.tex` defines the
 //! numbered invariants.
 
+use overlane_core::ordered::OrderedMap;
+
 use super::Tables;
 use super::link::{Direction, LinkTable, Pending};
 use super::local::{Decider, Object, Owner, Promise, State};
 use super::names::{Allocator, Id, LinkId, Local, LocalObject, LocalPromise};
 use crate::refs::wire::{Hardness, Kind};
-use std::collections::BTreeMap;
 
 /// A violated table invariant. No input should be able to cause one.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -20,7 +21,7 @@ pub struct Inconsistency {
 }
 
 /// The recounted references to each row: from links, from outcomes, and pins.
-type Recount = BTreeMap<Local, (u32, u32, u32)>;
+type Recount = OrderedMap<Local, (u32, u32, u32)>;
 
 impl Tables {
     /// Recounts all references and checks the tables' invariants.

@@ -4,13 +4,14 @@
 //! during a transaction, so rows are collected only at its end, repeating until nothing more is
 //! freed.
 
+use overlane_core::ordered::{OrderedMap, OrderedSet};
+
 use super::link::Due;
 use super::local::{Decider, Owner, Refs, State};
 use super::mutant::Mutant;
 use super::names::{LinkId, Local, LocalPromise};
 use super::step::Event;
 use super::tx::Tx;
-use std::collections::{BTreeMap, BTreeSet};
 
 /// The kind of reference that a row may have lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,7 +83,7 @@ impl Tx<'_> {
     /// Frees unreferenced rows, repeating until none is left.
     pub(super) fn settle(&mut self) {
         loop {
-            let mut cyclic = BTreeSet::new();
+            let mut cyclic = OrderedSet::new();
             while let Some((local, lost)) = self.checks.pop_first() {
                 match local {
                     Local::Object(_) => self.judge_object(local, lost),
@@ -180,11 +181,11 @@ impl Tx<'_> {
 
     /// Frees cycles of resolved promises that only mention each other. Visits only the promises
     /// reachable from `candidates`.
-    fn mark_pass(&mut self, candidates: BTreeSet<LocalPromise>) {
+    fn mark_pass(&mut self, candidates: OrderedSet<LocalPromise>) {
         if candidates.is_empty() {
             return;
         }
-        let mut inside: BTreeMap<LocalPromise, u32> = BTreeMap::new();
+        let mut inside: OrderedMap<LocalPromise, u32> = OrderedMap::new();
         let mut todo: Vec<_> = candidates.into_iter().collect();
         while let Some(promise) = todo.pop() {
             let resolved = |row: &super::local::Promise| matches!(row.state, State::Resolved(_));
@@ -202,7 +203,7 @@ impl Tx<'_> {
                 }
             }
         }
-        let mut live = BTreeSet::new();
+        let mut live = OrderedSet::new();
         let mut todo: Vec<_> = members
             .iter()
             .copied()

@@ -15,8 +15,9 @@ use crate::refs::wire::{
     Body, FRAME_MAX_BYTES, Hardness, Kind, OPS_PER_FRAME_MAX, Op, Outcome, REFS_PER_BODY_MAX,
     RESOLUTIONS_PER_OP_MAX, Reason, Resolution, Revocation, Seq, Slot, WireId,
 };
+use overlane_core::ordered::OrderedMap;
 use overlane_core::wire::cbor::Writer;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 /// A frame that is being filled.
 #[derive(Debug, Default)]
@@ -38,7 +39,7 @@ pub(super) struct Group {
     link: LinkId,
     pub(super) seq: Seq,
     /// Resolved promises that have an id in this group.
-    pub(super) named: BTreeMap<LocalPromise, Id>,
+    pub(super) named: OrderedMap<LocalPromise, Id>,
     /// Those whose outcome has not been written yet.
     pub(super) unwritten: VecDeque<(LocalPromise, Id)>,
     revocations: Vec<Revocation>,
@@ -58,7 +59,7 @@ impl Tx<'_> {
             let mut group = Group {
                 link,
                 seq,
-                named: BTreeMap::new(),
+                named: OrderedMap::new(),
                 unwritten: VecDeque::new(),
                 revocations: Vec::new(),
             };

@@ -45,22 +45,23 @@ pub use persist::{Change, LoadError};
 pub use step::{Counts, Event, Step, Transmit};
 pub use view::{Concern, LinkView, Name, ObjectState, PromiseState};
 
+use overlane_core::ordered::{OrderedMap, OrderedSet};
+
 use super::limits::Limits;
 use link::LinkTable;
 use local::{Object, Promise};
 use rows::{Logged, Rows};
-use std::collections::{BTreeMap, BTreeSet};
 
 /// All reference tables of one node.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Tables {
     limits: Limits,
-    links: BTreeMap<LinkId, LinkTable>,
+    links: OrderedMap<LinkId, LinkTable>,
     objects: Rows<LocalObject, Object>,
     promises: Rows<LocalPromise, Promise>,
     next: Logged<Next>,
     /// The keys of changed rows that the store has not taken yet. `None` if there is no store.
-    unsaved: Option<BTreeSet<persist::Key>>,
+    unsaved: Option<OrderedSet<persist::Key>>,
     #[cfg(feature = "testkit")]
     mutants: Mutants,
 }
@@ -77,7 +78,7 @@ impl Tables {
     pub fn new(limits: Limits) -> Self {
         Self {
             limits,
-            links: BTreeMap::new(),
+            links: OrderedMap::new(),
             objects: Rows::default(),
             promises: Rows::default(),
             next: Logged::new(Next::default()),

@@ -6,8 +6,8 @@ use super::names::{Id, LinkId, LocalObject, LocalPromise};
 use super::rows::Logged;
 use crate::refs::limits::Limits;
 use crate::refs::wire::{Epoch, Seq};
+use overlane_core::ordered::OrderedSet;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
-use std::collections::BTreeSet;
 
 /// A row to write, or to remove.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -75,7 +75,7 @@ impl Tables {
         rows: impl IntoIterator<Item = (&'r [u8], &'r [u8])>,
     ) -> Result<Self, LoadError> {
         let mut tables = Self {
-            unsaved: Some(BTreeSet::new()),
+            unsaved: Some(OrderedSet::new()),
             ..Self::new(limits)
         };
         let mut of_links = Vec::new();
@@ -144,7 +144,7 @@ impl Tables {
     }
 
     /// Records the rows that a transaction changed. Must run before its undo logs are cleared.
-    pub(super) fn record(&mut self, touched: &BTreeSet<LinkId>) {
+    pub(super) fn record(&mut self, touched: &OrderedSet<LinkId>) {
         let Some(unsaved) = &mut self.unsaved else {
             return;
         };

@@ -8,6 +8,8 @@
 //! that acknowledgement. The outcome is not announced until then, because others would send to the
 //! object directly and overtake those messages.
 
+use overlane_core::ordered::OrderedSet;
+
 use super::link::{Direction, Due};
 use super::local::{Decider, Owner, Promise, Queued, Source, State};
 use super::mutant::Mutant;
@@ -16,7 +18,6 @@ use super::step::Event;
 use super::tx::{Tx, Work};
 use crate::refs::error::{LinkError, SendError};
 use crate::refs::wire::{Kind, Outcome, Reason, Resolution, Seq};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 impl Tx<'_> {
@@ -272,7 +273,7 @@ impl Tx<'_> {
         resolutions: Vec<Resolution>,
     ) -> Result<(), LinkError> {
         let mut read = Vec::with_capacity(resolutions.len());
-        let mut seen = BTreeSet::new();
+        let mut seen = OrderedSet::new();
         for Resolution { promise, outcome } in resolutions {
             if promise.kind != Kind::Promise {
                 return Err(LinkError::KindMismatch(promise));

@@ -1,5 +1,7 @@
 //! One transaction over the tables.
 
+use overlane_core::ordered::{OrderedMap, OrderedSet};
+
 use super::collect::Lost;
 use super::emit::{Open, Reach};
 use super::link::{LinkSavepoint, LinkTable};
@@ -8,7 +10,7 @@ use super::names::{LinkId, Local, LocalObject, LocalPromise};
 use super::step::{Event, Step};
 use super::{Tables, mutant::Mutant};
 use crate::refs::wire::{Body, Outcome};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 /// Work that must finish before a transaction ends.
 #[derive(Debug)]
@@ -29,11 +31,11 @@ pub(super) enum Work {
 pub(super) struct Tx<'a> {
     pub(super) tables: &'a mut Tables,
     pub(super) now_ms: u64,
-    pub(super) touched: BTreeSet<LinkId>,
-    pub(super) open: BTreeMap<LinkId, Open>,
+    pub(super) touched: OrderedSet<LinkId>,
+    pub(super) open: OrderedMap<LinkId, Open>,
     pub(super) work: VecDeque<Work>,
     /// Rows that lost a reference.
-    pub(super) checks: BTreeMap<Local, Lost>,
+    pub(super) checks: OrderedMap<Local, Lost>,
     /// The window that applies to outgoing messages.
     pub(super) reach: Reach,
     pub(super) step: Step,
@@ -57,10 +59,10 @@ impl Tables {
         let mut tx = Tx {
             tables: self,
             now_ms,
-            touched: BTreeSet::new(),
-            open: BTreeMap::new(),
+            touched: OrderedSet::new(),
+            open: OrderedMap::new(),
             work: VecDeque::new(),
-            checks: BTreeMap::new(),
+            checks: OrderedMap::new(),
             reach: Reach::Caused,
             step: Step::default(),
         };
