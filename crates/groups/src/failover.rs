@@ -16,10 +16,9 @@
 //! everywhere, so one that the old host had already taken is not duplicated. A post that no host
 //! accepts is recorded as refused.
 
-use std::collections::BTreeMap;
-
 use overlane_core::Did;
 use overlane_core::group::GroupId;
+use overlane_core::ordered::OrderedMap;
 use overlane_recon::{End, Report};
 use overlane_relay::log::group::POST_AGE_MAX_MS;
 use overlane_relay::log::{
@@ -41,7 +40,7 @@ impl<S: LogStore> Groups<S> {
             return;
         };
         let wanted = group.counterparts(&own, home, self.host_gone_ms, now);
-        let (kept, gone): (BTreeMap<_, _>, BTreeMap<_, _>) = std::mem::take(&mut group.syncs)
+        let (kept, gone): (OrderedMap<_, _>, OrderedMap<_, _>) = std::mem::take(&mut group.syncs)
             .into_iter()
             .partition(|(host, _)| wanted.contains(host));
         group.syncs = kept;

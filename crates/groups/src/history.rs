@@ -9,12 +9,13 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use overlane_core::Did;
 use overlane_core::group::{
     GROUP_HOSTS_MAX, GROUP_MEMBERS_MAX, Roster, RosterSubject, WRAPPED_KEY_MAX_BYTES,
 };
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::wire::bounds::DATA_MAX_BYTES;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 
@@ -65,9 +66,9 @@ pub struct History {
     pub(super) epoch: u64,
     /// An account without an entry was not in the group at this time.
     floor_ms: u64,
-    accounts: BTreeMap<Did, Standing>,
+    accounts: OrderedMap<Did, Standing>,
     /// The latest rosters whose changes it includes.
-    rosters: BTreeSet<RosterId>,
+    rosters: OrderedSet<RosterId>,
 }
 
 impl Standing {

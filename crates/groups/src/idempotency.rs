@@ -7,9 +7,8 @@
 //! Keys and bodies are stored as keyed hashes, so the store confirms no guess of either. Releases up to 0.5.0 used
 //! unkeyed ones, and shared the keys among all applications. Their rows count until they expire.
 
-use std::collections::BTreeMap;
-
 use overlane_core::group::GroupId;
+use overlane_core::ordered::OrderedMap;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
 use overlane_relay::log::{EnvelopeId, LogId, LogStore, LogsError, Row};
 
@@ -46,7 +45,7 @@ struct Recorded {
     prefix: Vec<u8>,
     request: [u8; 32],
     /// By the index of their post in the request.
-    rows: BTreeMap<u64, KeyRow>,
+    rows: OrderedMap<u64, KeyRow>,
 }
 
 /// The record of one post of a request.
@@ -259,7 +258,7 @@ impl<S: LogStore> Groups<S> {
                     from_slice(value).ok()?,
                 ))
             });
-            let rows: Option<BTreeMap<u64, KeyRow>> = rows.collect();
+            let rows: Option<OrderedMap<u64, KeyRow>> = rows.collect();
             rows.ok_or(LogsError::Corrupt { log })
         });
         let rows = self.check(rows)?;

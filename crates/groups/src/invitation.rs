@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use overlane_core::Did;
 use overlane_core::group::GroupId;
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::seal::SealingKey;
 use overlane_relay::log::{LogId, LogStore};
 
@@ -62,7 +63,7 @@ impl<S: LogStore> Groups<S> {
         let (log, before) = (LogId::group(group), self.own_history(group)?);
         let mut accounts = asked.members.keys().chain(&asked.hosts);
         accounts.try_for_each(|account| self.check_allowed(*account))?;
-        let mut joiners = BTreeMap::new();
+        let mut joiners = OrderedMap::new();
         for (&account, &key) in &asked.members {
             match before.has(&account, Role::Member) {
                 true => self.set_member_key(log, account, key, now),
@@ -82,7 +83,7 @@ impl<S: LogStore> Groups<S> {
         for host in new_hosts {
             history.admit(host, Role::Host, now.wall_ms);
         }
-        let mut readers = BTreeSet::new();
+        let mut readers = OrderedSet::new();
         if let Some(known) = self.groups.get_mut(&log) {
             known.members.extend(&joiners);
             readers.extend(known.shared_keys.iter().flat_map(SharedKeys::readers));

@@ -15,10 +15,10 @@
 //!
 //! The search stores nothing. After a start, readers find the locked posts again.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use overlane_core::group::{GroupId, StoredPost};
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::{Backoff, Did};
 use overlane_relay::log::{Entry, EnvelopeId, LogId, LogStore};
 
@@ -56,9 +56,9 @@ pub(super) const NO_EPOCH: u64 = 0;
 /// One group's search. Its times are on the monotonic clock.
 #[derive(Debug, Default)]
 pub(super) struct KeySearch {
-    wanted: BTreeMap<Want, Attempt>,
+    wanted: OrderedMap<Want, Attempt>,
     /// The last request that each node has not answered.
-    unanswered: BTreeMap<Did, Pending>,
+    unanswered: OrderedMap<Did, Pending>,
     /// How many more accounts may be shown the posts of the last request.
     shows_left: usize,
     /// The node that last supplied a key, or has just come back.
@@ -110,9 +110,9 @@ struct Denials {
 struct Request {
     sent_ms: u64,
     wants: Vec<Want>,
-    epochs: BTreeSet<u64>,
+    epochs: OrderedSet<u64>,
     posts: Vec<EnvelopeId>,
-    authors: BTreeSet<Did>,
+    authors: OrderedSet<Did>,
     is_repeated: bool,
     is_first_retry: bool,
 }
@@ -316,12 +316,12 @@ impl Group {
     }
 
     /// The nodes to send a request to. One that is silent is asked only now and then.
-    fn nodes_to_ask(&mut self, own: &Did, request: &Request) -> BTreeSet<Did> {
+    fn nodes_to_ask(&mut self, own: &Did, request: &Request) -> OrderedSet<Did> {
         let listed = self
             .roster
             .iter()
             .flat_map(|roster| roles(roster.subject()));
-        let mut listed: BTreeSet<Did> = listed.map(|(account, _)| account).collect();
+        let mut listed: OrderedSet<Did> = listed.map(|(account, _)| account).collect();
         listed.remove(own);
         let search = &mut self.search;
         search.unanswered.retain(|node, _| listed.contains(node));
@@ -337,7 +337,7 @@ impl Group {
                 || self.syncs.contains_key(node)
                 || search.favourite == Some(*node)
         };
-        let (mut asked, others): (BTreeSet<Did>, BTreeSet<Did>) = listed
+        let (mut asked, others): (OrderedSet<Did>, OrderedSet<Did>) = listed
             .into_iter()
             .filter(|node| !is_pending(node))
             .partition(is_likely);

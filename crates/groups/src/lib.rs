@@ -68,12 +68,13 @@ mod unsent;
 mod view;
 mod wire;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use overlane_core::Backoff;
 use overlane_core::group::GroupId;
 use overlane_core::identity::Signer;
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::replay::Now;
 use overlane_core::seal::SealingSecret;
 use overlane_core::{Did, NetworkId};
@@ -216,11 +217,11 @@ pub struct Groups<S: LogStore> {
     /// Unwraps group keys; `None` for a kind of account without a sealing key.
     secret: Option<SealingSecret>,
     logs: Logs<S, GroupRules>,
-    groups: BTreeMap<LogId, Group>,
+    groups: OrderedMap<LogId, Group>,
     /// Logs that were left, and are being deleted.
-    left: BTreeSet<LogId>,
+    left: OrderedSet<LogId>,
     /// Groups that were left, whose owner has not answered.
-    leaving: BTreeMap<LogId, Leaving>,
+    leaving: OrderedMap<LogId, Leaving>,
     /// The secret from which nonces, keys and jitter are derived.
     seed: Zeroizing<[u8; 32]>,
     drawn: u64,
@@ -228,7 +229,7 @@ pub struct Groups<S: LogStore> {
     workers: Option<Arc<dyn Workers>>,
     /// Whether a message filled a transaction, whose acknowledgements wait for the next flush.
     has_filled: bool,
-    lines: BTreeMap<Did, SendQueue>,
+    lines: OrderedMap<Did, SendQueue>,
     strays: usize,
     /// Requests that wait for other nodes.
     waiting: usize,
@@ -251,13 +252,13 @@ pub struct Groups<S: LogStore> {
     /// Whether readers wait for the search for a key.
     awaits_keys: bool,
     /// The posts stored since the last flush whose number is not their place in the log.
-    shifted: BTreeMap<EnvelopeId, Option<u64>>,
+    shifted: OrderedMap<EnvelopeId, Option<u64>>,
     /// The logs from which the next commit removes an own post.
-    losing: BTreeSet<LogId>,
+    losing: OrderedSet<LogId>,
     /// The accounts that this node keeps out of its own groups.
     excluded: BTreeSet<Did>,
     /// Where the pruning of each kind of rows continues.
-    pruned_to: BTreeMap<u8, Vec<u8>>,
+    pruned_to: OrderedMap<u8, Vec<u8>>,
     /// The latest reading of both clocks.
     last: Now,
     failure: Option<String>,

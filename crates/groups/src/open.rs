@@ -1,10 +1,11 @@
 //! Loads groups from their store.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use overlane_core::group::{GroupId, GroupKey, Roster};
 use overlane_core::identity::{Signer, Verified, VerifyContext};
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::seal::{SealingKey, SealingSecret};
 use overlane_core::wire::cbor::from_slice;
 use overlane_core::{Coded, Did, Fault, NetworkId};
@@ -77,8 +78,8 @@ impl<S: LogStore> Groups<S> {
         let groups = read(&mut store, did, network, own.secret.as_ref(), &mut rules)?;
         let left = rows(&mut store, LEFT_ROWS)?;
         let left = left.iter().filter_map(|(key, _)| Some(of_key(key)?.0));
-        let left: BTreeSet<_> = left.collect();
-        let mut leaving = BTreeMap::new();
+        let left: OrderedSet<_> = left.collect();
+        let mut leaving = OrderedMap::new();
         for (key, value) in rows(&mut store, LEAVING_ROWS)? {
             let read = of_key(&key).zip(from_slice::<Leaving>(&value).ok());
             let ((log, _), row) = read.ok_or_else(|| corrupt(&key))?;
@@ -100,7 +101,7 @@ impl<S: LogStore> Groups<S> {
             entropy: None,
             workers: None,
             has_filled: false,
-            lines: BTreeMap::new(),
+            lines: OrderedMap::new(),
             strays: 0,
             waiting: 0,
             held: Vec::new(),
@@ -114,10 +115,10 @@ impl<S: LogStore> Groups<S> {
             copy: None,
             marks_posts: true,
             awaits_keys: true,
-            shifted: BTreeMap::new(),
-            losing: BTreeSet::new(),
+            shifted: OrderedMap::new(),
+            losing: OrderedSet::new(),
             excluded: BTreeSet::new(),
-            pruned_to: BTreeMap::new(),
+            pruned_to: OrderedMap::new(),
             last: now,
             failure: None,
             counters: GroupCounters::default(),
@@ -156,8 +157,8 @@ fn read<S: LogStore>(
     network: NetworkId,
     secret: Option<&SealingSecret>,
     rules: &mut GroupRules,
-) -> Result<BTreeMap<LogId, Group>, OpenError> {
-    let mut groups = BTreeMap::new();
+) -> Result<OrderedMap<LogId, Group>, OpenError> {
+    let mut groups = OrderedMap::new();
     for (key, value) in rows(store, GROUP_ROWS)? {
         let group = group(network, &key, &value, rules);
         let (log, group) = group.ok_or_else(|| corrupt(&key))?;

@@ -13,12 +13,11 @@
 //! A key is stored as it appears in its roster, sealed to the account. Each start unwraps it again,
 //! without reading any post.
 
-use std::collections::BTreeMap;
-
 use overlane_core::Backoff;
 use overlane_core::Did;
 use overlane_core::group::{GroupError, GroupId, Roster};
 use overlane_core::identity::{Verified, VerifyContext};
+use overlane_core::ordered::OrderedMap;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
 use overlane_relay::log::{Access, LogId, LogStore, LogsError};
 
@@ -43,7 +42,7 @@ const MEMBER_EARLIER_MAX_BYTES: usize = 1024 * 1024;
 /// The index of past rosters, by epoch.
 #[derive(Debug, Default)]
 pub(super) struct EarlierRosters {
-    kept: BTreeMap<u64, RosterInfo>,
+    kept: OrderedMap<u64, RosterInfo>,
     bytes: usize,
 }
 

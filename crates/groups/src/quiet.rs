@@ -11,8 +11,7 @@
 //! Invariant: a leaf learns of every change at its host without polling, despite lost messages and
 //! restarts of the host, if it can be reached within [`REMINDERS_MAX`] attempts.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::{Backoff, Did};
 use overlane_relay::log::{LogId, LogStore};
 
@@ -40,13 +39,13 @@ const POLLED_WITHIN_MS: u64 = EVERY_MS + GREETING_MS;
 #[derive(Debug, Default)]
 pub(super) struct Quiet {
     /// At a host: the other accounts on the roster.
-    accounts: BTreeMap<Did, Account>,
+    accounts: OrderedMap<Did, Account>,
     /// At a host: the offline hosts whose followers were told to check them.
-    reported_offline: BTreeSet<Did>,
+    reported_offline: OrderedSet<Did>,
     /// At a host: whether the group has changed since they were told.
     has_changed: bool,
     /// The hosts that this node syncs with.
-    hosts: BTreeMap<Did, Watch>,
+    hosts: OrderedMap<Did, Watch>,
 }
 
 /// What a host knows about an account.
@@ -97,7 +96,7 @@ impl Group {
     }
 
     /// The other hosts that fail their syncs, or ignore notifications.
-    fn offline_hosts(&self) -> BTreeSet<Did> {
+    fn offline_hosts(&self) -> OrderedSet<Did> {
         let is_offline = |host: &Did| {
             let account = self.quiet.accounts.get(host);
             let reminder = account.and_then(|account| account.reminder.as_ref());
@@ -121,7 +120,7 @@ impl<S: LogStore> Groups<S> {
         group.quiet.hosts.retain(|host, _| hosts.contains(host));
         let roster = group.roster.iter().filter(|_| hosts.contains(&own));
         let listed = roster.flat_map(|roster| roles(roster.subject()));
-        let listed: BTreeSet<_> = listed.map(|(account, _)| account).collect();
+        let listed: OrderedSet<_> = listed.map(|(account, _)| account).collect();
         let mut former = std::mem::take(&mut group.quiet.accounts);
         for did in listed.into_iter().filter(|did| *did != own) {
             let mut account = former.remove(&did).unwrap_or_default();

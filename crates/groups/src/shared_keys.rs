@@ -7,14 +7,13 @@
 //! Invariant: a bundle opens only for accounts that the owner invited with the earlier posts, and
 //! that have been members ever since. A host learns no key from it.
 
-use std::collections::BTreeSet;
-
 use overlane_core::Did;
 use overlane_core::group::{
     GROUP_MEMBERS_MAX, GroupError, GroupId, GroupKey, HistorySubject, Membership,
     ROSTER_TTL_MAX_MS, SignedHistory, WRAPPED_KEY_MAX_BYTES,
 };
 use overlane_core::identity::{Life, Verified, VerifyContext};
+use overlane_core::ordered::OrderedSet;
 use overlane_core::wire::bounds::DATA_MAX_BYTES;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
 use overlane_relay::log::{LogId, LogStore};
@@ -101,7 +100,7 @@ impl<S: LogStore> Groups<S> {
     pub(super) fn share_keys(
         &mut self,
         log: LogId,
-        readers: &BTreeSet<Did>,
+        readers: &OrderedSet<Did>,
         now: Now,
     ) -> Result<(), GroupsError> {
         let id = GroupId(log.0);

@@ -8,6 +8,7 @@ use std::sync::{Arc, mpsc};
 
 use overlane_core::Did;
 use overlane_core::group::{GroupId, GroupKey, ValidPost};
+use overlane_core::ordered::OrderedMap;
 use overlane_relay::log::LogStore;
 
 use super::wire::FrameBytes;
@@ -112,7 +113,7 @@ fn map<T: Send + Sync + 'static, U: Send + 'static>(
     };
     workers.run((0..parts).map(task).collect());
     drop(sender);
-    let mut finished: std::collections::BTreeMap<usize, Vec<U>> = finished.into_iter().collect();
+    let mut finished: OrderedMap<usize, Vec<U>> = finished.into_iter().collect();
     // A task that was dropped runs here.
     (0..parts)
         .flat_map(|part| finished.remove(&part).unwrap_or_else(|| run_part(part)))

@@ -1,10 +1,9 @@
 //! The state of one group, with its sync state for each host.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use overlane_core::Did;
 use overlane_core::group::{GroupKey, Roster};
 use overlane_core::identity::Verified;
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::seal::SealingKey;
 
 use super::AskId;
@@ -32,9 +31,9 @@ pub(super) struct Group {
     /// A roster of another branch, until the owner has merged it.
     pub(super) rival: Option<Roster>,
     /// The nodes whose rosters this node has seen since it started.
-    pub(super) compared: BTreeSet<Did>,
+    pub(super) compared: OrderedSet<Did>,
     /// The group keys, by epoch.
-    pub(super) keys: BTreeMap<u64, GroupKey>,
+    pub(super) keys: OrderedMap<u64, GroupKey>,
     /// A host was asked for the keys of this epoch and the earlier ones.
     pub(super) floor: u64,
     pub(super) search: KeySearch,
@@ -45,10 +44,10 @@ pub(super) struct Group {
     pub(super) shared_keys: Option<SharedKeys>,
     pub(super) quiet: Quiet,
     /// At the owner: the members' sealing keys, to which the group key is wrapped.
-    pub(super) members: BTreeMap<Did, SealingKey>,
-    pub(super) syncs: BTreeMap<Did, HostSync>,
+    pub(super) members: OrderedMap<Did, SealingKey>,
+    pub(super) syncs: OrderedMap<Did, HostSync>,
     /// At a host: the members to notify of new posts.
-    pub(super) followers: BTreeMap<Did, Follower>,
+    pub(super) followers: OrderedMap<Did, Follower>,
     /// The primary host of a member that numbers posts itself. It is stored in a row.
     pub(super) home: Option<Did>,
     /// Whether posts still wait for a former host's numbers, and must be numbered here.
@@ -135,17 +134,17 @@ impl Group {
             roster: None,
             histories: Histories::default(),
             rival: None,
-            compared: BTreeSet::new(),
-            keys: BTreeMap::new(),
+            compared: OrderedSet::new(),
+            keys: OrderedMap::new(),
             floor: 0,
             search: KeySearch::default(),
             periods: Periods::default(),
             earlier: EarlierRosters::default(),
             shared_keys: None,
             quiet: Quiet::default(),
-            members: BTreeMap::new(),
-            syncs: BTreeMap::new(),
-            followers: BTreeMap::new(),
+            members: OrderedMap::new(),
+            syncs: OrderedMap::new(),
+            followers: OrderedMap::new(),
             home: None,
             numbers_waiting: false,
             joining: Vec::new(),
@@ -202,11 +201,11 @@ impl Group {
         home: Option<Did>,
         gone_ms: u64,
         now: Now,
-    ) -> BTreeSet<Did> {
+    ) -> OrderedSet<Did> {
         let owner = self.row.owner;
         let gone = home.is_some_and(|home| self.is_gone(&home, gone_ms, now));
         let all = *own == owner || self.is_host(own) || self.roster.is_none() || gone;
-        let mut them: BTreeSet<Did> = match all {
+        let mut them: OrderedSet<Did> = match all {
             true => self.hosts().iter().copied().collect(),
             false => home.into_iter().collect(),
         };

@@ -1,3 +1,5 @@
+use std::collections::BTreeSet;
+
 use overlane_core::wire::cbor::{from_slice, to_vec};
 
 use super::*;

@@ -29,10 +29,9 @@ mod tests;
 mod upkeep;
 mod writing;
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use overlane_core::Did;
 use overlane_core::group::GroupId;
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_relay::log::{EnvelopeId, LogId, LogStore, Numbering};
 
 use super::state::Stage;
@@ -84,7 +83,7 @@ pub(super) struct Order {
     inherited_below: u64,
     /// The highest place in the log that was empty when it was scanned.
     last_hole: u64,
-    authors: BTreeMap<Did, Author>,
+    authors: OrderedMap<Did, Author>,
     /// A stack of the places whose held posts can be numbered.
     unblocked: Vec<(Did, Place)>,
     /// Whether posts were held during a sync that has not settled.
@@ -108,7 +107,7 @@ pub(super) struct Order {
     /// Whether this process created or joined the group.
     is_new: bool,
     is_changed: bool,
-    changed_authors: BTreeSet<Did>,
+    changed_authors: OrderedSet<Did>,
     /// Whether a pass may find work although no post is staged.
     is_behind: bool,
     /// Whether [`GroupEvent::Complete`] waits for the end of the first sync after a failover.
@@ -128,7 +127,7 @@ impl Default for Order {
             scanned: 1,
             inherited_below: 0,
             last_hole: 0,
-            authors: BTreeMap::new(),
+            authors: OrderedMap::new(),
             unblocked: Vec::new(),
             is_catching_up: false,
             gaps: Vec::new(),
@@ -141,7 +140,7 @@ impl Default for Order {
             term: None,
             is_new: true,
             is_changed: true,
-            changed_authors: BTreeSet::new(),
+            changed_authors: OrderedSet::new(),
             is_behind: true,
             is_muted: false,
             announces: false,
@@ -293,7 +292,7 @@ impl<S: LogStore> Groups<S> {
             .groups
             .iter()
             .filter(|(_, group)| group.order.is_behind);
-        let mut staged: BTreeMap<LogId, Vec<Arrival>> =
+        let mut staged: OrderedMap<LogId, Vec<Arrival>> =
             behind.map(|(log, _)| (*log, Vec::new())).collect();
         for (log, entry, envelope) in self.logs.staged_envelopes() {
             staged

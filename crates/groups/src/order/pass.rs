@@ -3,10 +3,9 @@
 //! A pass runs just before a commit, and its rows join that commit. It does a bounded amount of
 //! work, and leaves [`Order::is_behind`] set if there is more.
 
-use std::collections::BTreeMap;
-
 use overlane_core::Did;
 use overlane_core::group::StoredPost;
+use overlane_core::ordered::OrderedMap;
 use overlane_relay::log::{Entry, EnvelopeId, LogId, LogStore, LogsError};
 
 use super::mark::{Mark, Place};
@@ -73,7 +72,7 @@ pub(super) struct Pass<'a, S> {
     store: &'a mut S,
     context: Context,
     /// The held posts that this pass has added (`Some`) or numbered (`None`), by row key.
-    held: BTreeMap<Vec<u8>, Option<HeldPost>>,
+    held: OrderedMap<Vec<u8>, Option<HeldPost>>,
     /// How many more held posts it may number.
     budget: usize,
     outcome: Outcome,
@@ -85,7 +84,7 @@ impl<'a, S: LogStore> Pass<'a, S> {
             order,
             store,
             context,
-            held: BTreeMap::new(),
+            held: OrderedMap::new(),
             budget: POSTS_PER_PASS,
             outcome: Outcome::default(),
         }
@@ -308,7 +307,7 @@ impl<'a, S: LogStore> Pass<'a, S> {
         let added = self.held.range(from.to_vec()..);
         let added = added.take_while(|(key, _)| key.starts_with(prefix));
         let added = added.filter_map(|(key, post)| Some((key.clone(), (*post)?)));
-        let mut found: BTreeMap<_, _> = added.take(WANTED).collect();
+        let mut found: OrderedMap<_, _> = added.take(WANTED).collect();
         let mut most = WANTED;
         let stored = loop {
             let rows = self.store.rows_from(prefix, from, most);

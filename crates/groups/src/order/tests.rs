@@ -1,5 +1,7 @@
 //! Passes over a store, with posts that have a mark and no valid signature.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use overlane_core::wire::cbor::Writer;
 use overlane_relay::log::testkit::MemoryLogs;
 use overlane_relay::log::{Change, Entry, address};

@@ -11,9 +11,8 @@
 
 mod overflow;
 
-use std::collections::BTreeSet;
-
 use overlane_core::Did;
+use overlane_core::ordered::OrderedSet;
 use overlane_recon::bounds::{MISSING_TRACKED_MAX, TOP};
 use overlane_recon::{End, Fingerprint, Item, ItemSet, Report, Storage};
 
@@ -87,7 +86,7 @@ pub(super) struct Progress {
     /// The lowest number of a push that may be accepted later.
     lowest_refused: Option<u64>,
     /// Envelopes that the peer acknowledged.
-    acknowledged: BTreeSet<EnvelopeId>,
+    acknowledged: OrderedSet<EnvelopeId>,
     /// Envelopes that were evicted while their frame was queued.
     pub(super) vanished: Vec<(EnvelopeId, &'static str)>,
     /// For an inbox, the mail that one side had no room for.

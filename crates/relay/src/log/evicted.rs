@@ -13,8 +13,7 @@
 //! | `F`, log | `[1, tombstones, highest evicted number, settled below]` |
 //! | `G`, log | `[1, common floor, [[author, floor]]]` |
 
-use std::collections::BTreeMap;
-
+use overlane_core::ordered::OrderedMap;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
 use overlane_core::{Did, Fault};
 
@@ -67,7 +66,7 @@ struct Summary {
 #[derive(Debug, Clone, Default)]
 struct Floors {
     common_ms: u64,
-    by_author: BTreeMap<Did, u64>,
+    by_author: OrderedMap<Did, u64>,
 }
 
 struct AuthorFloor(Did, u64);

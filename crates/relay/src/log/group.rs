@@ -7,6 +7,7 @@ use super::retention::Retention;
 use super::rules::{Access, Judged, Rules};
 use overlane_core::group::{GroupError, GroupId, PostFacts, PostVerifier, Roster, ValidPost};
 use overlane_core::identity::{CLOCK_SKEW_MS, Verified};
+use overlane_core::ordered::OrderedMap;
 use overlane_core::{Did, NetworkId};
 use std::collections::BTreeMap;
 
@@ -26,17 +27,17 @@ const VALID_KEPT: usize = 4_096;
 pub struct GroupRules {
     network: NetworkId,
     retention: Retention,
-    rosters: BTreeMap<LogId, Verified<Roster>>,
+    rosters: OrderedMap<LogId, Verified<Roster>>,
     remembers_evictions: bool,
     verifier: PostVerifier,
     /// Recent valid posts by their hash, the newer generation first.
-    valid: [BTreeMap<[u8; 32], ValidPost>; 2],
+    valid: [OrderedMap<[u8; 32], ValidPost>; 2],
     verified: u64,
     recovers_hosts: bool,
     /// When each former member of a group was removed.
-    removals: BTreeMap<LogId, BTreeMap<Did, u64>>,
+    removals: OrderedMap<LogId, BTreeMap<Did, u64>>,
     /// The groups that differ from the node's settings.
-    settings: BTreeMap<LogId, LogSettings>,
+    settings: OrderedMap<LogId, LogSettings>,
 }
 
 /// A node's settings for one group's log.
@@ -59,14 +60,14 @@ impl GroupRules {
         Self {
             network,
             retention,
-            rosters: BTreeMap::new(),
+            rosters: OrderedMap::new(),
             remembers_evictions: true,
             verifier: PostVerifier::new(network),
             valid: Default::default(),
             verified: 0,
             recovers_hosts: false,
-            removals: BTreeMap::new(),
-            settings: BTreeMap::new(),
+            removals: OrderedMap::new(),
+            settings: OrderedMap::new(),
         }
     }
 

@@ -8,10 +8,10 @@
 //! | `0`, the key of a [`Change::Row`] | Its value |
 //! | `1`, a log, a big-endian number | The CBOR array `[entry, envelope]` |
 
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::ops::Range;
 
+use overlane_core::ordered::OrderedMap;
 use overlane_core::wire::cbor::{CborError, Reader, Writer};
 use overlane_recon::{Fingerprint, Item, ItemSet, Record, Storage};
 
@@ -24,15 +24,15 @@ const ENVELOPE_ROW: u8 = 1;
 /// A [`LogStore`] in memory that records its changes as key-value rows.
 #[derive(Debug, Clone, Default)]
 pub struct LogImage {
-    logs: BTreeMap<LogId, Log>,
-    rows: BTreeMap<Vec<u8>, Vec<u8>>,
+    logs: OrderedMap<LogId, Log>,
+    rows: OrderedMap<Vec<u8>, Vec<u8>>,
     unsaved: Vec<(Vec<u8>, Option<Vec<u8>>)>,
 }
 
 #[derive(Debug, Clone, Default)]
 struct Log {
-    entries: BTreeMap<u64, (Entry, Vec<u8>)>,
-    ids: BTreeMap<EnvelopeId, u64>,
+    entries: OrderedMap<u64, (Entry, Vec<u8>)>,
+    ids: OrderedMap<EnvelopeId, u64>,
     set: ItemSet,
     shared: ItemSet,
 }
@@ -278,7 +278,7 @@ mod tests {
         let mut image = LogImage::default();
         let Ok(()) = image.commit(vec![append(1), append(2), row(1, Some(1)), row(2, Some(2))]);
         let Ok(()) = image.commit(vec![remove, append(3), row(1, None)]);
-        let saved = BTreeMap::from_iter(image.take_unsaved());
+        let saved = OrderedMap::from_iter(image.take_unsaved());
         let mut restored = LogImage::default();
         for (key, value) in saved {
             if let Some(value) = value {

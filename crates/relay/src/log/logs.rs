@@ -22,28 +22,29 @@ use super::rules::{Access, Judged, Rules};
 use super::send_queue::SEND_WORK_BYTES;
 use super::stage::Stage;
 use super::store::{Change, Entry, LogStore};
+use overlane_core::ordered::OrderedMap;
 use overlane_core::{Coded, Did};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 /// The logs of one node.
 #[derive(Debug)]
 pub struct Logs<S: LogStore, R> {
     pub(super) store: S,
     pub(super) rules: R,
-    pub(super) metas: BTreeMap<LogId, LogMeta>,
+    pub(super) metas: OrderedMap<LogId, LogMeta>,
     /// Bytes that each connection slot has added to logs with fair eviction.
-    pub(super) slots: BTreeMap<u32, u64>,
+    pub(super) slots: OrderedMap<u32, u64>,
     pub(super) stage: Stage,
-    pub(super) peers: BTreeMap<Did, PeerState>,
+    pub(super) peers: OrderedMap<Did, PeerState>,
     /// The peer that was served last, for round-robin sending.
     pub(super) turn: Option<Did>,
-    pub(super) exchanges: BTreeMap<(LogId, Did), Exchange>,
-    pub(super) overflows: BTreeMap<(LogId, Did), Overflow>,
-    pub(super) differences: BTreeMap<(LogId, Did), Difference>,
+    pub(super) exchanges: OrderedMap<(LogId, Did), Exchange>,
+    pub(super) overflows: OrderedMap<(LogId, Did), Overflow>,
+    pub(super) differences: OrderedMap<(LogId, Did), Difference>,
     /// The outboxes that have been loaded.
-    pub(super) outboxes: BTreeMap<LogId, Outbox>,
+    pub(super) outboxes: OrderedMap<LogId, Outbox>,
     /// Copies of small envelopes in those outboxes.
-    pub(super) cached_posts: BTreeMap<EnvelopeId, Vec<u8>>,
+    pub(super) cached_posts: OrderedMap<EnvelopeId, Vec<u8>>,
     pub(super) events: VecDeque<Event>,
     pub(super) counters: Counters,
     /// `None` until the first [`handle_clock`](Self::handle_clock).
@@ -87,15 +88,15 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             slots: rows.iter().filter_map(slot).collect(),
             store,
             rules,
-            metas: BTreeMap::new(),
+            metas: OrderedMap::new(),
             stage: Stage::default(),
-            peers: BTreeMap::new(),
+            peers: OrderedMap::new(),
             turn: None,
-            exchanges: BTreeMap::new(),
-            differences: BTreeMap::new(),
-            overflows: BTreeMap::new(),
-            outboxes: BTreeMap::new(),
-            cached_posts: BTreeMap::new(),
+            exchanges: OrderedMap::new(),
+            differences: OrderedMap::new(),
+            overflows: OrderedMap::new(),
+            outboxes: OrderedMap::new(),
+            cached_posts: OrderedMap::new(),
             events: VecDeque::new(),
             counters: Counters::default(),
             clock: None,

@@ -7,8 +7,8 @@ use super::refusal::Refusal;
 use super::retention::{Full, Retention};
 use super::store::Entry;
 use overlane_core::Did;
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
-use std::collections::{BTreeMap, BTreeSet};
 
 /// The connection slot charged for envelopes from another holder, whose original slot is unknown
 /// here.
@@ -40,13 +40,13 @@ pub(super) struct LogMeta {
     /// No entry has a lower number.
     pub(super) first_seq: u64,
     pub(super) whole: Share,
-    authors: BTreeMap<Did, Share>,
+    authors: OrderedMap<Did, Share>,
     /// For each author, where to resume the search for its oldest entry. It has none below this
     /// number.
-    oldest: BTreeMap<Did, u64>,
-    changed: BTreeSet<Did>,
+    oldest: OrderedMap<Did, u64>,
+    changed: OrderedSet<Did>,
     /// All entries, cached for logs with fair eviction. Such logs are small.
-    pub(super) few: Option<BTreeMap<u64, Entry>>,
+    pub(super) few: Option<OrderedMap<u64, Entry>>,
     pub(super) evictions: Evictions,
 }
 
@@ -57,9 +57,9 @@ impl LogMeta {
             next_seq: 1,
             first_seq: 1,
             whole: Share::default(),
-            authors: BTreeMap::new(),
-            oldest: BTreeMap::new(),
-            changed: BTreeSet::new(),
+            authors: OrderedMap::new(),
+            oldest: OrderedMap::new(),
+            changed: OrderedSet::new(),
             few: None,
             evictions: Evictions::default(),
         }

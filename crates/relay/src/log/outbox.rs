@@ -11,8 +11,7 @@
 
 mod pages;
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::{Coded, Did};
 
 use super::bounds::{IN_FLIGHT_FEW, IN_FLIGHT_MAX, OWED_MAX, POSTING_MS};
@@ -68,14 +67,14 @@ impl Misdated {
 /// The state of one log's outbox. The envelopes themselves stay in the store.
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
-    waiting: BTreeMap<EnvelopeId, Slot>,
+    waiting: OrderedMap<EnvelopeId, Slot>,
     /// How many envelopes wait in each page.
-    page_sizes: BTreeMap<u64, usize>,
+    page_sizes: OrderedMap<u64, usize>,
     last_page: u64,
     newest_ms: u64,
-    unsent: BTreeSet<(u64, EnvelopeId)>,
+    unsent: OrderedSet<(u64, EnvelopeId)>,
     /// Sent, and not answered yet.
-    in_flight: BTreeSet<(u64, EnvelopeId)>,
+    in_flight: OrderedSet<(u64, EnvelopeId)>,
     /// The host that they were sent to.
     sent_to: Option<Did>,
     /// When the host last answered, or when the first of the envelopes in flight was sent.
@@ -106,7 +105,7 @@ impl Posting {
         now_ms.abs_diff(self.began_ms) >= POSTING_MS
     }
 
-    fn includes_any(&self, envelopes: &BTreeSet<(u64, EnvelopeId)>) -> bool {
+    fn includes_any(&self, envelopes: &OrderedSet<(u64, EnvelopeId)>) -> bool {
         envelopes
             .first()
             .is_some_and(|(written_ms, _)| *written_ms <= self.through_ms)

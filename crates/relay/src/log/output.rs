@@ -4,9 +4,10 @@ use super::frame::{Refused, Space, Turn};
 use super::id::{EnvelopeId, LogId};
 use super::refusal::Refusal;
 use super::store::Entry;
+use overlane_core::ordered::OrderedMap;
 use overlane_core::{Coded, Did, Fault};
 use overlane_recon::{Budget, Report};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 /// A peer, as identified by its link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -181,7 +182,7 @@ pub(super) struct PeerState {
     /// The pause that it last asked for when it refused an envelope for now.
     pub(super) retry_ms: u64,
     /// For each log, the envelope that must come before any other from this member.
-    pub(super) awaited: BTreeMap<LogId, AwaitedRetry>,
+    pub(super) awaited: OrderedMap<LogId, AwaitedRetry>,
 }
 
 /// An envelope that was refused for now.

@@ -1,6 +1,6 @@
 //! Rebuilds the totals of logs whose store has lost rows.
 
-use std::collections::{BTreeMap, BTreeSet};
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 
 use super::evicted::SUMMARY_ROWS;
 use super::id::LogId;
@@ -18,17 +18,17 @@ const PAGE_ENTRIES: usize = 4_096;
 /// # Errors
 /// The store fails.
 pub fn recount<S: LogStore>(store: &mut S, logs: &[LogId], full: Full) -> Result<(), S::Error> {
-    let mut rows = BTreeMap::new();
+    let mut rows = OrderedMap::new();
     // Without its eviction summary, a follower compares the whole log again.
     for kind in [AUTHOR_ROWS, SLOT_ROWS, SUMMARY_ROWS] {
         rows.extend(store.rows(&[kind])?.into_iter().map(|(key, _)| (key, None)));
     }
-    let heads: BTreeMap<_, _> = store.rows(&[HEAD_ROWS])?.into_iter().collect();
+    let heads: OrderedMap<_, _> = store.rows(&[HEAD_ROWS])?.into_iter().collect();
     let named = heads
         .keys()
         .filter_map(|key| key.last_chunk().copied().map(LogId));
-    let mut slots = BTreeMap::<u32, u64>::new();
-    for log in named.chain(logs.iter().copied()).collect::<BTreeSet<_>>() {
+    let mut slots = OrderedMap::<u32, u64>::new();
+    for log in named.chain(logs.iter().copied()).collect::<OrderedSet<_>>() {
         let head = heads.get(&LogMeta::head_key(&log));
         let meta = head.and_then(|head| LogMeta::load(head, std::iter::empty()).ok());
         let mut meta = meta.unwrap_or_else(|| LogMeta::new(Numbering::Own));

@@ -13,9 +13,10 @@ use super::output::{AwaitedRetry, LogsError, PeerState, QueuedFrame, Transmit};
 use super::refusal::Refusal;
 use super::rules::{Access, Rules};
 use super::store::LogStore;
+use overlane_core::ordered::OrderedMap;
 use overlane_core::{Coded, Did};
 use overlane_recon::Budget;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 /// The charge for a SEND frame, until its envelope proves valid.
 pub(super) const SEND_WORK_BYTES: u64 = FRAME_WORK_BYTES + CHECK_WORK_BYTES;
@@ -228,7 +229,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             received_ms: 0,
             welcome: false,
             retry_ms: 0,
-            awaited: BTreeMap::new(),
+            awaited: OrderedMap::new(),
             budget: Budget::per_minute(allowance.work_bytes, allowance.push_bytes),
         }))
     }

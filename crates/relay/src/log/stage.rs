@@ -6,20 +6,20 @@ use super::outbox::Page;
 use super::output::{Event, QueuedFrame};
 use super::store::{Change, Entry};
 use overlane_core::Did;
-use std::collections::{BTreeMap, BTreeSet};
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 
 #[derive(Debug, Default)]
 pub(super) struct Stage {
     changes: Vec<Change>,
     bytes: usize,
-    ids: BTreeMap<(LogId, EnvelopeId), u64>,
-    entries: BTreeMap<(LogId, u64), Entry>,
-    gone: BTreeSet<(LogId, u64)>,
-    gone_ids: BTreeSet<(LogId, EnvelopeId)>,
-    pub(super) tombstones: BTreeSet<(LogId, EnvelopeId)>,
-    pub(super) metas: BTreeSet<LogId>,
+    ids: OrderedMap<(LogId, EnvelopeId), u64>,
+    entries: OrderedMap<(LogId, u64), Entry>,
+    gone: OrderedSet<(LogId, u64)>,
+    gone_ids: OrderedSet<(LogId, EnvelopeId)>,
+    pub(super) tombstones: OrderedSet<(LogId, EnvelopeId)>,
+    pub(super) metas: OrderedSet<LogId>,
     /// The changed pages of outboxes.
-    pub(super) pages: BTreeMap<(LogId, u64), Page>,
+    pub(super) pages: OrderedMap<(LogId, u64), Page>,
     /// Frames to queue, in this order, once the transaction is durable.
     pub(super) owed: Vec<(Did, QueuedFrame)>,
     pub(super) events: Vec<Event>,

@@ -4,9 +4,8 @@
 //! changes, and after [`OVERFLOW_RETRY_MS`] in any case. Until then, reconciliations list it but do
 //! not transfer it.
 
-use std::collections::BTreeSet;
-
 use overlane_core::Did;
+use overlane_core::ordered::OrderedSet;
 use overlane_recon::{End, Item, ItemSet, Refused, Report};
 
 use crate::log::bounds::{OVERFLOW_ITEMS_MAX, OVERFLOW_RETRY_MS, OVERFLOWS_MAX};
@@ -22,10 +21,10 @@ pub(in crate::log) const SHARE_FULL: &str = "log/share_full";
 #[derive(Debug, Default)]
 pub(in crate::log) struct Overflow {
     /// The peer's mail that was refused here, and the state of the inbox here at that time.
-    refused_here: BTreeSet<EnvelopeId>,
+    refused_here: OrderedSet<EnvelopeId>,
     state_here: (u64, u64),
     /// Our mail that the peer refused, and a hash of the peer's inbox at that time.
-    refused_there: BTreeSet<EnvelopeId>,
+    refused_there: OrderedSet<EnvelopeId>,
     state_there: [u8; 32],
     since_ms: u64,
 }
@@ -70,7 +69,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         report: &Report,
     ) {
         let full = |it: &&Refused| it.why == SHARE_FULL;
-        let there: BTreeSet<_> = report
+        let there: OrderedSet<_> = report
             .refused_by_peer
             .iter()
             .filter(full)
@@ -92,7 +91,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         }
         let state_there = state_at_peer(set, report);
         let changed = !overflow.refused_there.is_empty() && overflow.state_there != state_there;
-        overflow.refused_there = if changed { BTreeSet::new() } else { there };
+        overflow.refused_there = if changed { OrderedSet::new() } else { there };
         overflow.state_there = state_there;
         self.overflows.insert(key, overflow);
     }
@@ -112,7 +111,7 @@ fn state_of(meta: &LogMeta) -> (u64, u64) {
 
 /// A hash of the peer's ids after a settled reconciliation.
 fn state_at_peer(set: &ItemSet, report: &Report) -> [u8; 32] {
-    let mut ids: BTreeSet<_> = set.iter().map(|it| it.id).collect();
+    let mut ids: OrderedSet<_> = set.iter().map(|it| it.id).collect();
     ids.extend(report.refused_here.iter().map(|it| it.id));
     for refused in &report.refused_by_peer {
         ids.remove(&refused.id);
