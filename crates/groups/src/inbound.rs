@@ -37,7 +37,10 @@ impl<S: LogStore> Groups<S> {
             Ok(WireMessage::Keys(bytes)) => self.handle_shared_keys(from, bytes),
             Ok(WireMessage::Watch(log)) => self.handle_watch(from, log),
             Ok(WireMessage::Watching(log)) => self.handle_watching(from, log),
-            Ok(WireMessage::Unwatch(log)) => self.note_follower(from, log, false),
+            Ok(WireMessage::Unwatch(log)) => {
+                self.note_follower(from, log, false);
+                self.check_other_host(log, from);
+            }
             Ok(WireMessage::Locate(log, wanted)) => self.serve_start(from, log, wanted, now),
             Ok(WireMessage::Located(log, located)) => self.handle_located(from, log, located),
             Ok(WireMessage::Leave(log)) => self.handle_leave(from, log, now),

@@ -75,13 +75,31 @@ impl<S: LogStore> Groups<S> {
             *it != own && !group.members.contains_key(it) && only.is_none_or(|only| only == *it)
         });
         for member in unknown.collect::<Vec<_>>() {
-            let greet = WireMessage::Greet {
-                log,
-                revision: 0,
-                follows: false,
-            };
-            self.send(member, &greet);
+            self.ask_for_roster(log, member);
         }
+    }
+
+    /// A member says that it follows another host. If the owner has lost that host's admission, and takes none from the
+    /// host itself, the two would otherwise never compare their rosters.
+    pub(super) fn check_other_host(&mut self, log: LogId, member: Did) {
+        let is_unsure = self.groups.get(&log).is_some_and(|group| {
+            group.row.owner == self.did
+                && group.has(&member)
+                && !group.compared.contains(&member)
+                && (self.restored_ms.is_some() || group.hosts().len() == 1)
+        });
+        if is_unsure {
+            self.ask_for_roster(log, member);
+        }
+    }
+
+    fn ask_for_roster(&mut self, log: LogId, member: Did) {
+        let greet = WireMessage::Greet {
+            log,
+            revision: 0,
+            follows: false,
+        };
+        self.send(member, &greet);
     }
 
     /// The groups that this node owns and `filter` selects. None after a store failure.
