@@ -327,7 +327,11 @@ impl World<'_> {
                 let healed_ms = self.healed_after_ms.unwrap_or_default();
                 let for_ms = since_heal_ms - healed_ms;
                 self.note_settled();
-                if self.delivery_continues() || self.tiny_continues() || self.access_continues() {
+                if self.delivery_continues()
+                    || self.tiny_continues()
+                    || self.access_continues()
+                    || self.turnover_continues()
+                {
                     return;
                 }
                 self.read_groups();

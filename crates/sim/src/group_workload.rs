@@ -304,6 +304,7 @@ impl World<'_> {
                 }
             }
             (GroupRequest::Access, Ok(reply)) => _ = self.access_answered(node, reply),
+            (GroupRequest::Turnover(texts), Ok(reply)) => _ = self.turnover_answered(&texts, reply),
             (GroupRequest::Follow(number), Ok(Reply::Page(page))) => {
                 self.followed(node, number, &page.posts);
                 self.read_with_cursor(node, number);
@@ -406,6 +407,7 @@ impl World<'_> {
     }
 
     pub(super) fn handle_group_event(&mut self, node: usize, event: GroupEvent) {
+        self.watch_turnover_event(node, &event);
         match event {
             GroupEvent::Kept {
                 group, id, author, ..

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use overlane_core::Did;
 use overlane_core::group::GroupId;
+use overlane_core::identity::Signer;
 use overlane_core::transaction::Data;
 use overlane_host::{Report, feed_groups};
 use overlane_peer::groups::{Ask, AskId, Effect, GroupTicket, Groups, Own, WireMessage};
@@ -15,8 +16,9 @@ use overlane_storage_native::LogsStore;
 use super::check::{Read, check_group_bounds, check_round_bound};
 use super::forged::Forged;
 use super::mailbox::StoreWorker;
-use super::names::{Act, Broken, BrokenDelivery, BrokenRetention};
+use super::names::{Act, Broken, BrokenDelivery, BrokenRetention, BrokenTurnover};
 use super::node::seed_of;
+use super::turnover::{Scenario, distort};
 use super::world::{Event, Incarnation, World};
 
 /// The members of a group, including its owner. One more node hosts it and cannot read it.
@@ -54,6 +56,8 @@ pub(super) enum GroupRequest {
     Follow(usize),
     /// Any request of the access scenario.
     Access,
+    /// Any request of the turnover scenario, with the texts that it posts.
+    Turnover(Vec<Vec<u8>>),
 }
 
 /// An input of the group worker.
@@ -69,6 +73,7 @@ enum Input {
 #[derive(Debug)]
 pub(super) struct GroupWorker {
     pub(super) groups: Groups<LogsStore>,
+    signer: Arc<Signer>,
     inputs: VecDeque<Input>,
     due: bool,
     wake_ms: Option<u64>,
@@ -82,6 +87,7 @@ pub(super) struct GroupWorker {
     rounds: BTreeMap<(Did, LogId), u32>,
     now: Now,
     deaf: bool,
+    distortion: Option<BrokenTurnover>,
     /// The forged posts that a broken reader accepts.
     pub(super) forged: Option<Forged>,
 }
@@ -97,6 +103,10 @@ impl GroupWorker {
                     let payload = delivery.item();
                     let (from, message) = (payload.origin(), payload.message());
                     let body = if self.deaf { &[][..] } else { message.body() };
+                    let distorted = self.distortion.and_then(|broken| {
+                        distort(broken, self.groups.logs().rules(), &from, body)
+                    });
+                    let body = distorted.as_deref().unwrap_or(body);
                     if let Some(forged) = &mut self.forged {
                         forged.inspect(body, self.groups.logs().rules());
                     }
@@ -142,10 +152,16 @@ impl GroupWorker {
         Ok(())
     }
 
-    fn ask(&mut self, ask: Ask, requested: GroupRequest) {
+    /// The id for a new request.
+    pub(super) fn expect(&mut self, requested: GroupRequest) -> AskId {
         self.next_ask += 1;
         let id = AskId(self.next_ask);
         self.requested.insert(id, requested);
+        id
+    }
+
+    fn ask(&mut self, ask: Ask, requested: GroupRequest) {
+        let id = self.expect(requested);
         self.inputs.push_back(Input::Ask(id, Box::new(ask)));
     }
 }
@@ -173,7 +189,8 @@ impl SimGroup {
 impl World<'_> {
     /// Chooses the members and the host of each group.
     pub(super) fn begin_groups(&mut self) {
-        if !self.config.has_groups() || self.nodes.len() < NODES_LEAST || self.access.is_some() {
+        let has_scenario = self.access.is_some() || self.turnover.is_some();
+        if !self.config.has_groups() || self.nodes.len() < NODES_LEAST || has_scenario {
             return;
         }
         for number in 0..self.config.groups {
@@ -241,7 +258,7 @@ impl World<'_> {
         let forgets = self.breaks_retention(BrokenRetention::EvictedReturn);
         let is_unordered = self.delivery.is_broken(BrokenDelivery::ArrivalOrder);
         let seed = seed_of(&mut self.rng);
-        let now = self.now_at(number);
+        let (now, is_leaf) = (self.now_at(number), self.leaf(number).is_some());
         let Some(node) = self.nodes.get_mut(number) else {
             return Ok(());
         };
@@ -265,9 +282,13 @@ impl World<'_> {
         if is_unordered {
             groups.forget_order();
         }
+        if let Some(turnover) = &self.turnover {
+            turnover.configure(number, is_leaf, &mut groups);
+        }
         groups.use_entropy(crate::entropy::draw);
         running.groups = Some(GroupWorker {
             groups,
+            signer: Arc::clone(&running.signer),
             inputs: VecDeque::new(),
             due: false,
             wake_ms: None,
@@ -278,6 +299,7 @@ impl World<'_> {
             rounds: BTreeMap::new(),
             now,
             deaf: deaf && incarnation > 1,
+            distortion: self.turnover.as_ref().and_then(Scenario::broken),
             forged: any_post.then(Forged::default),
         });
         if !self.breaks_retention(BrokenRetention::SilentRefusal) {
@@ -310,7 +332,7 @@ impl World<'_> {
         }
     }
 
-    fn schedule_group_round(&mut self, node: usize) {
+    pub(super) fn schedule_group_round(&mut self, node: usize) {
         let incarnation = self.incarnation(node);
         let worker = self.running(node).and_then(|it| it.groups.as_mut());
         if worker.is_some_and(|worker| !std::mem::replace(&mut worker.due, true)) {
@@ -326,6 +348,7 @@ impl World<'_> {
         let node = incarnation.node;
         let now = self.now_at(node);
         let forgets = self.breaks_retention(BrokenRetention::EndlessOffers);
+        let maintains_always = self.turnover.is_none();
         let Some(running) = self.process_of(incarnation) else {
             return;
         };
@@ -337,7 +360,11 @@ impl World<'_> {
         if forgets {
             worker.groups.logs().retain_differences(|_, _| false);
         }
-        worker.groups.sign_with(Arc::clone(&running.signer));
+        // Each call also starts a maintenance, at which a restored owner greets the members that it has no key of.
+        let before = std::mem::replace(&mut worker.signer, Arc::clone(&running.signer));
+        if maintains_always || !Arc::ptr_eq(&before, &running.signer) {
+            worker.groups.sign_with(Arc::clone(&running.signer));
+        }
         let refused = worker.groups.numbers().logs.refused;
         let effects = worker.work(now);
         let refused = worker.groups.numbers().logs.refused.saturating_sub(refused);
@@ -347,6 +374,7 @@ impl World<'_> {
             node.group_disk.wrote(false);
         }
         self.watch_group_roster(node);
+        self.watch_turnover_roster(node);
         for effect in effects {
             self.handle_group_output(incarnation, effect);
         }

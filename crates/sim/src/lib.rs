@@ -47,6 +47,7 @@ mod signalling;
 mod store;
 mod tiny;
 mod trace;
+mod turnover;
 mod world;
 mod wrong_clocks;
 
@@ -59,12 +60,14 @@ pub use config::{
 };
 pub use delivery::{DELIVERIES_PER_MINUTE_MAX, Deliveries, DeliveriesError, DeliveryCounts};
 pub use names::{
-    Act, Acts, Broken, BrokenAccess, BrokenDelivery, BrokenRetention, Chosen, Condition,
-    Conditions, Fault, Faults, Named, Topology, UnknownAct, UnknownBroken, UnknownBrokenAccess,
-    UnknownBrokenDelivery, UnknownBrokenRetention, UnknownCondition, UnknownFault, UnknownTopology,
+    Act, Acts, Broken, BrokenAccess, BrokenDelivery, BrokenRetention, BrokenTurnover, Chosen,
+    Condition, Conditions, Fault, Faults, Named, Topology, UnknownAct, UnknownBroken,
+    UnknownBrokenAccess, UnknownBrokenDelivery, UnknownBrokenRetention, UnknownBrokenTurnover,
+    UnknownCondition, UnknownFault, UnknownTopology,
 };
 pub use report::{Counts, GroupCounts, MailCounts, Minute, Phase, ReferenceCounts, Report};
 pub use tiny::TinyLimits;
+pub use turnover::{TURNOVER_NODES_MIN, Turnover, TurnoverError};
 
 use trace::Trace;
 use world::World;

@@ -39,6 +39,8 @@ pub(super) struct LogsDisk {
     pub(super) ended_at_rest: bool,
     /// When it was last restored from a backup, by its node's clock.
     pub(super) restored_ms: Option<u64>,
+    /// The space that other programs leave free, if they fill the volume.
+    free_bytes: Option<u64>,
 }
 
 /// A node's mail worker.
@@ -138,6 +140,10 @@ impl StoreWorker for MailWorker {
 
 impl LogsDisk {
     pub(super) fn open_store(&mut self) -> Result<LogsStore, String> {
+        // A disk that has crashed or was restored has no capacity.
+        if self.free_bytes.is_some() {
+            self.leave_free(self.free_bytes);
+        }
         let store = LogsStore::open_on(self.disk.vfs(), Path::new(FOLDER));
         store.map_err(|error| error.to_string())
     }
@@ -155,6 +161,15 @@ impl LogsDisk {
     ) -> Result<Keeper<LogsStore>, String> {
         let keeper = Keeper::open(self.open_store()?, NETWORK, own, mails, now_ms);
         keeper.map_err(|error| error.to_string())
+    }
+
+    /// Other programs fill the volume up to this much free space, or free it again.
+    pub(super) fn leave_free(&mut self, free_bytes: Option<u64>) {
+        self.free_bytes = free_bytes;
+        self.disk.set_capacity(u64::MAX);
+        if let Some((used_bytes, free_bytes)) = self.disk.used_bytes().zip(free_bytes) {
+            self.disk.set_capacity(used_bytes + free_bytes);
+        }
     }
 
     /// Records a write. A `forgetful` disk may lose it in a power cut.

@@ -294,6 +294,27 @@ named! {
     }
 }
 
+named! {
+    /// A deliberate defect of a group's keys or retention.
+    #[non_exhaustive]
+    BrokenTurnover, UnknownBrokenTurnover, "broken variant of turnover" {
+        /// Keys come only from the hosts' rosters, as in version 0.5.0.
+        HostKeysOnly = "host-keys-only",
+        /// Readers wait only for those, as in version 0.5.0.
+        HastyReader = "hasty-reader",
+        /// Requests for keys get no answer.
+        UnansweredKeys = "unanswered-keys",
+        /// Every invitation includes the earlier posts.
+        GenerousOwner = "generous-owner",
+        /// A reader counts no loss before its first read, as in version 0.5.0.
+        SilentLoss = "silent-loss",
+        /// An added host fetches posts in the order of their hashes, as in version 0.5.0.
+        HashOrder = "hash-order",
+        /// Groups do not see that the disk is nearly full, as in version 0.5.0.
+        BlindDisk = "blind-disk",
+    }
+}
+
 impl Broken {
     /// The corresponding ring mutant, if the defect is in the ring.
     pub(super) const fn ring_mutant(self) -> Option<RingMutant> {

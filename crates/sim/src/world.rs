@@ -129,6 +129,8 @@ pub(super) enum Event {
     Condition(Change),
     /// A step of the access scenario.
     Access,
+    /// A step of the turnover scenario.
+    Turnover,
     /// All nodes are switched off for months.
     Outage,
     /// An event of the fault schedule.
@@ -194,6 +196,7 @@ pub(super) struct World<'t> {
     pub(super) delivery: Workload,
     pub(super) tiny: Option<Tiny>,
     pub(super) access: Option<Scenario>,
+    pub(super) turnover: Option<crate::turnover::Scenario>,
     pub(super) checks: Checks,
     pub(super) ring_checker: RingChecker,
     pub(super) blackout: crate::blackout::Blackout,
@@ -256,6 +259,7 @@ impl<'t> World<'t> {
             delivery: Workload::default(),
             tiny: None,
             access: None,
+            turnover: None,
             ring_checker: RingChecker::default(),
             blackout: Default::default(),
             trace,
@@ -367,6 +371,7 @@ impl<'t> World<'t> {
             Event::Condition(change) => self.change_conditions(change),
             Event::Fault(fault_event) => self.handle_fault_event(fault_event),
             Event::Access => _ = self.access_step(),
+            Event::Turnover => _ = self.turnover_step(),
             Event::Outage => self.outage(),
             Event::PeriodicCheck => self.run_periodic_checks(),
             Event::Minute => {}

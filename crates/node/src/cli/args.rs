@@ -444,6 +444,9 @@ pub(super) struct Sim {
     /// Run a private overlay whose members are removed, blocked, restored and replaced
     #[arg(long)]
     pub(super) access: bool,
+    /// Run a group whose members come and go around restores, with small disks and limits
+    #[arg(long, conflicts_with_all = ["access", "blackout"])]
+    pub(super) turnover: bool,
     /// Inject a known bug; an unknown name lists the choices
     #[arg(long, value_name = "NAME")]
     pub(super) broken: Option<super::sim::Defect>,

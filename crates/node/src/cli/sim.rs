@@ -6,9 +6,9 @@ use std::time::Instant;
 use overlane_core::Fault as Whose;
 use overlane_node::api::counted;
 use overlane_node::sim::{
-    Access, Broken, BrokenAccess, BrokenDelivery, BrokenRetention, Conditions, Deliveries,
-    DeliveryCounts, Faults, GroupCounts, MailCounts, Minute, ReferenceCounts, Report, Sim,
-    SimConfig, TinyLimits,
+    Access, Broken, BrokenAccess, BrokenDelivery, BrokenRetention, BrokenTurnover, Conditions,
+    Deliveries, DeliveryCounts, Faults, GroupCounts, MailCounts, Minute, ReferenceCounts, Report,
+    Sim, SimConfig, TinyLimits, Turnover,
 };
 use serde_json::{Value, json};
 
@@ -25,6 +25,7 @@ pub(super) enum Defect {
     Delivery(BrokenDelivery),
     Retention(BrokenRetention),
     Access(BrokenAccess),
+    Turnover(BrokenTurnover),
 }
 
 impl std::str::FromStr for Defect {
@@ -40,14 +41,22 @@ impl std::str::FromStr for Defect {
         if let Ok(broken) = name.parse() {
             return Ok(Self::Access(broken));
         }
+        if let Ok(broken) = name.parse() {
+            return Ok(Self::Turnover(broken));
+        }
         name.parse().map(Self::Network).map_err(|unknown| {
             let names: Vec<_> = BrokenDelivery::ALL.iter().map(|it| it.name()).collect();
             let tiny: Vec<_> = BrokenRetention::ALL.iter().map(|it| it.name()).collect();
             let access: Vec<_> = BrokenAccess::ALL.iter().map(|it| it.name()).collect();
             let (names, tiny, access) = (names.join(", "), tiny.join(", "), access.join(", "));
+            let turnover: Vec<_> = BrokenTurnover::ALL
+                .iter()
+                .map(|broken| broken.name())
+                .collect();
+            let turnover = turnover.join(", ");
             format!(
                 "{unknown}; with --deliveries also {names}; with --tiny-limits also {tiny}; \
-                 with --access also {access}"
+                 with --access also {access}; with --turnover also {turnover}"
             )
         })
     }
@@ -124,10 +133,22 @@ fn run(config: SimConfig, asked: &args::Sim, output: &Output) -> Result<Report, 
         };
         access.as_mut().ok_or_else(off)?.broken = Some(broken);
     }
+    let mut turnover = asked.turnover.then(Turnover::default);
+    if let Some(Defect::Turnover(broken)) = asked.broken {
+        let off = || {
+            cannot(format!(
+                "{broken} only shows while members come and go: add --turnover"
+            ))
+        };
+        turnover.as_mut().ok_or_else(off)?.broken = Some(broken);
+    }
     let command = deliveries.command(&config)
         + (if asked.blackout { " --blackout" } else { "" })
         + &tiny.map(|it| it.flags()).unwrap_or_default()
-        + &access.map(|it| it.flags()).unwrap_or_default();
+        + &access.map(|it| it.flags()).unwrap_or_default()
+        + &turnover
+            .map(|turnover| turnover.flags())
+            .unwrap_or_default();
     let sim = match asked.trace {
         true => Sim::traced(config, |line| {
             let _ = writeln!(std::io::stderr().lock(), "{line}");
@@ -151,6 +172,12 @@ fn run(config: SimConfig, asked: &args::Sim, output: &Output) -> Result<Report, 
         Some(access) => sim
             .with_access(access)
             .map_err(|it| cannot(it.to_string()))?,
+        None => sim,
+    };
+    let sim = match turnover {
+        Some(turnover) => sim
+            .with_turnover(turnover)
+            .map_err(|error| cannot(error.to_string()))?,
         None => sim,
     };
     let began = Instant::now();

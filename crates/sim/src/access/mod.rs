@@ -87,7 +87,8 @@ impl World<'_> {
             && config.has_groups()
             && config.hostile == Acts::none()
             && self.delivery.config.per_minute == 0
-            && self.tiny.is_none();
+            && self.tiny.is_none()
+            && self.turnover.is_none();
         if !fits {
             return Err(AccessError);
         }
@@ -118,7 +119,12 @@ impl World<'_> {
     }
 
     pub(crate) fn is_kept_offline(&self, node: usize) -> bool {
-        self.offline_until_ms(node) > self.now_ms || self.blackout.keeps_down(node)
+        self.offline_until_ms(node) > self.now_ms
+            || self.blackout.keeps_down(node)
+            || self
+                .turnover
+                .as_ref()
+                .is_some_and(|turnover| turnover.is_offline(node, self.now_ms))
     }
 
     /// Whether a node has stopped for good.

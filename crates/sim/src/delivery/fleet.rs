@@ -36,7 +36,8 @@ impl Policy for OnlyFrom {
 impl World<'_> {
     /// `None` for a ring node.
     pub(crate) fn leaf(&self, node: usize) -> Option<Leaf> {
-        (self.delivery.config.fleet && node >= NODES_MIN && has_queues(node)).then(|| {
+        let has_leaves = self.delivery.config.fleet || self.turnover.is_some();
+        (has_leaves && node >= NODES_MIN && has_queues(node)).then(|| {
             match (NODES_MIN..node)
                 .filter(|&earlier| has_queues(earlier))
                 .count()

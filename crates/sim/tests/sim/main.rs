@@ -15,6 +15,7 @@ mod delivery;
 mod pins;
 mod services;
 mod tiny;
+mod turnover;
 
 use std::collections::BTreeSet;
 
