@@ -182,8 +182,8 @@ impl<S: LogStore> Groups<S> {
         let group = GroupId(log.0);
         let before = self.own_history(group)?;
         let mut history = before.clone();
-        if let Some(theirs) = theirs {
-            history.merge(&theirs);
+        if let Some(theirs) = &theirs {
+            history.merge(theirs);
         }
         history.infer(other);
         history.revision = history.revision.max(other.subject().revision());
@@ -202,6 +202,9 @@ impl<S: LogStore> Groups<S> {
         }
         tracing::info!(%group, "merging a roster that this node had lost");
         self.publish(log, history, Some(other), now)?;
+        if let Some(theirs) = theirs.filter(|_| is_listed) {
+            self.note_earlier_admissions(log, &theirs);
+        }
         let current = self.groups.get(&log).and_then(Group::key);
         if current.is_some_and(|it| it.epoch() > other.subject().epoch()) {
             // Its key opens the posts of its branch.

@@ -97,6 +97,23 @@ impl<S: LogStore> Groups<S> {
                 })
             });
         self.store_periods(log, ended.collect());
+        self.note_earlier_admissions(log, before);
+    }
+
+    /// A merge keeps the later of two admissions. Records the time since the one in `branch`, if no removal followed it.
+    pub(super) fn note_earlier_admissions(&mut self, log: LogId, branch: &History) {
+        let Some(merged) = self.groups.get(&log).map(|group| &group.histories.merged) else {
+            return;
+        };
+        let earlier = branch.accounts(Role::Member).filter_map(|account| {
+            let from_ms = branch.member_since_ms(&account);
+            Some(Period {
+                account,
+                from_ms: from_ms.filter(|from_ms| merged.removed_ms(&account) < *from_ms)?,
+                to_ms: merged.member_since_ms(&account)?,
+            })
+        });
+        self.store_periods(log, earlier.collect());
     }
 
     /// Tells a member that asks for earlier keys when it was a member before.
