@@ -196,6 +196,7 @@ fn law_a_partial_member_keeps_its_part_across_a_failover() {
     post(&mut net, CEM, group, 105..110);
     post(&mut net, BEN, group, 110..140);
     net.run_for(GONE_MS + EVERY_MS);
+    assert_eq!(net.counters(BEN).went_over, 1);
     post(&mut net, CEM, group, 140..142);
     net.crash(BEN);
     net.start(BEN);
@@ -207,14 +208,7 @@ fn law_a_partial_member_keeps_its_part_across_a_failover() {
         assert_eq!(numbers, list(first..144));
     }
     let (status, before) = (status(&mut net, BEN, group), pushed(&mut net, CEM));
-    assert_eq!(
-        (
-            status.unsent,
-            status.gaps.len(),
-            net.counters(BEN).went_over
-        ),
-        (0, 0, 1)
-    );
+    assert_eq!((status.unsent, status.gaps.len()), (0, 0));
     net.run_for(3 * EVERY_MS);
     assert!(before <= 44 && pushed(&mut net, CEM) == before, "{before}");
 }
