@@ -17,7 +17,8 @@ fn cli_a_group_leaves_room_for_messages_and_can_be_left_on_a_full_disk() {
     let (small, large) = (device.daemon(), hub.daemon());
     run(&device, &["peer", "add", large.url()]);
     run(&hub, &["group", "create", "team"]);
-    let invited = run(&hub, &["group", "invite", "team", small.did()]);
+    let id = run(&device, &["id"]);
+    let invited = run(&hub, &["group", "invite", "team", text(&id["did_key"])]);
     run(&device, &["group", "join", text(&invited["ticket"])]);
     let lines = format!("{}\n", "x".repeat(50_000)).repeat(400);
     assert_eq!(

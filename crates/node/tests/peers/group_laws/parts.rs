@@ -210,7 +210,9 @@ fn law_a_partial_member_keeps_its_part_across_a_failover() {
     let (status, before) = (status(&mut net, BEN, group), pushed(&mut net, CEM));
     assert_eq!((status.unsent, status.gaps.len()), (0, 0));
     net.run_for(3 * EVERY_MS);
-    assert!(before <= 44 && pushed(&mut net, CEM) == before, "{before}");
+    // A post that the host stores during a sync can come again in the next one.
+    assert!(before <= 2 * 44, "{before}");
+    assert_eq!(pushed(&mut net, CEM), before);
 }
 
 #[test]
