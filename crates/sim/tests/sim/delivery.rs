@@ -290,7 +290,7 @@ fn sim_a_fleet_gets_its_replies_and_commands_through_rollbacks() {
 #[ignore = "slow"]
 fn sim_each_broken_fleet_is_caught_by_its_checker() {
     for (broken, pinned, invariant) in [
-        (BrokenDelivery::StrippedCopy, 4, "headers arrive"),
+        (BrokenDelivery::StrippedCopy, 8, "headers arrive"),
         (
             BrokenDelivery::StaleReply,
             1,

@@ -145,10 +145,10 @@ impl Mesh {
         let Some(body) = worker.inbound.get_mut(&from).and_then(VecDeque::pop_front) else {
             return;
         };
-        let is_dropped = worker.drops_earlier && body.starts_with(&[0x82, 8])
-            || worker.drops_earlier && body.starts_with(&[0x84, 0x18, 55])
-            || worker.drops_post_keys && body.starts_with(&[0x84, 0x18, 54])
-            || worker.drops_post_keys && body.starts_with(&[0x84, 0x18, 56])
+        let is_earlier = matches!(body[..], [0x82, 8, ..] | [0x84, 0x18, 55, ..]);
+        let is_post_key = matches!(body[..], [0x84, 0x18, 54 | 56, ..]);
+        let is_dropped = worker.drops_earlier && is_earlier
+            || worker.drops_post_keys && is_post_key
             || worker.drops_histories && body.starts_with(&[0x83, 0x18, 45])
             || worker.drops_locates && body.starts_with(&[0x83, 0x18, 60])
             || worker.drops_watches && body.starts_with(&[0x82, 0x18, 51]);
