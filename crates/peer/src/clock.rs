@@ -9,6 +9,7 @@ use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::transaction::{Data, Message, Namespace};
 use overlane_core::wire::cbor::to_vec;
 
+use crate::inbound::dispatch::Charge;
 use crate::services::{Inbound, SUBSYSTEMS, Subsystem, namespace_of};
 use crate::{Now, Peer};
 
@@ -113,7 +114,7 @@ impl Subsystem for ClockSubsystem {
             peer.clock.notices.insert(from, now.steady_ms);
             peer.resume_link(from, now);
         }
-        peer.free_slot(inbound.lane, 0, now);
+        peer.free_slot(inbound.lane, Charge::Service, now);
     }
 
     fn link_down(&self, peer: &mut Peer, remote: Did, _: Now) {

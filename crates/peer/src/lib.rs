@@ -65,6 +65,7 @@ pub use effect::{Delivery, Effect, Event, SendId};
 #[doc(hidden)]
 pub use fair_share::Shares;
 pub use inbound::dispatch::{DISPATCH_QUEUE_MAX, DISPATCH_QUEUE_MAX_BYTES, PlaceId};
+pub use inbound::pipeline::PIPELINE_MAX;
 pub use inbound::refusal::Refusal;
 pub use inbound::reorder::VerifyTicket;
 pub use inbound::{ORPHAN_FRAMES_MAX, VerifyJob, VerifyResult};
@@ -106,6 +107,7 @@ pub use services::is_reserved;
 pub use trace::{STORIES_MAX, STORY_STEPS_MAX, Step, Story, StoryOf};
 
 use inbound::InboundState;
+use inbound::dispatch::Charge;
 use inbound::reorder::InboundLane;
 use links::LinkTable;
 use mail::TakeId;
@@ -148,8 +150,8 @@ type Released = Outcome<Verified<Payload>>;
 /// The purpose of an operation that is staged in the engine.
 #[derive(Debug)]
 enum Staged {
-    /// Admitting a frame from this link and lane. It holds a dispatch slot and this many bytes.
-    Admission(LinkId, InboundLane, u64),
+    /// Admitting a frame from this link and lane.
+    Admission(LinkId, InboundLane, Charge),
     /// Reserving a sequence for a message.
     Reservation(OutKey, SendId, Box<Outgoing>),
     /// Admitting a fetched mail.
@@ -246,7 +248,7 @@ impl Peer {
         self.outbound.pending()
     }
 
-    /// The current and peak number of dispatch slots held, by class.
+    /// The current and peak number of messages that are staged, or admitted and not yet consumed or stored, by class.
     pub fn queues(&self) -> [(usize, usize); Class::ALL.len()] {
         self.inbound.dispatch.occupancy()
     }
@@ -254,7 +256,8 @@ impl Peer {
     /// Whether no write to a store is outstanding.
     pub fn is_durable(&self) -> bool {
         let staged = self.engine.pending() == 0 && self.staged.is_empty();
-        staged && SUBSYSTEMS.iter().all(|it| it.is_durable(self))
+        // An admitted message that a worker is opening has yet to reach the receive queue.
+        staged && !self.sealing.is_opening() && SUBSYSTEMS.iter().all(|it| it.is_durable(self))
     }
 
     /// Whether no write, send or effect is outstanding. Frames that await verification or a
@@ -456,8 +459,8 @@ impl Peer {
         loop {
             while let Some((ticket, outcome)) = self.engine.poll_outcome() {
                 match self.staged.remove(&ticket) {
-                    Some(Staged::Admission(link, lane, bytes)) => {
-                        self.released(link, lane, bytes, outcome, now);
+                    Some(Staged::Admission(link, lane, charge)) => {
+                        self.released(link, lane, charge, outcome, now);
                     }
                     Some(Staged::Reservation(stream, id, outgoing)) => {
                         self.reserved(stream, id, *outgoing, outcome, now);

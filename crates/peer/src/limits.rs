@@ -33,6 +33,13 @@ impl Default for Limits {
 }
 
 impl crate::Peer {
+    /// Admits up to [`PIPELINE_MAX`](crate::PIPELINE_MAX) more transactions of a class ahead of the receive queue, so
+    /// that a slow disk commits large batches. A crash loses those that are not stored yet. It takes effect once the
+    /// driver passes on the queue's [allowance](Self::handle_queue_allowance).
+    pub fn use_pipeline(&mut self) {
+        self.inbound.has_pipeline = true;
+    }
+
     /// Lowers the capacity of the replay table, so that a small simulation can fill it.
     #[doc(hidden)]
     pub fn limit_streams(&mut self, streams: usize) {

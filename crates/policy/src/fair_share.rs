@@ -36,33 +36,45 @@ impl Shares {
         }
     }
 
-    /// Takes one slot and `bytes` bytes if that is within the share of `of`. While no slot is held,
+    /// Takes one slot and `bytes` bytes if that is within the share of `of`. While nothing is held,
     /// any size is accepted.
     pub fn take(&mut self, of: Did, bytes: u64) -> bool {
         let own = self.held.get(&of).copied().unwrap_or_default();
         let free = self.most.places.saturating_sub(self.all.places);
-        let free_bytes = self.most.bytes.saturating_sub(self.all.bytes);
-        let fits = self.all.places == 0 || own.bytes.saturating_add(bytes) <= free_bytes;
-        let may = own.places < free && fits;
+        let may = own.places < free && self.fits(own, bytes);
         if may {
-            self.add(of, bytes);
+            self.add(of, 1, bytes);
         }
         may
+    }
+
+    /// Takes `bytes` bytes without a slot, if that is within the share of `of`.
+    pub fn take_bytes(&mut self, of: Did, bytes: u64) -> bool {
+        let may = self.fits(self.held.get(&of).copied().unwrap_or_default(), bytes);
+        if may {
+            self.add(of, 0, bytes);
+        }
+        may
+    }
+
+    fn fits(&self, own: Usage, bytes: u64) -> bool {
+        let free_bytes = self.most.bytes.saturating_sub(self.all.bytes);
+        self.all == Usage::default() || own.bytes.saturating_add(bytes) <= free_bytes
     }
 
     /// Takes one slot, even beyond the limit, if `of` holds none. The number of holders must be bounded.
     pub fn take_first(&mut self, of: Did) -> bool {
         let may = !self.holds(of);
         if may {
-            self.add(of, 0);
+            self.add(of, 1, 0);
         }
         may
     }
 
-    fn add(&mut self, of: Did, bytes: u64) {
+    fn add(&mut self, of: Did, places: usize, bytes: u64) {
         let own = self.held.entry(of).or_default();
         for held in [own, &mut self.all] {
-            held.places += 1;
+            held.places += places;
             held.bytes = held.bytes.saturating_add(bytes);
         }
         let high_water = &mut self.high_water;

@@ -179,6 +179,7 @@ impl World<'_> {
             self.checks.note_leaf(signer.did());
         }
         let mut host = Host::build(parts, now);
+        host.use_pipeline();
         host.set_metered(self.leaf(number) != Some(Leaf::Default));
         self.nodes.get_mut(number)?.start(host, signer);
         self.running(number)

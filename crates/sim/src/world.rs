@@ -475,7 +475,13 @@ impl<'t> World<'t> {
             let waiting = [0, 1, 2, 3]
                 .map(|class: usize| running.waiting.get(class).map_or(0, |it| it.len()));
             let (jobs, links) = (running.jobs.len(), running.links.len());
-            if let Err(words) = check_node_bounds(&running.host, jobs, waiting, links) {
+            if let Err(words) = check_node_bounds(
+                &running.host,
+                running.queues.is_some(),
+                jobs,
+                waiting,
+                links,
+            ) {
                 found.push(format!("node {}: {words}", node.number));
             }
             if let Some(Err(words)) = running.groups.as_ref().map(GroupWorker::check_bounds) {

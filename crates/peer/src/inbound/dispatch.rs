@@ -6,16 +6,19 @@
 //!
 //! Peers take turns for freed slots, each within its **share**, so that a lane whose messages are
 //! not consumed leaves room for the others.
+//!
+//! A single transaction for the receive queue needs a slot only while the [`Pipeline`] has no room for it.
 
 use std::collections::VecDeque;
 
 use overlane_core::ordered::OrderedSet;
 use overlane_core::{Class, Did};
 
+use super::pipeline::Pipeline;
 use crate::fair_share::Shares;
 
 /// The maximum number of messages per class that are staged, or admitted and not yet consumed. Each
-/// lane gets a fair share.
+/// lane gets a fair share. Up to [`PIPELINE_MAX`](crate::PIPELINE_MAX) more may be on their way to a receive queue.
 pub const DISPATCH_QUEUE_MAX: usize = 256;
 
 /// The byte limit of those messages. An empty queue accepts a message of any size.
@@ -30,6 +33,26 @@ impl PlaceId {
     pub const QUEUED: Self = Self(u64::MAX);
 }
 
+/// What a message holds, or asks for, from staging until it is consumed or stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Charge {
+    /// A dispatch slot and this many bytes.
+    Slot(u64),
+    /// This many bytes in the pipeline.
+    Pipeline(u64),
+    /// What is left of either once a service has the message.
+    Service,
+}
+
+impl Charge {
+    pub(crate) fn bytes(self) -> u64 {
+        match self {
+            Self::Slot(bytes) | Self::Pipeline(bytes) => bytes,
+            Self::Service => 0,
+        }
+    }
+}
+
 /// The dispatch slots of all classes, and the lanes that wait for one.
 #[derive(Debug, Default)]
 pub(crate) struct Dispatch {
@@ -39,7 +62,10 @@ pub(crate) struct Dispatch {
 #[derive(Debug)]
 struct ClassSlots {
     shares: Shares,
-    waiting: VecDeque<(Did, u64)>,
+    pipeline: Pipeline,
+    /// The most messages that both have held together.
+    high_water: usize,
+    waiting: VecDeque<(Did, Charge)>,
     /// The peers in `waiting`.
     waiters: OrderedSet<Did>,
 }
@@ -48,9 +74,33 @@ impl Default for ClassSlots {
     fn default() -> Self {
         Self {
             shares: Shares::new(DISPATCH_QUEUE_MAX, DISPATCH_QUEUE_MAX_BYTES),
+            pipeline: Pipeline::default(),
+            high_water: 0,
             waiting: VecDeque::new(),
             waiters: OrderedSet::new(),
         }
+    }
+}
+
+impl ClassSlots {
+    fn messages(&self) -> usize {
+        self.shares.places() + self.pipeline.transactions()
+    }
+
+    fn take(&mut self, peer: Did, wanted: Charge) -> Option<Charge> {
+        let bytes = wanted.bytes();
+        let is_pipelined =
+            matches!(wanted, Charge::Pipeline(_)) && self.pipeline.has_room(peer, bytes);
+        let charge = if is_pipelined && self.shares.take_bytes(peer, bytes) {
+            self.pipeline.enter(peer, bytes);
+            wanted
+        } else {
+            self.shares
+                .take(peer, bytes)
+                .then_some(Charge::Slot(bytes))?
+        };
+        self.high_water = self.high_water.max(self.messages());
+        Some(charge)
     }
 }
 
@@ -59,6 +109,7 @@ impl Dispatch {
     pub(crate) fn set_max_bytes(&mut self, max_bytes: u64) {
         for slots in &mut self.classes {
             slots.shares.set_max_bytes(max_bytes);
+            slots.pipeline.limit(max_bytes);
         }
     }
 
@@ -70,17 +121,18 @@ impl Dispatch {
         })
     }
 
-    /// Takes a slot for a lane's next message, or else queues the lane for its turn.
-    pub(crate) fn take_slot(&mut self, class: Class, peer: Did, bytes: u64) -> bool {
+    /// Takes room for a lane's next message, or else queues the lane for its turn.
+    pub(crate) fn take(&mut self, class: Class, peer: Did, wanted: Charge) -> Option<Charge> {
         let slots = self.of(class);
-        let waits = slots.waiters.contains(&peer);
-        if !waits && slots.shares.take(peer, bytes) {
-            return true;
+        if slots.waiters.contains(&peer) {
+            return None;
         }
-        if slots.waiters.insert(peer) {
-            slots.waiting.push_back((peer, bytes));
+        let charge = slots.take(peer, wanted);
+        if charge.is_none() {
+            slots.waiters.insert(peer);
+            slots.waiting.push_back((peer, wanted));
         }
-        false
+        charge
     }
 
     /// Takes a slot without bytes and never waits for one. A peer's first is never refused, so that
@@ -90,27 +142,44 @@ impl Dispatch {
         shares.take_first(peer) || shares.take(peer, 0)
     }
 
-    /// Takes a slot for the first waiting lane that is within its share, and returns that lane.
-    pub(crate) fn next_turn(&mut self, class: Class) -> Option<(Did, u64)> {
+    /// Takes room for the first waiting lane that is within its share, and returns that lane.
+    pub(crate) fn next_turn(&mut self, class: Class) -> Option<(Did, Charge)> {
         let slots = self.of(class);
-        let shares = Some(&mut slots.shares).filter(|it| !it.is_full())?;
-        let turn = slots
-            .waiting
-            .iter()
-            .position(|&(peer, bytes)| shares.take(peer, bytes))?;
-        let (peer, bytes) = slots.waiting.remove(turn)?;
-        slots.waiters.remove(&peer);
-        Some((peer, bytes))
+        if slots.shares.is_full() && slots.pipeline.is_full() {
+            return None;
+        }
+        (0..slots.waiting.len()).find_map(|turn| {
+            let &(peer, wanted) = slots.waiting.get(turn)?;
+            if slots.shares.is_full() && matches!(wanted, Charge::Slot(_)) {
+                return None;
+            }
+            let charge = slots.take(peer, wanted)?;
+            slots.waiting.remove(turn);
+            slots.waiters.remove(&peer);
+            Some((peer, charge))
+        })
     }
 
-    /// Frees a message's slot and its bytes.
-    pub(crate) fn free_slot(&mut self, class: Class, peer: Did, bytes: u64) {
-        self.of(class).shares.give_back(peer, bytes);
+    /// Frees what a message holds.
+    pub(crate) fn free(&mut self, class: Class, peer: Did, charge: Charge) {
+        let slots = self.of(class);
+        match charge {
+            Charge::Pipeline(bytes) => {
+                slots.shares.give_back_bytes(peer, bytes);
+                slots.pipeline.leave(peer, bytes);
+            }
+            Charge::Service if slots.pipeline.leave_service(peer) => {}
+            Charge::Service | Charge::Slot(_) => slots.shares.give_back(peer, charge.bytes()),
+        }
     }
 
-    /// Frees a message's bytes, but not its slot.
-    pub(crate) fn free_bytes(&mut self, class: Class, peer: Did, bytes: u64) {
-        self.of(class).shares.give_back_bytes(peer, bytes);
+    /// Frees a message's bytes, and turns its charge into [`Charge::Service`].
+    pub(crate) fn pass_to_service(&mut self, class: Class, peer: Did, charge: Charge) {
+        let slots = self.of(class);
+        slots.shares.give_back_bytes(peer, charge.bytes());
+        if let Charge::Pipeline(bytes) = charge {
+            slots.pipeline.pass_to_service(peer, bytes);
+        }
     }
 
     /// Whether the lane waits for its turn.
@@ -118,28 +187,28 @@ impl Dispatch {
         self.get(class).waiters.contains(&peer)
     }
 
-    /// Whether the lane holds a slot.
+    /// Whether the lane has a message that is staged, or admitted and not yet consumed.
     pub(crate) fn holds(&self, class: Class, peer: Did) -> bool {
-        self.get(class).shares.holds(peer)
+        let slots = self.get(class);
+        slots.pipeline.holds(peer) || slots.shares.holds(peer)
     }
 
-    /// The slots and bytes held in the classes that feed the receive queue.
+    /// The messages and bytes held in the classes that feed the receive queue.
     pub(crate) fn held(&self) -> (usize, u64) {
-        let classes = [Class::Storage, Class::Application].map(|class| &self.get(class).shares);
-        classes.iter().fold((0, 0), |(slots, bytes), shares| {
-            let [_, held, _] = shares.bytes();
-            (slots + shares.places(), bytes + held)
+        let classes = [Class::Storage, Class::Application].map(|class| self.get(class));
+        classes.iter().fold((0, 0), |(messages, bytes), slots| {
+            let [_, held, _] = slots.shares.bytes();
+            (messages + slots.messages(), bytes + held)
         })
     }
 
-    /// The current and peak number of slots held, by class.
+    /// The current and peak number of messages held, by class.
     pub(crate) fn occupancy(&self) -> [(usize, usize); Class::ALL.len()] {
-        [0, 1, 2, 3].map(|index| {
-            self.classes
-                .get(index)
-                .map_or((0, 0), |slots: &ClassSlots| {
-                    (slots.shares.places(), slots.shares.high_water())
-                })
+        self.classes.each_ref().map(|slots| {
+            (
+                slots.messages(),
+                slots.high_water.max(slots.shares.high_water()),
+            )
         })
     }
 
@@ -167,6 +236,67 @@ impl Dispatch {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::PIPELINE_MAX;
+
+    const CLASS: Class = Class::Application;
+
+    impl Dispatch {
+        fn take_slot(&mut self, class: Class, peer: Did, bytes: u64) -> bool {
+            self.take(class, peer, Charge::Slot(bytes)).is_some()
+        }
+
+        fn free_slot(&mut self, class: Class, peer: Did, bytes: u64) {
+            self.free(class, peer, Charge::Slot(bytes));
+        }
+
+        /// Takes all the room that a lane of single transactions gets.
+        fn fill(&mut self, peer: Did, bytes: u64) -> Vec<Charge> {
+            std::iter::from_fn(|| self.take(CLASS, peer, Charge::Pipeline(bytes))).collect()
+        }
+    }
+
+    #[test]
+    fn the_pipeline_is_bounded_by_bytes() {
+        let depth = |max_bytes, bytes| {
+            let mut dispatch = Dispatch::default();
+            dispatch.set_max_bytes(max_bytes);
+            dispatch.fill(Did([1; 20]), bytes).len()
+        };
+        let slots = DISPATCH_QUEUE_MAX / 2;
+        assert_eq!(depth(u64::MAX, 0), PIPELINE_MAX / 2 + slots);
+        assert_eq!(depth(DISPATCH_QUEUE_MAX_BYTES, 30 << 10), 128 + slots);
+        assert_eq!(depth(DISPATCH_QUEUE_MAX_BYTES, 1 << 20), 32);
+        assert_eq!(
+            depth(1 << 20, 16 << 10),
+            32,
+            "the operator's budget covers both"
+        );
+    }
+
+    #[test]
+    fn a_lane_whose_service_is_stuck_leaves_slots_to_the_others() {
+        let mut dispatch = Dispatch::default();
+        let (stuck, other) = (Did([1; 20]), Did([2; 20]));
+        let charges = dispatch.fill(stuck, 100);
+        for &charge in &charges {
+            dispatch.pass_to_service(CLASS, stuck, charge);
+        }
+        assert_eq!(dispatch.next_turn(CLASS), None);
+        assert_eq!(
+            dispatch.fill(other, 100),
+            [Charge::Slot(100); DISPATCH_QUEUE_MAX / 4]
+        );
+
+        for _ in &charges {
+            dispatch.free(CLASS, stuck, Charge::Service);
+        }
+        assert!(!dispatch.holds(CLASS, stuck));
+        assert_eq!(dispatch.held(), (64, 6_400));
+        assert_eq!(
+            dispatch.next_turn(CLASS),
+            Some((stuck, Charge::Pipeline(100)))
+        );
+    }
 
     #[test]
     fn law_room_a_full_class_blocks_only_itself() {
@@ -189,9 +319,15 @@ mod tests {
         for _ in 0..half / 2 {
             dispatch.free_slot(Class::Application, first, 10);
         }
-        assert_eq!(dispatch.next_turn(Class::Application), Some((first, 10)));
+        assert_eq!(
+            dispatch.next_turn(Class::Application),
+            Some((first, Charge::Slot(10)))
+        );
         assert!(dispatch.take_slot(Class::Application, third, 10));
-        assert_eq!(dispatch.next_turn(Class::Application), Some((second, 10)));
+        assert_eq!(
+            dispatch.next_turn(Class::Application),
+            Some((second, Charge::Slot(10)))
+        );
         assert_eq!(dispatch.next_turn(Class::Application), None);
         assert_eq!(dispatch.occupancy()[3], (half + 3, half + half / 2));
     }
@@ -207,11 +343,17 @@ mod tests {
         assert!(!dispatch.take_slot(Class::Storage, second, 1));
         assert!(dispatch.take_slot(Class::E2e, second, half));
         dispatch.free_slot(Class::Storage, first, half);
-        assert_eq!(dispatch.next_turn(Class::Storage), Some((first, 1)));
+        assert_eq!(
+            dispatch.next_turn(Class::Storage),
+            Some((first, Charge::Slot(1)))
+        );
         // An empty queue accepts any size.
         dispatch.free_slot(Class::Storage, second, half);
         dispatch.free_slot(Class::Storage, first, 1);
-        assert_eq!(dispatch.next_turn(Class::Storage), Some((second, 1)));
+        assert_eq!(
+            dispatch.next_turn(Class::Storage),
+            Some((second, Charge::Slot(1)))
+        );
         dispatch.free_slot(Class::Storage, second, 1);
         assert!(dispatch.take_slot(Class::Storage, first, 2 * DISPATCH_QUEUE_MAX_BYTES));
         assert!(!dispatch.take_slot(Class::Storage, second, 1));

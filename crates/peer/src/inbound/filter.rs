@@ -15,6 +15,7 @@ use overlane_delivery::wire::{Frame, Position};
 
 use super::reorder::InboundLane;
 use crate::counters::count;
+use crate::inbound::dispatch::Charge;
 use crate::policy::PolicyRefusal;
 use crate::services::namespace_of;
 use crate::trace::{Step, trace_key};
@@ -43,7 +44,7 @@ impl Peer {
     /// Refuses a message that arrived on a link, and frees its dispatch slot.
     pub(crate) fn refuse_live(
         &mut self,
-        (link, lane, bytes): (LinkId, InboundLane, u64),
+        (link, lane, charge): (LinkId, InboundLane, Charge),
         delivery: &Delivery,
         refusal: PolicyRefusal,
         now: Now,
@@ -57,9 +58,9 @@ impl Peer {
         }
         if self.is_from_outbox(payload, &payload.message()) {
             self.delivery_service(now)
-                .enqueue_live(Input::Refused, delivery, (lane, bytes));
+                .enqueue_live(Input::Refused, delivery, (lane, charge));
         } else {
-            self.free_slot(lane, bytes, now);
+            self.free_slot(lane, charge, now);
         }
     }
 

@@ -3,6 +3,7 @@
 mod allowance;
 pub(crate) mod dispatch;
 mod filter;
+pub(crate) mod pipeline;
 mod reassembly;
 pub(crate) mod refusal;
 pub(crate) mod reorder;
@@ -21,6 +22,7 @@ use overlane_delivery::{Allowance, Input};
 
 use crate::counters::count;
 use crate::links::{Link, LinkTable};
+use crate::queues::is_link_local;
 use crate::services::{Inbound, Stage};
 use crate::trace::{Step, trace_key};
 use crate::{
@@ -28,7 +30,7 @@ use crate::{
     VerifyTicket, is_reserved,
 };
 use allowance::Fit;
-use dispatch::Dispatch;
+use dispatch::{Charge, Dispatch};
 use reorder::{InboundLane, InboundLanes};
 
 /// The maximum number of unadmitted frames kept from closed links. Beyond it, the frames of the
@@ -43,8 +45,9 @@ pub(crate) struct InboundState {
     /// Reassembled messages that a worker is verifying.
     wholes: OrderedMap<VerifyTicket, ChunksOf>,
     pub(crate) dispatch: Dispatch,
-    /// The lane and size of each message that the application has yet to consume.
-    pub(crate) dispatched: OrderedMap<PlaceId, (InboundLane, u64)>,
+    pub(crate) has_pipeline: bool,
+    /// The lane and charge of each message that the application has yet to consume.
+    pub(crate) dispatched: OrderedMap<PlaceId, (InboundLane, Charge)>,
     pub(crate) next_place: u64,
     /// The room in the receive queue. `None` if the driver passes none on.
     allowance: Option<Allowance>,
@@ -194,12 +197,12 @@ impl Peer {
         if place == PlaceId::QUEUED {
             return;
         }
-        let Some((lane, bytes)) = self.inbound.dispatched.remove(&place) else {
+        let Some((lane, charge)) = self.inbound.dispatched.remove(&place) else {
             return tracing::error!(?place, "internal error: a slot was released twice");
         };
         self.note_taken(place, now);
         self.counters.dispatched = self.counters.dispatched.saturating_add(1);
-        self.free_slot(lane, bytes, now);
+        self.free_slot(lane, charge, now);
         self.settle(now);
     }
 
@@ -215,8 +218,8 @@ impl Peer {
         self.handle_dispatch_taken(place, now);
     }
 
-    pub(crate) fn free_slot(&mut self, (peer, class): InboundLane, bytes: u64, now: Now) {
-        self.inbound.dispatch.free_slot(class, peer, bytes);
+    pub(crate) fn free_slot(&mut self, (peer, class): InboundLane, charge: Charge, now: Now) {
+        self.inbound.dispatch.free(class, peer, charge);
         self.serve_waiting(class, now);
         if self.inbound.undecided.remove(&(peer, class)) {
             self.pump_lane((peer, class), now);
@@ -239,7 +242,7 @@ impl Peer {
                     continue;
                 }
                 Ok(payload) => {
-                    let (origin, bytes) = (payload.origin(), slot_bytes(payload));
+                    let (origin, wanted) = (payload.origin(), self.wanted_charge(payload));
                     match self.head_fits(lane, now) {
                         Fit::Yes => {}
                         Fit::Undecided => {
@@ -251,15 +254,34 @@ impl Peer {
                             continue;
                         }
                     }
-                    if self.quota.defers(lane, origin, bytes, now.steady_ms)
-                        || !self.inbound.dispatch.take_slot(class, peer, bytes)
+                    if self
+                        .quota
+                        .defers(lane, origin, wanted.bytes(), now.steady_ms)
                     {
                         return;
                     }
+                    let Some(charge) = self.inbound.dispatch.take(class, peer, wanted) else {
+                        return;
+                    };
+                    self.move_head(lane, Some(charge), now);
+                    continue;
                 }
                 Err(_) => {}
             }
-            self.move_head(lane, now);
+            self.move_head(lane, None, now);
+        }
+    }
+
+    /// Without an allowance, the receive queue holds a sender back by keeping its slots, so those must stay few.
+    fn wanted_charge(&self, payload: &Verified<Payload>) -> Charge {
+        let is_for_queue = self.inbound.has_pipeline
+            && self.inbound.allowance.is_some()
+            && matches!(payload.class(), Class::Storage | Class::Application)
+            && !is_link_local(payload)
+            && !is_reserved(&payload.message());
+        match is_for_queue {
+            true => Charge::Pipeline(slot_bytes(payload)),
+            false => Charge::Slot(slot_bytes(payload)),
         }
     }
 
@@ -274,36 +296,44 @@ impl Peer {
 
     /// Gives freed dispatch slots to the waiting lanes, in turn.
     fn serve_waiting(&mut self, class: Class, now: Now) {
-        while let Some((peer, bytes)) = self.inbound.dispatch.next_turn(class) {
+        while let Some((peer, charge)) = self.inbound.dispatch.next_turn(class) {
             let lane = (peer, class);
-            match self.waiting_bytes(lane) {
-                Some(_) => self.move_head(lane, now),
-                None => self.inbound.dispatch.free_slot(class, peer, bytes),
+            // The head has changed if its link was dropped meanwhile.
+            match self.waiting_bytes(lane) == Some(charge.bytes()) {
+                true => self.move_head(lane, Some(charge), now),
+                false => self.inbound.dispatch.free(class, peer, charge),
             }
             self.pump_lane(lane, now);
         }
     }
 
-    /// Forwards, stages or refuses a lane's first frame, and returns its credit. A frame to be
-    /// staged already holds its dispatch slot.
-    fn move_head(&mut self, lane: InboundLane, now: Now) {
+    /// Forwards, stages or refuses a lane's first frame, and returns its credit. Only a frame to be
+    /// staged has a charge.
+    fn move_head(&mut self, lane: InboundLane, charge: Option<Charge>, now: Now) {
         let Some((link, arrival)) = self.inbound.arrivals.pop(lane) else {
             return;
         };
-        match arrival {
-            Ok(payload) if payload.stream().destination != self.did => {
+        match (arrival, charge) {
+            (Ok(payload), Some(charge)) => self.stage(link, lane, charge, *payload, now),
+            (Ok(payload), None) => {
                 self.note_received(lane.0, &payload, now);
                 self.forward(link, lane, *payload, now);
             }
-            Ok(payload) => self.stage(link, lane, *payload, now),
-            Err(refusal) => self.refuse(link, lane, refusal),
+            (Err(refusal), _) => self.refuse(link, lane, refusal),
         }
         let class = lane.1;
         self.effects.push_back(Effect::Taken { link, class });
         self.retire_link(link);
     }
 
-    fn stage(&mut self, link: LinkId, lane: InboundLane, payload: Verified<Payload>, now: Now) {
+    fn stage(
+        &mut self,
+        link: LinkId,
+        lane: InboundLane,
+        charge: Charge,
+        payload: Verified<Payload>,
+        now: Now,
+    ) {
         self.note_role(link, &payload, now);
         // A link stays in the table, and holds its connection slot, while any of its frames is
         // here.
@@ -320,7 +350,7 @@ impl Peer {
             false => self.engine.stage_admission(payload, introducer, now),
         };
         self.staged
-            .insert(ticket, Staged::Admission(link, lane, bytes));
+            .insert(ticket, Staged::Admission(link, lane, charge));
     }
 
     /// Handles the engine's outcome for an admission.
@@ -328,7 +358,7 @@ impl Peer {
         &mut self,
         link: LinkId,
         lane: InboundLane,
-        bytes: u64,
+        charge: Charge,
         outcome: Released,
         now: Now,
     ) {
@@ -344,19 +374,19 @@ impl Peer {
                     link,
                     lane,
                 };
-                let Some(admitted) = self.route_inbound(Stage::Admitted, inbound, bytes, now)
+                let Some(admitted) = self.route_inbound(Stage::Admitted, inbound, charge, now)
                 else {
                     return;
                 };
                 if !self.is_for_ring(&admitted) {
                     self.announce_admitted(&admitted, now);
-                    return self.open_admitted(link, lane, bytes, admitted, now);
+                    return self.open_admitted(link, lane, charge, admitted, now);
                 }
                 self.counters.ring_received = self.counters.ring_received.saturating_add(1);
                 if let Err(refusal) = self.take_ring_message(admitted, lane.0, now) {
                     self.refuse(link, lane, refusal);
                 }
-                self.free_slot(lane, bytes, now);
+                self.free_slot(lane, charge, now);
             }
             Outcome::Refused { refusal, item } => {
                 if let replay::Refusal::Quota { stream, .. } = refusal {
@@ -378,10 +408,10 @@ impl Peer {
                     self.note_step(trace_key(offered), Step::Refused { code }, now);
                 }
                 self.refuse(link, lane, refusal.into());
-                self.free_slot(lane, bytes, now);
+                self.free_slot(lane, charge, now);
             }
             // A live copy of a mail that is in custody already.
-            Outcome::InCustody(_) => self.free_slot(lane, bytes, now),
+            Outcome::InCustody(_) => self.free_slot(lane, charge, now),
             // An admission from a link has no other outcome.
             other => tracing::error!(?other, "internal error: unexpected result for an admission"),
         }
@@ -392,36 +422,36 @@ impl Peer {
         &mut self,
         link: LinkId,
         lane: InboundLane,
-        bytes: u64,
+        charge: Charge,
         admitted: Delivery,
         now: Now,
     ) {
         if self.services.delivery.poses_as_bundle(admitted.item()) {
             self.counters.unclaimed = self.counters.unclaimed.saturating_add(1);
-            return self.free_slot(lane, bytes, now);
+            return self.free_slot(lane, charge, now);
         }
         let payload = admitted.item();
         if let Some(refusal) = self.screen(payload.origin(), &payload.message()) {
-            return self.refuse_live((link, lane, bytes), &admitted, refusal, now);
+            return self.refuse_live((link, lane, charge), &admitted, refusal, now);
         }
         let inbound = Inbound {
             delivery: admitted,
             link,
             lane,
         };
-        let Some(admitted) = self.route_inbound(Stage::Opened, inbound, bytes, now) else {
+        let Some(admitted) = self.route_inbound(Stage::Opened, inbound, charge, now) else {
             return;
         };
         if self.services.delivery.attached {
             return self.delivery_service(now).enqueue_live(
                 Input::Arrival,
                 &admitted,
-                (lane, bytes),
+                (lane, charge),
             );
         }
         let place = PlaceId(self.inbound.next_place);
         self.inbound.next_place += 1;
-        self.inbound.dispatched.insert(place, (lane, bytes));
+        self.inbound.dispatched.insert(place, (lane, charge));
         self.note_dispatched(place, trace_key(admitted.item()), now);
         self.effects.push_back(Effect::Dispatch {
             place,

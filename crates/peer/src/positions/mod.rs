@@ -22,6 +22,7 @@ use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_core::{Class, Did, StreamKey};
 
 use crate::counters::count;
+use crate::inbound::dispatch::Charge;
 use crate::ring::RateLimit;
 use crate::services::{Inbound, Stage, Subsystem, namespace_of};
 use crate::{Now, Outgoing, Peer};
@@ -296,7 +297,7 @@ impl Subsystem for PositionSubsystem {
             Some(notice) => peer.take_positions(received.origin(), &notice, now),
             None => {}
         }
-        peer.free_slot(inbound.lane, 0, now);
+        peer.free_slot(inbound.lane, Charge::Service, now);
     }
 
     fn due_ms(&self, peer: &Peer) -> Option<u64> {

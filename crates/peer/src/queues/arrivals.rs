@@ -12,6 +12,7 @@ use overlane_delivery::{Arrival, Carrier, Hint, Input, MailInfo, REFUSED, Route,
 
 use super::{DeliveryContext, QueuePort};
 use crate::counters::count;
+use crate::inbound::dispatch::Charge;
 use crate::inbound::reorder::InboundLane;
 use crate::mail::MailEvent;
 use crate::seal::mailed_card;
@@ -34,8 +35,8 @@ pub(super) struct Ticket {
 type AsInput = fn(Box<Arrival>) -> Input;
 
 enum Holds {
-    /// A dispatch slot, and this many bytes.
-    Slot(InboundLane, u64),
+    /// A dispatch slot, or room in the pipeline.
+    Slot(InboundLane, Charge),
     /// A mail in custody. Its holders keep it until it is stored here.
     Custody(Box<Custodial<Verified<Payload>>>),
 }
@@ -66,7 +67,7 @@ impl DeliveryContext<'_> {
         &mut self,
         input: AsInput,
         delivery: &Delivery,
-        (lane, bytes): (InboundLane, u64),
+        (lane, charge): (InboundLane, Charge),
     ) {
         let (payload, verdict) = (delivery.item(), delivery.verdict());
         let opened = payload.is_open().then(|| payload.message());
@@ -87,7 +88,7 @@ impl DeliveryContext<'_> {
                 verdict,
                 link_local,
                 hint: hint_of(payload),
-                holds: Holds::Slot(lane, bytes),
+                holds: Holds::Slot(lane, charge),
                 undecided: false,
             },
         );
@@ -235,7 +236,7 @@ impl DeliveryContext<'_> {
             self.refuse_single(ticket.of, matches!(ticket.holds, Holds::Custody(_)));
         }
         match ticket.holds {
-            Holds::Slot(lane, bytes) => self.release_bytes(lane, bytes),
+            Holds::Slot(lane, charge) => self.release_charge(lane, charge),
             Holds::Custody(mail) => {
                 self.state().mails -= 1;
                 self.end_custody(*mail);

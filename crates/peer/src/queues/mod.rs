@@ -21,6 +21,7 @@ use overlane_policy::membership::Gate;
 use overlane_relay::inbox::OutcomeKind;
 use zeroize::Zeroizing;
 
+use crate::inbound::dispatch::Charge;
 use crate::mail::MailEvent;
 use crate::services::{Context, Inbound, SendResult, Service, Services, namespace_of};
 use crate::trace::Step;
@@ -197,7 +198,11 @@ impl Service for QueuePort {
     }
 
     fn receive(cx: &mut DeliveryContext<'_>, inbound: Inbound) {
-        cx.enqueue_live(Input::Arrival, &inbound.delivery, (inbound.lane, 0));
+        cx.enqueue_live(
+            Input::Arrival,
+            &inbound.delivery,
+            (inbound.lane, Charge::Service),
+        );
     }
 
     fn link_up(cx: &mut DeliveryContext<'_>, remote: Did) {

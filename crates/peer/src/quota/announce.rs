@@ -12,6 +12,7 @@ use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_core::{Class, Did, StreamKey};
 
 use super::{QuotaState, limits_of};
+use crate::inbound::dispatch::Charge;
 use crate::outbound::OutKey;
 use crate::outbound::pace::{PaceLimits, pace_under};
 use crate::services::{Inbound, Subsystem, namespace_of};
@@ -148,7 +149,7 @@ impl Subsystem for QuotaSubsystem {
             }
             Err(_) => peer.counters.unclaimed = peer.counters.unclaimed.saturating_add(1),
         }
-        peer.free_slot(inbound.lane, 0, now);
+        peer.free_slot(inbound.lane, Charge::Service, now);
     }
 
     fn link_up(&self, peer: &mut Peer, remote: Did, _: Now) {

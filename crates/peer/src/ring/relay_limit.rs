@@ -13,6 +13,7 @@ use overlane_core::wire::cbor::to_vec;
 use overlane_core::{Coded, Did};
 
 use crate::counters::count;
+use crate::inbound::dispatch::Charge;
 use crate::inbound::slot_bytes;
 use crate::policy::PolicyRefusal;
 use crate::quota::limits_of;
@@ -152,7 +153,7 @@ impl Subsystem for RelaySubsystem {
             peer.effects
                 .push_back(Effect::Connect { peer: destination });
         }
-        peer.free_slot(inbound.lane, 0, now);
+        peer.free_slot(inbound.lane, Charge::Service, now);
     }
 
     fn settle(&self, peer: &mut Peer, now: Now) -> bool {

@@ -1,7 +1,7 @@
 //! Keeps admitted messages in order while workers open the sealed ones.
 //!
 //! Invariant (**opened in its turn**): later messages of the same origin and class wait behind one
-//! that is being opened, whether or not they are sealed. Each already holds a dispatch slot, which
+//! that is being opened, whether or not they are sealed. Each already has a [`Charge`], which
 //! bounds these queues.
 
 use std::collections::VecDeque;
@@ -10,17 +10,18 @@ use overlane_core::ordered::OrderedMap;
 use overlane_core::{Class, Did, TransactionDigest};
 
 use super::job::SealTicket;
+use crate::inbound::dispatch::Charge;
 use crate::inbound::reorder::InboundLane;
 use crate::{Delivery, LinkId, Refusal};
 
 /// The origin and the class of messages that keep their order.
 pub(super) type Origin = (Did, Class);
 
-/// A message, with its link, its lane and the bytes that it holds in the dispatch queue.
+/// A message, with its link, its lane and what it holds in the dispatch queue.
 pub(super) struct Arrived {
     pub(super) link: LinkId,
     pub(super) lane: InboundLane,
-    pub(super) bytes: u64,
+    pub(super) charge: Charge,
     pub(super) message: Result<Box<Delivery>, Refusal>,
 }
 
@@ -36,7 +37,7 @@ pub(super) struct OpenQueues {
 struct Entry {
     link: LinkId,
     lane: InboundLane,
-    bytes: u64,
+    charge: Charge,
     state: State,
 }
 
@@ -60,7 +61,7 @@ impl OpenQueues {
     pub(super) fn push_working(
         &mut self,
         origin: Origin,
-        (link, lane, bytes): (LinkId, InboundLane, u64),
+        (link, lane, charge): (LinkId, InboundLane, Charge),
         ticket: SealTicket,
         awaited: Option<TransactionDigest>,
     ) {
@@ -71,7 +72,7 @@ impl OpenQueues {
             Entry {
                 link,
                 lane,
-                bytes,
+                charge,
                 state,
             },
         );
@@ -82,7 +83,7 @@ impl OpenQueues {
         let Arrived {
             link,
             lane,
-            bytes,
+            charge,
             message,
         } = arrived;
         let state = State::Ready(message);
@@ -91,7 +92,7 @@ impl OpenQueues {
             Entry {
                 link,
                 lane,
-                bytes,
+                charge,
                 state,
             },
         );
@@ -124,7 +125,7 @@ impl OpenQueues {
             State::Ready(message) => Some(Arrived {
                 link: first.link,
                 lane: first.lane,
-                bytes: first.bytes,
+                charge: first.charge,
                 message,
             }),
             State::Working(_) => None,

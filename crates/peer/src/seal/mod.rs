@@ -25,6 +25,7 @@ use overlane_core::transaction::{Data, Message, Payload};
 use overlane_core::{Class, Coded, Did, Entropy};
 use overlane_delivery::wire::Position;
 
+use crate::inbound::dispatch::Charge;
 use crate::inbound::reorder::InboundLane;
 use crate::outbound::OutKey;
 use crate::queues::is_link_local;
@@ -90,6 +91,10 @@ impl Sealing {
     /// The long-term sealing key of this account, if it is known.
     pub(crate) fn sealing_key(&mut self, of: Did, now_ms: u64) -> Option<SealingKey> {
         self.keys.sealing_key(of, now_ms)
+    }
+
+    pub(crate) fn is_opening(&self) -> bool {
+        !self.opening.is_empty()
     }
 
     pub(crate) fn is_settled(&self) -> bool {
@@ -327,7 +332,7 @@ impl Peer {
         &mut self,
         link: LinkId,
         lane: InboundLane,
-        bytes: u64,
+        charge: Charge,
         message: Delivery,
         now: Now,
     ) {
@@ -344,7 +349,7 @@ impl Peer {
             let awaited = (!is_retransmitted).then(|| payload.digest());
             let job = SealJob(Work::Open(secrets, key, Box::new(message)));
             let ticket = self.sealing.ticket();
-            let place = (link, lane, bytes);
+            let place = (link, lane, charge);
             self.sealing
                 .opening
                 .push_working(origin, place, ticket, awaited);
@@ -353,7 +358,7 @@ impl Peer {
         let arrived = Arrived {
             link,
             lane,
-            bytes,
+            charge,
             message: Ok(Box::new(message)),
         };
         if self.sealing.opening.holds(origin) {
@@ -382,7 +387,7 @@ impl Peer {
         let Arrived {
             link,
             lane,
-            bytes,
+            charge,
             message,
         } = arrived;
         let message = message.and_then(|message| {
@@ -402,14 +407,14 @@ impl Peer {
         });
         match message {
             Ok(message) => {
-                if let Some(message) = self.take_for_session(link, lane, bytes, message, now) {
-                    self.hand_over(link, lane, bytes, *message, now);
+                if let Some(message) = self.take_for_session(link, lane, charge, message, now) {
+                    self.hand_over(link, lane, charge, *message, now);
                 }
             }
             // It was admitted, so it is consumed, and its slot is freed.
             Err(refusal) => {
                 self.refuse(link, lane, refusal);
-                self.free_slot(lane, bytes, now);
+                self.free_slot(lane, charge, now);
             }
         }
     }

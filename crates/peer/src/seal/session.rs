@@ -15,6 +15,7 @@ use overlane_core::wire::cbor::to_vec;
 use overlane_core::{Class, Did, Entropy, TxId};
 use zeroize::Zeroizing;
 
+use crate::inbound::dispatch::Charge;
 use crate::inbound::reorder::InboundLane;
 use crate::outbound::OutKey;
 use crate::{
@@ -112,7 +113,7 @@ impl Peer {
         &mut self,
         link: LinkId,
         lane: InboundLane,
-        bytes: u64,
+        charge: Charge,
         message: Box<Delivery>,
         now: Now,
     ) -> Option<Box<Delivery>> {
@@ -139,7 +140,7 @@ impl Peer {
             self.refuse(link, lane, refusal);
         }
         // A message carries at most one body, which inherits its dispatch slot.
-        let mut place = Some((lane, bytes));
+        let mut place = Some((lane, charge));
         while let Some(action) = self.poll_session_action() {
             match (action, place) {
                 (SessionAction::Received { from, body }, Some(held)) => {
@@ -160,8 +161,8 @@ impl Peer {
                 (action, _) => self.handle_session_action(action, now),
             }
         }
-        if let Some((lane, bytes)) = place {
-            self.free_slot(lane, bytes, now);
+        if let Some((lane, charge)) = place {
+            self.free_slot(lane, charge, now);
         }
         None
     }

@@ -21,6 +21,7 @@ use overlane_policy::membership::Gate;
 use zeroize::Zeroizing;
 
 use super::{Inbound, SendResult, Services, Stage, Subsystem};
+use crate::inbound::dispatch::Charge;
 use crate::inbound::reorder::InboundLane;
 use crate::policy::PolicyRefusal;
 use crate::trace::Step;
@@ -147,7 +148,7 @@ impl<'a, S: Service> Context<'a, S> {
 
     /// Frees the dispatch slot of a received message.
     pub(crate) fn release(&mut self, lane: InboundLane) {
-        self.peer.free_slot(lane, 0, self.now);
+        self.peer.free_slot(lane, Charge::Service, self.now);
     }
 
     /// Counts a message that the service drops as malformed or unsolicited.

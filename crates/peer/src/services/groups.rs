@@ -17,6 +17,7 @@ use overlane_policy::membership::Gate;
 
 use super::context::{Context, Service};
 use super::{Inbound, SendResult, Services, namespace_of};
+use crate::inbound::dispatch::Charge;
 use crate::inbound::reorder::InboundLane;
 use crate::{Delivery, Effect, Peer, SendId};
 
@@ -85,7 +86,7 @@ impl Peer {
     /// A storage worker has stopped: frees its dispatch slots, and drops its messages from now on.
     pub fn detach_keeper(&mut self, keeper: Keeper, now: Now) {
         for lane in self.worker_slots(keeper).take().unwrap_or_default() {
-            self.free_slot(lane, 0, now);
+            self.free_slot(lane, Charge::Service, now);
         }
         self.settle(now);
     }
@@ -94,7 +95,7 @@ impl Peer {
     pub fn handle_keeper_took(&mut self, keeper: Keeper, now: Now) {
         let slots = self.worker_slots(keeper).as_mut();
         if let Some(lane) = slots.and_then(VecDeque::pop_front) {
-            self.free_slot(lane, 0, now);
+            self.free_slot(lane, Charge::Service, now);
         }
         self.settle(now);
     }

@@ -21,6 +21,7 @@ use overlane_core::transaction::{Data, Message};
 use overlane_core::{Did, TransactionDigest, TxId};
 
 use crate::clock::ClockSubsystem;
+use crate::inbound::dispatch::Charge;
 use crate::inbound::reorder::InboundLane;
 use crate::mail::{MailState, is_mail_protocol};
 use crate::positions::PositionSubsystem;
@@ -105,7 +106,7 @@ pub(crate) trait Subsystem: Debug + Sync {
     /// Whether it handles this message.
     fn claims(&self, peer: &Peer, message: &Message<'_>) -> bool;
 
-    /// Handles a claimed message. It must call `peer.free_slot(lane, 0, now)` once, now or later.
+    /// Handles a claimed message. It must call `peer.free_slot(lane, Charge::Service, now)` once, now or later.
     fn receive(&self, peer: &mut Peer, inbound: Inbound, now: Now);
 
     /// A link to `remote` came up. Another may be up already.
@@ -238,7 +239,7 @@ impl Peer {
         &mut self,
         stage: Stage,
         inbound: Inbound,
-        bytes: u64,
+        charge: Charge,
         now: Now,
     ) -> Option<Delivery> {
         let message = inbound.delivery.item().message();
@@ -251,12 +252,14 @@ impl Peer {
         }
         self.counters.own_received = self.counters.own_received.saturating_add(1);
         let (neighbour, class) = inbound.lane;
-        self.inbound.dispatch.free_bytes(class, neighbour, bytes);
+        self.inbound
+            .dispatch
+            .pass_to_service(class, neighbour, charge);
         match owner {
             Some(owner) => owner.receive(self, inbound, now),
             None => {
                 self.counters.unclaimed = self.counters.unclaimed.saturating_add(1);
-                self.free_slot(inbound.lane, 0, now);
+                self.free_slot(inbound.lane, Charge::Service, now);
             }
         }
         None

@@ -177,6 +177,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     };
     let mut host = Host::build(parts, clock.now());
     host.leave_send_limit_to_driver();
+    host.use_pipeline();
     if let Some(web) = &mut builder.web {
         web.metered &= builder.leaf;
         host.set_metered(web.metered);

@@ -12,14 +12,15 @@ use std::{iter, thread};
 use overlane_host::{Cost, Job, JobResult};
 use overlane_peer::driver::{VERIFY_OUTSTANDING_MAX, verify_batch_size};
 use overlane_peer::groups::{Task, Workers};
-use overlane_peer::{DISPATCH_QUEUE_MAX, PENDING_SENDS_MAX};
+use overlane_peer::{DISPATCH_QUEUE_MAX, PENDING_SENDS_MAX, PIPELINE_MAX};
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::worker::catch_panic;
 
 /// The capacity of the queue: every frame to verify, every pending send to seal, and every admitted
 /// application message to open.
-const JOBS_MAX: usize = VERIFY_OUTSTANDING_MAX + PENDING_SENDS_MAX + DISPATCH_QUEUE_MAX;
+const JOBS_MAX: usize =
+    VERIFY_OUTSTANDING_MAX + PENDING_SENDS_MAX + DISPATCH_QUEUE_MAX + PIPELINE_MAX;
 
 /// Small jobs that run inline in one turn of the driver: enough to verify and open one message. More
 /// than that are a burst, which the pool does in parallel.
@@ -46,8 +47,8 @@ impl CryptoPool {
     /// Starts one thread per core.
     pub(crate) fn start(results: &UnboundedSender<JobResult>) -> std::io::Result<Self> {
         let cores = cores();
-        // The host and the peer bound their outstanding jobs, so this queue never fills.
-        let (jobs, queue) = async_channel::bounded(JOBS_MAX + cores);
+        // A bounded channel would allocate all its slots now.
+        let (jobs, queue) = async_channel::unbounded();
         for worker in 0..cores {
             let (queue, results) = (queue.clone(), results.clone());
             thread::Builder::new()
@@ -69,7 +70,7 @@ impl CryptoPool {
     /// A pool without threads, and its queue.
     #[cfg(test)]
     pub(super) fn idle() -> (Self, async_channel::Receiver<Work>) {
-        let (jobs, queue) = async_channel::bounded(JOBS_MAX);
+        let (jobs, queue) = async_channel::unbounded();
         (Self::new(jobs, 0), queue)
     }
 
@@ -92,6 +93,8 @@ impl CryptoPool {
         match job.cost() {
             Cost::Trivial => {}
             Cost::Small if self.outstanding == 0 && self.inline_left > 0 => self.inline_left -= 1,
+            // The host and the peer bound their outstanding jobs, so the queue never fills.
+            _ if self.jobs.len() >= JOBS_MAX => return Some(job.stopped()),
             Cost::Small | Cost::Large => {
                 let refused = self.jobs.try_send(Work::Job(job)).err();
                 self.outstanding += usize::from(refused.is_none());

@@ -1,5 +1,6 @@
 //! Invariant **bounds**: no table of a node exceeds its named limit.
 
+use overlane_core::Class;
 use overlane_core::lane::SessionStatus;
 use overlane_core::lane::bounds::{
     CONTROL_WINDOW_FRAMES, HELD_FAR_MAX_BYTES, LANE_IN_FLIGHT_MAX, LANE_WINDOW_FRAMES, QUEUED_MAX,
@@ -9,7 +10,7 @@ use overlane_core::replay::{SLOT_FLOOR, SLOT_POOL};
 use overlane_peer::driver::VERIFY_OUTSTANDING_MAX;
 use overlane_peer::driver::{HANDSHAKES_DEFAULT_MAX, PEERS_DEFAULT_MAX};
 use overlane_peer::groups::{ASKS_WAITING_MAX, GroupNumbers, LINES_MAX, SYNCS_MAX};
-use overlane_peer::{DISPATCH_QUEUE_MAX, PENDING_SENDS_MAX, Peer};
+use overlane_peer::{DISPATCH_QUEUE_MAX, PENDING_SENDS_MAX, PIPELINE_MAX, Peer};
 
 use overlane_recon::bounds::ROUNDS_MAX;
 
@@ -26,6 +27,7 @@ const SLOT_MAX: u64 = (SLOT_FLOOR + SLOT_POOL) as u64;
 /// `waiting` counts messages queued for the application, by class.
 pub(crate) fn check_node_bounds(
     peer: &Peer,
+    has_queues: bool,
     jobs: usize,
     waiting: [usize; 4],
     links: usize,
@@ -45,8 +47,12 @@ pub(crate) fn check_node_bounds(
             return Err(format!("{name}: {level} of {limit}"));
         }
     }
-    for (held, most) in peer.queues() {
-        within("dispatch queue", held.max(most), DISPATCH_QUEUE_MAX)?;
+    for (class, (held, most)) in Class::ALL.into_iter().zip(peer.queues()) {
+        let bound = match class {
+            Class::Storage | Class::Application if has_queues => DISPATCH_QUEUE_MAX + PIPELINE_MAX,
+            _ => DISPATCH_QUEUE_MAX,
+        };
+        within("dispatch queue", held.max(most), bound)?;
     }
     for waiting in waiting {
         within("application queue", waiting, DISPATCH_QUEUE_MAX)?;

@@ -11,6 +11,7 @@ use overlane_delivery::Carrier;
 use overlane_mailstore::Recall;
 
 use super::attach;
+use crate::inbound::dispatch::Charge;
 use crate::inbound::reorder::InboundLane;
 use crate::policy::PolicyRefusal;
 use crate::queues::{DeliveryContext, QueuePort};
@@ -71,9 +72,9 @@ impl DeliveryContext<'_> {
         self.peer.inbound.dispatch.try_slot(Class::Control, from)
     }
 
-    /// Like [`release`](Self::release), for a message that is still charged `bytes`.
-    pub(crate) fn release_bytes(&mut self, lane: InboundLane, bytes: u64) {
-        self.peer.free_slot(lane, bytes, self.now);
+    /// Like [`release`](Self::release), for a message that still has its whole charge.
+    pub(crate) fn release_charge(&mut self, lane: InboundLane, charge: Charge) {
+        self.peer.free_slot(lane, charge, self.now);
     }
 
     /// Why an opened message is refused.
