@@ -6,7 +6,8 @@
 //! the same name:
 //!
 //! - **Release.** No outcome is released before every batch that it depends on is durable. This
-//!   includes refusals, and reservations that fit their lease and write nothing.
+//!   includes refusals, and reservations that fit their lease and write nothing. Only a
+//!   [busy stream's](Engine::stage_busy_reservation) depends on no batch after that of its lease.
 //! - **Atomicity.** A batch contains exactly one snapshot of each record that it changes.
 //! - **Order.** Each record's values become durable in the order of the transitions.
 //! - **Fail closed.** A failed batch fails and rolls back every pending transition, both its own
@@ -17,6 +18,7 @@
 //! The engine does no I/O. Its owner serialises the calls and runs the writer.
 
 mod batch;
+mod busy;
 #[cfg(test)]
 mod fingerprint;
 mod judge;
@@ -106,6 +108,8 @@ struct Waiter<T> {
     ticket: Ticket,
     staged: Staged<T>,
     abandoned: bool,
+    /// When a busy stream made this reservation.
+    busy_at: Option<Now>,
 }
 
 #[derive(Debug, Clone)]
@@ -309,16 +313,18 @@ impl<T: Candidate> Engine<T> {
 
     /// Stages the reservation of `count` sequences of a stream that this node signs on.
     pub fn stage_reservation(&mut self, stream: StreamKey, count: u64, now: Now) -> Ticket {
+        let staged = self.reserve(stream, count, false, now);
+        self.stage(staged)
+    }
+
+    fn reserve(&mut self, stream: StreamKey, count: u64, is_busy: bool, now: Now) -> Staged<T> {
         let reserved = self.check_open().and_then(|()| {
             self.state.retire_spent(now);
-            self.state.reserve(stream, count, now)
+            self.state.reserve(stream, count, is_busy, now)
         });
-        self.stage(match reserved {
-            Ok(first) => Staged::Reserve {
-                stream,
-                sequences: first..first.saturating_add(count),
-            },
-            Err(refusal) => refuse(refusal),
+        reserved.map_or_else(refuse, |first| Staged::Reserve {
+            stream,
+            sequences: first..first.saturating_add(count),
         })
     }
 
@@ -416,6 +422,7 @@ impl<T: Candidate> Engine<T> {
                 add(&mut self.counters.custody_expired, retired.custody);
                 self.release(batch.waiting);
                 self.settle();
+                self.release_covered(0);
             }
             Err(cause) => {
                 self.in_flight = Some(batch);
@@ -425,7 +432,7 @@ impl<T: Candidate> Engine<T> {
         Ok(())
     }
 
-    /// Returns the next outcome, in call order.
+    /// Returns the next outcome, in call order. Only a busy stream's reservation may overtake other calls.
     pub fn poll_outcome(&mut self) -> Option<(Ticket, Outcome<T>)> {
         let (ticket, staged) = self.ready.pop_front()?;
         Some((ticket, staged.release()))
@@ -449,6 +456,7 @@ impl<T: Candidate> Engine<T> {
             ticket,
             staged,
             abandoned: false,
+            busy_at: None,
         });
         self.note_high_water();
         #[cfg(test)]

@@ -11,6 +11,9 @@
 /// The minimum number of sequences that a new lease covers.
 pub const LEASE_SEQUENCES: u64 = 64;
 
+/// The number of sequences that a busy stream's lease covers. It is extended when half of them are left.
+pub const BUSY_LEASE_SEQUENCES: u64 = 65_536;
+
 /// The maximum number of sequences in one reservation.
 pub const RESERVATION_MAX: u64 = 1_024;
 
@@ -77,6 +80,20 @@ impl Lease {
         }
         self.next = needed;
         Ok(first)
+    }
+
+    /// Extends the lease of a busy stream well before it runs out.
+    pub(super) fn extend_early(&mut self) {
+        if self.end - self.next < BUSY_LEASE_SEQUENCES / 2 {
+            self.end = self.next.saturating_add(BUSY_LEASE_SEQUENCES);
+        }
+    }
+
+    /// Takes `sequence` if it is the next one and the lease covers it.
+    pub(super) fn take(&mut self, sequence: u64) -> bool {
+        let is_next = self.next == sequence && sequence < self.end;
+        self.next += u64::from(is_next);
+        is_next
     }
 }
 

@@ -53,7 +53,9 @@ pub use fence::{CLOCK_READINGS_MAX, FENCED_RECORDS_MAX, Fence};
 pub use forks::{FORK_LOG_CAPACITY, HEADER_MAX_BYTES, HEADER_RING_CAPACITY};
 pub use gaps::{GAPS_MAX, GAPS_MAX_BYTES, Gaps};
 pub use gather::{GATHER_RESULTS, Gather};
-pub use lease::{LEASE_SEQUENCES, Lease, RESERVATION_MAX, START_SHIFT, SequencesExhausted};
+pub use lease::{
+    BUSY_LEASE_SEQUENCES, LEASE_SEQUENCES, Lease, RESERVATION_MAX, START_SHIFT, SequencesExhausted,
+};
 pub use outcome::{Admitted, Candidate, Custodial, Outcome, Reservation, Ticket};
 pub use quota::{Bucket, QUOTA_RECORDS, QuotaLimits, QuotaRefusal, RelayedLimits};
 pub use refusal::{Forked, PENDING_MAX, Refusal};

@@ -6,10 +6,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use overlane_core::StreamKey;
 use overlane_core::replay::{
-    Batch, LEASE_SEQUENCES, Outcome, RESERVATION_MAX, Refusal, STREAM_CAPACITY,
+    BUSY_LEASE_SEQUENCES, Batch, LEASE_LIFE_MS, LEASE_SEQUENCES, Outcome, RESERVATION_MAX, Refusal,
+    STREAM_CAPACITY,
 };
+use overlane_core::store::StoreError;
+use overlane_core::{Seeded, StreamKey};
 
 use crate::support::*;
 
@@ -85,6 +87,11 @@ impl Sender {
                 for sequence in reservation.sequences() {
                     let fresh = self.signed.insert((*reservation.stream(), sequence));
                     assert!(fresh, "{sequence} was handed out twice");
+                    let stream = *reservation.stream();
+                    let mut later = self
+                        .signed
+                        .range((stream, sequence + 1)..=(stream, u64::MAX));
+                    assert_eq!(later.next(), None, "{sequence} was overtaken");
                 }
             }
         }
@@ -246,4 +253,83 @@ fn reservations_have_a_size_and_a_clock_has_an_end() {
         node.reserve(outgoing(1), 1).is_ok(),
         "a stream under way goes on"
     );
+}
+
+impl Sender {
+    /// Reserves for a busy stream, and returns how many sequences that released.
+    fn reserve_busy(&mut self, to: u64, count: u64) -> u64 {
+        let before = self.signed.len();
+        for _ in 0..count {
+            self.node
+                .engine
+                .stage_busy_reservation(outgoing(to), self.node.now);
+        }
+        self.sign_all();
+        (self.signed.len() - before) as u64
+    }
+
+    fn write(&mut self) {
+        self.step(Letter::TakeBatch);
+        self.step(Letter::Done);
+    }
+
+    /// The store refuses the batch in flight before it writes, so the engine undoes it and continues.
+    fn refuse_batch(&mut self) {
+        if let Some(batch) = self.in_flight.take() {
+            let refusal = StoreError::CapacityExhausted {
+                capacity: 0,
+                needed: 1,
+            };
+            self.node.engine.batch_done(batch.id, Err(refusal)).unwrap();
+        }
+    }
+}
+
+#[test]
+fn law_lease_a_busy_stream_uses_only_its_durable_lease() {
+    let (mut sender, half) = (Sender::new(), BUSY_LEASE_SEQUENCES / 2);
+    assert_eq!(sender.reserve_busy(1, 1), 0);
+    sender.write();
+    assert_eq!(sender.reserve_busy(1, half), half);
+    assert!(sender.node.engine.take_batch().is_none());
+
+    assert_eq!(sender.reserve_busy(1, 1), 1);
+    sender.step(Letter::TakeBatch);
+    assert!(sender.in_flight.is_some(), "the lease is extended early");
+    assert_eq!(sender.reserve_busy(1, half + 9), half - 1);
+    sender.step(Letter::Done);
+    assert_eq!(sender.signed.len() as u64, 2 * half + 11);
+
+    sender.write();
+    sender.node.pass(LEASE_LIFE_MS + 1);
+    assert_eq!(
+        sender.reserve_busy(1, 2),
+        0,
+        "the record would expire before the proof"
+    );
+    sender.crash(0);
+}
+
+#[test]
+fn law_lease_a_busy_stream_reuses_no_sequence() {
+    for seed in 0..400 {
+        println!("seed {seed}");
+        let (mut random, mut sender) = (Seeded::new(seed), Sender::new());
+        for _ in 0..random.below(40) {
+            let to = 1 + random.below(2);
+            match random.below(10) {
+                0..3 => _ = sender.reserve_busy(to, 1 + random.below(40)),
+                3 => sender.step(Letter::Reserve(to, 1 + random.below(40))),
+                4 | 5 => sender.step(Letter::TakeBatch),
+                6 | 7 => sender.step(Letter::Done),
+                8 => sender.refuse_batch(),
+                _ => {
+                    let Node { engine, now, .. } = &mut sender.node;
+                    let next = engine.next_sequence(&outgoing(to)).unwrap_or_default();
+                    engine.skip_to(outgoing(to), next + 1, *now);
+                }
+            }
+        }
+        sender.crash(random.below(4) as u32);
+    }
 }

@@ -9,6 +9,7 @@
 //! for the stream's pacing, because the destination charges the message when it is complete.
 
 mod cancel;
+mod demand;
 mod link_frames;
 pub(crate) mod pace;
 mod pipeline;
@@ -30,6 +31,7 @@ use overlane_core::{Class, Did, StreamKey, TransactionDigest};
 use crate::fair_share::Shares;
 use crate::ring::is_own;
 use crate::{LinkId, Outgoing, Receipt, SendId};
+use demand::Demand;
 use pace::{PIPE_BYTES, PIPE_FRAMES, Pace, PaceLimits};
 pub(crate) use runs::Deferred;
 pub use runs::RunCounts;
@@ -132,6 +134,7 @@ pub(crate) type OutKey = (Did, Class);
 #[derive(Debug)]
 struct OutStream {
     pace: Pace,
+    demand: Demand,
     waiting: VecDeque<(SendId, Outgoing)>,
     signing: usize,
     signing_bytes: u64,
@@ -300,6 +303,7 @@ impl Outbound {
         }
         let stream = self.streams.entry(key).or_insert_with(|| OutStream {
             pace: Pace::new(steady_ms),
+            demand: Demand::default(),
             waiting: VecDeque::new(),
             signing: 0,
             signing_bytes: 0,
@@ -340,6 +344,7 @@ impl Outbound {
         };
         match paid {
             Ok(()) => {
+                stream.demand.count_message(steady_ms);
                 stream.signing += 1;
                 stream.signing_bytes = stream.signing_bytes.saturating_add(bytes);
                 stream.waiting.remove(at)
@@ -349,6 +354,12 @@ impl Outbound {
                 None
             }
         }
+    }
+
+    fn is_busy(&self, key: OutKey) -> bool {
+        self.streams
+            .get(&key)
+            .is_some_and(|stream| stream.demand.is_busy)
     }
 
     /// The streams whose next message may be signed by now.

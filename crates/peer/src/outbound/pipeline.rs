@@ -201,7 +201,10 @@ impl Peer {
                 class: stream.1,
             };
             self.skip_lost_history(key, now);
-            let ticket = self.engine.stage_reservation(key, 1, now);
+            let ticket = match self.outbound.is_busy(stream) {
+                true => self.engine.stage_busy_reservation(key, now),
+                false => self.engine.stage_reservation(key, 1, now),
+            };
             let staged = Staged::Reservation(stream, id, Box::new(outgoing));
             self.staged.insert(ticket, staged);
         }

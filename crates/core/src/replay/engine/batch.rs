@@ -120,6 +120,11 @@ impl Touched {
         touch.or_insert_with(|| Touch::new(now.cloned()))
     }
 
+    /// The sender stream that undoing the batch would restore. Returns `None` if the batch has not touched it.
+    pub(super) fn sender_before(&mut self, stream: &StreamKey) -> Option<&mut Option<Sender>> {
+        self.senders.get_mut(stream).map(|touch| &mut touch.before)
+    }
+
     pub(super) fn floor(&mut self, now: &Arc<FloorRecord>) -> &mut Touch<Arc<FloorRecord>> {
         self.floor
             .get_or_insert_with(|| Touch::new(Some(Arc::clone(now))))

@@ -139,11 +139,12 @@ impl State {
         Err(Refusal::NotInCustody { stream, sequence })
     }
 
-    /// Reserves sequences of a sender stream, extending the lease if they exceed it.
+    /// Reserves sequences of a sender stream, extending the lease if they exceed it, or early if `is_busy`.
     pub(super) fn reserve(
         &mut self,
         stream: StreamKey,
         count: u64,
+        is_busy: bool,
         now: Now,
     ) -> Result<u64, Refusal> {
         if !(1..=RESERVATION_MAX).contains(&count) {
@@ -167,8 +168,10 @@ impl State {
             (Some(sender.lease.end()), sender.record.spent_ms)
         });
         let first = lease.reserve(count).map_err(exhausted)?;
-        let signed_ms = now.wall_ms.saturating_add(SIGN_WITHIN_MS);
-        let last_ms = signed_ms.saturating_add(PROOF_TTL_MAX_MS);
+        if is_busy {
+            lease.extend_early();
+        }
+        let last_ms = last_valid_ms(now);
         let renew = leased_to != Some(lease.end()) || spent_ms(stream.class, last_ms) > covered_ms;
         let renewed_ms = spent_ms(stream.class, last_ms.saturating_add(LEASE_LIFE_MS));
         self.set_lease(stream, lease, renew.then_some(renewed_ms), now);
@@ -347,6 +350,12 @@ impl State {
             .map(|bucket| Use { now, bucket })
             .map_err(|quota| Refusal::Quota { stream, quota })
     }
+}
+
+/// The latest expiry of a proof over a sequence that is reserved now.
+pub(super) const fn last_valid_ms(now: Now) -> u64 {
+    now.wall_ms
+        .saturating_add(SIGN_WITHIN_MS + PROOF_TTL_MAX_MS)
 }
 
 fn judged(mail: bool, verdict: Verdict) -> Decision {
