@@ -84,7 +84,7 @@ pub(crate) struct Parts {
     pub(crate) next_send: AtomicU64,
     pub(crate) messages: Messages,
     pub(crate) queues: QueueClient,
-    pub(crate) events: broadcast::Sender<Event>,
+    pub(crate) events: crate::runtime::Events,
     pub(crate) refs: Arc<SharedRefs>,
     pub(crate) groups: Arc<GroupClient>,
     pub(crate) contacts: crate::contacts::Contacts,
@@ -242,7 +242,7 @@ impl Node {
     }
 
     /// Subscribes to link, admission and refusal events. A receiver that lags by more than
-    /// [`EVENTS_KEPT_MAX`](crate::EVENTS_KEPT_MAX) events is told how many it missed.
+    /// [`EVENTS_KEPT_MAX`](crate::EVENTS_KEPT_MAX) events may miss some, and is told how many.
     pub fn events(&self) -> broadcast::Receiver<Event> {
         self.parts().events.subscribe()
     }

@@ -20,13 +20,14 @@ use overlane_peer::{
     Admission, Ask, AskId, CLOCK_CHECK_MS, Event, LaneAnswer, Now, Outgoing, Receipt,
     ReceivedReceipt, SendError, SendId, groups,
 };
-use tokio::sync::{broadcast, mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Duration, Instant, MissedTickBehavior, interval, sleep_until};
 
 use super::clock::Clock;
 use super::courier::Signalling;
 use super::daily_keys::KeySaver;
+use super::events::Events;
 use super::groups::GroupInput;
 use super::identity::Identity;
 use super::mailroom::{MailWaiters, TakeReply};
@@ -158,7 +159,7 @@ pub(crate) struct Driver {
     pub(crate) stores: Stores,
     pub(crate) store_watch: StoreWatch,
     pub(crate) messages: Messages,
-    pub(crate) events: broadcast::Sender<Event>,
+    pub(crate) events: Events,
     pub(crate) up: watch::Sender<LinksUp>,
     pub(crate) roles: super::roles::RoleWatch,
     pub(crate) publisher: WatchPublisher,
@@ -678,7 +679,7 @@ impl Driver {
             }),
             _ => {}
         }
-        let _ = self.events.send(event);
+        self.events.send(event);
     }
 }
 

@@ -8,6 +8,7 @@ mod clock;
 mod courier;
 mod daily_keys;
 mod driver;
+mod events;
 #[cfg(test)]
 mod fixture;
 mod flusher;
@@ -40,7 +41,7 @@ use overlane_link::sdp::Reach;
 use overlane_link::{self as link, LinkConfig, Links};
 use overlane_peer::driver::{HANDSHAKES_DEFAULT_MAX, LinkBudget};
 use tokio::net::TcpListener;
-use tokio::sync::{broadcast, mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use zeroize::Zeroizing;
 
 use crate::builder::NodeBuilder;
@@ -58,6 +59,7 @@ use crate::watch::WatchPublisher;
 pub(crate) use clock::Clock;
 pub use driver::Progress;
 pub(crate) use driver::{ArrivedReply, Command, Posted, SendWaiter};
+pub(crate) use events::Events;
 use group_events::GroupEvents;
 pub(crate) use group_events::GroupWatch;
 pub(crate) use groups::{
@@ -88,7 +90,7 @@ use worker::StoreWorkers;
 /// The capacity of the command channel. Further callers wait.
 const COMMANDS_MAX: usize = 256;
 
-/// The number of events buffered for a slow receiver, which learns how many more it missed.
+/// At least this many events are buffered for a slow receiver, which learns how many more it missed.
 pub const EVENTS_KEPT_MAX: usize = 1_024;
 
 pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
@@ -239,7 +241,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     let (taken_out, taken) = mpsc::unbounded_channel();
     let queues = QueueClient::new(stores.queues.clone(), builder.queue_limits.compatibility);
     let messages = Messages::new(taken_out).over(HandOver::new(&queues));
-    let (events, _) = broadcast::channel(EVENTS_KEPT_MAX);
+    let events = Events::default();
     let (up_out, up) = watch::channel(LinksUp::new());
     let (mut known, keep) = builder.neighbours.unwrap_or_default();
     known.retain(|it| it.did != identity.did());

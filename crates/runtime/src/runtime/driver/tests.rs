@@ -73,7 +73,7 @@ impl TestDriver {
             workers,
             stores: Stores::new(store_workers),
             messages: Messages::new(taken_out),
-            events: broadcast::channel(1).0,
+            events: Events::default(),
             up: watch::channel(LinksUp::new()).0,
             replies: BTreeMap::new(),
             progress: BTreeMap::new(),
