@@ -8,7 +8,7 @@ use super::run::VerifiedRoots;
 use super::{Checked, Strict, Verified, Verifier, VerifyContext, sealed, transcript};
 use crate::fault::{Coded, Fault};
 use crate::ids::{Did, NetworkId};
-use crate::wire::cbor::{CborError, CborReason, Decode, Encode, Reader, Writer, to_vec};
+use crate::wire::cbor::{CborError, CborReason, Decode, Encode, Reader, Writer};
 use std::fmt;
 
 /// The default lifetime of a delegation: 30 days.
@@ -72,6 +72,8 @@ pub struct Delegation {
     terms: Terms,
     possession: Signature,
     account_signature: Vec<u8>,
+    /// Every transaction repeats this several times, so it is encoded once.
+    encoded: Box<[u8]>,
     digest: DelegationDigest,
     did: Did,
     table: KeyTable,
@@ -139,17 +141,25 @@ impl Delegation {
     }
 
     fn new(terms: Terms, possession: Signature, account_signature: Vec<u8>) -> Self {
-        let mut delegation = Self {
+        let mut writer = Writer::new();
+        terms
+            .encode_fields(writer.array(Terms::FIELDS + 2))
+            .value(&possession)
+            .bytes(&account_signature);
+        Self {
             did: terms.account.did(),
             terms,
             possession,
             account_signature,
-            digest: DelegationDigest([0; 20]),
+            encoded: writer.as_bytes().into(),
+            digest: DelegationDigest::of(writer.as_bytes()),
             table: KeyTable::default(),
             roots: VerifiedRoots::default(),
-        };
-        delegation.digest = DelegationDigest::of(&to_vec(&delegation));
-        delegation
+        }
+    }
+
+    pub(crate) fn encoded(&self) -> &[u8] {
+        &self.encoded
     }
 
     /// The account's DID. Everything that the delegatee signs belongs to this DID's streams.
@@ -306,10 +316,7 @@ impl Encode for TermsWithProof<'_> {
 
 impl Encode for Delegation {
     fn encode(&self, writer: &mut Writer) {
-        self.terms
-            .encode_fields(writer.array(Terms::FIELDS + 2))
-            .value(&self.possession)
-            .bytes(&self.account_signature);
+        writer.encoded(&self.encoded);
     }
 }
 

@@ -10,7 +10,7 @@ use super::key::SealingSecret;
 use super::reuse::ContextKey;
 use crate::identity::Verified;
 use crate::replay::Admitted;
-use crate::transaction::{Message, Payload};
+use crate::transaction::Payload;
 
 impl Admitted<Verified<Payload>> {
     /// Decrypts a sealed message, so that its payload's [`message`](Verified::<Payload>::message)
@@ -65,9 +65,6 @@ impl Verified<Payload> {
 
     /// Whether its message travels sealed.
     pub fn is_sealed(&self) -> bool {
-        match self.transaction().data().message() {
-            Message::Application { namespace, .. } => namespace.as_str() == SEALED_NAMESPACE,
-            _ => false,
-        }
+        self.transaction().data().namespace_bytes() == SEALED_NAMESPACE.as_bytes()
     }
 }

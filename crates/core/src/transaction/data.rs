@@ -4,6 +4,7 @@ use super::chunk::{Chunk, ChunkHead};
 use crate::ids::Class;
 use crate::wire::bounds::{DATA_MAX_BYTES, MESSAGE_MAX_BYTES, NAMESPACE_MAX_BYTES};
 use crate::wire::cbor::{CborError, CborReason, Decode, Encode, Reader, Writer, from_slice};
+use std::ops::Range;
 use std::sync::OnceLock;
 
 /// The name of an application protocol: text of at most [`NAMESPACE_MAX_BYTES`].
@@ -135,12 +136,25 @@ fn decode_namespace<'a>(reader: &mut Reader<'a>) -> Result<Namespace<'a>, CborEr
     })
 }
 
+/// The position of the namespace in a message's encoding: after the array's head, the tag and the text's head.
+fn namespace_range(message: &Message<'_>) -> Range<u16> {
+    const _: () = assert!(NAMESPACE_MAX_BYTES < 256, "its head has at most two bytes");
+    let Message::Application { namespace, .. } = message else {
+        return 0..0;
+    };
+    let length = namespace.as_str().len() as u16;
+    let start = if length < 24 { 3 } else { 4 };
+    start..start + length
+}
+
 /// The canonical encoding of one message, already validated.
 #[derive(Debug, Clone)]
 pub struct Data {
     bytes: Vec<u8>,
     class: Class,
     body_bytes: usize,
+    /// Where an application message has the name of its namespace.
+    namespace: Range<u16>,
     /// The length that signatures cover.
     pub(super) signed_bytes: usize,
     chunk: Option<ChunkHead>,
@@ -181,6 +195,7 @@ impl Data {
             _ => None,
         };
         Ok(Self {
+            namespace: namespace_range(&message),
             chunk,
             body_bytes,
             signed_bytes: bytes.len(),
@@ -236,9 +251,15 @@ impl Data {
     }
 
     fn namespace(&self) -> Namespace<'_> {
-        // An array of three and a tag are one byte each.
-        let mut reader = Reader::new(self.bytes.get(2..).unwrap_or_default());
-        Namespace(reader.text().unwrap_or_default())
+        Namespace(str::from_utf8(self.namespace_bytes()).unwrap_or_default())
+    }
+
+    /// The name of its namespace, which is empty unless it is an application message.
+    pub(crate) fn namespace_bytes(&self) -> &[u8] {
+        let Range { start, end } = self.namespace;
+        self.bytes
+            .get(usize::from(start)..usize::from(end))
+            .unwrap_or_default()
     }
 
     /// BLAKE3 of the bytes.
@@ -271,5 +292,23 @@ impl<'a> Decode<'a> for Data {
             at: start.saturating_add(error.at),
             ..error
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::cbor::to_vec;
+
+    #[test]
+    fn a_namespace_of_any_length_is_found_again() {
+        for length in 0..=NAMESPACE_MAX_BYTES {
+            let name = "n".repeat(length);
+            let message = Message::Application {
+                namespace: Namespace(&name),
+                body: b"body",
+            };
+            assert_eq!(Data::parse(to_vec(&message)).unwrap().message(), message);
+        }
     }
 }

@@ -386,9 +386,7 @@ impl Payload {
         known: impl Fn(DelegationDigest) -> Option<Arc<Verified<Delegation>>>,
     ) -> Result<Self, VerifyError> {
         let known = |bytes: &[u8]| {
-            let known = known(DelegationDigest::of(bytes))?;
-            let mut writer = Writer::append(Vec::with_capacity(bytes.len()));
-            (writer.value(&**known).as_bytes() == bytes).then_some(known)
+            known(DelegationDigest::of(bytes)).filter(|known| known.encoded() == bytes)
         };
         Self::read_frame(frame, Some(&known))
     }

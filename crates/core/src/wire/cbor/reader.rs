@@ -435,7 +435,8 @@ impl<'a> Reader<'a> {
 }
 
 /// The fast path for nearly all heads: a canonical integer, string or container with an argument
-/// below 2^16, or any unsigned integer. Returns the head and its length in bytes, or `None` to defer to the library.
+/// below 2^16, any unsigned integer, a boolean or null. Returns the head and its length in bytes, or `None` to
+/// defer to the library.
 #[inline(always)]
 fn short_head(bytes: &[u8]) -> Option<(Head, usize)> {
     let initial = *bytes.first()?;
@@ -458,6 +459,12 @@ fn short_head(bytes: &[u8]) -> Option<(Head, usize)> {
         3 => Head::Text(argument.into()),
         4 => Head::Array(argument.into()),
         5 => Head::Map(argument.into()),
+        7 => match initial & 0x1f {
+            simple::FALSE => Head::False,
+            simple::TRUE => Head::True,
+            simple::NULL => Head::Null,
+            _ => return None,
+        },
         _ => return None,
     };
     Some((head, length))

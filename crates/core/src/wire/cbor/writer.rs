@@ -64,6 +64,12 @@ impl Writer {
         self.counted(2, length as u64)
     }
 
+    /// An item that another writer has encoded.
+    pub(crate) fn encoded(&mut self, item: &[u8]) -> &mut Self {
+        self.out.extend_from_slice(item);
+        self
+    }
+
     /// A text string.
     #[inline]
     pub fn text(&mut self, value: &str) -> &mut Self {
