@@ -25,7 +25,7 @@ mod sender;
 mod service;
 mod types;
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use overlane_core::lane::bounds::BACKLOG_WAIT_MAX_MS;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
@@ -143,7 +143,7 @@ pub(crate) struct MailState {
 #[derive(Debug, Default)]
 struct Admitted {
     /// The origin of each admitted transaction.
-    digests: HashMap<TransactionDigest, Did>,
+    digests: foldhash::HashMap<TransactionDigest, Did>,
     order: VecDeque<TransactionDigest>,
     asked: OrderedMap<TransactionDigest, Did>,
     asked_order: VecDeque<TransactionDigest>,

@@ -11,7 +11,7 @@
 
 mod owed;
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 
 use overlane_core::identity::{Life, Statement, Verified};
 use overlane_core::ordered::OrderedSet;
@@ -70,11 +70,18 @@ enum ReceiptMessage {
     Receipt(Box<AdmissionReceipt>),
 }
 
+#[derive(Debug, Clone, Copy)]
+struct Remembered {
+    of: Admission,
+    entered: Entered,
+    durable_ms: u64,
+}
+
 /// The peer's state for receipts.
 #[derive(Debug, Default)]
 pub(crate) struct Receipts {
-    remembered: HashMap<Admission, (Entered, u64)>,
-    order: VecDeque<Admission>,
+    /// Oldest first. There is no index, because few admissions are asked for, and a signature outweighs the search.
+    remembered: VecDeque<Remembered>,
     owed: Owed,
     waited: OrderedSet<Admission>,
 }
@@ -133,13 +140,14 @@ impl Context<'_, Receipts> {
             return;
         };
         let receipts = self.state();
-        receipts.remembered.insert(of, (entered, now.wall_ms));
-        receipts.order.push_back(of);
-        if receipts.order.len() > ADMISSIONS_REMEMBERED_MAX
-            && let Some(oldest) = receipts.order.pop_front()
-        {
-            receipts.remembered.remove(&oldest);
+        if receipts.remembered.len() == ADMISSIONS_REMEMBERED_MAX {
+            receipts.remembered.pop_front();
         }
+        receipts.remembered.push_back(Remembered {
+            of,
+            entered,
+            durable_ms: now.wall_ms,
+        });
         if receipts.owed.take(&of) {
             self.answer_receipt(of, entered, now.wall_ms);
         }
@@ -169,8 +177,11 @@ impl Context<'_, Receipts> {
 
     fn owe_receipt(&mut self, of: Admission) {
         let now = self.now();
-        if let Some(&(entered, durable_ms)) = self.state().remembered.get(&of) {
-            return self.answer_receipt(of, entered, durable_ms);
+        let mut remembered = self.view().remembered.iter();
+        if let Some(&found) =
+            remembered.rfind(|admission| admission.of.digest == of.digest && admission.of == of)
+        {
+            return self.answer_receipt(of, found.entered, found.durable_ms);
         }
         // While a write is pending, a window may contain entries that are not durable yet.
         let record = self.engine().receiver(&of.stream);

@@ -6,8 +6,7 @@
 //! evicts the application's traces. [`STORIES_MAX`] bounds each buffer and [`STORY_STEPS_MAX`] each
 //! trace. Evictions are counted.
 
-use std::collections::HashMap;
-
+use foldhash::HashMap;
 use overlane_core::identity::Verified;
 use overlane_core::ordered::OrderedMap;
 use overlane_core::replay::Verdict;
