@@ -55,6 +55,23 @@ impl Peer {
         self.settle(now);
     }
 
+    /// Like [`handle_queue_action`](Self::handle_queue_action) for each action of one flush. It is quicker, because the
+    /// work that stored arrivals unblock is looked for only once.
+    pub fn handle_queue_actions(&mut self, actions: Vec<Action>, now: Now) {
+        let mut is_settled = true;
+        for action in actions {
+            if let Action::Stored { .. } | Action::Release(_) = action {
+                self.delivery_service(now).handle_action(action);
+                is_settled = false;
+            } else {
+                self.handle_queue_action(action, now);
+            }
+        }
+        if !is_settled {
+            self.settle(now);
+        }
+    }
+
     /// Seals and signs a bundle that the queues [announce](overlane_delivery::Queues::flush_announcing),
     /// if nothing else is being sent. No link gets it before the same action is passed to
     /// [`handle_queue_action`](Self::handle_queue_action).

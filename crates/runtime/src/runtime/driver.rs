@@ -217,7 +217,7 @@ impl Driver {
                     }
                     self.handle_stored(output);
                 }
-                Some(worked) = inbox.worked.recv() => self.handle_worked(worked),
+                Some(worked) = inbox.worked.recv() => self.handle_worked(worked, self.clock.now()),
                 Some(dropped) = inbox.dropped.recv() => self.handle_dropped(dropped),
                 Some(taken) = inbox.taken.recv() => self.handle_taken(&taken),
                 Some(posted) = inbox.posted.recv(), if closing.is_none() => {
@@ -263,7 +263,8 @@ impl Driver {
 
     /// Takes the results and sends that are already waiting, so that they share one turn and one batch.
     fn take_ready(&mut self, inbox: &mut Inbox, takes_sends: bool) {
-        ready(&mut inbox.worked).for_each(|worked| self.handle_worked(worked));
+        let now = self.clock.now();
+        ready(&mut inbox.worked).for_each(|worked| self.handle_worked(worked, now));
         ready(&mut inbox.stored).for_each(|output| self.handle_stored(output));
         if takes_sends {
             ready(&mut inbox.posted).for_each(|posted| self.handle_posted(posted));
@@ -321,10 +322,10 @@ impl Driver {
                 if let Some(error) = output.failure {
                     self.queues_failed(error.to_string());
                 }
-                let allowance = output.allowance.map(Report::Allowance).into_iter();
-                for report in allowance.chain(output.actions.into_iter().map(Report::Queues)) {
-                    self.host.handle_report(report, now);
+                if let Some(allowance) = output.allowance {
+                    self.host.handle_report(Report::Allowance(allowance), now);
                 }
+                self.host.handle_queue_actions(output.actions, now);
             }
         }
     }
@@ -345,10 +346,18 @@ impl Driver {
 
     /// Carries out the host's outputs, and reads frames while it has room for them.
     fn drain(&mut self) {
+        let mut verifications = Vec::new();
         loop {
-            self.do_outputs();
-            if !self.host.read_frame(self.clock.now()) {
-                return;
+            self.do_outputs(&mut verifications);
+            let now = self.clock.now();
+            while self.host.read_frame(now) {
+                self.do_outputs(&mut verifications);
+            }
+            if verifications.is_empty() {
+                return self.end_turn();
+            }
+            for result in self.workers.submit_all(&mut verifications) {
+                self.host.handle_job(result, self.clock.now());
             }
         }
     }
@@ -539,10 +548,12 @@ impl Driver {
         due.map_or(deadline, |due| deadline.min(due))
     }
 
-    fn do_outputs(&mut self) {
+    /// Carries out the host's outputs, except that it only collects the verifications.
+    fn do_outputs(&mut self, verifications: &mut Vec<Job>) {
         while let Some(output) = self.host.poll_output() {
             match output {
                 host::Output::Link(command) => self.command_link(command),
+                host::Output::Job(job @ Job::Verify(..)) => verifications.push(job),
                 host::Output::Job(job) => self.run_job(job),
                 host::Output::Store(input) => self.store(input),
                 host::Output::DailyKeys(keys) => {
@@ -554,6 +565,9 @@ impl Driver {
                 other => tracing::error!(?other, "internal error: an output was not handled"),
             }
         }
+    }
+
+    fn end_turn(&mut self) {
         while let Some(((link, class), frames)) = self.taken.pop_first() {
             if let Some(handle) = self.handles.get(&link) {
                 handle.taken(class, frames);
@@ -605,9 +619,9 @@ impl Driver {
         }
     }
 
-    fn handle_worked(&mut self, result: JobResult) {
+    fn handle_worked(&mut self, result: JobResult, now: Now) {
         self.workers.finished();
-        self.host.handle_job(result, self.clock.now());
+        self.host.handle_job(result, now);
     }
 
     fn store(&mut self, input: StoreInput) {

@@ -26,9 +26,14 @@ const JOBS_MAX: usize =
 /// than that are a burst, which the pool does in parallel.
 pub(super) const INLINE_MAX: usize = 2;
 
+/// A burst of this many jobs is queued in batches.
+const BURST_MIN: usize = 8;
+
 /// An item of the pool's queue.
 pub(super) enum Work {
     Job(Job),
+    /// One worker's share of a burst.
+    Batch(Vec<Job>),
     /// A request to take tasks from [`Helpers`].
     Help(Arc<SharedTasks>),
 }
@@ -41,6 +46,7 @@ pub(crate) struct CryptoPool {
     /// Small jobs that may still run inline in this turn of the driver.
     inline_left: usize,
     inline_max: usize,
+    workers: usize,
 }
 
 impl CryptoPool {
@@ -64,6 +70,7 @@ impl CryptoPool {
             outstanding: 0,
             inline_left: 0,
             inline_max,
+            workers: cores(),
         }
     }
 
@@ -98,12 +105,29 @@ impl CryptoPool {
             Cost::Small | Cost::Large => {
                 let refused = self.jobs.try_send(Work::Job(job)).err();
                 self.outstanding += usize::from(refused.is_none());
-                return refused
-                    .and_then(|error| error.into_inner().into_job())
-                    .map(|job| job.stopped());
+                return refused.and_then(|error| error.into_inner().stopped().pop());
             }
         }
         Some(run_job(job))
+    }
+
+    /// Like [`submit`](Self::submit) for each job. A worker verifies a frame of a run sooner than the driver queues the
+    /// next, so a burst is queued in batches, which wake each worker once.
+    pub(crate) fn submit_all(&mut self, jobs: &mut Vec<Job>) -> Vec<JobResult> {
+        if jobs.len() < BURST_MIN || self.jobs.len() >= JOBS_MAX {
+            return jobs.drain(..).filter_map(|job| self.submit(job)).collect();
+        }
+        let size = verify_batch_size(jobs.len(), self.workers);
+        let (mut jobs, mut stopped) = (jobs.drain(..), Vec::new());
+        while jobs.len() > 0 {
+            let batch: Vec<_> = jobs.by_ref().take(size).collect();
+            let count = batch.len();
+            match self.jobs.try_send(Work::Batch(batch)) {
+                Ok(()) => self.outstanding += count,
+                Err(error) => stopped.extend(error.into_inner().stopped()),
+            }
+        }
+        stopped
     }
 
     /// The driver has taken the result of a queued job.
@@ -113,10 +137,12 @@ impl CryptoPool {
 }
 
 impl Work {
-    fn into_job(self) -> Option<Job> {
+    /// The results of its jobs if they cannot be run.
+    fn stopped(&self) -> Vec<JobResult> {
         match self {
-            Self::Job(job) => Some(job),
-            Self::Help(_) => None,
+            Self::Job(job) => vec![job.stopped()],
+            Self::Batch(jobs) => jobs.iter().map(Job::stopped).collect(),
+            Self::Help(_) => Vec::new(),
         }
     }
 }
@@ -199,6 +225,10 @@ fn run(
         {
             match work {
                 Work::Job(job) => done.push(run_job(job)),
+                Work::Batch(jobs) => {
+                    done.extend(jobs.into_iter().map(run_job));
+                    break;
+                }
                 Work::Help(shared) => {
                     help = Some(shared);
                     break;
@@ -269,6 +299,34 @@ mod tests {
             done.push(ticket);
         }
         assert_eq!(done, taken);
+    }
+
+    #[test]
+    fn a_burst_is_queued_in_batches_and_each_job_gets_one_result() {
+        let signer = signer(NOW.wall_ms);
+        let frame = frame(&signer, life(NOW.wall_ms));
+        let did = signer.did();
+        let mut peer = Peer::new(signer.into(), Some(Scan::default()), NOW);
+        peer.handle_link_up(LinkId(1), did, None, NOW);
+        let mut burst = || -> Vec<Job> {
+            (0..2 * BURST_MIN)
+                .for_each(|_| peer.handle_frame(LinkId(1), Class::Control, &frame, NOW));
+            let jobs = iter::from_fn(|| peer.poll_effect()).filter_map(|effect| match effect {
+                Effect::Verify { ticket, job } => Some(Job::Verify(ticket, job)),
+                _ => None,
+            });
+            jobs.collect()
+        };
+        let (mut workers, queue) = CryptoPool::idle();
+        workers.workers = 2;
+        assert!(workers.submit_all(&mut burst()).is_empty());
+        assert_eq!((queue.len(), workers.outstanding), (2, 2 * BURST_MIN));
+
+        queue.close();
+        assert_eq!(workers.submit_all(&mut burst()).len(), 2 * BURST_MIN);
+        let (results, found) = mpsc::unbounded_channel();
+        run(&queue, &results, 2);
+        assert_eq!(found.len(), 2 * BURST_MIN);
     }
 
     #[test]
