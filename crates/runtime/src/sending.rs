@@ -221,8 +221,8 @@ impl Node {
         let data = Data::parse_large(cbor::to_vec(message)).map_err(SignError::from)?;
         let identity = &self.parts().identity;
         if sealing == Sealing::Sealed && data.class() == Class::Application {
-            let outgoing = Outgoing::new(destination, data, identity.tx_id());
-            return Ok(outgoing.sealed(identity.seal_seed()));
+            let (tx_id, seed) = identity.tx_id_and_seal_seed();
+            return Ok(Outgoing::new(destination, data, tx_id).sealed(seed));
         }
         // Hash here, so that a large message does not occupy the driver's task.
         data.hash();

@@ -5,6 +5,8 @@
 //! Other accounts use their contact card while it is valid, and until a newer delegation shows that
 //! the account may have moved to another node. A daily card counts only beside its long-term key.
 
+use std::sync::OnceLock;
+
 use overlane_core::Did;
 use overlane_core::identity::{AccountKey, Life, Verified};
 use overlane_core::ordered::OrderedMap;
@@ -29,6 +31,8 @@ pub(super) struct Keys {
 #[derive(Debug)]
 struct Known {
     account: AccountKey,
+    /// The X25519 form of `account`, which takes a field inversion.
+    derived: OnceLock<Option<SealingKey>>,
     card: Option<Card>,
     daily: Option<Daily>,
     /// The issue time of the newest delegation that it has signed under.
@@ -63,7 +67,10 @@ impl Known {
     fn long_term(&self, now_ms: u64) -> Option<SealingKey> {
         let is_usable = |card: &&Card| !card.is_displaced && card.life.last_ms() >= now_ms;
         let of_card = self.card.as_ref().filter(is_usable).map(|card| card.key);
-        SealingKey::of_account(&self.account).or(of_card)
+        let derived = self
+            .derived
+            .get_or_init(|| SealingKey::of_account(&self.account));
+        derived.or(of_card)
     }
 }
 
@@ -85,6 +92,7 @@ impl Keys {
         self.uses += 1;
         let known = Known {
             account: account.clone(),
+            derived: OnceLock::new(),
             card: None,
             daily: None,
             delegated_ms: 0,

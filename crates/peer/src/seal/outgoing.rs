@@ -105,7 +105,10 @@ impl SealQueues {
 
     /// Removes the messages that waited for this key in order to be sent in a session.
     pub(super) fn take_for_session(&mut self, stream: OutKey) -> Vec<(SendId, Outgoing)> {
-        let Some(queue) = self.queues.get_mut(&stream) else {
+        let is_for_session = |waiting: &Waiting| matches!(&waiting.state, State::NoKey(outgoing) if outgoing.in_session);
+        let queue = self.queues.get_mut(&stream);
+        let Some(queue) = queue.filter(|queue| queue.range(unstarted(queue)).any(is_for_session))
+        else {
             return Vec::new();
         };
         let mut taken = Vec::new();

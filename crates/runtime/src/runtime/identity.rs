@@ -123,9 +123,12 @@ impl Identity {
         Arc::clone(&self.sealing)
     }
 
-    /// The randomness for sealing one message.
-    pub(crate) fn seal_seed(&self) -> SealSeed {
-        SealSeed::new(Zeroizing::new(self.nonce()))
+    /// A transaction id and the seed for sealing its message, from one request to the system's generator.
+    pub(crate) fn tx_id_and_seal_seed(&self) -> (TxId, SealSeed) {
+        let seed = Zeroizing::new(self.nonce());
+        let hash = blake3::keyed_hash(&seed, b"overlane transaction id");
+        let tx_id = TxId(hash.as_bytes().first_chunk().copied().unwrap_or_default());
+        (tx_id, SealSeed::new(seed))
     }
 
     /// A random transaction id.
