@@ -472,12 +472,15 @@ impl<T: Candidate> Engine<T> {
         let depends = self.in_flight.is_some() && !mutant!(ForgetsTheBatchInFlight);
         if !depends && !self.state.open.writes() {
             self.state.open = Touched::default();
-            let waiting = std::mem::take(&mut self.waiting);
-            self.release(waiting);
+            // A busy sender comes here for each transaction, so the buffer stays.
+            let mut waiting = std::mem::take(&mut self.waiting);
+            self.release(waiting.drain(..));
+            waiting.shrink_to(1);
+            self.waiting = waiting;
         }
     }
 
-    fn release(&mut self, waiting: Vec<Waiter<T>>) {
+    fn release(&mut self, waiting: impl IntoIterator<Item = Waiter<T>>) {
         for mut waiter in waiting {
             self.counters.count(&waiter.staged);
             self.verdicts.count(&waiter.staged);

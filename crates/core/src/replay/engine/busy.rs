@@ -34,7 +34,7 @@ impl<T: Candidate> Engine<T> {
     pub(super) fn release_covered(&mut self, from: usize) {
         let mut in_flight = self.in_flight.as_mut().map(|batch| &mut batch.touched);
         let open = &mut self.state.open;
-        let covered = self
+        let covered: Vec<_> = self
             .waiting
             .extract_if(from.., |waiter| {
                 take_covered(waiter, in_flight.as_deref_mut(), open)
