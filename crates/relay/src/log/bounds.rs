@@ -18,8 +18,14 @@ pub const FRAME_OVERHEAD_BYTES: usize = 128;
 pub const CODE_MAX_BYTES: usize = 64;
 
 /// The most envelopes pushed per RECON message. Omitted ones keep their range open, so the peer
-/// asks again.
-pub const PUSH_IDS: usize = 1_024;
+/// asks again. A round takes about six syncs at the two ends, so it must be large to fill those of a slow disk.
+pub const PUSH_IDS: usize = 2_560;
+
+/// The same limit in the shared space, and for the envelopes that an initiator sends in one round.
+pub const SHARED_PUSH_IDS: usize = 1_024;
+
+/// The most items in one NAMED frame.
+pub const NAMED_MAX: usize = 1_024;
 
 /// Envelopes staged for one transaction, after which a flush is due.
 pub const STAGED_MAX: usize = 1_024;
@@ -37,14 +43,20 @@ pub const PEER_IDLE_MS: u64 = 60_000;
 /// The most frames queued for one peer, including acknowledgements and refusals.
 pub const OWED_MAX: usize = 2 * PUSH_IDS;
 
-/// The most envelopes of one outbox that are sent and not yet answered.
-pub const IN_FLIGHT_MAX: usize = OWED_MAX - 2 * IN_FLIGHT_FEW;
+/// The most envelopes of one outbox that are sent and not yet answered. Hosts before 0.6.0 queue only 2,048 answers.
+pub const IN_FLIGHT_MAX: usize = 2_048 - 2 * IN_FLIGHT_FEW;
 
 /// The same while the log is being compared, when the host may push back each envelope that it has just numbered.
 pub const IN_FLIGHT_FEW: usize = 64;
 
 /// Milliseconds for which new envelopes may keep a reconciliation from comparing.
 pub const POSTING_MS: u64 = 1_000;
+
+/// On a slow path or disk they may do so for this many round trips instead, because a comparison stops them for two.
+pub const POSTING_ROUND_TRIPS: u64 = 8;
+
+/// The most milliseconds that those round trips count for.
+pub const POSTING_MAX_MS: u64 = 10_000;
 
 /// Milliseconds for which a holder waits for an envelope that it refused for now, before it accepts the member's other
 /// envelopes again. It is longer than any member's backoff.
@@ -161,11 +173,12 @@ const _: () = assert!(ENVELOPE_MAX_BYTES >= overlane_core::group::POST_MAX_BYTES
 const _: () = assert!(ENVELOPE_MAX_BYTES >= overlane_core::mail::HELD_MAIL_MAX_BYTES);
 const _: () = assert!(RECON_MAX_BYTES >= overlane_recon::bounds::MESSAGE_BYTES_MIN);
 const _: () = assert!(PUSH_IDS + IN_FLIGHT_FEW < OWED_MAX);
+const _: () = assert!(IN_FLIGHT_MAX + IN_FLIGHT_FEW < OWED_MAX);
 const _: () = assert!(SKIPPED_MIN > 0);
 const _: () = assert!(NO_ROOM_RETRY_MS < RETRY_AWAITED_MS);
 // A compaction can drop only committed tombstones, so staged ones must be a small minority.
 const _: () = assert!(TOMBSTONES_KEPT >= 4 * STAGED_MAX);
 const _: () = assert!(FLOORS_MAX > overlane_core::group::GROUP_MEMBERS_MAX + SHARELESS_MAX);
 const _: () =
-    assert!(PUSH_IDS * super::frame::NAMED_BYTES + FRAME_OVERHEAD_BYTES <= FRAME_MAX_BYTES);
+    assert!(NAMED_MAX * super::frame::NAMED_BYTES + FRAME_OVERHEAD_BYTES <= FRAME_MAX_BYTES);
 const _: () = assert!(STAGED_MAX_BYTES >= ENVELOPE_MAX_BYTES);

@@ -3,7 +3,7 @@
 //! Invariant: the encoding is canonical. Input is accepted only if re-encoding gives the same
 //! bytes.
 
-use super::bounds::{CODE_MAX_BYTES, ENVELOPE_MAX_BYTES, FRAME_MAX_BYTES, PUSH_IDS};
+use super::bounds::{CODE_MAX_BYTES, ENVELOPE_MAX_BYTES, FRAME_MAX_BYTES, NAMED_MAX};
 use super::id::{EnvelopeId, LogId};
 use overlane_core::wire::cbor::{
     CborError, CborReason, Decode, Encode, Reader, Writer, from_slice, to_vec,
@@ -287,7 +287,7 @@ fn code<'a>(reader: &mut Reader<'a>) -> Result<&'a str, CborError> {
 fn items<'a>(reader: &mut Reader<'a>) -> Result<&'a [u8], CborError> {
     let at = reader.at();
     let bytes = reader.bytes()?;
-    let bound = PUSH_IDS * NAMED_BYTES;
+    let bound = NAMED_MAX * NAMED_BYTES;
     if bytes.len() > bound {
         return Err(over(at, bound, bytes.len()));
     }

@@ -14,7 +14,9 @@ mod pages;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::{Coded, Did};
 
-use super::bounds::{IN_FLIGHT_FEW, IN_FLIGHT_MAX, OWED_MAX, POSTING_MS};
+use super::bounds::{
+    IN_FLIGHT_FEW, IN_FLIGHT_MAX, OWED_MAX, POSTING_MAX_MS, POSTING_MS, POSTING_ROUND_TRIPS,
+};
 use super::evicted::EVICTED;
 use super::id::{EnvelopeId, LogId};
 use super::logs::{Closing, Logs};
@@ -79,6 +81,10 @@ pub(super) struct Outbox {
     sent_to: Option<Did>,
     /// When the host last answered, or when the first of the envelopes in flight was sent.
     active_ms: u64,
+    /// An envelope in flight and when it was sent, to measure the next round trip.
+    timed: Option<(EnvelopeId, u64)>,
+    /// The time that the host last took to answer, including the syncs at both ends.
+    round_trip_ms: u64,
     /// Whether sending waits for the next reconciliation.
     paused: bool,
 }
@@ -101,8 +107,9 @@ pub(super) struct Posting {
 
 impl Posting {
     /// Whether later envelopes have delayed the comparison for long enough.
-    fn is_overdue(&self, now_ms: u64) -> bool {
-        now_ms.abs_diff(self.began_ms) >= POSTING_MS
+    fn is_overdue(&self, now_ms: u64, round_trip_ms: u64) -> bool {
+        let allowed_ms = round_trip_ms.saturating_mul(POSTING_ROUND_TRIPS);
+        now_ms.abs_diff(self.began_ms) >= allowed_ms.clamp(POSTING_MS, POSTING_MAX_MS)
     }
 
     fn includes_any(&self, envelopes: &OrderedSet<(u64, EnvelopeId)>) -> bool {
@@ -150,6 +157,9 @@ impl Outbox {
             self.paused |= must_retry;
             self.active_ms = now_ms;
         }
+        if let Some((_, sent_ms)) = self.timed.take_if(|(timed, _)| timed == id) {
+            self.round_trip_ms = now_ms.saturating_sub(sent_ms);
+        }
     }
 
     /// Stops sending to a host that may not have received what is in flight.
@@ -162,7 +172,7 @@ impl Outbox {
         if self.paused {
             return self.in_flight.is_empty();
         }
-        let unsent = if posting.is_overdue(now_ms) {
+        let unsent = if posting.is_overdue(now_ms, self.round_trip_ms) {
             0
         } else {
             self.unsent.len()
@@ -294,6 +304,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         }
         outbox.paused = false;
         outbox.in_flight.clear();
+        outbox.timed = None;
         outbox.unsent = outbox
             .waiting
             .iter()
@@ -328,7 +339,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             let posting = exchange.and_then(|exchange| exchange.posting);
             while peer.owed.len() < OWED_MAX - IN_FLIGHT_FEW {
                 let yields = |posting: Posting| {
-                    posting.is_overdue(now_ms) && !posting.includes_any(&outbox.unsent)
+                    posting.is_overdue(now_ms, outbox.round_trip_ms)
+                        && !posting.includes_any(&outbox.unsent)
                 };
                 let window = if is_comparing || posting.is_some_and(yields) {
                     IN_FLIGHT_FEW
@@ -345,6 +357,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                     outbox.active_ms = now_ms;
                 }
                 outbox.in_flight.insert((written_ms, id));
+                outbox.timed.get_or_insert((id, now_ms));
                 outbox.sent_to = Some(host);
                 peer.owed.push_back(QueuedFrame::Post(log, id));
             }

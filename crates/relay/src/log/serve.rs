@@ -5,7 +5,7 @@
 //! when their frames are sent, so the queue of a slow peer holds only identifiers. Both sequence
 //! spaces are served from the store's index, which reads only the records of open ranges.
 
-use super::bounds::{NAMED_WORK_BYTES, PUSH_IDS, RECON_MAX_BYTES};
+use super::bounds::{NAMED_MAX, NAMED_WORK_BYTES, PUSH_IDS, RECON_MAX_BYTES, SHARED_PUSH_IDS};
 use super::frame::{Frame, NAMED_BYTES, Named, Refused, Space, Turn};
 use super::id::LogId;
 use super::logs::{Closing, Logs, Result};
@@ -22,7 +22,7 @@ use overlane_recon::{Limits, Response, StepError, Storage, respond, respond_in_o
 pub(super) fn limits() -> Limits {
     Limits::default()
         .message_bytes(RECON_MAX_BYTES)
-        .push_ids(PUSH_IDS)
+        .push_ids(SHARED_PUSH_IDS)
 }
 
 impl<S: LogStore, R: Rules> Logs<S, R> {
@@ -112,7 +112,9 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                         peer.budget
                             .charge(names.saturating_mul(NAMED_WORK_BYTES), 0);
                     }
-                    self.owe(peer, QueuedFrame::Named(log, named));
+                    for items in named.chunks(NAMED_MAX * NAMED_BYTES) {
+                        self.owe(peer, QueuedFrame::Named(log, items.to_vec()));
+                    }
                 }
                 self.owe(peer, answer);
                 Ok(())
@@ -154,7 +156,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             index.visit(all, &mut |_| {}).map_err(LogsError::Store)?;
         }
         let response = match space {
-            Space::Numbered => respond_in_order(&mut index, payload, &limits()),
+            Space::Numbered => respond_in_order(&mut index, payload, &limits().push_ids(PUSH_IDS)),
             Space::Shared => respond(&mut index, payload, &limits()),
         };
         let work = index.work_bytes().saturating_sub(before);

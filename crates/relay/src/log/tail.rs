@@ -7,7 +7,7 @@
 use overlane_core::Did;
 use overlane_recon::{Item, ItemSet};
 
-use super::bounds::PUSH_IDS;
+use super::bounds::SHARED_PUSH_IDS;
 use super::differences::Progress;
 use super::frame::Space;
 use super::id::{EnvelopeId, LogId};
@@ -98,7 +98,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         loop {
             let entries = self
                 .store
-                .entries(&key.0, from, PUSH_IDS)
+                .entries(&key.0, from, SHARED_PUSH_IDS)
                 .map_err(LogsError::Store)?;
             let Some(last) = entries.last() else {
                 return Ok((set, progress));
@@ -108,7 +108,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                 .iter()
                 .filter(|entry| (entry.author, entry.slot) == (own.account, own.slot))
             {
-                if set.len() >= PUSH_IDS {
+                if set.len() >= SHARED_PUSH_IDS {
                     progress.covered_below = entry.seq;
                     return Ok((set, progress));
                 }

@@ -5,8 +5,8 @@ use std::ops::Range;
 use crate::support::*;
 use overlane_recon::{End, Report};
 use overlane_relay::log::bounds::{
-    CHECK_WORK_BYTES, FULL_COMPARISON_MS, IN_FLIGHT_MAX, POSTING_MS, PUSH_IDS, RETRY_AWAITED_MS,
-    SKIPPED_MIN, SUMMARY_STEP,
+    CHECK_WORK_BYTES, FULL_COMPARISON_MS, IN_FLIGHT_MAX, POSTING_MS, POSTING_ROUND_TRIPS, PUSH_IDS,
+    RETRY_AWAITED_MS, SKIPPED_MIN, SUMMARY_STEP,
 };
 use overlane_relay::log::{Event, Frame, Logs};
 
@@ -278,4 +278,27 @@ fn law_a_member_that_never_stops_posting_still_reads() {
     assert!(mesh.ids(MEMBER).contains(&id_of(&envelope(2, 2))));
     assert!(sent > 1_000, "{sent}");
     assert_eq!(mesh.at(HOST).counters().known, 0);
+}
+
+#[test]
+fn law_a_slow_round_trip_leaves_most_of_the_time_to_posting() {
+    const ROUND_TRIP_MS: u64 = POSTING_MS / 2;
+    let mut mesh = team(3);
+    mesh.at(MEMBER).start_sync(LOG, did(HOST), NOW_MS).unwrap();
+    fill(mesh.at(MEMBER), MEMBER, 0..200);
+    let mut full_rounds = 0;
+    for step in 1..=POSTING_ROUND_TRIPS + 4 {
+        let now_ms = NOW_MS + step * ROUND_TRIP_MS;
+        full_rounds += u64::from(pass(&mut mesh, MEMBER, HOST, now_ms) >= 200);
+        for number in 200 * step..200 * (step + 1) {
+            mesh.at(MEMBER)
+                .post(LOG, envelope(MEMBER, number), peer(MEMBER), now_ms)
+                .unwrap();
+        }
+        pass(&mut mesh, HOST, MEMBER, now_ms);
+        if mesh.ids(MEMBER).contains(&id_of(&envelope(2, 2))) {
+            return assert!(full_rounds >= POSTING_ROUND_TRIPS - 1, "{full_rounds}");
+        }
+    }
+    panic!("the member never read");
 }
