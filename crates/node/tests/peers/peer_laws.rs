@@ -1,6 +1,7 @@
 //! The invariants of a peer, over many interleavings on virtual time.
 
 mod peer_bundles;
+mod peer_depth;
 mod peer_large;
 mod peer_quota;
 mod peer_receipts;

@@ -65,6 +65,20 @@ impl Mesh {
         while self.step() {}
     }
 
+    /// Lets one sync of a slow disk pass: runs every step that needs no disk, and then one commit of each replay
+    /// store and each queue.
+    pub(crate) fn run_one_sync(&mut self, sync_ms: u64) {
+        let is_commit = |step: &Step| matches!(step, Step::Write(_) | Step::Queues(_));
+        while let Some(step) = self.steps().into_iter().find(|step| !is_commit(step)) {
+            self.run_step(step);
+        }
+        self.advance(sync_ms);
+        // A queue comes first, so that it does not commit what the replay store releases at the same time.
+        for step in self.steps().into_iter().filter(is_commit).rev() {
+            self.run_step(step);
+        }
+    }
+
     /// Runs for `ms` of virtual time.
     pub(crate) fn run_for(&mut self, ms: u64) {
         let until_ms = self.now_ms + ms;
