@@ -29,6 +29,7 @@ fn assert_complete(report: &Value, body_bytes: u64) {
         report["latency"]["median_ms"].as_f64() > Some(0.0),
         "{report}"
     );
+    assert!(report["sync_ms"].as_f64() > Some(0.0), "{report}");
     assert!(report["run_length"].as_f64() >= Some(1.0), "{report}");
     for (name, bytes) in [
         ("admissions", body_bytes),

@@ -22,7 +22,8 @@ const BATCHES: usize = 4;
 const BATCH_MESSAGES: usize = 1_024;
 const BATCH_BYTES: usize = 2 << 20;
 
-/// Batches grow only while they are confirmed this quickly, so that a slow path is not flooded.
+/// Batches grow only while they are confirmed within this time and a lone message's latency for each batch in flight,
+/// so that a slow path is not flooded.
 const BATCH_QUICK: Duration = Duration::from_millis(500);
 
 const TRANSACTIONS_IN_FLIGHT: usize = 512;
@@ -45,13 +46,14 @@ impl<'a> Client<'a> {
         }
     }
 
-    pub(super) async fn measure(&self) -> Result<Report, Failure> {
+    pub(super) async fn measure(&self, sync: Duration) -> Result<Report, Failure> {
         // The first message also fetches the key and opens the conversation.
         self.delivered(self.send(1, &Bytes::new()).await?).await?;
         let body = Bytes::from(vec![0; self.args.size]);
         let large = Bytes::from(vec![0; THROUGHPUT_BODY_BYTES]);
         let links = self.node.links();
         let latency = self.step("1/4 latency", self.latency(&body)).await?;
+        let quick = BATCH_QUICK + latency.median() * BATCHES as u32;
         let runs_before = self.node.run_counts().await?;
         let admissions = self.step("2/4 admissions", self.admissions(&body)).await?;
         let run_length = self.node.run_counts().await?.mean_length_since(runs_before);
@@ -61,11 +63,16 @@ impl<'a> Client<'a> {
                 true => "websocket",
                 false => "webrtc",
             },
+            sync_ms: sync.as_nanos() as f64 / 1e6,
             latency,
             admissions,
             run_length,
-            messages: self.step("3/4 messages", self.pipeline(&body)).await?,
-            throughput: self.step("4/4 throughput", self.pipeline(&large)).await?,
+            messages: self
+                .step("3/4 messages", self.pipeline(&body, quick))
+                .await?,
+            throughput: self
+                .step("4/4 throughput", self.pipeline(&large, quick))
+                .await?,
         })
     }
 
@@ -130,7 +137,7 @@ impl<'a> Client<'a> {
     }
 
     /// Keeps the outbox supplied with batches, and waits until the last is delivered.
-    async fn pipeline(&self, body: &Bytes) -> Result<Rate, Failure> {
+    async fn pipeline(&self, body: &Bytes, quick: Duration) -> Result<Rate, Failure> {
         let batch_max = (BATCH_BYTES / body.len().max(1)).clamp(1, BATCH_MESSAGES);
         let (mut batch, mut count) = (batch_max.div_ceil(16), 0);
         let (began, mut in_flight) = (Instant::now(), VecDeque::new());
@@ -141,7 +148,7 @@ impl<'a> Client<'a> {
                 && let Some((last, sent)) = in_flight.pop_front()
             {
                 self.delivered(last).await?;
-                if sent.elapsed() < BATCH_QUICK {
+                if sent.elapsed() < quick {
                     batch = batch_max.min(batch * 2);
                 }
             }

@@ -3,6 +3,7 @@
 //! The nodes have accounts and stores of their own, so a benchmark never touches a user's queues or
 //! replay records. They form a private overlay, whose invitation is the serving side's consent.
 
+mod disk;
 mod measure;
 mod report;
 mod respond;
@@ -175,6 +176,7 @@ async fn run(
     args: &Bench,
     output: &Output,
 ) -> Result<(), Failure> {
+    let sync = disk::sync_time(nodes.folder).await?;
     let node = nodes.start("client", |it| it).await?;
     node.join(invitation).await.map_err(|error| {
         Failure::from(error).with_remedy(
@@ -185,7 +187,7 @@ async fn run(
     let mut links = node.watch_links();
     let client = Client::new(node, server, args, !output.json);
     let report = tokio::select! {
-        report = client.measure() => report?,
+        report = client.measure(sync) => report?,
         _ = links.wait_for(|links| links.is_empty()) => {
             let message = "the link to the other node closed during the benchmark";
             return Err(Failure::new("bench/stalled", Fault::Unreachable, message));

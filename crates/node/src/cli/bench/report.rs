@@ -12,6 +12,8 @@ pub(super) struct Report {
     /// Whether the other node ran in another process.
     pub(super) remote: bool,
     pub(super) transport: &'static str,
+    /// The median time of a durable write to this machine's temporary stores.
+    pub(super) sync_ms: f64,
     pub(super) latency: Latency,
     pub(super) admissions: Rate,
     /// The mean number of those transactions under one signature, or 0 if the other node accepts no runs.
@@ -45,6 +47,10 @@ impl Latency {
             p99_ms: percentile(99),
             max_ms: percentile(100),
         }
+    }
+
+    pub(super) fn median(&self) -> Duration {
+        Duration::from_secs_f64(self.median_ms / 1e3)
     }
 }
 
@@ -120,6 +126,10 @@ pub(super) fn describe(report: &Report) -> Text {
             size(throughput.bytes_per_second as u64),
             size(throughput.body_bytes as u64)
         ),
+    )
+    .field(
+        "disk sync",
+        format_args!("{:.2} ms on this machine (median)", report.sync_ms),
     );
     text
 }
