@@ -12,19 +12,24 @@
 )]
 
 mod node;
+mod slow_disk;
 mod support;
 
 use std::hint::black_box;
 
+use criterion::measurement::WallTime;
 use criterion::{
-    BatchSize, BenchmarkId, Criterion, SamplingMode, Throughput, criterion_group, criterion_main,
+    BatchSize, BenchmarkGroup, BenchmarkId, Criterion, SamplingMode, Throughput, criterion_group,
+    criterion_main,
 };
 use node::Loaded;
 use overlane_core::TransactionDigest;
 use overlane_core::replay::Window;
 use overlane_core::store::Effect;
 use overlane_core::transaction::Payload;
+use overlane_node::NodeBuilder;
 use overlane_storage_native::StoreKind;
+use slow_disk::{Pair, SYNC_DELAY, Traffic};
 use support::{
     Admissions, Scratch, full_scan, known, name, payload, verify_context, with_bad_hop_signature,
 };
@@ -114,11 +119,7 @@ fn durable(c: &mut Criterion) {
 /// A real node with one origin and with many, each after its baseline, with single signatures and with runs. Many
 /// origins always sign singly, and only their relays sign runs.
 fn real_node(c: &mut Criterion) {
-    const ROUND: usize = 8_192;
-    let count = |iters: u64| ROUND * iters as usize;
-    let mut group = c.benchmark_group("admissions/node");
-    group.sample_size(10).sampling_mode(SamplingMode::Flat);
-    group.throughput(Throughput::Elements(ROUND as u64));
+    let mut group = node_group(c, "admissions/node");
     let mut run_length = None;
     for origins in [1, 4_096] {
         group.bench_function(BenchmarkId::new("two_strict_checks", origins), |bencher| {
@@ -136,14 +137,67 @@ fn real_node(c: &mut Criterion) {
             group.bench_function(BenchmarkId::new(name, origins), |bencher| {
                 let home = scratch.path().join("home");
                 let length = has_runs.then(|| *run_length.get_or_insert_with(measure_length));
-                let start = || or_panic(runtime.block_on(Loaded::start(&home, origins, length)));
-                let loaded = loaded.get_or_insert_with(start);
+                let start =
+                    async { Loaded::start(NodeBuilder::open(home).await?, origins, length).await };
+                let loaded = loaded.get_or_insert_with(|| or_panic(runtime.block_on(start)));
                 bencher.iter_custom(|iters| or_panic(runtime.block_on(loaded.admit(count(iters)))));
             });
             runtime.block_on(async { drop(loaded) });
         }
     }
     group.finish();
+}
+
+/// Real nodes whose every sync takes [`SYNC_DELAY`] longer: the receivers of `admissions/node` with one origin, and
+/// each kind of traffic between two nodes.
+fn slow_sync(c: &mut Criterion) {
+    let mut group = node_group(c, &format!("admissions/sync_{}ms", SYNC_DELAY.as_millis()));
+    let runtime = or_panic(Runtime::new().map_err(Into::into));
+    for (name, has_runs) in [("origin", false), ("origin_with_runs", true)] {
+        let (scratch, mut loaded) = (Scratch::new(), None);
+        group.bench_function(name, |bencher| {
+            let start = async {
+                let length = match has_runs {
+                    true => Some(node::real_run_length(scratch.path()).await?),
+                    false => None,
+                };
+                Loaded::start(slow_disk::builder(&scratch.path().join("home"))?, 1, length).await
+            };
+            let loaded = loaded.get_or_insert_with(|| or_panic(runtime.block_on(start)));
+            bencher.iter_custom(|iters| or_panic(runtime.block_on(loaded.admit(count(iters)))));
+        });
+        runtime.block_on(async { drop(loaded) });
+    }
+    for (name, traffic) in [
+        ("transactions", Traffic::Transactions),
+        ("messages", Traffic::Messages),
+        ("member_posts", Traffic::MemberPosts),
+        ("host_posts", Traffic::HostPosts),
+    ] {
+        let (scratch, mut pair) = (Scratch::new(), None);
+        group.bench_function(BenchmarkId::new("two_nodes", name), |bencher| {
+            let pair =
+                pair.get_or_insert_with(|| or_panic(runtime.block_on(Pair::start(scratch.path()))));
+            bencher
+                .iter_custom(|iters| or_panic(runtime.block_on(pair.carry(traffic, count(iters)))));
+        });
+        runtime.block_on(async { drop(pair) });
+    }
+    group.finish();
+}
+
+/// The transactions, messages or posts in one iteration of a row with real nodes.
+const ROUND: usize = 8_192;
+
+fn count(iters: u64) -> usize {
+    ROUND * iters as usize
+}
+
+fn node_group<'a>(c: &'a mut Criterion, name: &str) -> BenchmarkGroup<'a, WallTime> {
+    let mut group = c.benchmark_group(name);
+    group.sample_size(10).sampling_mode(SamplingMode::Flat);
+    group.throughput(Throughput::Elements(ROUND as u64));
+    group
 }
 
 fn or_panic<T>(result: anyhow::Result<T>) -> T {
@@ -208,6 +262,7 @@ criterion_group!(
     restore,
     verification,
     durable,
-    real_node
+    real_node,
+    slow_sync
 );
 criterion_main!(benches);

@@ -29,14 +29,14 @@ use tokio::sync::{Notify, mpsc};
 use zeroize::Zeroizing;
 
 /// The network of a new home.
-const NETWORK: NetworkId = NetworkId(1);
+pub(crate) const NETWORK: NetworkId = NetworkId(1);
 
 /// The number of links that forward for many origins. A node limits the streams that one link may
 /// introduce.
 const RELAYS: usize = 32;
 
 /// A node that takes longer than this for one sample has refused a transaction.
-const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The baseline: two calls of the library's strict check, `count` times, on every core.
 pub(crate) fn verify_strict(count: usize) -> Duration {
@@ -160,11 +160,10 @@ impl Loaded {
     /// One origin uses its own link. More of them are forwarded by [`RELAYS`] links, for which the
     /// node's link limit is raised; all its other settings are the defaults.
     pub(crate) async fn start(
-        home: &Path,
+        builder: NodeBuilder,
         origins: usize,
         run_length: Option<usize>,
     ) -> Result<Self> {
-        let builder = NodeBuilder::open(home).await?;
         let (builder, hops) = match origins {
             1 => (builder, 0..1),
             _ => (builder.links_max(2 * RELAYS), origins..origins + RELAYS),
@@ -257,7 +256,7 @@ fn message() -> Message<'static> {
 }
 
 /// Receives and acknowledges `count` messages. Returns when the last one was received.
-async fn consume(node: &Node, count: usize) -> Result<Instant> {
+pub(crate) async fn consume(node: &Node, count: usize) -> Result<Instant> {
     let (mut receiver, queue) = (node.receiver(), node.queue());
     let (mut received, mut acks) = (0, Vec::new());
     while received < count {
@@ -271,17 +270,12 @@ async fn consume(node: &Node, count: usize) -> Result<Instant> {
     Ok(finished)
 }
 
-/// The mean length of the runs that a real node signs while it streams transactions to another.
-pub(crate) async fn real_run_length(folder: &Path) -> Result<usize> {
-    const COUNT: usize = 16_384;
+/// Sends `count` transactions in signed runs. Returns when the last one was received.
+pub(crate) async fn stream(from: &Node, to: &Node, count: usize) -> Result<Instant> {
     const IN_FLIGHT: usize = 512;
-    let from = Node::open(folder.join("from")).await?;
-    let to = Node::open(folder.join("to")).await?;
-    from.join_ticket(&to.own_ticket()?).await?;
-    let before = from.run_counts().await?;
     let send = async {
         let mut sending = VecDeque::new();
-        for _ in 0..COUNT {
+        for _ in 0..count {
             sending.push_back(
                 from.transaction(to.did(), message())
                     .in_run()
@@ -296,10 +290,17 @@ pub(crate) async fn real_run_length(folder: &Path) -> Result<usize> {
         }
         anyhow::Ok(())
     };
-    tokio::time::timeout(PATIENCE, async {
-        tokio::try_join!(send, consume(&to, COUNT))
-    })
-    .await??;
+    let both = async { tokio::try_join!(send, consume(to, count)) };
+    Ok(tokio::time::timeout(PATIENCE, both).await??.1)
+}
+
+/// The mean length of the runs that a real node signs while it streams transactions to another.
+pub(crate) async fn real_run_length(folder: &Path) -> Result<usize> {
+    let from = Node::open(folder.join("from")).await?;
+    let to = Node::open(folder.join("to")).await?;
+    from.join_ticket(&to.own_ticket()?).await?;
+    let before = from.run_counts().await?;
+    stream(&from, &to, 16_384).await?;
     let length = from.run_counts().await?.mean_length_since(before) as usize;
     from.shutdown().await;
     to.shutdown().await;
