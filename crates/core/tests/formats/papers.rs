@@ -223,6 +223,7 @@ fn the_protocol_page_lists_every_limit() {
             named![
                 WINDOW_SLOTS,
                 LEASE_SEQUENCES,
+                BUSY_LEASE_SEQUENCES,
                 RESERVATION_MAX,
                 START_SHIFT,
                 LEASE_LIFE_MS,
