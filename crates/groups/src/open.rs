@@ -75,6 +75,7 @@ impl<S: LogStore> Groups<S> {
         let (did, network) = (own.signer.did(), own.signer.network());
         let mut rules = GroupRules::new(network, Retention::GROUP);
         rules.recover_hosts();
+        rules.rank_by(super::order::rank);
         let groups = read(&mut store, did, network, own.secret.as_ref(), &mut rules)?;
         let left = rows(&mut store, LEFT_ROWS)?;
         let left = left.iter().filter_map(|(key, _)| Some(of_key(key)?.0));

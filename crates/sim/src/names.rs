@@ -308,7 +308,7 @@ named! {
         GenerousOwner = "generous-owner",
         /// A reader counts no loss before its first read, as in version 0.5.0.
         SilentLoss = "silent-loss",
-        /// An added host fetches posts in the order of their hashes, as in version 0.5.0.
+        /// An added host fetches posts by their hashes and evicts them as they arrived, as in version 0.5.0.
         HashOrder = "hash-order",
         /// Groups do not see that the disk is nearly full, as in version 0.5.0.
         BlindDisk = "blind-disk",

@@ -15,6 +15,9 @@
 //! A stream's id is a Unix time in seconds and two random bytes. The uniqueness of nonces rests on
 //! the random bytes alone, and not on stored state.
 
+use overlane_core::group::StoredPost;
+use overlane_relay::log::Rank;
+
 const FIRST_TAG: [u8; 4] = [0x9f, 0x4c, 0xb7, 0x10];
 const LATER_TAG: [u8; 4] = [0x9f, 0x4c, 0xb7, 0x11];
 
@@ -114,6 +117,16 @@ impl Marker {
             self.last = self.last.max(end);
         }
     }
+}
+
+/// The position of a marked post, by which a log evicts it.
+pub(crate) fn rank(envelope: &[u8]) -> Option<Rank> {
+    let post = StoredPost::read(envelope).ok()?;
+    let Place { stream, count } = Mark::of_nonce(post.nonce())?.end();
+    Some(Rank {
+        position: stream << 16 | u64::from(count),
+        written_ms: post.written_ms(),
+    })
 }
 
 fn stream_of([a, b, c, d, e, f]: [u8; 6]) -> Stream {

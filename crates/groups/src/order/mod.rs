@@ -38,6 +38,7 @@ use super::state::Stage;
 use super::{EVERY_MS, Effect, GroupEvent, Groups, GroupsError, Now};
 use author::Author;
 pub use cursor::{BadGroupCursor, CURSOR_SPANS_MAX, CursorPage, GroupCursor};
+pub(super) use mark::rank;
 use mark::{Marker, Place};
 use numbers::Numbers;
 pub(super) use numbers::Run;

@@ -1,7 +1,10 @@
 //! Storing envelopes: assigns numbers, evicts to make room, and updates the log's metadata.
 
-use super::bounds::{EVICTED_PER_CALL, NUMBER_MAX, OLDEST_PAGE, OLDEST_PAGES_PER_CALL};
+use super::bounds::{
+    EVICTED_PER_CALL, LATE_PASSED_MAX, NUMBER_MAX, OLDEST_PAGE, OLDEST_PAGES_PER_CALL,
+};
 use super::id::{EnvelopeId, LogId};
+use super::late::{Rank, precedes};
 use super::logs::{Closing, Logs, Result, SLOT_ROWS};
 use super::meta::{HANDOFF_SLOT, LogMeta, Numbering, check_evicted, is_few};
 use super::mutant::Mutant;
@@ -108,7 +111,9 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         if let NumberSource::At(seq) = place {
             self.evict_on_arrival(&log, &judged, envelope, seq)?;
         }
-        self.make_room(&log, &judged.author, slot, envelope.len(), now_ms)?;
+        let rank = self.rules.rank(envelope);
+        let late = self.late_rank(&log, &judged.author, rank)?;
+        let has_room = self.make_room(&log, &judged.author, slot, envelope.len(), late, now_ms)?;
         let seq = match place {
             NumberSource::Next => self.meta(&log)?.next_seq,
             NumberSource::At(seq) => seq,
@@ -126,6 +131,12 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         self.put_in(&log, &entry, envelope.to_vec())?;
         self.counters.kept += 1;
         self.stage.events.push(Event::Kept { log, entry });
+        if !has_room {
+            // It takes a number all the same, so that readers count it as missed.
+            self.let_go(&log, &entry, false)?;
+        } else if let Some(rank) = rank {
+            self.note_rank(&log, &entry, rank)?;
+        }
         Ok(seq)
     }
 
@@ -146,11 +157,14 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         self.check_free(log, seq)?;
         let (author, pages) = (judged.author, &mut Pages::default());
         let displaced = self.oldest_of_share(log, &author, &retention, pages)?;
-        if displaced.is_none_or(|it| it.author != author || it.seq < seq) {
+        let Some(displaced) = displaced.filter(|entry| entry.author == author && entry.seq >= seq)
+        else {
+            return Ok(());
+        };
+        if precedes(self.rank_of(log, &displaced)?, self.rules.rank(envelope)) {
             return Ok(());
         }
-        let written_ms = self.rules.written_ms(envelope);
-        self.put_tombstone(log, judged.id, seq, author, written_ms)?;
+        self.put_tombstone(log, judged.id, seq, author, envelope)?;
         Err(Refusal::evicted(log).into())
     }
 
@@ -183,14 +197,16 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(seq)
     }
 
+    /// Evicts until an envelope fits. `late` is its rank if it is late. Returns `false` if it is itself the next to go.
     pub(super) fn make_room(
         &mut self,
         log: &LogId,
         author: &Did,
         slot: u32,
         bytes: usize,
+        late: Option<Rank>,
         now_ms: u64,
-    ) -> Result<(), S> {
+    ) -> Result<bool, S> {
         let retention = self.rules.retention(log);
         if is_few(&retention) {
             self.check_slot(slot, bytes)?;
@@ -214,9 +230,15 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             let leaves = leaves.ok_or(none)?;
             self.counters.made_room += 1;
             self.counters.own_room += u64::from(leaves.author == *author);
+            if late.is_some()
+                && leaves.author == *author
+                && precedes(late, self.rank_of(log, &leaves)?)
+            {
+                return Ok(false);
+            }
             self.let_go(log, &leaves, false)?;
         }
-        Ok(())
+        Ok(true)
     }
 
     pub(super) fn check_slot(
@@ -285,9 +307,24 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         let Some(whose) = meta.makes_room(author, retention, &has_share) else {
             return Ok(None);
         };
-        let mut from = meta.oldest_from(&whose);
+        for _ in 0..LATE_PASSED_MAX {
+            match self.first_of(log, whose, pages)? {
+                Some(first) if self.is_indexed(log, &first)? => {
+                    self.meta(log)?
+                        .note_oldest(whose, first.seq.saturating_add(1));
+                }
+                first => return Ok(self.oldest_written(log, &whose, first)?),
+            }
+        }
+        // A retry resumes the search from here.
+        Err(Refusal::Busy.into())
+    }
+
+    /// An author's next entry by number, from where the search for its oldest stands.
+    fn first_of(&mut self, log: &LogId, whose: Did, pages: &mut Pages) -> Result<Option<Entry>, S> {
+        let mut from = self.meta(log)?.oldest_from(&whose);
         // A follower stages numbers in any order, so a staged entry may be older than the durable ones.
-        let staged = self.stage.first_of(log, &whose).copied();
+        let staged = self.stage.first_of(log, &whose, from).copied();
         for _ in 0..OLDEST_PAGES_PER_CALL {
             if pages.at(from).is_none() || self.is_broken(Mutant::ReadForEach) {
                 let most = if pages.0.is_empty() {
@@ -339,6 +376,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
 
     pub(super) fn let_go(&mut self, log: &LogId, entry: &Entry, expired: bool) -> Closing<(), S> {
         self.remember_eviction(log, entry)?;
+        self.unindex(log, entry)?;
         self.take_out(log, entry)?;
         self.counters.let_go += 1;
         let (log, entry) = (*log, *entry);
@@ -401,6 +439,14 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         }
     }
 
+    /// The bytes of a staged or durable envelope.
+    pub(super) fn envelope_of(&mut self, log: &LogId, seq: u64) -> Closing<Option<Vec<u8>>, S> {
+        match self.stage.envelope(log, seq) {
+            Some(envelope) => Ok(Some(envelope.to_vec())),
+            None => self.store.envelope(log, seq).map_err(LogsError::Store),
+        }
+    }
+
     /// A log's metadata, loaded from the store if it is not cached.
     pub(super) fn meta(&mut self, log: &LogId) -> Closing<&mut LogMeta, S> {
         if !self.metas.contains_key(log) {
@@ -433,6 +479,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             meta.few = Some(entries.into_iter().map(|it| (it.seq, it)).collect());
         } else {
             meta.evictions = self.load_evictions(log)?;
+            meta.ranks = self.load_ranks(log)?;
         }
         Ok(meta)
     }

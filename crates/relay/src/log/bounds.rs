@@ -107,6 +107,10 @@ pub const TOMBSTONES_MAX: usize = TOMBSTONES_KEPT + 1_024;
 /// this, the lowest floor is removed from its author and applies to all authors instead.
 pub const FLOORS_MAX: usize = 2_048;
 
+/// The most authors in one log whose order of writing is remembered. Beyond this, one whose envelopes are all evicted
+/// is forgotten.
+pub const RANKED_AUTHORS_MAX: usize = 2_048;
+
 /// The most envelopes, over all logs and peers, that are remembered as present on one side only.
 /// Each takes 40 bytes. Further ones are offered and refused in every reconciliation.
 pub const DIFFERENCES_MAX: usize = 2 * 1_048_576;
@@ -146,6 +150,9 @@ pub const OLDEST_PAGE: usize = 1_024;
 /// The most pages read per search. The next search resumes where it stopped.
 pub const OLDEST_PAGES_PER_CALL: usize = 64;
 
+/// The most late entries that one such search passes.
+pub const LATE_PASSED_MAX: usize = 16_384;
+
 /// Bytes hashed for one peer per minute. Also the burst size.
 pub const WORK_BYTES_PER_MINUTE: u64 = 4 << 30;
 
@@ -179,6 +186,7 @@ const _: () = assert!(NO_ROOM_RETRY_MS < RETRY_AWAITED_MS);
 // A compaction can drop only committed tombstones, so staged ones must be a small minority.
 const _: () = assert!(TOMBSTONES_KEPT >= 4 * STAGED_MAX);
 const _: () = assert!(FLOORS_MAX > overlane_core::group::GROUP_MEMBERS_MAX + SHARELESS_MAX);
+const _: () = assert!(RANKED_AUTHORS_MAX > overlane_core::group::GROUP_MEMBERS_MAX + SHARELESS_MAX);
 const _: () =
     assert!(NAMED_MAX * super::frame::NAMED_BYTES + FRAME_OVERHEAD_BYTES <= FRAME_MAX_BYTES);
 const _: () = assert!(STAGED_MAX_BYTES >= ENVELOPE_MAX_BYTES);

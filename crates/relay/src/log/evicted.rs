@@ -218,8 +218,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             return Ok(());
         }
         self.inherit_floor(log, None)?;
-        let written_ms = self.written_ms(log, entry.seq)?;
-        self.put_tombstone(log, entry.id, entry.seq, entry.author, written_ms)?;
+        let envelope = self.envelope_of(log, entry.seq)?.unwrap_or_default();
+        self.put_tombstone(log, entry.id, entry.seq, entry.author, &envelope)?;
         self.note_eviction(log, entry);
         Ok(())
     }
@@ -230,12 +230,13 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         id: EnvelopeId,
         seq: u64,
         author: Did,
-        written_ms: Option<u64>,
+        envelope: &[u8],
     ) -> Closing<(), S> {
+        self.note_evicted_rank(log, &author, envelope)?;
         self.meta(log)?.evictions.count(seq);
         let tombstone = Tombstone {
             seq,
-            written_ms: written_ms.unwrap_or_default(),
+            written_ms: self.rules.written_ms(envelope).unwrap_or_default(),
             author,
         };
         let row = key(TOMBSTONE_ROWS, log, &id.0);
@@ -331,7 +332,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         }
         let mut dates = Vec::new();
         for entry in &first {
-            let written_ms = self.written_ms(log, entry.seq)?;
+            let envelope = self.envelope_of(log, entry.seq)?;
+            let written_ms = envelope.and_then(|envelope| self.rules.written_ms(&envelope));
             dates.extend(written_ms.map(|it| it.min(entry.stored_ms)));
         }
         if let Some(floor_ms) = dates.into_iter().min() {
@@ -340,15 +342,6 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             self.stage.metas.insert(*log);
         }
         Ok(())
-    }
-
-    /// The date of a staged or durable envelope.
-    fn written_ms(&mut self, log: &LogId, seq: u64) -> Closing<Option<u64>, S> {
-        if let Some(envelope) = self.stage.envelope(log, seq) {
-            return Ok(self.rules.written_ms(envelope));
-        }
-        let envelope = self.store.envelope(log, seq).map_err(LogsError::Store)?;
-        Ok(envelope.and_then(|it| self.rules.written_ms(&it)))
     }
 }
 

@@ -62,7 +62,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         self.usual_life_ms = life_ms;
     }
 
-    /// Deletes a few expired envelopes of a log. Returns whether there may be more.
+    /// Deletes a few expired envelopes of a log, and of those that have outlived a later one by their author. Returns
+    /// whether there may be more.
     ///
     /// # Errors
     /// The store fails.
@@ -75,7 +76,9 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     /// # Errors
     /// The store fails.
     pub fn expire_sparing(&mut self, log: &LogId, spared: &[u64], now_ms: u64) -> Closing<bool, S> {
-        self.expire_some(log, false, spared, now_ms)
+        let has_more = self.expire_some(log, false, spared, now_ms)?;
+        let outlived = self.evict_outlived(log, spared);
+        Ok(outlived.map_err(|error| self.close(error))? || has_more)
     }
 
     /// With `is_full`, also deletes what no peer would accept at the date that peers confirm.

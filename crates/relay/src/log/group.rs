@@ -2,6 +2,7 @@
 
 use super::bounds::POST_WORK_BYTES;
 use super::id::{LogId, address};
+use super::late::Rank;
 use super::refusal::Refusal;
 use super::retention::Retention;
 use super::rules::{Access, Judged, Rules};
@@ -29,6 +30,7 @@ pub struct GroupRules {
     retention: Retention,
     rosters: OrderedMap<LogId, Verified<Roster>>,
     remembers_evictions: bool,
+    rank: fn(&[u8]) -> Option<Rank>,
     verifier: PostVerifier,
     /// Recent valid posts by their hash, the newer generation first.
     valid: [OrderedMap<[u8; 32], ValidPost>; 2],
@@ -62,6 +64,7 @@ impl GroupRules {
             retention,
             rosters: OrderedMap::new(),
             remembers_evictions: true,
+            rank: |_| None,
             verifier: PostVerifier::new(network),
             valid: Default::default(),
             verified: 0,
@@ -137,6 +140,12 @@ impl GroupRules {
     /// of current members from any member, and a follower never moves a post to another number.
     pub fn recover_hosts(&mut self) {
         self.recovers_hosts = true;
+    }
+
+    /// Sets the function that implements [`Rules::rank`].
+    #[doc(hidden)]
+    pub fn rank_by(&mut self, rank: fn(&[u8]) -> Option<Rank>) {
+        self.rank = rank;
     }
 
     /// Sets when a group's former members were removed, in Unix milliseconds. A host then also accepts their earlier
@@ -227,6 +236,10 @@ impl Rules for GroupRules {
 
     fn written_ms(&self, envelope: &[u8]) -> Option<u64> {
         PostVerifier::claimed_ms(envelope)
+    }
+
+    fn rank(&self, envelope: &[u8]) -> Option<Rank> {
+        (self.rank)(envelope)
     }
 
     fn valid_work_bytes(&self) -> u64 {

@@ -11,6 +11,7 @@ use super::evicted::{FLOOR_ROWS, SUMMARY_ROWS, TOMBSTONE_ROWS};
 use super::exchange::Exchange;
 use super::frame::{Frame, Refused, Turn};
 use super::id::{EnvelopeId, LogId};
+use super::late::{LATE_ROWS, RANK_ROWS};
 use super::meta::{AUTHOR_ROWS, HANDOFF_SLOT, HEAD_ROWS, LogMeta, Numbering};
 use super::mutant::Mutant;
 use super::outbox::{Misdated, OUTBOX_ROWS, Outbox, PAGE_ROWS};
@@ -59,7 +60,7 @@ pub struct Logs<S: LogStore, R> {
 pub(super) const SLOT_ROWS: u8 = b'S';
 
 /// The row kinds whose keys start with a log ID.
-const LOG_ROWS: [u8; 7] = [
+const LOG_ROWS: [u8; 9] = [
     HEAD_ROWS,
     AUTHOR_ROWS,
     OUTBOX_ROWS,
@@ -67,6 +68,8 @@ const LOG_ROWS: [u8; 7] = [
     TOMBSTONE_ROWS,
     SUMMARY_ROWS,
     FLOOR_ROWS,
+    RANK_ROWS,
+    LATE_ROWS,
 ];
 
 pub(super) type Result<T, S> = std::result::Result<T, Failure<<S as LogStore>::Error>>;
@@ -333,6 +336,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     pub fn remove(&mut self, log: &LogId, id: &EnvelopeId) -> Closing<bool, S> {
         match self.entry_of(log, id) {
             Ok(Some(entry)) => {
+                self.unindex(log, &entry)
+                    .map_err(|error| self.close(error))?;
                 self.take_out(log, &entry)?;
                 Ok(true)
             }

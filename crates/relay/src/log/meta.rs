@@ -3,6 +3,7 @@
 use super::bounds::{EVICTED_PER_CALL, SHARELESS_MAX};
 use super::evicted::Evictions;
 use super::id::LogId;
+use super::late::{AuthorRanks, RANK_ROWS};
 use super::refusal::Refusal;
 use super::retention::{Full, Retention};
 use super::store::Entry;
@@ -41,13 +42,14 @@ pub(super) struct LogMeta {
     pub(super) first_seq: u64,
     pub(super) whole: Share,
     authors: OrderedMap<Did, Share>,
-    /// For each author, where to resume the search for its oldest entry. It has none below this
-    /// number.
+    /// For each author, where to resume the search for its oldest entry. Below this number it has only
+    /// [late](super::late) ones.
     oldest: OrderedMap<Did, u64>,
     changed: OrderedSet<Did>,
     /// All entries, cached for logs with fair eviction. Such logs are small.
     pub(super) few: Option<OrderedMap<u64, Entry>>,
     pub(super) evictions: Evictions,
+    pub(super) ranks: OrderedMap<Did, AuthorRanks>,
 }
 
 impl LogMeta {
@@ -62,6 +64,7 @@ impl LogMeta {
             changed: OrderedSet::new(),
             few: None,
             evictions: Evictions::default(),
+            ranks: OrderedMap::new(),
         }
     }
 
@@ -97,6 +100,11 @@ impl LogMeta {
             let share = self.authors.get(&author).map(to_vec);
             rows.push((key(AUTHOR_ROWS, log, &author.0), share));
         }
+        for (author, ranks) in &mut self.ranks {
+            if let Some(value) = ranks.changed_row() {
+                rows.push((key(RANK_ROWS, log, &author.0), Some(value)));
+            }
+        }
         rows.extend(self.evictions.changed_rows(log));
         rows
     }
@@ -131,6 +139,10 @@ impl LogMeta {
         if self.whole.entries == 0 {
             self.first_seq = self.next_seq;
         }
+    }
+
+    pub(super) fn has_entries(&self, author: &Did) -> bool {
+        self.authors.contains_key(author)
     }
 
     /// Whether adding an envelope of `bytes` bytes would exceed the retention limits.
@@ -217,7 +229,7 @@ impl LogMeta {
         known.unwrap_or_default().max(self.first_seq)
     }
 
-    /// Records that the author has no entry below `seq`.
+    /// Records that the author has only late entries below `seq`.
     pub(super) fn note_oldest(&mut self, author: Did, seq: u64) {
         self.oldest.insert(author, seq);
     }

@@ -36,6 +36,7 @@ mod frame;
 pub mod group;
 mod id;
 mod image;
+mod late;
 mod locate;
 mod logs;
 mod meta;
@@ -61,6 +62,8 @@ pub use frame::{Frame, Named, Refused, Space, Turn};
 pub(crate) use id::mail_id;
 pub use id::{EnvelopeId, LogId, address, shared_place};
 pub use image::{ImageIndex, LogImage};
+#[doc(hidden)]
+pub use late::Rank;
 #[doc(hidden)]
 pub use locate::{Bookmark, Located, Wanted};
 pub use logs::Logs;

@@ -2,6 +2,7 @@
 
 use super::bounds::{PUSH_BYTES_PER_MINUTE, WORK_BYTES_PER_MINUTE};
 use super::id::{EnvelopeId, LogId, address};
+use super::late::Rank;
 use super::refusal::Refusal;
 use super::retention::Retention;
 use overlane_core::Did;
@@ -73,6 +74,12 @@ pub trait Rules {
     /// The date that the author signed into an envelope that [`judge`](Self::judge) accepted. Without dates, a log
     /// recognises only its last [`TOMBSTONES_KEPT`](super::bounds::TOMBSTONES_KEPT) evictions.
     fn written_ms(&self, _envelope: &[u8]) -> Option<u64> {
+        None
+    }
+
+    /// The position of an accepted envelope among those of its author. Without one, it is evicted in order of arrival.
+    #[doc(hidden)]
+    fn rank(&self, _envelope: &[u8]) -> Option<Rank> {
         None
     }
 

@@ -17,6 +17,10 @@ pub(super) struct Stage {
     gone: OrderedSet<(LogId, u64)>,
     gone_ids: OrderedSet<(LogId, EnvelopeId)>,
     pub(super) tombstones: OrderedSet<(LogId, EnvelopeId)>,
+    /// The keys of the rows that are added to the index of late envelopes.
+    pub(super) late: OrderedSet<Vec<u8>>,
+    /// For an author's prefix in that index, the key below which its durable rows are deleted.
+    pub(super) late_from: OrderedMap<Vec<u8>, Vec<u8>>,
     pub(super) metas: OrderedSet<LogId>,
     /// The changed pages of outboxes.
     pub(super) pages: OrderedMap<(LogId, u64), Page>,
@@ -84,9 +88,9 @@ impl Stage {
         range.next().map(|(_, entry)| entry)
     }
 
-    /// The first staged entry of an author.
-    pub(super) fn first_of(&self, log: &LogId, author: &Did) -> Option<&Entry> {
-        let mut range = self.entries.range((*log, 0)..=(*log, u64::MAX));
+    /// The first staged entry of an author, from the number `from` on.
+    pub(super) fn first_of(&self, log: &LogId, author: &Did, from: u64) -> Option<&Entry> {
+        let mut range = self.entries.range((*log, from)..=(*log, u64::MAX));
         let found = range.find(|(_, entry)| entry.author == *author);
         found.map(|(_, entry)| entry)
     }
@@ -127,6 +131,8 @@ impl Stage {
         self.gone.clear();
         self.gone_ids.clear();
         self.tombstones.clear();
+        self.late.clear();
+        self.late_from.clear();
         std::mem::take(&mut self.changes)
     }
 }

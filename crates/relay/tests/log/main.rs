@@ -13,6 +13,7 @@ mod evicted;
 mod frames;
 mod groups;
 mod hostile;
+mod late;
 mod mutants;
 mod order;
 mod shared;

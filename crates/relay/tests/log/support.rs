@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use overlane_core::Did;
 use overlane_relay::log::testkit::MemoryLogs;
 use overlane_relay::log::{
-    Access, Allowance, EnvelopeId, Event, Frame, Full, Judged, LogId, Logs, Peer, Refusal,
+    Access, Allowance, EnvelopeId, Event, Frame, Full, Judged, LogId, Logs, Peer, Rank, Refusal,
     Retention, Rules, Transmit,
 };
 
@@ -46,6 +46,8 @@ pub(crate) struct Plain {
     pub(crate) expires_ms: u64,
     /// The authors that have their own share. `None` means all of them.
     pub(crate) shares: Option<BTreeSet<Did>>,
+    /// Whether an envelope's number is also its position among those of its author.
+    pub(crate) has_ranks: bool,
 }
 
 pub(crate) const ROOMY: Retention = Retention {
@@ -66,6 +68,7 @@ impl Plain {
             allowance: Allowance::default(),
             expires_ms: u64::MAX,
             shares: None,
+            has_ranks: false,
         }
     }
 }
@@ -95,6 +98,14 @@ impl Rules for Plain {
     /// An envelope's number is its date.
     fn written_ms(&self, envelope: &[u8]) -> Option<u64> {
         Some(u64::from_be_bytes(*envelope.get(20..)?.first_chunk()?))
+    }
+
+    /// A second number, if there is one, is the date of the rank.
+    fn rank(&self, envelope: &[u8]) -> Option<Rank> {
+        Some(Rank {
+            position: self.written_ms(envelope).filter(|_| self.has_ranks)?,
+            written_ms: u64::from_be_bytes(*envelope.last_chunk()?),
+        })
     }
 
     fn slot_bytes(&self) -> u64 {

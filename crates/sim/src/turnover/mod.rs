@@ -173,6 +173,9 @@ impl Scenario {
         if self.broken == Some(BrokenTurnover::HastyReader) {
             groups.forget_key_waits();
         }
+        if self.broken == Some(BrokenTurnover::HashOrder) {
+            groups.logs().rules().rank_by(|_| None);
+        }
     }
 
     fn home(&mut self, node: usize) -> &mut Home {

@@ -262,6 +262,41 @@ fn law_a_publisher_fetches_and_keeps_nothing() {
 }
 
 #[test]
+fn law_a_post_that_comes_late_does_not_outlast_later_ones() {
+    for has_ranks in [true, false] {
+        let mut net = Net::linked(3, 10);
+        let group = net.create(ANN, &[]);
+        add_host(&mut net, group);
+        join_from(&mut net, group, FetchFrom::All);
+        let primary = net.groups(BEN).view_of(group).unwrap().follows.unwrap();
+        let (first, second) = match primary == net.nodes[ANN].did {
+            true => (ANN, CEM),
+            false => (CEM, ANN),
+        };
+        net.groups(second).set_retention(Retention {
+            entries: 5,
+            ..Retention::GROUP
+        });
+        if !has_ranks {
+            net.groups(second).logs().rules().rank_by(|_| None);
+        }
+        // Only the first host gets the earlier posts, and their author then loses them.
+        net.unlink(ANN, CEM);
+        let backup = net.copied(BEN);
+        post(&mut net, BEN, group, 0..4);
+        net.unlink(BEN, first);
+        net.put_back(BEN, backup);
+        post(&mut net, BEN, group, 4..8);
+        net.run_until(|net| net.held(second, group) == 4);
+        net.link(ANN, CEM);
+        net.run_for(3 * EVERY_MS);
+        let mut kept = read(&mut net, second, group);
+        kept.sort_unstable();
+        assert_eq!(kept == list(3..8), has_ranks, "{kept:?}");
+    }
+}
+
+#[test]
 #[ignore = "slow"]
 fn law_a_host_that_is_far_behind_catches_up_oldest_first() {
     for (seed, kept, is_other_old) in [(7, 5_000, false), (8, 700, false), (9, 5_000, true)] {
