@@ -188,17 +188,39 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         }
         self.inherit_floor(log, Some(self.stamp_ms(now_ms)))?;
         let evictions = &self.meta(log)?.evictions;
-        let (floor_ms, passed) = (evictions.floors.of(&judged.author), evictions.passed());
+        let floor_ms = evictions.floors.of(&judged.author);
         if floor_ms > 0 && (self.rules.written_ms(envelope)).is_some_and(|it| it < floor_ms) {
             return Err(Refusal::below_floor(log).into());
         }
         match place {
             // An evicted envelope had this number, so the host has renumbered its log.
-            NumberSource::At(seq) if seq < passed => {
+            NumberSource::At(seq) if self.was_used(log, seq)? => {
                 Err(Refusal::NumberTaken { log: *log, seq }.into())
             }
             _ => Ok(()),
         }
+    }
+
+    /// Whether a follower has passed this number of its host, or has evicted an envelope that had it.
+    fn was_used(&mut self, log: &LogId, seq: u64) -> Closing<bool, S> {
+        let evictions = &self.meta(log)?.evictions;
+        let (passed, highest_seq) = (evictions.passed(), evictions.summary.highest_seq);
+        if seq < passed || seq > highest_seq {
+            return Ok(seq < passed);
+        }
+        // No settled reconciliation covers the number, so it may also be one that has yet to arrive.
+        if self
+            .stage
+            .evicted_seqs
+            .as_ref()
+            .is_none_or(|(of, _)| of != log)
+        {
+            let tombstones = self.tombstones(log)?;
+            let seqs = tombstones.iter().map(|(_, tombstone)| tombstone.seq);
+            self.stage.evicted_seqs = Some((*log, seqs.filter(|seq| *seq >= passed).collect()));
+        }
+        let durable = self.stage.evicted_seqs.as_ref();
+        Ok(self.stage.is_gone(log, seq) || durable.is_some_and(|(_, seqs)| seqs.contains(&seq)))
     }
 
     pub(super) fn is_evicted(&mut self, log: &LogId, id: &EnvelopeId) -> Closing<bool, S> {

@@ -17,6 +17,8 @@ pub(super) struct Stage {
     gone: OrderedSet<(LogId, u64)>,
     gone_ids: OrderedSet<(LogId, EnvelopeId)>,
     pub(super) tombstones: OrderedSet<(LogId, EnvelopeId)>,
+    /// The numbers in one log's durable tombstones, once they have been read.
+    pub(super) evicted_seqs: Option<(LogId, Vec<u64>)>,
     /// The keys of the rows that are added to the index of late envelopes.
     pub(super) late: OrderedSet<Vec<u8>>,
     /// For an author's prefix in that index, the key below which its durable rows are deleted.
@@ -131,6 +133,7 @@ impl Stage {
         self.gone.clear();
         self.gone_ids.clear();
         self.tombstones.clear();
+        self.evicted_seqs = None;
         self.late.clear();
         self.late_from.clear();
         std::mem::take(&mut self.changes)

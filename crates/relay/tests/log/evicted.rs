@@ -106,6 +106,24 @@ fn law_logs_a_small_follower_refetches_nothing() {
 }
 
 #[test]
+fn a_follower_gives_no_evicted_number_to_another_envelope() {
+    let mut mesh = Mesh::of([(1, keeping(10)), (9, keeping(10))]);
+    mesh.at(1).follow(LOG, did(9)).unwrap();
+    fill(mesh.at(9), 2, 1..4);
+    sync(&mut mesh, 1, 9);
+    // The follower evicts after a restart, and the host then loses its log.
+    let mut follower = reopened(mesh.nodes.remove(&1).unwrap());
+    follower.expire(&LOG, NOW_MS + ROOMY.age_ms + 1).unwrap();
+    let mut mesh = Mesh::of([(1, follower), (9, keeping(10))]);
+    fill(mesh.at(9), 2, 11..13);
+    let refused = sync(&mut mesh, 1, 9).refused_here;
+    assert_eq!(
+        Vec::from_iter(refused.iter().map(|refused| refused.why.as_str())),
+        ["log/number_taken"; 2]
+    );
+}
+
+#[test]
 fn law_logs_an_eviction_does_not_stall_an_exchange() {
     let mut mesh = Mesh::of([(8, keeping(4)), (9, keeping(100))]);
     fill(mesh.at(8), 2, 1..5);
