@@ -325,8 +325,11 @@ impl World<'_> {
     }
 
     pub(super) fn ask_groups(&mut self, node: usize, ask: Ask, requested: GroupRequest) {
+        let now = self.now_at(node);
         let running = self.running(node).filter(|it| !it.leaving);
         if let Some(worker) = running.and_then(|it| it.groups.as_mut()) {
+            // A worker that ends before its next round must not date the request before it was made.
+            worker.now = now;
             worker.ask(ask, requested);
             self.schedule_group_round(node);
         }
