@@ -248,13 +248,13 @@ impl Waiting {
 
 impl Group {
     /// What to ask for, to open a post that this node cannot.
-    fn want(&self, own: &Did, entry: &Entry, post: &StoredPost<'_>) -> Option<Want> {
+    fn want(&self, own: &Did, entry: &Entry, post: &StoredPost<'_>, now: Now) -> Option<Want> {
         let (epoch, written_ms) = (post.epoch(), post.written_ms());
         let current = self.roster.as_ref()?.subject().epoch();
         if epoch == NO_EPOCH || epoch > current || !self.has(own) || self.others() == 0 {
             return None;
         }
-        if self.was_member_at(own, written_ms) {
+        if self.was_member_at(own, written_ms, now) {
             return Some(Want::Post(entry.seq));
         }
         let was_removed_since = written_ms <= self.histories.merged.removed_ms(own);
@@ -358,7 +358,7 @@ impl<S: LogStore> Groups<S> {
                 && let Ok(post) = StoredPost::read(envelope)
                 && !group.keys.contains_key(&post.epoch())
                 && group.search.wanted.len() < WANTED_MAX
-                && let Some(want) = group.want(&self.did, entry, &post)
+                && let Some(want) = group.want(&self.did, entry, &post, now)
             {
                 group.note_locked(want, entry, post.epoch(), now);
             }
@@ -378,7 +378,7 @@ impl<S: LogStore> Groups<S> {
         let Some(group) = self.groups.get_mut(log) else {
             return false;
         };
-        let Some(want) = group.want(&own, entry, post) else {
+        let Some(want) = group.want(&own, entry, post, now) else {
             return false;
         };
         group.note_locked(want, entry, post.epoch(), now);
@@ -401,7 +401,7 @@ impl<S: LogStore> Groups<S> {
                     |node: Did, has_denied: bool| !has_denied && node != own && group.has(&node);
                 // Any member can write a post that opens for nobody, so the long wait needs a missing key.
                 let is_owed = group.can_add_key(post.epoch())
-                    && group.is_member_since(&own, post.written_ms());
+                    && group.is_member_since(&own, post.written_ms(), now);
                 age_ms.min(uptime_ms) < GAP_WAIT_MS
                     || is_recent(attempt.noted_ms)
                     || group.search.found_ms.is_some_and(is_recent)

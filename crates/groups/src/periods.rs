@@ -10,11 +10,11 @@ use overlane_core::Did;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, to_vec};
 use overlane_relay::log::{LogId, LogStore};
 
-use super::Groups;
 use super::history::{HISTORY_ACCOUNTS_MAX, History, Role};
 use super::rows::{PERIOD_ROWS, key};
 use super::state::Group;
 use super::wire::WireMessage;
+use super::{Groups, Now};
 
 /// The most ended memberships on record per group. The one that was recorded first is dropped.
 const PERIODS_MAX: usize = HISTORY_ACCOUNTS_MAX;
@@ -59,19 +59,27 @@ impl Periods {
 
 impl Group {
     /// Whether an account has been a member without a break since this Unix time.
-    pub(super) fn is_member_since(&self, account: &Did, at_ms: u64) -> bool {
-        let since_ms = self.histories.merged.member_since_ms(account);
-        let since_ms =
-            since_ms.map(|since_ms| since_ms.min(self.histories.signed_ms().saturating_add(1)));
+    pub(super) fn is_member_since(&self, account: &Did, at_ms: u64, now: Now) -> bool {
+        // An admission in the future comes from a clock that was ahead, and happened before the history was signed.
+        // No other is moved, because the date of the signature may be the wrong one.
+        let corrected = |since_ms: u64| match since_ms > now.wall_ms {
+            true => since_ms.min(self.histories.signed_ms().saturating_add(1)),
+            false => since_ms,
+        };
+        let since_ms = self
+            .histories
+            .merged
+            .member_since_ms(account)
+            .map(corrected);
         *account == self.row.owner || since_ms.is_some_and(|since_ms| since_ms <= at_ms)
     }
 
     /// Whether a current member was also one at this Unix time.
-    pub(super) fn was_member_at(&self, account: &Did, at_ms: u64) -> bool {
+    pub(super) fn was_member_at(&self, account: &Did, at_ms: u64, now: Now) -> bool {
         let contains = |period: &Period| {
             period.account == *account && (period.from_ms..period.to_ms).contains(&at_ms)
         };
-        self.is_member_since(account, at_ms)
+        self.is_member_since(account, at_ms, now)
             || self.histories.merged.has(account, Role::Member)
                 && self.periods.0.iter().any(contains)
     }

@@ -47,9 +47,10 @@ pub struct MaskedPostKey {
 
 impl Group {
     /// A post is no newer than its arrival here, whatever its author's clock showed.
-    fn may_read(&self, account: &Did, post: &StoredPost<'_>, arrived_ms: u64) -> bool {
+    fn may_read(&self, account: &Did, post: &StoredPost<'_>, age_ms: u64, now: Now) -> bool {
+        let arrived_ms = now.wall_ms.saturating_sub(age_ms);
         let latest_ms = arrived_ms.saturating_add(CLOCK_SLACK_MS);
-        self.has(account) && self.was_member_at(account, post.written_ms().min(latest_ms))
+        self.has(account) && self.was_member_at(account, post.written_ms().min(latest_ms), now)
     }
 
     /// The key must open the post. A member could otherwise get an older post's key by signing a new one with its nonce.
@@ -139,8 +140,7 @@ impl<S: LogStore> Groups<S> {
         let Some((group, post)) = self.groups.get(log).zip(StoredPost::read(envelope).ok()) else {
             return Ok(None);
         };
-        let arrived_ms = now.wall_ms.saturating_sub(age_ms);
-        if !group.may_read(account, &post, arrived_ms) {
+        if !group.may_read(account, &post, age_ms, now) {
             return Ok(None);
         }
         match group.derive_key(entry.author, &post) {
@@ -159,7 +159,7 @@ impl<S: LogStore> Groups<S> {
     ) -> Option<Zeroizing<[u8; 32]>> {
         let post = StoredPost::read(envelope).ok()?;
         let group = self.groups.get(log);
-        let group = group.filter(|group| group.may_read(account, &post, now.wall_ms))?;
+        let group = group.filter(|group| group.may_read(account, &post, 0, now))?;
         let key = group.derive_key(from_slice::<Post>(envelope).ok()?.signer(), &post)?;
         Post::read(envelope, self.network, GroupId(log.0)).ok()?;
         Some(key)

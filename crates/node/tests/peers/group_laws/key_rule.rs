@@ -338,6 +338,23 @@ fn law_group_a_newcomer_gets_no_key_of_an_earlier_post() {
     }
 }
 
+#[test]
+fn group_a_roster_that_is_dated_back_opens_no_earlier_post() {
+    let mut net = Net::linked(4, 12);
+    let group = group_with(&mut net, &[1]);
+    post(&mut net, 0, group, "secret");
+    rotate(&mut net, group, 3);
+    admit(&mut net, group, 2);
+    let revision = view(&mut net, 0).revision;
+    net.set_clock(0, -600_000);
+    net.run_for(3 * EVERY_MS);
+    assert!(view(&mut net, 1).revision > revision, "it has signed again");
+    assert_eq!(texts(&mut net, 2, group), [LOCKED]);
+    net.set_clock(0, 0);
+    net.run_for(EVERY_MS);
+    assert_eq!(texts(&mut net, 2, group), [LOCKED]);
+}
+
 fn post_keyed(
     net: &mut Net,
     node: usize,
