@@ -51,6 +51,14 @@ impl Histories {
         dates.max().unwrap_or_default()
     }
 
+    /// Whether one has this revision and was signed at this time.
+    pub(super) fn has_branch(&self, revision: u64, issued_ms: u64) -> bool {
+        let mut branches = self.branches.iter();
+        branches.any(|(signed, history)| {
+            history.revision == revision && signed.life().issued_ms == issued_ms
+        })
+    }
+
     /// Returns whether the history was new. Expired ones are dropped then, as no owner merges them.
     fn insert(&mut self, new: (SignedHistory, History), now: Now) -> Result<bool, GroupError> {
         if self.branches.iter().any(|it| it.1.covers(&new.1)) {
@@ -100,6 +108,7 @@ impl<S: LogStore> Groups<S> {
     /// Sends the roster with each history, and then alone, which is the form that all releases read.
     pub(super) fn send_roster(&mut self, to: Did, log: LogId) {
         self.send_keys_to_host(to, log);
+        self.send_signed_periods(to, log);
         let Some(group) = self.groups.get(&log) else {
             return;
         };
@@ -243,6 +252,7 @@ impl<S: LogStore> Groups<S> {
     /// Stores the histories, whose merge was `before` until now.
     pub(super) fn store_histories(&mut self, log: LogId, before: &History) {
         self.note_ended_periods(log, before);
+        self.store_signed_periods(log);
         if let Some(group) = self.groups.get(&log) {
             self.logs
                 .rules()

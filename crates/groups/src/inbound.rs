@@ -62,6 +62,10 @@ impl<S: LogStore> Groups<S> {
                 self.counters.malformed += u64::from(served.is_err());
             }
             Ok(WireMessage::Periods(log, periods)) => self.handle_periods(from, log, periods),
+            Ok(WireMessage::SignedPeriods(list)) => {
+                let handled = self.handle_signed_periods(list);
+                self.counters.malformed += u64::from(handled.is_err());
+            }
             Ok(WireMessage::PostKeys { log, secret, keys }) => {
                 let handled = self.handle_post_keys(from, log, secret, &keys, now);
                 self.counters.malformed += u64::from(handled.is_err());

@@ -60,6 +60,7 @@ mod rows;
 mod send_queue;
 mod shared_keys;
 mod signatures;
+mod signed_periods;
 mod state;
 mod status;
 mod sync;
@@ -114,6 +115,8 @@ pub use retention::GroupRetention;
 pub use shared_keys::KeyBundle;
 pub use shared_keys::SHARED_KEYS_MAX;
 pub use signatures::{Task, Workers};
+#[doc(hidden)]
+pub use signed_periods::PeriodList;
 pub use status::GroupStatus;
 pub use ticket::{BadGroupTicket, GROUP_TICKET_URL_MAX_BYTES, GroupTicket};
 pub use unsent::UnsentPost;

@@ -224,6 +224,10 @@ fn read<S: LogStore>(
         for (key, value) in periods.map_err(unreadable)? {
             group.periods = from_slice(&value).map_err(|_| corrupt(&key))?;
         }
+        let lists = store.rows(&super::rows::key(super::rows::SIGNED_PERIOD_ROWS, log, &[]));
+        for (key, value) in lists.map_err(unreadable)? {
+            group.signed_periods = from_slice(&value).map_err(|_| corrupt(&key))?;
+        }
         let shared = store.rows(&super::rows::key(super::rows::SHARED_KEY_ROWS, log, &[]));
         for (key, value) in shared.map_err(unreadable)? {
             group.shared_keys = Some(SharedKeys::read(&value).map_err(|_| corrupt(&key))?.1);

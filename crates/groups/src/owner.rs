@@ -204,6 +204,7 @@ impl<S: LogStore> Groups<S> {
         self.publish(log, history, Some(other), now)?;
         if let Some(theirs) = theirs.filter(|_| is_listed) {
             self.note_earlier_admissions(log, &theirs);
+            self.sign_periods(log)?;
         }
         let current = self.groups.get(&log).and_then(Group::key);
         if current.is_some_and(|it| it.epoch() > other.subject().epoch()) {
@@ -293,7 +294,8 @@ impl<S: LogStore> Groups<S> {
             let before = std::mem::replace(&mut known.histories, histories);
             self.store_histories(log, &before.merged);
         }
-        self.install_roster(log, roster, None, now)
+        self.install_roster(log, roster, None, now)?;
+        Ok(self.sign_periods(log)?)
     }
 
     /// The key of the latest epoch, unless two branches have different ones or a removed account has it.

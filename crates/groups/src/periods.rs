@@ -1,7 +1,8 @@
 //! When each account was a member, which decides whether it may get the key of a post.
 //!
 //! The owner's history dates only an account's current membership. A node therefore records each membership that it
-//! sees end, and a host tells a member of its own, which it may have forgotten or never seen.
+//! sees end or that the owner has [signed](super::signed_periods), and a host tells a member of its own, which it may
+//! have forgotten or never seen.
 //!
 //! Invariant: another account's period contains no time at which it was out. This node's own may, since it only
 //! decides what the node asks for.
@@ -38,17 +39,25 @@ pub struct Period {
 }
 
 impl Periods {
+    /// Those that were recorded last, as many as one message holds.
+    pub(super) fn latest(&self) -> &[Period] {
+        self.0.rchunks(PERIODS_SENT_MAX).next().unwrap_or_default()
+    }
+
+    /// Whether a period contains this time. None lasts beyond the end of another one of its account, or beyond the
+    /// account's last removal, because the branch that it comes from may have lost that removal.
+    fn contain(&self, account: &Did, at_ms: u64, removed_ms: u64) -> bool {
+        let own = || self.0.iter().filter(|period| period.account == *account);
+        let ends = own().map(|period| period.to_ms).chain([removed_ms]);
+        let ended_ms = ends.filter(|to_ms| *to_ms <= at_ms).max().unwrap_or(0);
+        own().any(|period| (ended_ms..=at_ms).contains(&period.from_ms) && at_ms < period.to_ms)
+    }
+
     /// Returns whether the period was new.
     fn insert(&mut self, new: Period) -> bool {
-        let covers = |outer: &Period, inner: &Period| {
-            outer.account == inner.account
-                && outer.from_ms <= inner.from_ms
-                && inner.to_ms <= outer.to_ms
-        };
-        if new.from_ms >= new.to_ms || self.0.iter().any(|known| covers(known, &new)) {
+        if new.from_ms >= new.to_ms || self.0.contains(&new) {
             return false;
         }
-        self.0.retain(|known| !covers(&new, known));
         if self.0.len() >= PERIODS_MAX {
             self.0.remove(0);
         }
@@ -76,12 +85,10 @@ impl Group {
 
     /// Whether a current member was also one at this Unix time.
     pub(super) fn was_member_at(&self, account: &Did, at_ms: u64, now: Now) -> bool {
-        let contains = |period: &Period| {
-            period.account == *account && (period.from_ms..period.to_ms).contains(&at_ms)
-        };
+        let removed_ms = self.histories.merged.removed_ms(account);
         self.is_member_since(account, at_ms, now)
             || self.histories.merged.has(account, Role::Member)
-                && self.periods.0.iter().any(contains)
+                && self.periods.contain(account, at_ms, removed_ms)
     }
 }
 
@@ -149,7 +156,7 @@ impl<S: LogStore> Groups<S> {
         self.store_periods(log, periods);
     }
 
-    fn store_periods(&mut self, log: LogId, periods: Vec<Period>) {
+    pub(super) fn store_periods(&mut self, log: LogId, periods: Vec<Period>) {
         let Some(group) = self.groups.get_mut(&log) else {
             return;
         };
@@ -204,6 +211,20 @@ mod tests {
     use overlane_core::wire::cbor::from_slice;
 
     use super::*;
+
+    #[test]
+    fn a_period_ends_at_a_removal_that_its_branch_has_lost() {
+        let (account, mut periods) = (Did([1; 20]), Periods::default());
+        for (from_ms, to_ms) in [(1, 7), (1, 3), (5, 11), (9, 11)] {
+            periods.insert(Period {
+                account,
+                from_ms,
+                to_ms,
+            });
+        }
+        let times = (0..12).filter(|at_ms| periods.contain(&account, *at_ms, 11));
+        assert_eq!(Vec::from_iter(times), [1, 2, 5, 6, 9, 10]);
+    }
 
     #[test]
     fn periods_are_bounded_and_recorded_once() {

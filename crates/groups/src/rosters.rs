@@ -11,7 +11,7 @@ use super::past_rosters::earlier_row;
 use super::rows::{
     COMPLETE_ROWS, FLOOR_ROWS, GROUP_ROWS, HISTORY_ROWS, HOME_ROWS, KEY_ROWS, LEFT_ROWS,
     MEMBER_ROWS, PART_ROWS, PERIOD_ROWS, POST_KEY_ROWS, REGAINED_ROWS, RETENTION_ROWS,
-    SHARED_KEY_ROWS, key,
+    SHARED_KEY_ROWS, SIGNED_PERIOD_ROWS, key,
 };
 use super::state::Group;
 use super::wire::WireMessage;
@@ -232,7 +232,12 @@ impl<S: LogStore> Groups<S> {
         self.logs.put_row(key(RETENTION_ROWS, &log, &[]), None);
         self.logs.put_row(key(HISTORY_ROWS, &log, &[]), None);
         self.logs.put_row(key(SHARED_KEY_ROWS, &log, &[]), None);
-        for kind in [PERIOD_ROWS, POST_KEY_ROWS, REGAINED_ROWS] {
+        for kind in [
+            PERIOD_ROWS,
+            POST_KEY_ROWS,
+            REGAINED_ROWS,
+            SIGNED_PERIOD_ROWS,
+        ] {
             let rows = self.logs.store().rows(&key(kind, &log, &[]));
             for (row, _) in self
                 .check(rows.map_err(LogsError::Store))

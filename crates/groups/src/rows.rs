@@ -23,6 +23,7 @@
 //! | `a9`, log, post | `1`, then the post's own key, encrypted for this account |
 //! | `aa`, log | `[1, [[account, from_ms, to_ms], …]]`: memberships that have ended |
 //! | `ab`, log, end of a nonce | `[1, written_ms, post]`: an own post that another node has brought back |
+//! | `ac`, log | `[1, [signed list, …]]`: the owner's lists of ended memberships |
 //! | `b0`, log | `[1, …]`: the part of the log that this member fetches |
 //! | `b1`, log | `[1, …]`: this node's retention for the group |
 
@@ -52,6 +53,7 @@ pub(super) const SHARED_KEY_ROWS: u8 = 0xa8;
 pub(super) const POST_KEY_ROWS: u8 = 0xa9;
 pub(super) const PERIOD_ROWS: u8 = 0xaa;
 pub(super) const REGAINED_ROWS: u8 = 0xab;
+pub(super) const SIGNED_PERIOD_ROWS: u8 = 0xac;
 pub(super) const PART_ROWS: u8 = 0xb0;
 pub(super) const RETENTION_ROWS: u8 = 0xb1;
 

@@ -19,6 +19,7 @@ use super::range::Search;
 use super::retention::GroupRetention;
 use super::rows::GroupRow;
 use super::shared_keys::SharedKeys;
+use super::signed_periods::SignedPeriods;
 use super::status::Unconfirmed;
 use crate::Now;
 
@@ -38,6 +39,7 @@ pub(super) struct Group {
     pub(super) floor: u64,
     pub(super) search: KeySearch,
     pub(super) periods: Periods,
+    pub(super) signed_periods: SignedPeriods,
     /// The rosters of past epochs.
     pub(super) earlier: EarlierRosters,
     /// The past keys for the members that were invited with the earlier posts.
@@ -139,6 +141,7 @@ impl Group {
             floor: 0,
             search: KeySearch::default(),
             periods: Periods::default(),
+            signed_periods: SignedPeriods::default(),
             earlier: EarlierRosters::default(),
             shared_keys: None,
             quiet: Quiet::default(),

@@ -119,6 +119,8 @@ pub enum WireMessage<'a> {
     },
     /// `[57, log, periods]`: you were a member at these times before.
     Periods(LogId, Vec<Period>),
+    /// `[58, list]`: the owner's signed list of ended memberships.
+    SignedPeriods(&'a [u8]),
     /// `[60, log, wanted]`: at which of your numbers does this range start?
     Locate(LogId, Wanted),
     /// `[61, log, located]`: the reply.
@@ -206,6 +208,7 @@ impl Encode for WireMessage<'_> {
                 .bytes(secret)
                 .list(keys),
             Self::Periods(log, periods) => writer.array(3).uint(57).value(&log.0).list(periods),
+            Self::SignedPeriods(list) => writer.array(2).uint(58).bytes(list),
             Self::Locate(log, wanted) => writer.array(3).uint(60).value(&log.0).value(wanted),
             Self::Located(log, located) => writer.array(3).uint(61).value(&log.0).value(located),
             Self::Leave(log) => writer.array(2).uint(5).value(&log.0),
@@ -279,6 +282,7 @@ impl<'a> Decode<'a> for WireMessage<'a> {
                 keys: reader.list(POST_KEYS_MAX)?,
             },
             (57, 3) => Self::Periods(log(reader)?, reader.list(PERIODS_SENT_MAX)?),
+            (58, 2) => Self::SignedPeriods(reader.bytes()?),
             (60, 3) => Self::Locate(log(reader)?, reader.value()?),
             (61, 3) => Self::Located(log(reader)?, reader.value()?),
             (45, 3) => Self::History {
@@ -322,6 +326,7 @@ mod tests {
             WireMessage::Roster(&small),
             WireMessage::News(log),
             WireMessage::Keys(&small),
+            WireMessage::SignedPeriods(&small),
             WireMessage::Watch(log),
             WireMessage::Watching(log),
             WireMessage::Unwatch(log),

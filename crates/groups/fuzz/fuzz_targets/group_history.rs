@@ -1,7 +1,7 @@
 #![no_main]
 
 use overlane_core::wire::cbor::{from_slice, to_vec};
-use overlane_groups::{History, KeyBundle, WireMessage};
+use overlane_groups::{History, KeyBundle, PeriodList, WireMessage};
 
 // A group message, and the body of a signed history, is either canonical or rejected.
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
@@ -10,6 +10,9 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     }
     if let Ok(bundle) = from_slice::<KeyBundle>(bytes) {
         assert_eq!(to_vec(&bundle), bytes);
+    }
+    if let Ok(list) = from_slice::<PeriodList>(bytes) {
+        assert_eq!(to_vec(&list), bytes);
     }
     if let Ok(history) = from_slice::<History>(bytes) {
         assert_eq!(to_vec(&history), bytes);

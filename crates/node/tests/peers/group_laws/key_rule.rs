@@ -293,6 +293,54 @@ fn law_group_a_member_invited_again_reads_both_periods_and_nothing_between() {
     assert_follows(&mut net, 2, group, &expected);
 }
 
+/// Only the lost owner has seen the two revisions between which node 2 was removed.
+#[test]
+fn group_a_restored_owner_learns_when_a_lost_membership_ended() {
+    let mut net = Net::linked(5, 13);
+    let group = group_with(&mut net, &[1, 3]);
+    isolate(&mut net, 1);
+    rotate(&mut net, group, 4);
+    admit(&mut net, group, 2);
+    let backup = net.copied(0);
+    isolate(&mut net, 2);
+    isolate(&mut net, 3);
+    post(&mut net, 1, group, "member");
+    rotate(&mut net, group, 4);
+    remove(&mut net, group, 2);
+    post(&mut net, 1, group, "between");
+    rotate(&mut net, group, 4);
+    net.invite(0, group, 2);
+    net.link(0, 3);
+    net.run_for(1_000);
+    net.crash(3);
+    net.put_back(0, backup);
+    net.start(3);
+    net.run_for(EVERY_MS);
+    net.link(0, 1);
+    net.run_until_all_hold(&[0], group, 2);
+    net.link(0, 2);
+    assert_follows(&mut net, 2, group, &["member", LOCKED]);
+}
+
+#[test]
+fn group_a_member_that_two_branches_invited_is_told_of_the_earlier_admission() {
+    let mut net = Net::linked(4, 15);
+    let group = group_with(&mut net, &[1]);
+    let backup = net.copied(0);
+    rotate(&mut net, group, 3);
+    net.invite(0, group, 2);
+    post(&mut net, 0, group, "lost branch");
+    rotate(&mut net, group, 3);
+    net.unlink(0, 1);
+    net.put_back(0, backup);
+    net.run_for(1_000);
+    let ticket = net.invite(0, group, 2);
+    net.link(0, 1);
+    net.run_for(1_000);
+    net.join(2, ticket);
+    assert_follows(&mut net, 2, group, &["lost branch"]);
+}
+
 #[test]
 fn law_group_a_newcomer_gets_no_key_of_an_earlier_post() {
     let mut net = Net::linked(3, 9);
