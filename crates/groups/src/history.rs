@@ -185,6 +185,12 @@ impl History {
         self.knows_id(RosterId::of(roster))
     }
 
+    /// Whether two of its latest rosters have the same revision.
+    pub(super) fn has_branched(&self) -> bool {
+        let mut pairs = self.rosters.iter().zip(self.rosters.iter().skip(1));
+        pairs.any(|(one, next)| one.0 == next.0)
+    }
+
     fn knows_id(&self, id: RosterId) -> bool {
         let is_full = self.rosters.len() >= HISTORY_ROSTERS_MAX;
         let is_older = |first: &RosterId| id.0 < first.0 || is_full && id < *first;

@@ -266,6 +266,11 @@ impl Group {
         self.search.note(want, epoch, post, now);
     }
 
+    /// Whether a roster of this epoch may open a post that is locked here.
+    fn may_gain_key(&self, epoch: u64) -> bool {
+        self.can_add_key(epoch) || self.may_lack_rival_key(epoch)
+    }
+
     /// Whether this node lacks an epoch's key, and would not evict it at once.
     fn can_add_key(&self, epoch: u64) -> bool {
         let has_room = self.keys.len() < KEYS_MAX || self.keys.range(..epoch).next().is_some();
@@ -286,7 +291,7 @@ impl Group {
         due.sort_by_key(|(_, attempt)| attempt.tries);
         for (want, attempt) in due {
             let is_new =
-                self.can_add_key(attempt.epoch) && !request.epochs.contains(&attempt.epoch);
+                !request.epochs.contains(&attempt.epoch) && self.may_gain_key(attempt.epoch);
             let is_full = is_new && request.epochs.len() >= EPOCHS_MAX
                 || request.posts.len() >= POST_KEYS_MAX
                 || bytes + attempt.post.map_or(0, |post| post.bytes as usize) > POST_KEYS_MAX_BYTES;
@@ -400,7 +405,7 @@ impl<S: LogStore> Groups<S> {
                 let is_silent =
                     |node: Did, has_denied: bool| !has_denied && node != own && group.has(&node);
                 // Any member can write a post that opens for nobody, so the long wait needs a missing key.
-                let is_owed = group.can_add_key(post.epoch())
+                let is_owed = group.may_gain_key(post.epoch())
                     && group.is_member_since(&own, post.written_ms(), now);
                 age_ms.min(uptime_ms) < GAP_WAIT_MS
                     || is_recent(attempt.noted_ms)

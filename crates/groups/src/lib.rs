@@ -54,6 +54,7 @@ mod regained;
 mod repair;
 mod requests;
 mod retention;
+mod rival_keys;
 mod room;
 mod rosters;
 mod rows;

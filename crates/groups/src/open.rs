@@ -15,6 +15,7 @@ use zeroize::Zeroizing;
 
 use super::leaving::Leaving;
 use super::past_rosters::{EarlierRow, RosterInfo};
+use super::rival_keys::read_rival_key;
 use super::rows::{
     COMPLETE_ROWS, EARLIER_ROWS, FLOOR_ROWS, GROUP_ROWS, GroupRow, HISTORY_ROWS, HOME_ROWS,
     KEY_ROWS, LEAVING_ROWS, LEFT_ROWS, MEMBER_ROWS, ORDER_ROWS, PART_ROWS, REMOVED_ROWS,
@@ -227,6 +228,12 @@ fn read<S: LogStore>(
         let lists = store.rows(&super::rows::key(super::rows::SIGNED_PERIOD_ROWS, log, &[]));
         for (key, value) in lists.map_err(unreadable)? {
             group.signed_periods = from_slice(&value).map_err(|_| corrupt(&key))?;
+        }
+        let rivals = store.rows(&super::rows::key(super::rows::RIVAL_KEY_ROWS, log, &[]));
+        for (key, value) in rivals.map_err(unreadable)? {
+            let rival = secret.and_then(|secret| read_rival_key(log, &key, &value, did, secret));
+            let rival = rival.ok_or_else(|| corrupt(&key))?;
+            group.rival_keys.insert(rival.epoch(), rival);
         }
         let shared = store.rows(&super::rows::key(super::rows::SHARED_KEY_ROWS, log, &[]));
         for (key, value) in shared.map_err(unreadable)? {

@@ -55,8 +55,8 @@ impl Group {
 
     /// The key must open the post. A member could otherwise get an older post's key by signing a new one with its nonce.
     fn derive_key(&self, author: Did, post: &StoredPost<'_>) -> Option<Zeroizing<[u8; 32]>> {
-        let key = post.own_key(self.keys.get(&post.epoch())?);
-        post.open_alone(author, &key).is_ok().then_some(key)
+        let mut keys = self.keys_of(post.epoch()).map(|key| post.own_key(key));
+        keys.find(|key| post.open_alone(author, key).is_ok())
     }
 }
 
@@ -69,8 +69,8 @@ impl<S: LogStore> Groups<S> {
         post: &StoredPost<'_>,
     ) -> Result<Option<Vec<u8>>, GroupsError> {
         let group = self.groups.get(log);
-        let key = group.and_then(|group| group.keys.get(&post.epoch()));
-        if let Some(body) = key.and_then(|key| post.open(entry.author, key).ok()) {
+        let open = |key| post.open(entry.author, key).ok();
+        if let Some(body) = group.and_then(|group| group.keys_of(post.epoch()).find_map(open)) {
             return Ok(Some(body));
         }
         let key = self.stored_post_key(log, &entry.id)?;

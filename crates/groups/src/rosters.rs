@@ -8,10 +8,11 @@ use overlane_relay::log::{Access, EARLIEST_MS, LogId, LogStore, LogsError, Numbe
 
 use super::owner::wrapped_key;
 use super::past_rosters::earlier_row;
+use super::rival_keys::rival_key_row;
 use super::rows::{
     COMPLETE_ROWS, FLOOR_ROWS, GROUP_ROWS, HISTORY_ROWS, HOME_ROWS, KEY_ROWS, LEFT_ROWS,
     MEMBER_ROWS, PART_ROWS, PERIOD_ROWS, POST_KEY_ROWS, REGAINED_ROWS, RETENTION_ROWS,
-    SHARED_KEY_ROWS, SIGNED_PERIOD_ROWS, key,
+    RIVAL_KEY_ROWS, SHARED_KEY_ROWS, SIGNED_PERIOD_ROWS, key,
 };
 use super::state::Group;
 use super::wire::WireMessage;
@@ -140,10 +141,11 @@ impl<S: LogStore> Groups<S> {
         let Some(group) = self.groups.get_mut(&log) else {
             return;
         };
-        if group.keys.contains_key(&epoch) {
+        if group.rival_keys.contains_key(&epoch) {
             return;
         }
         match roster.key(own, secret) {
+            Ok(key) if group.keys.contains_key(&epoch) => self.store_rival_key(log, key, &wrapped),
             Ok(key) => self.store_key(log, key, wrapped),
             Err(error) => {
                 tracing::warn!(group = %GroupId(log.0), %error, "cannot decrypt the group key");
@@ -162,6 +164,9 @@ impl<S: LogStore> Groups<S> {
         let oldest = group.keys.first_key_value().map(|(epoch, _)| *epoch);
         if let Some(oldest) = oldest.filter(|_| group.keys.len() > KEYS_MAX) {
             group.keys.remove(&oldest);
+            if group.rival_keys.remove(&oldest).is_some() {
+                self.logs.put_row(rival_key_row(&log, oldest), None);
+            }
             self.logs.put_row(key_row(&log, oldest), None);
             self.raise_floor(log, oldest);
         }
@@ -236,6 +241,7 @@ impl<S: LogStore> Groups<S> {
             PERIOD_ROWS,
             POST_KEY_ROWS,
             REGAINED_ROWS,
+            RIVAL_KEY_ROWS,
             SIGNED_PERIOD_ROWS,
         ] {
             let rows = self.logs.store().rows(&key(kind, &log, &[]));

@@ -24,6 +24,7 @@
 //! | `aa`, log | `[1, [[account, from_ms, to_ms], …]]`: memberships that have ended |
 //! | `ab`, log, end of a nonce | `[1, written_ms, post]`: an own post that another node has brought back |
 //! | `ac`, log | `[1, [signed list, …]]`: the owner's lists of ended memberships |
+//! | `ad`, log, epoch | `1`, then a second key of the epoch, sealed to this account |
 //! | `b0`, log | `[1, …]`: the part of the log that this member fetches |
 //! | `b1`, log | `[1, …]`: this node's retention for the group |
 
@@ -54,6 +55,7 @@ pub(super) const POST_KEY_ROWS: u8 = 0xa9;
 pub(super) const PERIOD_ROWS: u8 = 0xaa;
 pub(super) const REGAINED_ROWS: u8 = 0xab;
 pub(super) const SIGNED_PERIOD_ROWS: u8 = 0xac;
+pub(super) const RIVAL_KEY_ROWS: u8 = 0xad;
 pub(super) const PART_ROWS: u8 = 0xb0;
 pub(super) const RETENTION_ROWS: u8 = 0xb1;
 

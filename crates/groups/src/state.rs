@@ -35,6 +35,8 @@ pub(super) struct Group {
     pub(super) compared: OrderedSet<Did>,
     /// The group keys, by epoch.
     pub(super) keys: OrderedMap<u64, GroupKey>,
+    /// The second keys of epochs that an owner has begun twice, because it went back in time.
+    pub(super) rival_keys: OrderedMap<u64, GroupKey>,
     /// A host was asked for the keys of this epoch and the earlier ones.
     pub(super) floor: u64,
     pub(super) search: KeySearch,
@@ -138,6 +140,7 @@ impl Group {
             rival: None,
             compared: OrderedSet::new(),
             keys: OrderedMap::new(),
+            rival_keys: OrderedMap::new(),
             floor: 0,
             search: KeySearch::default(),
             periods: Periods::default(),

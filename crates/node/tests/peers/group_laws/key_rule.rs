@@ -173,6 +173,28 @@ fn law_group_two_keys_for_one_epoch_hide_no_post() {
     assert_follows(&mut net, 1, group, &["lost branch", "reverted branch"]);
 }
 
+/// No node that has used the first key of the epoch is left, but its roster is.
+#[test]
+fn group_the_roster_of_a_lost_branch_gives_a_second_key_for_its_epoch() {
+    let mut net = Net::linked(5, 14);
+    let group = two_hosts(&mut net);
+    (2..5).for_each(|node| isolate(&mut net, node));
+    let snapshot = net.copied(0);
+    remove(&mut net, group, 4);
+    post(&mut net, 0, group, "lost branch");
+    isolate(&mut net, 0);
+    net.put_back(0, snapshot);
+    remove(&mut net, group, 3);
+    net.link(0, 2);
+    net.run_for(1_000);
+    net.link(0, 1);
+    assert_follows(&mut net, 2, group, &["lost branch"]);
+    net.run_for(1_000);
+    net.crash(0);
+    net.start(0);
+    assert_eq!(texts(&mut net, 0, group), ["lost branch"]);
+}
+
 /// Node 4 posts offline before and after node 2 is invited again, and delivers both posts to host 1,
 /// which has no key. Then node 4 and the owner are gone.
 fn posts_across_a_removal(seed: u64) -> (Net, GroupId) {
