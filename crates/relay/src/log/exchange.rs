@@ -4,26 +4,27 @@
 //! are acknowledged or refused, the exchange opens over the log's current contents. Each round
 //! continues when its pushes are durable and its sends are answered.
 
-use super::bounds::{EXCHANGE_ITEMS_MAX, EXCHANGES_MAX, FRAME_WORK_BYTES, PLAN_ITEMS_MAX};
+mod opening;
+mod plan;
+
+use super::bounds::{EXCHANGE_ITEMS_MAX, EXCHANGES_MAX, FRAME_WORK_BYTES};
 use super::differences::{NOT_SENT, Progress, SHARE_FULL};
 use super::evicted::{EVICTED, is_evicted};
-use super::frame::{self, Named, Space, Turn};
+use super::frame::{self, Space, Turn};
 use super::id::{EnvelopeId, LogId, shared_place};
 use super::logs::{Closing, Logs, Result};
-use super::meta::{Numbering, is_few};
-use super::outbox::{Misdated, Posting, Waiting};
+use super::meta::Numbering;
+use super::outbox::{Misdated, Posting};
 use super::output::{Event, Failure, LogsError, NumberSource, Peer, Planned, QueuedFrame};
 use super::refusal::{NOT_ITS_AUTHOR, Refusal, is_numbered_anew, is_passing};
 use super::room::NO_ROOM;
 use super::rules::Rules;
-use super::serve::limits;
 use super::store::LogStore;
 use super::tail::Tail;
 use overlane_core::{Coded, Did};
 use overlane_recon::bounds::TOP;
 use overlane_recon::{
-    Bound, End, Initiator, Item, ItemSet, Message, Patience, Record, Refused, Report, Request,
-    Storage,
+    Bound, End, Initiator, Item, ItemSet, Message, Patience, Refused, Report, Request,
 };
 
 /// How a follower may avoid loading the IDs of a large log.
@@ -97,30 +98,6 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             progress: Progress::default(),
         };
         self.exchanges.insert((log, with), exchange);
-        Ok(())
-    }
-
-    /// Starts a dry run, which finds what reconciling a log with a peer would transfer. It runs the
-    /// same rounds, but the peer lists envelopes instead of pushing them. [`Event::Planned`]
-    /// reports the result.
-    ///
-    /// # Errors
-    /// As for [`start_sync`](Self::start_sync), or the log is already being reconciled with this
-    /// peer.
-    pub fn start_plan(&mut self, log: LogId, with: Did, now_ms: u64) -> Closing<(), S> {
-        if self.exchanges.contains_key(&(log, with)) {
-            return Err(LogsError::Peer(Refusal::ExchangesFull));
-        }
-        self.start_sync(log, with, now_ms)?;
-        let mut plan = Planned::default();
-        for Waiting { envelope, .. } in self.waiting_in_order(&log)? {
-            plan.send += 1;
-            plan.send_bytes += envelope.len() as u64;
-        }
-        if let Some(exchange) = self.exchanges.get_mut(&(log, with)) {
-            exchange.shortcut = Shortcut::None;
-            exchange.plan = Some(plan);
-        }
         Ok(())
     }
 
@@ -413,137 +390,6 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(())
     }
 
-    /// Sends the outboxes, and opens the exchanges whose outbox is answered.
-    pub(super) fn open_exchanges(&mut self, now_ms: u64) -> Closing<(), S> {
-        self.skip_vanished(now_ms)?;
-        let unopened = self
-            .exchanges
-            .iter()
-            .filter(|(_, exchange)| !exchange.is_open());
-        for (log, with) in unopened.map(|(key, _)| *key).collect::<Vec<_>>() {
-            if self.has_posted(log, with, now_ms)? {
-                self.open_exchange(log, with, now_ms)?;
-            }
-        }
-        self.send_outboxes(now_ms)
-    }
-
-    /// Whether an exchange has no outbox left to send. The first call starts sending it.
-    fn has_posted(&mut self, log: LogId, with: Did, now_ms: u64) -> Closing<bool, S> {
-        let follows = self.meta(&log)?.numbering == Numbering::Of(with);
-        let exchange = self.exchanges.get(&(log, with));
-        let posting = match exchange.filter(|exchange| follows && exchange.plan.is_none()) {
-            None => return Ok(true),
-            Some(&Exchange {
-                posting: Some(posting),
-                ..
-            }) => posting,
-            Some(_) => self.begin_posting(log, with, now_ms)?,
-        };
-        if let Some(exchange) = self.exchanges.get_mut(&(log, with)) {
-            exchange.posting = Some(posting);
-        }
-        Ok(self.outbox(&log)?.has_posted(&posting, now_ms))
-    }
-
-    fn open_exchange(&mut self, log: LogId, with: Did, now_ms: u64) -> Closing<(), S> {
-        let Some(exchange) = self.exchanges.get(&(log, with)) else {
-            return Ok(());
-        };
-        let Exchange {
-            space,
-            shortcut,
-            tail,
-            ..
-        } = *exchange;
-        let fetches = exchange.plan.is_none() && !is_few(&self.rules.retention(&log));
-        let wanted_from = match space {
-            Space::Numbered => self.rules.wanted_from(&log),
-            Space::Shared => 0,
-        };
-        if wanted_from == TOP {
-            self.end_uncompared(log, with, End::Settled);
-            return Ok(());
-        }
-        if fetches && !self.has_room() {
-            let code = NO_ROOM.to_owned();
-            self.end_uncompared(log, with, End::Refused { code });
-            return Ok(());
-        }
-        self.welcome(&with);
-        if let Some(tail) = tail {
-            let (mut set, progress) = self.tail_set((log, with), tail, now_ms)?;
-            let initiator = Initiator::open_following(
-                &mut set,
-                tail.from,
-                None,
-                limits(),
-                Patience::default(),
-                now_ms,
-            );
-            return self.begin_rounds((log, with), (initiator, set), progress, 0, now_ms);
-        }
-        let start = match (space, shortcut) {
-            (Space::Shared, _) | (_, Shortcut::None) => None,
-            (_, Shortcut::Summary) => self.summary((log, with))?,
-            (_, Shortcut::Skip) => match self.anchor((log, with), now_ms)? {
-                None => self.summary((log, with))?,
-                anchor => anchor,
-            },
-        };
-        let index = match space {
-            Space::Shared => self.store.shared_index(&log),
-            Space::Numbered => self.store.index(&log),
-        };
-        let mut set = set_of(
-            index.map_err(LogsError::Store)?,
-            start.map_or(0, |start| start.seq),
-        )?;
-        let progress = self.expect_at_peer((log, with), space, &mut set, start, now_ms)?;
-        let (from, below) = (
-            progress.from.max(wanted_from),
-            start.and_then(|start| start.below),
-        );
-        let mut initiator = match space {
-            Space::Shared => Initiator::open(&mut set, limits(), Patience::default(), now_ms),
-            Space::Numbered => Initiator::open_following(
-                &mut set,
-                from,
-                below,
-                limits(),
-                Patience::default(),
-                now_ms,
-            ),
-        };
-        if space == Space::Shared {
-            initiator.assume_fixed_seqs();
-        }
-        let summarised_below = below.map_or(0, |_| from);
-        self.begin_rounds(
-            (log, with),
-            (initiator, set),
-            progress,
-            summarised_below,
-            now_ms,
-        )
-    }
-
-    fn begin_rounds(
-        &mut self,
-        (log, with): (LogId, Did),
-        opened: (Initiator, ItemSet),
-        progress: Progress,
-        summarised_below: u64,
-        now_ms: u64,
-    ) -> Closing<(), S> {
-        if let Some(exchange) = self.exchanges.get_mut(&(log, with)) {
-            exchange.progress = progress;
-            exchange.summarised_below = summarised_below;
-            exchange.opened = Some(opened);
-        }
-        self.queue_output(log, with, now_ms)
-    }
-
     /// Records that an envelope was evicted before its frame was sent, so the peer will not answer
     /// it.
     pub(super) fn note_vanished(&mut self, log: LogId, with: Did, id: EnvelopeId) {
@@ -609,62 +455,6 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
 
     fn opened(&mut self, log: LogId, with: Did) -> Option<&mut (Initiator, ItemSet)> {
         self.exchanges.get_mut(&(log, with))?.opened.as_mut()
-    }
-
-    /// Processes the list of envelopes that the peer would push, during a dry run.
-    pub(super) fn handle_named(
-        &mut self,
-        from: Did,
-        log: LogId,
-        items: &[u8],
-        now_ms: u64,
-    ) -> Result<(), S> {
-        let exchange = self.exchanges.get(&(log, from));
-        let exchange = exchange.filter(|it| it.plan.is_some() && it.opened.is_some());
-        let space = exchange.ok_or(Refusal::NotAsked { log })?.space;
-        for Named { seq, id, bytes } in Named::read(items) {
-            let seq = match space {
-                Space::Numbered => seq,
-                Space::Shared => shared_place(&id),
-            };
-            let held = self.find(&log, &id)?.is_some();
-            let Some(exchange) = self.exchanges.get_mut(&(log, from)) else {
-                break;
-            };
-            let (Some((initiator, set)), Some(plan)) = (&mut exchange.opened, &mut exchange.plan)
-            else {
-                break;
-            };
-            let item = Item { seq, id };
-            let new = !held && !set.contains(&item);
-            if initiator.handle_push(set, item, now_ms).is_err() {
-                initiator.handle_push_refused(id, "recon/reserved_seq".into());
-            } else if new {
-                plan.receive += 1;
-                plan.receive_bytes += u64::from(bytes);
-                if plan.receive >= PLAN_ITEMS_MAX {
-                    initiator.handle_closed();
-                    break;
-                }
-            }
-        }
-        self.end_if_ended(log, from);
-        Ok(())
-    }
-
-    /// Counts an item that a dry run would send. The peer never gets it, so it is marked as refused
-    /// to stop it from keeping a range open.
-    fn plan_send(&mut self, log: LogId, with: Did, id: EnvelopeId, now_ms: u64) -> Closing<(), S> {
-        let entry = self.entry_of(&log, &id)?;
-        let Some(exchange) = self.exchanges.get_mut(&(log, with)) else {
-            return Ok(());
-        };
-        if let (Some((initiator, set)), Some(plan)) = (&mut exchange.opened, &mut exchange.plan) {
-            plan.send += 1;
-            plan.send_bytes += entry.map_or(0, |it| u64::from(it.bytes));
-            initiator.handle_send_refused(set, id, "log/planned".into(), now_ms);
-        }
-        Ok(())
     }
 
     /// Moves the initiator's pending output to the peer's send queue.
@@ -793,24 +583,4 @@ impl Exchange {
         (self.shortcut, self.tail) = (shortcut, None);
         self.progress = Progress::default();
     }
-}
-
-/// Copies an index from `from` on into an in-memory set, which the exchange can modify.
-fn set_of<I: Storage>(
-    mut index: I,
-    from: u64,
-) -> std::result::Result<ItemSet, LogsError<I::Error>> {
-    let first = index.position(from).map_err(LogsError::Store)?;
-    let count = index.position(TOP).map_err(LogsError::Store)?;
-    let mut set = ItemSet::new();
-    let mut add = |records: &[Record]| {
-        for record in records {
-            // No index has an item at the reserved top number.
-            let _ = set.insert(Item::from_record(record));
-        }
-    };
-    index
-        .visit(first..count, &mut add)
-        .map_err(LogsError::Store)?;
-    Ok(set)
 }
