@@ -20,7 +20,7 @@ use super::refusal::{NOT_ITS_AUTHOR, Refusal, is_numbered_anew, is_passing};
 use super::room::NO_ROOM;
 use super::rules::Rules;
 use super::store::LogStore;
-use super::tail::Tail;
+use super::tail::{Listing, Tail};
 use overlane_core::{Coded, Did};
 use overlane_recon::bounds::TOP;
 use overlane_recon::{
@@ -46,6 +46,7 @@ pub(super) struct Exchange {
     shortcut: Shortcut,
     /// Set while it runs in the peer's numbered space, although `space` is the shared one.
     pub(super) tail: Option<Tail>,
+    pub(super) listing: Option<Listing>,
     /// The number below which the opening message gave only a fingerprint, until it is answered.
     summarised_below: u64,
     /// The envelopes that were received and sent before a shortcut failed.
@@ -88,6 +89,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             posting: None,
             shortcut: Shortcut::Summary,
             tail: None,
+            listing: None,
             summarised_below: 0,
             earlier: (0, 0),
             opened: None,
@@ -372,6 +374,10 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             && let Some((initiator, set)) = &mut exchange.opened
         {
             exchange.since_ms = now_ms;
+            if exchange.listing.as_ref().is_some_and(Listing::is_full) {
+                exchange.end_listing();
+                return Ok(());
+            }
             let summarised_below = std::mem::take(&mut exchange.summarised_below);
             let differs = |answer: Message<'_>| answer.skipped_below() < summarised_below;
             if summarised_below > 0 && Message::decode(payload).is_ok_and(differs) {
@@ -380,7 +386,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             }
             // An invalid answer ends the exchange and is recorded in its report.
             let _ = initiator.handle_answer(set, payload, now_ms);
-            if exchange.space == Space::Numbered || exchange.tail.is_some() {
+            let is_numbered = exchange.space == Space::Numbered || exchange.tail.is_some();
+            if is_numbered && exchange.listing.is_none() {
                 // A long catch-up thus holds one round in memory.
                 set.remove_before(initiator.settled_below());
             }
@@ -463,7 +470,10 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         while let Some(exchange) = self.exchanges.get_mut(&(log, with)) {
             let (space, only) = (exchange.wire_space(), exchange.sends_only);
             let plans = exchange.plan.is_some();
-            let turn = if plans { Turn::Plan } else { Turn::Ask };
+            let turn = match plans || exchange.listing.is_some() {
+                true => Turn::Plan,
+                false => Turn::Ask,
+            };
             let initiator = exchange.opened.as_mut().map(|it| &mut it.0);
             let Some(request) = initiator.and_then(Initiator::poll_transmit) else {
                 break;
@@ -513,6 +523,16 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             && let Some((initiator, set)) = &exchange.opened
         {
             let mut report = initiator.report();
+            if let Some(Listing::Running(lacked)) = &exchange.listing {
+                if report.end == Some(End::Settled) && !lacked.is_empty()
+                    || report.end == Some(End::GaveUp(Bound::Rounds))
+                {
+                    exchange.end_listing();
+                    self.exchanges.insert((log, with), exchange);
+                    return;
+                }
+                (report.received, report.received_again, report.pushes) = (0, 0, 0);
+            }
             let has_caught_up = exchange.tail.is_some_and(|tail| tail.uploads.is_none());
             if report.end == Some(End::Settled)
                 && (has_caught_up || exchange.progress.needs_full_comparison())
@@ -568,6 +588,36 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
 impl Exchange {
     pub(super) fn is_open(&self) -> bool {
         self.opened.is_some()
+    }
+
+    /// The peer has listed an envelope of a tail.
+    pub(super) fn note_listed(&mut self, item: Item, is_lacked: bool, now_ms: u64) {
+        if self.listing.as_ref().is_some_and(Listing::is_full) {
+            return;
+        }
+        let (Some((initiator, set)), Some(Listing::Running(lacked))) =
+            (&mut self.opened, &mut self.listing)
+        else {
+            return;
+        };
+        if initiator.handle_push(set, item, now_ms).is_err() {
+            initiator.handle_push_refused(item.id, "recon/reserved_seq".into());
+        } else if is_lacked {
+            lacked.push(item);
+        }
+    }
+
+    /// Makes the next flush open a tail again, to fetch the listed envelopes that the log lacks.
+    fn end_listing(&mut self) {
+        if let (Some((initiator, mut set)), Some(Listing::Running(lacked))) =
+            (self.opened.take(), self.listing.take())
+        {
+            for item in &lacked {
+                set.remove(item);
+            }
+            self.earlier.1 += initiator.report().sent;
+            self.listing = Some(Listing::Done(set));
+        }
     }
 
     fn wire_space(&self) -> Space {

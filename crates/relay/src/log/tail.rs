@@ -3,13 +3,16 @@
 //! Two such logs are compared in the shared space, whose batches are chosen by ID. That would store a long run of
 //! missing envelopes in a random order, and so evict them in one. It also cannot skip the older envelopes. A **tail** is
 //! a reconciliation in the peer's numbered space instead, which starts from an empty set.
+//!
+//! A log that runs only tails may hold much of the range, under other numbers. It therefore has the peer list the range
+//! first, as in a dry run, and then fetches what it lacks.
 
 use overlane_core::Did;
 use overlane_recon::{Item, ItemSet};
 
-use super::bounds::SHARED_PUSH_IDS;
+use super::bounds::{PLAN_ITEMS_MAX, SHARED_PUSH_IDS};
 use super::differences::Progress;
-use super::frame::Space;
+use super::frame::{Named, Space};
 use super::id::{EnvelopeId, LogId};
 use super::logs::{Closing, Logs};
 use super::output::{LogsError, Peer};
@@ -23,6 +26,22 @@ pub(super) struct Tail {
     pub(super) from: u64,
     /// Set if no comparison follows, so that the tail must also send this node's envelopes.
     pub(super) uploads: Option<Uploads>,
+}
+
+/// The two passes of a tail that no comparison follows.
+#[derive(Debug)]
+pub(super) enum Listing {
+    /// The peer names its envelopes. This log lacks these of them.
+    Running(Vec<Item>),
+    /// The second pass opens with this set of those that the log has.
+    Done(ItemSet),
+}
+
+impl Listing {
+    /// Whether the log lacks so much that the rest of the range is not worth listing.
+    pub(super) fn is_full(&self) -> bool {
+        matches!(self, Self::Running(lacked) if lacked.len() as u64 >= PLAN_ITEMS_MAX)
+    }
 }
 
 /// The envelopes that `own` has written, from this node's number `from` on.
@@ -67,7 +86,24 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     fn set_tail(&mut self, log: LogId, with: Did, tail: Tail) {
         if let Some(exchange) = self.exchanges.get_mut(&(log, with)) {
             exchange.tail = Some(tail);
+            exchange.listing = tail.uploads.map(|_| Listing::Running(Vec::new()));
         }
+    }
+
+    /// Processes a part of the peer's list of a tail.
+    pub(super) fn take_listed(
+        &mut self,
+        key: (LogId, Did),
+        items: &[u8],
+        now_ms: u64,
+    ) -> Closing<(), S> {
+        for Named { seq, id, .. } in Named::read(items) {
+            let is_lacked = !self.has_seen(&key.0, &id)?;
+            if let Some(exchange) = self.exchanges.get_mut(&key) {
+                exchange.note_listed(Item { seq, id }, is_lacked, now_ms);
+            }
+        }
+        Ok(())
     }
 
     /// Refuses another holder's turn while the log is catching up.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::support::*;
 use overlane_recon::{Bound, End, ItemSet, Limits, initiate};
+use overlane_relay::log::bounds::PLAN_ITEMS_MAX;
 use overlane_relay::log::testkit::MemoryLogs;
 use overlane_relay::log::{Event, Frame, Logs, Space, Turn};
 
@@ -400,10 +401,57 @@ fn group_log_retries_transient_refusals() {
 }
 
 /// A dry run stops at its item limit, and an unsolicited list is refused.
+/// The node holds every other one of the first ten envelopes, and has one of its own.
+fn pushes_of_a_tail(envelopes: u64) -> u64 {
+    let rules = Plain::of(&[1, 2], &[9]);
+    let mut mesh = Mesh::of([(1, node(rules.clone())), (9, node(rules))]);
+    mesh.at(1)
+        .post(LOG, envelope(1, 0), peer(1), NOW_MS)
+        .unwrap();
+    for number in 0..envelopes {
+        let holders = if number < 10 && number % 2 == 0 {
+            &[1, 9][..]
+        } else {
+            &[9]
+        };
+        for holder in holders {
+            let node = mesh.at(*holder);
+            if node.is_full() {
+                node.flush(NOW_MS).unwrap();
+            }
+            node.post(LOG, envelope(2, number), peer(2), NOW_MS)
+                .unwrap();
+        }
+    }
+    mesh.settle();
+    for expected in [(envelopes - 5, 1), (0, 0)] {
+        mesh.at(1).start_sync(LOG, did(9), NOW_MS).unwrap();
+        mesh.at(1)
+            .fetch_only(LOG, did(9), 1, peer(1), 2 * (1 - expected.1));
+        mesh.settle();
+        let report = mesh.reports(1).pop().unwrap();
+        assert_eq!((report.received, report.sent), expected);
+        assert_eq!(report.end, Some(End::Settled));
+    }
+    assert_eq!(mesh.ids(1), mesh.ids(9));
+    mesh.at(9).counters().pushed
+}
+
+#[test]
+fn a_tail_fetches_only_what_the_log_lacks() {
+    assert_eq!(pushes_of_a_tail(20), 15);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_tail_stops_listing_at_its_limit() {
+    let envelopes = PLAN_ITEMS_MAX + 2_000;
+    assert_eq!(pushes_of_a_tail(envelopes), envelopes - 5);
+}
+
 #[test]
 #[ignore = "slow"]
 fn law_group_log_a_plan_names_no_more_than_its_bound() {
-    use overlane_relay::log::bounds::PLAN_ITEMS_MAX;
     for (posts, ends) in [
         (PLAN_ITEMS_MAX - 1, End::Settled),
         (PLAN_ITEMS_MAX + 3_000, End::GaveUp(Bound::Link)),

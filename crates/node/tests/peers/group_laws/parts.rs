@@ -210,8 +210,7 @@ fn law_a_partial_member_keeps_its_part_across_a_failover() {
     let (status, before) = (status(&mut net, BEN, group), pushed(&mut net, CEM));
     assert_eq!((status.unsent, status.gaps.len()), (0, 0));
     net.run_for(3 * EVERY_MS);
-    // A post that the host stores during a sync can come again in the next one.
-    assert!(before <= 2 * 44, "{before}");
+    assert_eq!(before, 7, "only the posts of the new host are pushed");
     assert_eq!(pushed(&mut net, CEM), before);
 }
 

@@ -15,6 +15,7 @@ use crate::log::room::NO_ROOM;
 use crate::log::rules::Rules;
 use crate::log::serve::limits;
 use crate::log::store::LogStore;
+use crate::log::tail::Listing;
 
 impl<S: LogStore, R: Rules> Logs<S, R> {
     /// Sends the outboxes, and opens the exchanges whose outbox is answered.
@@ -76,7 +77,10 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         }
         self.welcome(&with);
         if let Some(tail) = tail {
-            let (mut set, progress) = self.tail_set((log, with), tail, now_ms)?;
+            let (mut set, progress) = match self.listed((log, with)) {
+                Some(listed) => listed,
+                None => self.tail_set((log, with), tail, now_ms)?,
+            };
             let initiator = Initiator::open_following(
                 &mut set,
                 tail.from,
@@ -130,6 +134,18 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             summarised_below,
             now_ms,
         )
+    }
+
+    /// Takes what the first pass of a tail has learned, once it has ended.
+    fn listed(&mut self, key: (LogId, Did)) -> Option<(ItemSet, Progress)> {
+        let exchange = self.exchanges.get_mut(&key)?;
+        match exchange
+            .listing
+            .take_if(|listing| matches!(listing, Listing::Done(_)))?
+        {
+            Listing::Done(set) => Some((set, std::mem::take(&mut exchange.progress))),
+            Listing::Running(_) => None,
+        }
     }
 
     fn begin_rounds(

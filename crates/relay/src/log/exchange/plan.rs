@@ -39,7 +39,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(())
     }
 
-    /// Processes the list of envelopes that the peer would push, during a dry run.
+    /// Processes the list of envelopes that the peer would push, during a dry run or before a tail.
     pub(in crate::log) fn handle_named(
         &mut self,
         from: Did,
@@ -48,6 +48,11 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         now_ms: u64,
     ) -> Result<(), S> {
         let exchange = self.exchanges.get(&(log, from));
+        if exchange.is_some_and(|exchange| exchange.listing.is_some()) {
+            self.take_listed((log, from), items, now_ms)?;
+            self.end_if_ended(log, from);
+            return Ok(());
+        }
         let exchange = exchange.filter(|it| it.plan.is_some() && it.opened.is_some());
         let space = exchange.ok_or(Refusal::NotAsked { log })?.space;
         for Named { seq, id, bytes } in Named::read(items) {
