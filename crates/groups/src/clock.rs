@@ -40,7 +40,7 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    /// Posts it again with today's date, or records its refusal if it really is too old.
+    /// Posts it again with a corrected date, or records its refusal if it really is too old.
     pub(super) fn redate_or_refuse(&mut self, post: &Misdated, now: Now) {
         let redated = self.redated(post, now);
         match redated.and_then(|it| self.post_with_room(post.log, it, now).ok()) {
@@ -62,8 +62,23 @@ impl<S: LogStore> Groups<S> {
         if !is_misdated || stamp_ms.saturating_sub(post.stored_ms) > POST_AGE_MAX_MS {
             return None;
         }
+        // The date decides who may read the post, so it is that of the writing, as far as the delegation reaches back.
+        let waited_ms = self
+            .logs
+            .age_now_ms(now.wall_ms)
+            .saturating_sub(post.stored_ms);
+        let earliest_ms = self
+            .signer
+            .delegation()
+            .life()
+            .issued_ms
+            .saturating_sub(CLOCK_SKEW_MS);
         let life = Life {
-            issued_ms: now.wall_ms,
+            issued_ms: now
+                .wall_ms
+                .saturating_sub(waited_ms)
+                .max(earliest_ms)
+                .min(now.wall_ms),
             ttl_ms: 0,
         };
         let redated = Post::sign(signed.subject().clone(), &self.signer, life).ok()?;

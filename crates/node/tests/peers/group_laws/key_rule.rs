@@ -425,6 +425,23 @@ fn group_a_roster_that_is_dated_back_opens_no_earlier_post() {
     assert_eq!(texts(&mut net, 2, group), [LOCKED]);
 }
 
+#[test]
+fn group_a_post_that_is_signed_again_opens_for_no_later_member() {
+    let mut net = Net::linked(4, 16);
+    let group = group_with(&mut net, &[1]);
+    isolate(&mut net, 1);
+    net.set_clock(1, 3_600_000);
+    post(&mut net, 1, group, "misdated");
+    net.run_for(EVERY_MS);
+    rotate(&mut net, group, 3);
+    admit(&mut net, group, 2);
+    net.set_clock(1, 0);
+    reconnect(&mut net, 1);
+    net.run_for(EVERY_MS);
+    assert_eq!(texts(&mut net, 0, group), ["misdated"]);
+    assert_eq!(texts(&mut net, 2, group), [LOCKED]);
+}
+
 fn post_keyed(
     net: &mut Net,
     node: usize,
