@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use overlane_core::Did;
-use overlane_core::group::GroupId;
+use overlane_core::group::{GroupId, RosterSubject};
 use overlane_core::identity::Signer;
 use overlane_core::transaction::Data;
 use overlane_host::{Report, feed_groups};
@@ -88,6 +88,9 @@ pub(super) struct GroupWorker {
     now: Now,
     deaf: bool,
     distortion: Option<BrokenTurnover>,
+    /// The log whose rosters the turnover checker must see, and those that it has had since the checker last looked.
+    watched: Option<LogId>,
+    pub(super) rosters: Vec<RosterSubject>,
     /// The forged posts that a broken reader accepts.
     pub(super) forged: Option<Forged>,
 }
@@ -118,12 +121,22 @@ impl GroupWorker {
                 Input::Heard(heard) => feed_groups(&mut self.groups, heard, now),
                 Input::Ask(id, ask) => self.groups.ask(id, *ask, now),
             }
+            self.note_roster();
             if self.groups.is_full() {
                 break;
             }
         }
         self.groups.flush(now);
         std::iter::from_fn(|| self.groups.poll_effect()).collect()
+    }
+
+    /// One round can install several rosters, and each gives its key to the members that it lists.
+    fn note_roster(&mut self) -> Option<()> {
+        let roster = self.groups.logs().rules().roster(&self.watched?)?.subject();
+        if self.rosters.last() != Some(roster) {
+            self.rosters.push(roster.clone());
+        }
+        Some(())
     }
 
     /// Fails with the first table that exceeds its limit.
@@ -300,6 +313,8 @@ impl World<'_> {
             now,
             deaf: deaf && incarnation > 1,
             distortion: self.turnover.as_ref().and_then(Scenario::broken),
+            watched: None,
+            rosters: Vec::new(),
             forged: any_post.then(Forged::default),
         });
         if !self.breaks_retention(BrokenRetention::SilentRefusal) {
@@ -352,12 +367,14 @@ impl World<'_> {
         let now = self.now_at(node);
         let forgets = self.breaks_retention(BrokenRetention::EndlessOffers);
         let maintains_always = self.turnover.is_none();
+        let watched = self.turnover.as_ref().and_then(|scenario| scenario.log());
         let Some(running) = self.process_of(incarnation) else {
             return;
         };
         let Some(worker) = &mut running.groups else {
             return;
         };
+        worker.watched = watched;
         worker.due = false;
         worker.wake_ms = None;
         if forgets {

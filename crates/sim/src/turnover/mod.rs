@@ -182,7 +182,7 @@ impl Scenario {
         self.nodes.entry(node).or_default()
     }
 
-    fn log(&self) -> Option<LogId> {
+    pub(crate) fn log(&self) -> Option<LogId> {
         Some(LogId::group(self.ticket.as_ref()?.group))
     }
 }
@@ -208,6 +208,15 @@ impl World<'_> {
     /// Shows the checker the roster that a node has after a commit, if that has changed.
     pub(crate) fn watch_turnover_roster(&mut self, node: usize) -> Option<()> {
         let log = self.turnover.as_ref()?.log()?;
+        for roster in std::mem::take(&mut self.running(node)?.groups.as_mut()?.rosters) {
+            let members = roster.members().iter();
+            let members =
+                members.filter_map(|membership| self.by_did.get(&membership.member).copied());
+            self.turnover
+                .as_mut()?
+                .checker
+                .roster(false, roster.epoch(), &members.collect());
+        }
         let seen = self.turnover.as_mut()?.home(node).revision;
         let roster = self.groups_of(node)?.logs().rules().roster(&log)?.subject();
         let roster = Some(roster)
