@@ -32,6 +32,9 @@ pub(crate) struct TurnoverChecker {
     accounts: BTreeMap<usize, Account>,
     /// Each epoch with the members of any roster that had it.
     listed: BTreeSet<(u64, usize)>,
+    /// The owner's epoch, and the highest that any other node has had.
+    owners_epoch: u64,
+    spread_epoch: u64,
 }
 
 #[derive(Debug)]
@@ -53,6 +56,8 @@ struct Account {
     /// The owner has forgotten its current membership, unless another node knows of it.
     forgotten: Option<Range<u64>>,
     is_leaving: bool,
+    /// The epoch that its last removal began.
+    removed_in: u64,
     readers: Readers,
 }
 
@@ -164,16 +169,27 @@ impl TurnoverChecker {
     }
 
     pub(crate) fn removed(&mut self, node: usize, now_ms: u64) {
+        let epoch = self.owners_epoch;
         let account = self.account(node);
+        account.removed_in = epoch;
         account.possible.close(now_ms);
         account.is_leaving = false;
+    }
+
+    /// A roster of this epoch has listed these members.
+    pub(crate) fn lists(&mut self, epoch: u64, members: &BTreeSet<usize>) {
+        self.listed
+            .extend(members.iter().map(|node| (epoch, *node)));
     }
 
     /// A node has a roster. The owner's may bring back a membership that a restore had ended, or an account whose
     /// removal it has lost.
     pub(crate) fn roster(&mut self, is_owners: bool, epoch: u64, members: &BTreeSet<usize>) {
-        self.listed
-            .extend(members.iter().map(|node| (epoch, *node)));
+        self.lists(epoch, members);
+        match is_owners {
+            true => self.owners_epoch = epoch,
+            false => self.spread_epoch = self.spread_epoch.max(epoch),
+        }
         for node in members.iter().filter(|_| is_owners) {
             let account = self.account(*node);
             if let Some(last) = account.possible.0.last_mut() {
@@ -193,6 +209,13 @@ impl TurnoverChecker {
             {
                 account.certain.close(now_ms);
                 account.forgotten = last.filter(|_| !members.contains(node));
+            }
+            // No other node has seen its removal, so it is lost for good, while its admission may not be.
+            if account.removed_in > self.spread_epoch
+                && let Some(last) = account.possible.0.last_mut()
+                && last.end > backup_ms
+            {
+                last.end = u64::MAX;
             }
             if members.contains(node) {
                 // If its removal is lost, it has been a member ever since.

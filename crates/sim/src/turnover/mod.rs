@@ -215,7 +215,7 @@ impl World<'_> {
             self.turnover
                 .as_mut()?
                 .checker
-                .roster(false, roster.epoch(), &members.collect());
+                .lists(roster.epoch(), &members.collect());
         }
         let seen = self.turnover.as_mut()?.home(node).revision;
         let roster = self.groups_of(node)?.logs().rules().roster(&log)?.subject();
