@@ -130,6 +130,22 @@ impl GroupWorker {
         std::iter::from_fn(|| self.groups.poll_effect()).collect()
     }
 
+    /// Drops the pending requests that would date a post, an admission or a removal.
+    fn drop_dated_requests(&mut self) {
+        self.inputs.retain(|input| match input {
+            Input::Ask(id, ask)
+                if matches!(
+                    **ask,
+                    Ask::Post { .. } | Ask::Invite { .. } | Ask::Remove { .. }
+                ) =>
+            {
+                self.requested.remove(id);
+                false
+            }
+            _ => true,
+        });
+    }
+
     /// One round can install several rosters, and each gives its key to the members that it lists.
     fn note_roster(&mut self) -> Option<()> {
         let roster = self.groups.logs().rules().roster(&self.watched?)?.subject();
@@ -367,6 +383,8 @@ impl World<'_> {
         let now = self.now_at(node);
         let forgets = self.breaks_retention(BrokenRetention::EndlessOffers);
         let maintains_always = self.turnover.is_none();
+        // The scenario asks only while the clock is right, but a stalled node can have a wrong one by now.
+        let is_misdated = self.turnover.is_some() && !self.is_dated_right(node);
         let watched = self.turnover.as_ref().and_then(|scenario| scenario.log());
         let Some(running) = self.process_of(incarnation) else {
             return;
@@ -374,6 +392,9 @@ impl World<'_> {
         let Some(worker) = &mut running.groups else {
             return;
         };
+        if is_misdated {
+            worker.drop_dated_requests();
+        }
         worker.watched = watched;
         worker.due = false;
         worker.wake_ms = None;
