@@ -93,6 +93,17 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
+    /// A node that is not listed has shown a lost roster. The members on it may still follow that node, and would never
+    /// greet the owner, so those that are listed here too are asked for their rosters.
+    fn ask_members_of(&mut self, log: LogId, lost: &Roster) {
+        for Membership { member, .. } in lost.subject().members() {
+            let is_unsure = |group: &Group| group.has(member) && !group.compared.contains(member);
+            if *member != self.did && self.groups.get(&log).is_some_and(is_unsure) {
+                self.ask_for_roster(log, *member);
+            }
+        }
+    }
+
     fn ask_for_roster(&mut self, log: LogId, member: Did) {
         let greet = WireMessage::Greet {
             log,
@@ -191,6 +202,9 @@ impl<S: LogStore> Groups<S> {
         if !is_listed {
             let merged = std::mem::replace(&mut history, before.clone());
             history.merge_removals(&merged);
+            if !before.knows(other) {
+                self.ask_members_of(log, other);
+            }
         }
         let current = self.groups.get(&log).and_then(|it| it.roster.as_deref());
         let is_outranked = current.is_some_and(|it| {

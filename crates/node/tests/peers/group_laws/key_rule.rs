@@ -195,6 +195,35 @@ fn group_the_roster_of_a_lost_branch_gives_a_second_key_for_its_epoch() {
     assert_eq!(texts(&mut net, 0, group), ["lost branch"]);
 }
 
+#[test]
+fn group_an_owner_finds_a_member_that_follows_a_lost_host_and_never_greets_it() {
+    let mut net = Net::linked(3, 17);
+    let group = group_with(&mut net, &[2]);
+    let snapshot = net.copied(0);
+    let invite = Ask::Invite {
+        group,
+        account: net.nodes[1].did,
+        member: None,
+        hosts: true,
+    };
+    let Ok(Reply::Ticket(ticket)) = net.asked(0, invite) else {
+        panic!("no ticket")
+    };
+    net.join(1, *ticket);
+    net.run_for(2 * EVERY_MS);
+    isolate(&mut net, 0);
+    net.run_for(2 * EVERY_MS);
+    assert_eq!(net.counters(2).went_over, 1);
+    // The owner sends a removed member no notifications, also once it is invited again.
+    net.put_back(0, snapshot);
+    remove(&mut net, group, 2);
+    net.invite(0, group, 2);
+    post(&mut net, 0, group, "after the rollback");
+    reconnect(&mut net, 0);
+    net.run_for(2 * EVERY_MS);
+    assert_eq!(texts(&mut net, 2, group), ["after the rollback"]);
+}
+
 /// Node 4 posts offline before and after node 2 is invited again, and delivers both posts to host 1,
 /// which has no key. Then node 4 and the owner are gone.
 fn posts_across_a_removal(seed: u64) -> (Net, GroupId) {
