@@ -55,10 +55,22 @@ struct Account {
     possible: Periods,
     /// The owner has forgotten its current membership, unless another node knows of it.
     forgotten: Option<Range<u64>>,
+    /// The other nodes than the owner that have seen its last admission.
+    witnesses: BTreeSet<usize>,
+    lost: Option<LostAdmission>,
     is_leaving: bool,
     /// The epoch that its last removal began.
     removed_in: u64,
     readers: Readers,
+}
+
+/// A membership that the owner has lost before the account saw it. Its readers cannot know that they should wait for
+/// the posts of that time, until a witness and then the account have got a newer roster.
+#[derive(Debug)]
+struct LostAdmission {
+    period: Range<u64>,
+    witnesses: BTreeSet<usize>,
+    is_merged: bool,
 }
 
 /// Spans of time. The last may be open.
@@ -151,6 +163,7 @@ impl TurnoverChecker {
         let account = self.account(node);
         account.possible.open(now_ms);
         account.forgotten = None;
+        account.witnesses.clear();
     }
 
     pub(crate) fn invited(&mut self, node: usize, now_ms: u64) {
@@ -201,10 +214,32 @@ impl TurnoverChecker {
         }
     }
 
+    /// A node other than the owner has got a new roster.
+    pub(crate) fn witnessed(&mut self, node: usize, members: &BTreeSet<usize>) {
+        for (member, account) in &mut self.accounts {
+            account
+                .witnesses
+                .extend(members.contains(member).then_some(node));
+            account.lost.take_if(|lost| {
+                lost.is_merged |= lost.witnesses.contains(&node);
+                lost.is_merged && *member == node
+            });
+        }
+    }
+
     /// The owner goes back to a backup that lists `members`.
     pub(crate) fn restored(&mut self, backup_ms: u64, members: &BTreeSet<usize>, now_ms: u64) {
         for (node, account) in &mut self.accounts {
             let last = account.certain.0.last().cloned();
+            if let Some(last) = last.as_ref().filter(|last| last.start > backup_ms)
+                && !account.witnesses.contains(node)
+            {
+                account.lost = Some(LostAdmission {
+                    period: last.start..last.end.min(now_ms),
+                    witnesses: account.witnesses.clone(),
+                    is_merged: false,
+                });
+            }
             if account.certain.is_open() && last.as_ref().is_some_and(|last| last.start > backup_ms)
             {
                 account.certain.close(now_ms);
@@ -280,10 +315,23 @@ impl TurnoverChecker {
     }
 
     pub(crate) fn read_eagerly(&mut self, node: usize, page: &CursorPage) -> Verdict {
+        let lost = self
+            .account(node)
+            .lost
+            .as_ref()
+            .map(|lost| lost.period.clone());
+        let is_unknowable = |id: &EnvelopeId| {
+            let written = self.post(id).zip(lost.as_ref());
+            written.is_some_and(|(post, lost)| lost.contains(&post.during_ms.start))
+        };
+        let locked = page.posts.iter().filter(|post| post.body.is_none());
+        let passed: Vec<_> = locked
+            .map(|post| post.id)
+            .filter(|id| !is_unknowable(id))
+            .collect();
         let account = self.account(node);
         if account.certain.is_open() {
-            let locked = page.posts.iter().filter(|post| post.body.is_none());
-            account.readers.passed.extend(locked.map(|post| post.id));
+            account.readers.passed.extend(passed);
         }
         account.readers.eager.take(page)?;
         page.posts.iter().try_for_each(|post| self.saw(node, post))

@@ -236,6 +236,9 @@ impl World<'_> {
         let scenario = self.turnover.as_mut()?;
         scenario.home(node).revision = revision;
         scenario.checker.roster(node == OWNER, epoch, &members);
+        if node != OWNER {
+            scenario.checker.witnessed(node, &members);
+        }
         if node == OWNER {
             (scenario.members, scenario.hosts) = (members, hosts);
         }
