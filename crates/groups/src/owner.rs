@@ -218,6 +218,9 @@ impl<S: LogStore> Groups<S> {
         self.publish(log, history, Some(other), now)?;
         if let Some(theirs) = theirs.filter(|_| is_listed) {
             self.note_earlier_admissions(log, &theirs);
+            if !before.covers(&theirs) {
+                self.note_dropped_admissions(log, &theirs);
+            }
             self.sign_periods(log)?;
         }
         let current = self.groups.get(&log).and_then(Group::key);

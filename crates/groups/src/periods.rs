@@ -131,6 +131,25 @@ impl<S: LogStore> Groups<S> {
         self.store_periods(log, earlier.collect());
     }
 
+    /// A merge drops an admission on a lost branch if this branch has removed the account since. Records the time
+    /// in between.
+    pub(super) fn note_dropped_admissions(&mut self, log: LogId, lost: &History) {
+        let Some(histories) = self.groups.get(&log).map(|group| &group.histories) else {
+            return;
+        };
+        let dropped = lost.accounts(Role::Member).filter_map(|account| {
+            Some(Period {
+                account,
+                from_ms: lost.member_since_ms(&account)?,
+                to_ms: histories
+                    .merged
+                    .removed_ms(&account)
+                    .min(histories.signed_ms()),
+            })
+        });
+        self.store_periods(log, dropped.collect());
+    }
+
     /// Tells a member that asks for earlier keys when it was a member before.
     pub(super) fn send_periods(&mut self, to: Did, log: LogId) {
         let group = self

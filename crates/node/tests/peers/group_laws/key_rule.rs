@@ -393,6 +393,31 @@ fn group_a_member_that_two_branches_invited_is_told_of_the_earlier_admission() {
 }
 
 #[test]
+fn group_a_lost_admission_lasts_until_the_other_branch_removes_the_member() {
+    let mut net = Net::linked(4, 18);
+    let group = group_with(&mut net, &[1, 2, 3]);
+    let backup = net.copied(0);
+    isolate(&mut net, 2);
+    remove(&mut net, group, 2);
+    isolate(&mut net, 1);
+    post(&mut net, 1, group, "between");
+    remove(&mut net, group, 3);
+    net.invite(0, group, 2);
+    net.run_for(1_000);
+    post(&mut net, 1, group, "member");
+    net.link(0, 1);
+    net.run_for(1_000);
+    isolate(&mut net, 0);
+    net.put_back(0, backup);
+    remove(&mut net, group, 2);
+    net.link(0, 1);
+    net.run_for(EVERY_MS);
+    net.invite(0, group, 2);
+    reconnect(&mut net, 2);
+    assert_follows(&mut net, 2, group, &[LOCKED, "member"]);
+}
+
+#[test]
 fn law_group_a_newcomer_gets_no_key_of_an_earlier_post() {
     let mut net = Net::linked(3, 9);
     let group = net.create(0, &[]);
