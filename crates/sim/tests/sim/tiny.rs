@@ -37,10 +37,10 @@ fn sim_the_laws_hold_at_tiny_limits_and_after_months() {
 fn sim_each_retention_checker_finds_its_broken_variant() {
     for &broken in BrokenRetention::ALL {
         let (law, pinned, faults) = match broken {
-            BrokenRetention::EvictedReturn => ("readers see each post once", 1, Faults::none()),
+            BrokenRetention::EvictedReturn => ("readers see each post once", 2, Faults::none()),
             BrokenRetention::EndlessOffers => ("traffic falls to idle", 1, Faults::none()),
             BrokenRetention::SilentRefusal => {
-                ("a post is accepted or refused by name", 2, Faults::all())
+                ("a post is accepted or refused by name", 4, Faults::all())
             }
             _ => panic!("{broken} has no test"),
         };
