@@ -53,7 +53,7 @@ pub const IN_FLIGHT_FEW: usize = 64;
 pub const POSTING_MS: u64 = 1_000;
 
 /// On a slow path or disk they may do so for this many round trips instead, because a comparison stops them for two.
-pub const POSTING_ROUND_TRIPS: u64 = 8;
+pub const POSTING_ROUND_TRIPS: u64 = 6;
 
 /// The most milliseconds that those round trips count for.
 pub const POSTING_MAX_MS: u64 = 10_000;
