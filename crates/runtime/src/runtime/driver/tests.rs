@@ -27,6 +27,22 @@ fn up(peer: Did) -> LinkEvent {
     }
 }
 
+/// The pool's queue, with each job of a batch as an item of its own.
+fn unbatched(queue: async_channel::Receiver<Work>) -> async_channel::Receiver<Work> {
+    let (items, unbatched) = async_channel::unbounded();
+    tokio::spawn(async move {
+        while let Ok(work) = queue.recv().await {
+            match work {
+                Work::Batch(jobs) => jobs
+                    .into_iter()
+                    .for_each(|job| _ = items.try_send(Work::Job(job))),
+                work => _ = items.try_send(work),
+            }
+        }
+    });
+    unbatched
+}
+
 /// A driver whose cryptographic jobs the test runs.
 struct TestDriver {
     links: mpsc::Sender<LinkEvent>,
@@ -39,6 +55,7 @@ impl TestDriver {
     fn start(waiting: impl IntoIterator<Item = LinkEvent>, identity: &Arc<Identity>) -> Self {
         let clock = Clock::start();
         let (workers, jobs) = CryptoPool::idle();
+        let jobs = unbatched(jobs);
         let (links, _) = Links::start(LinkConfig::default(), Arc::clone(identity) as _);
         let (worked_out, worked) = mpsc::unbounded_channel();
         let (store_workers, stored) = StoreWorkers::new(clock);
