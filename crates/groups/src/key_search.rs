@@ -150,7 +150,7 @@ impl Attempt {
 
 impl KeySearch {
     /// When the search next has work.
-    fn due_ms(&self) -> Option<u64> {
+    pub(super) fn due_ms(&self) -> Option<u64> {
         let asks_ms = self.due_ms.map(|due_ms| due_ms.max(self.paused_to_ms));
         let wake_ms = self.waiting.and_then(|waiting| waiting.wake_ms);
         asks_ms.into_iter().chain(wake_ms).min()
@@ -428,11 +428,6 @@ impl<S: LogStore> Groups<S> {
     #[doc(hidden)]
     pub fn forget_key_waits(&mut self) {
         self.awaits_keys = false;
-    }
-
-    pub(super) fn key_searches_due_ms(&self) -> Option<u64> {
-        let groups = self.groups.values();
-        groups.filter_map(|group| group.search.due_ms()).min()
     }
 
     /// Sends the requests that are due, and wakes the readers that wait.

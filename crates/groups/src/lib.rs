@@ -419,18 +419,15 @@ impl<S: LogStore> Groups<S> {
         let logs = self.logs.poll_timeout();
         let Now { wall_ms, steady_ms } = self.last;
         let logs = logs.map(|due_ms| steady_ms.saturating_add(due_ms.saturating_sub(wall_ms)));
-        let waits =
-            self.groups.values().any(|group| group.numbers_waiting) || self.is_order_behind();
-        let left = (waits || !self.left.is_empty()).then_some(0);
+        let left = (!self.left.is_empty()).then_some(0);
         let leaving = self.leaving_due_ms();
         let due = [
             Some(self.maintain_ms),
             self.room_due_ms,
             logs,
-            self.syncs_due_ms(),
+            self.groups.values().filter_map(Group::due_ms).min(),
             left,
             leaving,
-            self.key_searches_due_ms(),
         ];
         due.into_iter().flatten().min()
     }

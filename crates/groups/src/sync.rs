@@ -6,7 +6,7 @@ use overlane_relay::log::{
     LogId, LogStore, LogsError, NO_ROOM, Numbering, Refusal, is_numbered_anew, is_passing,
 };
 
-use super::state::{HostRequest, HostSync, Stage};
+use super::state::{Group, HostRequest, HostSync, Stage};
 use super::wire::WireMessage;
 use super::{
     AskId, EVERY_MS, Effect, GREETING_MS, Groups, GroupsError, PAUSE_MS, RETRY, Reply, SYNCS_MAX,
@@ -21,6 +21,22 @@ const COMPARED_PER_MS: u64 = 1_500;
 
 /// The longest pause that a host can ask for when it refuses posts for now, in milliseconds.
 const RETRY_PAUSE_MAX_MS: u64 = overlane_relay::log::bounds::NO_ROOM_RETRY_MS;
+
+impl Group {
+    /// When this group next has work, on the monotonic clock.
+    pub(super) fn due_ms(&self) -> Option<u64> {
+        if self.numbers_waiting || self.order.is_behind() {
+            return Some(0);
+        }
+        let syncs = self.syncs.values().filter_map(|sync| match sync.stage {
+            Stage::Idle => Some(sync.due_ms),
+            Stage::Greeting(since_ms) => Some(since_ms.saturating_add(GREETING_MS)),
+            // A ready sync starts when another ends, not on a timer.
+            Stage::Ready | Stage::Planning | Stage::Syncing => None,
+        });
+        syncs.chain(self.search.due_ms()).min()
+    }
+}
 
 impl<S: LogStore> Groups<S> {
     /// Queues a request for a host, and makes its sync due now.
@@ -71,17 +87,6 @@ impl<S: LogStore> Groups<S> {
             began |= self.begin(log, host, now);
         }
         began
-    }
-
-    pub(super) fn syncs_due_ms(&self) -> Option<u64> {
-        let syncs = self.groups.values().flat_map(|it| it.syncs.values());
-        let due = syncs.filter_map(|sync| match sync.stage {
-            Stage::Idle => Some(sync.due_ms),
-            Stage::Greeting(since_ms) => Some(since_ms.saturating_add(GREETING_MS)),
-            // A ready sync starts when another ends, not on a timer.
-            Stage::Ready | Stage::Planning | Stage::Syncing => None,
-        });
-        due.min()
     }
 
     fn greet(&mut self, log: LogId, host: Did, now: Now) {
@@ -352,7 +357,7 @@ impl<S: LogStore> Groups<S> {
             queue.clear();
         }
         self.logs.handle_disconnected(&node);
-        let greeting = |it: &super::state::Group| {
+        let greeting = |it: &Group| {
             let sync = it.syncs.get(&node);
             let driven = |it: Stage| matches!(it, Stage::Idle | Stage::Planning | Stage::Syncing);
             sync.is_some_and(|it| !driven(it.stage))

@@ -23,7 +23,7 @@ use super::rules::{Access, Judged, Rules};
 use super::send_queue::SEND_WORK_BYTES;
 use super::stage::Stage;
 use super::store::{Change, Entry, LogStore};
-use overlane_core::ordered::OrderedMap;
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::{Coded, Did};
 use std::collections::VecDeque;
 
@@ -44,7 +44,9 @@ pub struct Logs<S: LogStore, R> {
     pub(super) differences: OrderedMap<(LogId, Did), Difference>,
     /// The outboxes that have been loaded.
     pub(super) outboxes: OrderedMap<LogId, Outbox>,
-    /// Copies of small envelopes in those outboxes.
+    /// The outboxes that may have unsent envelopes, so that a commit need not visit the others.
+    pub(super) used_outboxes: OrderedSet<LogId>,
+    /// Copies of small envelopes in the loaded outboxes.
     pub(super) cached_posts: OrderedMap<EnvelopeId, Vec<u8>>,
     pub(super) events: VecDeque<Event>,
     pub(super) counters: Counters,
@@ -99,6 +101,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             differences: OrderedMap::new(),
             overflows: OrderedMap::new(),
             outboxes: OrderedMap::new(),
+            used_outboxes: OrderedSet::new(),
             cached_posts: OrderedMap::new(),
             events: VecDeque::new(),
             counters: Counters::default(),

@@ -229,6 +229,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             outbox.paused = !outbox.waiting.is_empty();
             self.outboxes.insert(*log, outbox);
         }
+        self.used_outboxes.insert(*log);
         Ok(self.outboxes.entry(*log).or_default())
     }
 
@@ -319,11 +320,19 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
 
     /// Queues the next envelopes of each outbox for its host. It must follow a commit.
     pub(super) fn send_outboxes(&mut self, now_ms: u64) -> Closing<(), S> {
-        let due = self
-            .outboxes
-            .iter()
-            .filter(|(_, outbox)| !outbox.paused && !outbox.unsent.is_empty());
-        for log in due.map(|(log, _)| *log).collect::<Vec<_>>() {
+        for log in self.used_outboxes.iter().copied().collect::<Vec<_>>() {
+            match self
+                .outboxes
+                .get(&log)
+                .filter(|outbox| !outbox.unsent.is_empty())
+            {
+                Some(outbox) if outbox.paused => continue,
+                Some(_) => {}
+                None => {
+                    self.used_outboxes.remove(&log);
+                    continue;
+                }
+            }
             let Numbering::Of(host) = self.meta(&log)?.numbering else {
                 continue;
             };
