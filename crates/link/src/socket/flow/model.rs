@@ -91,6 +91,8 @@ struct Delivered {
 pub(super) struct Model {
     phase: Phase,
     phase_rounds: u8,
+    /// The phase that follows a refresh.
+    after_refresh: Phase,
     /// The rate against which growth is judged.
     reference_rate: f64,
     /// The highest delivery rate of each recent round, in bytes per second.
@@ -111,6 +113,8 @@ pub(super) struct Model {
     backed_off_at: Instant,
     /// The bytes in flight that fill the path and [`QUEUE_DELAY_MAX`]; infinite until that queue is seen.
     queue_limit_bytes: f64,
+    /// The bytes that had been delivered when that queue was last seen.
+    queued_at_bytes: u64,
     min_rtt: Duration,
     min_rtt_at: Option<Instant>,
     latest_rtt: Duration,
@@ -128,6 +132,7 @@ impl Model {
         Self {
             phase: Phase::Startup,
             phase_rounds: 0,
+            after_refresh: Phase::Cruise,
             reference_rate: 0.0,
             rates: VecDeque::new(),
             round_rate: 0.0,
@@ -141,6 +146,7 @@ impl Model {
             lost_packets: 0,
             backed_off_at: now,
             queue_limit_bytes: f64::INFINITY,
+            queued_at_bytes: 0,
             min_rtt: RTT_INITIAL,
             min_rtt_at: None,
             latest_rtt: RTT_INITIAL,
@@ -168,6 +174,15 @@ impl Model {
 
     pub(super) fn probe_delay(&self) -> Duration {
         self.smoothed_rtt + (4 * self.rtt_variation).max(JITTER) + ACK_DELAY
+    }
+
+    /// How long an acknowledgement may take. The smoothed round trip lags behind a path that has become slow, on which
+    /// a packet also waits behind another.
+    pub(super) fn longest_round_trip(&self) -> Duration {
+        match self.is_slow() {
+            true => self.probe_delay().max(2 * self.latest_rtt),
+            false => self.probe_delay(),
+        }
     }
 
     pub(super) fn pacing_bytes_per_s(&self) -> f64 {
@@ -261,7 +276,13 @@ impl Model {
         if expired || rtt < self.min_rtt {
             (self.min_rtt, self.min_rtt_at) = (rtt, Some(now));
         }
-        if expired && self.phase != Phase::Startup {
+        // A sender with little data stays in startup, where a slow path's queue must not count as its round trip.
+        if expired && (self.phase != Phase::Startup || self.is_slow()) {
+            self.after_refresh = match self.phase {
+                Phase::Startup => Phase::Startup,
+                Phase::Refresh => self.after_refresh,
+                Phase::Drain | Phase::Cruise | Phase::Probe => Phase::Cruise,
+            };
             self.enter(Phase::Refresh);
         }
     }
@@ -270,11 +291,11 @@ impl Model {
     pub(super) fn on_sample(&mut self, stamp: Stamp, flight_bytes: usize, now: Instant) {
         let before = stamp.delivered;
         self.delivered.sent_at = stamp.sent_at;
-        self.limit_queue(self.delivered.bytes - before.bytes, now - stamp.sent_at);
         // Acknowledgements can arrive in bunches, so the slower of sending and arriving counts.
         let interval = (now - before.at).max(stamp.sent_at - before.sent_at);
         let interval = interval.max(self.min_rtt).max(Duration::from_micros(1));
         let rate = (self.delivered.bytes - before.bytes) as f64 / interval.as_secs_f64();
+        self.limit_queue(rate, now - stamp.sent_at);
         self.round_rate = self.round_rate.max(rate);
         self.round_saturated |= !stamp.app_limited;
         if before.bytes >= self.round_start.bytes && now >= self.round_start.at + JITTER {
@@ -295,15 +316,19 @@ impl Model {
         self.enter(Phase::Startup);
     }
 
-    /// The path delivered `bytes` during one round trip of `rtt`.
-    fn limit_queue(&mut self, bytes: u64, rtt: Duration) {
+    /// The path delivered `rate` bytes a second, with a round trip of `rtt`.
+    fn limit_queue(&mut self, rate: f64, rtt: Duration) {
         let target = self.min_rtt + QUEUE_DELAY_MAX;
-        let fitting = bytes as f64 * target.div_duration_f64(rtt.max(JITTER));
+        let fitting = rate * target.as_secs_f64();
         if rtt > target {
             self.queue_limit_bytes = fitting.max(QUEUE_LIMIT_MIN_BYTES);
+            self.queued_at_bytes = self.delivered.bytes;
         } else if self.phase != Phase::Refresh {
             // A refresh starts from a shortest round trip that includes the queue.
-            self.queue_limit_bytes = fitting.max(self.queue_limit_bytes);
+            // A token bucket passes the first packets after a pause at once, so a few prove no higher rate.
+            let unqueued_bytes = (self.delivered.bytes - self.queued_at_bytes) as f64;
+            let proven = fitting.min(unqueued_bytes / 2.0);
+            self.queue_limit_bytes = proven.max(self.queue_limit_bytes);
         }
     }
 
@@ -358,9 +383,8 @@ impl Model {
                 self.reference_rate = rate;
                 self.enter(Phase::Drain);
             }
-            Phase::Drain | Phase::Refresh if self.phase_rounds >= PHASE_ROUNDS => {
-                self.enter(Phase::Cruise);
-            }
+            Phase::Drain if self.phase_rounds >= PHASE_ROUNDS => self.enter(Phase::Cruise),
+            Phase::Refresh if self.phase_rounds >= PHASE_ROUNDS => self.enter(self.after_refresh),
             // A probe that succeeded is repeated at once.
             Phase::Cruise
                 if self.phase_rounds >= CRUISE_ROUNDS || rate > 1.12 * self.reference_rate =>

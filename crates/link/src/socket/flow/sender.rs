@@ -133,7 +133,7 @@ impl Sender {
         Status {
             is_idle: self.sent.is_empty() && self.unsent.is_empty(),
             progress_at: Some(self.progress_at).filter(|_| self.serial > 0),
-            round_trip: self.model.probe_delay(),
+            round_trip: self.model.longest_round_trip(),
         }
     }
 

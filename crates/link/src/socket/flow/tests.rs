@@ -34,6 +34,8 @@ struct Path {
     kbit: u32,
     rtt_ms: u64,
     queue_ms: u64,
+    /// A token bucket saves this much idle time, and passes packets at once for it.
+    burst_ms: u64,
     loss_percent: u64,
     /// Packets are delayed by up to this much more, which reorders them.
     jitter_ms: u64,
@@ -45,6 +47,7 @@ const WIDE: Path = Path {
     kbit: 200_000,
     rtt_ms: 40,
     queue_ms: 50,
+    burst_ms: 0,
     loss_percent: 0,
     jitter_ms: 0,
     busy_ms: 0,
@@ -109,7 +112,9 @@ impl Simulation {
         }
         self.free_at[from] = start + Duration::from_millis(8) * packet.len() as u32 / path.kbit;
         let delay_us = path.rtt_ms * 500 + self.random.below(path.jitter_ms * 1_000 + 1);
-        let due = self.free_at[from] + Duration::from_micros(delay_us);
+        let wait =
+            (self.free_at[from] - self.now).saturating_sub(Duration::from_millis(path.burst_ms));
+        let due = self.now + wait + Duration::from_micros(delay_us);
         if self.random.below(100) >= path.loss_percent {
             let at = self.wires[from].partition_point(|it| it.0 <= due);
             self.wires[from].insert(at, (due, packet));
@@ -329,6 +334,77 @@ fn sim_the_rate_tracks_a_thousandfold_slowdown() {
     simulation.run(10_000);
     let figures = simulation.run(1_000);
     assert!(figures.share > 0.85, "{figures:?}");
+}
+
+/// A line that a router limits with a token bucket, whose queue holds two packets.
+const SHAPED: Path = Path {
+    kbit: 16,
+    rtt_ms: 1,
+    queue_ms: 1_900,
+    burst_ms: 800,
+    ..WIDE
+};
+
+/// A fast path that has just become [`SHAPED`].
+fn newly_shaped() -> Simulation {
+    let mut simulation = Simulation::new(
+        Path {
+            rtt_ms: 1,
+            ..NARROW
+        },
+        1,
+    );
+    for _ in 0..20 {
+        simulation.records = simulation.sent + 1;
+        simulation.run(20);
+    }
+    simulation.path = SHAPED;
+    simulation
+}
+
+#[test]
+fn sim_a_token_bucket_is_not_taken_for_a_fast_path() {
+    for records in [4, 6, 9, 16, 26] {
+        let mut simulation = newly_shaped();
+        let mut transfer = |records: u32| {
+            simulation.records += u64::from(records);
+            simulation.run(700 * records + 1_000).cost
+        };
+        transfer(3);
+        let cost = (0..10).map(|_| transfer(records)).sum::<f64>() / 10.0;
+        assert!(cost < 1.05, "{records} {cost}");
+    }
+}
+
+#[test]
+fn startup_does_not_take_a_slow_queue_for_the_round_trip() {
+    let mut now = Instant::now();
+    let mut model = model::Model::new(now);
+    model.on_round_trip(now, now + TICK);
+    let mut flight = VecDeque::from([model.on_sent(0, now)]);
+    for packet in 0..100 {
+        now += Duration::from_millis(640);
+        let stamp = flight.pop_front().unwrap();
+        model.on_delivered(1, RECORD_BYTES, now);
+        model.on_round_trip(stamp.sent_at, now);
+        model.on_sample(stamp, flight.len() * RECORD_BYTES, now);
+        // SCTP's small window leaves the sender idle, which keeps it in startup.
+        model.on_idle(flight.len() * RECORD_BYTES);
+        while flight.len() * RECORD_BYTES < model.window_bytes() {
+            flight.push_back(model.on_sent(flight.len() * RECORD_BYTES, now));
+        }
+        assert!(flight.len() <= 2, "{packet} {model:?}");
+    }
+}
+
+#[test]
+fn sim_one_lost_packet_is_no_stall_on_a_path_that_has_become_slow() {
+    let mut simulation = newly_shaped();
+    simulation.records += 3;
+    simulation.run(1_000);
+    // MTU probes begin after two such round trips, and would displace two more packets.
+    let round_trip = simulation.ends[0].status().round_trip;
+    assert!(round_trip > Duration::from_millis(800), "{round_trip:?}");
 }
 
 #[test]
