@@ -28,6 +28,9 @@ const BACKLOG_MIN_BYTES: usize = 16 * 1024;
 /// Backoff ends here, so that a short outage is repaired before SCTP times out.
 const PROBE_INTERVAL_MAX: Duration = Duration::from_millis(400);
 
+/// The longest wait for a probe while the round trip is unknown.
+const RETAINED_DELAY_MAX: Duration = Duration::from_secs(1);
+
 /// Unanswered probes after which the path is measured anew.
 const PROBES_UNTIL_RESTART: u32 = 4;
 
@@ -58,6 +61,9 @@ pub(super) struct Sender {
     /// Unacknowledged packets that are not small.
     large_packets: usize,
     probes: u32,
+    /// A retransmitted packet measures no round trip, so probes wait at least this long until another packet does
+    /// (Karn's algorithm, RFC 6298). Otherwise they would repeat every packet of a path that has become slower.
+    retained_delay: Duration,
     query: Query,
     /// When the oldest packet or a large one was last acknowledged, or the sender left idle. Small
     /// packets may pass a path that drops the others.
@@ -110,6 +116,7 @@ impl Sender {
             acknowledged_serial: 0,
             large_packets: 0,
             probes: 0,
+            retained_delay: Duration::ZERO,
             query: Query::None,
             progress_at: now,
             active_at: now,
@@ -133,7 +140,7 @@ impl Sender {
         Status {
             is_idle: self.sent.is_empty() && self.unsent.is_empty(),
             progress_at: Some(self.progress_at).filter(|_| self.serial > 0),
-            round_trip: self.model.longest_round_trip(),
+            round_trip: self.model.longest_round_trip().max(self.retained_delay),
         }
     }
 
@@ -180,6 +187,7 @@ impl Sender {
             .iter()
             .flat_map(|byte| (0..8).map(move |bit| (byte >> bit) & 1 == 1));
         let arrived = std::iter::repeat_n(true, cumulative).chain(bits);
+        let waited = now - self.progress_at;
         let (mut packets, mut bytes, mut newest) = (0, 0, None::<Sent>);
         for ((number, slot), arrived) in (self.base..).zip(&mut self.sent).zip(arrived) {
             let Some(sent) = slot.take_if(|_| arrived) else {
@@ -211,11 +219,15 @@ impl Sender {
             self.sent.pop_front();
             self.base += 1;
         }
+        if self.probes > 0 {
+            self.retained_delay = (2 * waited).min(RETAINED_DELAY_MAX);
+        }
         (self.probes, self.query, self.active_at) = (0, Query::None, now);
         self.model.on_delivered(packets, bytes, now);
         if let Some(sent) = newest {
             self.acknowledged_serial = self.acknowledged_serial.max(sent.serial);
             if !sent.retransmitted {
+                self.retained_delay = Duration::ZERO;
                 self.model.on_round_trip(sent.stamp.sent_at, now);
             }
             self.model.on_sample(sent.stamp, self.flight_bytes, now);
@@ -375,7 +387,7 @@ impl Sender {
     }
 
     fn probe_due(&self) -> Option<Instant> {
-        let first = self.model.probe_delay();
+        let first = self.model.probe_delay().max(self.retained_delay);
         let backoff = first.saturating_mul(1 << self.probes.min(8));
         let delay = backoff.min(PROBE_INTERVAL_MAX).max(first);
         (!self.flight.is_empty()).then(|| self.active_at + delay)

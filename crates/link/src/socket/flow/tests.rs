@@ -398,6 +398,20 @@ fn startup_does_not_take_a_slow_queue_for_the_round_trip() {
 }
 
 #[test]
+fn sim_single_packets_measure_a_round_trip_that_has_grown() {
+    let mut simulation = newly_shaped();
+    simulation.path = Path {
+        rtt_ms: 300,
+        ..NARROW
+    };
+    let costs = [(); 8].map(|()| {
+        simulation.records += 1;
+        simulation.run(2_000).cost
+    });
+    assert!(costs[1..].iter().all(|cost| *cost < 1.05), "{costs:?}");
+}
+
+#[test]
 fn sim_one_lost_packet_is_no_stall_on_a_path_that_has_become_slow() {
     let mut simulation = newly_shaped();
     simulation.records += 3;
