@@ -40,6 +40,9 @@ const LARGE_BYTES: usize = 1_000;
 /// How often a size is probed while large datagrams are sent, or data is overdue.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
+/// A shorter silence may only be the queue of a path that has become slow, which probes would lengthen.
+const STALL_MIN: Duration = Duration::from_secs(2);
+
 /// How soon an unanswered probe of the size in use is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_millis(400);
 
@@ -87,6 +90,8 @@ pub(crate) struct PathMtu {
     peer_tag: Tag,
     sizes: [Size; 2],
     probed: Option<Instant>,
+    /// A probe of the size in use was answered since probes were last considered.
+    answered: bool,
     /// Data is not being acknowledged, so the path may be dropping datagrams of any size.
     pub(crate) overdue: bool,
     next_number: u16,
@@ -120,6 +125,7 @@ impl PathMtu {
             peer_tag,
             sizes: [FULL_BYTES, HALF_BYTES].map(size),
             probed: None,
+            answered: false,
             overdue: false,
             next_number: 0,
             partial: VecDeque::new(),
@@ -154,10 +160,16 @@ impl PathMtu {
         now: Instant,
     ) -> Vec<Vec<u8>> {
         let after = |least: Duration, round_trips| least.max(traffic.round_trip * round_trips);
-        let quiet = traffic.quiet_for >= after(PROBE_INTERVAL, 2);
-        let stalled = quiet && !traffic.is_idle;
+        let quiet = traffic.quiet_for >= after(PROBE_INTERVAL, 2) && traffic.is_idle;
+        let stalled = traffic.quiet_for >= after(STALL_MIN, 2) && !traffic.is_idle;
         let too_large = packet_bytes > LARGE_BYTES && self.limit() < FULL_BYTES;
+        if std::mem::take(&mut self.answered) && stalled {
+            // The probe has waited in the queue that delays the data, so the interval begins with its answer.
+            self.probed = Some(now);
+        }
         let due = match self.probed {
+            // The smallest size cannot be the cause.
+            _ if stalled && self.limit() == BASE_BYTES => false,
             None => quiet || too_large,
             Some(at) if stalled && self.is_in_doubt() => now >= at + after(RETRY_INTERVAL, 1),
             Some(at) if stalled => now >= at + after(PROBE_INTERVAL, 2),
@@ -227,6 +239,7 @@ impl PathMtu {
         for size in self.sizes.iter_mut().filter(|size| size.bytes <= bytes) {
             (size.confirmed, size.unanswered) = (true, 0);
         }
+        self.answered |= bytes >= self.limit();
         let [full, _] = &self.sizes;
         if full.unanswered > PROBES_MAX && !std::mem::replace(&mut self.reported, true) {
             tracing::info!(
@@ -335,6 +348,25 @@ mod tests {
             a.split(&[9; 500])[1][..14],
             [14, 2, 2, 2, 2, 2, 2, 2, 2, 0, 0, 1, 2, 9]
         );
+    }
+
+    #[test]
+    fn a_stall_is_probed_only_if_the_size_can_be_its_cause() {
+        let (start, (mut path, _)) = (Instant::now(), ends());
+        let stall = Traffic {
+            is_idle: false,
+            quiet_for: STALL_MIN,
+            round_trip: Duration::ZERO,
+        };
+        let probes_at = |path: &mut PathMtu, intervals: u32| {
+            let now = start + intervals * PROBE_INTERVAL;
+            path.probes_with(stall, FULL_BYTES, now).len()
+        };
+        assert_eq!(probes_at(&mut path, 0), 0, "the smallest size");
+        path.probe(start);
+        path.confirm(FULL_BYTES);
+        assert_eq!(probes_at(&mut path, 2), 0, "a probe has just passed");
+        assert_eq!(probes_at(&mut path, 3), 2);
     }
 
     #[test]
