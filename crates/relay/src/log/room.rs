@@ -28,14 +28,14 @@ fn disk_bytes(bytes: usize) -> u64 {
 impl<S: LogStore, R: Rules> Logs<S, R> {
     /// Whether the store has room to fetch envelopes.
     pub fn has_room(&mut self) -> bool {
-        *self.room() >= RESUME_BYTES
+        self.room() >= RESUME_BYTES
     }
 
     /// Sets room aside in the next transaction for envelopes of these sizes. Returns whether there is enough.
     pub fn take_room(&mut self, sizes: impl IntoIterator<Item = usize>) -> bool {
         let room = self.room();
         let left = room.checked_sub(sizes.into_iter().map(disk_bytes).sum());
-        *room = left.unwrap_or(*room);
+        self.stage.room = Some(left.unwrap_or(room));
         left.is_some()
     }
 
@@ -50,16 +50,17 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         })
     }
 
-    /// The room that the next transaction has left. The store is asked once for each.
-    fn room(&mut self) -> &mut u64 {
-        let (store, metas) = (&mut self.store, &self.metas);
-        self.stage.room.get_or_insert_with(|| {
-            let free_bytes = store.room().unwrap_or(u64::MAX);
-            if free_bytes > 2 * SPARE_MAX_BYTES {
-                return free_bytes - SPARE_MAX_BYTES;
-            }
-            let used_bytes: u64 = metas.values().map(|meta| meta.whole.bytes).sum();
-            free_bytes.saturating_sub((used_bytes / 2).clamp(SPARE_MIN_BYTES, SPARE_MAX_BYTES))
-        })
+    /// The room that the next transaction has left. The store is asked until that transaction takes some, because other
+    /// programs can fill the disk while this node is idle.
+    fn room(&mut self) -> u64 {
+        if let Some(room) = self.stage.room {
+            return room;
+        }
+        let free_bytes = self.store.room().unwrap_or(u64::MAX);
+        if free_bytes > 2 * SPARE_MAX_BYTES {
+            return free_bytes - SPARE_MAX_BYTES;
+        }
+        let used_bytes: u64 = self.metas.values().map(|meta| meta.whole.bytes).sum();
+        free_bytes.saturating_sub((used_bytes / 2).clamp(SPARE_MIN_BYTES, SPARE_MAX_BYTES))
     }
 }

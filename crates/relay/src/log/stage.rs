@@ -29,7 +29,7 @@ pub(super) struct Stage {
     /// Frames to queue, in this order, once the transaction is durable.
     pub(super) owed: Vec<(Did, QueuedFrame)>,
     pub(super) events: Vec<Event>,
-    /// The disk space that envelopes may still take, once the store has been asked.
+    /// The disk space that envelopes may still take, once the first has asked for some.
     pub(super) room: Option<u64>,
 }
 

@@ -42,6 +42,20 @@ fn law_a_member_without_room_pauses_and_resumes() {
 }
 
 #[test]
+fn an_idle_host_notices_that_the_disk_has_filled() {
+    let mut net = Net::linked(2, 4);
+    let group = net.team();
+    for room in [None, Some(SPARE_MIN_BYTES), None] {
+        set_room(&mut net, ANN, room);
+        assert_eq!(status(&mut net, ANN, group).no_room, room.is_some());
+    }
+    set_room(&mut net, ANN, Some(SPARE_MIN_BYTES));
+    post(&mut net, BEN, group, 0..1);
+    net.run_for(1_000);
+    assert_eq!(net.held(ANN, group), 0);
+}
+
+#[test]
 fn law_a_catch_up_stops_where_the_room_ends() {
     let mut net = Net::linked(2, 2);
     let group = net.create(ANN, &[]);
