@@ -277,6 +277,11 @@ impl Rows {
         room.saturating_sub(self.changed_bytes)
     }
 
+    /// Makes the next use of [`room`](Self::room) ask the store again.
+    pub(crate) fn forget_room(&mut self) {
+        self.room = None;
+    }
+
     pub(crate) fn delete(&mut self, key: Vec<u8>) {
         self.urgent = true;
         self.changes.insert(key, None);

@@ -288,6 +288,8 @@ impl Queues {
         stats.disk_full = self.cx.rows.room() < crate::BUNDLE_BYTES as u64
             || self.outbox.lacks_disk(&mut self.cx)
             || self.queue.lacks_disk(&mut self.cx);
+        // No commit need follow, and other programs can fill or free the disk before the next round.
+        self.cx.rows.forget_room();
         Ok(stats)
     }
 

@@ -42,6 +42,15 @@ fn law_two_backlogs_leave_each_other_room_to_arrive() {
 }
 
 #[test]
+fn statistics_between_rounds_follow_the_free_space() {
+    let mut pair = cramped();
+    for (volume_bytes, is_full) in [(1_000_000, false), (0, true), (1_000_000, false)] {
+        pair.a.store.0.lock().unwrap().volume_bytes = Some(volume_bytes);
+        assert_eq!(pair.a.queues.read_stats().unwrap().disk_full, is_full);
+    }
+}
+
+#[test]
 fn an_expired_body_is_evicted_for_an_incoming_message() {
     let mut pair = cramped();
     let mut message = NewMessage::new(vec![0; 200_000]);
