@@ -188,8 +188,11 @@ def rust_results(release: Release, part: str, filters: list[str], jobs: int) -> 
     # From 0.6.0 on, slow tests are ignored too. They belong to the part `cli`.
     need_server = {test for test in listed("--ignored") if "postgres" in test}
     tests = need_server if part == "postgres" else listed() - need_server
-    with ThreadPoolExecutor(jobs) as pool:
-        yield from pool.map(lambda test: run_rust_test(release, test), sorted(tests))
+    # The manual's commands run as printed, so their nodes would compete for the default ports.
+    printed = {test for test in tests if test.startswith("cli_tour::")}
+    for group, workers in ((tests - printed, jobs), (printed, 1)):
+        with ThreadPoolExecutor(workers) as pool:
+            yield from pool.map(lambda test: run_rust_test(release, test), sorted(group))
 
 
 def client_results(release: Release, part: str, filters: list[str]) -> Iterator[Result]:
