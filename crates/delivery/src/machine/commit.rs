@@ -77,6 +77,7 @@ impl Queues {
     /// Commits what the last [`flush`](Self::flush) left for later. Call it before a shutdown.
     pub fn close(&mut self) {
         self.queue.trials.end_all(&mut self.cx);
+        self.queue.singles.report_unstored();
         if self.cx.clock.is_stale() {
             self.save_clock();
         }

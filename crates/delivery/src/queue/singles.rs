@@ -76,6 +76,16 @@ impl Singles {
     pub(super) fn is_waiting(&self) -> bool {
         !self.waiting.is_empty()
     }
+
+    /// The node stops. Storing the waiting ones would use up the reserve, without which the queue cannot be drained.
+    pub(crate) fn report_unstored(&self) {
+        if self.is_waiting() {
+            tracing::error!(
+                count = self.waiting.len(),
+                "the disk is full, so this stop loses single transactions that were admitted but not confirmed"
+            );
+        }
+    }
 }
 
 impl ReceiveQueue {

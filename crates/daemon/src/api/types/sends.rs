@@ -146,7 +146,7 @@ pub enum ArrivedReport {
         /// The holders.
         by: Vec<HoldReport>,
     },
-    /// The message was neither delivered nor held.
+    /// Neither the destination nor a holder confirmed the message. After `inbox/not_held` it may still arrive.
     Refused(Refusal),
 }
 

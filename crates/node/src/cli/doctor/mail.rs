@@ -82,8 +82,8 @@ fn lost(home: &Home, output: &Output) -> Option<Step> {
         "{} could not be admitted or decrypted",
         counted(*mails, "mail")
     );
-    let meaning = "this follows a restore, a crash or a wrong clock; outboxes send their messages \
-                   again, but a single transaction is lost";
+    let meaning = "this follows a restore, a crash, a full disk or a wrong clock; outboxes send their \
+                   messages again, but a single transaction is lost";
     let next = format!(
         "if the number still grows ten minutes later, stop the node and run `{} replay floor`",
         output.overlane
