@@ -265,7 +265,10 @@ impl<'a> Decode<'a> for GroupCursor {
         let [first, second] = VERSIONS;
         let (latest_below, absent) = match (reader.array()?, reader.u8()?) {
             (4, version) if version == first => (0, 0),
-            (6, version) if version == second => (reader.uint()?, reader.uint()?),
+            (6, version) if version == second => match (reader.uint()?, reader.uint()?) {
+                (0, 0) => return Err(Reader::invalid(at, "group cursor version")),
+                fields => fields,
+            },
             _ => return Err(Reader::invalid(at, "group cursor version")),
         };
         Ok(Self {
@@ -315,5 +318,18 @@ impl<'a> Decode<'a> for Span {
             last: reader.u16()?,
             newest_ms: reader.uint()?,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cursor_has_one_encoding() {
+        assert_eq!("840107f680".parse(), Ok(GroupCursor::at(7)));
+        assert_eq!("8602000007f680".parse::<GroupCursor>(), Err(BadGroupCursor));
+        let latest = GroupCursor::latest();
+        assert_eq!(latest.to_string().parse(), Ok(latest));
     }
 }
