@@ -80,6 +80,11 @@ fn correct_frames(segments: &mut [SegmentBytes], id: LogId) -> u64 {
         for at in (0..segment.bytes.len()).step_by(DIRECT_BYTES) {
             let bytes = segment.bytes.get_mut(at..).unwrap_or_default();
             if frame::id_of(bytes).is_some_and(is_near) && !is_valid(bytes) {
+                // A damaged length can claim the following frames, and the search takes its square in time.
+                let rest = bytes.chunks(DIRECT_BYTES).skip(1);
+                let own = rest.take_while(|block| frame::id_of(block) != Some(id));
+                let end = bytes.len().min((1 + own.count()) * DIRECT_BYTES);
+                let bytes = bytes.get_mut(..end).unwrap_or_default();
                 let suspect = frame::claimed_bytes(bytes).unwrap_or_default();
                 let suspect = suspect.max(DIRECT_BYTES);
                 corrected += u64::from(correct(bytes, suspect, &mut budget_bytes, is_valid));
