@@ -233,8 +233,9 @@ impl Task {
 
     /// Returns whether anything was sent.
     fn transmit(&mut self, now_ms: u64) -> bool {
-        let (mut session, mut sent) = (self.link.0.session.borrow_mut(), false);
+        let mut sent = false;
         loop {
+            let mut session = self.link.0.session.borrow_mut();
             for (class, count) in self.unaccepted.each_mut() {
                 if *count > 0 && self.transport.has_room(class) {
                     (0..std::mem::take(count)).for_each(|_| session.handle_accepted(class, now_ms));
@@ -245,7 +246,10 @@ impl Task {
             };
             sent = true;
             *self.unaccepted.of_mut(message.class) += 1;
+            // If a page's wrapper of `send` blocks, Firefox runs the driver's turn meanwhile.
+            drop(session);
             if let Err(reason) = self.transport.send(message.class, message.bytes) {
+                let mut session = self.link.0.session.borrow_mut();
                 session.handle_transport_closed(reason.to_string(), now_ms);
                 self.transport_reason.get_or_insert(reason);
             }
