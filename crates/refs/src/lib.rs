@@ -72,6 +72,9 @@ pub use witnesses::{REVOCATIONS_NAMESPACE, WITNESSED_MAX, WITNESSES_MAX};
 #[doc(hidden)]
 pub use requests::ticket_digest;
 
+/// The maximum body size of a call or response. References in it reduce the room slightly.
+pub const BODY_MAX_BYTES: usize = overlane_relay::refs::wire::FRAME_MAX_BYTES - 1_024;
+
 use calls::OpenCall;
 use effect::map_outcome;
 use remotes::{Queued, Remotes};

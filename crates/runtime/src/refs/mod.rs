@@ -20,8 +20,8 @@ pub use of_node::{RedeemError, ReferenceStatus};
 pub use service::Service;
 
 pub use overlane_peer::refs::{
-    BadTicket, CALLS_MAX, CallError, EXPORTS_MAX, FARS_MAX, FarView, KEPT_MAX, KeptView,
-    NOTE_MAX_BYTES, RefState, ReferenceCounters, ReferenceError, TICKET_MAX_CHARS,
+    BODY_MAX_BYTES, BadTicket, CALLS_MAX, CallError, EXPORTS_MAX, FARS_MAX, FarView, KEPT_MAX,
+    KeptView, NOTE_MAX_BYTES, RefState, ReferenceCounters, ReferenceError, TICKET_MAX_CHARS,
     TICKET_URL_MAX_BYTES, TICKETS_MAX, TakenBack, Ticket, Token,
 };
 pub use overlane_relay::refs::wire::{FRAME_MAX_BYTES, REFS_PER_BODY_MAX, Reason};
@@ -33,6 +33,3 @@ pub(crate) use service::serve;
 
 /// The maximum number of pending reference requests. Further callers wait.
 pub const ASKS_MAX: usize = 1_024;
-
-/// The maximum body size of a call or response. References in it reduce the room slightly.
-pub const BODY_MAX_BYTES: usize = FRAME_MAX_BYTES - 1_024;

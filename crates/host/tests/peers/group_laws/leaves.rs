@@ -1,0 +1,115 @@
+//! A leaf does not poll a quiet group, and still learns of every change.
+
+use overlane_core::group::GroupId;
+use overlane_peer::groups::{Ask, EVERY_MS, FOLLOW_MS, REMINDERS_MAX};
+
+use crate::group_laws::fixture::Net;
+use crate::group_laws::scenes::{two_hosts, view};
+
+const HOUR_MS: u64 = 3_600_000;
+
+/// Makes a node a leaf, and runs until its greetings no longer keep it a follower.
+fn rest(net: &mut Net, leaf: usize) {
+    net.groups(leaf).set_leaf(true);
+    net.run_for(2 * FOLLOW_MS);
+}
+
+/// The messages that a node sends and receives during `ms`.
+fn traffic(net: &mut Net, node: usize, ms: u64) -> u64 {
+    let count = |net: &Net| net.nodes[node].groups.said + net.nodes[node].groups.given;
+    let before = count(net);
+    net.run_for(ms);
+    count(net) - before
+}
+
+fn resting_member() -> (Net, GroupId) {
+    let mut net = Net::linked(2, 11);
+    let group = net.team();
+    rest(&mut net, 1);
+    (net, group)
+}
+
+#[test]
+fn law_a_quiet_group_costs_a_leaf_no_message() {
+    let (mut net, group) = resting_member();
+    for posts in 1..=2 {
+        assert_eq!(traffic(&mut net, 1, HOUR_MS), 0);
+        net.post(0, group, &["news"]);
+        net.run_for(1_000);
+        assert_eq!(net.held(1, group), posts);
+    }
+    let account = net.nodes[1].did;
+    net.asked(0, Ask::Remove { group, account }).unwrap();
+    net.run_for(1_000);
+    let error = view(&mut net, 1).courses.remove(0).error;
+    assert_eq!(error.as_deref(), Some("group/not_here"));
+}
+
+#[test]
+fn law_a_leaf_polls_a_host_that_confirms_nothing() {
+    let mut net = Net::linked(2, 11);
+    net.team();
+    net.nodes[0].groups.drops_watches = true;
+    rest(&mut net, 1);
+    assert!(traffic(&mut net, 1, 2 * EVERY_MS) > 0);
+}
+
+#[test]
+fn law_a_lost_notification_is_repeated_a_bounded_number_of_times() {
+    let (mut net, group) = resting_member();
+    net.group_loss_permille = 1_000;
+    net.post(0, group, &["news"]);
+    net.run_for(1_000);
+    net.group_loss_permille = 0;
+    assert_eq!(net.held(1, group), 0);
+    net.run_for(2 * EVERY_MS);
+    assert_eq!(net.held(1, group), 1);
+
+    net.crash(1);
+    net.post(0, group, &["unheard"]);
+    let repeats = traffic(&mut net, 0, 48 * HOUR_MS);
+    assert_eq!(repeats, u64::from(REMINDERS_MAX) + 1);
+}
+
+#[test]
+fn law_a_restarted_host_notifies_a_leaf_that_did_not_notice() {
+    let (mut net, group) = resting_member();
+    net.group_loss_permille = 1_000;
+    net.post(0, group, &["before the restart"]);
+    net.run_for(1_000);
+    net.group_loss_permille = 0;
+    // Only the group store is reopened, so no link reveals it.
+    net.reopen_groups(0);
+    net.run_for(3 * EVERY_MS);
+    assert_eq!(net.held(1, group), 1);
+    assert_eq!(traffic(&mut net, 1, HOUR_MS), 0);
+}
+
+#[test]
+fn law_another_host_wakes_a_leaf_whose_host_has_failed() {
+    let mut net = Net::linked(3, 13);
+    let group = two_hosts(&mut net);
+    rest(&mut net, 2);
+    assert_eq!(view(&mut net, 2).asks, Some(net.nodes[1].did));
+    net.nodes[1].groups.is_deaf = true;
+    net.post(0, group, &["news"]);
+    net.run_for(5 * EVERY_MS);
+    assert_eq!(net.held(2, group), 1);
+    assert_eq!(traffic(&mut net, 2, HOUR_MS), 0);
+}
+
+#[test]
+fn law_a_leaf_that_owns_a_group_is_not_polled_by_its_other_host() {
+    let mut net = Net::linked(3, 17);
+    let group = two_hosts(&mut net);
+    rest(&mut net, 0);
+    for posts in 1..=2 {
+        assert_eq!(traffic(&mut net, 0, HOUR_MS), 0);
+        net.post(0, group, &["from the leaf"]);
+        net.post(2, group, &["to the leaf"]);
+        net.run_for(5_000);
+        assert_eq!([net.held(0, group), net.held(2, group)], [2 * posts; 2]);
+        net.reopen_groups(1);
+        net.run_for(2 * FOLLOW_MS);
+    }
+}

@@ -1,0 +1,220 @@
+//! The group worker of a mesh node. Admitted messages wait for it by sender, where a test can
+//! inspect, delay or drop them.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use overlane_core::Did;
+use overlane_core::identity::Signer;
+use overlane_core::replay::Now;
+use overlane_core::seal::SealingSecret;
+use overlane_host::{Report, feed_groups};
+use overlane_peer::Heard;
+use overlane_peer::driver::is_rotation_due;
+use overlane_peer::groups::{Ask, AskId, Effect, GroupEvent, Groups, GroupsError, Own, Reply};
+use overlane_relay::log::testkit::MemoryLogs;
+use zeroize::Zeroizing;
+
+use super::{Mesh, NETWORK, START_MS, account, signer, yearly_signer};
+
+#[derive(Default)]
+pub(crate) struct GroupWorker {
+    /// `None` while the node is down, or if it has no group store.
+    pub(crate) machine: Option<Groups<MemoryLogs>>,
+    /// The durable state while the node is down.
+    pub(crate) store: Option<MemoryLogs>,
+    pub(crate) signer: Option<Arc<Signer>>,
+    /// The bodies of the waiting messages, by sender. Each holds a dispatch slot.
+    pub(crate) inbound: BTreeMap<usize, VecDeque<Vec<u8>>>,
+    /// It reads no messages, so that a test can answer on its behalf.
+    pub(crate) is_deaf: bool,
+    /// It drops the messages that carry the roster of a past epoch, or the keys of single posts.
+    pub(crate) drops_earlier: bool,
+    /// It drops the requests for the keys of single posts, as release 0.5.0 does.
+    pub(crate) drops_post_keys: bool,
+    /// It drops the messages that carry a history, as release 0.2.0 does.
+    pub(crate) drops_histories: bool,
+    /// It drops the requests to repeat notifications, as release 0.4.0 does.
+    pub(crate) drops_watches: bool,
+    /// It drops the questions where a range starts, as release 0.5.0 does.
+    pub(crate) drops_locates: bool,
+    /// How far its wall clock is ahead of the peer's, which therefore keeps carrying its messages.
+    pub(crate) ahead_ms: i64,
+    /// It has inputs since its last flush.
+    pub(crate) is_dirty: bool,
+    pub(crate) answers: BTreeMap<AskId, Result<Reply, GroupsError>>,
+    pub(crate) events: Vec<GroupEvent>,
+    pub(crate) failed: Option<String>,
+    /// The numbers of messages that it has read, released and sent.
+    pub(crate) given: u64,
+    pub(crate) taken: u64,
+    pub(crate) said: u64,
+    last_ask: u64,
+    starts: u8,
+}
+
+impl GroupWorker {
+    fn now(&self, now: Now) -> Now {
+        let wall_ms = now.wall_ms.saturating_add_signed(self.ahead_ms);
+        Now { wall_ms, ..now }
+    }
+
+    /// Returns whether the node has a group store.
+    pub(super) fn start(&mut self, number: u8, now: Now) -> bool {
+        let Some(store) = self.store.take() else {
+            return false;
+        };
+        self.starts += 1;
+        let seed = [(number + 100 * (self.starts % 2)) ^ self.starts; 32];
+        let signer = || yearly_signer(number, START_MS);
+        let own = Own {
+            signer: Arc::clone(self.signer.get_or_insert_with(signer)),
+            secret: SealingSecret::of_account(&account(number)),
+            seed: Zeroizing::new(seed),
+        };
+        self.machine = Some(Groups::open(store.reopened(), own, self.now(now)).unwrap());
+        (self.is_dirty, self.failed) = (true, None);
+        true
+    }
+
+    pub(super) fn crash(&mut self) {
+        if let Some(groups) = self.machine.take() {
+            self.store = Some(groups.into_store());
+        }
+        self.is_dirty = false;
+        self.inbound.clear();
+        self.answers.clear();
+    }
+}
+
+impl Mesh {
+    /// Restarts the node with a group store.
+    pub(crate) fn with_groups(&mut self, index: usize) {
+        self.nodes[index].groups.store = Some(MemoryLogs::default());
+        self.start(index, true);
+    }
+
+    /// Reopens a node's group store, while its links stay up.
+    pub(crate) fn reopen_groups(&mut self, index: usize) {
+        let now = self.now(index);
+        let worker = &mut self.nodes[index].groups;
+        worker.crash();
+        worker.start(u8::try_from(index).unwrap(), now);
+    }
+
+    /// A node's groups, which are flushed in a later step.
+    pub(crate) fn groups(&mut self, index: usize) -> &mut Groups<MemoryLogs> {
+        let worker = &mut self.nodes[index].groups;
+        worker.is_dirty = true;
+        worker.machine.as_mut().expect("the node has groups")
+    }
+
+    /// The time on the clocks of a node's groups.
+    pub(crate) fn groups_now(&self, index: usize) -> Now {
+        self.nodes[index].groups.now(self.now(index))
+    }
+
+    /// Submits a request. Its result appears in the worker's `answers`.
+    pub(crate) fn ask_groups(&mut self, index: usize, ask: Ask) -> AskId {
+        self.nodes[index].groups.last_ask += 1;
+        let (id, now) = (
+            AskId(self.nodes[index].groups.last_ask),
+            self.groups_now(index),
+        );
+        self.groups(index).ask(id, ask, now);
+        id
+    }
+
+    pub(super) fn handle_group_input(&mut self, index: usize, input: Heard) {
+        if let Heard::Message { delivery, .. } = input {
+            let payload = delivery.item();
+            let from = self.index_of(payload.origin());
+            let inbound = self.nodes[index].groups.inbound.entry(from).or_default();
+            inbound.push_back(payload.message().body().to_vec());
+        } else {
+            let now = self.groups_now(index);
+            feed_groups(self.groups(index), input, now);
+        }
+    }
+
+    /// Gives a node's groups the next message from another node, unless it is lost.
+    pub(crate) fn read_group_message(&mut self, from: usize, to: usize) {
+        let worker = &mut self.nodes[to].groups;
+        let Some(body) = worker.inbound.get_mut(&from).and_then(VecDeque::pop_front) else {
+            return;
+        };
+        let is_earlier = matches!(body[..], [0x82, 8, ..] | [0x84, 0x18, 55, ..]);
+        let is_post_key = matches!(body[..], [0x84, 0x18, 54 | 56, ..]);
+        let is_dropped = worker.drops_earlier && is_earlier
+            || worker.drops_post_keys && is_post_key
+            || worker.drops_histories && body.starts_with(&[0x83, 0x18, 45])
+            || worker.drops_locates && body.starts_with(&[0x83, 0x18, 60])
+            || worker.drops_watches && body.starts_with(&[0x82, 0x18, 51]);
+        if is_dropped || self.random.below(1_000) < self.group_loss_permille {
+            return self.report(to, Report::Groups(Effect::Taken));
+        }
+        worker.given += 1;
+        let (did, now) = (self.nodes[from].did, self.groups_now(to));
+        self.groups(to).handle_message(did, &body, now);
+        let signer = Arc::clone(&self.nodes[from].signer);
+        self.groups(to)
+            .learn_key(signer.delegation().account(), did, now);
+    }
+
+    /// Removes the messages that wait for a node's groups, and returns their bodies.
+    pub(crate) fn intercept(&mut self, from: usize, to: usize) -> Vec<Vec<u8>> {
+        let mut bodies = Vec::new();
+        while let Some(waiting) = self.nodes[to].groups.inbound.remove(&from) {
+            for body in waiting {
+                bodies.push(body);
+                self.report(to, Report::Groups(Effect::Taken));
+            }
+            self.run_instant_steps();
+        }
+        bodies
+    }
+
+    /// Commits a node's groups, and carries out their outputs.
+    pub(crate) fn flush_groups(&mut self, index: usize) {
+        self.rotate_if_due(index);
+        let now = self.groups_now(index);
+        let groups = self.groups(index);
+        groups.flush(now);
+        let effects: Vec<_> = std::iter::from_fn(|| groups.poll_effect()).collect();
+        self.nodes[index].groups.is_dirty = false;
+        for effect in effects {
+            let worker = &mut self.nodes[index].groups;
+            worker.said += u64::from(matches!(effect, Effect::Say { .. }));
+            worker.taken += u64::from(matches!(effect, Effect::Taken));
+            match effect {
+                Effect::Answer(id, answer) => {
+                    assert!(
+                        worker.answers.insert(id, answer).is_none(),
+                        "answered twice"
+                    );
+                }
+                Effect::Event(event) => worker.events.push(event),
+                Effect::Failed { cause } => {
+                    assert!(worker.failed.replace(cause).is_none(), "it fails once");
+                }
+                effect => self.report(index, Report::Groups(effect)),
+            }
+        }
+        self.run_instant_steps();
+    }
+
+    /// Tests of groups skip months, which no delegation of the peer outlasts.
+    fn rotate_if_due(&mut self, index: usize) {
+        let wall_ms = self.now(index).wall_ms;
+        if is_rotation_due(self.nodes[index].signer.delegation().life(), wall_ms) {
+            let next = signer(u8::try_from(index).unwrap(), NETWORK, wall_ms);
+            assert!(self.peer(index).rotate(Arc::clone(&next)));
+            self.nodes[index].signer = next;
+        }
+    }
+
+    fn index_of(&self, did: Did) -> usize {
+        let index = self.nodes.iter().position(|node| node.did == did);
+        index.expect("it is a node of the mesh")
+    }
+}
