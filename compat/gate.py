@@ -19,6 +19,7 @@ import fleet
 import homes
 import interfaces
 import json_output
+import members
 import postgres
 import python_api
 import queues
@@ -29,11 +30,13 @@ COMPAT_DIR = Path(__file__).resolve().parent
 LIST_HEADER = f"# {GENERATED}"
 # The releases describe this body as a JSON array, although they too read raw bytes.
 MISDESCRIBED = {"POST /v1/upload request $ array", "POST /v1/upload request $[] integer"}
+# The values that responses had gained by this release stay.
+ENUMS_CLOSED_SINCE = (0, 6, 0)
 # 2026-01-01. The fixtures have expired by the real clock, so a broken clock shift fails at once.
 RECORDING_TIME = 1_767_225_600
 # Fields that depend on timing drop out when several runs are compared.
 RECORDING_RUNS = 3
-SCENARIOS: dict[str, ModuleType] = {"fleet": fleet, "devices": devices, "feeds": feeds}
+SCENARIOS: dict[str, ModuleType] = {"fleet": fleet, "devices": devices, "feeds": feeds, "members": members}
 
 
 def recorded(name: str) -> list[Path]:
@@ -64,6 +67,15 @@ def report_usable(archive: Path) -> None:
 
 def keeps_lines(name: str, current: set[str]) -> bool:
     return all([report(path, read_list(path), read_list(path) - current - MISDESCRIBED) for path in recorded(name)])
+
+
+def keeps_enums_closed(routes: set[str]) -> bool:
+    binding = [path for path in recorded("routes.txt") if version_of(path.parent) >= ENUMS_CLOSED_SINCE]
+    added = {line for path in binding for line in interfaces.new_enum_values(read_list(path), routes)}
+    remedy = "; released clients cannot parse them, so report them in a new field of type string" if added else ""
+    summary = f"enums of responses: {len(added)} new values{remedy}"
+    print(summary + "".join(f"\n  added: {line}" for line in sorted(added)), flush=True)
+    return not added
 
 
 def keeps_fields(name: str, program: Program) -> bool:
@@ -120,7 +132,7 @@ def check_homes(binary: Path) -> bool:
     with verifying_older("homes.tar.xz", partial(verify_homes, binary)) as newest:
         program, names = observe_homes(binary, newest, COMPAT_DIR.parent)
     results = [keeps_lines(f"{kind}.txt", lines) for kind, lines in names.items()]
-    return all([*results, keeps_fields("json-output.txt", program)])
+    return all([*results, keeps_enums_closed(names["routes"]), keeps_fields("json-output.txt", program)])
 
 
 def observe_queues(binary: Path, archive: Path) -> Program:

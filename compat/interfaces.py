@@ -9,6 +9,9 @@ from typing import Any
 
 from harness import Home
 
+# A line of `routes` for one value of an enum in a response. The group names the field.
+RESPONSE_VALUE = re.compile(r"((?:error|\S+ \S+ 2\w\w) \$\S*) = ")
+
 
 def commands(home: Home, path: tuple[str, ...] = ()) -> Iterator[str]:
     page, command = home.text(*path, "--help"), " ".join(("overlane", *path))
@@ -52,6 +55,12 @@ def routes(document: dict[str, Any]) -> Iterator[str]:
                 for media_type, content in body.get("content", {}).items():
                     yield f"{prefix} {media_type}"
                     yield from fields(f"{prefix} $", content.get("schema", {}))
+
+
+def new_enum_values(released: set[str], current: set[str]) -> set[str]:
+    """The lines of `routes` that add a value to an enum which the release's responses already had."""
+    enums = {match[1] for line in released if (match := RESPONSE_VALUE.match(line))}
+    return {line for line in current - released if (match := RESPONSE_VALUE.match(line)) and match[1] in enums}
 
 
 def metrics(home: Home) -> Iterator[str]:

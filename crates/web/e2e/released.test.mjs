@@ -82,7 +82,8 @@ const post = (tab, text) => tab.run(async (node, text) => (await node.groups())[
 async function record(world, release) {
   const { daemon, tab } = await pairAt(world, RECORDING_MS, PORT - releases.length);
   await daemon.init("--private");
-  await tab.open("tab");
+  // A shared node also stores fences.
+  await tab.open("tab", { shared: true });
   await tab.join(await daemon.invite());
   await daemon.json("group", "create", "team");
   await daemon.json("group", "post", "team", "from the daemon");
@@ -123,9 +124,10 @@ async function record(world, release) {
   const writtenMs = await tab.run(() => Date.now());
   await tab.page.reload();
   const databases = await tab.page.evaluate('import("./databases.js").then((it) => it.exportAll())');
+  assert.ok(JSON.stringify(databases).includes(Buffer.from("\0fence/").toString("hex")), "the tab has no fence");
   const root = dirname(daemon.home);
   const expected = { did: tab.did, daemon: daemon.did, port: daemon.port, writtenMs, parked, waiting, delivered, pending, cancelled };
-  writeFileSync(join(root, "expected.json"), JSON.stringify({ ...expected, group }));
+  writeFileSync(join(root, "expected.json"), JSON.stringify({ ...expected, group, shared: true }));
   writeFileSync(join(root, "indexeddb.json"), JSON.stringify(databases));
   // The reserve only occupies disk space, and its filler does not compress.
   const reserve = join(daemon.home, "queues/reserve");
@@ -152,7 +154,7 @@ async function verify(world, release) {
   await tab.page.evaluate(`import("./databases.js").then((it) => it.importAll(${read("indexeddb.json")}))`);
 
   // The daemon is still stopped, so a retransmission cannot hide lost data.
-  assert.equal(await tab.open("tab"), false);
+  assert.equal(await tab.open("tab", { shared: expected.shared }), false);
   assert.equal(tab.did, expected.did);
   const { overlay, peers } = await tab.run((node) => node.status());
   assert.deepEqual([overlay?.owner, overlay?.admitted, peers.map(({ url }) => url)], [expected.daemon, true, [daemon.url]]);
