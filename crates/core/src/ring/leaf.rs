@@ -4,10 +4,14 @@
 //! successor that answered Ask and only a predecessor that sent Notify, so no node adopts a leaf.
 
 use super::error::RingError;
+use super::fingers::Fingers;
 use super::lookup::{Lookup, LookupGoal};
-use super::machine::{Ring, RingConfig};
+use super::machine::{Ring, RingAction, RingConfig};
 use super::message::{RequestId, RingMessage};
+use super::requests::Purpose;
+use super::rounds::Rounds;
 use super::trace::Trace;
+use super::wants::Wants;
 use crate::ids::Did;
 
 /// What a leaf has learned from lookups.
@@ -24,6 +28,46 @@ impl Ring {
             leaf: Some(Leaf::default()),
             ..Self::new(own, config, now_ms)
         }
+    }
+
+    /// Gives up this node's position, notifies the nodes that may know of it, and continues as a leaf without links. The
+    /// caller's requests stay outstanding.
+    pub fn detach(&mut self) {
+        self.actions
+            .retain(|action| !matches!(action, RingAction::Connect { .. }));
+        self.found_by.clear();
+        let mut notified = std::mem::take(&mut self.linked);
+        notified.extend(
+            self.members
+                .first()
+                .into_iter()
+                .chain(self.members.predecessor()),
+        );
+        for to in notified {
+            self.send(to, self.leave_notice());
+        }
+        let stabilising = self
+            .requests
+            .all()
+            .filter(|(_, request)| match &request.purpose {
+                Purpose::Lookup(lookup) => !matches!(lookup.aim, LookupGoal::Chain(_)),
+                purpose => purpose.judges_a_neighbour() || *purpose == Purpose::Candidate,
+            });
+        for id in Vec::from_iter(stabilising.map(|(id, _)| id)) {
+            self.requests.give_up(id);
+        }
+        self.members.clear();
+        self.fingers = Fingers::new(self.own);
+        self.wants = Wants::default();
+        (self.is_confirmed, self.checked_ms) = (false, None);
+        self.leaf = Some(Leaf::default());
+    }
+
+    /// Undoes [`detach`](Self::detach). Report every link again with [`handle_linked`](Self::handle_linked).
+    pub fn rejoin(&mut self, now_ms: u64) {
+        self.leaf = None;
+        self.linked.clear();
+        self.rounds = Rounds::new(now_ms);
     }
 
     /// On a leaf, the ring node before its DID, as of the latest [`chain`](Self::chain) of that DID.

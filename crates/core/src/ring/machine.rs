@@ -457,11 +457,22 @@ impl Ring {
             .chain(self.members.predecessor())
             .collect();
         for to in told {
-            let message = RingMessage::Leave {
-                predecessor: self.members.predecessor(),
-                successors: self.members.successors().to_vec(),
-            };
-            self.send(to, message);
+            self.send(to, self.leave_notice());
+        }
+    }
+
+    pub(super) fn leave_notice(&self) -> RingMessage {
+        RingMessage::Leave {
+            predecessor: self.members.predecessor(),
+            successors: self.members.successors().to_vec(),
+        }
+    }
+
+    /// Sends an outstanding request again within its timeout, because the caller has found another route for it.
+    pub fn resend(&mut self, id: RequestId) {
+        if let Some(request) = self.requests.get(id) {
+            self.counters.requests = self.counters.requests.saturating_add(1);
+            self.send(request.to, request.message.clone());
         }
     }
 

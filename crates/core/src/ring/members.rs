@@ -84,6 +84,12 @@ impl Members {
         changed
     }
 
+    /// Drops every neighbour.
+    pub(super) fn clear(&mut self) {
+        self.successors.clear();
+        self.predecessor = None;
+    }
+
     /// Drops a successor, and returns whether it was the first.
     pub(super) fn drop_successor(&mut self, node: Did) -> bool {
         let was_first = self.first() == Some(node);

@@ -232,22 +232,27 @@ impl Ring {
         if !Members::is_ordered(from, its_successors) {
             return Err(RingRefusal::Disordered { from });
         }
-        self.note_silent(from, now_ms);
-        if self.members.drop_predecessor(from) {
-            self.changed(now_ms);
-        }
-        if self.members.successors().contains(&from) {
-            self.successor_is_gone(from, now_ms);
-        }
+        self.forget(from, now_ms);
         if self.members.first().is_none() {
             let next = its_successors.iter().find(|&&node| node != self.own);
             if let Some(&next) = next {
                 self.consider(next, now_ms);
             }
         }
-        self.fingers.forget(from);
-        self.want_links(now_ms);
         Ok(())
+    }
+
+    /// Drops a node that has left the ring from the neighbours and fingers.
+    pub fn forget(&mut self, node: Did, now_ms: u64) {
+        self.note_silent(node, now_ms);
+        if self.members.drop_predecessor(node) {
+            self.changed(now_ms);
+        }
+        if self.members.successors().contains(&node) {
+            self.successor_is_gone(node, now_ms);
+        }
+        self.fingers.forget(node);
+        self.want_links(now_ms);
     }
 
     /// The link to `peer` is moving a backlog, which requests and answers may be waiting behind.
