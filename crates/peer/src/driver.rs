@@ -3,6 +3,7 @@
 
 use overlane_core::identity::{CLOCK_SLACK_MS, Life};
 
+pub use crate::ring::routing::{LinkOrigin, Release, RoutingOptions};
 pub use overlane_signal::{
     HANDSHAKES_DEFAULT_MAX, LEAVES_MAX, LinkBudget, PEERS_DEFAULT_MAX, QUICK_PAUSE_MS, Redial,
     SIGNAL_DEADLINE_MS, registry, rule,

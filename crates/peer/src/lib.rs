@@ -336,6 +336,7 @@ impl Peer {
         };
         self.links.up(link, peer, slot, now.steady_ms);
         self.emit(Event::LinkUp { link, peer });
+        self.routing_link_up(peer, now);
         self.ring_links_changed(peer, now);
         self.check_linked(peer, now);
         for subsystem in SUBSYSTEMS {
@@ -362,6 +363,7 @@ impl Peer {
         self.handle_orphans(link, peer, now);
         self.abandon_lanes(link, peer, now);
         if self.links.to(peer).is_none() {
+            self.routing_link_down(peer, now);
             for subsystem in SUBSYSTEMS {
                 subsystem.link_down(self, peer, now);
             }

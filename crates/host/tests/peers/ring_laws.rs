@@ -6,6 +6,7 @@ mod ring_bounds;
 mod ring_daily_keys;
 mod ring_hostile;
 mod ring_leaf;
+mod ring_routing;
 mod ring_seal;
 mod ring_session;
 

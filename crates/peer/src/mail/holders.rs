@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use overlane_core::ordered::{OrderedMap, OrderedSet};
-use overlane_core::ring::{RequestId, RingAnswer, RingError};
+use overlane_core::ring::{RequestId, RingAnswer, RingError, is_between};
 use overlane_core::{Coded, Did, Fault};
 use overlane_delivery::Input;
 use overlane_relay::inbox::bounds::{CHAIN, INBOXES_MAX};
@@ -37,6 +37,12 @@ pub const ANNOUNCED_OWNERS_MAX: usize = 1_024;
 /// How long a cached chain is valid while the ring does not change, in milliseconds.
 pub const CHAIN_FRESH_MS: u64 = 30_000;
 
+/// The maximum number of remembered nodes that have left the ring with mail. Others repeat their notice.
+const DETACHED_MAX: usize = 256;
+
+/// How long such a node may hand off mail after its notice, in milliseconds.
+const DETACHED_MS: u64 = 300_000;
+
 // Every source of lookups fits in the queue, so no mail waits for a lookup that is never made.
 const _: () = assert!(
     INBOXES_MAX
@@ -61,6 +67,8 @@ pub(super) struct Chains {
     deposited: usize,
     /// The nodes that announced mail for an account that waits for a lookup.
     announced: OrderedMap<Did, OrderedSet<Did>>,
+    /// The nodes that have left the ring with mail, and until when each counts as a former holder.
+    detached: OrderedMap<Did, u64>,
 }
 
 /// A mail that another node asks this one to hold.
@@ -98,6 +106,23 @@ impl Chains {
     fn fresh(&self, owner: &Did, steady_ms: u64) -> Option<&[Did]> {
         let (chain, at_ms) = self.known.get(owner)?;
         (at_ms.saturating_add(CHAIN_FRESH_MS) > steady_ms).then_some(chain)
+    }
+
+    /// The detached nodes whose position would put them in this chain. The ring no longer names them.
+    fn detached_from(&self, owner: Did, chain: &[Did], steady_ms: u64) -> Vec<Did> {
+        let was_holder = |node: Did| {
+            chain
+                .get(CHAIN - 1)
+                .is_none_or(|&last| is_between(owner, node, last))
+        };
+        let current = self
+            .detached
+            .iter()
+            .filter(|(_, until_ms)| **until_ms > steady_ms);
+        current
+            .map(|(&node, _)| node)
+            .filter(|&node| was_holder(node))
+            .collect()
     }
 
     /// Queues a lookup. Returns `false` if the queue is full.
@@ -161,13 +186,31 @@ impl MailContext<'_> {
         chains.deposits.entry(owner).or_default().push(deposit);
     }
 
+    /// `node` has left the ring and has mail to hand off. Returns whether that was recorded.
+    pub(crate) fn note_former_holder(&mut self, node: Did) -> bool {
+        let now_ms = self.now().steady_ms;
+        let detached = &mut self.state().chains.detached;
+        detached.retain(|other, until_ms| *other != node && *until_ms > now_ms);
+        detached.len() < DETACHED_MAX
+            && detached
+                .insert(node, now_ms.saturating_add(DETACHED_MS))
+                .is_none()
+    }
+
+    /// Announces the mail that is held here again, to holders that now accept it from this node.
+    pub(crate) fn hand_off_again(&mut self) {
+        self.look_up_held(false);
+    }
+
     /// Another node announced that this one should hold an account's inbox.
     pub(super) fn handle_announced(&mut self, owner: Did, by: Did) {
         let now = self.now();
         let chains = &mut self.state().chains;
         let room = chains.announced.len() < ANNOUNCED_OWNERS_MAX;
         let room = room || chains.announced.contains_key(&owner);
-        if room && chains.fresh(&owner, now.steady_ms).is_none() && chains.want(owner) {
+        let is_news =
+            chains.fresh(&owner, now.steady_ms).is_none() || chains.detached.contains_key(&by);
+        if room && is_news && chains.want(owner) {
             let said = chains.announced.entry(owner).or_default();
             if said.len() < ANNOUNCED_MAX {
                 said.insert(by);
@@ -251,7 +294,14 @@ impl MailContext<'_> {
         let announced = chains.announced.remove(&owner);
         chains.deposited -= deposits.len();
         let chain = named.map(|mut named| {
-            let former = named.split_off(CHAIN.min(named.len()));
+            // Only the first few count, so those that are announcing mail go first.
+            let detached = chains
+                .detached_from(owner, &named, now.steady_ms)
+                .into_iter();
+            let (mut former, silent): (Vec<Did>, Vec<Did>) =
+                detached.partition(|node| announced.as_ref().is_some_and(|by| by.contains(node)));
+            former.extend(silent);
+            former.extend(named.split_off(CHAIN.min(named.len())));
             (named, former)
         });
         match chain {
@@ -265,6 +315,9 @@ impl MailContext<'_> {
                     let replicas = self.replicas(owner, &chain);
                     if !replicas.is_empty() && !replicas.contains(&self.did()) {
                         self.queues_mut().report(Input::NotAHolder(owner));
+                        if self.view().holdings.inboxes.get(&owner) > Some(&0) {
+                            self.notify_new_holders(&replicas);
+                        }
                     }
                     let job = Job::Chain {
                         owner,

@@ -312,6 +312,9 @@ impl Peer {
 
     /// Queues a signed message in its lane, behind every older one that it would overtake.
     fn place(&mut self, lane: LaneKey, neighbour: Did, entry: LaneEntry, now: Now) {
+        if neighbour != entry.receipt.stream.destination {
+            self.note_relayed(&entry.receipt.stream, entry.bytes, now);
+        }
         self.migrate_older(lane, neighbour, &entry.receipt.stream, now);
         self.outbound.queue(lane, entry);
         self.pump_out_lane(lane, now);

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use overlane_core::replay::{DELIVERY_NAMESPACE, LINK_LOCAL_TAG};
 use overlane_core::transaction::{Data, Message, Namespace, PROOF_TTL_MAX_MS, SignError};
 use overlane_core::wire::cbor::to_vec;
-use overlane_core::{Coded, Did, TxId};
+use overlane_core::{Class, Coded, Did, StreamKey, TxId};
 use overlane_delivery::wire::{Position, Withdrawal};
 use overlane_delivery::{Carrier, Hint, Hold, Input, Outcome, Route};
 use overlane_mailstore::Recall;
@@ -294,6 +294,18 @@ impl DeliveryContext<'_> {
             );
         }
         any
+    }
+
+    /// Pings the destination of a stream whose route has failed. Returns whether the outbox will get the result.
+    pub(crate) fn check_route(&mut self, stream: &StreamKey) -> bool {
+        let (port, to) = (self.view(), stream.destination);
+        if !port.attached || stream.class != Class::Application || port.pings.len() >= PINGS_MAX {
+            return false;
+        }
+        if port.pings.values().all(|pinged| *pinged != to) {
+            self.ping_for_queues(to);
+        }
+        true
     }
 
     pub(super) fn ping_for_queues(&mut self, to: Did) {

@@ -113,7 +113,10 @@ impl Peer {
         let direct = announced.direct.get(&destination).copied();
         limits.direct = direct.filter(|_| self.links.to(destination).is_some());
         let paused = self.quota.pauses.destinations.get(&destination).copied();
-        limits.paused_until_ms = paused.filter(|_| class != Class::E2e).unwrap_or_default();
+        limits.paused_until_ms = paused
+            .filter(|_| class != Class::E2e)
+            .max(self.drains_until_ms(destination))
+            .unwrap_or_default();
         if let Some(&(quota, until_ms)) = announced.relayed.get(&destination)
             && now.steady_ms < until_ms
         {

@@ -12,7 +12,7 @@ use super::RequestId;
 use crate::counters::count;
 use crate::fair_share::Shares;
 use crate::seal::UNASKED;
-use crate::{Delivery, Effect, Now, Outgoing, Peer, Receipt, Refusal, SendError, SendId};
+use crate::{Delivery, Now, Outgoing, Peer, Receipt, Refusal, SendError, SendId};
 
 /// The maximum number of ring messages that wait for a lane. Each neighbour gets a fair share, so a
 /// stalled one cannot block the replies to others. More are refused with `send/too_many_pending`,
@@ -92,9 +92,7 @@ impl Peer {
                 reply_via,
                 message,
             } => self.send_control(to, (via, reply_via), &message, now),
-            RingAction::Connect { peer } => {
-                self.effects.push_back(Effect::Connect { peer });
-            }
+            RingAction::Connect { peer } => self.dial_observed(peer, now),
             RingAction::Done { id, result } => self.ring_answered(id, result, now),
         }
         true
@@ -115,6 +113,20 @@ impl Peer {
                 "a ring message exceeds its size limit"
             );
             return;
+        };
+        // If a request needs a server as its waypoint, so does the reply.
+        let (via, reply_via) = match message
+            .asks()
+            .and_then(|_| self.detour_to(to).or_else(|| self.uplink_to(to)))
+        {
+            Some(waypoint) => (Some(waypoint), self.uplink().or(Some(waypoint))),
+            None => (via, reply_via),
+        };
+        // Replies then reach a detached node even before it is registered.
+        let reply_via = if self.is_detached() {
+            self.ring.linked.first().copied()
+        } else {
+            reply_via
         };
         let mut outgoing = Outgoing::new(to, data, self.ring.controls.name());
         outgoing.via = via;
@@ -204,6 +216,14 @@ impl Peer {
             return Ok(());
         }
         let via = relay.reply_via;
+        match message {
+            RingMessage::Ask { .. } | RingMessage::Find { .. } if self.is_detached() => {
+                self.send_leave(from, via, now)
+            }
+            RingMessage::Leave { .. } => self.registrar_left(from, now),
+            RingMessage::Pong { .. } | RingMessage::Key { .. } => self.route_worked(from, now),
+            _ => {}
+        }
         if let RingMessage::Offer { id, offer } = message {
             if LeafMessage::is_leaf_message(&offer) {
                 self.take_leaf_request((from, via, id), &offer, carrier, now);

@@ -13,7 +13,8 @@ use bytes::Bytes;
 use overlane_core::identity::{Life, Verified};
 use overlane_core::ring::{Route, WhyUnreachable, is_progress};
 use overlane_core::transaction::{
-    PROOF_TTL_DEFAULT_MS, Payload, PendingPayload, RelayFields, SignError, VerifyError,
+    HOP_BUDGET_MAX, PROOF_TTL_DEFAULT_MS, Payload, PendingPayload, RelayFields, SignError,
+    VerifyError,
 };
 use overlane_core::{Class, Coded, Did};
 
@@ -141,17 +142,22 @@ impl Peer {
     ) -> Option<(LinkId, RelayFields)> {
         // If this node is the waypoint, routing starts here.
         let via = via.filter(|&via| via != self.did);
+        let via = via.or_else(|| {
+            self.detour_to(destination)
+                .or_else(|| self.uplink_to(destination))
+        });
         let (via, reply_via) = match (self.ring.is_off_ring_link(destination), self.is_leaf()) {
             (true, _) => (None, None),
             // Replies and reports then reach a leaf even before it is registered.
-            (false, true) => (via, self.ring.linked.first().copied()),
-            (false, false) => (via, reply_via),
+            (false, true) if !self.is_detached() => (via, self.ring.linked.first().copied()),
+            // Leaves and tabs would take a reply waypoint in other messages as an invitation to dial.
+            (false, _) => (via, reply_via),
         };
         let toward = via.unwrap_or(destination);
         let relay = RelayFields {
             next_hop: toward,
             destination: toward,
-            hop_budget: overlane_core::transaction::HOP_BUDGET_MAX,
+            hop_budget: HOP_BUDGET_MAX,
             handed_off: false,
             reply_via,
         };
@@ -174,7 +180,14 @@ impl Peer {
         &self,
         RouteInput { mut relay, around }: RouteInput,
     ) -> Option<(LinkId, RelayFields)> {
-        self.ring.redirect(&mut relay);
+        let is_redirected = self.ring.redirect(&mut relay);
+        if (is_redirected || relay.hop_budget == HOP_BUDGET_MAX)
+            && let Some(uplink) = self.uplink_to(relay.destination)
+        {
+            // The route starts here and has its waypoint already, so the step to the server is its hand-off.
+            (relay.next_hop, relay.handed_off) = (uplink, true);
+            return Some((self.links.to(uplink)?, relay));
+        }
         let around = around.filter(|_| !self.ring.is_off_ring_link(relay.destination));
         let routed = match self.ring.ring.as_ref().zip(around) {
             Some((ring, origin)) => ring.route_around(origin, relay.destination, relay.handed_off),
@@ -239,12 +252,22 @@ impl Peer {
             // This node was its waypoint, so it continues to its destination.
             relay.destination = payload.stream().destination;
             relay.handed_off = false;
-            if self.ring.has_lost(relay.destination) {
+            // On its first hop, the message is on a detour and has yet to meet a registrar.
+            let is_detour =
+                self.ring.routing.is_on() && payload.relay().hop_budget == HOP_BUDGET_MAX;
+            if !is_detour && self.ring.has_lost(relay.destination) {
                 return Err(WhyUnreachable::NoRoute);
             }
         }
         // The step from a leaf to its gateway is not part of the route.
-        relay.handed_off &= !self.ring.serving.has_leaf(payload.hop());
+        if self.ring.serving.has_leaf(payload.hop()) {
+            relay.handed_off = false;
+            if relay.destination == payload.stream().destination {
+                relay.destination = self
+                    .uplink_to(relay.destination)
+                    .unwrap_or(relay.destination);
+            }
+        }
         let around = relay.reply_via.map(|_| payload.origin());
         Ok(RouteInput { relay, around })
     }

@@ -18,6 +18,7 @@ pub(crate) mod neighbour;
 pub(crate) mod relay_limit;
 mod reports;
 mod requests;
+pub(crate) mod routing;
 mod slots;
 
 use std::collections::BTreeSet;
@@ -57,9 +58,10 @@ pub(crate) struct RingState {
     linked_high_water: usize,
     /// `None` until the node joins.
     pub(crate) ring: Option<Ring>,
-    /// Set if this node is a leaf.
+    /// Set if this node is a leaf, or is detached from the ring.
     leaf: Option<Leaf>,
     serving: Serving,
+    routing: routing::Routing,
     controls: Controls,
     challenges: Challenges,
     asks: Requests,
@@ -79,6 +81,7 @@ impl RingState {
             ring: None,
             leaf: None,
             serving: Serving::default(),
+            routing: routing::Routing::default(),
             controls: Controls::new([0; 32]),
             challenges: Challenges::default(),
             asks: Requests::default(),
@@ -185,6 +188,7 @@ impl Peer {
 
     /// Leaves the ring: notifies the neighbours, and makes no more requests.
     pub fn leave_ring(&mut self, now: Now) {
+        self.ring.routing.stop();
         if let Some(ring) = &mut self.ring.ring {
             ring.leave();
         }
@@ -202,6 +206,7 @@ impl Peer {
     /// The link that an [`Effect::Connect`](crate::Effect::Connect) requested could not be opened.
     pub fn handle_connect_failed(&mut self, peer: Did, code: &'static str, now: Now) {
         self.ring.note_failure(peer, code);
+        self.ring.dial_failed(peer, code, now);
         self.leaf_dial_failed(peer, now);
         if let Some(ring) = &mut self.ring.ring {
             ring.handle_connect_failed(peer, now.steady_ms);
@@ -249,6 +254,7 @@ impl Peer {
             ring.handle_timeout(now.steady_ms);
         }
         self.leaf_timeout(now);
+        self.routing_timeout(now);
     }
 
     pub(crate) fn ring_backlog(&mut self, remote: Did, now: Now) {
@@ -258,7 +264,11 @@ impl Peer {
     }
 
     pub(crate) fn ring_due_ms(&self) -> Option<u64> {
-        let due = [self.ring.ring.as_ref()?.poll_timeout(), self.leaf_due_ms()];
+        let due = [
+            self.ring.ring.as_ref()?.poll_timeout(),
+            self.leaf_due_ms(),
+            self.ring.routing.due_ms(),
+        ];
         due.into_iter().flatten().min()
     }
 }

@@ -22,7 +22,7 @@ use overlane_core::{Class, Coded, Did, StreamKey, TransactionDigest};
 
 use crate::counters::count;
 use crate::trace::Step;
-use crate::{Event, Now, Peer, Receipt, Refusal, SendId};
+use crate::{Effect, Event, Now, Peer, Receipt, Refusal, SendId};
 
 /// The number of recent relayed transactions that a report may name.
 pub const RECENT_MAX: usize = 4_096;
@@ -54,6 +54,7 @@ struct Recent {
     stream: StreamKey,
     sequence: u64,
     request: Option<RequestId>,
+    detour: Option<Did>,
 }
 
 impl Reports {
@@ -123,7 +124,7 @@ impl Peer {
         if stream.origin != self.did || stream.destination == neighbour {
             return;
         }
-        let request = self.ring_request(id);
+        let (request, detour) = (self.ring_request(id), self.detour_to(stream.destination));
         let reports = &mut self.ring.reports;
         if reports.order.len() >= RECENT_MAX
             && let Some(oldest) = reports.order.pop_front()
@@ -134,6 +135,7 @@ impl Peer {
             stream: receipt.stream,
             sequence: receipt.sequence,
             request,
+            detour,
         };
         if reports.recent.insert(receipt.digest, recent).is_none() {
             reports.order.push_back(receipt.digest);
@@ -217,6 +219,13 @@ impl Peer {
         };
         reports.recent.remove(&digest);
         reports.order.retain(|of| *of != digest);
+        let has_detour =
+            why != WhyUnreachable::Congested && self.route_failed(destination, recent.detour, now);
+        if let (true, Some(request), Some(ring)) = (has_detour, recent.request, &mut self.ring.ring)
+        {
+            ring.resend(request);
+            return Ok(());
+        }
         count(&mut self.counters.unreachable, why.code());
         let of_mail = recent.request.is_none() && self.mail_service(now).mail_unreachable(&digest);
         match recent.request.zip(self.ring.ring.as_mut()) {
@@ -227,13 +236,19 @@ impl Peer {
             _ if of_mail => {}
             _ => {
                 self.note_later(digest, Step::Unreachable { reporter, why }, now);
-                self.emit(Event::Unreachable {
+                let event = Event::Unreachable {
                     stream: recent.stream,
                     sequence: recent.sequence,
                     digest,
                     reporter,
                     why,
-                });
+                };
+                // The outbox takes the destination for offline only once a ping has tried the detours.
+                if has_detour && self.delivery_service(now).check_route(&recent.stream) {
+                    self.effects.push_back(Effect::Event(event));
+                } else {
+                    self.emit(event);
+                }
             }
         }
         Ok(())

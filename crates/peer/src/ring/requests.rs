@@ -69,7 +69,9 @@ impl Peer {
     pub fn ask(&mut self, id: AskId, ask: Ask, now: Now) {
         let (Ask::Ping(to) | Ask::Way(to) | Ask::Offer(to, _)) = &ask;
         let to = *to;
-        let first_hop = self.ring.leaf_first_hop(to);
+        let waypoint = self.detour_to(to).or_else(|| self.uplink_to(to));
+        let first_hop = waypoint.or_else(|| self.ring.leaf_first_hop(to));
+        let is_offer = matches!(ask, Ask::Offer(..));
         let asked = match &mut self.ring.ring {
             _ if to == self.did => Err(RingError::ToItself { did: to }),
             None => Err(RingError::NotJoined),
@@ -85,6 +87,9 @@ impl Peer {
         match asked {
             Ok(request) => {
                 self.ring.asks.asked.insert(request, id);
+                if is_offer {
+                    self.ring.note_offer(to, request);
+                }
             }
             Err(error) => {
                 let result = Err(error);
@@ -122,7 +127,8 @@ impl Peer {
         result: Result<RingAnswer, RingError>,
         now: Now,
     ) {
-        if self.key_answered(request, &result, now)
+        if self.routing_answered(request, &result, now)
+            || self.key_answered(request, &result, now)
             || self.leaf_answered(request, &result, now)
             || self.mail_service(now).chain_answered(request, &result)
             || self.reference_ping_done(request, result.is_ok(), now)

@@ -15,7 +15,7 @@ use overlane_core::ring::is_between;
 
 use super::RingState;
 use crate::driver::PEERS_DEFAULT_MAX;
-use crate::{Effect, Limits, Now, Peer};
+use crate::{Limits, Now, Peer};
 
 /// The default maximum number of linked peers.
 pub const LINKS_DEFAULT_MAX: usize = PEERS_DEFAULT_MAX;
@@ -75,6 +75,9 @@ impl Peer {
     /// Whether a link to `peer` may take a slot: an unreserved one is free, or the ring needs the
     /// link.
     pub(super) fn has_slot_for(&self, peer: Did) -> bool {
+        if self.expects_direct_link(peer) {
+            return true;
+        }
         if self.is_leaf() {
             return self.leaf_has_slot_for(peer);
         }
@@ -91,23 +94,31 @@ impl Peer {
         if self.ring.ring_link_count() <= self.ring.unreserved_slots() {
             return;
         }
-        let spare = |peer: &Did| {
-            let needed = self.is_needed(*peer) || self.is_shortly_before(*peer);
-            !needed && !self.ring.pinned.contains(peer)
-        };
-        let linked = self.links.iter().map(|(_, peer)| peer);
-        let undecided = &self.ring.serving.undecided;
-        let linked = linked.filter(|it| !self.is_leaf_link(*it) && !undecided.contains_key(it));
-        let mut spare = linked.filter(spare).collect::<Vec<_>>();
-        spare.sort_by_key(|peer| *peer == newcomer);
-        // A link that is closing has already given up its slot.
-        let link_to = |peer: Did| Some((peer, self.links.to(peer)?));
-        if let Some((peer, link)) = spare.into_iter().find_map(link_to) {
-            self.counters.links_evicted = self.counters.links_evicted.saturating_add(1);
-            self.effects.push_back(Effect::Close { link });
-            self.links.gone(link);
-            self.ring_links_changed(peer, now);
+        if self.ring.routing.is_on() {
+            return self.release_spare_links(now);
         }
+        let mut spare = self.spare_peers();
+        spare.sort_by_key(|peer| *peer == newcomer);
+        if let Some(&peer) = spare.first() {
+            self.counters.links_evicted = self.counters.links_evicted.saturating_add(1);
+            self.close_link_to(peer, now);
+        }
+    }
+
+    /// The linked ring nodes that neither the ring nor the user needs, the oldest link first.
+    pub(super) fn spare_peers(&self) -> Vec<Did> {
+        let is_spare = |peer: &Did| {
+            let is_needed = self.is_needed(*peer)
+                || self.is_shortly_before(*peer)
+                || self.ring.pinned.contains(peer);
+            !is_needed && !self.ring.serving.undecided.contains_key(peer)
+        };
+        // A link that is closing has already given up its slot.
+        let open = self
+            .links
+            .iter()
+            .filter(|&(link, peer)| self.links.to(peer) == Some(link) && !self.is_leaf_link(peer));
+        open.map(|(_, peer)| peer).filter(is_spare).collect()
     }
 
     fn is_needed(&self, peer: Did) -> bool {

@@ -42,7 +42,11 @@ fn join(mesh: &mut Mesh, leaf: usize, gateway: usize) {
 }
 
 /// The nodes of `ring` in clockwise order, starting after `index`.
-fn after(mesh: &Mesh, index: usize, ring: impl IntoIterator<Item = usize>) -> Vec<usize> {
+pub(super) fn after(
+    mesh: &Mesh,
+    index: usize,
+    ring: impl IntoIterator<Item = usize>,
+) -> Vec<usize> {
     let own = mesh.nodes[index].did;
     let mut order: Vec<usize> = ring.into_iter().collect();
     order.sort_by_key(|&it| (mesh.nodes[it].did < own, mesh.nodes[it].did));
@@ -55,7 +59,7 @@ fn gateway(mesh: &mut Mesh, leaf: usize) -> Option<Did> {
 
 /// Sends one sealed message for each pair, and checks that each arrives exactly once.
 #[track_caller]
-fn assert_reach(mesh: &mut Mesh, pairs: &[(usize, usize)]) {
+pub(super) fn assert_reach(mesh: &mut Mesh, pairs: &[(usize, usize)]) {
     let now_ms = mesh.now_ms;
     let body = |from: usize| format!("{from} at {now_ms}").into_bytes();
     for &(from, to) in pairs {

@@ -8,6 +8,7 @@ use overlane_core::{Class, Coded, Did};
 
 use super::{LeafRefusal, Request, reply_of};
 use crate::inbound::reorder::InboundLane;
+use crate::ring::routing::Preference;
 use crate::{Effect, LinkId, Now, Peer};
 
 /// Unanswered Attach requests after which a link is closed.
@@ -30,7 +31,7 @@ pub(super) struct LeafLinks {
     links: OrderedMap<Did, LeafLink>,
     opened: u64,
     /// Messages that a node routed here before it knew that this is a leaf.
-    strays: Vec<(LinkId, InboundLane, Verified<Payload>)>,
+    pub(super) strays: Vec<(LinkId, InboundLane, Verified<Payload>)>,
     /// The leaves that were dialled without result so far, and when each may be dialled again.
     dialled: OrderedMap<Did, u64>,
     idle_check_ms: Option<u64>,
@@ -41,6 +42,10 @@ struct LeafLink {
     link: LinkId,
     order: u64,
     remote: Remote,
+    /// It differs between links only on a detached node.
+    preference: Preference,
+    /// The link dates from the node's time in the ring. It stays while it is idle, so that a ring can form again.
+    is_kept: bool,
 }
 
 /// The role of the node at the other end of a link.
@@ -71,9 +76,19 @@ impl LeafLinks {
         matches!(self.remote(peer), Some(Remote::Unknown { .. }))
     }
 
-    /// The ring node that accepted first. A stable choice keeps messages in order.
+    pub(super) fn keep_all(&mut self) {
+        self.links.values_mut().for_each(|link| link.is_kept = true);
+    }
+
+    /// Of the preferred ring nodes, the one that accepted first. A stable choice keeps messages in order.
     pub(super) fn gateway(&self) -> Option<Did> {
-        self.oldest(|remote| remote == Remote::Ring)
+        let accepted = self
+            .links
+            .iter()
+            .filter(|(_, link)| link.remote == Remote::Ring);
+        accepted
+            .min_by_key(|(_, link)| (link.preference, link.order))
+            .map(|(&peer, _)| peer)
     }
 
     /// How many links lead to ring nodes, or may.
@@ -88,13 +103,23 @@ impl LeafLinks {
 
     /// The next hop for all unlinked nodes. Sends need not wait for the reply to Attach.
     fn uplink(&self) -> Option<Did> {
-        let unknown = || self.oldest(|remote| matches!(remote, Remote::Unknown { .. }));
-        self.gateway().or_else(unknown)
+        let usable = self.links.iter().filter(|(peer, _)| !self.is_leaf(**peer));
+        usable
+            .min_by_key(|(_, link)| (link.preference, link.remote != Remote::Ring, link.order))
+            .map(|(&peer, _)| peer)
     }
 
-    fn oldest(&self, fits: impl Fn(Remote) -> bool) -> Option<Did> {
-        let fitting = self.links.iter().filter(|(_, it)| fits(it.remote));
-        fitting.min_by_key(|(_, it)| it.order).map(|it| *it.0)
+    /// Whether another node is, or is about to be, a gateway that `peer` would not replace.
+    fn is_standby(&self, peer: Did) -> bool {
+        let preference = self
+            .links
+            .get(&peer)
+            .map_or(Preference::Other, |link| link.preference);
+        self.links.values().any(|other| match other.remote {
+            Remote::Ring => other.preference <= preference,
+            Remote::Unknown { .. } => other.preference < preference,
+            Remote::Leaf { .. } => false,
+        })
     }
 
     fn remote(&self, peer: Did) -> Option<Remote> {
@@ -119,6 +144,8 @@ impl Peer {
                 link,
                 order: links.opened,
                 remote: Remote::Unknown { tries: 0 },
+                preference: self.ring.routing.servers.preference(peer),
+                is_kept: false,
             };
             links.links.insert(peer, state);
             links.dialled.remove(&peer);
@@ -136,11 +163,57 @@ impl Peer {
         })
     }
 
+    /// Asks for the role of a linked node again.
+    pub(super) fn attach_again(&mut self, peer: Did, now: Now) {
+        if let Some(state) = self
+            .ring
+            .leaf
+            .as_mut()
+            .and_then(|leaf| leaf.links.links.get_mut(&peer))
+        {
+            state.remote = Remote::Unknown { tries: 0 };
+            self.send_attach(peer, now);
+            self.leaf_roles_changed(now);
+        }
+    }
+
+    /// Chooses the gateway again, after the known servers have changed.
+    pub(in crate::ring) fn rank_gateways(&mut self, now: Now) {
+        for (&peer, state) in self
+            .ring
+            .leaf
+            .iter_mut()
+            .flat_map(|leaf| &mut leaf.links.links)
+        {
+            state.preference = self.ring.routing.servers.preference(peer);
+        }
+        self.leaf_roles_changed(now);
+    }
+
+    /// Closes the oldest link that leads to no server, gateway or housemate. Returns whether there was one.
+    pub(in crate::ring) fn close_spare_link(&mut self, now: Now) -> bool {
+        let ring = &self.ring;
+        let spare = ring
+            .leaf
+            .iter()
+            .flat_map(|leaf| &leaf.links.links)
+            .filter(|(peer, link)| {
+                link.preference == Preference::Other
+                    && !ring.linked.contains(peer)
+                    && !ring.routing.servers.is_housemate(**peer)
+            });
+        let Some((&peer, _)) = spare.min_by_key(|(_, link)| link.order) else {
+            return false;
+        };
+        self.close_link_to(peer, now);
+        true
+    }
+
     fn send_attach(&mut self, peer: Did, now: Now) {
         let (Some(leaf), Some(ring)) = (&mut self.ring.leaf, &mut self.ring.ring) else {
             return;
         };
-        let standby = leaf.links.gateway().is_some();
+        let standby = leaf.links.is_standby(peer);
         let Some(LeafLink {
             link,
             remote: Remote::Unknown { tries },
@@ -189,6 +262,9 @@ impl Peer {
 
     /// A node that does not treat this one as a leaf would route through it, so the link must end.
     fn attach_refused(&mut self, peer: Did, refusal: LeafRefusal, now: Now) {
+        if refusal != LeafRefusal::NoAnswer && self.return_if_refused(peer, now) {
+            return;
+        }
         if let Some(leaf) = &mut self.ring.leaf {
             let code = refusal.code();
             if leaf.links.gateway().is_none() {
@@ -256,6 +332,7 @@ impl Peer {
         self.note_leaf_link_used(origin);
         // Outside ring messages, only a leaf asks for replies through a waypoint.
         let wanted = payload.relay().reply_via.is_some()
+            && !self.is_detached()
             && self.links.to(origin).is_none()
             && self.leaf_has_slot_for(origin)
             && self.accepts(origin).is_ok()
@@ -301,7 +378,8 @@ impl Peer {
         for (&peer, state) in &mut links.links {
             if let Remote::Leaf { used } = &mut state.remote {
                 links.idle_check_ms = Some(now.steady_ms.saturating_add(IDLE_MS));
-                if !std::mem::take(used) && !self.ring.pinned.contains(&peer) {
+                let is_kept = state.is_kept || self.ring.routing.servers.is_housemate(peer);
+                if !std::mem::take(used) && !is_kept && !self.ring.pinned.contains(&peer) {
                     idle.push(peer);
                 }
             }

@@ -14,9 +14,12 @@ mod links;
 mod registration;
 mod renewal;
 mod serving;
+mod switch;
 
 use overlane_core::ordered::OrderedMap;
-use overlane_core::ring::{LeafMessage, RenewalMessage, RequestId, Ring, RingAnswer, RingError};
+use overlane_core::ring::{
+    LeafMessage, RenewalMessage, RequestId, Ring, RingAnswer, RingError, RoutingMessage,
+};
 use overlane_core::{Backoff, Coded, Did, Fault};
 
 use super::RingState;
@@ -140,7 +143,7 @@ impl Leaf {
 }
 
 /// The leaf message in a reply.
-fn reply_of(result: &Result<RingAnswer, RingError>) -> Option<LeafMessage> {
+pub(super) fn reply_of(result: &Result<RingAnswer, RingError>) -> Option<LeafMessage> {
     match result {
         Ok(RingAnswer::Answered(bytes)) => LeafMessage::from_bytes(bytes).ok(),
         _ => None,
@@ -161,14 +164,19 @@ impl RingState {
         match &self.leaf {
             Some(leaf) => leaf.links.count(),
             None if self.budget.is_shared() => self.linked.len() + self.serving.leaf_count(),
-            None => self.ring_link_count(),
+            // Guests are shown here for as long as they fit.
+            None => self
+                .ring_link_count()
+                .max((self.ring_link_count() + self.seated_guests()).min(self.unreserved_slots())),
         }
     }
 
-    /// The number of links to ring nodes, without those that may yet turn out to be leaves.
+    /// The number of links to ring nodes, without guests in the leaves' slots and links that may yet turn out to be leaves.
     pub(super) fn ring_link_count(&self) -> usize {
         let undecided = self.serving.undecided.len();
-        self.linked.len().saturating_sub(undecided)
+        self.linked
+            .len()
+            .saturating_sub(undecided + self.seated_guests())
     }
 
     /// The first hop of a trace to `destination`, if the leaf role decides it.
@@ -221,7 +229,7 @@ impl Peer {
         }
     }
 
-    /// Whether this node is a leaf.
+    /// Whether this node is a leaf, or uses the leaf protocol because it [is detached](Self::is_detached).
     pub fn is_leaf(&self) -> bool {
         self.ring.leaf.is_some()
     }
@@ -295,9 +303,15 @@ impl Peer {
             }
             _ => Err(LeafRefusal::Unsupported),
         };
-        let reply = match RenewalMessage::from_bytes(bytes) {
-            Ok(request) => self.take_renewal_request(from, request, now),
-            Err(_) => reply.map(|message| message.to_bytes()),
+        let reply = match (
+            RenewalMessage::from_bytes(bytes),
+            RoutingMessage::from_bytes(bytes),
+        ) {
+            (Ok(request), _) => self.take_renewal_request(from, request, now),
+            (_, Ok(request)) => self
+                .take_routing_request(from, carrier, &request, now)
+                .ok_or(LeafRefusal::Unsupported),
+            _ => reply.map(|message| message.to_bytes()),
         };
         if let Err(refusal) = reply {
             crate::counters::count(&mut self.counters.offers_declined, refusal.code());
@@ -345,7 +359,7 @@ impl Peer {
         }
     }
 
-    fn close_link_to(&mut self, peer: Did, now: Now) {
+    pub(super) fn close_link_to(&mut self, peer: Did, now: Now) {
         if let Some(link) = self.links.to(peer) {
             self.effects.push_back(Effect::Close { link });
             self.links.gone(link);

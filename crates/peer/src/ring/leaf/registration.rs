@@ -122,6 +122,18 @@ impl Peer {
         }
     }
 
+    /// Starts quick rounds if `node`, which has left the ring, was a registrar.
+    pub(in crate::ring) fn registrar_left(&mut self, node: Did, now: Now) {
+        if let Some(state) = self.ring.leaf.as_mut().map(|leaf| &mut leaf.registration)
+            && state.registrars.remove(&node).is_some()
+        {
+            (state.is_maintained, state.quiet_rounds) = (false, 0);
+            state.next_ms = state
+                .next_ms
+                .min(Some(now.steady_ms.saturating_add(ROUNDS.delay_ms(0))));
+        }
+    }
+
     /// Asks the gateway to take over, if a round has ended with a stable result.
     fn request_maintenance(&mut self, now: Now) {
         let (Some(leaf), Some(ring)) = (&mut self.ring.leaf, &mut self.ring.ring) else {

@@ -8,6 +8,7 @@ use overlane_core::Did;
 use overlane_core::identity::Verified;
 use overlane_core::ordered::OrderedMap;
 use overlane_core::replay::Bound;
+use overlane_core::ring::bounds::CONNECTIONS_MAX;
 use overlane_core::ring::{LeafMessage, RequestId, RingMessage, is_owned};
 use overlane_core::transaction::{HOP_BUDGET_MAX, Message, Payload, RelayFields};
 
@@ -96,6 +97,29 @@ impl Serving {
         }
     }
 
+    /// Forgets a leaf that has become a ring node.
+    pub(super) fn forget(&mut self, peer: Did) {
+        self.leaves.remove(&peer);
+        self.routes.remove(&peer);
+        self.renewals.forget(peer);
+    }
+
+    /// The registered leaves, each with its gateway.
+    pub(super) fn registered(&self) -> impl Iterator<Item = (Did, Did)> {
+        self.routes
+            .iter()
+            .map(|(&leaf, &(gateway, _))| (leaf, gateway))
+    }
+
+    /// Forgets all leaves and registrations, and keeps the counters.
+    pub(super) fn clear(&mut self) {
+        *self = Self {
+            high_water: self.high_water,
+            refusals: self.refusals,
+            ..Self::default()
+        };
+    }
+
     pub(super) fn due_ms(&self) -> Option<u64> {
         self.sweep_ms.into_iter().chain(self.renewals.next_ms).min()
     }
@@ -105,7 +129,7 @@ impl Serving {
         leaves.filter(|it| it.refused_ms.is_none()).count()
     }
 
-    fn note_refusal(&mut self, leaf: Did, now: Now) {
+    pub(in crate::ring) fn note_refusal(&mut self, leaf: Did, now: Now) {
         self.refusals = (self.refusals.0 + 1, Some(now.steady_ms));
         if self.refused.insert(leaf, now.steady_ms).is_none()
             && self.refused.len() <= LEAF_ROUTES_MAX
@@ -151,6 +175,11 @@ impl RingState {
         let peers_max = self.budget.peers_max();
         let reserved = slots.min(peers_max.div_ceil(4));
         self.linked.len() + self.serving.leaves.len() + reserved > peers_max
+    }
+
+    /// Whether only the slots are left that the ring's own links may need.
+    pub(in crate::ring) fn is_nearly_full(&self) -> bool {
+        self.has_fewer_free(FREE_TO_ACCEPT) || self.linked.len() + FREE_TO_ACCEPT > CONNECTIONS_MAX
     }
 
     /// Whether `did` lies between this node and one of its neighbours, as far as it knows them.
@@ -202,13 +231,15 @@ impl RingState {
         (gateway != self.own && !linked && self.is_next_to(destination)).then_some(gateway)
     }
 
-    /// Makes the gateway of a registered leaf the message's waypoint.
-    pub(in crate::ring) fn redirect(&self, relay: &mut RelayFields) {
+    /// Makes the gateway of a registered leaf the message's waypoint. Returns whether it did.
+    pub(in crate::ring) fn redirect(&self, relay: &mut RelayFields) -> bool {
         if relay.hop_budget >= REDIRECT_BUDGET_MIN
             && let Some(gateway) = self.gateway_of(relay.destination)
         {
             (relay.destination, relay.handed_off) = (gateway, false);
+            return true;
         }
+        false
     }
 
     /// Whether `leaf` was linked here, and no newer way to it is known. A message that was
@@ -244,7 +275,10 @@ impl RingState {
 impl Peer {
     /// The most leaves that this node links to at once.
     pub fn leaves_max(&self) -> usize {
-        self.ring.leaves_max()
+        match self.is_detached() {
+            true => self.ring.budget.leaves_max(),
+            false => self.ring.leaves_max(),
+        }
     }
 
     /// Sets the most leaves that this ring node serves. With `None` it follows the link limit.
@@ -254,7 +288,7 @@ impl Peer {
 
     /// The usage of that limit; `None` on a leaf.
     pub fn leaves_bound(&self) -> Option<Bound> {
-        (!self.is_leaf()).then(|| Bound {
+        (!self.is_leaf() || self.is_detached()).then(|| Bound {
             name: "leaves.max",
             limit: self.leaves_max() as u64,
             current: self.ring.serving.accepted() as u64,
@@ -314,7 +348,11 @@ impl Peer {
             };
             // Standby links leave half of the slots to leaves that have no other way in.
             let limit = self.ring.leaves_max() / if standby { 2 } else { 1 };
-            let is_short = self.ring.budget.is_shared() && self.ring.has_fewer_free(FREE_TO_ACCEPT);
+            // Guests that need their links can fill the leaves' slots.
+            let has_guests = self.ring.ring_link_count() > self.ring.unreserved_slots()
+                && self.ring.seated_guests() > 0;
+            let is_short = (self.ring.budget.is_shared() || has_guests)
+                && self.ring.has_fewer_free(FREE_TO_ACCEPT);
             let serving = &mut self.ring.serving;
             let accepted = serving.accepted();
             if accepted < limit && !is_short {
@@ -328,7 +366,11 @@ impl Peer {
                 }
             }
             serving.leaves.insert(leaf, attached);
+            self.ring.forget_position_of(leaf, now);
             self.ring_links_changed(leaf, now);
+            if self.ring.routing.is_on() {
+                self.release_spare_links(now);
+            }
         }
         match self.ring.serving.leaves.get(&leaf) {
             Some(attached) if attached.refused_ms.is_none() => Ok(LeafMessage::Accepted),

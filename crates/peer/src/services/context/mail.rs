@@ -36,6 +36,13 @@ impl MailContext<'_> {
         self.peer.ring.serves(leaf)
     }
 
+    /// On a detached node, asks these holders to accept the mail that it hands off.
+    pub(crate) fn notify_new_holders(&mut self, holders: &[Did]) {
+        for &holder in holders {
+            self.peer.notify_new_holder(holder, self.now);
+        }
+    }
+
     pub(crate) fn predecessor(&self) -> Option<Did> {
         self.peer.ring.ring.as_ref()?.members().predecessor()
     }

@@ -1,0 +1,191 @@
+//! Retries a failed route with a server as its waypoint.
+//!
+//! Nodes that stay in the ring without links to their neighbours leave dead ends. Every member is linked to some
+//! server, however, and a route that starts there reaches it.
+//!
+//! Invariant: one search tries at most [`WAYPOINTS_MAX`] waypoints, and the next search for that destination starts
+//! [`SEARCH_AGAIN_MS`] later at the earliest, so an offline destination costs a bounded number of messages.
+
+use overlane_core::Did;
+use overlane_core::ordered::OrderedMap;
+use overlane_core::ring::RoutingMessage;
+use overlane_core::ring::bounds::REQUEST_MS;
+
+use crate::{Now, Peer};
+
+const WAYPOINTS_MAX: usize = 5;
+
+const SEARCH_AGAIN_MS: u64 = 10_000;
+
+/// A detour ends after a whole period of this length without a message. Ending it earlier could reorder a stream.
+const IDLE_MS: u64 = 60_000;
+
+/// The most destinations with a detour. Others keep the ring's route.
+const DETOURS_MAX: usize = 1_024;
+
+#[derive(Debug, Default)]
+pub(super) struct Detours(OrderedMap<Did, Detour>);
+
+#[derive(Debug, Default)]
+struct Detour {
+    /// The waypoint in use, followed by those that are left to try. Empty if all have failed.
+    waypoints: Vec<Did>,
+    chosen_ms: u64,
+    used_ms: u64,
+    /// Whether the destination knows of the waypoint.
+    is_announced: bool,
+}
+
+impl Detour {
+    fn new(waypoints: Vec<Did>, now: Now) -> Self {
+        Self {
+            waypoints,
+            chosen_ms: now.steady_ms,
+            used_ms: now.steady_ms,
+            is_announced: false,
+        }
+    }
+
+    fn has_expired(&self, now: Now) -> bool {
+        match self.waypoints.is_empty() {
+            true => now.steady_ms >= self.chosen_ms.saturating_add(SEARCH_AGAIN_MS),
+            false => now.steady_ms >= self.used_ms.saturating_add(IDLE_MS),
+        }
+    }
+}
+
+impl Detours {
+    /// Ends the detours to or through a node whose link has changed.
+    pub(super) fn forget(&mut self, node: Did) {
+        self.0.retain(|destination, detour| {
+            *destination != node && detour.waypoints.first() != Some(&node)
+        });
+    }
+
+    pub(super) fn expire(&mut self, now: Now) {
+        self.0.retain(|_, detour| !detour.has_expired(now));
+    }
+
+    pub(super) fn note_used(&mut self, destination: Did, now: Now) {
+        if let Some(detour) = self.0.get_mut(&destination) {
+            detour.used_ms = now.steady_ms;
+        }
+    }
+
+    fn set(&mut self, destination: Did, detour: Detour) -> bool {
+        let has_room = self.0.len() < DETOURS_MAX || self.0.contains_key(&destination);
+        if has_room {
+            self.0.insert(destination, detour);
+        }
+        has_room
+    }
+}
+
+impl Peer {
+    /// The waypoint that a failed route to `destination` has led to.
+    pub(in crate::ring) fn detour_to(&self, destination: Did) -> Option<Did> {
+        self.ring
+            .routing
+            .detours
+            .0
+            .get(&destination)?
+            .waypoints
+            .first()
+            .copied()
+    }
+
+    /// The server at which a poorly linked node starts its routes to `destination`.
+    pub(in crate::ring) fn uplink_to(&self, destination: Did) -> Option<Did> {
+        let needs_uplink = self.ring.is_poorly_linked() && self.links.to(destination).is_none();
+        needs_uplink.then(|| self.uplink()).flatten()
+    }
+
+    /// The preferred server among those that are linked.
+    pub(in crate::ring) fn uplink(&self) -> Option<Did> {
+        self.linked_servers().first().copied()
+    }
+
+    /// A message that took the detour `failed`, or none, did not reach `destination`. Returns whether the next one takes
+    /// another route.
+    pub(in crate::ring) fn route_failed(
+        &mut self,
+        destination: Did,
+        failed: Option<Did>,
+        now: Now,
+    ) -> bool {
+        let routing = &self.ring.routing;
+        if !routing.is_on() || self.links.to(destination).is_some() {
+            return false;
+        }
+        let waypoints = match routing
+            .detours
+            .0
+            .get(&destination)
+            .filter(|detour| !detour.has_expired(now))
+        {
+            None => self.waypoints_to(destination),
+            Some(detour) => match detour.waypoints.split_first() {
+                Some((&current, rest)) if failed == Some(current) => rest.to_vec(),
+                current => return current.is_some(),
+            },
+        };
+        let has_waypoint = !waypoints.is_empty();
+        self.ring
+            .routing
+            .detours
+            .set(destination, Detour::new(waypoints, now))
+            && has_waypoint
+    }
+
+    /// A request got neither an answer nor a report, either of which may have met a dead end.
+    pub(super) fn route_timed_out(&mut self, destination: Did, now: Now) {
+        let detour = self.ring.routing.detours.0.get(&destination);
+        if detour.is_none_or(|detour| now.steady_ms >= detour.chosen_ms.saturating_add(REQUEST_MS))
+        {
+            self.route_failed(destination, self.detour_to(destination), now);
+        }
+    }
+
+    /// `destination` has answered a request. If that needed a detour, its other replies may need one too.
+    pub(in crate::ring) fn route_worked(&mut self, destination: Did, now: Now) {
+        if let Some(detour) = self.ring.routing.detours.0.get_mut(&destination)
+            && !detour.waypoints.is_empty()
+            && !std::mem::replace(&mut detour.is_announced, true)
+            && let Some(uplink) = self.uplink()
+        {
+            self.request_routing(destination, RoutingMessage::ReplyVia(uplink), now);
+        }
+    }
+
+    /// Sends messages for `origin` via the waypoint that it has named.
+    pub(super) fn reply_via(&mut self, origin: Did, waypoint: Did, now: Now) -> bool {
+        if self.links.to(origin).is_some() || waypoint == self.did {
+            return false;
+        }
+        let mut waypoints = self.waypoints_to(origin);
+        waypoints.retain(|&other| other != waypoint);
+        waypoints.insert(0, waypoint);
+        waypoints.truncate(WAYPOINTS_MAX);
+        self.ring.routing.detours.set(
+            origin,
+            Detour {
+                is_announced: true,
+                ..Detour::new(waypoints, now)
+            },
+        )
+    }
+
+    /// The servers to try, the linked ones first. Every route of a detached node starts at its gateway already.
+    fn waypoints_to(&self, destination: Did) -> Vec<Did> {
+        let gateway = self.ring.linked.first().filter(|_| self.is_leaf());
+        let servers = self.ring.routing.servers.waypoints().into_iter();
+        let (mut linked, unlinked): (Vec<Did>, Vec<Did>) = servers
+            .filter(|&server| {
+                server != destination && Some(&server) != gateway && !self.is_leaf_link(server)
+            })
+            .partition(|&server| self.links.to(server).is_some());
+        linked.extend(unlinked);
+        linked.truncate(WAYPOINTS_MAX);
+        linked
+    }
+}

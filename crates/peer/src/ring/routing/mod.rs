@@ -1,0 +1,238 @@
+//! Adapts a ring node's routes to the links that it can really open.
+//!
+//! Chord assumes that any two nodes can link, and NATs and firewalls break that assumption.
+//!
+//! - A node that cannot link to its neighbours **detaches**: it leaves the ring and uses the leaf protocol
+//!   (`position`). One pure function decides that (`decision`).
+//! - A node learns of other **servers**, which are nodes that accept offers by URL, from those that it has dialled
+//!   (`servers`).
+//! - A route that fails is tried again with a server as its waypoint (`detours`).
+//! - Sustained relayed traffic opens a direct link (`direct`).
+//! - A node that is short of link slots asks before it closes a link (`release`).
+
+mod decision;
+mod detours;
+mod direct;
+mod position;
+mod release;
+mod servers;
+
+use overlane_core::Did;
+use overlane_core::ordered::OrderedMap;
+use overlane_core::ring::{LeafMessage, RequestId, RingAnswer, RingError, RoutingMessage};
+
+use super::leaf::reply_of;
+use crate::{LinkId, Now, Peer};
+
+pub use release::Release;
+pub use servers::LinkOrigin;
+pub(super) use servers::Preference;
+
+/// The time between reviews while any of this state is unsettled.
+const REVIEW_MS: u64 = 1_000;
+
+/// The time between reviews otherwise.
+const REVIEW_RESTING_MS: u64 = 15_000;
+
+/// What a ring node may do to adapt its routes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RoutingOptions {
+    /// Whether it leaves the ring while it cannot link to its neighbours.
+    pub may_detach: bool,
+    /// Whether it accepts offers over HTTP beyond loopback.
+    pub is_listening: bool,
+    /// Whether it links to housemates, and to nodes with which it has much relayed traffic.
+    pub links_directly: bool,
+}
+
+impl Default for RoutingOptions {
+    fn default() -> Self {
+        Self {
+            may_detach: true,
+            is_listening: false,
+            links_directly: true,
+        }
+    }
+}
+
+/// The peer's state for adaptive routing.
+#[derive(Debug, Default)]
+pub(super) struct Routing {
+    /// `None` on a configured leaf, during a shutdown, and if the driver does not report how links were opened.
+    options: Option<RoutingOptions>,
+    position: position::Position,
+    pub(super) servers: servers::Servers,
+    detours: detours::Detours,
+    direct: direct::DirectLinks,
+    releases: release::Releases,
+    /// The ring bounds their number.
+    requests: OrderedMap<RequestId, Request>,
+    review_ms: u64,
+}
+
+#[derive(Debug)]
+struct Request {
+    to: Did,
+    /// The link to that node when the request was made.
+    link: Option<LinkId>,
+    message: RoutingMessage,
+}
+
+impl Routing {
+    pub(super) fn is_on(&self) -> bool {
+        self.options.is_some()
+    }
+
+    pub(super) fn stop(&mut self) {
+        self.options = None;
+    }
+
+    pub(super) fn due_ms(&self) -> Option<u64> {
+        self.is_on().then_some(self.review_ms)
+    }
+
+    fn links_directly(&self) -> bool {
+        self.options.is_some_and(|options| options.links_directly)
+    }
+
+    fn review_soon(&mut self, now: Now) {
+        self.review_ms = self.review_ms.min(now.steady_ms.saturating_add(REVIEW_MS));
+    }
+}
+
+impl Peer {
+    /// Lets a ring node adapt its routes. Call it before the first link, and report each link that was dialled by URL
+    /// to [`note_link_origin`](Self::note_link_origin). It does nothing on a leaf, or outside a ring.
+    #[doc(hidden)]
+    pub fn adapt_routing(&mut self, options: RoutingOptions) {
+        if self.ring().is_some() && !self.is_leaf() {
+            self.ring.routing.options = Some(options);
+        }
+    }
+
+    /// A link to `peer` came up.
+    pub(crate) fn routing_link_up(&mut self, peer: Did, now: Now) {
+        let routing = &mut self.ring.routing;
+        if routing.is_on() {
+            routing.position.linked(peer);
+            routing.servers.linked(peer, now);
+            routing.detours.forget(peer);
+            routing.releases.linked(peer);
+            routing.review_soon(now);
+            self.direct_link_up(peer, now);
+        }
+    }
+
+    /// The last link to `peer` went down.
+    pub(crate) fn routing_link_down(&mut self, peer: Did, now: Now) {
+        let routing = &mut self.ring.routing;
+        routing.servers.unlinked(peer);
+        routing.detours.forget(peer);
+        routing.releases.unlinked(peer);
+        routing.review_soon(now);
+    }
+
+    pub(super) fn routing_timeout(&mut self, now: Now) {
+        if self
+            .ring
+            .routing
+            .due_ms()
+            .is_none_or(|due_ms| due_ms > now.steady_ms)
+        {
+            return;
+        }
+        self.ring.routing.review_ms = now.steady_ms.saturating_add(REVIEW_RESTING_MS);
+        self.ring.routing.detours.expire(now);
+        self.request_introductions(now);
+        self.review_position(now);
+        self.review_direct_links(now);
+        self.review_releases(now);
+    }
+
+    /// Sends a request. Returns `false` if too many are outstanding.
+    fn request_routing(&mut self, to: Did, message: RoutingMessage, now: Now) -> bool {
+        let (link, ring) = (self.links.to(to), self.ring.ring.as_mut());
+        let Some(Ok(id)) = ring.map(|ring| ring.offer(to, message.to_bytes(), now.steady_ms))
+        else {
+            return false;
+        };
+        self.ring
+            .routing
+            .requests
+            .insert(id, Request { to, link, message });
+        true
+    }
+
+    /// Returns the reply to a request of `from`, or `None` if this node does not support it. `carrier` is the linked
+    /// peer that brought it.
+    pub(super) fn take_routing_request(
+        &mut self,
+        from: Did,
+        carrier: Did,
+        request: &RoutingMessage,
+        now: Now,
+    ) -> Option<Vec<u8>> {
+        let is_on_link = from == carrier && self.links.to(from).is_some();
+        let is_accepted = match *request {
+            RoutingMessage::Moved { is_in_ring } if is_on_link => {
+                self.peer_moved(from, is_in_ring, now);
+                true
+            }
+            RoutingMessage::Direct => self.allow_direct_link(from, now),
+            _ if !self.ring.routing.is_on() => return None,
+            RoutingMessage::Introduce { is_listening } if is_on_link => {
+                return Some(self.introduce(from, is_listening, now).to_bytes());
+            }
+            RoutingMessage::Release { is_refusal } if is_on_link => {
+                self.allow_release(from, is_refusal, now)
+            }
+            RoutingMessage::FormerHolder => self.mail_service(now).note_former_holder(from),
+            RoutingMessage::ReplyVia(waypoint) => self.reply_via(from, waypoint, now),
+            _ => false,
+        };
+        Some(match is_accepted {
+            true => LeafMessage::Accepted.to_bytes(),
+            false => RoutingMessage::Denied.to_bytes(),
+        })
+    }
+
+    /// Takes the result of any ring request. Returns whether this module made it.
+    pub(super) fn routing_answered(
+        &mut self,
+        id: RequestId,
+        result: &Result<RingAnswer, RingError>,
+        now: Now,
+    ) -> bool {
+        self.offer_answered(id, result, now);
+        if let Err(RingError::NoAnswer { to, .. }) = result {
+            self.route_timed_out(*to, now);
+        }
+        let Some(Request { to, link, message }) = self.ring.routing.requests.remove(&id) else {
+            return false;
+        };
+        let is_accepted = reply_of(result) == Some(LeafMessage::Accepted);
+        let reply = match result {
+            Ok(RingAnswer::Answered(bytes)) => RoutingMessage::from_bytes(bytes).ok(),
+            _ => None,
+        };
+        match message {
+            RoutingMessage::Direct if is_accepted => self.dial_directly(to, now),
+            RoutingMessage::FormerHolder if is_accepted => self.mail_service(now).hand_off_again(),
+            _ if link != self.links.to(to) => {}
+            // An older node learns a role only from a new link.
+            RoutingMessage::Moved { .. } if !is_accepted => self.close_link_to(to, now),
+            RoutingMessage::Release { is_refusal } => {
+                // An older node cannot say whether it needs the link, but one that dialled by URL may.
+                let is_needed = reply.is_some() || self.ring.routing.servers.is_caller(to);
+                self.release_answered(to, is_refusal || is_accepted || !is_needed, now);
+            }
+            RoutingMessage::Introduce { .. } => match result {
+                Err(RingError::Declined { .. }) => self.ring.routing.servers.stop_asking(to),
+                _ => self.introduced(to, reply, now),
+            },
+            _ => {}
+        }
+        true
+    }
+}

@@ -1,0 +1,367 @@
+//! Tracks who dialled whom by URL, and introduces the nodes that dialled this one to each other.
+//!
+//! Where UDP is blocked, a node can link only to an address that it knows. It therefore asks the nodes that it has
+//! dialled for other servers, which it needs once they fail. It also learns its **housemates**, which share its public
+//! address, and links to them while signalling is still possible.
+//!
+//! Invariant: an introduction names only nodes that asked for one or that were dialled by URL, and only the reply of a
+//! configured peer can make a node dial an address.
+
+use std::net::{IpAddr, SocketAddr};
+
+use overlane_core::ordered::OrderedMap;
+use overlane_core::ring::{RoutingMessage, ServerAddress};
+use overlane_core::signal::Source;
+use overlane_core::{Backoff, Did};
+
+use crate::{Effect, Now, Peer};
+
+/// The backoff between requests for introductions on one link.
+const INTRODUCTIONS: Backoff = Backoff::new(10_000, 300_000);
+
+/// The most dialled nodes that are remembered. At the limit, those without a link are forgotten.
+const DIALLED_MAX: usize = 128;
+
+const INTRODUCED_MAX: usize = RoutingMessage::INTRODUCED_MAX;
+
+/// Which end of a link dialled the other's URL.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum LinkOrigin {
+    /// This node dialled a URL that the user gave it.
+    Configured,
+    /// This node dialled an address that it had saved.
+    Saved,
+    /// The peer dialled, from this address.
+    Accepted(Source),
+}
+
+/// How suitable a node is as a gateway, the best first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::ring) enum Preference {
+    Configured,
+    Server,
+    Other,
+}
+
+#[derive(Debug, Default)]
+pub(in crate::ring) struct Servers {
+    /// A configured peer stays here after its link, because the next link to it may be signalled through the ring.
+    dialled: OrderedMap<Did, Dialled>,
+    /// The linked nodes that dialled this one.
+    callers: OrderedMap<Did, Caller>,
+    /// The servers that were introduced last.
+    pub(super) known: Vec<ServerAddress>,
+}
+
+#[derive(Debug, Default)]
+struct Dialled {
+    is_configured: bool,
+    address: Option<SocketAddr>,
+    /// When it is next asked for introductions.
+    ask_ms: Option<u64>,
+    asked: u32,
+    housemates: Vec<Did>,
+}
+
+#[derive(Debug, Default)]
+struct Caller {
+    site: Option<Source>,
+    address: Option<SocketAddr>,
+    /// `None` until it asks for introductions.
+    is_listening: Option<bool>,
+}
+
+/// Whether an address can mean the same machine to another node.
+fn is_portable(address: &SocketAddr) -> bool {
+    let host = address.ip().to_canonical();
+    let is_link_local = match host {
+        IpAddr::V4(host) => host.is_link_local(),
+        IpAddr::V6(host) => host.is_unicast_link_local(),
+    };
+    !is_link_local && !host.is_loopback() && !host.is_unspecified() && !host.is_multicast()
+}
+
+/// The first [`INTRODUCED_MAX`] different servers other than `except`.
+fn select(servers: impl Iterator<Item = ServerAddress>, except: Did) -> Vec<ServerAddress> {
+    let mut selected: Vec<ServerAddress> = Vec::new();
+    for server in servers.filter(|server| server.did != except && is_portable(&server.address)) {
+        if selected.len() < INTRODUCED_MAX
+            && selected.iter().all(|earlier| earlier.did != server.did)
+        {
+            selected.push(server);
+        }
+    }
+    selected
+}
+
+impl Servers {
+    pub(in crate::ring) fn preference(&self, node: Did) -> Preference {
+        match self.dialled.get(&node) {
+            _ if self.is_housemate(node) => Preference::Other,
+            Some(dialled) if dialled.is_configured => Preference::Configured,
+            Some(_) => Preference::Server,
+            None if self.known.iter().any(|server| server.did == node) => Preference::Server,
+            None => Preference::Other,
+        }
+    }
+
+    pub(in crate::ring) fn is_housemate(&self, node: Did) -> bool {
+        self.dialled
+            .values()
+            .any(|dialled| dialled.housemates.contains(&node))
+    }
+
+    pub(in crate::ring) fn is_caller(&self, node: Did) -> bool {
+        self.callers.contains_key(&node)
+    }
+
+    /// Whether a node may have no other way into the overlay. A housemate has the server that introduced it.
+    pub(super) fn has_dependants(&self) -> bool {
+        self.callers
+            .keys()
+            .any(|&caller| !self.is_housemate(caller))
+    }
+
+    /// Every node that is probably a server, the configured ones first.
+    pub(super) fn waypoints(&self) -> Vec<Did> {
+        let (configured, saved): (Vec<Did>, Vec<Did>) = self
+            .dialled
+            .keys()
+            .partition(|&&node| self.preference(node) == Preference::Configured);
+        let others = self
+            .known
+            .iter()
+            .copied()
+            .chain(self.listening_callers())
+            .map(|server| server.did);
+        let mut waypoints = configured;
+        for node in saved.into_iter().chain(others) {
+            if !waypoints.contains(&node) {
+                waypoints.push(node);
+            }
+        }
+        waypoints
+    }
+
+    pub(super) fn linked(&mut self, peer: Did, now: Now) {
+        if let Some(dialled) = self.dialled.get_mut(&peer)
+            && dialled.is_configured
+            && dialled.address.as_ref().is_none_or(is_portable)
+        {
+            (dialled.ask_ms, dialled.asked) = (Some(now.steady_ms), 0);
+        }
+    }
+
+    pub(super) fn unlinked(&mut self, peer: Did) {
+        self.callers.remove(&peer);
+        self.dialled
+            .retain(|node, dialled| *node != peer || dialled.is_configured);
+        self.stop_asking(peer);
+    }
+
+    pub(super) fn stop_asking(&mut self, peer: Did) {
+        if let Some(dialled) = self.dialled.get_mut(&peer) {
+            dialled.ask_ms = None;
+        }
+    }
+
+    fn listening_callers(&self) -> impl Iterator<Item = ServerAddress> {
+        let listening = self
+            .callers
+            .iter()
+            .filter(|(_, caller)| caller.is_listening == Some(true));
+        listening.filter_map(|(&did, caller)| {
+            Some(ServerAddress {
+                did,
+                address: caller.address?,
+            })
+        })
+    }
+
+    /// The nearest callers on both sides of `node` that share its address. Each of them therefore gets `node` too.
+    fn housemates_of(&self, node: Did) -> Vec<Did> {
+        let site = self
+            .callers
+            .get(&node)
+            .and_then(|caller| caller.site)
+            .filter(|site| *site != Source::Local);
+        let others = self
+            .callers
+            .range(node..)
+            .skip(1)
+            .chain(self.callers.range(..node));
+        let others = others.filter(|(_, caller)| {
+            site.is_some() && caller.site == site && caller.is_listening.is_some()
+        });
+        let mut housemates = Vec::from_iter(others.map(|(&did, _)| did));
+        if housemates.len() > INTRODUCED_MAX {
+            housemates.drain(INTRODUCED_MAX / 2..housemates.len() - INTRODUCED_MAX / 2);
+        }
+        housemates
+    }
+}
+
+impl Peer {
+    /// Reports a link that was dialled by URL, just before [`handle_link_up`](Self::handle_link_up). `address` is where
+    /// the peer accepts offers, as seen from this node.
+    #[doc(hidden)]
+    pub fn note_link_origin(
+        &mut self,
+        peer: Did,
+        origin: LinkOrigin,
+        address: Option<SocketAddr>,
+        now: Now,
+    ) {
+        let routing = &mut self.ring.routing;
+        if !routing.is_on() {
+            return;
+        }
+        if let LinkOrigin::Accepted(site) = origin {
+            let caller = routing.servers.callers.entry(peer).or_default();
+            (caller.site, caller.address) = (Some(site), address);
+            if self.is_detached() {
+                self.review_position(now);
+            }
+            return;
+        }
+        if routing.servers.dialled.len() >= DIALLED_MAX {
+            routing
+                .servers
+                .dialled
+                .retain(|&node, _| self.links.to(node).is_some());
+        }
+        let dialled = routing.servers.dialled.entry(peer).or_default();
+        dialled.is_configured |= origin == LinkOrigin::Configured;
+        dialled.address = address;
+        routing.position.redialled();
+    }
+
+    /// The servers that configured peers have introduced. The driver saves them with its neighbours' addresses.
+    #[doc(hidden)]
+    pub fn known_servers(&self) -> &[ServerAddress] {
+        &self.ring.routing.servers.known
+    }
+
+    pub(super) fn request_introductions(&mut self, now: Now) {
+        let routing = &mut self.ring.routing;
+        // A link that was refused at once is never reported as down.
+        routing
+            .servers
+            .callers
+            .retain(|&caller, _| self.links.to(caller).is_some());
+        let is_listening = routing.options.is_some_and(|options| options.is_listening);
+        let mut due = Vec::new();
+        for (&server, dialled) in &mut routing.servers.dialled {
+            if let Some(ask_ms) = dialled
+                .ask_ms
+                .as_mut()
+                .filter(|ask_ms| **ask_ms <= now.steady_ms)
+            {
+                *ask_ms = now
+                    .steady_ms
+                    .saturating_add(INTRODUCTIONS.next_ms(&mut dialled.asked));
+                due.push(server);
+            }
+        }
+        for server in due {
+            self.request_routing(server, RoutingMessage::Introduce { is_listening }, now);
+        }
+    }
+
+    pub(super) fn introduce(&mut self, to: Did, is_listening: bool, now: Now) -> RoutingMessage {
+        let is_detached = self.is_detached();
+        let routing = &mut self.ring.routing;
+        routing.servers.callers.entry(to).or_default().is_listening = Some(is_listening);
+        if is_detached {
+            routing.review_soon(now);
+        }
+        let state = &self.ring.routing.servers;
+        let dialled = state.dialled.iter().filter_map(|(&did, dialled)| {
+            Some(ServerAddress {
+                did,
+                address: dialled.address?,
+            })
+        });
+        let linked = dialled
+            .chain(state.listening_callers())
+            .filter(|server| self.ring.linked.contains(&server.did));
+        RoutingMessage::Introduced {
+            servers: select(linked.chain(state.known.iter().copied()), to),
+            housemates: state.housemates_of(to),
+        }
+    }
+
+    pub(super) fn introduced(&mut self, by: Did, reply: Option<RoutingMessage>, now: Now) {
+        let state = &mut self.ring.routing.servers;
+        let (
+            Some(RoutingMessage::Introduced {
+                servers,
+                housemates,
+            }),
+            Some(dialled),
+        ) = (reply, state.dialled.get_mut(&by))
+        else {
+            return;
+        };
+        dialled.housemates.clone_from(&housemates);
+        state.known = select(
+            servers.into_iter().chain(state.known.iter().copied()),
+            self.did,
+        );
+        self.rank_gateways(now);
+        for peer in housemates {
+            if peer != self.did && self.may_link_directly(peer) && self.has_slot_for(peer) {
+                self.effects.push_back(Effect::Connect { peer });
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn housemates_are_mutual_bounded_and_only_those_that_asked() {
+        let (mut servers, did) = (Servers::default(), |number| Did([number; 20]));
+        for number in 0..20 {
+            let (site, is_listening) = (
+                Some(Source::V4([number % 2; 4])),
+                (number != 2).then_some(false),
+            );
+            servers.callers.insert(
+                did(number),
+                Caller {
+                    site,
+                    address: None,
+                    is_listening,
+                },
+            );
+        }
+        assert_eq!(servers.housemates_of(did(0)), [4, 6, 16, 18].map(did));
+        for housemate in servers.housemates_of(did(0)) {
+            assert!(servers.housemates_of(housemate).contains(&did(0)));
+        }
+    }
+
+    #[test]
+    fn an_introduction_cannot_name_this_machine_or_its_link() {
+        let addresses = [
+            "127.0.0.1:80",
+            "[::ffff:127.0.0.1]:80",
+            "0.0.0.0:80",
+            "169.254.1.1:80",
+            "192.0.2.1:80",
+        ];
+        let servers = (1..).zip(addresses).map(|(number, address)| ServerAddress {
+            did: Did([number; 20]),
+            address: address.parse().unwrap(),
+        });
+        let selected = select(servers, Did([0; 20]));
+        assert_eq!(
+            Vec::from_iter(selected.iter().map(|server| server.did)),
+            [Did([5; 20])]
+        );
+    }
+}
