@@ -23,6 +23,7 @@ use overlane_core::lane::bounds::HANDSHAKE_DEADLINE_MS;
 use overlane_core::lane::{
     CloseReason, PerLane, QuotaHint, SendError, Session, SessionEvent, SessionStatus,
 };
+use overlane_core::signal::Source;
 use overlane_core::{Class, Did};
 use overlane_signal::LinkId;
 use overlane_signal::registry::Handle;
@@ -56,6 +57,8 @@ pub(super) struct PeerFacts {
     pub(super) account: Option<Box<AccountKey>>,
     /// The port on which the peer accepts offers, if any.
     pub(super) listens: Option<NonZeroU16>,
+    /// The address from which the peer dialled this node's URL, if it did.
+    pub(super) caller: Option<Source>,
 }
 
 /// The state of a link that its handles share with its driver.
@@ -71,6 +74,7 @@ pub(super) struct Link {
     pub(super) witness: Option<ClockWitness>,
     account: Option<Box<AccountKey>>,
     listens: Option<NonZeroU16>,
+    pub(super) caller: Option<Source>,
     session: Mutex<Session>,
     /// Its share of the node's queue budget.
     share: Share,
@@ -103,6 +107,7 @@ impl Link {
             witness,
             account,
             listens,
+            caller,
         } = asked;
         Self {
             id,
@@ -113,6 +118,7 @@ impl Link {
             witness,
             account,
             listens,
+            caller,
             session: Mutex::new(session),
             share: Share::default(),
             queued,

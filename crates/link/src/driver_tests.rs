@@ -108,6 +108,7 @@ async fn law_a_superseded_link_loses_no_frame() {
         witness: None,
         account: None,
         listens: None,
+        caller: None,
     };
     let queued = Arc::clone(&shared.queued);
     let link = Link::new(id, asked, 1 << 19, session(), queued, shared.epoch);

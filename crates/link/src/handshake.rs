@@ -125,6 +125,7 @@ impl Links {
         let peer = offer.signer();
         self.may_connect(peer, false)?;
         let credential = self.admit_offer(peer, offer.sdp()).await?;
+        let caller = from.is_none().then_some(source);
         // Only a private overlay answers with a credential. Its members may share an address.
         let source = credential
             .as_ref()
@@ -160,6 +161,7 @@ impl Links {
                     witness: None,
                     account: Some(Box::new(offer.account().clone())),
                     listens: listening::said(offer.sdp()),
+                    caller,
                 };
                 let link = self.link(&place, asked, transport.as_ref());
                 // Do not wait for it to open. The node gets an event when it is up.
@@ -269,6 +271,7 @@ impl Links {
             witness: Some(witness),
             account: Some(Box::new(answer.account().clone())),
             listens: listening::said(answer.sdp()),
+            caller: None,
         };
         Ok((asked, answer.sdp().to_owned()))
     }

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use bytes::Bytes;
 use overlane_core::identity::{AccountKey, Signer};
 use overlane_core::lane::{CloseReason, QuotaHint, SessionStatus};
-use overlane_core::signal::OfferGuard;
+use overlane_core::signal::{OfferGuard, Source};
 use overlane_core::{Class, Coded, Did};
 use overlane_policy::{Connecting, Policies};
 use overlane_signal::LinkId;
@@ -261,6 +261,16 @@ impl LinkHandle {
     /// Whether the peer accepts offers at a known address.
     pub fn is_listening(&self) -> bool {
         self.0.listens_at().is_some()
+    }
+
+    /// As [`LinkStatus::listens_at`].
+    pub fn listens_at(&self) -> Option<SocketAddr> {
+        self.0.listens_at()
+    }
+
+    /// The address from which the peer dialled this node's URL. `None` if this node dialled, or the ring carried the offer.
+    pub fn caller(&self) -> Option<Source> {
+        self.0.caller
     }
 
     /// Whether the link is moving a backlog, so that a missing answer may only be waiting behind it.

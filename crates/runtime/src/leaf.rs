@@ -15,6 +15,10 @@ const REFUSAL_LIFE: Duration = Duration::from_secs(90);
 pub struct RoleStatus {
     /// This node's state as a leaf; `None` on a ring node.
     pub leaf: Option<LeafStatus>,
+    /// Set while this ring node routes through a gateway, because it cannot link to its neighbours.
+    pub detached: Option<LeafStatus>,
+    /// The ring neighbours that answer offers, but to which no link opens.
+    pub unlinkable: Vec<Did>,
     /// The linked leaves.
     pub leaves: Vec<Did>,
     /// The limit on them.
@@ -33,6 +37,13 @@ impl NodeBuilder {
     pub fn leaf(mut self, leaf: bool) -> Self {
         self.leaf = leaf;
         self.group_settings.leaf = leaf;
+        self
+    }
+
+    /// Keeps a ring node in the ring even while it cannot link to its neighbours, where other nodes' routes may end. By
+    /// default it routes through a gateway during that time, and [`RoleStatus::detached`] shows it.
+    pub fn stay_in_ring(mut self, stays: bool) -> Self {
+        self.routing.may_detach = !stays;
         self
     }
 
@@ -62,8 +73,14 @@ impl Node {
             let (leaves_refused, last_ms) = peer.leaves_refused();
             let is_recent = last_ms.is_some_and(|it| clock.at(it).elapsed() < REFUSAL_LIFE);
             RoleStatus {
-                leaf: peer.leaf_status(),
-                leaves: peer.leaves(),
+                leaf: peer.leaf_status().filter(|_| !peer.is_detached()),
+                detached: peer.leaf_status().filter(|_| peer.is_detached()),
+                unlinkable: peer.unlinkable(),
+                leaves: if peer.is_detached() {
+                    Vec::new()
+                } else {
+                    peer.leaves()
+                },
                 leaves_max: peer.leaves_max(),
                 leaves_refused,
                 refusing: is_recent.then_some("leaf/full").or(full),

@@ -43,6 +43,8 @@ pub struct ExtendedConfig {
     pub api_group: Option<String>,
     /// Whether the node is a leaf.
     pub leaf: bool,
+    /// Whether a ring node keeps its position while it cannot link to its neighbours.
+    pub stays_in_ring: bool,
     /// The most leaves that the node serves. `None` follows the link limit.
     pub leaves_max: Option<usize>,
     /// The name that the node's tickets give it.
@@ -66,6 +68,7 @@ impl Default for ExtendedConfig {
             postgres_namespaces: None,
             api_group: None,
             leaf: false,
+            stays_in_ring: false,
             leaves_max: None,
             name: None,
         }

@@ -51,6 +51,7 @@ pub(super) enum Key {
     Store,
     Peers,
     Role,
+    Routing,
     Compatibility,
     Accept,
     Log,
@@ -238,6 +239,14 @@ pub const KEYS: &[KeySpec] = &[
         unit: "",
         what: "This node's role in the overlay. A \"leaf\" sends and receives through a ring node, but forwards \
                nothing and holds no mail for others, so stopping it affects no other node.",
+    },
+    KeySpec {
+        key: Key::Routing,
+        name: "routing",
+        kind: Kind::Word(&["auto", "ring"]),
+        unit: "",
+        what: "What a ring node does while it cannot link to its neighbours. With \"auto\", it routes through a \
+               gateway until it can. With \"ring\", it keeps its position, where other nodes' routes may end.",
     },
     KeySpec {
         key: Key::Compatibility,

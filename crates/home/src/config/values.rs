@@ -98,6 +98,7 @@ pub(super) fn set(
         Key::Store => config.store = store(value)?,
         Key::Peers => config.peers = peers(value)?,
         Key::Role => extended.leaf = word(value, "ring", "leaf")?,
+        Key::Routing => extended.stays_in_ring = word(value, "auto", "ring")?,
         Key::Accept => extended.accept = parsed(value)?,
         Key::Log => config.log = parsed(value)?,
         Key::LinksAdvertise => {
@@ -225,6 +226,12 @@ pub(super) fn written(config: &Config, extended: &ExtendedConfig, key: Key) -> O
         }
         Key::LinksPorts => links.ports.to_string().into(),
         Key::Role => if extended.leaf { "leaf" } else { "ring" }.into(),
+        Key::Routing => if extended.stays_in_ring {
+            "ring"
+        } else {
+            "auto"
+        }
+        .into(),
         Key::Accept => extended.accept.name().into(),
         Key::LinksMetered => extended.http.metered.into(),
         Key::LinksWebSocket => extended.http.websocket.name().into(),

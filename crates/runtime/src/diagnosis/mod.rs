@@ -17,7 +17,7 @@ use tokio::time::{Duration, Instant};
 use crate::node::Node;
 use crate::runtime::Clock;
 use clocks::Clocks;
-use overlane_link::{LinkError, LinkEvent, LinkUp};
+use overlane_link::{LinkError, LinkEvent, LinkId, LinkUp};
 use overlane_peer::{Event, Refusal};
 use takeovers::Takeovers;
 
@@ -108,6 +108,11 @@ impl Observer {
             }
             LinkEvent::Frames { .. } | LinkEvent::Room { .. } => {}
         }
+    }
+
+    /// The peer closes this link for lack of slots, which is no sign of a duplicate identity.
+    pub(crate) fn link_released(&self, link: LinkId) {
+        self.lock().takeovers.released(link);
     }
 
     /// Records the clock of a linked peer whose hop proof was refused for its date. Only control

@@ -81,6 +81,10 @@ impl Takeovers {
         }
     }
 
+    pub(super) fn released(&mut self, link: LinkId) {
+        self.open.remove(&link);
+    }
+
     pub(super) fn forget_own(&mut self, peer: Did) {
         self.streaks.remove(&(peer, true));
     }

@@ -220,6 +220,7 @@ impl Configurable for NodeBuilder {
             .relay_limit(config.relaying.quota)
             .hold_mail(config.holds_mail)
             .leaf(config.leaf)
+            .stay_in_ring(config.stays_in_ring)
             .quotas(config.quotas.clone())
             .queue_limits(config.queues)
             .inbox_lifetime(Duration::from_millis(config.inbox_lifetime_ms))

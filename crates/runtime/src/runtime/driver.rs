@@ -9,12 +9,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use overlane_core::identity::Signer;
-use overlane_core::ring::{RingAnswer, RingError};
+use overlane_core::ring::{RingAnswer, RingError, ServerAddress};
 use overlane_core::{Class, Did, TransactionDigest};
 use overlane_host::{
     self as host, Host, Job, JobResult, LinkCommand, NewLink, Notice, Report, StoreInput,
 };
 use overlane_link::{LinkError, LinkEvent, LinkHandle, LinkId, LinkUp, Links};
+use overlane_peer::driver::LinkOrigin;
 use overlane_peer::inbox::{Arrived, InboxError};
 use overlane_peer::{
     Admission, Ask, AskId, CLOCK_CHECK_MS, Event, LaneAnswer, Now, Outgoing, Receipt,
@@ -172,6 +173,8 @@ pub(crate) struct Driver {
     pub(crate) refs: ReferenceWaiters,
     pub(crate) mail: MailWaiters,
     pub(crate) neighbours: Neighbours,
+    /// The introduced servers that were last saved among the neighbours.
+    pub(crate) saved_servers: Vec<ServerAddress>,
     /// The task that saves the neighbours. It ends after the last save.
     pub(crate) keeping: Option<JoinHandle<()>>,
     pub(crate) key_saver: Option<KeySaver>,
@@ -363,6 +366,14 @@ impl Driver {
     }
 
     fn handle_link(&mut self, event: LinkEvent) {
+        if let LinkEvent::Down { link, .. } = event
+            && self
+                .host
+                .releases()
+                .any(|(_, release)| release.link == link)
+        {
+            self.observer.link_released(link);
+        }
         self.observer.link_event(&event);
         let now = self.clock.now();
         match event {
@@ -375,7 +386,15 @@ impl Driver {
                 leaving,
                 dialed_url,
             } => {
+                let dialled = dialed_url.map(|url| match self.neighbours.is_sought(&url) {
+                    true => LinkOrigin::Saved,
+                    false => LinkOrigin::Configured,
+                });
                 if let Some(handle) = self.links.handle(link) {
+                    if let Some(origin) = dialled.or(handle.caller().map(LinkOrigin::Accepted)) {
+                        self.host
+                            .note_link_origin(peer, origin, handle.listens_at(), now);
+                    }
                     self.handles.insert(link, handle);
                 }
                 let new = NewLink {
@@ -384,7 +403,7 @@ impl Driver {
                     account: account.as_deref(),
                     witness_ms: witness.map(|witness| witness.at_ms(Instant::now())),
                     quota: Some(quota),
-                    is_pinned: dialed_url.is_some_and(|url| !self.neighbours.is_sought(&url)),
+                    is_pinned: dialled == Some(LinkOrigin::Configured),
                     is_leaving: leaving,
                 };
                 self.host.link_up(&new, now);
@@ -531,15 +550,22 @@ impl Driver {
                 Some((did, Neighbour { did, at }))
             })
             .collect();
-        if listening.is_empty() {
+        if listening.is_empty() && self.saved_servers.is_empty() {
             return;
         }
         let ring = self.host.ring();
         let needed = ring.map(|ring| ring.needs()).unwrap_or_default();
         let needed = needed.iter().filter_map(|did| listening.get(did));
-        // The ring's neighbours come first; duplicates keep their first position.
+        let servers = self.saved_servers.iter().map(|server| {
+            let introduced = Neighbour {
+                did: server.did,
+                at: server.address,
+            };
+            listening.get(&server.did).copied().unwrap_or(introduced)
+        });
+        // Servers and the ring's neighbours come first; duplicates keep their first position.
         self.neighbours
-            .note(needed.chain(listening.values()).copied());
+            .note(servers.chain(needed.chain(listening.values()).copied()));
     }
 
     fn deadline(&self, closing: Option<&Closing>) -> Instant {
@@ -572,6 +598,10 @@ impl Driver {
             if let Some(handle) = self.handles.get(&link) {
                 handle.taken(class, frames);
             }
+        }
+        if self.saved_servers != self.host.known_servers() {
+            self.saved_servers = self.host.known_servers().to_vec();
+            self.note_neighbours();
         }
         self.roles.update(&self.host, self.clock, &self.up);
         self.store_watch.gathered(self.host.engine().gathered());

@@ -180,6 +180,10 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     let mut host = Host::build(parts, clock.now());
     host.leave_send_limit_to_driver();
     host.use_pipeline();
+    builder.routing.is_listening = listener
+        .as_ref()
+        .is_some_and(|(_, address)| !address.ip().is_loopback());
+    host.adapt_routing(builder.routing);
     if let Some(web) = &mut builder.web {
         web.metered &= builder.leaf;
         host.set_metered(web.metered);
@@ -279,6 +283,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         refs: ReferenceWaiters::new(Arc::clone(&refs)).resuming_shares(builder.restore_shares),
         mail: MailWaiters::default(),
         neighbours,
+        saved_servers: Vec::new(),
         keeping,
         key_saver,
         replies: BTreeMap::new(),

@@ -1,8 +1,8 @@
 //! The addresses of recent neighbours, saved across restarts. The node dials them when it has no link and
 //! its configured peers do not answer, and when its ring cannot reach them.
 //!
-//! The list is bounded. Nodes that the ring needs come first, then newer entries. Every address belongs to
-//! a node that authenticated itself there.
+//! The list is bounded. Servers and nodes that the ring needs come first, then newer entries. Every address belongs to
+//! a node that authenticated itself there, or comes from a configured peer.
 
 use std::sync::{Arc, Mutex, PoisonError};
 

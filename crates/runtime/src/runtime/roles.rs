@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use overlane_core::Did;
 use overlane_link::LinkId;
 use overlane_peer::Peer;
-use overlane_peer::driver::Redial;
+use overlane_peer::driver::{Redial, Release};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -19,9 +19,11 @@ use crate::NodeError;
 #[derive(Debug, Default)]
 pub(crate) struct Roles {
     is_leaf: bool,
-    /// Whether some link may lead into the ring. Links to leaves do not.
+    /// Whether some link may lead into the ring. Links to leaves do not, nor do those within a site that has lost its server.
     pub(crate) has_ring_link: bool,
     refusals: BTreeMap<Did, Refused>,
+    /// The peers that have closed their link for lack of slots, and are not to be dialled.
+    pub(crate) releases: BTreeMap<Did, Release>,
     /// How often the wall clock has stepped.
     pub(crate) clock_steps: u64,
 }
@@ -83,6 +85,7 @@ pub(crate) async fn clock_step(mut roles: watch::Receiver<Roles>, seen: u64) {
 pub(crate) struct RoleWatch {
     roles: watch::Sender<Roles>,
     has_ring_link: bool,
+    releases: Vec<(Did, Release)>,
     /// The links of this leaf that are neither accepted nor refused.
     pub(crate) attaching: LinksUp,
 }
@@ -105,7 +108,12 @@ impl RoleWatch {
 
     /// Publishes what has changed, and moves accepted links to `up`.
     pub(crate) fn update(&mut self, peer: &Peer, clock: Clock, up: &watch::Sender<LinksUp>) {
-        let has_ring_link = peer.has_ring_link();
+        if !peer.releases().eq(self.releases.iter().copied()) {
+            self.releases = peer.releases().collect();
+            self.roles
+                .send_modify(|roles| roles.releases = peer.releases().collect());
+        }
+        let has_ring_link = peer.has_ring_link() && !peer.seeks_server();
         if std::mem::replace(&mut self.has_ring_link, has_ring_link) != has_ring_link {
             self.roles
                 .send_modify(|roles| roles.has_ring_link = has_ring_link);

@@ -237,6 +237,11 @@ impl Supervisor {
                     backoff.reset();
                 }
             }
+            if let Some(did) = did
+                && self.wait_while_released(&url, did).await
+            {
+                continue;
+            }
             if let Some(holdoff) = did.and_then(|did| self.observer.holdoff(did)) {
                 self.note(&url, |status| {
                     let cause = "the peer keeps closing the link: this identity may run twice";
@@ -320,6 +325,25 @@ impl Supervisor {
         }
     }
 
+    /// Waits for as long as the peer at `url` has no slot for this node. Returns whether there was a reason to.
+    async fn wait_while_released(&self, url: &str, peer: Did) -> bool {
+        let mut roles = self.roles.clone();
+        let Some(release) = roles.borrow().releases.get(&peer).copied() else {
+            return false;
+        };
+        self.note(url, |status| {
+            let cause = "the peer is full; its operator can raise leaves.max (link/links_full)";
+            (status.state, status.dials) = (PeerState::Waiting, 0);
+            status.last_error = release
+                .is_refusal
+                .then(|| ("link/links_full", cause.to_owned()));
+        });
+        roles
+            .wait_for(|roles| !roles.releases.contains_key(&peer))
+            .await
+            .is_ok()
+    }
+
     /// Reports that the peer at `url` refused this leaf, and waits until it may be dialled again.
     async fn wait_out(&self, url: &str, refused: Refused) {
         let error = refused.error();
@@ -392,7 +416,13 @@ async fn seek(supervisor: Supervisor) {
             if roles.borrow().has_ring_link {
                 break;
             }
-            if roles.borrow().avoids(neighbour.did) {
+            // A dial would replace the link to a housemate. A linked leaf returns to the ring by itself.
+            let is_linked = supervisor
+                .up
+                .borrow()
+                .values()
+                .any(|peer| *peer == neighbour.did);
+            if is_linked || roles.borrow().avoids(neighbour.did) {
                 continue;
             }
             let url = neighbour.url();

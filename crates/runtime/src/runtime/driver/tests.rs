@@ -70,6 +70,7 @@ impl TestDriver {
         }
         let peer = Peer::new(identity.signer(), None, clock.now());
         let driver = Driver {
+            saved_servers: Vec::new(),
             publisher: WatchPublisher::new(&peer).0,
             host: Host::new(peer),
             clock,
