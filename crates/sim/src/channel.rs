@@ -332,7 +332,7 @@ impl World<'_> {
     /// Reports a link to its host, once.
     fn report_link_up(&mut self, at: EndId, node: usize, leaving: bool) {
         let state = self.links.get(&at.0);
-        let dialled = at.1 == 0 && state.is_some_and(|link| !link.by_ring);
+        let is_by_url = state.is_some_and(|link| !link.by_ring);
         let far = state.map(|link| link.node(1 - at.1));
         let Some(peer) = far.and_then(|far| self.nodes.get(far)).map(|far| far.did) else {
             return;
@@ -351,7 +351,10 @@ impl World<'_> {
             .note(self.now_ms, &[b"up", &number, &peer.0], || {
                 format!("node {node} is linked to {peer}")
             });
-        let dialled = dialled && !self.blackout.is_sought(far);
+        if let Some(far) = far.filter(|_| is_by_url) {
+            self.note_dialled_link(node, far, at.1 == 0);
+        }
+        let dialled = is_by_url && at.1 == 0 && !self.blackout.is_sought(far);
         let quotas = far.and_then(|far| self.quotas_of(far));
         let account = far.and_then(|far| Some(self.nodes.get(far)?.key()));
         if let Some(running) = self.running(node) {

@@ -57,6 +57,9 @@ impl World<'_> {
             Topology::Ring if node == 0 => vec![1],
             Topology::Ring => vec![self.any_of(node), self.any_of(node)],
         };
+        if let Some(inviter) = self.inviter(node) {
+            wanted = vec![inviter];
+        }
         for to in &mut wanted {
             if self.leaf(node).or(self.leaf(*to)).is_some() {
                 *to = crate::delivery::COLLECTOR;
@@ -170,7 +173,7 @@ impl World<'_> {
         let Ok(offer) = Offer::sign(sdp, nonce, lifetime, &running.signer) else {
             return self.dial_fails(incarnation, id, to);
         };
-        if self.net.blocked(node, to, self.now_ms).is_some() {
+        if self.net.blocked(node, to, self.now_ms).is_some() || !self.is_server(to) {
             return self.after(SIGNAL_DEADLINE_MS, Event::DialFails(incarnation, id, to));
         }
         // One round trip to connect, then one way for the offer.
@@ -404,7 +407,10 @@ impl World<'_> {
         let nodes = self.links.get(&at.0).map(|link| link.nodes);
         let [one, other] = nodes.unwrap_or_default();
         let round_ms = 2 * self.net.latency_ms(one, other);
-        for class in Class::ALL {
+        let is_routed = self.links.get(&at.0).is_some_and(|link| link.by_ring);
+        // Without a path no channel opens, and the handshake times out.
+        let has_path = !is_routed || self.can_link(one, other);
+        for class in Class::ALL.into_iter().filter(|_| has_path) {
             let wait_ms = round_ms + self.between(0, 100);
             self.after(wait_ms, Event::OpenChannel(at, class));
         }

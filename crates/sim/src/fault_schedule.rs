@@ -374,17 +374,26 @@ impl World<'_> {
     /// Describes nodes that are down, configured links that are not up at both ends, and ring defects.
     pub(super) fn missing(&self) -> Vec<String> {
         let mut missing = self.ring_defects();
+        missing.extend(self.missing_links());
+        missing.extend(
+            self.has_unreached_pairs()
+                .then(|| "some pairs have not answered".to_owned()),
+        );
+        missing
+    }
+
+    /// Describes nodes that are down, and links that should be up at both ends.
+    pub(super) fn missing_links(&self) -> Vec<String> {
+        let mut missing = Vec::new();
         for node in self.nodes.iter().filter(|it| !self.is_retired(it.number)) {
             if node.running.is_none() {
                 missing.push(format!("node {} is down", node.number));
             }
             let linked = node.linked();
             // A leaf's spare link is neither wanted nor part of the ring, but it carries messages.
-            for far in self
-                .nodes
-                .iter()
-                .filter(|far| self.leaf(node.number).or(self.leaf(far.number)).is_some())
-            {
+            for far in self.nodes.iter().filter(|far| {
+                self.sites.is_some() || self.leaf(node.number).or(self.leaf(far.number)).is_some()
+            }) {
                 if linked.contains(&far.did) && !far.linked().contains(&node.did) {
                     missing.push(format!(
                         "node {} has a dead link to node {}",

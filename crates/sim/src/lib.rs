@@ -29,6 +29,7 @@ mod groups;
 mod holders;
 mod hostile;
 mod hosts;
+mod internet;
 mod lifecycle;
 mod link;
 mod load;
@@ -59,6 +60,7 @@ pub use config::{
     MINUTES_MAX, NODES_MAX, REFERENCES_PER_MINUTE_MAX, SimConfig,
 };
 pub use delivery::{DELIVERIES_PER_MINUTE_MAX, Deliveries, DeliveriesError, DeliveryCounts};
+pub use internet::Internet;
 pub use names::{
     Act, Acts, Broken, BrokenAccess, BrokenDelivery, BrokenRetention, BrokenTurnover, Chosen,
     Condition, Conditions, Fault, Faults, Named, Topology, UnknownAct, UnknownBroken,

@@ -180,6 +180,10 @@ impl World<'_> {
         }
         let mut host = Host::build(parts, now);
         host.use_pipeline();
+        if let Some(options) = self.routing_of(number) {
+            host.adapt_routing(options);
+        }
+        self.forget_pings(number);
         host.set_metered(self.leaf(number) != Some(Leaf::Default));
         self.nodes.get_mut(number)?.start(host, signer);
         self.running(number)

@@ -88,6 +88,15 @@ impl World<'_> {
         for node in 0..self.nodes.len() {
             let linked = self.nodes.get(node).map(|it| it.linked());
             let mut to: Vec<Did> = linked.unwrap_or_default().into_iter().collect();
+            if self.sites.is_some() {
+                let others = self
+                    .nodes
+                    .iter()
+                    .filter(|other| other.number != node && !self.is_retired(other.number));
+                for to in Vec::from_iter(others.map(|other| other.did)) {
+                    self.send(node, to, Class::Application, 64);
+                }
+            }
             if self.config.topology == Topology::Ring {
                 to.extend((0..PROBES).filter_map(|_| self.destination(node)));
             }

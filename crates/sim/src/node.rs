@@ -20,7 +20,7 @@ use overlane_peer::LinkId;
 use overlane_peer::driver::Redial;
 use overlane_peer::driver::registry::EndReason;
 use overlane_peer::driver::registry::{Handle, Registry};
-use overlane_peer::driver::{HANDSHAKES_DEFAULT_MAX, PEERS_DEFAULT_MAX};
+use overlane_peer::driver::{HANDSHAKES_DEFAULT_MAX, LinkBudget, PEERS_DEFAULT_MAX};
 use overlane_peer::{AskId, PlaceId, SendId, VerifyJob, VerifyTicket};
 use overlane_storage_native::disk::Seeded;
 use zeroize::Zeroizing;
@@ -241,7 +241,10 @@ impl SimNode {
             host,
             unopened: 0,
             signer,
-            registry: Registry::new(PEERS_DEFAULT_MAX, HANDSHAKES_DEFAULT_MAX),
+            registry: Registry::new(
+                LinkBudget::new(PEERS_DEFAULT_MAX, None).peers_max(),
+                HANDSHAKES_DEFAULT_MAX,
+            ),
             guard: OfferGuard::new(),
             links: BTreeMap::new(),
             far: BTreeMap::new(),

@@ -26,6 +26,8 @@ pub(super) struct RingChecker {
     lengths: BTreeMap<usize, usize>,
     /// Nodes that have had a successor in their current incarnation.
     placed: BTreeSet<usize>,
+    /// Nodes that were detached at their last check.
+    detached: BTreeSet<usize>,
 }
 
 /// How long a fault other than a node's departure may affect the ring. Clock faults last longest.
@@ -42,9 +44,7 @@ impl World<'_> {
             return;
         }
         let (seed, now) = (*seed_of(&mut self.rng), self.now_at(number));
-        if self.ring_checker.preconditions_hold && !self.join_is_covered_by_proof(number) {
-            self.ring_checker.preconditions_hold = false;
-        }
+        self.note_join(number);
         let mutant = self
             .config
             .broken
@@ -56,6 +56,12 @@ impl World<'_> {
             running
                 .host
                 .join_ring_with(seed, now, |ring| ring.with_mutant(mutant));
+        }
+    }
+
+    fn note_join(&mut self, number: usize) {
+        if self.ring_checker.preconditions_hold && !self.join_is_covered_by_proof(number) {
+            self.ring_checker.preconditions_hold = false;
         }
         self.ring_checker.changes.remove(&number);
         self.ring_checker.placed.remove(&number);
@@ -95,8 +101,28 @@ impl World<'_> {
         }
     }
 
+    /// Treats a node that has detached from the ring as a departure, and one that has returned as a join.
+    fn note_detachment(&mut self, number: usize) -> Option<()> {
+        let host = &self.running(number)?.host;
+        let (did, is_detached) = (host.did(), host.is_detached());
+        if is_detached && self.ring_checker.detached.insert(number) {
+            self.trace.note(self.now_ms, &[b"detached", &did.0], || {
+                format!("node {number} detaches from the ring")
+            });
+            self.checks.note_leaf(did);
+            self.ring_lost_a_node();
+        } else if !is_detached && self.ring_checker.detached.remove(&number) {
+            self.trace.note(self.now_ms, &[b"returned", &did.0], || {
+                format!("node {number} returns to the ring")
+            });
+            self.note_join(number);
+        }
+        Some(())
+    }
+
     /// Checks the ring if this node's neighbours have changed.
     pub(super) fn check_neighbours(&mut self, number: usize) {
+        self.note_detachment(number);
         let node = self.nodes.get(number).and_then(|it| it.running.as_ref());
         let node = node.filter(|running| !running.host.is_leaf());
         let Some(ring) = node.and_then(|it| it.host.ring()) else {
@@ -198,7 +224,12 @@ impl World<'_> {
                 continue;
             };
             let neighbours = member.successors.iter().chain(&member.predecessor);
-            for to in neighbours.filter(|to| !linked.contains(to)) {
+            let missing =
+                BTreeSet::from_iter(neighbours.copied().filter(|to| !linked.contains(to)));
+            if self.tolerates_missing(node.number, &missing) {
+                continue;
+            }
+            for to in missing {
                 let number = node.number;
                 lacks.push(format!("node {number} has no link to its neighbour {to}"));
             }

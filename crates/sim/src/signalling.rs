@@ -122,7 +122,9 @@ impl World<'_> {
 
     /// Handles the result of an outgoing offer.
     pub(super) fn asked(&mut self, node: usize, id: AskId, result: Result<RingAnswer, RingError>) {
-        if self.neighbour_pinged(node, id, result.is_ok()) {
+        if self.neighbour_pinged(node, id, result.is_ok())
+            || self.pair_pinged(node, id, result.is_ok()).is_some()
+        {
             return;
         }
         let Some(dial) = self.running(node).and_then(|it| it.dials.remove(&id)) else {

@@ -179,6 +179,7 @@ pub(super) struct World<'t> {
     pub(super) links: BTreeMap<usize, SimLink>,
     pub(super) next_link: usize,
     pub(super) net: Net,
+    pub(super) sites: Option<crate::internet::Sites>,
     /// Nodes that are hostile during the fault phase.
     pub(super) hostile: BTreeSet<usize>,
     /// The falsified replacement of each message from a hostile node, or `None` if it was sent
@@ -243,6 +244,7 @@ impl<'t> World<'t> {
             signatures,
             links: BTreeMap::new(),
             next_link: 0,
+            sites: None,
             checks: Checks::new(
                 config.topology == Topology::Ring,
                 config.has_mail(),
@@ -474,7 +476,12 @@ impl<'t> World<'t> {
             };
             let waiting = [0, 1, 2, 3]
                 .map(|class: usize| running.waiting.get(class).map_or(0, |it| it.len()));
-            let (jobs, links) = (running.jobs.len(), running.links.len());
+            // Members behind routers use their inviter's slots for leaves.
+            let leaves_max = self.sites.as_ref().map_or(0, |_| running.host.leaves_max());
+            let (jobs, links) = (
+                running.jobs.len(),
+                running.links.len().saturating_sub(leaves_max),
+            );
             if let Err(words) = check_node_bounds(
                 &running.host,
                 running.queues.is_some(),
@@ -509,6 +516,7 @@ impl<'t> World<'t> {
             self.collect_rollback_reports(node);
         }
         self.rotate();
+        self.advance_internet();
         self.check_ring();
         self.check_healing();
         self.check_deliveries();

@@ -438,6 +438,9 @@ pub(super) struct Sim {
     /// Draw tiny limits for every store from the seed, and skip months ahead
     #[arg(long)]
     pub(super) tiny_limits: bool,
+    /// Make three nodes servers, and put the others behind routers that may randomise ports or block UDP
+    #[arg(long)]
+    pub(super) internet: bool,
     /// End with a power cut of all nodes, which must form one ring again while the first stays down
     #[arg(long, conflicts_with = "access")]
     pub(super) blackout: bool,

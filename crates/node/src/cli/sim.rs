@@ -7,8 +7,8 @@ use overlane_core::Fault as Whose;
 use overlane_node::api::counted;
 use overlane_node::sim::{
     Access, Broken, BrokenAccess, BrokenDelivery, BrokenRetention, BrokenTurnover, Conditions,
-    Deliveries, DeliveryCounts, Faults, GroupCounts, MailCounts, Minute, ReferenceCounts, Report,
-    Sim, SimConfig, TinyLimits, Turnover,
+    Deliveries, DeliveryCounts, Faults, GroupCounts, Internet, MailCounts, Minute, ReferenceCounts,
+    Report, Sim, SimConfig, TinyLimits, Turnover,
 };
 use serde_json::{Value, json};
 
@@ -22,6 +22,7 @@ const VIOLATIONS_SHOWN: usize = 5;
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Defect {
     Network(Broken),
+    PlainChord,
     Delivery(BrokenDelivery),
     Retention(BrokenRetention),
     Access(BrokenAccess),
@@ -32,6 +33,9 @@ impl std::str::FromStr for Defect {
     type Err = String;
 
     fn from_str(name: &str) -> Result<Self, String> {
+        if name == "plain-chord" {
+            return Ok(Self::PlainChord);
+        }
         if let Ok(broken) = name.parse() {
             return Ok(Self::Delivery(broken));
         }
@@ -56,7 +60,7 @@ impl std::str::FromStr for Defect {
             let turnover = turnover.join(", ");
             format!(
                 "{unknown}; with --deliveries also {names}; with --tiny-limits also {tiny}; \
-                 with --access also {access}; with --turnover also {turnover}"
+                 with --access also {access}; with --turnover also {turnover}; with --internet also plain-chord"
             )
         })
     }
@@ -142,7 +146,13 @@ fn run(config: SimConfig, asked: &args::Sim, output: &Output) -> Result<Report, 
         };
         turnover.as_mut().ok_or_else(off)?.broken = Some(broken);
     }
+    let mut internet = asked.internet.then(Internet::default);
+    if let Some(Defect::PlainChord) = asked.broken {
+        let off = || cannot("plain-chord only shows behind routers: add --internet".to_owned());
+        internet.as_mut().ok_or_else(off)?.has_plain_chord = true;
+    }
     let command = deliveries.command(&config)
+        + internet.map_or("", Internet::flags)
         + (if asked.blackout { " --blackout" } else { "" })
         + &tiny.map(|it| it.flags()).unwrap_or_default()
         + &access.map(|it| it.flags()).unwrap_or_default()
@@ -163,6 +173,7 @@ fn run(config: SimConfig, asked: &args::Sim, output: &Output) -> Result<Report, 
         Some(limits) => sim.with_tiny_limits(limits),
         None => sim,
     };
+    let sim = internet.into_iter().fold(sim, Sim::with_internet);
     let sim = if asked.blackout {
         sim.with_blackout()
     } else {

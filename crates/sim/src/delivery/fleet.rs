@@ -73,16 +73,21 @@ impl World<'_> {
         let ring: std::collections::BTreeSet<Did> = self
             .nodes
             .iter()
-            .filter(|node| node.running.is_some() && self.leaf(node.number).is_none())
+            .filter(|node| {
+                node.running
+                    .as_ref()
+                    .is_some_and(|running| !running.host.is_leaf())
+            })
             .map(|node| node.did)
             .collect();
         self.nodes.iter().filter_map(move |node| {
             let status = node.running.as_ref()?.host.leaf_status()?;
             let before = ring.range(..node.did).next_back().or(ring.last())?;
             let after = ring.range(node.did..).next().or(ring.first())?;
-            let is_registered = [before, after]
-                .into_iter()
-                .any(|neighbour| status.registrars.contains(neighbour));
+            // A route reaches the later registrar by a hand-off, which needs a link between the two.
+            let has_hand_off = self.can_link(*self.by_did.get(before)?, *self.by_did.get(after)?);
+            let is_registered = status.registrars.contains(before)
+                || has_hand_off && status.registrars.contains(after);
             let is_attached = status
                 .gateway
                 .is_some_and(|gateway| ring.contains(&gateway));

@@ -12,6 +12,7 @@
 mod access;
 mod blackout;
 mod delivery;
+mod internet;
 mod pins;
 mod services;
 mod tiny;
