@@ -198,8 +198,16 @@ fn unplaced(full: &FullStatusReport) -> String {
 
 /// Says that a leaf is offline. It stays healthy, because that is ordinary for a device.
 fn without_gateway(full: &FullStatusReport) -> &'static str {
-    match &full.role.leaf {
-        Some(leaf) if leaf.gateway.is_none() => "; this leaf has no gateway, so its messages wait",
+    match (&full.role.leaf, &full.role.detached) {
+        (Some(leaf), _) if leaf.gateway.is_none() => {
+            "; this leaf has no gateway, so its messages wait"
+        }
+        (_, Some(detached)) if detached.gateway.is_none() => {
+            "; this node has no gateway, so it reaches only linked nodes"
+        }
+        (_, None) if full.role.unlinkable.len() > 1 => {
+            "; it cannot link to several ring neighbours, so some routes may fail"
+        }
         _ => "",
     }
 }

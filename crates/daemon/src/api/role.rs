@@ -1,7 +1,7 @@
 //! The node's role, ring or leaf, in its status and its list of peers.
 
 use overlane_core::Did;
-use overlane_runtime::{NodeError, RoleStatus};
+use overlane_runtime::{LeafStatus, NodeError, RoleStatus};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -16,6 +16,10 @@ pub struct RoleReport {
     pub role: RoleName,
     /// On a leaf, its connection to the overlay.
     pub leaf: Option<LeafReport>,
+    /// Set while this ring node routes through a gateway, because it cannot link to its neighbours.
+    pub detached: Option<LeafReport>,
+    /// The DIDs of the ring neighbours that answer offers, but to which no link opens.
+    pub unlinkable: Vec<String>,
     /// The DIDs of the linked leaves.
     pub leaves: Vec<String>,
     /// The limit on linked leaves.
@@ -94,17 +98,20 @@ impl From<RoleStatus> for RoleReport {
     fn from(status: RoleStatus) -> Self {
         let texts = |dids: &[Did]| dids.iter().map(Did::to_string).collect();
         let refusal = |(peer, code)| Cause::of(&NodeError::LeafRefused { peer, code });
-        let leaf = status.leaf.map(|leaf| LeafReport {
+        let report = |leaf: LeafStatus| LeafReport {
             gateway: leaf.gateway.map(|did| did.to_string()),
             registrars: texts(&leaf.registrars),
             refusals: leaf.refused.into_iter().map(refusal).collect(),
-        });
+        };
+        let leaf = status.leaf.map(report);
         Self {
             role: match leaf {
                 Some(_) => RoleName::Leaf,
                 None => RoleName::Ring,
             },
             leaf,
+            detached: status.detached.map(report),
+            unlinkable: texts(&status.unlinkable),
             leaves: texts(&status.leaves),
             leaves_max: status.leaves_max,
             leaves_refused: status.leaves_refused,

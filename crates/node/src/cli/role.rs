@@ -6,8 +6,11 @@ use super::output::Text;
 
 /// One line for `status`.
 pub(super) fn summary(report: &RoleReport) -> String {
+    if let Some(detached) = &report.detached {
+        return connection("ring node, detached: routing", detached);
+    }
     match &report.leaf {
-        Some(leaf) => leaf_summary(leaf),
+        Some(leaf) => connection("leaf", leaf),
         None if report.leaves.is_empty() => "ring node".to_owned(),
         None => format!(
             "ring node, serving {} of at most {} leaves",
@@ -17,19 +20,22 @@ pub(super) fn summary(report: &RoleReport) -> String {
     }
 }
 
-pub(super) fn leaf_summary(leaf: &LeafReport) -> String {
+fn connection(role: &str, leaf: &LeafReport) -> String {
     match (&leaf.gateway, leaf.registrars.is_empty()) {
-        (None, _) => "leaf without a gateway".to_owned(),
-        (Some(gateway), true) => format!("leaf via {gateway}, not registered in the ring"),
-        (Some(gateway), false) => format!("leaf via {gateway}"),
+        (None, _) => format!("{role} without a gateway"),
+        (Some(gateway), true) => format!("{role} via {gateway}, not registered in the ring"),
+        (Some(gateway), false) => format!("{role} via {gateway}"),
     }
 }
 
 /// A leaf's gateway, registrars and refusals, and the linked leaves.
 pub(super) fn details(report: &RoleReport) -> Text {
     let mut text = Text::default();
-    if let Some(leaf) = &report.leaf {
-        text.line("this node is a leaf:");
+    if let Some(leaf) = report.leaf.as_ref().or(report.detached.as_ref()) {
+        text.line(match report.leaf {
+            Some(_) => "this node is a leaf:",
+            None => "this node cannot link to its ring neighbours, and routes through a gateway:",
+        });
         match &leaf.gateway {
             Some(gateway) => text.line(format_args!("  {gateway}  gateway")),
             None => text.line("  no gateway"),

@@ -12,8 +12,9 @@ use overlane_core::wire::bounds::{
     DATA_MAX_BYTES, FRAME_MAX_BYTES, MESSAGE_MAX_BYTES, NAMESPACE_MAX_BYTES,
 };
 use overlane_node::api::{
-    ArrivedReport, ClassName, Client, ClientError, DestinationRequest, OfferAgainRequest,
-    PingReport, SendOutcome, SendReceipt, SendRequest, UploadLine, UploadRequest, counted, instant,
+    ArrivedReport, ClassName, Client, ClientError, DestinationRequest, FullPeersReport,
+    OfferAgainRequest, PingReport, SendOutcome, SendReceipt, SendRequest, UploadLine,
+    UploadRequest, counted, instant,
 };
 use overlane_node::home::Home;
 use serde::Serialize;
@@ -126,7 +127,7 @@ fn dispatch(home: &Home, send: Send, output: &Output) -> Result<Done, Failure> {
     output.answer(&sent, |sent| {
         let mut text = match (&signed, &sent.arrived) {
             (Some(_), _) => Text::new("delivered"),
-            (None, Some(arrived)) => arrived_in_words(arrived, || answers_ping(home, &send)),
+            (None, Some(arrived)) => arrived_in_words(arrived, || why_held(home, &send)),
             (None, None) => Text::new(unconfirmed_in_words(sent)),
         };
         if let Some(receipt) = &signed {
@@ -216,15 +217,28 @@ fn answers_ping(home: &Home, send: &Send) -> bool {
     matches!(pong, Ok(Ok(Ok(PingReport { .. }))))
 }
 
+/// What is known of a recipient whose message is held. Silence means that it is offline only if this node has routes.
+fn why_held(home: &Home, send: &Send) -> &'static str {
+    if answers_ping(home, send) {
+        return "is online but has not taken it";
+    }
+    let has_routes = |report: FullPeersReport| match report.role.leaf.or(report.role.detached) {
+        Some(leaf) => leaf.gateway.is_some(),
+        None => report.role.unlinkable.is_empty(),
+    };
+    let client = Client::of(home);
+    match ask(async { Ok(client.get("/v1/peers").await.is_ok_and(has_routes)) }) {
+        Ok(true) => "is offline",
+        _ => "has no route from this node",
+    }
+}
+
 /// Describes where the message is now.
-fn arrived_in_words(arrived: &ArrivedReport, is_online: impl Fn() -> bool) -> Text {
+fn arrived_in_words(arrived: &ArrivedReport, why_held: impl Fn() -> &'static str) -> Text {
     match arrived {
         ArrivedReport::Delivered => Text::new("delivered"),
         ArrivedReport::Held { by } => {
-            let cause = match is_online() {
-                true => "is online but has not taken it",
-                false => "is offline",
-            };
+            let cause = why_held();
             let risk = match by.iter().all(|hold| hold.here) {
                 true => " and only this node has a copy; keep it running",
                 false => "",

@@ -177,6 +177,7 @@ fn details(report: &FullStatusReport) -> Text {
     let confirmed = match node.place_confirmed_ago_ms {
         Some(ms) => format!("position confirmed {} ago", span(ms)),
         None if report.role.leaf.is_some() => "a leaf has no position".to_owned(),
+        None if report.role.detached.is_some() => "detached from the ring".to_owned(),
         None => "position not confirmed yet".to_owned(),
     };
     text.line("").line(format_args!(

@@ -23,7 +23,7 @@ const LISTED = 10;
 /** @type {Record<string, string>} */
 const STATES = {
   delivered: "was delivered",
-  held: "is stored as mail, because the recipient is offline",
+  held: "is stored as mail, because the recipient is offline or unreachable",
   queued: "is waiting for confirmation",
   rejected: "was rejected as too large for the recipient",
   cancelled: "was cancelled before it was sent",
@@ -35,7 +35,7 @@ const STATES = {
 /** @type {Record<string, string>} */
 const PROBLEMS = {
   "delivery/refused": "was rejected; ask the recipient to add you as a contact or an allowed sender",
-  "delivery/offline": "is waiting, because the recipient is offline",
+  "delivery/offline": "is waiting, because the recipient is offline or unreachable",
   "delivery/receiver_full": "is waiting, because the recipient's queue is full",
   "seal/no_key": "is waiting, because no node knows the recipient's key; check the DID",
 };

@@ -95,10 +95,12 @@ function reached(node) {
 const share = (round) => (round < 0.0001 ? "< 0.01 %" : `${(round * 100).toFixed(2)} %`);
 
 export function showRing(status) {
-  if (status.leaf) {
+  const outside = status.leaf ?? status.detached;
+  if (outside) {
     show("ring");
-    show("ring-caption", "This node is a leaf, so it has no position in the ring.");
-    show("ring-nodes", el("p", {}, status.leaf.gateway ? ["Its gateway is ", did(status.leaf.gateway), "."] : "It has no gateway."));
+    const cause = status.leaf ? "is a leaf" : "cannot link to its neighbours";
+    show("ring-caption", `This node ${cause}, so it has no position in the ring.`);
+    show("ring-nodes", el("p", {}, outside.gateway ? ["Its gateway is ", did(outside.gateway), "."] : "It has no gateway."));
     return;
   }
   const nodes = nodesOf(status);

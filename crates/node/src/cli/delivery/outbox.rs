@@ -210,10 +210,10 @@ fn reason(status: &MessageStatus) -> Option<String> {
             format!("{}; it stays in the outbox", problem(code))
         }
         "held" if others == 0 => {
-            "the destination is offline and only this node has a copy: keep it running".to_owned()
+            "the destination is offline or unreachable, and only this node has a copy: keep it running".to_owned()
         }
         "held" => format!(
-            "the destination is offline; stored at {}",
+            "the destination is offline or unreachable; stored at {}",
             counted(others, "other node")
         ),
         "queued" => format!(

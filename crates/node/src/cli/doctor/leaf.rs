@@ -1,4 +1,4 @@
-//! Whether a leaf is reachable, and whether a ring node refuses leaves.
+//! Whether a leaf is reachable, and whether a ring node lacks links to its neighbours or refuses leaves.
 
 use overlane_node::api::{Client, FullPeersReport, RoleReport};
 use overlane_node::home::Home;
@@ -15,12 +15,27 @@ pub(super) fn adapt(steps: &mut Vec<Step>, home: &Home, output: &Output) {
     let report = ask(async { only_if_running(client.get::<FullPeersReport>("/v1/peers").await) });
     let role = report.ok().flatten().map(|it| it.role).unwrap_or_default();
     steps.extend(limit(&role, output));
-    let leaf = role.leaf;
-    let (Some(leaf), Some(ring)) = (leaf, steps.iter_mut().find(|it| it.step == "ring")) else {
+    if role
+        .detached
+        .as_ref()
+        .is_some_and(|detached| detached.gateway.is_some())
+    {
+        // Its probes are expected to fail, and cost no message.
+        for step in steps.iter_mut().filter(|step| step.step == "ways") {
+            *step = Step::good("ways", step.tried.clone(), step.found.clone());
+        }
+    }
+    let Some(ring) = steps.iter_mut().find(|step| step.step == "ring") else {
+        return;
+    };
+    let Some(leaf) = &role.leaf else {
+        if let Some(step) = unlinkable(&role, output) {
+            *ring = step;
+        }
         return;
     };
     let tried = "check the leaf's gateway and registration";
-    let step = Step::good("leaf", tried, role::leaf_summary(&leaf));
+    let step = Step::good("leaf", tried, role::summary(&role));
     let refusal = leaf.refusals.first();
     let next = refusal.and_then(|cause| to_do(&cause.error, &output.overlane));
     let meaning = match (&leaf.gateway, leaf.registrars.is_empty()) {
@@ -29,6 +44,36 @@ pub(super) fn adapt(steps: &mut Vec<Step>, home: &Home, output: &Output) {
         (_, false) => return *ring = step,
     };
     *ring = step.but(Finding::Warning, meaning, next);
+}
+
+/// Names the neighbours that a ring node cannot link to, and says what follows from that.
+fn unlinkable(role: &RoleReport, output: &Output) -> Option<Step> {
+    let mut found = role::summary(role);
+    if !role.unlinkable.is_empty() {
+        found += &format!("; no link opens to {}", role.unlinkable.join(", "));
+    }
+    let step = Step::good("ring", "check the links to the ring neighbours", found);
+    let peers = format!("{} peer list", output.overlane);
+    let (meaning, next) = match (&role.detached, role.unlinkable.len()) {
+        (None, 0) => return None,
+        (None, 2..) => (
+            "NATs or firewalls separate this node from several neighbours, so some routes need a detour or fail",
+            format!(
+                "open this node's UDP port, or upgrade those nodes; see also: {} config explain routing",
+                output.overlane
+            ),
+        ),
+        (Some(detached), _) if detached.gateway.is_none() => (
+            "this node reaches only the nodes that it is linked to",
+            peers,
+        ),
+        (Some(detached), _) if detached.registrars.is_empty() => (
+            "only nodes that know its gateway can reach this node",
+            peers,
+        ),
+        _ => return Some(step),
+    };
+    Some(step.but(Finding::Warning, meaning, next))
 }
 
 /// How many leaves a ring node serves, and whether it has just refused any.

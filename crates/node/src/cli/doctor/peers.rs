@@ -25,10 +25,13 @@ pub(super) fn unlinked(status: &StatusReport, output: &Output) -> Vec<Step> {
         ),
     };
     let step = |peer: &PeerReport| {
-        // Only a metered leaf that has its link waits without having dialled.
+        // A metered leaf with its link waits without having dialled, and so does a node that a full peer has released.
         let is_spare = peer.state == "waiting" && peer.dials == 0 && peer.error.is_none();
         if is_spare && matches!(finding, Finding::Warning) {
-            let found = format!("{} is dialled only if the metered link fails", peer.url);
+            let found = format!(
+                "{} is dialled only if the metered link fails, or the other routes if that peer is full",
+                peer.url
+            );
             return Step::good("peers", format!("check the link to {}", peer.url), found);
         }
         let found = match &peer.error {
