@@ -28,6 +28,9 @@ pub const MESSAGE_BYTES: usize = 1024 * 1024;
 
 /// The smallest configurable message limit, in bytes. Below it, the answer to the first open range
 /// might not fit.
+pub const MESSAGE_BYTES_FLOOR: usize = 1024;
+
+/// The message limit that replaces one below [`MESSAGE_BYTES_FLOOR`], in bytes.
 pub const MESSAGE_BYTES_MIN: usize = 2048;
 
 /// The smallest configurable limit on open (not skipped) ranges.
@@ -39,6 +42,10 @@ pub const OPEN_RANGES_PLAIN_PEER: usize = 112;
 
 /// The default limit on items pushed per message, and on items sent per answer.
 pub const PUSH_IDS: usize = 65_536;
+
+/// The most items that a [frugal](crate::Limits::frugal) initiator sends for one answer, in batches of its push limit.
+/// It finds any others by further comparisons.
+pub const FRUGAL_SENDS_MAX: usize = 4 * 1024 * 1024;
 
 /// The default number of rounds after which an initiator aborts.
 pub const ROUNDS_MAX: u32 = 1024;
@@ -82,17 +89,17 @@ pub(crate) const TAIL_SHARE: usize = 8;
 // Even at the smallest limits, a message has room for the answer to the first open range, the
 // skipped range before it, and the tail of merged ranges.
 const _: () = assert!(
-    MESSAGE_HEAD_BYTES + 12 + list_range_bytes(IDLIST_LIMIT) + MESSAGE_BYTES_MIN / TAIL_SHARE
-        <= MESSAGE_BYTES_MIN
+    MESSAGE_HEAD_BYTES + 12 + list_range_bytes(IDLIST_LIMIT) + MESSAGE_BYTES_FLOOR / TAIL_SHARE
+        <= MESSAGE_BYTES_FLOOR
 );
 const _: () = assert!(
     MESSAGE_HEAD_BYTES
         + 12
         + SPLIT_FACTOR * FINGERPRINT_RANGE_BYTES
-        + MESSAGE_BYTES_MIN / TAIL_SHARE
-        <= MESSAGE_BYTES_MIN
+        + MESSAGE_BYTES_FLOOR / TAIL_SHARE
+        <= MESSAGE_BYTES_FLOOR
 );
-const _: () = assert!(MESSAGE_BYTES_MIN / TAIL_SHARE >= FINGERPRINT_RANGE_BYTES);
+const _: () = assert!(MESSAGE_BYTES_FLOOR / TAIL_SHARE >= FINGERPRINT_RANGE_BYTES);
 const _: () = assert!(OPEN_RANGES_MIN >= SPLIT_FACTOR + OPEN_RANGES_MIN / TAIL_SHARE);
 const _: () = assert!(OPEN_RANGES_MIN / TAIL_SHARE >= 1);
 // A peer that splits all our open ranges, and answers every skip, stays within the range limit.

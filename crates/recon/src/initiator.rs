@@ -11,11 +11,17 @@
 //! deferred while the peer has unlisted ranges. If the peer pushes the id, the SEND is dropped and
 //! the item takes the peer's seq.
 
+mod refused;
+mod renumbered;
+
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Range;
 
+use self::refused::{WithRefused, placeholders};
+use self::renumbered::Detector;
+pub use self::renumbered::{Moved, Renumbered};
 use crate::answer::{Role, SettleRule, SmallestIds, StepError, answer, judge, open};
 use crate::bounds::{
     EXCHANGE_BYTES_MAX, IDLE_MS, MISSING_TRACKED_MAX, PUSHES_MAX, REASON_BYTES_MAX, REPEATS_MAX,
@@ -26,7 +32,7 @@ use crate::item::{Fingerprint, Id, Item, ReservedSeq};
 use crate::limits::Limits;
 use crate::report::{Bound, End, Refused, Report};
 use crate::set::ItemSet;
-use crate::storage::{Storage, infallible};
+use crate::storage::{Storage, StorageMut, infallible};
 
 /// The result of processing one answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,28 +63,26 @@ pub fn advance<S: Storage>(
         refused_by_peer: &nobody,
         refused_here: &nobody,
     };
-    step(set, payload, limits, &settling).map(|(step, _)| step)
+    let stepped = step(set, &Message::decode(payload)?, limits, &settling);
+    stepped.map(|(step, _)| step).map_err(StepError::Storage)
 }
 
 /// Returns the step, and whether the peer has a differing range that it has not listed yet.
 fn step<S: Storage>(
     set: &mut S,
-    payload: &[u8],
+    message: &Message<'_>,
     limits: &Limits,
     settling: &SettleRule<'_>,
-) -> Result<(Step, bool), StepError<S::Error>> {
-    let message = Message::decode(payload)?;
+) -> Result<(Step, bool), S::Error> {
     let mut lacked = SmallestIds::new(limits.ids());
     let mut want = Vec::new();
     let judged = judge(set, message.ranges(), settling, &mut lacked, &mut |id| {
         want.push(*id)
-    })
-    .map_err(StepError::Storage)?;
+    })?;
     want.sort_unstable();
     want.dedup();
     let (send, _) = lacked.finish(u64::MAX, &mut |_| 0);
-    let answered =
-        answer(set, &judged, None, Role::Initiator, limits).map_err(StepError::Storage)?;
+    let answered = answer(set, &judged, None, Role::Initiator, limits)?;
     let unlisted = judged.iter().any(|range| !range.settled && !range.named);
     let step = Step {
         reply: answered.open.then_some(answered.payload),
@@ -123,6 +127,9 @@ pub enum Request {
 }
 
 /// Drives one exchange from its opening message to its end.
+///
+/// The methods whose names end in `_on` take any [`StorageMut`] instead of an [`ItemSet`]. If that storage fails, they
+/// return its error and end the exchange with the code `retry/backpressure`. A new exchange is then safe.
 #[derive(Debug)]
 pub struct Initiator {
     limits: Limits,
@@ -135,6 +142,15 @@ pub struct Initiator {
     unacknowledged: BTreeMap<Id, Item>,
     refused_by_peer: BTreeMap<Id, String>,
     refused_here: BTreeMap<Id, String>,
+    /// The refused pushes whose seqs are known, up to [`Patience::pushes`].
+    refused_items: ItemSet,
+    /// The pushes since the last answer.
+    round: RoundPushes,
+    /// The items that the retained answer lacks, ascending by id.
+    lacked: Vec<Item>,
+    /// Those of them that wait for a later batch of sends.
+    unsent: VecDeque<Item>,
+    renumbering: Detector,
     wanted: BTreeSet<Id>,
     /// Whether the peer may hold an item of ours at another seq.
     may_renumber: bool,
@@ -147,15 +163,33 @@ pub struct Initiator {
     last: Vec<u8>,
     repeats: u32,
     progress_ms: u64,
-    /// Items gained or renumbered since the last message.
+    /// Items gained, renumbered, deferred or refused since the last message.
     changes: u64,
     report: Report,
+}
+
+#[derive(Debug, Default)]
+struct RoundPushes {
+    all: u64,
+    refused_again: u64,
 }
 
 impl Initiator {
     /// Starts an exchange over the set and queues the opening message.
     pub fn open(set: &mut ItemSet, limits: Limits, patience: Patience, now_ms: u64) -> Self {
         Self::open_from(set, 0, limits, patience, now_ms)
+    }
+
+    /// As [`open`](Self::open), over any storage.
+    pub fn open_on<S: Storage>(
+        set: &mut S,
+        limits: Limits,
+        patience: Patience,
+        now_ms: u64,
+    ) -> Result<Self, S::Error> {
+        let mut this = Self::new(initiate(set, &limits)?, limits, patience, now_ms);
+        this.may_renumber = set.position(TOP)? > 0;
+        Ok(this)
     }
 
     /// Opens an exchange that skips every seq below `from` on both sides, and removes those items from the set.
@@ -197,6 +231,12 @@ impl Initiator {
         set.remove_before(held.start);
         let opening = infallible(initiate(set, &limits));
         let opening = narrowed(held, below, &opening).unwrap_or(opening);
+        let mut this = Self::new(opening, limits, patience, now_ms);
+        this.may_renumber = !set.is_empty();
+        this
+    }
+
+    fn new(opening: Vec<u8>, limits: Limits, patience: Patience, now_ms: u64) -> Self {
         let mut this = Self {
             limits,
             patience,
@@ -206,8 +246,13 @@ impl Initiator {
             unacknowledged: BTreeMap::new(),
             refused_by_peer: BTreeMap::new(),
             refused_here: BTreeMap::new(),
+            refused_items: ItemSet::new(),
+            round: RoundPushes::default(),
+            lacked: Vec::new(),
+            unsent: VecDeque::new(),
+            renumbering: Detector::default(),
             wanted: BTreeSet::new(),
-            may_renumber: !set.is_empty(),
+            may_renumber: false,
             pushed: BTreeMap::new(),
             deferred: BTreeMap::new(),
             ending: None,
@@ -249,10 +294,28 @@ impl Initiator {
         item: Item,
         now_ms: u64,
     ) -> Result<(), ReservedSeq> {
-        let new = set.insert(item)?;
+        item.record()?;
+        infallible(self.handle_push_on(set, item, now_ms));
+        Ok(())
+    }
+
+    /// As [`handle_push`](Self::handle_push), over any storage. An item at the reserved seq counts as refused.
+    pub fn handle_push_on<S: StorageMut>(
+        &mut self,
+        set: &mut S,
+        item: Item,
+        now_ms: u64,
+    ) -> Result<(), S::Error> {
+        if let Err(reserved) = item.record() {
+            self.handle_push_refused(item.id, reserved.code().into());
+            return Ok(());
+        }
+        let new = set.insert_item(item).inspect_err(|_| self.fail())?;
         self.count_push();
+        self.renumbering.note_change(item.seq);
         if let Some(old) = self.deferred.remove(&item.id).filter(|old| *old != item) {
-            set.remove(&old);
+            set.remove_item(&old).inspect_err(|_| self.fail())?;
+            self.renumbering.note_moved(old, item.seq);
         } else if self.may_renumber && self.pushed.len() < MISSING_TRACKED_MAX {
             self.pushed.insert(item.id, item.seq);
         }
@@ -267,10 +330,26 @@ impl Initiator {
         Ok(())
     }
 
-    /// Records that this side refused a pushed envelope, so that its id no longer keeps a range
-    /// open. Beyond [`MISSING_TRACKED_MAX`] ids, refusals are only counted; their ranges stay open
-    /// and the exchange ends as stalled.
+    /// Records that this side refused a pushed item. It stays out of the set, but counts as held until the exchange
+    /// ends, so the peer goes on to other items.
+    pub fn handle_item_refused(&mut self, item: Item, reason: String) {
+        self.note_refused(item.id, reason);
+        self.renumbering.note_change(item.seq);
+        if self.report.end.is_none() && self.refused_items.insert(item) == Ok(true) {
+            self.changes += 1;
+        }
+    }
+
+    /// As [`handle_item_refused`](Self::handle_item_refused), for an envelope whose seq is unknown. If such envelopes
+    /// fill the peer's rounds, the exchange finds them in the peer's lists, which takes more rounds. It tracks
+    /// [`MISSING_TRACKED_MAX`] ids; further refusals are only counted, and may keep it from settling.
     pub fn handle_push_refused(&mut self, id: Id, reason: String) {
+        self.round.refused_again += u64::from(self.refused_here.contains_key(&id));
+        self.note_refused(id, reason);
+        self.renumbering.note_refusal();
+    }
+
+    fn note_refused(&mut self, id: Id, reason: String) {
         self.count_push();
         self.wanted.remove(&id);
         if self.refused_here.len() < MISSING_TRACKED_MAX {
@@ -289,6 +368,20 @@ impl Initiator {
         payload: &[u8],
         now_ms: u64,
     ) -> Result<(), Refusal> {
+        self.handle_answer_on(set, payload, now_ms)
+            .map_err(|error| match error {
+                StepError::Refused(refusal) => refusal,
+                StepError::Storage(never) => match never {},
+            })
+    }
+
+    /// As [`handle_answer`](Self::handle_answer), over any storage.
+    pub fn handle_answer_on<S: StorageMut>(
+        &mut self,
+        set: &mut S,
+        payload: &[u8],
+        now_ms: u64,
+    ) -> Result<(), StepError<S::Error>> {
         if self.report.end.is_some() || !self.asked {
             self.report.unexpected += 1;
             return Ok(());
@@ -296,14 +389,36 @@ impl Initiator {
         self.asked = false;
         self.progress_ms = now_ms;
         self.count_bytes(payload.len());
-        self.drop_deferred_held_by_peer(payload);
-        let (step, unlisted) = match self.advance(set, payload) {
-            Ok(advanced) => advanced,
-            Err(refusal) => {
-                self.end(End::BrokeRules { refusal });
-                return Err(refusal);
+        let answer = Message::decode(payload)
+            .inspect_err(|&refusal| self.end(End::BrokeRules { refusal }))?;
+        let round = core::mem::take(&mut self.round);
+        if round.refused_again > round.all / 2 {
+            self.limits = self.limits.listing_second();
+        }
+        let taken = self.take_answer(set, &answer, payload);
+        taken
+            .inspect_err(|_| self.fail())
+            .map_err(StepError::Storage)
+    }
+
+    fn take_answer<S: StorageMut>(
+        &mut self,
+        set: &mut S,
+        answer: &Message<'_>,
+        payload: &[u8],
+    ) -> Result<(), S::Error> {
+        if let Ok(ours) = Message::decode(&self.last) {
+            // An item whose two seqs fall into one listed range is never pushed.
+            self.deferred
+                .retain(|_, item| !is_held_by_peer(item, &ours, answer));
+            // Placeholders for refused ids make fingerprints differ too.
+            if !self.limits.lists_second() {
+                let refused = &mut self.refused_items;
+                self.renumbering
+                    .note_answer(&mut WithRefused { set, refused }, &ours, answer)?;
             }
-        };
+        }
+        let (step, unlisted) = self.advance(set, answer)?;
         if step.send.is_empty() {
             self.proceed(step);
             return Ok(());
@@ -314,18 +429,23 @@ impl Initiator {
                 || self.wanted.contains(id)
                 || self.refused_here.contains_key(id);
             let defers = self.may_renumber && self.deferred.len() < MISSING_TRACKED_MAX;
-            if self.pushed.get(id).is_some_and(|seq| *seq != item.seq) {
-                set.remove(item);
+            if self.refused_items.remove(item) {
+                // The peer has dropped it since its push.
+                self.changes += 1;
+            } else if let Some(&seq) = self.pushed.get(id).filter(|seq| **seq != item.seq) {
+                set.remove_item(item)?;
+                self.renumbering.note_moved(*item, seq);
                 self.changes += 1;
             } else if defers && (named || unlisted) {
                 self.deferred.insert(*id, *item);
+                self.changes += 1;
             } else {
-                self.send(*item);
+                self.unsent.push_back(*item);
             }
         }
+        self.lacked = step.send;
         self.answer = Some(payload.to_vec());
-        self.advance_if_acknowledged(set);
-        Ok(())
+        self.advance_if_acknowledged(set)
     }
 
     /// Moves a sent item to the `seq` that the peer acknowledged. The exchange advances after the
@@ -337,31 +457,66 @@ impl Initiator {
         seq: u64,
         now_ms: u64,
     ) -> Result<(), ReservedSeq> {
-        let Some(item) = self.unacknowledged.get(&id) else {
+        if self.unacknowledged.contains_key(&id) {
+            Item { seq, id }.record()?;
+        }
+        infallible(self.handle_ack_on(set, id, seq, now_ms));
+        Ok(())
+    }
+
+    /// As [`handle_ack`](Self::handle_ack), over any storage. The reserved seq counts as a refusal.
+    pub fn handle_ack_on<S: StorageMut>(
+        &mut self,
+        set: &mut S,
+        id: Id,
+        seq: u64,
+        now_ms: u64,
+    ) -> Result<(), S::Error> {
+        let Some(&sent) = self.unacknowledged.get(&id) else {
             self.report.unexpected += 1;
             return Ok(());
         };
-        set.renumber(item, seq)?;
+        let item = Item { seq, id };
+        if let Err(reserved) = item.record() {
+            return self.handle_send_refused_on(set, id, reserved.code().into(), now_ms);
+        }
+        // In this order, a failure cannot lose the item.
+        set.insert_item(item).inspect_err(|_| self.fail())?;
+        if sent != item {
+            set.remove_item(&sent).inspect_err(|_| self.fail())?;
+        }
+        self.renumbering.note_change(seq);
         self.unacknowledged.remove(&id);
         // The peer may have listed this id at its own seq, while we had it at another.
         self.wanted.remove(&id);
         self.progress_ms = now_ms;
         self.changes += 1;
         self.report.sent += 1;
-        self.advance_if_acknowledged(set);
-        Ok(())
+        self.advance_if_acknowledged(set)
     }
 
     /// Records that the peer refused a sent item. The item stays in the local set, but no longer
     /// keeps a range open.
     pub fn handle_send_refused(&mut self, set: &mut ItemSet, id: Id, code: String, now_ms: u64) {
+        infallible(self.handle_send_refused_on(set, id, code, now_ms));
+    }
+
+    /// As [`handle_send_refused`](Self::handle_send_refused), over any storage.
+    pub fn handle_send_refused_on<S: Storage>(
+        &mut self,
+        set: &mut S,
+        id: Id,
+        code: String,
+        now_ms: u64,
+    ) -> Result<(), S::Error> {
         if self.unacknowledged.remove(&id).is_none() {
             self.report.unexpected += 1;
-            return;
+            return Ok(());
         }
         self.progress_ms = now_ms;
         self.refused_by_peer.insert(id, shortened(code));
-        self.advance_if_acknowledged(set);
+        self.changes += 1;
+        self.advance_if_acknowledged(set)
     }
 
     /// Ends the exchange because the peer refused a message with `code`.
@@ -411,34 +566,70 @@ impl Initiator {
         }
     }
 
-    fn advance_if_acknowledged(&mut self, set: &mut ItemSet) {
-        if !self.unacknowledged.is_empty() || self.report.end.is_some() {
-            return;
-        }
-        if let Some(end) = self.ending.take() {
-            return self.finish(end);
-        }
-        let Some(payload) = self.answer.take() else {
-            return;
-        };
-        match self.advance(set, &payload) {
-            Ok((step, _)) => self.proceed(step),
-            Err(refusal) => self.end(End::BrokeRules { refusal }),
-        }
+    /// The items found at different seqs on the two sides. An exchange settles once the ids are equal, so check this
+    /// too if the seqs matter.
+    #[must_use]
+    pub fn renumbered(&self) -> &Renumbered {
+        &self.renumbering.found
     }
 
-    fn advance(&self, set: &mut ItemSet, payload: &[u8]) -> Result<(Step, bool), Refusal> {
+    fn advance_if_acknowledged<S: Storage>(&mut self, set: &mut S) -> Result<(), S::Error> {
+        if !self.unacknowledged.is_empty() || self.report.end.is_some() {
+            return Ok(());
+        }
+        if !self.unsent.is_empty() {
+            while self.unacknowledged.len() < self.limits.ids()
+                && let Some(item) = self.unsent.pop_front()
+            {
+                self.send(item);
+            }
+        } else if let Some(end) = self.ending.take() {
+            self.finish(end);
+        } else if let Some(payload) = self.answer.take()
+            && let Ok(answer) = Message::decode(&payload)
+        {
+            let (step, _) = self.advance(set, &answer).inspect_err(|_| self.fail())?;
+            self.proceed(step);
+        }
+        Ok(())
+    }
+
+    fn advance<S: Storage>(
+        &mut self,
+        set: &mut S,
+        answer: &Message<'_>,
+    ) -> Result<(Step, bool), S::Error> {
+        // The peer has answered each of these sends, so a frugal exchange does not compare them again.
+        let lacked = core::mem::take(&mut self.lacked);
+        let is_done = |id: &Id| {
+            self.limits.is_frugal() && lacked.binary_search_by(|item| item.id.cmp(id)).is_ok()
+        };
+        let is_refused = |id: &Id| self.refused_here.contains_key(id);
         let settling = SettleRule::Equal {
             refused_by_peer: &|id| {
-                self.refused_by_peer.contains_key(id) || self.deferred.contains_key(id)
+                self.refused_by_peer.contains_key(id)
+                    || self.deferred.contains_key(id)
+                    || is_done(id)
             },
-            refused_here: &|id| self.refused_here.contains_key(id),
+            refused_here: &is_refused,
         };
-        match step(set, payload, &self.limits, &settling) {
-            Ok(step) => Ok(step),
-            Err(StepError::Refused(refusal)) => Err(refusal),
-            Err(StepError::Storage(never)) => match never {},
+        let refused = &mut self.refused_items;
+        let mut added = Vec::new();
+        if self.limits.lists_second() {
+            added = placeholders(answer, is_refused);
+            added.retain(|item| refused.insert(*item) == Ok(true));
         }
+        let limits = self.limits.push_ids(self.limits.sends_per_answer());
+        let stepped = step(
+            &mut WithRefused { set, refused },
+            answer,
+            &limits,
+            &settling,
+        );
+        for item in &added {
+            refused.remove(item);
+        }
+        stepped
     }
 
     fn proceed(&mut self, step: Step) {
@@ -460,23 +651,6 @@ impl Initiator {
             }
             Some(payload) => self.queue_message(payload),
         }
-    }
-
-    /// An item whose two seqs fall into one listed range is never pushed. The peer holds it if it
-    /// lists the id there, or settles a range in which we listed it.
-    fn drop_deferred_held_by_peer(&mut self, answer: &[u8]) {
-        if self.deferred.is_empty() {
-            return;
-        }
-        let (Ok(ours), Ok(theirs)) = (Message::decode(&self.last), Message::decode(answer)) else {
-            return;
-        };
-        let lists = |content: Option<Content<'_>>, id: &Id| matches!(content, Some(Content::Ids(list)) if list.find(id).is_some());
-        self.deferred
-            .retain(|_, item| match content_at(&theirs, item.seq) {
-                Some(Content::Skip) => !lists(content_at(&ours, item.seq), &item.id),
-                content => !lists(content, &item.id),
-            });
     }
 
     fn send(&mut self, item: Item) {
@@ -515,11 +689,15 @@ impl Initiator {
         self.report.rounds += 1;
         self.report.bytes_out += payload.len() as u64;
         self.report.largest_message = self.report.largest_message.max(payload.len());
+        if let Ok(message) = Message::decode(&payload) {
+            self.renumbering.note_message(&message);
+        }
         self.last.clone_from(&payload);
         self.due.push_back(Request::Recon(payload));
     }
 
     fn count_push(&mut self) {
+        self.round.all += 1;
         self.report.pushes += 1;
         if self.report.pushes > self.patience.pushes {
             self.end(End::GaveUp(Bound::Pushes));
@@ -531,6 +709,11 @@ impl Initiator {
         self.report.largest_message = self.report.largest_message.max(bytes);
     }
 
+    /// Ends the exchange because the storage failed.
+    fn fail(&mut self) {
+        self.handle_refusal("retry/backpressure".into());
+    }
+
     fn end(&mut self, end: End) {
         if self.report.end.is_none() {
             self.report.end = Some(end);
@@ -538,6 +721,25 @@ impl Initiator {
             self.answer = None;
         }
     }
+}
+
+/// Whether the peer lists the item's id in its range, or settles a range in which we listed it.
+fn is_held_by_peer(item: &Item, ours: &Message<'_>, answer: &Message<'_>) -> bool {
+    let content = match content_at(answer, item.seq) {
+        Some(Content::Skip) => content_at(ours, item.seq),
+        content => content,
+    };
+    matches!(content, Some(Content::Ids(list)) if list.find(&item.id).is_some())
+}
+
+/// The seqs and the content of each range.
+fn ranges<'a>(message: &Message<'a>) -> impl Iterator<Item = (Range<u64>, Content<'a>)> {
+    message.ranges().iter().scan(0, |lower, range| {
+        Some((
+            core::mem::replace(lower, range.upper)..range.upper,
+            range.content,
+        ))
+    })
 }
 
 /// The content of the message's range that contains `seq`.

@@ -12,7 +12,10 @@ pub struct Id(pub [u8; 32]);
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Fingerprint(pub [u8; 32]);
 
-/// One item: the sequence number the relay gave it, and its content address.
+/// One item: a sequence number and a content address.
+///
+/// Both sides must give an id the same seq, and few items may share one. Unless one side assigns all seqs, derive
+/// them with [`Item::from_id`] or [`Item::from_time`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Item {
     /// The sequence number. Never [`TOP`].
@@ -43,7 +46,28 @@ impl ReservedSeq {
     }
 }
 
+/// The bits of a seq from [`Item::from_time`] that come from the id.
+const ID_BITS: u32 = 20;
+
 impl Item {
+    /// An item whose seq is the first 63 bits of its id, which must be a hash or random.
+    #[must_use]
+    pub fn from_id(id: Id) -> Self {
+        let seq = u64::from_be_bytes(*id.0.first_chunk().unwrap_or(&[0; 8])) >> 1;
+        Self { seq, id }
+    }
+
+    /// An item whose seq is a time followed by the first 20 bits of its id, which must be a hash or random. Millions
+    /// of items may share a time. New items lie together, so they cost less to find than with [`Self::from_id`].
+    ///
+    /// The time must belong to the item, so that both sides use the same. All times after the year 2527 count as one.
+    #[must_use]
+    pub fn from_time(unix_ms: u64, id: Id) -> Self {
+        let time = unix_ms.min((TOP >> ID_BITS) - 1);
+        let seq = time << ID_BITS | Self::from_id(id).seq >> (63 - ID_BITS);
+        Self { seq, id }
+    }
+
     /// Encodes the item as a record. Fails if its seq is [`TOP`].
     pub fn record(&self) -> Result<Record, ReservedSeq> {
         if self.seq == TOP {

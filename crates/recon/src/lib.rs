@@ -10,8 +10,8 @@
 //! - Memory and work per received byte are bounded.
 //!
 //! Start with [`Initiator`] and [`Responder`], or with the stateless functions that they use:
-//! [`initiate`], [`respond`] and [`advance`]. The crate's README specifies the wire format. The
-//! crate uses no I/O, clock or randomness, and is `no_std` with `alloc`.
+//! [`initiate`], [`respond`] and [`advance`]. The crate's README has an example, and specifies the wire format.
+//! The crate uses no I/O, clock or randomness, and is `no_std` with `alloc`.
 #![no_std]
 
 extern crate alloc;
@@ -39,13 +39,17 @@ mod storage;
 pub use answer::StepError;
 pub use budget::{Budget, Exhausted};
 pub use codec::{CborFault, Content, HeaderFault, IdList, Message, Range, Refusal};
-pub use initiator::{Initiator, Patience, Request, Step, advance, initiate};
+pub use initiator::{Initiator, Moved, Patience, Renumbered, Request, Step, advance, initiate};
 pub use item::{Fingerprint, Id, Item, RECORD_BYTES, Record, ReservedSeq, record_id, record_seq};
-pub use limits::Limits;
+pub use limits::{LimitTooSmall, Limits};
 pub use plan::{Differences, Plan, plan};
 pub use report::{Bound, End, Refused, Report};
 pub use responder::{
     NotAnswered, Outgoing, Responder, Response, Served, respond, respond_in_order, respond_sized,
 };
 pub use set::ItemSet;
-pub use storage::Storage;
+pub use storage::{Storage, StorageMut};
+
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

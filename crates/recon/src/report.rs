@@ -10,7 +10,8 @@ use crate::item::Id;
 /// How an exchange ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum End {
-    /// Every range is settled. Items refused on either side are in the report.
+    /// Every range is settled. Items refused on either side are in the report, and those whose seqs differ are in
+    /// [`Initiator::renumbered`](crate::Initiator::renumbered).
     Settled,
     /// Aborted at a limit. A new exchange is safe, and continues from the items transferred so far.
     GaveUp(Bound),
@@ -80,7 +81,8 @@ impl fmt::Display for Bound {
             Self::Pushes => "the peer pushed too many items",
             Self::Idle => "the peer stopped responding; retry when it is back",
             Self::Stalled => {
-                "no progress; the peer may be withholding items, or has too many with one seq"
+                "no progress; the peer may be withholding items, or has too many with one seq, \
+                 which `Item::from_time` and `Item::from_id` avoid"
             }
             Self::Link => "the link closed; retry when it is back",
         })

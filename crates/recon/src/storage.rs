@@ -5,7 +5,7 @@ use core::convert::Infallible;
 use core::ops::Range;
 
 use crate::fingerprint;
-use crate::item::{Fingerprint, Record};
+use crate::item::{Fingerprint, Item, Record};
 
 /// A set of items in record order. Positions are zero-based indices in that order.
 ///
@@ -39,6 +39,16 @@ pub trait Storage {
     fn work_bytes(&self) -> u64 {
         0
     }
+}
+
+/// A set that an [`Initiator`](crate::Initiator) can change. Later reads must reflect each change.
+pub trait StorageMut: Storage {
+    /// Adds an item, and returns whether it is new. Its seq is never 2^64-1. While an item moves to another seq, the
+    /// set holds its id at both.
+    fn insert_item(&mut self, item: Item) -> Result<bool, Self::Error>;
+
+    /// Removes the old entry of an item that has moved to another seq, if it is present. Keep the item's body.
+    fn remove_item(&mut self, item: &Item) -> Result<(), Self::Error>;
 }
 
 /// Unwraps a result that cannot be an error.

@@ -15,7 +15,7 @@ pub(crate) fn measure(case: &Case) -> Result<Value> {
     let mut client: ItemSet = pair.client().collect();
     let mut relay = Relay::over(pair.relay().collect());
     let (client_len, relay_len) = (client.len(), relay.set.len());
-    let limits = Limits::default().message_bytes(usize::try_from(case.message_bytes)?);
+    let limits = Limits::frugal().message_bytes(usize::try_from(case.message_bytes)?);
     let (mut client_cpu, mut relay_cpu) = (Duration::ZERO, Duration::ZERO);
     let (mut turn, mut since) = (Side::Between, cpu());
     let mut largest = 0;

@@ -95,7 +95,10 @@ pub(crate) fn answer<S: Storage>(
     if let Some(cutoff) = cutoff {
         plain.reopen(judged, cutoff);
     }
-    let planned = plain.stuck || !fits(&plain.parts, limits);
+    if limits.is_frugal() {
+        plain.merge_skips();
+    }
+    let planned = plain.needs_planner(limits);
     let parts = if planned {
         planner::lay_out(set, judged, cutoff, role, limits)?
     } else {

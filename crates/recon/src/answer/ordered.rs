@@ -8,7 +8,7 @@
 
 use alloc::vec::Vec;
 
-use super::{Part, RangeReply, SettleRule, SmallestIds, fits, judge, plain, write};
+use super::{Part, SettleRule, SmallestIds, fits, judge, plain, write};
 use crate::codec::{Content, Range};
 use crate::item::{Id, record_id, record_seq};
 use crate::limits::Limits;
@@ -68,13 +68,7 @@ pub(crate) fn respond<S: Storage>(
             *part = Part::fingerprint(range.upper, span);
         }
     }
-    plain.parts.dedup_by(|next, previous| {
-        let merges = next.says == RangeReply::Skip && previous.says == RangeReply::Skip;
-        if merges {
-            previous.upper = next.upper;
-        }
-        merges
-    });
+    plain.merge_skips();
     if push.is_empty() || cutoff.is_some() || plain.stuck || !fits(&plain.parts, limits) {
         return Ok(None);
     }

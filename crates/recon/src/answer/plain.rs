@@ -7,8 +7,9 @@
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use super::{ComparedRange, Cutoff, Part, nameable};
+use super::{ComparedRange, Cutoff, Part, RangeReply, fits, nameable};
 use crate::bounds::{IDLIST_LIMIT, RANGES_MAX, SPLIT_FACTOR};
+use crate::limits::Limits;
 use crate::storage::Storage;
 
 pub(super) struct Plain {
@@ -18,6 +19,8 @@ pub(super) struct Plain {
     /// The range budget ran out, so a range was answered with one unsplit fingerprint. This can
     /// repeat forever.
     pub(super) stuck: bool,
+    /// The range budget ran short, so a range was split into fewer parts or listed at length.
+    pub(super) crowded: bool,
 }
 
 pub(super) fn lay_out<S: Storage>(
@@ -29,6 +32,7 @@ pub(super) fn lay_out<S: Storage>(
         parts: Vec::with_capacity(judged.len()),
         ends: Vec::with_capacity(judged.len()),
         stuck: false,
+        crowded: false,
     };
     for (index, range) in judged.iter().enumerate() {
         let still_to_come = judged.len() - index - 1;
@@ -41,6 +45,7 @@ pub(super) fn lay_out<S: Storage>(
             plain.parts.push(Part::ids(range.upper, range.span.clone()));
         } else {
             let buckets = budget.min(SPLIT_FACTOR);
+            plain.crowded |= buckets < SPLIT_FACTOR;
             plain.stuck |= buckets == 1 && !nameable(&range.span);
             let parts = split_or_name(set, range.upper, range.span.clone(), buckets, stable)?;
             plain.parts.extend(parts);
@@ -51,6 +56,23 @@ pub(super) fn lay_out<S: Storage>(
 }
 
 impl Plain {
+    pub(super) fn needs_planner(&self, limits: &Limits) -> bool {
+        self.stuck
+            || (self.crowded && limits.is_frugal())
+            || limits.lists_second()
+            || !fits(&self.parts, limits)
+    }
+
+    pub(super) fn merge_skips(&mut self) {
+        self.parts.dedup_by(|next, previous| {
+            let merges = next.says == RangeReply::Skip && previous.says == RangeReply::Skip;
+            if merges {
+                previous.upper = next.upper;
+            }
+            merges
+        });
+    }
+
     /// Reopens each range with an omitted id, by replacing its last part with a fingerprint of the
     /// whole range.
     pub(super) fn reopen(&mut self, judged: &[ComparedRange], cutoff: &Cutoff) {

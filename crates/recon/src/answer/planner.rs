@@ -76,6 +76,14 @@ pub(super) fn lay_out<S: Storage>(
         // may have too many items to list.
         *answer = Answer::Name;
     }
+    if limits.lists_second() {
+        // The responder still answers the first open range in full, so each round makes progress.
+        for (range, answer) in judged.iter().zip(&mut answers) {
+            if *answer == Answer::Name && !range.named {
+                *answer = Answer::Defer;
+            }
+        }
+    }
     #[cfg(test)]
     super::progress_tests::spoil(&mut answers);
     let rest = rest_costs(judged, &answers);

@@ -17,7 +17,7 @@ use self::memo::{MEMO_RANGE_RECORDS, Memo};
 use self::pyramid::Pyramid;
 use crate::fingerprint;
 use crate::item::{Fingerprint, Item, RECORD_BYTES, Record, ReservedSeq, record_seq};
-use crate::storage::{Storage, infallible};
+use crate::storage::{Storage, StorageMut, infallible};
 
 /// Ranges of at least this many records use a pyramid. Smaller ones are as cheap to rehash.
 const PYRAMID_RANGE_RECORDS: usize = 2048;
@@ -217,6 +217,17 @@ impl Storage for ItemSet {
 
     fn work_bytes(&self) -> u64 {
         self.work_bytes
+    }
+}
+
+impl StorageMut for ItemSet {
+    fn insert_item(&mut self, item: Item) -> Result<bool, Infallible> {
+        Ok(self.insert(item) == Ok(true))
+    }
+
+    fn remove_item(&mut self, item: &Item) -> Result<(), Infallible> {
+        self.remove(item);
+        Ok(())
     }
 }
 

@@ -11,5 +11,6 @@ mod adversary;
 mod common;
 mod exchange;
 mod plan;
+mod real_data;
 mod storage;
 mod vectors;
