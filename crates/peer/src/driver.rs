@@ -1,7 +1,7 @@
 //! Rules and limits shared by every driver of a [`Peer`](crate::Peer): the tokio runtime, the
 //! browser node and the simulator. Not part of the stable API.
 
-use overlane_core::identity::{CLOCK_SLACK_MS, Life};
+use overlane_core::identity::Life;
 
 pub use crate::ring::routing::{LinkOrigin, Release, RoutingOptions};
 pub use overlane_signal::{
@@ -34,6 +34,5 @@ pub const GATHERED_MAX: usize = 512;
 /// Whether a delegation should be replaced: half of its lifetime is over, or it is dated in the
 /// future because the clock has since been corrected, so other nodes refuse it.
 pub fn is_rotation_due(life: Life, wall_ms: u64) -> bool {
-    let ahead = life.issued_ms > wall_ms.saturating_add(CLOCK_SLACK_MS);
-    ahead || wall_ms.saturating_sub(life.issued_ms) >= life.ttl_ms / 2
+    life.is_rotation_due(wall_ms)
 }

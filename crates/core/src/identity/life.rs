@@ -26,6 +26,14 @@ impl Life {
         self.issued_ms.saturating_add(self.ttl_ms)
     }
 
+    /// Whether a delegation with this life should be replaced: half of it is over, or it is dated in the future
+    /// because the clock has since been corrected.
+    #[doc(hidden)]
+    pub fn is_rotation_due(self, wall_ms: u64) -> bool {
+        let ahead = self.issued_ms > wall_ms.saturating_add(CLOCK_SLACK_MS);
+        ahead || wall_ms.saturating_sub(self.issued_ms) >= self.ttl_ms / 2
+    }
+
     /// Checks that it is valid at `now_ms` and that its lifetime is at most `ttl_max_ms`.
     ///
     /// # Errors

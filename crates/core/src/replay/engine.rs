@@ -25,6 +25,7 @@ mod judge;
 mod report;
 mod restore;
 mod schedule;
+mod standalone;
 mod state;
 mod table;
 
@@ -122,6 +123,75 @@ struct InFlight<T> {
 
 /// All replay windows and leases of a node. `T` is the admitted item; a node uses verified
 /// payloads.
+///
+/// Without a node, prefer `Receiver` and `Sender` in `overlane_storage_native::admission`, which take care of every
+/// duty below.
+///
+/// # Driving it
+///
+/// Restore the engine once, with `Engine::restore(config, store.scan()?, now)`. Then repeat four steps:
+///
+/// ```rust
+/// use overlane_core::identity::{Verified, VerifyContext};
+/// use overlane_core::replay::{Engine, Introducer, Now, Outcome};
+/// use overlane_core::store::RecordStore;
+/// use overlane_core::transaction::Payload;
+/// use overlane_core::{Did, NetworkId};
+///
+/// fn receive(
+///     engine: &mut Engine<Verified<Payload>>,
+///     store: &mut dyn RecordStore,
+///     own: Did,
+///     allowed: &[Did],
+///     frame: &[u8],
+///     now: Now,
+/// ) -> Result<(), Box<dyn std::error::Error>> {
+///     // 1. Check the signatures, the destination and the origin.
+///     let context = VerifyContext { network: NetworkId(1), now_ms: now.wall_ms };
+///     let payload = Payload::from_frame(frame)?.verify(&context)?;
+///     if payload.stream().destination != own || !allowed.contains(&payload.origin()) {
+///         return Err("the transaction is for another node, or from a stranger".into());
+///     }
+///     // 2. Stage the admission. All that you stage before step 3 share one write.
+///     engine.stage_admission(payload, Introducer::Own, now);
+///     // 3. Make the batch durable. Another thread can write it while you stage the next one.
+///     while let Some(batch) = engine.take_batch() {
+///         engine.batch_done(batch.id, store.write(&batch.changes))?;
+///     }
+///     // 4. Act on the outcomes. They come in call order, and never before their batch is durable.
+///     while let Some((_ticket, outcome)) = engine.poll_outcome() {
+///         match outcome {
+///             Outcome::Admitted(admitted) => println!("{:?}", admitted.item().message()),
+///             Outcome::Refused { refusal, .. } => eprintln!("{refusal}"),
+///             _ => {} // These are for mail and for other calls.
+///         }
+///     }
+///     Ok(())
+/// }
+/// ```
+///
+/// A crash between steps 3 and 4 loses the transaction, so [`Refusal::Replay`] does not prove that it took effect.
+///
+/// # The caller's duties
+///
+/// The four steps alone are not enough for a lasting service.
+///
+/// | When | Duty | Otherwise |
+/// |---|---|---|
+/// | Before restoring | Check the store against a [`Marker`](super::marker::Marker) | A lost store reopens its streams |
+/// | After restoring | Call [`Self::distrust_steps`] | A clock step that peers share retires live streams |
+/// | For each connection | Use [`Self::claim_slot`] and [`Self::release_slot`] | All senders share 1,024 streams |
+/// | At each handshake | Call [`Self::handle_witness`] | Nothing may retire, and the table fills up |
+/// | In each process | Run for [`RIPE_MS`](super::RIPE_MS) | The same |
+/// | For each call | Read both clocks | Only 1,024 streams get a quota |
+/// | When idle, and before closing | Seal the store | Damage to the last batch goes unnoticed |
+/// | After a failed write | Drop the store, open it again, and call [`Self::handle_scan`] | Every call is refused |
+/// | Before clearing a record, or after restoring a backup | Raise the [`Fence`] | Retries are admitted twice |
+/// | Before signing | Await [`Self::stage_reservation`] | A crash reuses sequences |
+/// | Before a process first reserves on a stream | [`Self::skip_to`] `wall_ms << START_SHIFT` | So does a backup |
+/// | While sending | Renew the delegation before it expires | Nothing verifies |
+/// | On an unordered transport | Keep a stream's traffic within 32 sequences | Overtaken transactions are stale |
+/// | For another item type | Keep the contract of [`Candidate`] | Replays are admitted after a retirement |
 #[derive(Debug)]
 #[cfg_attr(test, derive(Clone))]
 pub struct Engine<T> {
@@ -152,6 +222,7 @@ impl<T: Candidate> Engine<T> {
                 volatile: Volatile::default(),
                 witness: Witness::default(),
                 probation: None,
+                is_standalone: false,
                 clock_readings: OrderedMap::new(),
                 open: Touched::default(),
             },
@@ -278,6 +349,9 @@ impl<T: Candidate> Engine<T> {
     ) -> Ticket {
         let judged = self.check_open().and_then(|()| {
             self.state.retire_spent(now);
+            if self.state.is_standalone {
+                self.state.make_receiver_room(&item.stream(), now);
+            }
             judge(&mut self.state, &item)
         });
         let staged = match judged {
@@ -320,6 +394,9 @@ impl<T: Candidate> Engine<T> {
     fn reserve(&mut self, stream: StreamKey, count: u64, is_busy: bool, now: Now) -> Staged<T> {
         let reserved = self.check_open().and_then(|()| {
             self.state.retire_spent(now);
+            if self.state.is_standalone {
+                self.state.make_sender_room(&stream);
+            }
             self.state.reserve(stream, count, is_busy, now)
         });
         reserved.map_or_else(refuse, |first| Staged::Reserve {

@@ -33,6 +33,8 @@ mod outcome;
 mod quota;
 pub mod record;
 mod refusal;
+#[doc(hidden)]
+pub mod resume;
 mod skip;
 mod slots;
 mod spent;

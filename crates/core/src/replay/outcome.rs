@@ -15,6 +15,19 @@ use crate::store::StoreError;
 
 /// The engine's view of a transaction. A node uses `Verified<Payload>`, so that only payloads with
 /// two valid signatures can be admitted.
+///
+/// # Contract
+///
+/// The engine checks no signature, and forgets a stream once its transactions have expired. It admits an item at most
+/// once only if all of these hold:
+///
+/// - The origin has signed the stream, the sequence, the content and both times, and the caller has verified that.
+///   Every copy of a transaction thus gives the same values. In particular, no time is counted from its receipt.
+/// - The digest is a collision-resistant hash that covers the content.
+/// - `issued_ms` is at most [`CLOCK_SKEW_MS`](crate::identity::CLOCK_SKEW_MS) ahead of the caller's clock.
+/// - `last_ms` is at most [`PROOF_TTL_MAX_MS`](crate::transaction::PROOF_TTL_MAX_MS) after `issued_ms`.
+///
+/// [`Life::check`](crate::identity::Life::check) tests the last two.
 pub trait Candidate {
     /// The transaction's stream.
     fn stream(&self) -> StreamKey;

@@ -216,6 +216,8 @@ impl Limits {
 #[derive(Debug, Clone, Hash)]
 pub(super) struct Quota {
     limits: Limits,
+    /// The most streams per class whose buckets are tracked.
+    pub(super) records_max: usize,
     classes: [Records; Class::ALL.len()],
 }
 
@@ -237,6 +239,7 @@ impl Quota {
                 base: limits,
                 relayed: None,
             },
+            records_max: QUOTA_RECORDS,
             classes: Default::default(),
         }
     }
@@ -269,7 +272,7 @@ impl Quota {
         }
         let mut bucket = Bucket::full(&limits, steady_ms);
         bucket.take(&limits, data_bytes, steady_ms)?;
-        let place = records.make_room(&self.limits, steady_ms)?;
+        let place = records.make_room(&self.limits, self.records_max, steady_ms)?;
         records.put(place, *stream, bucket, &limits);
         Ok(None)
     }
@@ -331,8 +334,13 @@ impl Records {
 
     /// Finds a free index. If all are used, evicts a stream whose buckets are full, which loses
     /// nothing because a new bucket is full too.
-    fn make_room(&mut self, limits: &Limits, steady_ms: u64) -> Result<usize, QuotaRefusal> {
-        if self.places.len() < QUOTA_RECORDS {
+    fn make_room(
+        &mut self,
+        limits: &Limits,
+        records_max: usize,
+        steady_ms: u64,
+    ) -> Result<usize, QuotaRefusal> {
+        if self.places.len() < records_max {
             return Ok(self.free_index());
         }
         loop {

@@ -46,7 +46,7 @@ pub enum Refusal {
         /// What is wrong with it.
         bad: Bad,
     },
-    /// This exact transaction was admitted before.
+    /// This exact transaction was admitted before. It may not have taken effect, if a crash followed.
     #[error("sequence {sequence} of stream {stream} was already admitted")]
     Replay {
         /// The stream.

@@ -30,7 +30,7 @@ pub const SLOT_POOL: usize = 3_328;
 /// The maximum number of streams introduced by mail from this node's relay inbox.
 pub const INBOX_SHARE: usize = 768;
 
-/// The maximum number of streams introduced by this node's out-of-band signalling.
+/// The maximum number of streams of [`Introducer::Own`].
 pub const OWN_SHARE: usize = 1_024;
 
 /// The maximum number of streams in a table, including damaged records. Each stream that is charged
@@ -95,7 +95,7 @@ pub enum Introducer {
     Slot(Slot),
     /// Mail from this node's relay inbox.
     Inbox,
-    /// This node itself: out-of-band connection signalling.
+    /// The engine's caller, for a transaction that arrived on no connection.
     Own,
 }
 
@@ -169,6 +169,8 @@ pub(super) struct Slots {
     fullest_ever: usize,
     /// Streams that the table may hold.
     pub(super) capacity: usize,
+    /// Streams that [`Introducer::Own`] may hold.
+    pub(super) own_share: usize,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -191,6 +193,7 @@ impl Slots {
             connected: 0,
             fullest_ever: 0,
             capacity: STREAM_CAPACITY,
+            own_share: OWN_SHARE,
         }
     }
 
@@ -203,6 +206,7 @@ impl Slots {
         fresh.leaves = self.leaves.iter().map(emptied).collect();
         fresh.connected = self.connected;
         fresh.capacity = self.capacity;
+        fresh.own_share = self.own_share;
         fresh.fullest_ever = self.fullest_ever;
         fresh
     }
@@ -250,8 +254,8 @@ impl Slots {
             Introducer::Inbox if self.inbox >= INBOX_SHARE => {
                 return refuse(Share::Inbox, self.inbox, INBOX_SHARE);
             }
-            Introducer::Own if self.own >= OWN_SHARE => {
-                return refuse(Share::Own, self.own, OWN_SHARE);
+            Introducer::Own if self.own >= self.own_share => {
+                return refuse(Share::Own, self.own, self.own_share);
             }
             Introducer::Slot(slot) if slot.is_leaf() => {
                 let held = self.charged(introducer);

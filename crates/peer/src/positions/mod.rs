@@ -14,9 +14,10 @@
 mod notice;
 mod survey;
 
-use overlane_core::identity::{CLOCK_SKEW_MS, Verified};
+use overlane_core::identity::Verified;
 use overlane_core::ordered::OrderedSet;
-use overlane_core::replay::{Engine, Lease, Refusal};
+use overlane_core::replay::resume::{Resumption, Skip, sequence_at};
+use overlane_core::replay::{Engine, Refusal};
 use overlane_core::transaction::{Data, Message, Namespace, Payload};
 use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_core::{Class, Did, StreamKey};
@@ -34,27 +35,12 @@ const POSITION_NAMESPACE: &str = "overlane/position";
 /// A notice without positions asks for those of its destination. An answer has at least the query's own sequence.
 const QUERY: PositionNotice = PositionNotice([0; Class::ALL.len()]);
 
-/// A position is ignored if it implies a clock that was further ahead than this. A destination
-/// could otherwise use up the sequences of its stream and, through the floor, of all later ones.
-const LEAD_MAX_MS: u64 = 100 * 365 * 24 * 3_600_000;
-
-/// Skipped beyond a reported position, for lost transactions that have not arrived yet.
-const MARGIN_SEQUENCES: u64 = 1 << 24;
-
-/// A random skip is shorter than this, which the clock covers in about four seconds.
-const JITTER_SEQUENCES: u64 = 1 << 32;
-
-/// A recovery moves sequences ahead of the clock. Until it has caught up, they advance this many
-/// times slower than it does.
-const CATCH_UP_RATIO: u64 = 16;
-
 /// An origin gets its positions unasked if one is this far ahead of the clock.
 const LEAD_MIN_MS: u64 = 1_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct Positions {
-    /// The stored streams that this process has not signed on.
-    unused: OrderedSet<StreamKey>,
+    resumption: Resumption,
     notified: RateLimit,
     warned: RateLimit,
     /// A process starts at most one, so that no peer can make it repeat the traffic.
@@ -64,15 +50,10 @@ pub(crate) struct Positions {
 impl Positions {
     pub(crate) fn new(engine: &Engine<Verified<Payload>>) -> Self {
         Self {
-            unused: engine.senders().map(|record| record.stream).collect(),
+            resumption: Resumption::new(engine),
             ..Self::default()
         }
     }
-}
-
-/// The first sequence of a stream that starts at this time; zero if the time is out of range.
-fn sequence_at(wall_ms: u64) -> u64 {
-    Lease::start(wall_ms, 0).map_or(0, |lease| lease.next())
 }
 
 fn leads_clock(sequence: u64, now: Now) -> bool {
@@ -82,19 +63,8 @@ fn leads_clock(sequence: u64, now: Now) -> bool {
 impl Peer {
     /// Precedes every reservation.
     pub(crate) fn skip_lost_history(&mut self, stream: StreamKey, now: Now) {
-        let (start, floor) = (self.start_sequence(now), self.engine.floor().sender_end);
-        let is_unused = self.positions.unused.remove(&stream);
-        let is_ahead = floor >= start || start > sequence_at(now.wall_ms);
-        if !is_unused && !is_ahead {
-            return;
-        }
-        let stored = self.engine.next_sequence(&stream);
-        if is_unused || stored.is_none() {
-            let next = match stored.unwrap_or(floor) {
-                stored if stored < start => start,
-                stored => stored.saturating_add(self.jitter()),
-            };
-            self.skip_stream(stream, next, now);
+        if let Some(skip) = self.positions.resumption.skip(&self.engine, stream, now) {
+            self.skip_stream(skip, now);
         }
     }
 
@@ -102,33 +72,17 @@ impl Peer {
     /// the same date as in its last start from this image.
     pub(crate) fn follow_clock(&mut self) {
         if self.links.iter().next().is_none() {
-            self.positions.unused = Positions::new(&self.engine).unused;
+            self.positions.resumption = Resumption::new(&self.engine);
         }
     }
 
-    /// A sequence that no history of this home has reached, if its clock has always been right.
-    fn start_sequence(&self, now: Now) -> u64 {
-        let fence_ms = self.engine.fence().latest_ms();
-        let since_ms = now
-            .wall_ms
-            .saturating_sub(fence_ms.saturating_sub(CLOCK_SKEW_MS));
-        let recovered =
-            sequence_at(fence_ms).saturating_add(sequence_at(since_ms) / CATCH_UP_RATIO);
-        recovered.max(sequence_at(now.wall_ms))
-    }
-
-    fn jitter(&mut self) -> u64 {
-        let (_, random) = self.next_own_send();
-        u128::from_be_bytes(random.0) as u64 % JITTER_SEQUENCES
-    }
-
-    /// Returns whether the stream was below `sequence`.
-    fn skip_stream(&mut self, stream: StreamKey, sequence: u64, now: Now) -> bool {
-        if self.engine.next_sequence(&stream).is_none() {
-            // This creates the stream. The reserved sequence is never signed.
-            _ = self.engine.stage_reservation(stream, 1, now);
-        }
-        self.engine.skip_to(stream, sequence, now)
+    /// Returns whether the stream was behind.
+    fn skip_stream(&mut self, skip: Skip, now: Now) -> bool {
+        let skip = skip.with_jitter(|| {
+            let (_, random) = self.next_own_send();
+            u128::from_be_bytes(random.0) as u64
+        });
+        skip.apply(&mut self.engine, now)
     }
 
     /// The highest sequence that this node has admitted from an origin in a class, or zero.
@@ -231,7 +185,6 @@ impl Peer {
     }
 
     fn take_positions(&mut self, peer: Did, notice: &PositionNotice, now: Now) {
-        let limit = sequence_at(now.wall_ms.saturating_add(LEAD_MAX_MS));
         let mut skipped = false;
         for (class, highest) in Class::ALL.into_iter().zip(notice.0) {
             let stream = StreamKey {
@@ -240,14 +193,8 @@ impl Peer {
                 destination: peer,
                 class,
             };
-            let (stored, start) = (self.engine.next_sequence(&stream), self.start_sequence(now));
-            let next = stored.unwrap_or(start.max(self.engine.floor().sender_end));
-            if (next..limit).contains(&highest) {
-                let unused = match highest.saturating_add(MARGIN_SEQUENCES) {
-                    unused if unused < start => start,
-                    unused => unused.saturating_add(self.jitter()),
-                };
-                skipped |= self.skip_stream(stream, unused, now);
+            if let Some(skip) = Skip::past(&self.engine, stream, highest, now) {
+                skipped |= self.skip_stream(skip, now);
                 // This stores the skip, which a restart would otherwise undo.
                 _ = self.engine.stage_reservation(stream, 1, now);
             }

@@ -260,6 +260,9 @@ impl State {
                 last_ms,
             });
         }
+        if self.is_standalone {
+            return self.check_strict_floor(item);
+        }
         let below = former && last_ms.saturating_add(RECORDED_MARGIN_MS) < floor_ms;
         // A witness shows that the floor is wrong only if the floor is more than σ ahead.
         let far = floor_ms > now.wall_ms.saturating_add(CLOCK_SKEW_MS);

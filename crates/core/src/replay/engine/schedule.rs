@@ -66,6 +66,27 @@ impl Schedule {
         None
     }
 
+    /// Removes the stream that expires first, ripe or not, if it does so before `before_ms`. Returns it with its expiry.
+    pub(super) fn pop_earliest(
+        &mut self,
+        before_ms: u64,
+        expiry_ms: impl Fn(&StreamKey) -> Option<u64>,
+    ) -> Option<(u64, StreamKey)> {
+        let current = |stream| Some((expiry_ms(&stream)?, stream));
+        while let Some(stream) = take_until(&mut self.unripe, u64::MAX) {
+            self.ripe.extend(current(stream));
+        }
+        loop {
+            let scheduled @ (_, stream) =
+                *self.ripe.first().filter(|(at_ms, _)| *at_ms < before_ms)?;
+            self.ripe.remove(&scheduled);
+            match current(stream) {
+                Some(entry) if entry == scheduled => return Some(entry),
+                entry => self.ripe.extend(entry),
+            }
+        }
+    }
+
     fn place(&mut self, stream: StreamKey, now: Now, due: Option<Due>) {
         match due {
             Some(at) if at.ripe_ms > now.steady_ms => {

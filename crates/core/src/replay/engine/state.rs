@@ -28,6 +28,8 @@ pub(super) struct State {
     pub(super) volatile: Volatile,
     pub(super) witness: Witness,
     pub(super) probation: Option<Probation>,
+    /// Whether streams retire by the rules of [`super::standalone`].
+    pub(super) is_standalone: bool,
     /// For each origin that answered a challenge, the issue time of its answer.
     pub(super) clock_readings: OrderedMap<Did, u64>,
     pub(super) open: Touched,
@@ -200,19 +202,28 @@ impl State {
             return;
         }
         while let Some(stream) = self.spent_receiver(now) {
-            let held = self.tables.receivers.get(&stream);
-            self.open.receiver(stream, held).write(None);
-            self.tables.put_receiver(stream, None);
-            self.raise_floor(now.wall_ms, 0);
-            self.open.retired.receivers += 1;
+            self.retire_receiver(stream, now.wall_ms);
         }
-        while let Some((stream, end)) = self.spent_sender(now) {
-            let held = self.tables.senders.get(&stream);
-            self.open.sender(stream, held).write(None);
-            self.tables.put_sender(stream, None);
-            self.raise_floor(0, end);
-            self.open.retired.senders += 1;
+        while let Some(stream) = self.spent_sender(now) {
+            self.retire_sender(stream);
         }
+    }
+
+    pub(super) fn retire_receiver(&mut self, stream: StreamKey, floor_ms: u64) {
+        let held = self.tables.receivers.get(&stream);
+        self.open.receiver(stream, held).write(None);
+        self.tables.put_receiver(stream, None);
+        self.raise_floor(floor_ms, 0);
+        self.open.retired.receivers += 1;
+    }
+
+    pub(super) fn retire_sender(&mut self, stream: StreamKey) {
+        let held = self.tables.senders.get(&stream);
+        let end = held.map_or(0, |sender| sender.lease.end());
+        self.open.sender(stream, held).write(None);
+        self.tables.put_sender(stream, None);
+        self.raise_floor(0, end);
+        self.open.retired.senders += 1;
     }
 
     fn expire_custody(&mut self, now: Now) {
@@ -240,20 +251,18 @@ impl State {
         })
     }
 
-    fn spent_sender(&mut self, now: Now) -> Option<(StreamKey, u64)> {
+    fn spent_sender(&mut self, now: Now) -> Option<StreamKey> {
         let Tables {
             senders,
             senders_due,
             ..
         } = &mut self.tables;
-        let stream = senders_due.pop(now, |stream| {
+        senders_due.pop(now, |stream| {
             senders.get(stream).map(|it| Due {
                 ripe_ms: ripe_ms(it.used_ms),
                 spent_ms: retire_after_ms(stream.class, it.record.spent_ms),
             })
-        })?;
-        let end = senders.get(&stream)?.lease.end();
-        Some((stream, end))
+        })
     }
 
     fn raise_floor(&mut self, mail_ms: u64, sender_end: u64) {
