@@ -53,7 +53,8 @@ pub trait StoreAdmin: RecordStore + fmt::Debug {
     fn show(&mut self, name: RecordName) -> Result<Found, StoreError>;
 
     /// Archives one record and forgets that it existed, so that its stream starts again. The caller
-    /// must first warn about what may be replayed or lost.
+    /// must first warn about what may be replayed or lost. Prefer [`fence_record`](crate::fence::fence_record), after
+    /// which nothing is admitted twice.
     ///
     /// # Errors
     /// [`StoreError::UnknownRecord`] when there is none of this name.

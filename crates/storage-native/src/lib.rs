@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 
 mod admin;
+pub mod admission;
 mod database;
 #[cfg(any(test, feature = "disk"))]
 pub mod disk;

@@ -18,8 +18,8 @@ use crate::vfs::{OpenMode, Vfs, VfsFile, failed, read_whole, write_all_at};
 /// A marker is compacted when this much has been appended: about 87,000 batches of one record.
 pub const MARKER_LOG_MAX_BYTES: u64 = 4 * 1024 * 1024;
 
-/// Room for that log, for a full store's records and for one batch that changes them all.
-const MARKER_MAX_BYTES: usize = 8 * 1024 * 1024;
+/// Room for that log, for the records of the largest receiver and for one batch that changes them all.
+const MARKER_MAX_BYTES: usize = MARKER_LOG_MAX_BYTES as usize + 64 * crate::admission::CAPACITY_MAX;
 
 /// Where a rollback marker is kept.
 #[derive(Debug, Clone)]

@@ -1,0 +1,82 @@
+//! Criterion bench of durable admissions through a `Receiver` with its default options, on one thread.
+//!
+//! `cargo bench -p overlane-benches-standalone`
+//!
+//! Stores live under the target folder, or in `OVERLANE_BENCH_DIR`; a RAM disk measures nothing.
+
+#![allow(
+    clippy::unwrap_used,
+    missing_docs,
+    reason = "a bench that cannot set up has nothing to measure"
+)]
+
+use std::hint::black_box;
+use std::time::Duration;
+
+use criterion::{
+    BatchSize, BenchmarkId, Criterion, SamplingMode, Throughput, criterion_group, criterion_main,
+};
+use ed25519_dalek::{Signer, SigningKey};
+use overlane_core::Did;
+use overlane_core::identity::Account;
+use overlane_storage_native::admission::{Receiver, Sender, Senders};
+
+const RECEIVER: Did = Did([2; 20]);
+const BODY: [u8; 100] = [b'x'; 100];
+
+fn standalone(criterion: &mut Criterion) {
+    let parent = std::env::var_os("OVERLANE_BENCH_DIR")
+        .unwrap_or_else(|| env!("CARGO_TARGET_TMPDIR").into());
+    let folder = tempfile::tempdir_in(parent).unwrap();
+    let sender = Sender::open(
+        folder.path().join("sender"),
+        Account::ed25519([1; 32].into()).unwrap(),
+    )
+    .unwrap();
+    let receiver = Receiver::open(
+        folder.path().join("receiver"),
+        RECEIVER,
+        Senders::only([sender.did()]),
+    )
+    .unwrap();
+
+    let mut group = criterion.benchmark_group("admissions/standalone");
+    group.sampling_mode(SamplingMode::Flat).sample_size(20);
+    group
+        .warm_up_time(Duration::from_secs(1))
+        .measurement_time(Duration::from_secs(4));
+    for (name, signed_together, admitted_together) in [
+        ("runs", 512, 512),
+        ("runs", 64, 64),
+        ("single", 1, 64),
+        ("single", 1, 1),
+    ] {
+        let bodies = vec![BODY; admitted_together];
+        let sign = || {
+            Vec::from_iter(
+                bodies
+                    .chunks(signed_together)
+                    .flat_map(|run| sender.sign_all(RECEIVER, run).unwrap()),
+            )
+        };
+        let admit = |frames: &mut Vec<Vec<u8>>| {
+            assert!(receiver.admit_all(frames).iter().all(Result::is_ok))
+        };
+        group.throughput(Throughput::Elements(admitted_together as u64));
+        group.bench_function(BenchmarkId::new(name, admitted_together), |bencher| {
+            bencher.iter_batched_ref(sign, admit, BatchSize::PerIteration);
+        });
+    }
+
+    let key = SigningKey::from_bytes(&[1; 32]);
+    let signature = key.sign(&[7; 32]);
+    group.throughput(Throughput::Elements(1));
+    group.bench_function("two_strict_checks", |bencher| {
+        bencher
+            .iter(|| [(); 2].map(|()| key.verify_strict(black_box(&[7; 32]), &signature).unwrap()));
+    });
+    group.finish();
+}
+
+criterion_group!(benches, standalone);
+criterion_main!(benches);
