@@ -178,7 +178,7 @@ struct InFlight<T> {
 ///
 /// | When | Duty | Otherwise |
 /// |---|---|---|
-/// | Before restoring | Check the store against a [`Marker`](super::marker::Marker) | A lost store reopens its streams |
+/// | Before restoring | Check a [`Marker`](super::marker::Marker) | A lost store reopens its streams |
 /// | After restoring | Call [`Self::distrust_steps`] | A clock step that peers share retires live streams |
 /// | For each connection | Use [`Self::claim_slot`] and [`Self::release_slot`] | All senders share 1,024 streams |
 /// | At each handshake | Call [`Self::handle_witness`] | Nothing may retire, and the table fills up |

@@ -66,7 +66,7 @@ impl Schedule {
         None
     }
 
-    /// Removes the stream that expires first, ripe or not, if it does so before `before_ms`. Returns it with its expiry.
+    /// Removes the stream that expires first, ripe or not, if it does so before `before_ms`. Also returns that time.
     pub(super) fn pop_earliest(
         &mut self,
         before_ms: u64,
