@@ -84,7 +84,7 @@ impl PlanView {
             Numbering::Of(_) => Differences::Run(self.receive),
             Numbering::Own => Differences::Spread(self.receive.max(self.send)),
         };
-        let limits = overlane_recon::Limits::default().message_bytes(RECON_MAX_BYTES);
+        let limits = overlane_recon::Limits::frugal().message_bytes(RECON_MAX_BYTES);
         let cost = plan(self.here.max(self.there), differences, &limits);
         self.rounds = self.rounds.max(cost.rounds);
         self.bytes = self.bytes.max(cost.bytes);

@@ -44,7 +44,7 @@ pub(crate) fn mail_id(digest: TransactionDigest) -> EnvelopeId {
 /// An envelope's position in the sequence space that all holders share: the first 63 bits of its
 /// ID. Dropping one bit avoids the reserved top number.
 pub fn shared_place(id: &EnvelopeId) -> u64 {
-    u64::from_be_bytes(*id.0.first_chunk().unwrap_or(&[0; 8])) >> 1
+    overlane_recon::Item::from_id(*id).seq
 }
 
 impl fmt::Display for LogId {

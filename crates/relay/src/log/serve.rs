@@ -20,7 +20,7 @@ use overlane_recon::{Limits, Response, StepError, Storage, respond, respond_in_o
 
 /// The limits on outgoing RECON messages.
 pub(super) fn limits() -> Limits {
-    Limits::default()
+    Limits::frugal()
         .message_bytes(RECON_MAX_BYTES)
         .push_ids(SHARED_PUSH_IDS)
 }
