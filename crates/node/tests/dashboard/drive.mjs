@@ -400,6 +400,18 @@ await test("overview: groups and shares are created, handed out and revoked", as
   await ann.overlane("group", "subscribe", "team", "minutes");
   await says(page, "groups", "Subscription minutes: 1 post behind");
   await ann.overlane("group", "unsubscribe", "minutes");
+  const posts = join(ann.home, "posts.txt");
+  writeFileSync(posts, `${"earlier\n".repeat(19)}${HTML}\n`);
+  await ann.overlane("group", "post", "team", "--lines", "--file", posts);
+  await press(page, "Read the posts of team");
+  await says(page, "dialog", "bold.*earlier");
+  assert.deepEqual([await page.locator("#dialog li").count(), await page.locator("#dialog img").count()], [20, 0]);
+  await accessible(page, "posts");
+  await shot(page, "posts");
+  await press(page, "Earlier posts");
+  await says(page, "dialog", "agenda ✓");
+  assert.deepEqual(await page.locator("#dialog button").allTextContents(), ["Close"]);
+  await press(page, "Close");
   await press(page, "Remove member from team");
   await answer(page, "bob");
   await says(page, "groups-result", "Removed");

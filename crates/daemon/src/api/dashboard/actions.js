@@ -5,6 +5,7 @@ import { listMoreParked, retry, retryAll } from "./delivery.js";
 import { byId, code, el } from "./dom.js";
 import { describeMember } from "./members.js";
 import { describe } from "./overview.js";
+import { readPosts } from "./posts.js";
 import { count, did } from "./words.js";
 
 /** @typedef {import("./overview.js").Sent} Sent */
@@ -27,6 +28,7 @@ const showFileTicket = ({ ticket }) => showTicket("File ticket", ["The recipient
 /** @type {Record<string, (argument: string, values: Record<string, string>) => Promise<unknown>>} */
 const ACTIONS = {
   copy,
+  readPosts,
 
   async send(_, { to, text }) {
     const content = JSON.stringify([to, text]);

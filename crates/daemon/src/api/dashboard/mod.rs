@@ -48,6 +48,7 @@ const FILES: &[(&str, &str, &str)] = &[
     ("overview.js", SCRIPT, include_str!("overview.js")),
     ("actions.js", SCRIPT, include_str!("actions.js")),
     ("controls.js", SCRIPT, include_str!("controls.js")),
+    ("posts.js", SCRIPT, include_str!("posts.js")),
     ("members.js", SCRIPT, include_str!("members.js")),
     ("consumers.js", SCRIPT, include_str!("consumers.js")),
     ("delivery.js", SCRIPT, include_str!("delivery.js")),

@@ -77,7 +77,7 @@ function unread(message) {
     messageBody(message),
   ], [
     !isOwn(from) && button("Reply", `to ${label(from)}`, "compose", nameOf(from) ?? from),
-    !isOwn(from) && !nameOf(from) && [button("Add", `${label(from)} as a contact`, "addContact", from), button("Block", label(from), "block", from)],
+    !isOwn(from) && !nameOf(from) && [button("Add contact", label(from), "addContact", from), button("Block", label(from), "block", from)],
     button("Delete", subject, "acknowledge", id),
   ]);
 }
@@ -122,6 +122,7 @@ function group({ group: id, name, owned, member, members, posts, waiting, no_roo
     noRoom && el("p", { class: "warning" }, "This node takes no posts until its disk has room."),
     error && el("p", { class: "warning" }, "The last sync failed: ", code(error)),
   ], [
+    posts > 0 && button("Read", `the posts of ${name}`, "readPosts", id),
     member && button("Post", `to ${name}`, "post", id),
     owned && button("Invite", `to ${name}`, "inviteMember", id),
     owned && others.length > 0 && button("Remove member", `from ${name}`, "removeMember", id),

@@ -1,0 +1,46 @@
+// Shows a group's posts in a dialog, a page at a time from the newest.
+import { call } from "./ask.js";
+import { choose, detail, item, list, peerText } from "./controls.js";
+import { el } from "./dom.js";
+import { clock, did } from "./words.js";
+
+/** @typedef {{ seq: number, author: string, written_ms: number, text?: string | null, body?: string | null }} Post */
+
+const PAGE_POSTS = 20;
+
+/** @type {(group: string, from: number, most: number) => Promise<Post[]>} */
+const read = async (group, from, most) => (await call("POST", "/v1/groups/read", { group, from, most })).posts;
+
+/**
+ * The number after the last post below `bound`, or 0. Numbers have gaps, so it takes an exponential search.
+ * @type {(group: string, bound: number) => Promise<number>}
+ */
+async function endBefore(group, bound) {
+  let [low, high] = [0, bound];
+  for (let step = 1; low < high; step *= 2) {
+    const probe = low + Math.min(step - 1, Math.floor((high - low) / 2)), [post] = await read(group, probe, 1);
+    if (post && post.seq < bound) low = post.seq + 1;
+    else high = probe;
+  }
+  return low;
+}
+
+/** @param {Post} post */
+const row = ({ author, written_ms: writtenMs, text, body }) => item([
+  el("p", {}, did(author), " ", el("span", { class: "detail" }, clock(writtenMs))),
+  typeof text === "string"
+    ? el("p", { class: "body quoted" }, peerText(text))
+    : detail(typeof body === "string" ? "This post is not text." : "This node cannot read this post."),
+]);
+
+/** @param {string} group */
+export async function readPosts(group) {
+  for (let end = await endBefore(group, Infinity); ;) {
+    const from = Math.max(0, end - PAGE_POSTS);
+    const posts = (await read(group, from, PAGE_POSTS)).filter(({ seq }) => seq < end).reverse();
+    end = await endBefore(group, from);
+    const attributes = { class: "posts", role: "group", "aria-label": "Posts", tabindex: "0" };
+    const content = el("div", attributes, list(posts.map(row), "No posts on this node."));
+    if (!(await choose("Posts, newest first", content, [end > 0 && "Earlier posts"]))) return;
+  }
+}
