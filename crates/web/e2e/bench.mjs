@@ -2,7 +2,7 @@
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { gzipSync } from "node:zlib";
+import { brotliCompressSync } from "node:zlib";
 import { launch } from "./browser.mjs";
 import { required } from "./support.mjs";
 import { randomFile, World } from "./world.mjs";
@@ -155,8 +155,8 @@ const browser = await launch();
 console.log(`${await browser.version()}\n`);
 row("Measure", "Result", "Yardstick", "Ratio");
 row("---", "---", "---", "---");
-const gzipped = gzipSync(readFileSync(join(required("PACKAGE"), "bindings_bg.wasm"))).length;
-row("Gzipped wasm", `${(gzipped / 1e6).toFixed(2)} MB`, "limit: 1.5 MB", `${(gzipped / 1.5e6).toFixed(2)} (target: at most 1)`);
+const megabytes = brotliCompressSync(readFileSync(join(required("PACKAGE"), "bindings_bg.wasm"))).length / 1e6;
+row("Wasm with Brotli", `${megabytes.toFixed(2)} MB`, "limit: 1.4 MB", (megabytes / 1.4).toFixed(2));
 const filters = process.argv.slice(2);
 for (const part of [start, throughput, longestTask]) {
   if (filters.length > 0 && !filters.includes(part.name)) continue;

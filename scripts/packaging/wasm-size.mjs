@@ -1,0 +1,13 @@
+// Prints the size of a wasm module as a server sends it, and fails if that is above a given limit.
+//
+//   node scripts/packaging/wasm-size.mjs FILE [MAX_BYTES]
+import { readFileSync } from "node:fs";
+import { brotliCompressSync } from "node:zlib";
+
+const [path, maxBytes = Infinity] = process.argv.slice(2);
+const wasm = readFileSync(path), compressedBytes = brotliCompressSync(wasm).length;
+console.error(`wasm: the module has ${wasm.length} bytes, and ${compressedBytes} with Brotli`);
+if (compressedBytes > Number(maxBytes)) {
+  console.error(`wasm: the limit is ${maxBytes}; "Build profiles" in CONTRIBUTING.md says what makes the module grow`);
+  process.exitCode = 1;
+}
