@@ -7,6 +7,8 @@ import type {
 type Bytes = Uint8Array<ArrayBuffer>;
 type Outgoing = Omit<SendOptions, "receipt"> & { body: string | Uint8Array; alone?: boolean | undefined };
 type Listed = MessageInfo & { body: Bytes };
+/** Identifies a call of a sharing tab, and its repeats. */
+export type CallId = { caller: string; number: number };
 export type Received = Listed & { lease: string };
 
 interface StartOptions extends NodeOptions {
@@ -14,6 +16,7 @@ interface StartOptions extends NodeOptions {
   lockWaitMs?: number;
   resumes?: string | undefined;
   draining?: boolean;
+  freeBytes?: number | undefined;
   onEvent?: (event: NodeEvent) => void;
   /** For a shared node, whose lock the caller holds. After false, the node waits for `proceed`. */
   holdsLock?: () => boolean;
@@ -42,6 +45,12 @@ export interface WebNode {
   wake(): void;
   proceed(): void;
   endDraining(): void;
+  setFreeBytes(bytes: number): void;
+  /** A repeat resolves to ids. */
+  sendOnce(call: CallId, ...args: Parameters<WebNode["send"]>): Promise<(SendStatus | string)[]>;
+  replyOnce(call: CallId, ...args: Parameters<WebNode["reply"]>): Promise<(SendStatus | string)[]>;
+  postGroupOnce(call: CallId, ...args: Parameters<WebNode["postGroup"]>): ReturnType<WebNode["postGroup"]>;
+  forgetCalls(before: CallId): void;
   suspend(): void;
   close(): Promise<void>;
   send(to: string, messages: Outgoing[]): Promise<SendStatus[]>;
@@ -79,6 +88,8 @@ export interface WebNode {
     group: string, options: { cursor: string; limit: number; wait: boolean }, signal?: AbortSignal,
   ): Promise<Omit<Page, "posts"> & { posts: Omit<Post, "text">[] }>;
   groupEnd(group: string): Promise<number>;
+  groupProgress(group: string): Promise<{ settled: boolean; removed: boolean }>;
+  storedPosts(group: string, from: number): Promise<{ posts: Omit<Post, "text">[] }>;
   unsentPosts(group: string): Promise<Omit<UnsentPost, "text">[]>;
   refusedPosts(group: string): Promise<RefusedPost[]>;
   leaveGroup(group: string): Promise<void>;

@@ -11,6 +11,7 @@ use wasm_bindgen::prelude::*;
 
 use super::values::key;
 use crate::error::{Error, Result};
+use crate::stores::CallId;
 
 /// The largest whole number that JavaScript represents exactly.
 const INTEGER_MAX: f64 = 9_007_199_254_740_991.0;
@@ -124,6 +125,13 @@ impl Arg {
 
     pub(super) fn did(&self) -> Result<Did> {
         Ok(self.peer()?.0)
+    }
+
+    pub(super) fn call_id(&self) -> Result<CallId> {
+        Ok(CallId {
+            caller: self.get("caller").text()?,
+            number: self.get("number").number()?,
+        })
     }
 
     pub(super) fn group(&self) -> Result<GroupId> {

@@ -22,6 +22,11 @@ const RECEIVE_MAX: usize = 1_024;
 impl WebNode {
     /// Only the wait can be aborted: once messages are leased, they reach the caller.
     fn request(&self, request: Result<Request>, signal: JsValue) -> Promise {
+        self.request_once(request, signal, JsValue::UNDEFINED)
+    }
+
+    fn request_once(&self, request: Result<Request>, signal: JsValue, call: JsValue) -> Promise {
+        let call = Arg("call", call).optional(Arg::call_id);
         let node = self.node.clone();
         future_to_promise(async move {
             node.check_open()?;
@@ -31,14 +36,16 @@ impl WebNode {
                 request,
                 Request::Status(..) | Request::Cancel(_) | Request::Retry(_)
             );
-            Ok(match abortable(signal, node.request(request)).await? {
-                Response::Statuses(mut statuses) if is_single => {
-                    values::send_status(statuses.pop().ok_or_else(Error::closed)?)
-                }
-                // Its consumer was closed.
-                Response::Done if is_receive => js_sys::Array::new().into(),
-                response => values::response(&node, response, is_receive).await?,
-            })
+            Ok(
+                match abortable(signal, node.request(request, call?)).await? {
+                    Response::Statuses(mut statuses) if is_single => {
+                        values::send_status(statuses.pop().ok_or_else(Error::closed)?)
+                    }
+                    // Its consumer was closed.
+                    Response::Done if is_receive => js_sys::Array::new().into(),
+                    response => values::response(&node, response, is_receive).await?,
+                },
+            )
         })
     }
 }
@@ -47,6 +54,12 @@ impl WebNode {
 impl WebNode {
     /// Puts all of these messages in the outbox or none, and resolves once they are durable.
     pub fn send(&self, to: JsValue, messages: JsValue) -> Promise {
+        self.send_once(JsValue::UNDEFINED, to, messages)
+    }
+
+    /// Like `send`, but a repeat of `call` only resolves to the ids of its messages.
+    #[wasm_bindgen(js_name = sendOnce)]
+    pub fn send_once(&self, call: JsValue, to: JsValue, messages: JsValue) -> Promise {
         let request = || {
             let (to, key) = Arg("to", to).peer()?;
             key.into_iter().for_each(|key| self.node.learn(key));
@@ -55,7 +68,7 @@ impl WebNode {
                 Arg("messages", messages).list(new_message)?,
             ))
         };
-        self.request(request(), JsValue::UNDEFINED)
+        self.request_once(request(), JsValue::UNDEFINED, call)
     }
 
     /// Sends a request, whose `ttlMs` is its timeout, and resolves to the reply.
@@ -72,6 +85,12 @@ impl WebNode {
 
     /// Answers a request, and acknowledges it in the same commit.
     pub fn reply(&self, id: JsValue, message: JsValue) -> Promise {
+        self.reply_once(JsValue::UNDEFINED, id, message)
+    }
+
+    /// Like `reply`, but a repeat of `call` only resolves to the id of the reply.
+    #[wasm_bindgen(js_name = replyOnce)]
+    pub fn reply_once(&self, call: JsValue, id: JsValue, message: JsValue) -> Promise {
         let request = || {
             let options = Arg("options", message);
             let mut reply = new_message(&options)?;
@@ -82,7 +101,7 @@ impl WebNode {
             }
             Ok(Request::Reply(Arg("id", id).parsed()?, reply))
         };
-        self.request(request(), JsValue::UNDEFINED)
+        self.request_once(request(), JsValue::UNDEFINED, call)
     }
 
     /// The state of a sent message: `now`, once it is `settled`, or once it is `final`.

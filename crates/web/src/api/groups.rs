@@ -94,15 +94,30 @@ impl WebNode {
     /// Writes posts, and resolves once they are durable in this browser.
     #[wasm_bindgen(js_name = postGroup)]
     pub fn post_group(&self, group: JsValue, bodies: JsValue, key: JsValue) -> Promise {
+        self.post_group_once(JsValue::UNDEFINED, group, bodies, key)
+    }
+
+    /// Like `postGroup`, but a repeat of `call` posts nothing.
+    #[wasm_bindgen(js_name = postGroupOnce)]
+    pub fn post_group_once(
+        &self,
+        call: JsValue,
+        group: JsValue,
+        bodies: JsValue,
+        key: JsValue,
+    ) -> Promise {
         let args = || {
             let bodies = Arg("bodies", bodies).list(Arg::bytes)?;
             let key = Arg("key", key).optional(Arg::text)?;
-            Ok((Arg("group", group).group()?, bodies, key))
+            let call = Arg("call", call).optional(Arg::call_id)?;
+            Ok((Arg("group", group).group()?, bodies, key, call))
         };
         self.promise(
             (args(), JsValue::UNDEFINED),
-            async |node, (group, bodies, key)| {
-                node.post(group, bodies, key).await.map(values::group_reply)
+            async |node, (group, bodies, key, call)| {
+                node.post(group, bodies, key, call)
+                    .await
+                    .map(values::group_reply)
             },
         )
     }
@@ -113,6 +128,29 @@ impl WebNode {
         let group = Arg("group", group).group();
         self.promise((group, JsValue::UNDEFINED), async |node, group| {
             node.group_end(group).await.map(values::number)
+        })
+    }
+
+    /// Whether a sync with a host has completed since the node started, and whether the owner has removed this node.
+    #[wasm_bindgen(js_name = groupProgress)]
+    pub fn group_progress(&self, group: JsValue) -> Promise {
+        self.query_group(group, |groups, group, _| {
+            let view = groups.view_of(group)?;
+            Ok(values::object! {
+                "settled": view.courses.iter().any(|sync| sync.settled_ms.is_some()),
+                "removed": view.revision > 0 && !view.member,
+            })
+        })
+    }
+
+    /// A page of posts that includes those which readers must still wait for.
+    #[wasm_bindgen(js_name = storedPosts)]
+    pub fn stored_posts(&self, group: JsValue, from: JsValue) -> Promise {
+        let args = || Ok((Arg("group", group).group()?, Arg("from", from).number()?));
+        self.promise((args(), JsValue::UNDEFINED), async |node, (group, from)| {
+            node.read_page(group, (from, PAGE_MAX), false)
+                .await
+                .map(values::page)
         })
     }
 

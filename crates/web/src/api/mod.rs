@@ -122,6 +122,27 @@ impl WebNode {
         self.node.set_draining(false);
     }
 
+    /// Takes the browser's estimate of the origin's free space, and keeps the queues below it.
+    ///
+    /// # Errors
+    /// It is not a whole number.
+    #[wasm_bindgen(js_name = setFreeBytes)]
+    pub fn set_free_bytes(&self, bytes: JsValue) -> Result<(), JsValue> {
+        self.node.set_free_bytes(Arg("bytes", bytes).number()?);
+        Ok(())
+    }
+
+    /// Deletes the records of a tab's calls before this one, because it has their results.
+    ///
+    /// # Errors
+    /// The argument is not the id of a call.
+    #[wasm_bindgen(js_name = forgetCalls)]
+    pub fn forget_calls(&self, before: JsValue) -> Result<(), JsValue> {
+        self.node
+            .forget_calls_before(Arg("before", before).call_id()?);
+        Ok(())
+    }
+
     /// The identity, its membership and its saved peers, sealed with `passphrase`.
     #[wasm_bindgen(js_name = exportIdentity)]
     pub fn export_identity(&self, passphrase: JsValue) -> Promise {

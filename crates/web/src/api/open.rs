@@ -158,6 +158,7 @@ fn read_options(options: &Arg) -> Result<Options> {
         limits,
         links: read_link_options(options)?,
         is_draining: options.get("draining").optional(Arg::flag)? == Some(true),
+        free_bytes: options.get("freeBytes").optional(Arg::number)?,
         holds_lock: holds_lock.map(|check| {
             Box::new(move || check.call0(&JsValue::UNDEFINED) == Ok(JsValue::TRUE)) as _
         }),

@@ -15,7 +15,7 @@ use overlane_storage_web::now;
 use super::{Driver, Node, Reply};
 use crate::error::{Error, Result};
 use crate::link::platform::timeout;
-use crate::stores::Input;
+use crate::stores::{CallId, Carrier, Input};
 
 /// How long a receipt is awaited before it is requested again.
 const RECEIPT_RETRY_MS: u64 = 2_000;
@@ -60,7 +60,7 @@ impl Driver {
 
 impl Node {
     /// Dropping the future ends a request that only waits. Any other request still takes effect.
-    pub(crate) async fn request(&self, request: Request) -> Result<Response> {
+    pub(crate) async fn request(&self, request: Request, call: Option<CallId>) -> Result<Response> {
         let id = RequestId(self.shared.next_id());
         let consumer = match request {
             Request::Receive { consumer, .. } => Some(consumer),
@@ -73,7 +73,8 @@ impl Node {
         let mut on_end = OnEnd(self, Some(abandon));
         let response = self.ask(move |driver, reply| {
             driver.requests.insert(id, Requester { reply, consumer });
-            driver.stores.push(Input::Request(id, request));
+            let input = Input::Request(id, request).once(call, Carrier::Queues(id));
+            driver.stores.push(input);
         });
         let response = response.await;
         on_end.1 = None;
@@ -98,7 +99,10 @@ impl Node {
             let message = format_args!("there is no receipt for message {id}: {cause}");
             Error::usage("receipt/unavailable", message)
         };
-        let status = match self.request(Request::Status(id, Until::Final)).await? {
+        let status = match self
+            .request(Request::Status(id, Until::Final), None)
+            .await?
+        {
             Response::Statuses(mut statuses) => statuses.pop(),
             _ => None,
         };

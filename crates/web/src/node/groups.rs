@@ -18,7 +18,7 @@ use super::peers::REJOIN_MS;
 use super::{Driver, Event, Node};
 use crate::error::{Error, Result};
 use crate::link::platform::timeout;
-use crate::stores::{GROUPS_MAX, Handover, Input, POSTS_PER_STEP};
+use crate::stores::{CallId, Carrier, GROUPS_MAX, Handover, Input, POSTS_PER_STEP};
 
 impl Driver {
     pub(super) fn do_group_effect(&mut self, effect: Effect, now: Now) {
@@ -95,6 +95,7 @@ impl Node {
         group: GroupId,
         bodies: Vec<Vec<u8>>,
         key: Option<String>,
+        call: Option<CallId>,
     ) -> Result<Reply> {
         let id = AskId(self.shared.next_id());
         let input = match key {
@@ -106,6 +107,7 @@ impl Node {
             },
             None => Input::Groups(id, Ask::Post { group, bodies }),
         };
+        let input = input.once(call, Carrier::Groups(id));
         let posted = self.submit_to_groups(id, input).await?;
         self.shared.post(move |driver| driver.group_changed(group));
         Ok(posted)
@@ -213,7 +215,7 @@ impl Node {
     ) -> Result<Page> {
         loop {
             let changed = self.next_change(group);
-            let page = self.read_page(group, (from, most)).await?;
+            let page = self.read_page(group, (from, most), true).await?;
             if !wait || !page.posts.is_empty() {
                 return Ok(page);
             }
@@ -250,14 +252,20 @@ impl Node {
     }
 
     /// Reads in steps, so that no task of the page is long.
-    async fn read_page(&self, group: GroupId, (from, most): (u64, usize)) -> Result<Page> {
+    /// Without `complete`, it includes the posts that wait for a key or for the end of a sync.
+    pub(crate) async fn read_page(
+        &self,
+        group: GroupId,
+        (from, most): (u64, usize),
+        complete: bool,
+    ) -> Result<Page> {
         let (mut posts, mut next) = (Vec::new(), Some(from));
         while let Some(from) = next.filter(|_| posts.len() < most) {
             let read = Ask::Read {
                 group,
                 from,
                 most: POSTS_PER_STEP.min(most - posts.len()),
-                complete: true,
+                complete,
             };
             let Reply::Page(mut step) = self.ask_groups(read).await? else {
                 return Err(Error::closed());

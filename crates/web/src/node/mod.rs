@@ -38,7 +38,7 @@ use crate::identity::Identity;
 use crate::link::platform::{self, timeout};
 use crate::link::{Host, JoinError, Links};
 use crate::scheduler::Scheduler;
-use crate::stores::Input;
+use crate::stores::{CallId, Input};
 use driver::Driver;
 pub(crate) use fetch::Fetch;
 pub(crate) use open::Options;
@@ -251,7 +251,17 @@ impl Node {
 
     pub(crate) fn set_draining(&self, is_draining: bool) {
         self.shared
-            .post(move |driver| driver.stores.set_draining(is_draining));
+            .post(move |driver| driver.stores.quota.lock().is_draining = is_draining);
+    }
+
+    pub(crate) fn set_free_bytes(&self, free_bytes: u64) {
+        self.shared
+            .post(move |driver| driver.stores.quota.lock().free_bytes = Some(free_bytes));
+    }
+
+    pub(crate) fn forget_calls_before(&self, call: CallId) {
+        self.shared
+            .post(|driver| driver.stores.push(Input::ForgetCalls(call)));
     }
 
     fn is_suspended(&self) -> bool {

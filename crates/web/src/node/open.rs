@@ -53,8 +53,10 @@ pub(crate) struct Options {
     pub(crate) limits: QueueLimits,
     pub(crate) links: LinkOptions,
     pub(crate) on_event: Box<dyn Fn(Event)>,
-    /// Whether the node starts by [draining](Stores::set_draining).
+    /// Whether the node starts by draining: its queues then take no new messages.
     pub(crate) is_draining: bool,
+    /// The browser's estimate of the origin's free space.
+    pub(crate) free_bytes: Option<u64>,
     /// For a node that tabs share, whose lock the caller holds: says whether that is still certain.
     pub(crate) holds_lock: Option<Box<dyn Fn() -> bool>>,
 }
@@ -89,8 +91,9 @@ impl Node {
         let saved_peers = peers::saved(&image);
         let signer = identity.delegate(random()?.into(), now().wall_ms)?;
         let rows = (store.scan().await?, image);
-        let (host, mut stores) = restore(rows, (&identity, &signer), &gate, options.limits)?;
-        stores.set_draining(options.is_draining);
+        let (host, stores) = restore(rows, (&identity, &signer), &gate, options.limits)?;
+        stores.quota.lock().is_draining = options.is_draining;
+        stores.quota.lock().free_bytes = options.free_bytes;
 
         let ((batches, batches_in), (changes, changes_in)) = (unbounded(), unbounded());
         let driver = Driver::new((host, stores), Arc::clone(&signer), (batches, changes));

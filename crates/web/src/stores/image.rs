@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use overlane_core::store::StoreError;
 use overlane_delivery::{Changes, QueueStore, Row};
 use overlane_relay::log::LogImage;
+
+use super::quota::SharedQuota;
 
 /// The owner of a row. The numbers are part of the stored format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,7 +34,7 @@ impl Table {
 /// Everything that the database held when it was opened.
 #[derive(Debug, Default)]
 pub(crate) struct Image {
-    /// The identity, the overlay membership and the saved peers, by name.
+    /// The identity, the overlay membership, the saved peers and the records of calls, by name.
     pub(crate) settings: BTreeMap<String, Vec<u8>>,
     pub(crate) references: Vec<Row>,
     pub(super) queues: BTreeMap<Vec<u8>, Vec<u8>>,
@@ -101,8 +102,7 @@ impl Journal {
 pub(super) struct QueueImage {
     pub(super) rows: BTreeMap<Vec<u8>, Vec<u8>>,
     pub(super) journal: Journal,
-    /// Whether the browser's quota leaves room only for emptying the queues.
-    pub(super) is_draining: Arc<AtomicBool>,
+    pub(super) quota: SharedQuota,
 }
 
 impl QueueStore for QueueImage {
@@ -114,14 +114,16 @@ impl QueueStore for QueueImage {
     }
 
     fn commit(&mut self, changes: &Changes) -> Result<(), StoreError> {
+        let mut quota = self.quota.lock();
+        let size = |row: &Option<Vec<u8>>| row.as_ref().map_or(0, |row| row.len() as u64);
         // A request to IndexedDB costs far more than a look-up, so rows that do not change are left out.
-        let changed = changes.iter().filter(|(key, value)| match value {
-            Some(value) if self.rows.get(*key) == Some(value) => false,
-            Some(value) => {
-                self.rows.insert((*key).clone(), value.clone());
-                true
-            }
-            None => self.rows.remove(*key).is_some(),
+        let changed = changes.iter().filter(|&(key, value)| {
+            let before = match value {
+                Some(value) => self.rows.insert(key.clone(), value.clone()),
+                None => self.rows.remove(key),
+            };
+            quota.count_change(size(&before), size(value));
+            before != *value
         });
         let changed = changed.map(|(key, value)| (key, value.clone()));
         self.journal.record(Table::Queues, changed);
@@ -129,6 +131,6 @@ impl QueueStore for QueueImage {
     }
 
     fn room(&mut self) -> Option<u64> {
-        self.is_draining.load(Ordering::Relaxed).then_some(0)
+        self.quota.lock().room()
     }
 }

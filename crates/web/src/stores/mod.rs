@@ -6,13 +6,14 @@
 //! Invariant: no output of a round is released before its transaction is complete, and no round starts before that.
 //! To the rest of the node, the stores therefore behave like blocking ones on a thread of their own.
 
+mod calls;
 mod image;
+mod quota;
 #[cfg(test)]
 mod tests;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use overlane_core::group::GroupId;
@@ -35,8 +36,11 @@ use overlane_relay::inbox::bounds::INBOX_MAILS;
 use overlane_relay::log::{LogImage, Retention};
 
 use crate::error::{Error, Result};
+use calls::Calls;
+pub(crate) use calls::{CallId, Carrier};
 pub(crate) use image::{Image, setting_key};
 use image::{Journal, QueueImage, Table};
+use quota::SharedQuota;
 
 /// The default budget of the outbox, and of the receive queue. One sender may fill half of the queue, which is room for
 /// the largest message.
@@ -90,10 +94,24 @@ pub(crate) enum Input {
         key: String,
     },
     Query(GroupQuery),
+    /// A send, reply or post that a sharing tab may repeat.
+    Once(CallId, Carrier, Box<Input>),
+    /// A tab has the results of its calls before this one.
+    ForgetCalls(CallId),
     /// Saves or deletes a setting, and is answered with [`Output::Saved`] and this number.
     Setting(u64, String, Option<Vec<u8>>),
     /// From now on the queues defer no commit.
     Close,
+}
+
+impl Input {
+    /// With `call`, the input has its effect only once.
+    pub(crate) fn once(self, call: Option<CallId>, carrier: Carrier) -> Self {
+        match call {
+            Some(call) => Self::Once(call, carrier, Box::new(self)),
+            None => self,
+        }
+    }
 }
 
 /// An output whose changes are durable.
@@ -121,7 +139,8 @@ pub(crate) struct Stores {
     groups: Groups<LogImage>,
     removals: Removals,
     journal: Journal,
-    is_draining: Arc<AtomicBool>,
+    calls: Calls,
+    pub(crate) quota: SharedQuota,
     /// The peer bounds its inputs by dispatch slots, and the application's are its pending promises.
     inputs: VecDeque<Input>,
     /// The outputs of the latest round.
@@ -142,11 +161,13 @@ impl Stores {
         now: Now,
     ) -> Result<(Self, Vec<(Did, TransactionDigest)>)> {
         let (did, network) = (setup.own.signer.did(), setup.own.signer.network());
-        let (journal, is_draining) = (Journal::default(), Arc::default());
+        let (journal, quota) = (Journal::default(), SharedQuota::default());
+        let calls = Calls::open(&image.settings, journal.clone(), now.wall_ms)?;
+        quota.lock().held_bytes = image.queues.values().map(|row| row.len() as u64).sum();
         let store = Box::new(QueueImage {
             rows: image.queues,
             journal: journal.clone(),
-            is_draining: Arc::clone(&is_draining),
+            quota: quota.clone(),
         });
         let mut queues = Queues::open(store, did, setup.limits, setup.queue_seed, now)?;
         queues.lease_without_large_bodies();
@@ -167,7 +188,8 @@ impl Stores {
             groups,
             removals,
             journal,
-            is_draining,
+            calls,
+            quota,
             inputs: VecDeque::new(),
             outputs: VecDeque::new(),
             unfinished: 0,
@@ -185,11 +207,6 @@ impl Stores {
 
     pub(crate) fn use_entropy(&mut self, entropy: Entropy) {
         self.groups.use_entropy(entropy);
-    }
-
-    /// While it drains, the outbox and the receive queue take no new messages.
-    pub(crate) fn set_draining(&mut self, is_draining: bool) {
-        self.is_draining.store(is_draining, Ordering::Relaxed);
     }
 
     pub(crate) fn push(&mut self, input: Input) {
@@ -225,6 +242,10 @@ impl Stores {
         }
         self.groups.handle_timeout(now);
         while let Some(input) = self.inputs.pop_front() {
+            if matches!(&input, Input::Once(call, ..) if self.calls.is_running(call)) {
+                self.inputs.push_front(input);
+                break;
+            }
             has_mail |= matches!(input, Input::Host(StoreInput::Mail(_)));
             self.handle(input, now);
             if self.queues.is_full() || self.groups.is_full() || !has_time() {
@@ -257,6 +278,8 @@ impl Stores {
         }
         let rows = self.groups.logs().store().take_unsaved();
         self.journal.record(Table::Groups, rows);
+        self.calls
+            .end_round(self.outputs.make_contiguous(), now.wall_ms);
 
         let changes = self.journal.take();
         self.is_writing = !changes.is_empty();
@@ -292,6 +315,11 @@ impl Stores {
                 let handover = query(&mut self.groups, now);
                 self.outputs.push_back(Output::Handover(handover));
             }
+            Input::Once(call, carrier, input) => match self.calls.begin(call, carrier) {
+                Some(answer) => self.outputs.push_back(answer),
+                None => self.handle(*input, now),
+            },
+            Input::ForgetCalls(call) => self.calls.forget_before(&call),
             Input::Close => self.is_closing = true,
             Input::Setting(id, name, value) => {
                 self.journal.record(Table::Settings, [(name, value)]);

@@ -170,3 +170,85 @@ fn law_a_split_group_message_is_taken_once() {
         2 * POSTS_PER_STEP as u64 + 1
     );
 }
+
+fn call(caller: &str, number: u64) -> CallId {
+    let caller = caller.to_owned();
+    CallId { caller, number }
+}
+
+fn send_bytes(bytes: usize) -> Input {
+    let messages = vec![NewMessage::new(vec![0; bytes])];
+    Input::Request(RequestId(1), Request::Send(Did([2; 20]), messages))
+}
+
+fn send_once(caller: &str, number: u64) -> Input {
+    send_bytes(1).once(Some(call(caller, number)), Carrier::Queues(RequestId(1)))
+}
+
+fn sent_id(outputs: Vec<Output>) -> Option<MessageId> {
+    outputs.into_iter().find_map(|output| match output {
+        Output::Response(_, Ok(Response::Statuses(statuses))) => Some(statuses[0].id),
+        Output::Response(_, Ok(Response::Ids(ids))) => Some(ids[0]),
+        _ => None,
+    })
+}
+
+#[test]
+fn law_a_call_has_one_effect_and_a_row_only_until_it_is_acknowledged() {
+    let mut database = Database::default();
+    let mut stores = database.open(1);
+    // The repeat arrives before the round of the original.
+    stores.push(send_once("ann", 9));
+    let first = sent_id(database.round(&mut stores, send_once("ann", 9))).unwrap();
+    let repeat = database.round(&mut stores, Input::ForgetCalls(call("ann", 9)));
+    assert_eq!(sent_id(repeat), Some(first));
+    let other = sent_id(database.round(&mut stores, send_once("ben", 9))).unwrap();
+    assert_ne!(other, first);
+
+    let mut stores = database.open(2);
+    assert_eq!(
+        sent_id(database.round(&mut stores, send_once("ann", 9))),
+        Some(first)
+    );
+    database.round(&mut stores, Input::ForgetCalls(call("ann", 10)));
+    assert_eq!(database.image().settings.len(), 1);
+    assert_eq!(
+        sent_id(database.round(&mut stores, send_once("ben", 9))),
+        Some(other)
+    );
+
+    // The second tab never returns.
+    for (age_ms, deleted) in [
+        (delivery::REMEMBERED_MS - 1, 0),
+        (delivery::REMEMBERED_MS, 1),
+    ] {
+        let journal = Journal::default();
+        Calls::open(
+            &database.image().settings,
+            journal.clone(),
+            NOW.wall_ms + age_ms,
+        )
+        .unwrap();
+        assert_eq!(journal.take().len(), deleted);
+    }
+}
+
+#[test]
+fn the_queues_leave_most_of_a_scarce_quota_free() {
+    const BODY_BYTES: usize = 100_000;
+    let mut database = Database::default();
+    let mut stores = database.open(1);
+    stores.quota.lock().free_bytes = Some(5_000_000);
+    let accepted =
+        (0..40).filter_map(|_| sent_id(database.round(&mut stores, send_bytes(BODY_BYTES))));
+    assert!((5..=10).contains(&accepted.count()));
+
+    let mut stores = database.open(2);
+    for (free_bytes, fits) in [(2_000_000, false), (100_000_000, true)] {
+        stores.quota.lock().free_bytes = Some(free_bytes);
+        assert_eq!(
+            sent_id(database.round(&mut stores, send_bytes(BODY_BYTES))).is_some(),
+            fits
+        );
+    }
+}

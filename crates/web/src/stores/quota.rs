@@ -1,0 +1,61 @@
+//! Decides how much of the browser's quota the queues may take.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// The stored bytes that a byte of a message may cause. Firefox has it in a write-ahead log and in the database, and
+/// its lease and its deletion go through that log too.
+const AMPLIFICATION: u64 = 4;
+
+/// The write-ahead logs of both databases are checkpointed before they need this much.
+const LOGS_MAX_BYTES: u64 = 64 << 20;
+
+/// The space that stays free for replay records and the other tables.
+const SPARE_BYTES: u64 = 1 << 20;
+
+/// A changed row adds about this much to the log besides its value.
+const ROW_OVERHEAD_BYTES: u64 = 4 << 10;
+
+#[derive(Debug, Default)]
+pub(crate) struct Quota {
+    /// Whether the quota leaves room only for emptying the queues.
+    pub(crate) is_draining: bool,
+    /// The browser's latest estimate of the origin's free space, less the writes since.
+    pub(crate) free_bytes: Option<u64>,
+    /// The size of the queues' rows.
+    pub(super) held_bytes: u64,
+}
+
+impl Quota {
+    /// A deleted row frees nothing until the browser's next checkpoint.
+    pub(super) fn count_change(&mut self, old_bytes: u64, new_bytes: u64) {
+        self.held_bytes = (self.held_bytes + new_bytes).saturating_sub(old_bytes);
+        if let Some(free_bytes) = &mut self.free_bytes {
+            *free_bytes = free_bytes.saturating_sub(new_bytes + ROW_OVERHEAD_BYTES);
+        }
+    }
+
+    /// How many more bytes of messages fit, if that is known.
+    pub(super) fn room(&self) -> Option<u64> {
+        if self.is_draining {
+            return Some(0);
+        }
+        let free_bytes = self.free_bytes?.saturating_sub(SPARE_BYTES);
+        let share_bytes = (self.held_bytes + free_bytes) / AMPLIFICATION;
+        let beyond_logs_bytes = free_bytes.saturating_sub(LOGS_MAX_BYTES) / 2;
+        Some(
+            share_bytes
+                .saturating_sub(self.held_bytes)
+                .max(beyond_logs_bytes),
+        )
+    }
+}
+
+/// It has a lock only because the queues' store must be `Send`.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct SharedQuota(Arc<Mutex<Quota>>);
+
+impl SharedQuota {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Quota> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
