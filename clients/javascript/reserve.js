@@ -2,6 +2,8 @@
 //
 // When the quota stops a node, its reserve is deleted. The node then opens in order to drain: its queues take nothing
 // new until they are empty, or until the reserve fits again with room to spare.
+//
+// Where the browser estimates its free space well, the queues also stay below that.
 import * as bindings from "./bindings.js";
 import { call, hasCode } from "./errors.js";
 import { sleep } from "./worker.js";
@@ -16,13 +18,45 @@ const RESERVE_MIN_BYTES = 64 << 10;
 const RECHECK_MS = 500;
 /** How many checks without progress pass between two attempts to make the reserve. */
 const IDLE_CHECKS = 10;
+const ESTIMATE_EVERY_MS = 2000;
 const RANDOM_MAX_BYTES = 65_536;
 const VERSION = 1;
 const STORE = "reserve";
 const SCRATCH = "overlane-scratch";
+const IS_GECKO = "fileName" in new Error();
+
+/** @type {Promise<unknown> | undefined} The release of the reserve of the node that stopped last. */
+let releasing;
 
 /** @param {string} name */
 const databaseOf = (name) => `overlane-reserve/${name}`;
+
+/**
+ * All databases of a node. That of the identity comes first, because it must never outlive its replay records.
+ * @param {string} name
+ */
+export const databasesOf = (name) => [`overlane-node/${name}`, `overlane-replay/${name}`, databaseOf(name)];
+
+/**
+ * Resolves to the origin's free space, if that is known. Chromium, which alone has `usageDetails`, counts deleted rows
+ * as used, so its estimate could hold back a node with empty queues.
+ */
+async function estimateFreeBytes() {
+  const estimate = await navigator.storage?.estimate?.().catch(() => undefined);
+  if (!estimate?.quota || "usageDetails" in estimate) return undefined;
+  return Math.max(0, estimate.quota - (estimate.usage ?? 0));
+}
+
+/**
+ * @param {bindings.WebNode} node
+ * @param {AbortSignal} stopped
+ */
+async function superviseEstimate(node, stopped) {
+  for (; !stopped.aborted; await sleep(ESTIMATE_EVERY_MS)) {
+    const freeBytes = await estimateFreeBytes();
+    if (freeBytes !== undefined) node.setFreeBytes(freeBytes);
+  }
+}
 
 /**
  * Browsers compress what they store.
@@ -33,6 +67,22 @@ function randomBytes(length) {
   for (let at = 0; at < length; at += RANDOM_MAX_BYTES) crypto.getRandomValues(bytes.subarray(at, at + RANDOM_MAX_BYTES));
   return bytes;
 }
+
+/**
+ * Makes one request in a transaction of its own.
+ * @template T
+ * @param {IDBDatabase} database
+ * @param {(store: IDBObjectStore) => IDBRequest<T>} operation
+ * @returns {Promise<T>}
+ */
+const transact = (database, operation) => new Promise((resolve, reject) => {
+  const store = database.objectStoreNames[0], transaction = database.transaction(store, "readwrite");
+  const request = operation(transaction.objectStore(store));
+  transaction.oncomplete = () => resolve(request.result);
+  transaction.onabort = reject;
+  // After `commit`, Gecko hides all failed requests but the last.
+  if (!IS_GECKO) transaction.commit();
+});
 
 /**
  * Makes one request to a node's reserve.
@@ -51,15 +101,11 @@ function access(name, operation) {
       opening.result.createObjectStore(STORE);
     };
     opening.onsuccess = () => {
-      try {
-        const transaction = opening.result.transaction(STORE, "readwrite"), request = operation(transaction.objectStore(STORE));
-        transaction.oncomplete = () => resolve({ result: request.result, isNew });
-        transaction.onabort = reject;
-        transaction.commit();
-      } catch (error) {
-        reject(error);
-      }
-      opening.result.close();
+      const database = opening.result, attempt = () => transact(database, operation);
+      // In Gecko even a deletion needs room, except in a connection's next transaction after it has exceeded the quota.
+      const done = IS_GECKO ? attempt().catch(attempt).finally(() => database.close()) : attempt();
+      if (!IS_GECKO) database.close();
+      done.then((result) => resolve({ result, isNew }), reject);
     };
   }).catch(() => undefined);
 }
@@ -103,6 +149,31 @@ async function compact() {
 }
 
 /**
+ * Empties a database's write-ahead log, for which Gecko has no room in a full quota. It ignores the quota for that in
+ * the transaction after one that has exceeded it. Neither transaction changes a row.
+ * @param {string} database
+ */
+async function checkpoint(database) {
+  const opening = indexedDB.open(database);
+  opening.onupgradeneeded = () => opening.transaction?.abort();
+  await new Promise((onsuccess, onerror) => Object.assign(opening, { onsuccess, onerror }));
+  await transact(opening.result, (store) => {
+    const request = store.put(new Blob([new Uint8Array(RESERVE_BYTES + HEADROOM_BYTES)]), SCRATCH);
+    request.onsuccess = () => store.transaction.abort();
+    return request;
+  }).catch(() => transact(opening.result, (store) => store.delete(SCRATCH))).finally(() => opening.result.close());
+}
+
+/**
+ * Frees the space that a stopped node's databases no longer need.
+ * @param {string} name
+ */
+async function reclaim(name) {
+  if (!IS_GECKO) return compact();
+  for (const database of databasesOf(name)) await checkpoint(database).catch(() => {});
+}
+
+/**
  * Resolves to the number of messages in both queues, or to undefined if the node has stopped.
  * @param {bindings.WebNode} node
  */
@@ -120,8 +191,8 @@ async function superviseDraining(node, name, messages) {
     const before = messages;
     messages = await countMessages(node);
     idleChecks = messages === before ? idleChecks + 1 : 0;
-    if (idleChecks === 0) await compact();
-    else if (idleChecks % IDLE_CHECKS === 0 && (await fill(name, HEADROOM_BYTES))) return node.endDraining();
+    if (idleChecks === 0 && !IS_GECKO) await compact();
+    if (idleChecks > 0 && idleChecks % IDLE_CHECKS === 0 && (await fill(name, HEADROOM_BYTES))) return node.endDraining();
   }
   if (messages === undefined) return;
   await fillAnyway(name);
@@ -137,21 +208,27 @@ async function superviseDraining(node, name, messages) {
 export async function openWithReserve(options, started) {
   const { name } = options;
   await call(() => bindings.checkOptions(options));
+  const stopped = new AbortController(), freeBytes = await estimateFreeBytes();
   const onEvent = (/** @type {NodeEvent} */ event) => {
-    if (event.type === "closed" && event.error?.code === "store/full") void release(name);
+    if (event.type === "closed") stopped.abort();
+    if (event.type === "closed" && event.error?.code === "store/full") releasing = release(name);
     options.onEvent?.(event);
   };
-  const open = (/** @type {boolean} */ draining) => call(() => bindings.openNode({ ...options, onEvent, draining }));
+  const open = (/** @type {boolean} */ draining) => (
+    call(() => bindings.openNode({ ...options, onEvent, draining, freeBytes }))
+  );
+  await releasing;
   const found = await access(name, (store) => store.count());
   let draining = found?.result === 0 && !found.isNew && !(await fill(name, HEADROOM_BYTES));
-  if (draining) await compact();
+  if (draining) await reclaim(name);
   const node = await open(draining).catch(async (error) => {
     if (draining || !hasCode(error, "store/full")) throw error;
     await release(name);
-    await compact();
+    await reclaim(name);
     return open((draining = true));
   });
   started?.(node);
+  if (freeBytes !== undefined) void superviseEstimate(node, stopped.signal);
   if (found?.isNew && !draining) void fillAnyway(name);
   if (!draining) return node;
   const messages = await countMessages(node), supervised = superviseDraining(node, name, messages);

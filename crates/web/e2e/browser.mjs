@@ -10,10 +10,14 @@ const puppeteer = loadTool("puppeteer-core");
 
 export const FIREFOX = process.env.ENGINE === "firefox";
 
-/** Starts a browser with a fresh profile and default WebRTC settings. Puppeteer turns Firefox's background services off. */
-export function launch() {
+/**
+ * Starts a browser with a fresh profile and default WebRTC settings. Puppeteer turns Firefox's background services off.
+ * @param {Record<string, unknown>} [extraPrefsFirefox]
+ */
+export function launch(extraPrefsFirefox) {
   const common = { userDataDir: scratch(), protocolTimeout: TIMEOUT_MS, timeout: TIMEOUT_MS, acceptInsecureCerts: true };
-  if (FIREFOX) return puppeteer.launch({ ...common, browser: "firefox", executablePath: process.env.FIREFOX ?? "/usr/bin/firefox-esr" });
+  const firefox = { executablePath: process.env.FIREFOX ?? "/usr/bin/firefox-esr", extraPrefsFirefox };
+  if (FIREFOX) return puppeteer.launch({ ...common, browser: "firefox", ...firefox });
   const args = ["--disable-background-networking", "--disable-component-update", "--disable-gpu"];
   // Root cannot use the sandbox.
   if (process.getuid?.() === 0) args.push("--no-sandbox");

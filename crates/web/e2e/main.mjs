@@ -10,6 +10,7 @@ import links from "./links.test.mjs";
 import messages from "./messages.test.mjs";
 import packaging from "./package.test.mjs";
 import pages from "./pages.test.mjs";
+import quota from "./quota.test.mjs";
 import released from "./released.test.mjs";
 import services from "./services.test.mjs";
 import shared from "./shared.test.mjs";
@@ -20,7 +21,8 @@ import { World } from "./world.mjs";
 
 const filters = process.argv.slice(2);
 const all = [
-  messages, links, services, stores, faults, shared, starts, groups, guide, identity, pages, packaging, released, example,
+  messages, links, services, stores, faults, shared, starts, quota, groups, guide, identity, pages, packaging, released,
+  example,
 ].flat();
 const selected = all.filter(({ name, core }) => (filters.length > 0 ? filters.some((it) => name.includes(it)) : core || !FIREFOX));
 if (selected.length === 0) {
