@@ -21,6 +21,9 @@ export class Group extends GroupReader {
       page: async (from, { limit, wait, signal }) => (await call(() => node.readGroup(info.id, { from, limit, wait }, signal))).posts,
       after: (cursor, { limit, wait = false, signal }) => call(() => node.readAfter(info.id, { cursor, limit, wait }, signal)),
       end: () => call(() => node.groupEnd(info.id)),
+      progress: () => call(() => node.groupProgress(info.id)),
+      stored: async (from) => (await call(() => node.storedPosts(info.id, from))).posts,
+      ready: async (from, { limit }) => (await call(() => node.readGroup(info.id, { from, limit }))).posts,
     });
     this.#node = node;
     this.#bodies = bodies;

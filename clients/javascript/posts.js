@@ -1,8 +1,8 @@
 // Reads a group, in a tab and in Node.js.
 import { decodeText } from "./bodies.js";
-import { hasCode } from "./errors.js";
+import { hasCode, OverlaneError } from "./errors.js";
 import { requireInteger, warnOfUnknown } from "./options.js";
-import { TIMER_MAX_MS } from "./worker.js";
+import { sleep, TIMER_MAX_MS } from "./worker.js";
 
 /** @import { Abortable, JoinGroupOptions, Page, Post, ReadAfterOptions, ReadOptions } from "./records.js" */
 
@@ -17,11 +17,17 @@ import { TIMER_MAX_MS } from "./worker.js";
  * @property {(cursor: string, reading: Reading) => Promise<Omit<Page, "posts"> & { posts: StoredPost[] }>} after
  * Also takes `new`, `now` and `last` for a cursor.
  * @property {() => Promise<number>} [end] The number of the next post.
+ * @property {(signal?: AbortSignal) => Promise<{ settled: boolean, removed: boolean }>} progress Whether a sync has
+ * completed since the node started, and whether the owner has removed the node.
+ * @property {(from: number, reading: Reading) => Promise<StoredPost[]>} stored Includes the posts that wait for a key
+ * or for the end of a sync.
+ * @property {(from: number, reading: Reading) => Promise<StoredPost[]>} ready Stops at the first such post.
  */
 
 /** The most posts that a node returns at once. */
 const PAGE_MAX = 256;
 const LIMIT_DEFAULT = 100;
+const SYNC_POLL_MS = { first: 25, most: 400 };
 const NEW_CURSORS = new Map([["beginning", "new"], ["now", "now"], ["last", "last"]]);
 
 /**
@@ -58,6 +64,36 @@ export class GroupReader {
   }
 
   /**
+   * Resolves when the node has caught up with a host since it started, and at once on the owner's node. An empty `read`
+   * then means that the group has no posts for this node. It waits while no host is reachable, and rejects with
+   * `group/not_a_member` if the owner has removed this node.
+   * @param {Abortable} [options]
+   * @returns {Promise<void>}
+   */
+  async synced({ signal, ...unknown } = {}) {
+    warnOfUnknown("synced", unknown);
+    for (let pauseMs = SYNC_POLL_MS.first; ; pauseMs = Math.min(2 * pauseMs, SYNC_POLL_MS.most)) {
+      signal?.throwIfAborted();
+      const { settled, removed } = await this.#source.progress(signal);
+      if (removed) throw new OverlaneError("group/not_a_member", "usage", "this node was removed from the group");
+      if (settled && (await this.#areLatestReady())) return;
+      await sleep(pauseMs);
+    }
+  }
+
+  /** The keys of earlier posts can arrive after the posts. */
+  async #areLatestReady() {
+    const end = await this.#end(), from = Math.max(0, end - PAGE_MAX), reading = { limit: PAGE_MAX };
+    const stored = await this.#source.stored(from, reading);
+    const awaited = stored.findLast(({ seq }) => seq < end) ?? stored.at(0);
+    return !awaited || (await this.#source.ready(from, reading)).some(({ seq }) => seq >= awaited.seq);
+  }
+
+  #end() {
+    return this.#source.end?.() ?? this.#endBefore(Infinity);
+  }
+
+  /**
    * Resolves to posts on this node, oldest first: a page from number `from` on, or the `last` ones. The page is empty
    * at the log's end.
    * @param {ReadOptions} [options]
@@ -81,7 +117,7 @@ export class GroupReader {
   async #last(count, before) {
     /** @type {StoredPost[]} */
     let posts = [];
-    let end = before ?? (await this.#source.end?.()) ?? (await this.#endBefore(Infinity));
+    let end = before ?? (await this.#end());
     for (let span = count; end > 0; span = Math.max(count, PAGE_MAX)) {
       const from = Math.max(0, end - span);
       posts = (await this.#range(from, end)).concat(posts);

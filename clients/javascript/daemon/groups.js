@@ -78,6 +78,12 @@ export class Groups {
     return {
       // Only a read with a cursor can wait.
       page: async (from, reading) => (await read(reading.wait ? "new" : undefined, from, reading)).posts.map(storedPost),
+      stored: async (from, reading) => (await read(undefined, from, reading)).posts.map(storedPost),
+      ready: async (from, reading) => (await read("new", from, reading)).posts.map(storedPost),
+      progress: async (signal) => {
+        const { owned, removed = false, courses } = await this.persist(() => this.find(group), signal);
+        return { settled: owned || courses.some((/** @type {any} */ sync) => sync.settled_ms != null), removed };
+      },
       after: async (cursor, reading) => {
         const explain = ["now", "last"].includes(cursor) ? needs("cursors from a later point", "0.6.0", /not a group cursor/) : undefined;
         const page = await read(cursor, 0, reading).catch(explain);

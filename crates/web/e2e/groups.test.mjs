@@ -85,6 +85,49 @@ export default [
     },
   },
   {
+    name: "groups: an empty group differs from one that is loading",
+    core: true,
+    async run(world) {
+      const [{ daemon, tab }, member] = await Promise.all([world.pair(), world.daemon()]);
+      /** @type {typeof import("../../../clients/javascript/daemon/index.js")} */
+      const { open } = await import(join(required("PACKAGE"), "daemon/index.js"));
+      const [owner, client] = await Promise.all([daemon, member].map(({ home }) => open(home, { start: false })));
+      world.defer(() => Promise.all([owner.close(), client.close()]));
+      await member.json("join", await daemon.invite());
+      /** @type {(node: OverlaneNode | Client, ticket: string, options: object) => Promise<string[]>} */
+      const latest = async (node, ticket, options) => {
+        const group = await node.joinGroup(ticket, options);
+        await group.synced();
+        return (await group.read({ last: 2 })).map((post) => post.text());
+      };
+      const invitation = { history: true };
+      for (const { name, posts, options = {}, expected } of [
+        { name: "empty", posts: 0, expected: [] },
+        { name: "busy", posts: 300, expected: ["298", "299"] },
+        { name: "skipped", posts: 3, options: { from: "now" }, expected: [] },
+        { name: "unread", posts: 3, options: { publishOnly: true }, expected: [] },
+      ]) {
+        const group = await owner.createGroup(name);
+        await group.synced();
+        if (posts > 0) await group.postBatch(numbered("", posts));
+        assert.deepEqual(await tab.run(latest, await group.invite(tab.didKey, invitation), options), expected);
+        assert.deepEqual(await latest(client, await group.invite(client.did, invitation), options), expected);
+      }
+
+      await (await owner.group("busy")).remove(tab.did);
+      await daemon.kill();
+      await tab.page.reload();
+      await tab.open("tab", { shared: true });
+      const offline = tab.run(async (node) => (await node.group("empty")).synced({ signal: AbortSignal.timeout(200) }));
+      await assert.rejects(offline, { name: "TimeoutError" });
+      await daemon.start();
+      await tab.join(daemon.url);
+      await tab.run(async (node) => (await node.group("empty")).synced());
+      const removed = tab.run(async (node) => (await node.group("busy")).synced());
+      await assert.rejects(removed, { code: "group/not_a_member" });
+    },
+  },
+  {
     name: "groups: unsent posts, keys, refusals and unknown options",
     async run(world) {
       const { daemon, tab } = await world.pair();
