@@ -6,6 +6,7 @@ import { warnOfUnknown } from "./options.js";
 import { deleteReserve, openWithReserve } from "./reserve.js";
 import { losesLocks, openResumable } from "./resume.js";
 import { openShared } from "./shared/client.js";
+import { stopAndDelete } from "./shared/logout.js";
 
 export { Download } from "./download.js";
 export { Group } from "./group.js";
@@ -150,12 +151,19 @@ export async function importIdentity(name, file, passphrase) {
 }
 
 /**
- * Deletes a closed node's identity and all of its data.
+ * Deletes a node's identity and all of its data. It rejects with `store/locked` while the node is open, unless `force`
+ * is set. That stops the node in every tab, with `store/poisoned`.
  * @param {string} name
+ * @param {{ force?: boolean | undefined }} [options]
  * @returns {Promise<void>}
  */
-export async function deleteNode(name) {
+export async function deleteNode(name, options) {
+  warnOfUnknown("deleteNode", options, ["force"]);
   await load();
+  if (options?.force && navigator.locks) {
+    await call(() => bindings.checkOptions({ name }));
+    return stopAndDelete(name);
+  }
   await call(() => bindings.deleteNode(name));
   await deleteReserve(name);
 }

@@ -24,7 +24,10 @@ export interface NodeOptions {
   webSocket?: "fallback" | "always" | "never" | undefined;
   /** STUN and TURN servers. There are none by default. */
   iceServers?: RTCIceServer[] | undefined;
-  /** Lets WebRTC use only the TURN servers in `iceServers`, so that other tabs do not learn this one's address. */
+  /**
+   * Lets WebRTC use only the TURN servers in `iceServers`, so that other tabs do not learn this one's address.
+   * If one tab of a shared node passes it, it applies to all.
+   */
   relayOnly?: boolean | undefined;
   /** The outbox's budget, 128 MiB by default. */
   outboxBytes?: number | undefined;

@@ -1,17 +1,19 @@
 // A stand-in for a node that several tabs share. It passes each call to the tab that runs the node.
 //
 // A call that a leader has not answered may or may not have had its effect. It is repeated at the next leader in its
-// original order, and an idempotency key keeps it from having its effect twice.
+// original order, and the node's record of its result keeps it from having its effect twice.
 import { checkOptions } from "../bindings.js";
 import { call, closedError, hasCode, OverlaneError } from "../errors.js";
 import { fetchResumably, standIn } from "../resume.js";
+import { sleep } from "../worker.js";
 import { Leases } from "./leases.js";
 import { Member } from "./member.js";
-import { decodeError, mapErrors, Port, VERSION } from "./protocol.js";
+import { differences, settingsOf } from "./options.js";
+import { decodeError, mapErrors, Port, TICK_MS, VERSION } from "./protocol.js";
 
 /** @import { WebFetch, WebNode } from "../bindings.js" */
 /** @import { Events } from "../events.js" */
-/** @import { CodedError, GroupInfo, OpenOptions, Status } from "../records.js" */
+/** @import { CodedError, GroupInfo, NodeOptions, OpenOptions, Status } from "../records.js" */
 /** @import { Note } from "./protocol.js" */
 
 /** @typedef {Pick<WebNode, "did" | "didKey" | "network" | "created">} Identity */
@@ -21,6 +23,7 @@ import { decodeError, mapErrors, Port, VERSION } from "./protocol.js";
  * @property {any[]} args Without the signal.
  * @property {number} signalAt The index of the signal among the arguments, or -1.
  * @property {number} issues How often a leader has been given it.
+ * @property {number} [issuedMs] When that first happened, by the wall clock.
  * @property {boolean} isAborted
  * @property {Promise<unknown>} result
  * @property {(value: unknown) => void} resolve
@@ -38,21 +41,11 @@ const BOUND = ["ask", "nextPart", "freeFetch"];
 /** The most times that the wait before stealing the node is doubled. */
 const DEPOSALS_MAX = 4;
 
-/** Starts the keys that this module makes up. */
-const OWN_KEY = "overlane-tab/";
+/** The node records the results of these until this tab has acknowledged them. */
+const RECORDED = ["send", "reply", "postGroup"];
 
-const ownKey = () => OWN_KEY + crypto.randomUUID();
-
-/**
- * Makes a call safe to repeat.
- * @param {string} method
- * @param {any[]} args
- */
-function addKeys(method, args) {
-  if (method === "send") for (const message of args[1]) message.key ??= ownKey();
-  if (method === "reply") args[1].key ??= ownKey();
-  if (method === "postGroup") args[2] ??= ownKey();
-}
+/** A day less than the node keeps an unacknowledged record. */
+const REPEATABLE_MS = 6 * 86_400_000;
 
 /**
  * Copies an argument, which the caller may reuse. What cannot pass between tabs becomes a value that the node refuses.
@@ -94,6 +87,10 @@ export async function openShared(name, { signal, wait, ...options }, events) {
 class Client {
   #name;
   #options;
+  /** The settings that this page has asked for. */
+  #wanted;
+  /** Those of them that the last leader did not have. */
+  #ignored = "";
   #waits;
   #events;
   /** @type {Member | undefined} Absent while the page is frozen or cached. */
@@ -108,6 +105,10 @@ class Client {
   /** @type {Map<number, Call>} The unanswered calls, oldest first. */
   #calls = new Map();
   #lastCall = 0;
+  #caller = crypto.randomUUID();
+  /** @type {Set<number>} The unanswered calls that the node records, oldest first. */
+  #recorded = new Set();
+  #owesAcknowledgement = false;
   #leases = new Leases();
   #listening = new AbortController();
   /** @type {CodedError | undefined} Why it takes no more calls. */
@@ -140,6 +141,7 @@ class Client {
   constructor(name, options, waits, events) {
     this.#name = name;
     this.#options = options;
+    this.#wanted = settingsOf(options);
     this.#waits = waits;
     this.#events = events;
     const listening = { capture: true, signal: this.#listening.signal };
@@ -152,7 +154,11 @@ class Client {
     this.#member ??= new Member(this.#name, {
       options: () => ({ ...this.#options, resumes: this.#identity?.did }),
       follow: (leader) => leader === this.#session?.leader || this.#connect(leader),
-      ping: () => this.#ping(),
+      adoptRelay: (settings) => this.#adoptRelay(settings),
+      ping: () => {
+        this.#ping();
+        void this.#acknowledge();
+      },
       excluded: (error) => this.#waits || this.#finish(error),
       failed: (error) => this.#finish(/** @type {CodedError} */ (error)),
       deposed: () => {
@@ -161,6 +167,24 @@ class Client {
         this.#enter();
       },
     }, this.#deposals);
+  }
+
+  /**
+   * Once a tab has asked for `relayOnly`, no tab that takes over runs the node without it.
+   * @param {NodeOptions} settings
+   */
+  #adoptRelay({ relayOnly, iceServers }) {
+    if (relayOnly && !this.#options.relayOnly) this.#options = { ...this.#options, relayOnly, iceServers };
+  }
+
+  /** @param {NodeOptions} inForce */
+  #warnOfIgnored(inForce) {
+    const ignored = differences(this.#wanted, inForce).join(", ");
+    if (ignored && ignored !== this.#ignored) {
+      const problem = `the shared node "${this.#name}" runs with another tab's ${ignored}`;
+      console.warn(`overlane: ${problem}; pass the same options in every tab, and reload the older ones`);
+    }
+    this.#ignored = ignored;
   }
 
   #leave() {
@@ -174,7 +198,8 @@ class Client {
     this.#disconnect();
     const session = crypto.randomUUID(), member = /** @type {Member} */ (this.#member);
     this.#session = { leader, port: new Port(session, (note) => this.#handle(note)), helloAt: performance.now(), isOpen: false };
-    member.announce({ type: "hello", version: VERSION, leader, tab: member.id, session, claims: this.#leases.claims() });
+    const claims = this.#leases.claims(), settings = this.#wanted;
+    member.announce({ type: "hello", version: VERSION, leader, tab: member.id, session, claims, settings });
   }
 
   #disconnect() {
@@ -198,6 +223,17 @@ class Client {
     if (this.#session?.isOpen) this.#session.port.send({ type: "ping", sentAt: performance.now() });
   }
 
+  #oldestRecorded() {
+    return this.#recorded.values().next().value ?? this.#lastCall + 1;
+  }
+
+  /** Lets the node delete the records of the answered calls. Each recorded call does that too. */
+  async #acknowledge() {
+    if (!this.#owesAcknowledgement || !this.#session?.isOpen) return;
+    this.#owesAcknowledgement = false;
+    await this.#submit("forgetCalls", [{ caller: this.#caller, number: this.#oldestRecorded() }]).catch(() => {});
+  }
+
   /** @param {Note} note */
   #handle(note) {
     const session = /** @type {{ leader: string, isOpen: boolean }} */ (this.#session);
@@ -213,7 +249,7 @@ class Client {
   }
 
   /** @param {Note} welcome */
-  #welcome({ identity, lost, status }) {
+  #welcome({ identity, settings, lost, status }) {
     const session = /** @type {{ helloAt: number, isOpen: boolean }} */ (this.#session), { network = identity.network } = this.#options;
     if (network !== null && network !== identity.network) {
       const message = `this node is on network ${identity.network}, not ${network}: open a node with another name`;
@@ -224,6 +260,8 @@ class Client {
       return this.#finish(new OverlaneError("store/poisoned", "store_failed_closed", "the node was deleted while this page was frozen"));
     }
     [session.isOpen, this.#status, this.#deposals] = [true, status, 0];
+    this.#adoptRelay(settings);
+    this.#warnOfIgnored(settings);
     this.#leases.forget(lost);
     this.#leases.confirmed(session.helloAt);
     for (const [id, call] of this.#calls) this.#issue(id, call);
@@ -241,11 +279,18 @@ class Client {
    * @returns {Promise<any>}
    */
   call(method, given) {
-    if (this.#end) return Promise.reject(this.#end);
+    return this.#end ? Promise.reject(this.#end) : this.#submit(method, given);
+  }
+
+  /**
+   * @param {string} method
+   * @param {unknown[]} given
+   */
+  #submit(method, given) {
     const signal = given.find((arg) => arg instanceof AbortSignal), id = ++this.#lastCall;
     if (signal?.aborted) return Promise.reject(signal.reason);
     const args = given.map((arg) => (arg === signal ? undefined : cloneable(arg)));
-    addKeys(method, args);
+    if (RECORDED.includes(method)) this.#recorded.add(id);
     // The leader ends a wait when its tab has gone, so it needs a signal even if the caller has none.
     const signalAt = WAITING.get(method) ?? -1;
     const call = /** @type {Call} */ ({ method, args, signalAt: args[signalAt] == null ? signalAt : -1, issues: 0, isAborted: false });
@@ -264,8 +309,13 @@ class Client {
    */
   #issue(id, call) {
     if (!this.#session?.isOpen) return;
+    const once = this.#recorded.has(id) && { caller: this.#caller, number: id, oldest: this.#oldestRecorded() };
+    if (once && Date.now() - (call.issuedMs ??= Date.now()) > REPEATABLE_MS) {
+      const message = "this page was frozen for days during the call, which may have had its effect";
+      return this.#settle({ type: "result", id, error: { code: "node/suspended", fault: "usage", message } });
+    }
     call.issues += 1;
-    this.#session.port.send({ type: "call", id, method: call.method, args: call.args, signalAt: call.signalAt });
+    this.#session.port.send({ type: "call", id, method: call.method, args: call.args, signalAt: call.signalAt, once });
   }
 
   /**
@@ -287,6 +337,7 @@ class Client {
     if (!call) return;
     const { method, args } = call;
     this.#calls.delete(id);
+    if (this.#recorded.delete(id)) this.#owesAcknowledgement = true;
     if (error) {
       const decoded = decodeError(error);
       if (method === "reply" && hasCode(decoded, "request/not_waiting")) this.#leases.forget([args[0]]);
@@ -295,7 +346,6 @@ class Client {
     }
     if (call.isAborted) return void this.#undo(call, value)?.catch(() => {});
     this.#leases.update(method, args, value);
-    if (method === "send") for (const [index, status] of value.entries()) status.duplicate &&= !args[1][index].key.startsWith(OWN_KEY);
     call.resolve(value);
   }
 
@@ -340,6 +390,7 @@ class Client {
     const end = (this.#end ??= closedError());
     for (const [id, { method }] of this.#calls) if (WAITING.has(method)) this.#abort(id, end);
     await Promise.allSettled([...this.#calls.values()].map(({ result }) => result));
+    await Promise.race([this.#acknowledge(), sleep(TICK_MS)]);
     await this.#member?.close();
     this.#finish(undefined);
   }

@@ -2,9 +2,10 @@
 import { convert, hasCode, OverlaneError } from "../errors.js";
 import { openWithReserve } from "../reserve.js";
 import { sleep } from "../worker.js";
+import { settingsOf } from "./options.js";
 import { census, encodeError, mapErrors, Port, SILENT_TICKS_MAX, tabLock, TICK_MS } from "./protocol.js";
 
-/** @import { WebFetch, WebNode } from "../bindings.js" */
+/** @import { CallId, WebFetch, WebNode } from "../bindings.js" */
 /** @import { NodeEvent, NodeOptions } from "../records.js" */
 /** @import { Hello, Note } from "./protocol.js" */
 
@@ -33,6 +34,8 @@ export class Leader {
   #node;
   /** @type {Promise<unknown> | undefined} */
   #opening;
+  /** @type {NodeOptions} */
+  #settings = {};
   #isOpen = false;
   #hasEnded = false;
   /** @type {Map<string, Session>} */
@@ -53,7 +56,8 @@ export class Leader {
   /**
    * @param {string} name
    * @param {string} tab
-   * @param {(failure?: unknown) => void} onEnd Called when the node has failed, or another tab has taken it.
+   * @param {(failure?: unknown) => void} onEnd Called when the node has failed, must restart, or another tab has
+   * taken it.
    */
   constructor(name, tab, onEnd) {
     this.#name = name;
@@ -70,6 +74,7 @@ export class Leader {
    * @param {string | undefined} robbed The page whose lock this tab has stolen.
    */
   open(options, robbed) {
+    this.#settings = settingsOf(options);
     return (this.#opening = this.#open(options, robbed).catch((error) => this.#onEnd(hasCode(error, "store/locked") ? undefined : error)));
   }
 
@@ -166,7 +171,9 @@ export class Leader {
   }
 
   /** @param {Hello} hello */
-  async welcome({ tab, session: id, claims }) {
+  async welcome({ tab, session: id, claims, settings }) {
+    // Every tab has adopted the option from this hello, so the next leader has it.
+    if (settings.relayOnly && !this.#settings.relayOnly) return this.#onEnd();
     const node = /** @type {WebNode} */ (this.#node), earlier = this.#sessions.get(tab);
     if (earlier?.port) this.#drop(tab, earlier);
     const session = this.#sessions.get(tab) ?? this.#addSession(tab);
@@ -179,7 +186,8 @@ export class Leader {
     const lost = await Promise.all(reclaimed).catch(() => undefined);
     if (!lost) return;
     const { did, didKey, network } = node, created = node.created && tab === this.#tab;
-    port.send({ type: "welcome", identity: { did, didKey, network, created }, lost: lost.flat(), status: this.#readStatus() });
+    const identity = { did, didKey, network, created };
+    port.send({ type: "welcome", identity, settings: this.#settings, lost: lost.flat(), status: this.#readStatus() });
   }
 
   /**
@@ -210,11 +218,11 @@ export class Leader {
    * @param {Session} session
    * @param {Note} call
    */
-  async #answer(session, { id, method, args, signalAt }) {
+  async #answer(session, { id, method, args, signalAt, once }) {
     if (signalAt >= 0) args[signalAt] = session.calls.set(id, new AbortController()).get(id)?.signal;
     let outcome;
     try {
-      outcome = { value: await this.#perform(session, method, args) };
+      outcome = { value: await (once ? this.#performOnce(once, method, args) : this.#perform(session, method, args)) };
     } catch (error) {
       // The next leader gets the call, or the event `closed` fails it.
       if (this.#hasEnded || this.#node?.status().error) return;
@@ -224,6 +232,21 @@ export class Leader {
     }
     if (method === "join" || method === "leave") this.#publishStatus();
     session.port?.send({ type: "result", id, ...outcome });
+  }
+
+  /**
+   * @param {CallId & { oldest: number }} call `oldest` is the tab's first such call without a result.
+   * @param {string} method
+   * @param {any[]} args
+   */
+  async #performOnce(call, method, [target, content, key]) {
+    const node = /** @type {WebNode} */ (this.#node);
+    node.forgetCalls({ caller: call.caller, number: call.oldest });
+    if (method === "postGroup") return node.postGroupOnce(call, target, content, key);
+    if (method === "reply") return node.replyOnce(call, target, content);
+    return Promise.all((await node.sendOnce(call, target, content)).map(async (sent, index) => (
+      typeof sent === "string" ? { ...await node.sendStatus(sent, "now"), duplicate: content[index].key != null } : sent
+    )));
   }
 
   /**

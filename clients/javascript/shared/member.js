@@ -1,7 +1,7 @@
 // A tab's part in electing the leader, from when it is shown until it is frozen, hidden for good or closed.
 import { OverlaneError } from "../errors.js";
 import { Leader } from "./leader.js";
-import { census, SILENT_TICKS_MAX, storeLock, tabLock, TICK_MS, VERSION } from "./protocol.js";
+import { census, SILENT_TICKS_MAX, storeLock, tabLock, tabsChannel, TICK_MS, VERSION } from "./protocol.js";
 
 /** @import { NodeOptions } from "../records.js" */
 /** @import { Announcement } from "./protocol.js" */
@@ -10,6 +10,7 @@ import { census, SILENT_TICKS_MAX, storeLock, tabLock, TICK_MS, VERSION } from "
  * @typedef {object} Follower
  * @property {() => NodeOptions & { resumes: string | undefined }} options How to open the node.
  * @property {(leader: string) => void} follow
+ * @property {(settings: NodeOptions) => void} adoptRelay Gets the settings of another tab.
  * @property {() => void} ping
  * @property {(error: OverlaneError) => void} excluded The node is open in a page that this one cannot share it with.
  * @property {(error: unknown) => void} failed
@@ -51,7 +52,7 @@ export class Member {
     this.#name = name;
     this.#follower = follower;
     this.#patience = SILENT_TICKS_MAX * 2 ** deposals;
-    this.#channel = new BroadcastChannel(`overlane-tabs/${name}`);
+    this.#channel = tabsChannel(name);
     navigator.locks.request(tabLock(name, this.id), () => {
       if (this.#left.signal.aborted) return undefined;
       this.#channel.onmessage = ({ data }) => this.#handle(data);
@@ -80,6 +81,12 @@ export class Member {
     if (announcement.type === "find" && leader) {
       if (leader.isServing) leader.whileLeading(() => this.#proclaim());
       else this.announce({ type: "busy" });
+    }
+    if (announcement.type === "deleted") {
+      this.#follower.failed(new OverlaneError("store/poisoned", "store_failed_closed", "a page has deleted the node"));
+    }
+    if (announcement.type === "hello" && announcement.version === VERSION) {
+      this.#follower.adoptRelay(announcement.settings);
     }
     if (announcement.type === "hello" && announcement.leader === this.id) leader?.whileLeading(() => void leader.welcome(announcement));
     if (announcement.type !== "leader") return;

@@ -1,8 +1,10 @@
 // What the tabs that share a node say to each other. docs/internals/browser-store.md describes the design.
 import { convert, OverlaneError } from "../errors.js";
 
+/** @import { NodeOptions } from "../records.js" */
+
 /** Tabs can run different releases of an application. They share a node only if this is equal. */
-export const VERSION = 1;
+export const VERSION = 2;
 
 export const TICK_MS = 1000;
 
@@ -11,10 +13,15 @@ export const SILENT_TICKS_MAX = 5;
 
 /**
  * @typedef {{ consumer: number, lease: string, leaseMs?: number | undefined }} Claim A lease that a tab holds.
- * @typedef {{ type: "hello", version: number, leader: string, tab: string, session: string, claims: Claim[] }} Hello
- * @typedef {{ type: "find" | "busy" } | { type: "leader", version: number, leader: string } | Hello} Announcement
+ * @typedef {{ type: "hello", version: number, leader: string, tab: string, session: string, claims: Claim[],
+ *   settings: NodeOptions }} Hello
+ * @typedef {{ type: "find" | "busy" | "deleted" } | { type: "leader", version: number, leader: string }
+ *   | Hello} Announcement
  * @typedef {{ type: string } & Record<string, any>} Note A message of a session.
  */
+
+/** The channel of the announcements. @param {string} name */
+export const tabsChannel = (name) => new BroadcastChannel(`overlane-tabs/${name}`);
 
 /** The lock that every owner of a node's store holds, whether it shares the node or not. @param {string} name */
 export const storeLock = (name) => `overlane-replay/${name}`;

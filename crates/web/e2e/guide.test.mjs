@@ -34,6 +34,7 @@ export default [
         "Groups": { logs: `${tab.did} hello` },
         "Shared files": { logs: "plan 1000" },
         "Back up the identity": { logs: tab.did },
+        "Log out": { logs: "logged out" },
       };
       assert.deepEqual([...new Set(snippets.map(({ heading }) => heading))], Object.keys(scenes));
       for (const { heading, code } of snippets.flatMap((snippet) => [snippet, snippet])) {
@@ -41,7 +42,7 @@ export default [
         tab.log = "";
         // A snippet that opens no node continues the first one.
         const start = code.includes("await open(") ? "" : 'const node = await open("my-app");';
-        await tab.page.evaluate(`void (async ({ ${Object.keys(given)} }, { open, importIdentity }, signal) => {
+        await tab.page.evaluate(`void (async ({ ${Object.keys(given)} }, { open, importIdentity, deleteNode }, signal) => {
           ${start} ${code.replace(/^import .*/, "")}
         })(${JSON.stringify(given)}, overlane)`);
         await scenes[heading].act?.();

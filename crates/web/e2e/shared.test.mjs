@@ -50,6 +50,19 @@ async function crash(tab) {
   await crashed;
 }
 
+/**
+ * The keys of the node's rows, as text.
+ * @param {Tab} tab
+ */
+const rowsOf = (tab) => tab.run(async () => {
+  const opening = indexedDB.open("overlane-node/tab");
+  await new Promise((resolve) => (opening.onsuccess = resolve));
+  const keys = opening.result.transaction("records").objectStore("records").getAllKeys();
+  await new Promise((resolve) => (keys.onsuccess = resolve));
+  opening.result.close();
+  return keys.result.map((key) => new TextDecoder().decode(/** @type {ArrayBuffer} */ (key)));
+});
+
 /** @type {import("./world.mjs").Test[]} */
 export default [
   {
@@ -212,6 +225,82 @@ export default [
         return [duplicate, reopened.result, (await node.usage()).outbox.messages];
       });
       assert.deepEqual(seen, [false, 1, 1]);
+    },
+  },
+  {
+    name: "shared: a call whose result was lost has one effect, and leaves no row",
+    core: true,
+    async run(world) {
+      const [daemon, leader] = await Promise.all([world.daemon(), sharedTab(world)]), tab = await sharedTab(world);
+      await tab.join(daemon.url);
+      await daemon.json("group", "create", "team");
+      const reply = daemon.text(["request", tab.did, "question", "--timeout", "100s"]);
+      await tab.run(async (node, ticket) => {
+        window.kept = { request: await node.receive(), group: await node.joinGroup(ticket) };
+      }, (await daemon.json("group", "invite", "team", tab.didKey)).ticket);
+      await leader.run(() => {
+        const post = BroadcastChannel.prototype.postMessage;
+        window.kept = [];
+        BroadcastChannel.prototype.postMessage = function (/** @type {unknown} */ notes) {
+          if (!Array.isArray(notes)) return post.call(this, notes);
+          window.kept.push(...notes.filter(({ type }) => type === "result").map(({ value }) => value[0].id));
+          post.call(this, notes.filter(({ type }) => type !== "result"));
+        };
+      });
+      const results = tab.run((node, to) => (
+        Promise.all([node.send(to, "once"), window.kept.group.post("once"), window.kept.request.reply("answer")])
+      ), daemon.did);
+      await until("the results are lost", () => leader.run(() => window.kept.length === 3));
+      const lost = await leader.run(() => window.kept);
+      await leader.close();
+      const [sent, post] = await results;
+      assert.deepEqual([lost.includes(sent.id), lost.includes(post), sent.duplicate], [true, true, false]);
+      assert.equal(await reply, "answer");
+
+      const before = (await rowsOf(tab)).length, texts = numbered("", 500);
+      await tab.run(async (node, to, texts) => {
+        await Promise.all(texts.map(async (text) => node.outcome((await node.send(to, text)).id)));
+        await window.kept.group.post("last");
+      }, daemon.did, texts);
+      assert.deepEqual((await daemon.receive(texts.length + 1)).map(({ text }) => text), ["once", ...texts]);
+      assert.match(await daemon.text(["group", "log", "team", "--follow", "--count", "2"]), /once\n.*last/);
+      await until("the records are gone", async () => !(await rowsOf(tab)).some((key) => key.startsWith("\0call/")));
+      assert.ok((await rowsOf(tab)).length < before + 25);
+    },
+  },
+  {
+    name: "shared: a forced deletion stops every tab",
+    core: true,
+    async run(world) {
+      const tabs = [await sharedTab(world), await sharedTab(world), await sharedTab(world)];
+      const thaw = FIREFOX ? undefined : await stop(tabs[1], "freeze");
+      await assert.rejects(tabs[2].run(() => window.overlane.deleteNode("tab")), { code: "store/locked" });
+      await tabs[2].run(() => Promise.all([0, 1].map(() => window.overlane.deleteNode("tab", { force: true }))));
+      await thaw?.();
+      for (const tab of tabs) assert.equal(await tab.run(async (node) => (await node.closed)?.code), "store/poisoned");
+      assert.equal(await tabs[0].open("tab"), true);
+
+      // It also stops a page that does not share the node.
+      await tabs[2].run(() => window.overlane.deleteNode("tab", { force: true }));
+      assert.equal(await tabs[0].run(async (node) => (await node.closed)?.code), "store/poisoned");
+      assert.equal(await tabs[2].open("tab", { shared: true }), true);
+    },
+  },
+  {
+    name: "shared: relayOnly binds every leader, and other options give a warning",
+    async run(world) {
+      const daemon = await world.daemon(), plain = [await sharedTab(world), await sharedTab(world)];
+      await plain[0].join(daemon.url);
+      assert.deepEqual([(await plain[0].links())[0].transport, plain[1].log], ["webrtc", ""]);
+      // No TURN server runs, so a WebRTC link would be direct.
+      const iceServers = [{ urls: "turn:10.0.0.2:3499", username: "user", credential: "secret" }];
+      const tab = await world.tab("tab", { shared: true, relayOnly: true, iceServers, retryMs: 5 });
+      assert.deepEqual(await tab.links(), []);
+      await until("the tab is warned", () => tab.log.includes("another tab's retryMs;"));
+      await until("the others are warned", () => plain[0].log.includes("another tab's iceServers, relayOnly;"));
+      await (await leaderOf(plain)).close();
+      assert.equal(await tab.deliver(daemon.did, "hidden"), "delivered");
+      assert.deepEqual(await tab.links(), [{ peer: daemon.did, transport: "websocket" }]);
     },
   },
   {
