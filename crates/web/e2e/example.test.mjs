@@ -60,7 +60,7 @@ async function tabTo(page, selector) {
 async function inspect(page, name) {
   mkdirSync(required("SHOTS"), { recursive: true });
   await page.screenshot({ path: `${required("SHOTS")}/chat-${name}.png` });
-  const overflowing = await page.$$eval("html, nav, #log", (all) => all.filter((it) => it.scrollWidth > it.clientWidth).map((it) => it.tagName));
+  const overflowing = await page.$$eval("html, nav, dialog, #log", (all) => all.filter((it) => it.scrollWidth > it.clientWidth).map((it) => it.tagName));
   assert.deepEqual(overflowing, []);
   await page.evaluate(readFileSync(required("AXE"), "utf8"));
   const violations = await page.evaluate(`axe.run({ runOnly: ["wcag2a", "wcag2aa", "wcag21aa", "wcag22aa"] })
@@ -77,14 +77,25 @@ export default [
       await ann.setViewport({ width: 1000, height: 680 });
       await shows(ann, "status", "Online");
       assert.equal(await ann.evaluate(() => location.hash), "");
+      await shows(ann, "title", "# lobby");
+      await ann.waitForSelector("body:not(.loading) #text:focus");
+      assert.doesNotMatch(await ann.evaluate(() => document.body.innerText), /did:key|[0-9a-f]{40}/);
+      await inspect(ann, "first");
+      await ann.type("#first-name", "Ann\n");
+      await ann.keyboard.type("Good morning!\n");
       const { page: ben } = await world.page(await ann.$eval("a#second", (link) => link.href));
       await ben.setViewport({ width: 360, height: 640 });
       await shows(ben, "status", "Online");
+      await shows(ben, "title", `Ann ${await ann.$eval("#did", (code) => code.textContent?.slice(0, 8))}`);
+      await ben.type("#first-name", "<b>Ben\u202e</b>\n");
       await ben.keyboard.type(`${HOSTILE}\n`);
       await shows(ben, "log", "delivered");
 
+      await shows(ann, "peers", "<b>Ben</b>");
+      await tabTo(ann, "#peers button:has(.unread)");
+      await ann.keyboard.press("Enter");
       await shows(ann, "log", HOSTILE);
-      assert.equal(await ann.$("#log img, #log b"), null);
+      assert.equal(await ann.$("img, b"), null);
       await ann.keyboard.type(`${"long".repeat(20)}\n`);
       const { path, digest } = randomFile("<i>plan\u202efdp.html", 200_000);
       const chooser = ann.waitForFileChooser();
@@ -113,11 +124,14 @@ export default [
 
       await tabTo(ben, "#toggle");
       await ben.keyboard.press("Enter");
+      await inspect(ben, "phone-people");
+      await tabTo(ben, "#open-settings");
+      await ben.keyboard.press("Enter");
       await tabTo(ben, "#ticket");
       await ben.keyboard.type("nonsense\n");
-      await shows(ben, "problem", "ticket/malformed");
+      await shows(ben, "settings-problem", "ticket/malformed");
       await ben.emulateMediaFeatures([{ name: "prefers-color-scheme", value: "dark" }]);
-      await inspect(ben, "phone-people");
+      await inspect(ben, "phone-settings");
       await ann.bringToFront();
       await inspect(ann, "desktop");
     },
@@ -133,7 +147,6 @@ export default [
       const { page: wide } = await world.page(url);
       await wide.setViewport({ width: 1000, height: 680 });
       await shows(wide, "rooms", "# lobby");
-      await wide.click("#rooms button");
       await shows(wide, "log", "on the train?");
       assert.deepEqual([(await wide.$$(".entry")).length, await wide.$("#log img, #log b")], [50, null]);
       await wide.click("#log button");
@@ -143,6 +156,10 @@ export default [
       const { page: narrow } = await world.page(url);
       await narrow.setViewport({ width: 360, height: 640 });
       await shows(narrow, "log", "on the train?");
+      await inspect(narrow, "first-phone");
+      await narrow.type("#first-name", "Ann\n");
+      await shows(wide, "me", "Ann");
+      await narrow.bringToFront();
       await narrow.keyboard.type("I will. We leave in five minutes.\n");
       await shows(wide, "log", "five minutes");
       await shows(wide, "log", "sent");

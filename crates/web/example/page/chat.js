@@ -1,8 +1,11 @@
 // Chat, rooms and file drop. With a bundler, import from "overlane".
 import { describeTicket, open, OverlaneError } from "/package/index.js";
 import { openHistory } from "./history.js";
+import { cleanName, ownName, saveOwnName } from "./names.js";
 import { Room } from "./room.js";
-import { element, lastSelected, select, selectedPeer, showDaemons, showEntry, showList, showProblem } from "./view.js";
+import {
+  element, lastSelected, select, selectedPeer, settings, showDaemons, showEntry, showList, showOwnName, showProblem,
+} from "./view.js";
 
 /** @import { Message } from "/package/index.js" */
 /** @import { Entry } from "./history.js" */
@@ -73,6 +76,18 @@ async function joinLobby() {
   if (response?.ok) await joinRoom(await response.text());
 }
 
+/** Opens the lobby, or without a room the conversation with the daemon. */
+function selectFirst() {
+  const [first = node.status().peers[0]?.did] = rooms.keys();
+  if (first && !selectedPeer()) select(first);
+}
+
+/** @param {string} name */
+function rename(name) {
+  saveOwnName(node.did, name);
+  showOwnName(node.did, ownName(node.did));
+}
+
 let lastTimeMs = 0;
 /** Strictly increasing, because the history is ordered by it. */
 const nextTimeMs = () => (lastTimeMs = Math.max(Date.now(), lastTimeMs + 1));
@@ -83,7 +98,8 @@ const nextTimeMs = () => (lastTimeMs = Math.max(Date.now(), lastTimeMs + 1));
  */
 async function deliver(entry) {
   try {
-    entry.messageId ??= (await node.send(entry.peer, entry.content, { key: entry.id })).id;
+    const headers = entry.name ? { name: entry.name } : undefined;
+    entry.messageId ??= (await node.send(entry.peer, entry.content, { key: entry.id, headers })).id;
     await history.save(entry);
     entry.outcome = (await node.outcome(entry.messageId)).state;
   } catch (error) {
@@ -103,7 +119,8 @@ async function send(content) {
   if (room && typeof content !== "string") throw new Error("A room takes only text. Send the file to a person.");
   if (room) return room.post(String(content));
   if (content instanceof File && content.size > FILE_MAX_BYTES) throw new Error(`${content.name} is larger than 60 MB.`);
-  const entry = { id: crypto.randomUUID(), peer: selectedPeer(), own: true, timeMs: nextTimeMs(), content };
+  const name = ownName(node.did);
+  const entry = { id: crypto.randomUUID(), peer: selectedPeer(), name, own: true, timeMs: nextTimeMs(), content };
   await record(entry);
   void deliver(entry);
 }
@@ -116,11 +133,11 @@ function contentOf(message) {
 
 async function receive() {
   for await (const message of node.messages()) {
-    const entry = { id: message.id, peer: message.from, own: false, timeMs: nextTimeMs(), content: contentOf(message) };
+    const name = cleanName(message.headers?.name), content = contentOf(message);
+    const entry = { id: message.id, peer: message.from, name, own: false, timeMs: nextTimeMs(), content };
     // Saving before the ack means that a crash repeats the message instead of losing it.
     await record(entry);
     void message.ack();
-    if (!selectedPeer()) select(entry.peer);
   }
 }
 
@@ -128,7 +145,8 @@ function showStatus() {
   const { links, peers } = node.status();
   const offline = peers.length > 0 ? "Offline" : "Not joined";
   // The link for others is complete only once the peer is saved.
-  element("status").textContent = links.length > 0 && peers.length > 0 ? "Online" : offline;
+  const isOnline = element("status").classList.toggle("online", links.length > 0 && peers.length > 0);
+  element("status").textContent = isOnline ? "Online" : offline;
   showDaemons(peers.flatMap(({ did }) => did ?? []));
   const link = new URLSearchParams({ ...(peers[0] && { join: peers[0].url }), network: String(node.network), to: node.did });
   const page = location.origin + location.pathname;
@@ -142,6 +160,7 @@ async function watch() {
     else if (event.type !== "closed") showStatus();
     else {
       element("status").textContent = "Stopped. Reload the page to continue.";
+      element("status").classList.remove("online");
       showProblem(event.error);
     }
   }
@@ -158,15 +177,15 @@ async function follow(link) {
   if (ticket.startsWith("group:")) return select(await joinRoom(ticket));
   element("status").textContent = "Joining…";
   await node.join(ticket).finally(showStatus);
-  if (!selectedPeer()) showList(true);
   if (rooms.size === 0) await joinLobby();
+  selectFirst();
 }
 
 /**
- * Clears the input, and restores it if the action fails.
+ * Clears the input and returns to the conversation. Restores the input if the action fails.
  * @param {string} form
  * @param {string} input
- * @param {(value: string) => Promise<void>} action
+ * @param {(value: string) => unknown} action
  */
 function onSubmit(form, input, action) {
   element(form).onsubmit = async (event) => {
@@ -174,10 +193,15 @@ function onSubmit(form, input, action) {
     const { value } = element(input);
     if (!value.trim()) return;
     element(input).value = "";
-    await action(value).catch((error) => {
+    try {
+      await action(value);
+      if (form === "compose") return;
+      settings.close();
+      element("text").focus();
+    } catch (error) {
       element(input).value ||= value;
       showProblem(error);
-    });
+    }
   };
 }
 
@@ -187,6 +211,10 @@ const sendFiles = (files) => Array.from(files ?? []).forEach((file) => void send
 onSubmit("compose", "text", send);
 onSubmit("join", "ticket", (ticket) => follow(new URLSearchParams({ join: ticket.trim() })));
 onSubmit("add", "address", (text) => follow(new URLSearchParams(text.trim().split("#")[1] ?? { to: text.trim() })));
+onSubmit("introduce", "first-name", rename);
+element("name").onchange = () => rename(element("name").value);
+element("open-settings").onclick = () => settings.showModal();
+addEventListener("storage", () => showOwnName(node.did, ownName(node.did)));
 element("text").onkeydown = (event) => {
   if (event.key !== "Enter" || event.shiftKey || event.isComposing) return;
   event.preventDefault();
@@ -226,14 +254,18 @@ for (const entry of entries) {
   if (entry.own && !entry.outcome) void deliver(entry);
 }
 void watch();
-await updateRooms();
 showStatus();
-const latest = lastSelected() ?? entries.at(-1)?.peer;
+showOwnName(node.did, ownName(node.did));
+await updateRooms();
+const latest = lastSelected();
 element("did").textContent = node.did;
 element("key").textContent = node.didKey;
 element("side").inert = false;
+element("open-settings").disabled = false;
 if (latest) select(latest);
-else showList(true);
+else if (!firstLink.has("join")) selectFirst();
+// Without a network, the page needs a ticket first.
+if (!selectedPeer() && !firstLink.has("join")) settings.showModal();
 void receive();
 void follow(firstLink);
 

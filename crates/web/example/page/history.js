@@ -5,6 +5,7 @@
  * @property {string} id The message id, or for an outgoing message its idempotency key.
  * @property {string} peer
  * @property {string} [author] Set in a room, whose group's id is the `peer`.
+ * @property {string} [name] The display name that its sender has chosen.
  * @property {boolean} own
  * @property {number} timeMs
  * @property {string | File} content

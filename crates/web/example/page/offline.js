@@ -1,6 +1,7 @@
 // A service worker that lets the page load without a network.
 const FILES = [
-  "./", "chat.css", "chat.js", "history.js", "room.js", "view.js", "/package/index.js", "/package/bindings_bg.wasm",
+  "./", "chat.css", "chat.js", "history.js", "names.js", "room.js", "view.js",
+  "/package/index.js", "/package/bindings_bg.wasm",
 ];
 const CACHE = "overlane-chat";
 

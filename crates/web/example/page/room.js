@@ -1,4 +1,5 @@
 // A group as a chat room. The node keeps its posts, so the room needs no history of its own and no network.
+import { decodePost, encodePost, ownName } from "./names.js";
 import { showRoom } from "./view.js";
 
 /** @import { Group, Post, UnsentPost } from "/package/index.js" */
@@ -12,6 +13,7 @@ export class Room {
   /** @type {Post[]} */
   #posts = [];
   #hasEarlier = false;
+  #isLoading = true;
   /** Updates run one after another. */
   #updated = Promise.resolve();
 
@@ -22,11 +24,15 @@ export class Room {
   constructor(group, did) {
     this.#group = group;
     this.#did = did;
+    void group.synced().finally(() => {
+      this.#isLoading = false;
+      return this.update();
+    });
   }
 
   /** @param {string} text */
   async post(text) {
-    await this.#group.post(text);
+    await this.#group.post(encodePost(ownName(this.#did), text));
   }
 
   /** @param {boolean} [earlier] Whether to add the page before the first shown post. */
@@ -53,7 +59,8 @@ export class Room {
       ...unsent.filter(({ id }) => !shown.has(id)).map((post) => this.#entry(post, this.#did, undefined)),
     ];
     const note = refused.length > 0 ? `${refused.length} of your posts were refused (${refused.at(-1)?.code}).` : "";
-    showRoom(group, { entries, note, showEarlier: this.#hasEarlier ? () => void this.update(true) : undefined });
+    const showEarlier = this.#hasEarlier ? () => void this.update(true) : undefined;
+    showRoom(group, { entries, note, isLoading: this.#isLoading, showEarlier });
   }
 
   /**
@@ -63,7 +70,7 @@ export class Room {
    * @returns {Entry}
    */
   #entry({ id, writtenMs, body, text }, author, outcome) {
-    const content = body ? text() : "(You cannot read this post.)";
-    return { id, peer: this.#group.id, author, own: author === this.#did, timeMs: writtenMs, content, outcome };
+    const { name, content } = decodePost(body ? text() : "(You cannot read this post.)");
+    return { id, peer: this.#group.id, author, name, own: author === this.#did, timeMs: writtenMs, content, outcome };
   }
 }

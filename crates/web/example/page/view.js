@@ -5,6 +5,8 @@
 /** @param {string} id */
 export const element = (id) => /** @type {HTMLInputElement} */ (document.getElementById(id));
 
+export const settings = /** @type {HTMLDialogElement} */ (document.getElementById("settings"));
+
 /**
  * @template {keyof HTMLElementTagNameMap} T
  * @param {T} tag
@@ -13,7 +15,7 @@ export const element = (id) => /** @type {HTMLInputElement} */ (document.getElem
 const create = (tag, properties) => Object.assign(document.createElement(tag), properties);
 
 /** @param {string} did */
-const short = (did) => `${did.slice(0, 6)}…${did.slice(-6)}`;
+const short = (did) => did.slice(0, 8);
 
 /** @param {number} bytes */
 const size = (bytes) => (bytes < 1e3 ? `${bytes} B` : bytes < 1e6 ? `${Math.round(bytes / 1e3)} kB` : `${(bytes / 1e6).toFixed(1)} MB`);
@@ -23,7 +25,9 @@ export function showProblem(error = "") {
   const code = error instanceof Error && "code" in error && typeof error.code === "string" && !error.message.includes(error.code)
     ? ` (${error.code})`
     : "";
-  element("problem").textContent = error instanceof Error ? error.message + code : String(error);
+  element("problem").textContent = element("settings-problem").textContent = "";
+  const place = element(settings.open ? "settings-problem" : "problem");
+  place.textContent = error instanceof Error ? error.message + code : String(error);
 }
 
 /** @param {boolean} shown Whether a narrow screen shows the list of people instead of the conversation. */
@@ -41,12 +45,21 @@ function downloadLink(file) {
   return create("a", { href, download: name, textContent: `${name} (${size(file.size)})` });
 }
 
-/** @typedef {{ button: HTMLButtonElement, rows: Map<string, HTMLElement>, unread: number, room?: string }} Conversation */
+/**
+ * @typedef {object} Conversation
+ * @property {HTMLButtonElement} button
+ * @property {Map<string, HTMLElement>} rows
+ * @property {number} unread
+ * @property {string} [room]
+ * @property {boolean} [isLoading]
+ */
 
 /** @type {Map<string, Conversation>} */
 const conversations = new Map();
 /** @type {Set<string | undefined>} */
 let daemons = new Set();
+/** @type {Map<string, Entry>} The latest entry of each other account, which has its current name. */
+const latest = new Map();
 let selected = "";
 
 export const selectedPeer = () => selected;
@@ -59,22 +72,44 @@ export function lastSelected() {
   return conversations.has(peer) ? peer : undefined;
 }
 
+/**
+ * An account's chosen name beside its short DID.
+ * @param {string} did
+ * @param {string | undefined} chosen
+ */
+function person(did, chosen) {
+  const name = chosen || (daemons.has(did) ? "Server" : "Guest");
+  const shown = create("span", { className: "person", title: did });
+  shown.dataset.initial = [...name][0].toUpperCase();
+  shown.style.setProperty("--hue", String(parseInt(short(did), 16) % 360));
+  shown.append(create("bdi", { textContent: name }), " ", create("code", { textContent: short(did) }));
+  return shown;
+}
+
+/** @type {(did: string, name: string) => void} */
+export function showOwnName(did, name) {
+  element("me").replaceChildren(person(did, name));
+  element("introduce").hidden = name !== "";
+  element("name").value = name;
+}
+
 /** @param {string} peer */
 function label(peer) {
   const room = conversations.get(peer)?.room;
-  if (room !== undefined) return `# ${room}`;
-  return daemons.has(peer) ? `Daemon ${short(peer)}` : short(peer);
+  return room === undefined ? person(peer, latest.get(peer)?.name) : `# ${room}`;
 }
 
 function renderLabels() {
   let total = 0;
   for (const [peer, { button, unread }] of conversations) {
-    button.textContent = label(peer) + (unread ? ` · ${unread} new` : "");
+    button.replaceChildren(label(peer));
+    if (unread) button.append(create("small", { className: "unread", textContent: `${unread} new` }));
     button.ariaCurrent = String(peer === selected);
     total += unread;
   }
-  if (selected) element("title").textContent = label(selected);
-  element("toggle").textContent = total ? `People · ${total} new` : "People";
+  if (selected) element("title").replaceChildren(label(selected));
+  document.body.classList.toggle("loading", Boolean(conversations.get(selected)?.isLoading));
+  element("toggle").textContent = total ? `Chats (${total})` : "Chats";
   document.title = total ? `(${total}) Overlane chat` : "Overlane chat";
 }
 
@@ -123,6 +158,9 @@ export function select(peer) {
 function render(entry, row) {
   if (!row) {
     row = create("div", { className: entry.own ? "entry own" : "entry" });
+    const sender = entry.author ?? entry.peer;
+    if (!entry.own && entry.timeMs >= (latest.get(sender)?.timeMs ?? 0)) latest.set(sender, entry);
+    if (!entry.own && entry.author) row.append(person(entry.author, entry.name));
     const body = row.appendChild(create("p", { dir: "auto" }));
     if (typeof entry.content === "string") body.textContent = entry.content;
     else body.append(downloadLink(entry.content));
@@ -131,8 +169,7 @@ function render(entry, row) {
   const date = new Date(entry.timeMs), isToday = date.toDateString() === new Date().toDateString();
   const time = date.toLocaleString([], { dateStyle: isToday ? undefined : "short", timeStyle: "short" });
   const state = entry.outcome?.replace("_", ", ") ?? "waiting";
-  const details = entry.own ? ["You", time, state] : [entry.author && label(entry.author), time];
-  /** @type {HTMLElement} */ (row.lastChild).textContent = details.filter(Boolean).join(" · ");
+  /** @type {HTMLElement} */ (row.lastChild).textContent = entry.own ? `You · ${time} · ${state}` : time;
   row.classList.toggle("waiting", entry.own && !entry.outcome);
   return row;
 }
@@ -160,10 +197,11 @@ export function showEntry(entry, unread = false) {
 /**
  * Replaces a room's content.
  * @param {{ id: string, name: string }} group
- * @param {{ entries: Entry[], note: string, showEarlier: (() => void) | undefined }} content
+ * @param {{ entries: Entry[], note: string, isLoading: boolean, showEarlier: (() => void) | undefined }} content
  */
-export function showRoom({ id, name }, { entries, note, showEarlier }) {
+export function showRoom({ id, name }, { entries, note, isLoading, showEarlier }) {
   const conversation = conversationWith(id, name), known = conversation.rows;
+  conversation.isLoading = isLoading;
   const rows = (conversation.rows = new Map());
   if (showEarlier) rows.set("earlier", known.get("earlier") ?? create("button", { textContent: "Show earlier posts", onclick: showEarlier }));
   for (const entry of entries) rows.set(entry.id, render(entry, known.get(entry.id)));
