@@ -86,7 +86,6 @@ export default [
   },
   {
     name: "groups: an empty group differs from one that is loading",
-    core: true,
     async run(world) {
       const [{ daemon, tab }, member] = await Promise.all([world.pair(), world.daemon()]);
       /** @type {typeof import("../../../clients/javascript/daemon/index.js")} */
@@ -113,6 +112,13 @@ export default [
         assert.deepEqual(await tab.run(latest, await group.invite(tab.didKey, invitation), options), expected);
         assert.deepEqual(await latest(client, await group.invite(client.did, invitation), options), expected);
       }
+
+      // A removal changes the key, and nobody gives a later member the earlier one.
+      const rekeyed = await owner.createGroup("rekeyed");
+      await rekeyed.invite(client.did);
+      await rekeyed.post("secret");
+      await rekeyed.remove(client.did);
+      assert.deepEqual(await tab.run(latest, await rekeyed.invite(tab.didKey), {}), [""]);
 
       await (await owner.group("busy")).remove(tab.did);
       await daemon.kill();
