@@ -188,7 +188,7 @@ pub enum SendError {
     #[error("too many messages are queued on the promise: wait until it resolves")]
     QueueFull,
     /// The message does not fit a frame.
-    #[error("the message does not fit in one frame: split it")]
+    #[error("the message has too many bytes or references for one frame: split it")]
     TooLarge,
     /// The message mentions more resolved promises than one frame can carry.
     #[error("the message contains too many resolved promises: split it")]

@@ -148,6 +148,17 @@ impl Tables {
         retained.map(|((), _)| ())
     }
 
+    /// Reports the outcome of a promise again, with new handles. Returns `None` if it was not reported yet.
+    pub fn repeat_outcome(&mut self, promise: LocalPromise) -> Option<Step> {
+        self.promises.get(&promise).filter(|row| row.told)?;
+        let Ok(((), step)) = self.transact(0, |tx| {
+            tx.tables.promises.update(&promise, |row| row.told = false);
+            tx.notify_state(promise.into());
+            Ok::<_, Infallible>(())
+        });
+        Some(step)
+    }
+
     /// Releases one handle. After the last one, the reference is dropped unless this node still
     /// needs it.
     ///

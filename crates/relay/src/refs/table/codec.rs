@@ -4,7 +4,7 @@ use super::Next;
 use super::link::{Direction, Due, Entry, Head, Pending, Sent, Tombstone};
 use super::local::{Decider, Object, Owner, Promise, Queued, Refs, RevocationState, Source, State};
 use super::names::{Allocator, Id, LinkId, Local, LocalObject, LocalPromise, Packed};
-use crate::refs::wire::{FRAME_MAX_BYTES, Hardness, Reason, Seq, Side, WireId};
+use crate::refs::wire::{Body, FRAME_MAX_BYTES, Hardness, Outcome, Reason, Seq, Side, WireId};
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 use std::sync::Arc;
 
@@ -58,7 +58,27 @@ structures! {
         introductions_since_ms, introductions, frames_since_ms, frames, ack_due_ms, probe_due_ms,
         connected_since_ms, asked_ms, resent_ms,
     }
-    Queued { from, body, result }
+}
+
+impl Encode for Queued {
+    fn encode(&self, writer: &mut Writer) {
+        writer
+            .array(3)
+            .value(&self.from)
+            .value(&self.body)
+            .value(&self.result);
+    }
+}
+
+impl<'a> Decode<'a> for Queued {
+    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
+        reader.expect_array(3)?;
+        Ok(Self {
+            from: reader.value()?,
+            body: Body::decode_stored(reader)?,
+            result: reader.value()?,
+        })
+    }
 }
 
 impl Encode for Direction {
@@ -291,7 +311,7 @@ impl<'a> Decode<'a> for Promise {
         let at = reader.at();
         let state = match reader.u8()? {
             0 => State::Unresolved(reader.value()?),
-            1 => State::Resolved(Arc::new(reader.value()?)),
+            1 => State::Resolved(Arc::new(Outcome::decode_stored(reader)?)),
             _ => return Err(Reader::invalid(at, "state of a promise")),
         };
         let refs = reader.value()?;

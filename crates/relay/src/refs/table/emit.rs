@@ -9,14 +9,15 @@ use super::link::{Direction, Entry, Pending};
 use super::local::{Decider, Promise, Queued, State};
 use super::mutant::Mutant;
 use super::names::{Allocator, Id, LinkId, Local, LocalObject, LocalPromise};
+use super::persist::Key;
 use super::tx::Tx;
 use crate::refs::error::SendError;
 use crate::refs::wire::{
-    Body, FRAME_MAX_BYTES, Hardness, Kind, OPS_PER_FRAME_MAX, Op, Outcome, REFS_PER_BODY_MAX,
-    RESOLUTIONS_PER_OP_MAX, Reason, Resolution, Revocation, Seq, Slot, WireId,
+    Body, ERROR_MAX_BYTES, FRAME_MAX_BYTES, Hardness, Kind, OPS_PER_FRAME_MAX, Op, Outcome,
+    REFS_PER_BODY_MAX, RESOLUTIONS_PER_OP_MAX, Reason, Resolution, Revocation, Seq, Slot, WireId,
 };
 use overlane_core::ordered::OrderedMap;
-use overlane_core::wire::cbor::Writer;
+use overlane_core::wire::cbor::{Reader, Writer};
 use std::collections::VecDeque;
 
 /// A frame that is being filled.
@@ -24,6 +25,9 @@ use std::collections::VecDeque;
 pub(super) struct Open {
     pub(super) ops: usize,
     pub(super) bytes: Vec<u8>,
+    /// The acknowledgement that the frame had before it was reopened.
+    pub(super) ack_delta: u64,
+    pub(super) has_drops: bool,
 }
 
 /// The origin of a frame, which decides its window. The application is limited to the send window.
@@ -53,6 +57,7 @@ impl Tx<'_> {
         reach: Reach,
         build: impl Fn(&mut Self, &mut Group) -> Result<Option<Op>, SendError>,
     ) -> Result<(), SendError> {
+        self.reopen(link);
         loop {
             let seq = self.window(link, reach)?;
             let savepoint = self.savepoint(link);
@@ -77,6 +82,7 @@ impl Tx<'_> {
             }
             let open = self.open.entry(link).or_default();
             if open.append(ops.len(), writer.as_bytes()) {
+                open.has_drops |= matches!(ops.first(), Some(Op::Drop(_)));
                 return Ok(());
             }
             let empty = open.ops == 0;
@@ -87,6 +93,32 @@ impl Tx<'_> {
             }
             self.seal(link, false);
         }
+    }
+
+    /// Takes the newest frame out of the outbox to append to it, if it is neither durable nor nearly full.
+    ///
+    /// No frame of the peer may have been processed since it was sealed. The old and the new operations then have
+    /// the same acknowledgement.
+    fn reopen(&mut self, link: LinkId) -> Option<()> {
+        if !self.tables.coalesces || self.open.contains_key(&link) {
+            return None;
+        }
+        let table = self.link(link)?;
+        let seq = table.head.get().sent;
+        let is_unsaved = self
+            .tables
+            .unsaved
+            .as_ref()?
+            .contains(&Key::Outbox(link, seq));
+        if !is_unsaved || table.head.get().unacked_in > 0 {
+            return None;
+        }
+        let open = Open::of_sealed(&table.outbox.get(&seq)?.bytes)?;
+        let table = self.link_mut(link)?;
+        table.outbox.remove(&seq);
+        table.head.change().sent.0 -= 1;
+        self.open.insert(link, open);
+        Some(())
     }
 
     /// Returns the next frame's number, or an error if the window is full.
@@ -202,6 +234,9 @@ impl Tx<'_> {
         group: &mut Group,
         body: &Body<Local>,
     ) -> Result<Body<WireId>, SendError> {
+        if body.slots.len() > REFS_PER_BODY_MAX {
+            return Err(SendError::TooLarge);
+        }
         let slots = body.slots.iter().map(|slot| match *slot {
             Slot::Ref(local) => self.mention(group, local),
             Slot::Broken(reason) => Ok(Slot::Broken(reason)),
@@ -224,6 +259,9 @@ impl Tx<'_> {
             },
             Outcome::Data(body) => Outcome::Data(self.write_body(group, body)?),
             Outcome::Rejected(body) => Outcome::Rejected(self.write_body(group, body)?),
+            Outcome::Broken { error, .. } if error.len() > ERROR_MAX_BYTES => {
+                return Err(SendError::TooLarge);
+            }
             Outcome::Broken { reason, error } => Outcome::Broken {
                 reason: *reason,
                 error: error.clone(),
@@ -396,7 +434,26 @@ impl Tx<'_> {
 /// A frame's maximum size without its operations: two array heads, a tag and three integers.
 const FRAME_OVERHEAD_BYTES: usize = 1 + 1 + 3 * 9 + 3;
 
+/// A longer frame is not reopened, because each append copies it.
+const REOPEN_MAX_BYTES: usize = 8 * 1024;
+
 impl Open {
+    /// The contents of a numbered frame, if it has room for more.
+    fn of_sealed(frame: &[u8]) -> Option<Self> {
+        let mut reader = Reader::new(frame);
+        reader.array().ok()?;
+        // The tag, the epoch and the sequence number.
+        (0..3).try_for_each(|_| reader.skip()).ok()?;
+        let (ack_delta, ops) = (reader.uint().ok()?, reader.array().ok()?);
+        let bytes = frame.get(reader.at()..)?;
+        (ops < OPS_PER_FRAME_MAX && bytes.len() <= REOPEN_MAX_BYTES).then(|| Self {
+            ops,
+            bytes: bytes.to_vec(),
+            ack_delta,
+            has_drops: false,
+        })
+    }
+
     fn append(&mut self, ops: usize, bytes: &[u8]) -> bool {
         let fits = self.ops + ops <= OPS_PER_FRAME_MAX
             && FRAME_OVERHEAD_BYTES + self.bytes.len() + bytes.len() <= FRAME_MAX_BYTES;

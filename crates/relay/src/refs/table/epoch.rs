@@ -111,7 +111,10 @@ impl Tables {
 
     /// When to call [`Tables::handle_timeout`], unless another input arrives first.
     pub fn poll_timeout(&self) -> Option<u64> {
-        self.links.values().filter_map(LinkTable::timeout).min()
+        self.links
+            .values()
+            .filter_map(|table| table.timeout(self.has_time_limits))
+            .min()
     }
 
     /// Sends the acknowledgements and probes that are due, and ends the epochs of peers that missed
@@ -126,6 +129,7 @@ impl Tables {
         let late: Vec<_> = self
             .links
             .iter()
+            .filter(|_| self.has_time_limits)
             .filter_map(|(&link, table)| Some((link, table.late(now_ms)?)))
             .collect();
         for (link, cause) in late {
@@ -159,10 +163,13 @@ impl Tables {
 }
 
 impl LinkTable {
-    fn timeout(&self) -> Option<u64> {
+    fn timeout(&self, has_deadline: bool) -> Option<u64> {
         let head = self.head.get();
         head.connected_since_ms?;
-        let deadline = self.deadline().map(|(_, at_ms)| at_ms);
+        let deadline = self
+            .deadline()
+            .filter(|_| has_deadline)
+            .map(|(_, at_ms)| at_ms);
         let times = [head.ack_due_ms, head.probe_due_ms, deadline];
         times.into_iter().flatten().min()
     }

@@ -1,9 +1,9 @@
 //! The end of a transaction: emits pending operations as far as the window allows, and numbers the
 //! frames.
 //!
-//! Invariant: if the output is split over several frames, only the last one acknowledges the frame
-//! that caused it, and DROPs go only in that last frame. In an earlier frame, a DROP would appear
-//! not to have seen the newest mention. The peer would ignore it, and the reference would leak.
+//! Invariant: if the output is split over several frames, no frame acknowledges its cause before every message and
+//! resolution is written. DROPs come last, and a frame with a DROP always acknowledges. Otherwise the DROP would
+//! appear not to have seen the newest mention. The peer would ignore it, and the reference would leak.
 
 use super::emit::{Group, Reach};
 use super::link::{Due, Pending, Sent, Tombstone};
@@ -14,7 +14,7 @@ use super::step::Transmit;
 use super::tx::Tx;
 use crate::refs::error::SendError;
 use crate::refs::wire::{
-    Hardness, Numbered, Op, Outcome, REFS_PER_BODY_MAX, Reason, Resolution, Revocation, Seq,
+    Hardness, Numbered, Op, Outcome, REFS_PER_BODY_MAX, Resolution, Revocation, Seq,
 };
 
 impl Tx<'_> {
@@ -116,11 +116,11 @@ impl Tx<'_> {
         });
         match told {
             Err(SendError::WindowFull(_) | SendError::NoLink(_)) | Ok(()) => told,
-            Err(_) => self.emit(link, Reach::Caused, |tx, group| {
+            Err(error) => self.emit(link, Reach::Caused, |tx, group| {
                 Ok(retire(tx, group).map(|id| {
                     Op::Resolve(vec![Resolution {
                         promise: id.written(),
-                        outcome: Outcome::broken(Reason::UNDELIVERABLE),
+                        outcome: Outcome::unsendable(error),
                     }])
                 }))
             }),
@@ -239,7 +239,7 @@ impl Tx<'_> {
         let acks = if self.is(Mutant::FirstPartAcks) {
             true
         } else {
-            last
+            last || open.has_drops
         };
         let now_ms = self.now_ms;
         let Some(table) = self.link_mut(link) else {
@@ -252,7 +252,7 @@ impl Tx<'_> {
         let head = table.head.change();
         head.sent.0 += 1;
         let seq = head.sent;
-        let ack_delta = if acks { head.unacked_in } else { 0 };
+        let ack_delta = open.ack_delta + if acks { head.unacked_in } else { 0 };
         if acks {
             head.unacked_in = 0;
             head.ack_due_ms = None;

@@ -43,7 +43,7 @@ pub use mutant::{Mutant, Mutants};
 pub use names::{LinkId, Local, LocalObject, LocalPromise};
 pub use persist::{Change, LoadError};
 pub use step::{Counts, Event, Step, Transmit};
-pub use view::{Concern, LinkView, Name, ObjectState, PromiseState};
+pub use view::{Concern, LinkLoad, LinkView, Name, ObjectState, PromiseState};
 
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 
@@ -62,6 +62,10 @@ pub struct Tables {
     next: Logged<Next>,
     /// The keys of changed rows that the store has not taken yet. `None` if there is no store.
     unsaved: Option<OrderedSet<persist::Key>>,
+    /// See [`Tables::coalescing`].
+    coalesces: bool,
+    /// See [`Tables::without_time_limits`].
+    has_time_limits: bool,
     #[cfg(feature = "testkit")]
     mutants: Mutants,
 }
@@ -83,8 +87,34 @@ impl Tables {
             promises: Rows::default(),
             next: Logged::new(Next::default()),
             unsaved: None,
+            coalesces: false,
+            has_time_limits: true,
             #[cfg(feature = "testkit")]
             mutants: Mutants::default(),
+        }
+    }
+
+    /// Lets a step append to a link's newest frame until [`Tables::take_changes`] has returned that frame.
+    ///
+    /// The step then repeats the frame's number in a [`Transmit`], which replaces the earlier one. The driver has not
+    /// sent that one, because it was not durable. Tables without a store never coalesce.
+    #[must_use]
+    pub fn coalescing(self) -> Self {
+        Self {
+            coalesces: true,
+            ..self
+        }
+    }
+
+    /// Lets no rate limit or acknowledgement deadline end an epoch.
+    ///
+    /// A network that delays frames can make an honest peer miss those limits. The limits on sizes still bound the
+    /// tables, and the driver must slow a fast peer down by backpressure.
+    #[must_use]
+    pub fn without_time_limits(self) -> Self {
+        Self {
+            has_time_limits: false,
+            ..self
         }
     }
 

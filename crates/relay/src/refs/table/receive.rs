@@ -87,6 +87,7 @@ impl Tx<'_> {
     }
 
     fn receive_numbered(&mut self, link: LinkId, frame: Numbered) -> Result<(), LinkError> {
+        let limits_rate = self.tables.has_time_limits;
         let counts_twice = self.is(Mutant::DuplicatesCount);
         let now_ms = self.now_ms;
         let Some(table) = self.link_mut(link) else {
@@ -122,7 +123,7 @@ impl Tx<'_> {
             let limit = table.limits.frames_per_s;
             let head = table.head.change();
             let (since_ms, count) = (&mut head.frames_since_ms, &mut head.frames);
-            if Head::is_over(since_ms, count, now_ms, limit) {
+            if Head::is_over(since_ms, count, now_ms, limit) && limits_rate {
                 let what = "frames per second";
                 return Err(LinkError::LimitExceeded { what, limit });
             }
@@ -420,6 +421,7 @@ impl Tx<'_> {
     /// Accepts a new id from the peer. Ids must be consecutive and within the negotiated limits.
     fn introduce(&mut self, link: LinkId, id: Id) -> Result<(), LinkError> {
         let now_ms = self.now_ms;
+        let limits_rate = self.tables.has_time_limits;
         let reuse = self.is(Mutant::NoTombstones);
         let Some(table) = self.link_mut(link) else {
             return Ok(());
@@ -456,7 +458,7 @@ impl Tx<'_> {
             return Err(LinkError::LimitExceeded { what, limit });
         }
         let (since_ms, count) = (&mut head.introductions_since_ms, &mut head.introductions);
-        if Head::is_over(since_ms, count, now_ms, limits.introductions_per_s) {
+        if Head::is_over(since_ms, count, now_ms, limits.introductions_per_s) && limits_rate {
             let (what, limit) = ("introductions per second", limits.introductions_per_s);
             return Err(LinkError::LimitExceeded { what, limit });
         }

@@ -3,7 +3,7 @@
 use super::Tables;
 use super::link::{Direction, Pending};
 use super::local::{Decider, Object, Owner, Promise, State};
-use super::names::{LinkId, Local, LocalObject, LocalPromise};
+use super::names::{Id, LinkId, Local, LocalObject, LocalPromise};
 use crate::refs::wire::{Epoch, Hardness, Outcome, Reason, Seq, WireId};
 
 /// The state of an object at this node.
@@ -56,6 +56,26 @@ pub struct LinkView {
     pub revokes_outstanding: usize,
     /// Operations that wait for room in the window.
     pub due: usize,
+}
+
+/// The state of a link that a sender's flow control needs. Unlike a [`LinkView`], it takes constant time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LinkLoad {
+    /// Our newest frame that the peer acknowledged.
+    pub acked: Seq,
+    /// The most promises that this end may have introduced.
+    pub promises_max: usize,
+    /// How many more it may introduce now.
+    pub promises_free: usize,
+    /// Operations that wait for room in the window.
+    pub due: usize,
+    /// Whether an acknowledgement is scheduled.
+    pub owes_ack: bool,
+    /// Since when the oldest unacknowledged frame has waited on this connection.
+    pub unacked_since_ms: Option<u64>,
+    /// When the peer's newest numbered frame was processed, to within a second; 0 if there was none.
+    pub received_ms: u64,
 }
 
 /// A c-list entry: a reference and its wire id on one link.
@@ -211,6 +231,53 @@ impl Tables {
     /// The links that have an epoch.
     pub fn links(&self) -> impl Iterator<Item = LinkId> {
         self.links.keys().copied()
+    }
+
+    /// The id that our frames on `link` use for a reference.
+    pub fn wire_id(&self, link: LinkId, local: Local) -> Option<WireId> {
+        Some(
+            self.links
+                .get(&link)?
+                .by_local
+                .get(&local.into())?
+                .written(),
+        )
+    }
+
+    /// The reference that the peer on `link` means by `id`.
+    pub fn named_by_peer(&self, link: LinkId, id: WireId) -> Option<Local> {
+        Some(self.links.get(&link)?.entries.get(&Id::read(id))?.local())
+    }
+
+    /// Whether a handle, a peer or a queued message depends on a promise.
+    pub fn is_awaited(&self, promise: LocalPromise) -> bool {
+        self.promises
+            .get(&promise)
+            .is_some_and(|row| !row.refs.is_zero() || !row.queue.is_empty())
+    }
+
+    /// The newest promise that was ever created. Later ones have higher ids.
+    pub fn newest_promise(&self) -> LocalPromise {
+        LocalPromise(self.next.get().promise)
+    }
+
+    /// A link's state for flow control.
+    pub fn link_load(&self, link: LinkId) -> Option<LinkLoad> {
+        let table = self.links.get(&link)?;
+        let head = table.head.get();
+        let connected_ms = head.connected_since_ms.unwrap_or_default();
+        Some(LinkLoad {
+            acked: head.peer_acked,
+            promises_max: table.limits.promises as usize,
+            promises_free: table.limits.promises.saturating_sub(head.our_promises) as usize,
+            due: table.due.len(),
+            owes_ack: head.ack_due_ms.is_some(),
+            unacked_since_ms: table
+                .outbox
+                .first()
+                .map(|(_, sent)| sent.at_ms.max(connected_ms)),
+            received_ms: head.frames_since_ms,
+        })
     }
 
     /// A link's statistics.

@@ -2,6 +2,7 @@
 //! frames, and local references in the tables.
 
 use super::{ERROR_MAX_BYTES, FRAME_MAX_BYTES, Kind, REFS_PER_BODY_MAX, WireId};
+use crate::refs::SendError;
 use overlane_core::wire::cbor::{self, CborError, CborReason, Decode, Encode, Reader, Writer};
 use std::sync::Arc;
 
@@ -100,6 +101,23 @@ impl<R> Outcome<R> {
         }
     }
 
+    /// The outcome that replaces an answer that cannot be sent. Its text names the cause.
+    pub fn unsendable(error: SendError) -> Self {
+        let text = match error {
+            SendError::TooLarge => format!(
+                "it does not fit a frame ({FRAME_MAX_BYTES} bytes and {REFS_PER_BODY_MAX} references): return less"
+            ),
+            SendError::TableFull(_) => {
+                "the caller holds too many of the owner's references: drop some".to_owned()
+            }
+            other => other.to_string(),
+        };
+        Self::Broken {
+            reason: Reason::UNDELIVERABLE,
+            error: text.as_bytes().into(),
+        }
+    }
+
     /// The references in it that are not broken.
     pub fn refs(&self) -> impl Iterator<Item = &R> {
         let (one, body) = match self {
@@ -161,6 +179,20 @@ impl<'a, R: Decode<'a>> Decode<'a> for Body<R> {
     }
 }
 
+impl<'a, R: Decode<'a>> Body<R> {
+    /// Decodes a body from a store. It may exceed the limits of a frame, which apply only when it is sent.
+    ///
+    /// # Errors
+    /// The input is not a body.
+    pub fn decode_stored(reader: &mut Reader<'a>) -> Result<Self, CborError> {
+        reader.expect_array(2)?;
+        Ok(Self {
+            slots: reader.list(usize::MAX)?,
+            bytes: reader.bytes()?.into(),
+        })
+    }
+}
+
 impl<R: Encode> Encode for Outcome<R> {
     fn encode(&self, writer: &mut Writer) {
         match self {
@@ -174,15 +206,30 @@ impl<R: Encode> Encode for Outcome<R> {
 
 impl<'a, R: Decode<'a>> Decode<'a> for Outcome<R> {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
+        Self::decode_with(reader, Body::decode, ERROR_MAX_BYTES)
+    }
+}
+
+impl<'a, R: Decode<'a>> Outcome<R> {
+    /// Like [`Body::decode_stored`].
+    pub(crate) fn decode_stored(reader: &mut Reader<'a>) -> Result<Self, CborError> {
+        Self::decode_with(reader, Body::decode_stored, usize::MAX)
+    }
+
+    fn decode_with(
+        reader: &mut Reader<'a>,
+        body: fn(&mut Reader<'a>) -> Result<Body<R>, CborError>,
+        error_max_bytes: usize,
+    ) -> Result<Self, CborError> {
         let at = reader.at();
         let fields = reader.array()?;
         match (reader.u8()?, fields) {
             (0, 2) => reader.value().map(Self::Reference),
-            (1, 2) => reader.value().map(Self::Data),
-            (2, 2) => reader.value().map(Self::Rejected),
+            (1, 2) => body(reader).map(Self::Data),
+            (2, 2) => body(reader).map(Self::Rejected),
             (3, 3) => Ok(Self::Broken {
                 reason: reader.value()?,
-                error: bounded(reader, ERROR_MAX_BYTES)?,
+                error: bounded(reader, error_max_bytes)?,
             }),
             _ => Err(Reader::invalid(at, "outcome")),
         }
