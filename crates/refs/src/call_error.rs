@@ -13,7 +13,7 @@ pub enum CallError {
     #[error("refused: {}", String::from_utf8_lossy(.0))]
     Refused(Bytes),
     /// The target was revoked or lost, or a limit was reached on the way.
-    #[error("{}: {}", words(.0.reason), .0)]
+    #[error("{}: {}", words(.0), .0)]
     Broken(TakenBack),
     /// This node has shut down. A call that was already stored is still delivered after a restart.
     #[error("the node has shut down")]
@@ -54,13 +54,18 @@ impl Coded for CallError {
 }
 
 /// Describes what happened to the call's target. The owner's own explanation follows it.
-fn words(reason: Reason) -> &'static str {
-    match reason {
+fn words(cause: &TakenBack) -> &'static str {
+    match cause.reason {
         Reason::DISCONNECTED => "the reference is lost",
         Reason::CANNOT_SEND_TO_DATA | Reason::RESOLVED_TO_PROMISE => {
             "the reference cannot be called"
         }
-        Reason::UNDELIVERABLE | Reason::BUSY => "the call was not delivered",
+        // Releases before 0.7.0 explain neither case.
+        Reason::UNDELIVERABLE if cause.text.is_empty() => {
+            "the call or its answer could not be delivered"
+        }
+        Reason::UNDELIVERABLE => "the call ran, but its answer could not be sent",
+        Reason::BUSY => "the call was not delivered",
         Reason::SERVICE_ENDED => "the service is unavailable",
         Reason::UNKNOWN_TICKET => "the ticket is not valid",
         _ => "the reference was revoked",

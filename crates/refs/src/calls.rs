@@ -1,20 +1,13 @@
 //! Incoming calls, which are stored until they are answered, and the bootstrap object.
 
+use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_relay::refs::table::{LinkId, Local, LocalObject, LocalPromise, Source};
 use overlane_relay::refs::wire::{Body, Epoch, Outcome, Reason, Seq};
 
-use super::effect::map_body;
 use super::rows::{CallRow, Key};
+use super::sends::Unsent;
 use super::wire::BootstrapCall;
-use super::{CALLS_MAX, Call, CallId, Effect, ReferenceError, References, Reply};
-
-/// An unanswered call.
-#[derive(Debug)]
-pub(super) struct OpenCall {
-    pub(super) row: CallRow,
-    /// Whether this process has delivered it to its service.
-    pub(super) begun: bool,
-}
+use super::{AskId, AskOptions, CallId, References};
 
 /// A message that the tables deliver to an object of the application.
 pub(super) struct Delivered {
@@ -44,6 +37,13 @@ impl References {
             body,
             result,
         } = delivered;
+        if let (Source::Link(link), None) = (from, result)
+            && self.numbers.bootstrap == Some(target)
+            && let Ok(signal) = from_slice(&body.bytes)
+        {
+            self.release_refs(&body, now_ms);
+            return self.handle_signal(link, signal, now_ms);
+        }
         if let Source::Link(link) = from
             && let Some(remote) = self.remotes.get(link)
             && self.policies.accept(remote.did).is_err()
@@ -56,80 +56,68 @@ impl References {
         if self.numbers.bootstrap == Some(target) {
             return self.answer_bootstrap(&body, result, now_ms);
         }
-        let open = self.calls_of.get(&from).copied().unwrap_or_default();
-        if open >= CALLS_MAX {
-            self.counters.calls_refused += 1;
-            self.release_refs(&body, now_ms);
-            return self.answer_at_once(result, Outcome::broken(Reason::BUSY), now_ms);
-        }
-        let id = self.call_id(named);
         let row = CallRow {
             from,
             target,
             body,
             result,
         };
+        if !self.calls.has_room(&row) {
+            self.counters.calls_refused += 1;
+            self.release_refs(&row.body, now_ms);
+            return self.answer_at_once(result, Outcome::broken(Reason::BUSY), now_ms);
+        }
+        let pipelined = match (from, result) {
+            (Source::Link(link), Some(result)) => Some((link, Seq(result.0), CallId::PIPELINED)),
+            _ => None,
+        };
+        let id = self.call_id(named.or(pipelined));
+        let again = if id.is_pipelined() {
+            result <= Some(self.inherited_promise)
+        } else {
+            self.remotes
+                .get(id.link)
+                .is_some_and(|remote| remote.may_repeat(id.epoch, id.seq))
+        };
         self.counters.calls += 1;
         self.change(Key::Call(id).holds(&row));
-        self.calls_of.insert(from, open + 1);
-        self.calls.insert(id, OpenCall { row, begun: false });
-        if self.attached.contains(&target) {
-            let remote = self.remotes.get(id.link);
-            let again = remote.is_some_and(|remote| remote.may_repeat(id.epoch, id.seq));
-            self.deliver_call(id, again);
-        }
+        self.calls
+            .insert(id, row, again || !self.attached.contains(&target));
+        self.dispatch(target, Some(id), now_ms);
     }
 
-    /// Delivers the calls that waited for this service.
-    pub(super) fn deliver_waiting(&mut self, target: LocalObject) {
-        let waits = |call: &OpenCall| call.row.target == target && !call.begun;
-        let waiting = self.calls.iter().filter(|(_, call)| waits(call));
-        let waiting: Vec<_> = waiting.map(|(&id, _)| id).collect();
-        for id in waiting {
-            self.deliver_call(id, true);
-        }
-    }
-
-    /// Answers a call and deletes it.
+    /// Answers a call and deletes it. Returns its target, or `None` if there is no such call.
     pub(super) fn answer(
         &mut self,
         id: CallId,
         outcome: Outcome<Local>,
         now_ms: u64,
-    ) -> Result<Reply, ReferenceError> {
-        let Some(OpenCall { row, .. }) = self.calls.remove(&id) else {
-            return Err(ReferenceError::NoSuchCall);
-        };
+    ) -> Option<LocalObject> {
+        let row = self.calls.remove(id)?;
         self.change(Key::Call(id).is_gone());
-        self.uncount_call(row.from);
         self.answer_at_once(row.result, outcome, now_ms);
         self.release_refs(&row.body, now_ms);
-        Ok(Reply::Done)
-    }
-
-    pub(super) fn uncount_call(&mut self, from: super::Source) {
-        if let Some(open) = self.calls_of.get_mut(&from) {
-            *open = open.saturating_sub(1);
-            if *open == 0 {
-                self.calls_of.remove(&from);
-            }
-        }
+        Some(row.target)
     }
 
     /// Sends a ticket's secret to a node's bootstrap object.
     pub(super) fn call_bootstrap(
         &mut self,
-        link: LinkId,
+        ask: AskId,
+        bootstrap: LocalObject,
         secret: [u8; 32],
         now_ms: u64,
-    ) -> Result<Reply, ReferenceError> {
-        let remote = self.remotes.get(link);
-        let Some((peer, bootstrap)) = remote.map(|remote| (remote.did, remote.bootstrap)) else {
-            return Err(ReferenceError::PeersFull);
-        };
-        let bootstrap = bootstrap.ok_or(ReferenceError::NoAnswer { peer })?;
-        let secret = overlane_core::wire::cbor::to_vec(&BootstrapCall::Redeem(secret));
-        self.send(bootstrap.into(), &secret, &[], now_ms)
+    ) {
+        let body = Body::data(&to_vec(&BootstrapCall::Redeem(secret)));
+        self.send(
+            Unsent {
+                ask,
+                target: bootstrap.into(),
+                body,
+                options: AskOptions::default(),
+            },
+            now_ms,
+        );
     }
 
     /// Answers a call to the bootstrap object, in the commit that received it.
@@ -175,9 +163,9 @@ impl References {
         use overlane_relay::refs::SendError;
         let resolved = match self.tables.resolve(result, outcome, now_ms) {
             // A reference in the answer was hard-revoked or released meanwhile.
-            Err(SendError::Taboo | SendError::NotHeld) => {
-                let broken = Outcome::broken(Reason::UNDELIVERABLE);
-                self.tables.resolve(result, broken, now_ms)
+            Err(error @ (SendError::Taboo | SendError::NotHeld)) => {
+                self.tables
+                    .resolve(result, Outcome::unsendable(error), now_ms)
             }
             resolved => resolved,
         };
@@ -185,34 +173,6 @@ impl References {
         if let Ok(step) = resolved {
             self.follow(step, now_ms);
         }
-    }
-
-    /// Delivers a call to its service. The row keeps its own handles, so that it can be
-    /// redelivered.
-    fn deliver_call(&mut self, id: CallId, again: bool) {
-        let Some(call) = self.calls.get_mut(&id) else {
-            return;
-        };
-        call.begun = true;
-        let CallRow {
-            from, target, body, ..
-        } = call.row.clone();
-        for &local in body.refs() {
-            // This cannot fail, because the row holds a handle.
-            let _ = self.tables.retain(local);
-        }
-        let body = map_body(body, |local| self.handle(local));
-        let from = match from {
-            Source::App => None,
-            Source::Link(link) => self.remotes.get(link).map(|remote| remote.did),
-        };
-        self.hold(Effect::Call(Box::new(Call {
-            id,
-            target,
-            from,
-            body,
-            again,
-        })));
     }
 
     /// Releases the references in a message.

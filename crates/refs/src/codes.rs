@@ -7,8 +7,18 @@ const DROP: &str = "find unused references with `{overlane} ref list`, and remov
 
 pub const ENTRIES: &[Entry] = &[
     entry(
+        "refs/bad_arguments",
+        "The arguments of a call do not have the types that its method takes.",
+        "compare the call with the method; several arguments are a tuple",
+    ),
+    entry(
+        "refs/bad_result",
+        "The method ran, but its result does not have the type that the caller expects.",
+        "compare the call's result type with the method's",
+    ),
+    entry(
         "refs/busy",
-        "The called node has reached its limit of concurrent calls from this caller.",
+        "The called node has spent its budget for unanswered calls from this caller.",
         "wait for pending calls to finish, then retry",
     ),
     entry(
@@ -26,6 +36,11 @@ pub const ENTRIES: &[Entry] = &[
         "refs/exports_full",
         "The node has reached its limit of exported services.",
         "find unused ones with `{overlane} ref list`, then revoke and drop them",
+    ),
+    entry(
+        "refs/foreign",
+        "A program with several nodes passed one node's reference to another.",
+        "issue a ticket on the first node, and redeem it on the second",
     ),
     entry(
         "refs/held_elsewhere",
@@ -55,9 +70,19 @@ pub const ENTRIES: &[Entry] = &[
         NOTHING,
     ),
     entry(
+        "refs/no_such_peer",
+        "The node shares no references with that peer.",
+        "list the peers with `{overlane} ref peers`",
+    ),
+    entry(
         "refs/not_kept",
         "No stored reference has that number.",
         "list the references with `{overlane} ref list`",
+    ),
+    entry(
+        "refs/not_published",
+        "No object is published under that name.",
+        "check the name, or publish the object first",
     ),
     entry(
         "refs/note_too_long",
@@ -66,8 +91,8 @@ pub const ENTRIES: &[Entry] = &[
     ),
     entry(
         "refs/peers_full",
-        "The node shares references with the maximum number of peers.",
-        DROP,
+        "The node shares references with the maximum number of peers, and can evict none.",
+        "on that node, list them with `{overlane} ref peers`, and release one with `{overlane} ref release DID`",
     ),
     entry(
         "refs/refused",
@@ -95,6 +120,11 @@ pub const ENTRIES: &[Entry] = &[
         "reuse a ticket, or create a new reference with `{overlane} share FILE`",
     ),
     entry(
+        "refs/timeout",
+        "A call was not answered in time. It may have run, or may still run.",
+        "check that the owner is online, and repeat the call only if that is harmless",
+    ),
+    entry(
         "refs/to_itself",
         "The reference belongs to this node.",
         "use the ticket on another node",
@@ -106,8 +136,13 @@ pub const ENTRIES: &[Entry] = &[
     ),
     entry(
         "refs/undeliverable",
-        "The call hit a limit on the way to the reference or at its service.",
-        "retry later; if this persists, make fewer or smaller calls",
+        "The call or its answer hit a limit on the way. The error says so if the call ran.",
+        "if the call ran, make its answer smaller; otherwise retry later",
+    ),
+    entry(
+        "refs/unknown_method",
+        "The called object has no method of that name.",
+        "check the name, and the version of the program that owns the object",
     ),
     entry(
         "refs/unknown_ticket",

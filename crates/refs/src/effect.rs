@@ -71,6 +71,21 @@ pub enum Ask {
     Redeem(Did, [u8; 32]),
 }
 
+/// How [`References::ask_with`](crate::References::ask_with) handles a request.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AskOptions {
+    /// An export or a call is replied to before it is durable, so that the next request can share its commit.
+    /// The commit of an answer that starts a pipelined call waits briefly for the answer to that.
+    pub is_early: bool,
+    /// A handler makes the call, so it may use the room that is reserved against deadlocks.
+    pub is_nested: bool,
+    /// Releasing the call's promise does not mean that the caller has given up.
+    pub is_one_way: bool,
+    /// A call that has no room fails at once.
+    pub never_waits: bool,
+}
+
 /// The reply to a request, once it is durable.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reply {
@@ -204,7 +219,7 @@ impl fmt::Display for TakenBack {
             Reason::CANNOT_SEND_TO_DATA => "it resolved to data, which cannot receive calls",
             Reason::UNDELIVERABLE => "a limit was reached on the way to it",
             Reason::RESOLVED_TO_PROMISE => "it resolved to another promise",
-            Reason::BUSY => "the node has too many concurrent calls",
+            Reason::BUSY => "its owner has too many unanswered calls from this node",
             Reason::SERVICE_ENDED => "its service has stopped",
             Reason::UNKNOWN_TICKET => "the node does not recognise the ticket",
             Reason(number) => return write!(f, "reason {number}"),

@@ -26,8 +26,7 @@ impl References {
     /// Handles a node's request to begin an epoch.
     pub(super) fn handle_begin(&mut self, from: Did, epoch: Epoch, limits: Limits, now_ms: u64) {
         let Some(link) = self.link_to(from, now_ms) else {
-            self.counters.refused_begins += 1;
-            return;
+            return self.refuse_peer(from, epoch);
         };
         let Some(remote) = self.remotes.get(link) else {
             return;
@@ -93,6 +92,7 @@ impl References {
                 let step = self.tables.handle_frame(link, frame, now_ms);
                 self.follow(step, now_ms);
             }
+            (Some(link), _) if self.is_refusal(link, frame) => self.handle_refusal(link),
             (link, _) => {
                 self.counters.stale += 1;
                 let asked = remote.and_then(|remote| remote.asked.as_ref());
@@ -183,7 +183,8 @@ impl References {
         if let Some(link) = self.remotes.link(did) {
             return Some(link);
         }
-        if self.remotes.len() >= FARS_MAX && !self.evict_peer(now_ms) {
+        if self.remotes.len() >= self.room.peers_max.unwrap_or(FARS_MAX) && !self.evict_peer(now_ms)
+        {
             return None;
         }
         let link = self.remotes.add(did);
@@ -195,15 +196,25 @@ impl References {
 
     /// Handles the end of a link's epoch.
     pub(super) fn ended(&mut self, link: LinkId, cause: &LinkError, now_ms: u64) {
-        self.count_end(cause);
         let Some(remote) = self.remotes.get_mut(link) else {
             return;
         };
         let (peer, bootstrap) = (remote.did, remote.bootstrap.take());
+        let was_established = std::mem::take(&mut remote.is_established);
         self.store_remote(link);
         if let Some(bootstrap) = bootstrap {
             self.release(bootstrap.into(), 1, now_ms);
         }
+        // A peer that restarted or gave up before the confirmation arrived has only abandoned the handshake.
+        if !was_established
+            && matches!(
+                cause,
+                LinkError::PeerClosed { .. } | LinkError::OtherEpoch { .. }
+            )
+        {
+            return;
+        }
+        self.count_end(cause);
         self.hold(Effect::Ended {
             peer,
             code: cause.code(),
@@ -245,7 +256,8 @@ impl References {
             }
         };
         let waiting = self.remotes.get_mut(link).and_then(|remote| {
-            remote.floor = epoch;
+            (remote.floor, remote.pace, remote.greeting) =
+                (epoch, Default::default(), Default::default());
             remote.bootstrap = Some(theirs);
             remote.asked.take().map(|asked| asked.waiting)
         });
@@ -260,9 +272,7 @@ impl References {
             self.follow(step, now_ms);
         }
         for (ask, secret) in waiting.unwrap_or_default() {
-            let at = self.held.len();
-            let sent = self.call_bootstrap(link, secret, now_ms);
-            self.hold_answer(at, ask, sent);
+            self.call_bootstrap(ask, theirs, secret, now_ms);
         }
     }
 
@@ -304,9 +314,9 @@ impl References {
         })
     }
 
-    pub(super) fn forget_remote(&mut self, link: LinkId) {
-        if let Ok(step) = self.tables.end_epoch(link, 0) {
-            self.follow(step, 0);
+    pub(super) fn forget_remote(&mut self, link: LinkId, now_ms: u64) {
+        if let Ok(step) = self.tables.end_epoch(link, now_ms) {
+            self.follow(step, now_ms);
         }
         self.remotes.remove(link);
         self.routes.forget(link);

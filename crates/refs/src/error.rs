@@ -72,8 +72,25 @@ pub enum ReferenceError {
         peer: Did,
     },
     /// References are shared with too many nodes.
-    #[error("references are shared with too many nodes (limit {FARS_MAX}): drop some")]
+    #[error("references are shared with too many nodes (limit {FARS_MAX}): release one")]
     PeersFull,
+    /// The other node shares references with too many nodes.
+    #[error(
+        "{peer} shares references with too many nodes, and can evict none: its operator must release one"
+    )]
+    OwnerFull {
+        /// The node.
+        peer: Did,
+    },
+    /// No references are shared with this node.
+    #[error("no references are shared with {peer}")]
+    NoSuchPeer {
+        /// The node.
+        peer: Did,
+    },
+    /// A reference belongs to another node of the same program.
+    #[error("the reference belongs to another node of this program: pass it through a ticket")]
+    Foreign,
     /// Too many requests are waiting for a session with one node.
     #[error("too many requests are waiting for a reference session with {peer}")]
     TooManyWaiting {
@@ -107,7 +124,9 @@ impl Coded for ReferenceError {
             Self::NoSuchCall => "refs/no_such_call",
             Self::Unreachable { .. } => "refs/unreachable",
             Self::NoAnswer { .. } => "refs/no_answer",
-            Self::PeersFull => "refs/peers_full",
+            Self::PeersFull | Self::OwnerFull { .. } => "refs/peers_full",
+            Self::NoSuchPeer { .. } => "refs/no_such_peer",
+            Self::Foreign => "refs/foreign",
             Self::TooManyWaiting { .. } => "refs/too_many_waiting",
             Self::ToItself { .. } => "refs/to_itself",
             Self::Closed => "node/closed",
@@ -123,11 +142,14 @@ impl Coded for ReferenceError {
             | Self::NoteTooLong { .. }
             | Self::TicketsFull
             | Self::PeersFull
+            | Self::OwnerFull { .. }
             | Self::TooManyWaiting { .. }
             | Self::HeldElsewhere { .. } => Fault::RefusedByBound,
             Self::Unreachable { .. } | Self::NoAnswer { .. } => Fault::Unreachable,
             Self::NotKept { .. }
             | Self::NotOwn
+            | Self::NoSuchPeer { .. }
+            | Self::Foreign
             | Self::NoSuchCall
             | Self::ToItself { .. }
             | Self::Closed => Fault::Usage,

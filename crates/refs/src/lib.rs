@@ -10,7 +10,7 @@
 //!
 //! - **Durable first.** The frames, events and replies that a message or request causes are
 //!   released only after its commit. One commit runs at a time, and everything that happens
-//!   meanwhile shares the next.
+//!   meanwhile shares the next. The module `early` has the exceptions, which a crash cannot contradict.
 //! - **Fails closed.** Nothing more is released after a failed commit.
 //! - **Answered once.** A committed call is redelivered to its service until it is answered, across
 //!   restarts too. Its answer and its removal share one commit.
@@ -19,10 +19,13 @@
 //! - **Its own link alone.** A peer's protocol violation ends only the references shared with it.
 
 mod block;
+mod budget;
 mod call_error;
 mod calls;
 #[doc(hidden)]
 pub mod codes;
+mod dispatch;
+mod early;
 mod effect;
 mod epochs;
 mod error;
@@ -30,13 +33,20 @@ mod error;
 pub mod files;
 mod notice;
 mod open;
+mod pace;
 mod recovery;
 mod remotes;
 mod requests;
 mod room;
 mod routes;
 mod rows;
+mod sends;
+mod shutdown;
+mod signal;
+mod signalling;
 mod ticket;
+#[doc(hidden)]
+pub mod typed;
 mod view;
 mod wire;
 mod witnesses;
@@ -50,22 +60,31 @@ use overlane_core::replay::Now;
 use overlane_core::{Coded, Did};
 use overlane_policy::Policies;
 use overlane_relay::refs::table::{
-    Counts, Event, LinkId, Local, LocalObject, Source, Step, Tables,
+    Counts, Event, LinkId, Local, LocalObject, LocalPromise, Source, Step, Tables,
 };
-use overlane_relay::refs::wire::{Frame, Reason};
+use overlane_relay::refs::wire::{Frame, Reason, Seq};
 use overlane_relay::refs::{Limits, LinkError};
 
 #[doc(hidden)]
 pub use block::{BLOCKS_NAMESPACE, Block, BlockId};
+pub use budget::{
+    ACCEPTED_MAX_BYTES, CALL_OVERHEAD_BYTES, PROMISES_MAX, SENT_MAX_BYTES, UNANSWERED_MAX,
+    UNANSWERED_MAX_BYTES, UNSENT_MAX_BYTES,
+};
 pub use call_error::CallError;
-pub use effect::{Ask, AskId, Call, Commit, CommitId, Effect, Handle, RefState, Reply, TakenBack};
+pub use dispatch::{ANSWERS_UNSENT_MAX, WIDEN_AFTER_MS};
+pub use effect::{
+    Ask, AskId, AskOptions, Call, Commit, CommitId, Effect, Handle, RefState, Reply, TakenBack,
+};
 pub use error::ReferenceError;
 pub use notice::REVOCATIONS_MAX;
 pub use open::OpenError;
+pub use pace::PACE_MAX;
 pub use routes::ROUTE_IDLE_MS;
 pub use rows::{CallId, Token};
+pub use sends::{SILENCE_MAX_MS, STALL_MAX_MS};
 pub use ticket::{BadTicket, TICKET_MAX_CHARS, TICKET_URL_MAX_BYTES, Ticket};
-pub use view::{FarView, KeptView, ReferenceCounters};
+pub use view::{FarView, KeptView, PeerView, ReferenceCounters, ReferenceLoad};
 pub use wire::{REFERENCES_NAMESPACE, RESERVED_NAMESPACES, SEALED_REFERENCES_NAMESPACE};
 pub use witnesses::{REVOCATIONS_NAMESPACE, WITNESSED_MAX, WITNESSES_MAX};
 
@@ -75,8 +94,6 @@ pub use requests::ticket_digest;
 /// The maximum body size of a call or response. References in it reduce the room slightly.
 pub const BODY_MAX_BYTES: usize = overlane_relay::refs::wire::FRAME_MAX_BYTES - 1_024;
 
-use calls::OpenCall;
-use effect::map_outcome;
 use remotes::{Queued, Remotes};
 use rows::{KeptRow, Key, Numbers, RemoteRow};
 use wire::WireMessage;
@@ -96,7 +113,8 @@ pub const NOTE_MAX_BYTES: usize = 4_096;
 /// The maximum number of tickets per reference.
 pub const TICKETS_MAX: usize = 16;
 
-/// The maximum number of unanswered calls per caller. Further calls are refused as busy.
+/// The number of calls that an object runs at a time for each caller, as long as they finish. Further calls wait.
+/// Releases before 0.7.0 refuse a caller that has this many unanswered calls.
 pub const CALLS_MAX: usize = 256;
 
 /// The maximum number of requests that wait for an epoch with one node.
@@ -118,8 +136,8 @@ pub const ASK_WITHIN_MS: u64 = 30_000;
 /// The minimum time between two epochs that another node requests, in milliseconds.
 pub const EPOCH_PAUSE_MS: u64 = 1_000;
 
-/// How long a frame may stay unacknowledged while its node is linked, in milliseconds. A killed
-/// node counts as linked until its link times out, and the shared references must outlast that.
+/// How long a frame may stay unacknowledged while its node is linked, in milliseconds, before that node is reported
+/// as silent. Releases before 0.7.0 end the epoch then. A killed node counts as linked until its link times out.
 pub const ACK_DEADLINE_MS: u64 = 180_000;
 
 const _: () = assert!(
@@ -127,11 +145,15 @@ const _: () = assert!(
     "a link that is gone is known to be before what is shared over it is given up"
 );
 
+/// The interval at which waiting calls are checked, in milliseconds.
+const CHECK_MS: u64 = 100;
+
 /// The limits of each link of a node's references.
 #[must_use]
 pub fn limits() -> Limits {
     Limits {
         ack_deadline_ms: ACK_DEADLINE_MS,
+        promises: PROMISES_MAX,
         ..Limits::default()
     }
 }
@@ -147,26 +169,47 @@ pub struct References {
     /// The offset from the monotonic clock to the tables' clock, which starts at the wall clock and
     /// never jumps.
     base_ms: u64,
+    /// The time of the latest input, on the tables' clock.
+    now_ms: u64,
+    /// When the waiting calls are next checked.
+    check_ms: Option<u64>,
+    phase: shutdown::Phase,
     linked: OrderedSet<Did>,
     remotes: Remotes,
     routes: routes::Routes,
     witnesses: witnesses::Witnesses,
     strays: usize,
+    room: room::Room,
     numbers: Numbers,
     kept: OrderedMap<Token, KeptRow>,
     tickets: OrderedMap<[u8; 32], Token>,
-    calls: OrderedMap<CallId, OpenCall>,
-    calls_of: OrderedMap<Source, usize>,
+    calls: dispatch::OpenCalls,
+    /// The newest promise that an earlier process created.
+    inherited_promise: LocalPromise,
+    sends: sends::Sends,
+    /// The promises of abandoned calls whose owners have not been notified.
+    unreported: OrderedSet<LocalPromise>,
     attached: OrderedSet<LocalObject>,
     /// The reason and explanation of each revoked object.
     said: OrderedMap<LocalObject, (Reason, Arc<[u8]>)>,
+    /// The tables' events that have not been handled yet. It is empty between inputs.
+    events: VecDeque<StepEvent>,
+    is_following: bool,
     changes: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
     held: Vec<Deferred>,
     writing: Option<(CommitId, Vec<Deferred>)>,
+    postponed: Option<early::Postponed>,
     next_commit: u64,
     failure: Option<String>,
     out: VecDeque<Effect>,
     counters: ReferenceCounters,
+}
+
+#[derive(Debug)]
+struct StepEvent {
+    event: Event,
+    /// The frame that caused it, and the number of that frame's earlier calls.
+    named: Option<(LinkId, Seq, u32)>,
 }
 
 /// An output that waits for a commit.
@@ -176,6 +219,7 @@ enum Deferred {
     Send(LinkId, Queued),
     /// A frame for a node that no references are shared with.
     SendStray(Did, Vec<u8>),
+    Abandoned(CallId),
 }
 
 impl References {
@@ -194,6 +238,7 @@ impl References {
             return self.out.push_back(Effect::Taken);
         }
         let now_ms = self.at(now);
+        let held = self.held.len();
         match WireMessage::read(body) {
             Ok(WireMessage::Begin(epoch, limits)) => self.handle_begin(from, epoch, limits, now_ms),
             Ok(WireMessage::Begun(epoch, limits)) => self.handle_begun(from, epoch, limits, now_ms),
@@ -205,7 +250,18 @@ impl References {
             // An empty frame is malformed too, so the tables end the epoch.
             Err(_) => self.receive(from, &[], now_ms),
         }
-        self.hold(Effect::Taken);
+        self.finish_message(held, now_ms);
+        if let Some(link) = self.remotes.link(from) {
+            let acked = self.tables.link_load(link).map(|load| load.acked);
+            if let Some(remote) = self.remotes.get_mut(link) {
+                remote.note_message(acked.unwrap_or_default(), now_ms);
+            }
+            self.greet(link, now_ms);
+        }
+        if !self.unreported.is_empty() {
+            self.check_soon(now_ms);
+        }
+        self.advance(now_ms);
     }
 
     /// A link to a node came up. Another may be up already.
@@ -221,8 +277,7 @@ impl References {
             self.routes.forget(link);
             let shared = remote.bootstrap.is_some();
             if shared && self.failure.is_none() {
-                let step = self.tables.handle_connected(link, now_ms);
-                self.follow(step, now_ms);
+                self.connect(link, now_ms);
             }
         }
         if was_offline {
@@ -235,14 +290,15 @@ impl References {
         self.linked.remove(&peer);
         self.witness_unlinked(peer);
         if let Some(link) = self.remotes.link(peer) {
-            self.disconnect(link, self.at(now));
+            let now_ms = self.at(now);
+            self.disconnect(link, now_ms);
         }
     }
 
     /// A send to `peer` finished, successfully or not. A lost message is retransmitted if it
     /// matters.
     pub fn handle_said(&mut self, peer: Did) {
-        if self.witnesses.send_done(peer) {
+        if self.witnesses.send_done(peer) || self.room.refusing.remove(&peer) {
             return;
         }
         match self
@@ -286,6 +342,15 @@ impl References {
         }
         self.retry_epochs(now_ms);
         self.retry_reports(now_ms);
+        self.postponed
+            .take_if(|postponed| postponed.until_ms <= now_ms);
+        self.remotes
+            .iter_mut()
+            .for_each(|(_, remote)| remote.resume_pace(now_ms));
+        if self.check_ms.take_if(|due_ms| *due_ms <= now_ms).is_some() {
+            self.report_abandoned(now_ms);
+            self.advance(now_ms);
+        }
     }
 
     // Outputs.
@@ -302,9 +367,14 @@ impl References {
 
     /// The next commit, unless one is outstanding. Poll it after the effects.
     pub fn poll_commit(&mut self) -> Option<Commit> {
-        if self.writing.is_some() || self.failure.is_some() || !self.is_dirty() {
+        if self.writing.is_some()
+            || self.failure.is_some()
+            || !self.is_dirty()
+            || self.is_postponed()
+        {
             return None;
         }
+        self.postponed = None;
         let tables = self.tables.take_changes();
         let own = std::mem::take(&mut self.changes);
         let own = own
@@ -327,6 +397,8 @@ impl References {
         let due = [
             self.tables.poll_timeout(),
             self.remotes.due_ms(),
+            self.check_ms,
+            self.postponed.map(|postponed| postponed.until_ms),
             self.routes.due_ms(),
             self.witnesses.due_ms(),
         ];
@@ -358,7 +430,7 @@ impl References {
             return false;
         }
         if let Ok(Frame::Resume(resume)) = Frame::from_bytes(frame) {
-            remote.note_resume(&resume);
+            remote.note_resume(&resume, self.now_ms);
         }
         true
     }
@@ -367,8 +439,21 @@ impl References {
         !self.changes.is_empty() || self.tables.has_changes()
     }
 
-    fn at(&self, now: Now) -> u64 {
-        self.base_ms.saturating_add(now.steady_ms)
+    /// Advances the tables' clock, and returns it.
+    fn at(&mut self, now: Now) -> u64 {
+        self.now_ms = self.base_ms.saturating_add(now.steady_ms);
+        self.now_ms
+    }
+
+    fn check_soon(&mut self, now_ms: u64) {
+        self.check_ms.get_or_insert(now_ms.saturating_add(CHECK_MS));
+    }
+
+    /// Starts and sends the waiting calls that have room.
+    fn advance(&mut self, now_ms: u64) {
+        self.dispatch_congested(now_ms);
+        self.sends.may_advance = true;
+        self.send_waiting(now_ms);
     }
 
     fn change(&mut self, change: overlane_relay::refs::table::Change) {
@@ -394,14 +479,23 @@ impl References {
         self.held.push(Deferred::Emit(effect));
     }
 
-    /// Queues a reply ahead of the request's other effects. A call to a revoked object resolves at
-    /// once, and the caller must know the promise by then.
+    /// Queues a reply ahead of the request's other effects.
     fn hold_answer(&mut self, at: usize, id: AskId, answer: Result<Reply, ReferenceError>) {
         let answer = Deferred::Emit(Effect::Answer(id, answer));
         self.held.insert(at.min(self.held.len()), answer);
     }
 
+    /// Holds a message for a peer. A frame that has grown replaces its earlier version.
     fn enqueue(&mut self, link: LinkId, queued: Queued) {
+        for held in self.held.iter_mut().rev() {
+            if let Deferred::Send(to, earlier) = held
+                && *to == link
+                && queued.order(earlier).is_some_and(|order| order.is_eq())
+            {
+                *earlier = queued;
+                return;
+            }
+        }
         self.held.push(Deferred::Send(link, queued));
     }
 
@@ -416,6 +510,11 @@ impl References {
                     }
                 }
                 Deferred::SendStray(peer, frame) => self.send_stray(peer, &frame),
+                Deferred::Abandoned(id) => {
+                    if self.calls.all.contains_key(&id) {
+                        self.calls.abandoned.insert(id);
+                    }
+                }
             }
         }
     }
@@ -444,6 +543,11 @@ impl References {
                 self.out.push_back(refused);
             }
         }
+        self.out.extend(
+            self.sends
+                .clear()
+                .map(|ask| Effect::Answer(ask, Err(refusal.clone()))),
+        );
         self.out.push_back(Effect::Failed { cause });
     }
 
@@ -481,7 +585,21 @@ impl References {
                 self.seek_route(transmit.link, now_ms);
             }
         }
-        for (index, event) in step.events.into_iter().enumerate() {
+        if let Some(remote) = step.cause.and_then(|(link, _)| self.remotes.get_mut(link)) {
+            remote.commits_needed = self.next_commit + 1;
+            remote.is_established = true;
+        }
+        // Events can cause further steps, whose own events must not overtake these.
+        let mut index = 0;
+        for event in step.events {
+            let named = step.cause.map(|(link, seq)| (link, seq, index));
+            index += u32::from(matches!(event, Event::Deliver { .. }));
+            self.events.push_back(StepEvent { event, named });
+        }
+        if std::mem::replace(&mut self.is_following, true) {
+            return;
+        }
+        while let Some(StepEvent { event, named }) = self.events.pop_front() {
             match event {
                 Event::Deliver {
                     from,
@@ -489,8 +607,6 @@ impl References {
                     body,
                     result,
                 } => {
-                    let index = u32::try_from(index).unwrap_or(u32::MAX);
-                    let named = step.cause.map(|(link, seq)| (link, seq, index));
                     self.delivered(
                         named,
                         calls::Delivered {
@@ -502,21 +618,20 @@ impl References {
                         now_ms,
                     );
                 }
-                Event::Resolved { promise, outcome } => {
-                    let outcome = map_outcome(outcome, |local| self.handle(local));
-                    self.hold(Effect::Became { promise, outcome });
-                }
+                Event::Resolved { promise, outcome } => self.resolved(promise, outcome, now_ms),
                 Event::Revoked {
                     object,
                     reason,
                     error,
                     ..
                 } => self.revoked(object, reason, &error),
-                Event::Unreferenced(object) => self.unreferenced(object),
-                Event::Unwanted(_) => self.counters.answers_unwanted += 1,
+                Event::Unreferenced(object) => self.unreferenced(object, now_ms),
+                Event::Unwanted(promise) if self.tables.is_awaited(promise) => {}
+                Event::Unwanted(promise) => self.note_abandoned(promise),
                 Event::Ended { link, cause } => self.ended(link, &cause, now_ms),
             }
         }
+        self.is_following = false;
     }
 
     fn count(&mut self, counts: &Counts) {
@@ -565,12 +680,10 @@ impl References {
 
     /// No other node holds this object of the application. It is dropped unless the application
     /// does.
-    fn unreferenced(&mut self, object: LocalObject) {
+    fn unreferenced(&mut self, object: LocalObject, now_ms: u64) {
         if self.tables.object(object).is_none() {
             self.said.remove(&object);
-            if self.attached.remove(&object) {
-                self.hold(Effect::Detach(object));
-            }
+            self.dispatch(object, None, now_ms);
         }
     }
 }

@@ -8,12 +8,12 @@ use overlane_core::wire::cbor::{CborError, from_slice};
 use overlane_core::{Coded, Did, Fault};
 use overlane_relay::refs::Limits;
 use overlane_relay::refs::store::Row;
-use overlane_relay::refs::table::{LoadError, Local, LocalObject, Tables};
-use overlane_relay::refs::wire::{Hardness, Reason};
+use overlane_relay::refs::table::{LoadError, Local, LocalObject, LocalPromise, Tables};
+use overlane_relay::refs::wire::{Hardness, Outcome, Reason};
 
-use super::calls::OpenCall;
+use super::dispatch::SERVICE_ENDED;
 use super::remotes::{Remote, Remotes};
-use super::rows::{Key, Numbers, RemoteRow};
+use super::rows::{CallId, CallRow, Key, Numbers, RemoteRow};
 use super::{Now, ReferenceCounters, References};
 
 /// An error loading the reference store.
@@ -44,8 +44,8 @@ impl Coded for OpenError {
     }
 }
 
-/// The explanation that accompanies [`Reason::SERVICE_ENDED`].
-const SERVICE_ENDED: &[u8] = b"the program that offered it ended";
+/// Calls in their order of arrival, in which their result promises were numbered.
+type StoredCalls = OrderedMap<(Option<LocalPromise>, CallId), CallRow>;
 
 impl References {
     /// Loads the references of node `did` from a store's rows, which are empty for a new store.
@@ -61,11 +61,24 @@ impl References {
                 None => of_tables.push((key.as_slice(), value.as_slice())),
             }
         }
+        let tables = Tables::load(limits, of_tables)?
+            .coalescing()
+            .without_time_limits();
         let mut references = Self {
             policies: overlane_policy::Policies::default(),
             did,
             limits,
-            tables: Tables::load(limits, of_tables)?,
+            inherited_promise: tables.newest_promise(),
+            tables,
+            now_ms: 0,
+            check_ms: None,
+            phase: Default::default(),
+            room: Default::default(),
+            sends: Default::default(),
+            unreported: OrderedSet::new(),
+            events: VecDeque::new(),
+            is_following: false,
+            postponed: None,
             base_ms: now.wall_ms.saturating_sub(now.steady_ms),
             linked: OrderedSet::new(),
             remotes: Remotes::default(),
@@ -75,8 +88,7 @@ impl References {
             numbers: Numbers::default(),
             kept: OrderedMap::new(),
             tickets: OrderedMap::new(),
-            calls: OrderedMap::new(),
-            calls_of: OrderedMap::new(),
+            calls: Default::default(),
             attached: OrderedSet::new(),
             said: OrderedMap::new(),
             changes: BTreeMap::new(),
@@ -87,14 +99,24 @@ impl References {
             out: VecDeque::new(),
             counters: ReferenceCounters::default(),
         };
+        let mut calls = StoredCalls::new();
         for (key, value) in of_node {
-            references.load(key, value).map_err(OpenError::Row)?;
+            references
+                .load(key, value, &mut calls)
+                .map_err(OpenError::Row)?;
         }
-        references.release_unstored(now)?;
+        for ((_, id), row) in calls {
+            references.calls.insert(id, row, true);
+        }
+        let now_ms = references.at(now);
+        references.disconnect_all(now_ms)?;
+        references.release_unstored(now_ms)?;
+        // No node is linked yet, and no request is waiting.
+        references.held.clear();
         Ok(references)
     }
 
-    fn load(&mut self, key: Key, value: &[u8]) -> Result<(), CborError> {
+    fn load(&mut self, key: Key, value: &[u8], calls: &mut StoredCalls) -> Result<(), CborError> {
         match key {
             Key::Numbers => self.numbers = from_slice(value)?,
             Key::Remote(link) => {
@@ -120,18 +142,14 @@ impl References {
                 self.witnesses.tags.insert(owner, from_slice(value)?);
             }
             Key::Call(id) => {
-                let row: super::rows::CallRow = from_slice(value)?;
-                *self.calls_of.entry(row.from).or_default() += 1;
-                self.calls.insert(id, OpenCall { row, begun: false });
+                let row: CallRow = from_slice(value)?;
+                calls.insert((row.result, id), row);
             }
         }
         Ok(())
     }
 
-    /// Releases the handles that the previous process did not store, and revokes its unstored
-    /// services.
-    fn release_unstored(&mut self, now: Now) -> Result<(), OpenError> {
-        let now_ms = self.at(now);
+    fn disconnect_all(&mut self, now_ms: u64) -> Result<(), OpenError> {
         let links: Vec<_> = self.tables.links().collect();
         for link in links {
             if self
@@ -141,9 +159,17 @@ impl References {
             {
                 return Err(OpenError::Stray { what: "a link" });
             }
+            if let Some((remote, view)) = self.remotes.get_mut(link).zip(self.tables.link(link)) {
+                remote.is_established = view.recv.0 > 0;
+            }
             let step = self.tables.handle_disconnected(link);
             self.follow(step, now_ms);
         }
+        Ok(())
+    }
+
+    /// Releases the handles that a process did not store, and revokes its unstored services.
+    pub(super) fn release_unstored(&mut self, now_ms: u64) -> Result<(), OpenError> {
         let expected = self.expected_handles();
         let found: Vec<_> = self.tables.concerns().collect();
         let known: OrderedSet<_> = found.iter().map(|found| found.local).collect();
@@ -168,31 +194,38 @@ impl References {
             }
             self.release(local, concern.handles - due, now_ms);
         }
-        // No node is linked yet, and no request is waiting.
-        self.held.clear();
+        let unstored = self
+            .calls
+            .all
+            .iter()
+            .filter(|(_, call)| !kept.contains(&call.row.target.into()));
+        for call in unstored.map(|(&id, _)| id).collect::<Vec<_>>() {
+            self.answer(
+                call,
+                Outcome::Broken {
+                    reason: Reason::SERVICE_ENDED,
+                    error: SERVICE_ENDED.into(),
+                },
+                now_ms,
+            );
+        }
+        // This fails the calls to stored objects that are revoked.
+        for target in self.calls.targets() {
+            self.dispatch(target, None, now_ms);
+        }
         Ok(())
     }
 
     fn end_service(&mut self, object: LocalObject, now_ms: u64) {
-        let of_it = self
-            .calls
-            .iter()
-            .filter(|(_, call)| call.row.target == object);
-        let of_it: Vec<_> = of_it.map(|(&id, _)| id).collect();
-        let (hardness, reason) = (Hardness::Soft, Reason::SERVICE_ENDED);
         // An object that is already revoked keeps its reason.
-        if let Ok(step) = self
-            .tables
-            .revoke(object, hardness, reason, SERVICE_ENDED, now_ms)
-        {
+        if let Ok(step) = self.tables.revoke(
+            object,
+            Hardness::Soft,
+            Reason::SERVICE_ENDED,
+            SERVICE_ENDED,
+            now_ms,
+        ) {
             self.follow(step, now_ms);
-        }
-        for call in of_it {
-            let ended = overlane_relay::refs::wire::Outcome::Broken {
-                reason,
-                error: SERVICE_ENDED.into(),
-            };
-            let _ = self.answer(call, ended, now_ms);
         }
     }
 
@@ -202,6 +235,7 @@ impl References {
         let kept = self.kept.values().map(|row| row.local);
         let calls = self
             .calls
+            .all
             .values()
             .flat_map(|call| call.row.body.refs().copied());
         let bootstraps = self

@@ -5,14 +5,18 @@
 //! unnumbered message of each kind. The queue is dropped when the node becomes unreachable; the
 //! tables' outbox still has the frames.
 
+use std::cmp::Ordering;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use overlane_core::Did;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
+use overlane_core::wire::cbor::Reader;
 use overlane_relay::refs::table::{LinkId, LocalObject};
 use overlane_relay::refs::wire::{Epoch, Resume, Seq};
 
+use super::pace::Pace;
+use super::signalling::Greeting;
 use super::{AskId, IN_HAND_MAX};
 
 /// The state for one remote node.
@@ -23,10 +27,22 @@ pub(super) struct Remote {
     pub(super) floor: Epoch,
     /// Its bootstrap object, while an epoch lasts.
     pub(super) bootstrap: Option<LocalObject>,
+    /// Whether it has sent a numbered frame in this epoch. Until then, neither node holds anything of the other.
+    pub(super) is_established: bool,
     /// Whether there is a direct link.
     pub(super) linked: bool,
     /// Whether a route through relays is open.
     pub(super) relayed: bool,
+    /// Whether its route closed for lack of traffic, which is no sign that it is offline.
+    pub(super) has_idle_route: bool,
+    /// When this process last had a message from it or a link to it; 0 if never.
+    pub(super) seen_ms: u64,
+    /// How many of this process's commits must be durable for its processed frames to be.
+    pub(super) commits_needed: u64,
+    pub(super) greeting: Greeting,
+    pub(super) pace: Pace,
+    /// Whether every queued message waits for the pace.
+    is_paced: bool,
     /// This node's request for an epoch, until the epoch begins.
     pub(super) asked: Option<EpochRequest>,
     /// When an epoch last began at the remote node's request.
@@ -74,6 +90,13 @@ impl Queue {
                 if !self.numbered.insert(*seq) {
                     return;
                 }
+                // A retransmission goes before newer frames, which the peer would ignore after the gap.
+                let is_newer = |waiting: &Queued| waiting.order(&queued) == Some(Ordering::Greater);
+                if self.numbered.last() != Some(seq)
+                    && let Some(index) = self.line.iter().position(is_newer)
+                {
+                    return self.line.insert(index, queued);
+                }
             }
             other => {
                 let kind = other.kind();
@@ -83,8 +106,22 @@ impl Queue {
         self.line.push_back(queued);
     }
 
-    fn pop(&mut self) -> Option<Queued> {
-        let queued = self.line.pop_front()?;
+    /// The position of the first message, or else of one that may overtake it: an unnumbered one, or the oldest frame.
+    fn admitted_by(&self, pace: &mut Pace) -> Option<usize> {
+        let oldest = self.numbered.first();
+        self.line
+            .iter()
+            .enumerate()
+            .position(|(index, queued)| match queued {
+                Queued::Numbered(seq, frame) => {
+                    (index == 0 || Some(seq) == oldest) && pace.admit(*seq, frame)
+                }
+                _ => true,
+            })
+    }
+
+    fn remove(&mut self, index: usize) -> Option<Queued> {
+        let queued = self.line.remove(index)?;
         if let Queued::Numbered(seq, _) = &queued {
             self.numbered.remove(seq);
         }
@@ -103,6 +140,18 @@ impl Queued {
         }
     }
 
+    /// The order of two numbered frames of one epoch.
+    pub(super) fn order(&self, other: &Self) -> Option<Ordering> {
+        // The epoch follows the array's head and the tag.
+        let epoch = |frame: &[u8]| Reader::new(frame.get(2..)?).uint().ok();
+        match (self, other) {
+            (Self::Numbered(seq, frame), Self::Numbered(other_seq, other_frame)) => {
+                (epoch(frame) == epoch(other_frame)).then(|| seq.cmp(other_seq))
+            }
+            _ => None,
+        }
+    }
+
     /// Wraps a frame of the tables. An unnumbered frame has its tag in the second byte.
     pub(super) fn frame(seq: Option<Seq>, bytes: Arc<[u8]>) -> Self {
         match seq {
@@ -118,8 +167,15 @@ impl Remote {
             did,
             floor,
             bootstrap,
+            is_established: false,
             linked: false,
             relayed: false,
+            has_idle_route: false,
+            seen_ms: 0,
+            commits_needed: 0,
+            greeting: Greeting::default(),
+            pace: Pace::default(),
+            is_paced: false,
             asked: None,
             began_ms: None,
             newest: 0,
@@ -134,7 +190,25 @@ impl Remote {
         self.linked || self.relayed
     }
 
-    pub(super) fn note_resume(&mut self, resume: &Resume) {
+    /// A message has arrived, and the node has acknowledged the frames up to `acked`.
+    pub(super) fn note_message(&mut self, acked: Seq, now_ms: u64) {
+        (self.seen_ms, self.is_paced) = (now_ms, false);
+        self.pace.confirm(acked, now_ms);
+    }
+
+    pub(super) fn resume_pace(&mut self, now_ms: u64) {
+        self.is_paced = false;
+        self.pace.expire(now_ms);
+    }
+
+    pub(super) fn has_sent_all(&self) -> bool {
+        self.in_flight == 0 && self.queue.line.is_empty()
+    }
+
+    pub(super) fn note_resume(&mut self, resume: &Resume, now_ms: u64) {
+        if resume.epoch == self.floor {
+            self.pace.confirm(resume.recv, now_ms);
+        }
         if resume.epoch == self.inherited {
             self.resumed_at = self.resumed_at.max(Some(resume.sent));
         }
@@ -150,15 +224,26 @@ impl Remote {
     pub(super) fn enqueue(&mut self, queued: Queued) {
         if self.is_reachable() {
             self.queue.push(queued);
+            self.is_paced = false;
         }
     }
 
     /// The next message to send, unless too many are in flight.
     pub(super) fn next(&mut self) -> Option<Queued> {
-        if !self.is_reachable() || self.in_flight >= IN_HAND_MAX {
+        if self.queue.line.is_empty()
+            || self.is_paced
+            || !self.is_reachable()
+            || self.in_flight >= IN_HAND_MAX
+        {
             return None;
         }
-        let queued = self.queue.pop()?;
+        let index = if self.greeting.queues_calls {
+            Some(0)
+        } else {
+            self.queue.admitted_by(&mut self.pace)
+        };
+        self.is_paced = index.is_none();
+        let queued = self.queue.remove(index?)?;
         self.in_flight += 1;
         Some(queued)
     }
@@ -232,13 +317,13 @@ impl Remotes {
         self.fars.iter_mut().map(|(&link, remote)| (link, remote))
     }
 
-    /// When the next request for an epoch must be retried or abandoned.
+    /// When the next request for an epoch must be retried or abandoned, or a paced frame may leave.
     pub(super) fn due_ms(&self) -> Option<u64> {
-        let asked = self
-            .fars
-            .values()
-            .filter_map(|remote| remote.asked.as_ref());
-        asked.map(|asked| asked.again_ms.min(asked.until_ms)).min()
+        let due_ms = |remote: &Remote| match &remote.asked {
+            Some(asked) => Some(asked.again_ms.min(asked.until_ms)),
+            None => remote.pace.due_ms().filter(|_| remote.is_paced),
+        };
+        self.fars.values().filter_map(due_ms).min()
     }
 }
 
@@ -248,6 +333,16 @@ mod tests {
 
     fn frame(tag: u8) -> Arc<[u8]> {
         Arc::from([0x84, tag, 0])
+    }
+
+    #[test]
+    fn retransmissions_leave_before_newer_frames() {
+        let mut queue = Queue::default();
+        let numbered = |seq| Queued::Numbered(Seq(seq), frame(0));
+        for seq in [3, 1, 2, 3] {
+            queue.push(numbered(seq));
+        }
+        assert_eq!(queue.line, [1, 2, 3].map(numbered));
     }
 
     #[test]

@@ -2,13 +2,14 @@
 
 use overlane_core::Did;
 use overlane_relay::refs::SendError;
-use overlane_relay::refs::table::{Answer, Local, LocalObject, ObjectState};
+use overlane_relay::refs::table::{Local, LocalObject, ObjectState};
 use overlane_relay::refs::wire::{Body, Hardness, Outcome, Reason, Slot};
 
 use super::rows::{KeptRow, Key};
+use super::sends::Unsent;
 use super::{
-    Ask, AskId, EXPORTS_MAX, Effect, KEPT_MAX, NOTE_MAX_BYTES, Now, RefState, ReferenceError,
-    References, Reply, TICKETS_MAX, TakenBack, Token,
+    Ask, AskId, AskOptions, EXPORTS_MAX, Effect, KEPT_MAX, NOTE_MAX_BYTES, Now, RefState,
+    ReferenceError, References, Reply, TICKETS_MAX, TakenBack, Token,
 };
 
 /// The key derivation context of a ticket's digest.
@@ -21,23 +22,60 @@ pub fn ticket_digest(secret: &[u8; 32]) -> [u8; 32] {
 
 impl References {
     /// Makes a request. The reply comes as [`Effect::Answer`], once it is durable.
+    ///
+    /// A call that has no room waits for it while its peer is reachable.
     pub fn ask(&mut self, id: AskId, ask: Ask, now: Now) {
-        if let Some(cause) = &self.failure {
-            let cause = cause.clone();
-            let refused = Err(ReferenceError::StoreFailed { cause });
-            return self.out.push_back(Effect::Answer(id, refused));
+        self.ask_with(id, ask, AskOptions::default(), now);
+    }
+
+    /// Like [`ask`](Self::ask), with options.
+    pub fn ask_with(&mut self, id: AskId, ask: Ask, options: AskOptions, now: Now) {
+        if let Err(error) = self.check_open() {
+            return self.out.push_back(Effect::Answer(id, Err(error)));
         }
         let now_ms = self.at(now);
-        let attaches = matches!(ask, Ask::Attach(_));
-        let at = self.held.len();
+        self.handle_ask(id, ask, options, now_ms);
+        self.send_waiting(now_ms);
+    }
+
+    pub(super) fn check_open(&self) -> Result<(), ReferenceError> {
+        match self.failure.clone() {
+            Some(cause) => Err(ReferenceError::StoreFailed { cause }),
+            None if self.is_closed() => Err(ReferenceError::Closed),
+            None => Ok(()),
+        }
+    }
+
+    fn handle_ask(&mut self, id: AskId, ask: Ask, options: AskOptions, now_ms: u64) {
+        let (held, released) = (self.held.len(), self.out.len());
         let answer = match ask {
-            Ask::Export => self.export(),
+            Ask::Export => match self.export() {
+                Ok(reply) => {
+                    self.reply(id, reply, options);
+                    return self.commit_lazily(now_ms);
+                }
+                refused => refused,
+            },
             Ask::Attach(kept) => self.attach(kept),
             Ask::Send {
                 target,
                 bytes,
                 refs,
-            } => self.send(target, &bytes, &refs, now_ms),
+            } => {
+                let body = Body {
+                    slots: refs.into_iter().map(Slot::Ref).collect(),
+                    bytes: bytes.into(),
+                };
+                return self.send(
+                    Unsent {
+                        ask: id,
+                        target,
+                        body,
+                        options,
+                    },
+                    now_ms,
+                );
+            }
             Ask::Answer { call, outcome } => self.answer_held(call, outcome, now_ms),
             Ask::Revoke {
                 object,
@@ -51,31 +89,39 @@ impl References {
             Ask::Admit(kept, digest) => self.admit(kept, digest),
             Ask::Redeem(peer, secret) => match self.redeem(id, peer, secret, now_ms) {
                 Some(answer) => answer,
-                // It is answered once an epoch begins, or the attempt times out.
+                // It is answered once it is sent, or the attempt times out.
                 None => return,
             },
         };
-        let attached = match &answer {
-            Ok(Reply::Handle(handle)) if attaches => self.own(handle.local),
+        let own = match &answer {
+            Ok(Reply::Handle(handle)) => self.own(handle.local),
             _ => None,
         };
-        self.hold_answer(at, id, answer);
-        if let Some(object) = attached {
-            // The service is attached now, so its waiting calls can be delivered.
-            self.deliver_waiting(object);
+        self.hold_answer(held, id, answer);
+        if let Some(object) = own {
+            // The service may be attached now, so its waiting calls can start.
+            self.dispatch(object, None, now_ms);
+        }
+        if options.is_early && self.out.len() > released {
+            // A pipelined call has started, and its answer may follow at once.
+            self.linger(held, now_ms);
         }
     }
 
     /// Releases `handles` handles of a reference.
     pub fn let_go_of(&mut self, local: Local, handles: u32, now: Now) {
-        if self.failure.is_none() {
+        if self.check_open().is_ok() {
             let now_ms = self.at(now);
             self.release(local, handles, now_ms);
+            self.commit_lazily(now_ms);
         }
     }
 
     pub(super) fn release(&mut self, local: Local, handles: u32, now_ms: u64) {
         for _ in 0..handles {
+            if self.keep_until_answered(local, now_ms) {
+                return;
+            }
             match self.tables.release(local, now_ms) {
                 Ok(step) => self.follow(step, now_ms),
                 Err(error) => {
@@ -89,23 +135,6 @@ impl References {
         {
             self.said.remove(&object);
         }
-    }
-
-    pub(super) fn send(
-        &mut self,
-        target: Local,
-        bytes: &[u8],
-        refs: &[Local],
-        now_ms: u64,
-    ) -> Result<Reply, ReferenceError> {
-        let body = Body {
-            slots: refs.iter().copied().map(Slot::Ref).collect(),
-            bytes: bytes.into(),
-        };
-        let (promise, step) = self.tables.send(target, body, Answer::New, now_ms)?;
-        self.follow(step, now_ms);
-        let promise = promise.ok_or(ReferenceError::Tables(SendError::NotDecider))?;
-        Ok(Reply::Promise(promise))
     }
 
     /// The state of a reference.
@@ -163,7 +192,12 @@ impl References {
         if outcome.refs().any(|&local| self.tables.handles(local) == 0) {
             return Err(ReferenceError::Tables(SendError::NotHeld));
         }
-        self.answer(call, outcome, now_ms)
+        self.note_dependents(outcome.refs().copied());
+        let target = self
+            .answer(call, outcome, now_ms)
+            .ok_or(ReferenceError::NoSuchCall)?;
+        self.dispatch(target, None, now_ms);
+        Ok(Reply::Done)
     }
 
     pub(super) fn revoke(
@@ -184,6 +218,7 @@ impl References {
         }
         self.follow(step, now_ms);
         self.revoked(object, reason, &text.into());
+        self.retire(object, reason, text, now_ms);
         Ok(Reply::Done)
     }
 
@@ -221,6 +256,7 @@ impl References {
     fn restore(&mut self, kept: Token) -> Result<Reply, ReferenceError> {
         let local = self.kept_row(kept)?.local;
         self.tables.retain(local)?;
+        self.repeat_outcome(local);
         Ok(Reply::Handle(self.handle(local)))
     }
 
@@ -277,8 +313,9 @@ impl References {
         };
         self.make_room_for_import(link, now_ms);
         let remote = self.remotes.get(link)?;
-        if remote.bootstrap.is_some() {
-            return Some(self.call_bootstrap(link, secret, now_ms));
+        if let Some(bootstrap) = remote.bootstrap {
+            self.call_bootstrap(ask, bootstrap, secret, now_ms);
+            return None;
         }
         if !remote.linked && !self.can_relay() {
             return Some(Err(ReferenceError::Unreachable { peer }));

@@ -1,8 +1,7 @@
 //! Reachability of nodes without a direct link.
 //!
-//! When a *connected* node does not acknowledge in time, the reference tables end the epoch (the
-//! session with that node), which breaks the references shared with it. A relayed route gives no
-//! signal when its far end goes offline. A route therefore counts as connected only for
+//! Calls wait for room only at a *connected* node, and only such a node is probed for acknowledgements. A relayed
+//! route gives no signal when its far end goes offline. A route therefore counts as connected only for
 //! [`ROUTE_IDLE_MS`] after the last sign of life. While it is closed, frames stay in the outbox and
 //! the node is pinged with backoff. Routes with nothing to send cause no traffic.
 
@@ -19,7 +18,7 @@ pub const ROUTE_IDLE_MS: u64 = 30_000;
 
 const _: () = assert!(
     2 * ROUTE_IDLE_MS < ACK_DEADLINE_MS,
-    "an offline node keeps its references"
+    "an offline node is not reported as silent"
 );
 
 /// The delays between pings to one node.
@@ -71,7 +70,8 @@ impl References {
     #[doc(hidden)]
     pub fn enable_relaying(&mut self, now: Now) {
         if !std::mem::replace(&mut self.routes.enabled, true) {
-            self.announce(self.at(now));
+            let now_ms = self.at(now);
+            self.announce(now_ms);
         }
     }
 
@@ -85,7 +85,8 @@ impl References {
     #[doc(hidden)]
     pub fn handle_reachable(&mut self, peer: Did, now: Now) {
         if let Some(link) = self.remotes.link(peer) {
-            self.open_route(link, self.at(now));
+            let now_ms = self.at(now);
+            self.open_route(link, now_ms);
         }
     }
 
@@ -109,8 +110,7 @@ impl References {
             .open
             .insert(link, now_ms.saturating_add(ROUTE_IDLE_MS));
         if !std::mem::replace(&mut remote.relayed, true) {
-            let step = self.tables.handle_connected(link, now_ms);
-            self.follow(step, now_ms);
+            self.connect(link, now_ms);
         }
     }
 
@@ -167,6 +167,10 @@ impl References {
             .filter(|(_, until_ms)| **until_ms <= now_ms);
         for link in idle.map(|(&link, _)| link).collect::<Vec<_>>() {
             self.disconnect(link, now_ms);
+            let is_idle = !self.has_waiting(link);
+            if let Some(remote) = self.remotes.get_mut(link) {
+                remote.has_idle_route = is_idle;
+            }
         }
         let Some((_, link)) = self.routes.next_probe().filter(|it| it.0 <= now_ms) else {
             return;
@@ -187,6 +191,9 @@ impl References {
     pub(super) fn disconnect(&mut self, link: LinkId, now_ms: u64) {
         self.routes.forget(link);
         if let Some(remote) = self.remotes.get_mut(link) {
+            if remote.linked {
+                remote.seen_ms = now_ms;
+            }
             (remote.linked, remote.relayed) = (false, false);
             remote.clear_queue();
         }
@@ -198,7 +205,7 @@ impl References {
     }
 
     /// Whether unacknowledged frames or a request for an epoch wait for this node.
-    fn has_waiting(&self, link: LinkId) -> bool {
+    pub(super) fn has_waiting(&self, link: LinkId) -> bool {
         let asked = self
             .remotes
             .get(link)

@@ -24,6 +24,15 @@ pub struct CallId {
     pub(super) index: u32,
 }
 
+impl CallId {
+    /// The index of a call that waited for a promise. Its `seq` is the id of its result, which a restart keeps.
+    pub(super) const PIPELINED: u32 = u32::MAX;
+
+    pub(super) fn is_pipelined(self) -> bool {
+        self.index == Self::PIPELINED
+    }
+}
+
 /// The key of a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Key {
@@ -223,7 +232,7 @@ impl<'a> Decode<'a> for CallRow {
         Ok(Self {
             from: reader.value()?,
             target: reader.value()?,
-            body: reader.value()?,
+            body: Body::decode_stored(reader)?,
             result: reader.value()?,
         })
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use overlane_core::Did;
 use overlane_relay::refs::table::{LinkView, Local, ObjectState};
 
-use super::{RefState, References, Token};
+use super::{ACK_DEADLINE_MS, Now, RefState, References, Source, Token};
 
 /// Reference event counts since the node started.
 #[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize)]
@@ -80,7 +80,86 @@ pub struct FarView {
     pub link: Option<LinkView>,
 }
 
+/// What a node shares with one peer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PeerView {
+    /// The peer.
+    pub did: Did,
+    /// How long it has been unreachable, in milliseconds; `None` while it is reachable.
+    pub absent_ms: Option<u64>,
+    /// The number of this node's objects that it holds.
+    pub exports: usize,
+    /// The number of its objects that this node holds.
+    pub imports: usize,
+    /// The number of its calls that this node has not answered.
+    pub calls_in: usize,
+    /// The number of this process's calls that it has not answered.
+    pub calls_out: usize,
+    /// Whether it is reachable, but has not responded for [`ACK_DEADLINE_MS`].
+    pub is_silent: bool,
+}
+
+/// What waits or is stuck among a node's references.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ReferenceLoad {
+    /// The stored objects of this node that have no service.
+    pub unattached: Vec<Token>,
+    /// The number of calls that wait for those services.
+    pub unattached_calls: usize,
+    /// The number of this node's calls that wait for room to be sent.
+    pub unsent_calls: usize,
+    /// The number of references whose calls fail, because too many have long been unanswered.
+    pub stalled: usize,
+    /// The number of [silent](PeerView::is_silent) peers.
+    pub silent_peers: usize,
+    /// The number of peers that were evicted since the start.
+    pub evicted_peers: u64,
+    /// Whether the latest new peer was refused, because none could be evicted.
+    pub refuses_peers: bool,
+}
+
 impl References {
+    /// The peers that have an epoch with this node.
+    pub fn peers(&self, now: Now) -> impl Iterator<Item = PeerView> {
+        let now_ms = self.base_ms.saturating_add(now.steady_ms);
+        self.remotes.iter().filter_map(move |(link, remote)| {
+            let view = self.tables.link(link)?;
+            Some(PeerView {
+                did: remote.did,
+                absent_ms: (!remote.is_reachable())
+                    .then(|| now_ms.saturating_sub(self.seen_ms(link, remote))),
+                // The bootstrap objects do not count.
+                exports: view.exports.saturating_sub(1),
+                imports: view.imports.saturating_sub(1),
+                calls_in: self.calls.of_caller.of(Source::Link(link)).calls,
+                calls_out: self.sends.to_peer.of(Source::Link(link)).calls,
+                is_silent: remote.is_reachable()
+                    && self.silence_ms(link, now_ms) >= ACK_DEADLINE_MS,
+            })
+        })
+    }
+
+    /// What waits or is stuck.
+    pub fn current_load(&self, now: Now) -> ReferenceLoad {
+        let unattached = || {
+            self.offered()
+                .filter(|(_, object, _)| !self.attached.contains(object))
+        };
+        ReferenceLoad {
+            unattached: unattached().map(|(token, ..)| token).collect(),
+            unattached_calls: unattached()
+                .map(|(_, object, _)| self.calls.waiting_for(object))
+                .sum(),
+            unsent_calls: self.sends.waiting(),
+            stalled: self.sends.stalled(),
+            silent_peers: self.peers(now).filter(|peer| peer.is_silent).count(),
+            evicted_peers: self.room.evicted,
+            refuses_peers: self.room.is_full,
+        }
+    }
+
     /// Counts since the start.
     pub fn counters(&self) -> &ReferenceCounters {
         &self.counters
@@ -98,7 +177,7 @@ impl References {
 
     /// The number of unanswered calls.
     pub fn open_calls(&self) -> usize {
-        self.calls.len()
+        self.calls.all.len()
     }
 
     /// How many objects and promises are known.

@@ -1,6 +1,8 @@
 //! The invariants of a node's references, on virtual time.
 
 mod fixture;
+mod flow;
+mod older_peers;
 mod promises;
 mod refs_bounds;
 mod refs_epochs;

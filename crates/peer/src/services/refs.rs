@@ -100,6 +100,22 @@ impl Peer {
         self.settle(now);
     }
 
+    /// Gives the references an input that has no method here. Returns `None` if there is no reference store.
+    pub fn update_references<T>(
+        &mut self,
+        now: Now,
+        update: impl FnOnce(&mut References) -> T,
+    ) -> Option<T> {
+        let result = self.services.references.machine.as_mut().map(update);
+        self.settle(now);
+        result
+    }
+
+    /// See [`References::poll_abandoned`].
+    pub fn poll_abandoned_call(&mut self) -> Option<refs::CallId> {
+        self.services.references.machine.as_mut()?.poll_abandoned()
+    }
+
     /// Releases handles of a reference.
     pub fn let_go_of(&mut self, local: Local, handles: u32, now: Now) {
         if let Some(references) = &mut self.services.references.machine {

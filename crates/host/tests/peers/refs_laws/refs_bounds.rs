@@ -9,41 +9,15 @@ use overlane_peer::policy::Policies;
 use overlane_peer::refs::files::{About, Note};
 use overlane_peer::refs::{Ask, AskId, Effect, ReferenceError, References, Reply, STRAYS_MAX};
 use overlane_peer::refs::{
-    BODY_MAX_BYTES, CALLS_MAX, EXPORTS_MAX, FARS_MAX, KEPT_MAX, NOTE_MAX_BYTES, TICKETS_MAX,
+    BODY_MAX_BYTES, EXPORTS_MAX, FARS_MAX, KEPT_MAX, NOTE_MAX_BYTES, TICKETS_MAX,
 };
-use overlane_relay::refs::wire::{Body, Epoch, Frame, Outcome, Reason, Resume, Seq};
+use overlane_relay::refs::table::LocalObject;
+use overlane_relay::refs::wire::{Body, Epoch, Frame, Outcome, Resume, Seq};
 use overlane_relay::refs::{Limits, SendError};
 
 use crate::mesh::{NETWORK, START_MS};
 use crate::refs_laws::SECRET;
-use crate::refs_laws::fixture::{Net, broken, did, handle, send};
-
-#[test]
-fn law_calls_are_bounded_per_sender() {
-    let mut net = Net::new(2, 0);
-    net.share(0, SECRET);
-    let target = net.give(0, 1, SECRET);
-    net.nodes[0].refs.echoes = false;
-    let calls: Vec<_> = (0..CALLS_MAX)
-        .map(|_| net.call(1, target, b"x", &[]))
-        .collect();
-    net.run_for(100);
-    assert_eq!(net.references(0).open_calls(), CALLS_MAX);
-    let over = net.call(1, target, b"x", &[]);
-    net.run_for(100);
-    let busy = net.became(1, over).unwrap();
-    assert_eq!(broken(&busy).unwrap().0, Reason::BUSY.0);
-    assert_eq!(net.references(0).counters().calls_refused, 1);
-    net.nodes[0].refs.echoes = true;
-    net.run_for(100);
-    assert!(calls.iter().all(|&call| net.became(1, call).is_some()));
-    let again = net.call(1, target, b"again", &[]);
-    net.run_for(100);
-    assert_eq!(
-        net.became(1, again),
-        Some(Outcome::Data(Body::data(b"again")))
-    );
-}
+use crate::refs_laws::fixture::{Net, did, handle, send};
 
 #[test]
 fn law_an_offline_node_holds_at_most_a_window_of_calls() {
@@ -181,14 +155,14 @@ pub(crate) fn alone(number: u8) -> References {
 }
 
 /// Commits, and returns the effects that this releases.
-fn commit(refs: &mut References) -> Vec<Effect> {
+pub(crate) fn commit(refs: &mut References) -> Vec<Effect> {
     while let Some(commit) = refs.poll_commit() {
         refs.handle_committed(commit.id, Ok(()));
     }
     std::iter::from_fn(|| refs.poll_effect()).collect()
 }
 
-fn asked(refs: &mut References, ask: Ask) -> Result<Reply, ReferenceError> {
+pub(crate) fn asked(refs: &mut References, ask: Ask) -> Result<Reply, ReferenceError> {
     refs.ask(AskId(0), ask, NOW);
     let answer = commit(refs).into_iter().find_map(|effect| match effect {
         Effect::Answer(_, answer) => Some(answer),
@@ -236,12 +210,18 @@ fn law_refused_peers_are_evicted_before_accepted_ones() {
         assert!(has_knocked);
         // The answer is never acknowledged.
         refs.handle_unlinked(did(1), now);
-        for number in 0..FARS_MAX {
+        // This peer shares nothing, and was seen later.
+        let now = Now {
+            steady_ms: 1,
+            ..now
+        };
+        refs.handle_message(stranger(0), 1, &begin(1), now);
+        for number in 1..FARS_MAX {
             refs.handle_linked(stranger(number), now);
             refs.handle_message(stranger(number), 1, &begin(1), now);
         }
         assert_eq!(refs.fars().any(|far| far.did == did(1)), stays);
-        assert_eq!(refs.counters().refused_begins, u64::from(stays));
+        assert_eq!(refs.counters().refused_begins, 0);
     }
 }
 
@@ -313,6 +293,12 @@ fn law_removed_holders_and_offline_holders_of_files_make_room() {
             deliver(1, holder, refs, &mut sequence);
         }
         assert_eq!(refs.kept().next().unwrap().holders, [did(1)]);
+        if refs.kept().all(|kept| kept.note.is_empty()) {
+            // An unanswered call keeps the holder of a service. The first two objects are the bootstrap objects.
+            holder.ask(AskId(2), send(LocalObject(3).into(), b"", &[]), now);
+            deliver(1, holder, refs, &mut sequence);
+            assert_eq!(refs.open_calls(), 1);
+        }
         if !is_online {
             refs.handle_unlinked(did(1), now);
         }
