@@ -115,7 +115,7 @@
 //!
 //! [`Node::send`], [`Node::post`] and [`Node::messages`] bypass the queues' guarantees, and can lose messages.
 //!
-//! [`groups`] replicates shared logs, [`refs`] and [`share`] offer services and files through revocable
+//! [`groups`] replicates shared logs, [`objects`], [`refs`] and [`share`] offer services and files through revocable
 //! references, and [`policy`] filters links and messages. [`Coded`] gives every error a stable code.
 //!
 //! # Features

@@ -19,6 +19,7 @@ mod mail;
 pub mod membership;
 mod messages;
 mod node;
+pub mod objects;
 mod outcome;
 mod overlay;
 mod permits;

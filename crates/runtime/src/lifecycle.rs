@@ -128,6 +128,9 @@ impl Node {
     /// stops listening, closes its links, commits pending writes and closes its stores. Messages that are buffered in
     /// memory can still be read.
     ///
+    /// Running calls to [references](crate::refs) get the same grace period. The node then releases the references
+    /// that are not stored, and waits up to 2 seconds for its peers to acknowledge that.
+    ///
     /// Undelivered messages stay in the outbox for the next start; [`flush`](crate::delivery::Outbox::flush) waits for
     /// them.
     ///
@@ -165,8 +168,10 @@ impl Node {
             queues.drain_jobs(grace),
             Shutdown(queues.clone()),
         );
+        let answered = self.drain_calls(grace);
         queues.runtime().spawn(async move {
-            tokio::join!(drained, OptionFuture::from(stop_service));
+            tokio::join!(drained, answered, OptionFuture::from(stop_service));
+            node.close_references(grace).await;
             node.close().await;
             // A service's tasks share the home's lock, and end a moment after it.
             OptionFuture::from(vacancy).await;

@@ -10,9 +10,11 @@
 
 mod embedding;
 mod fast_path;
+mod objects;
 mod over_webrtc;
 mod policy;
 mod refs_embed;
+mod refs_limits;
 mod ring_webrtc;
 mod rough_net;
 mod support;

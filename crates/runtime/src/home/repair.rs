@@ -200,7 +200,10 @@ impl Databases {
             }
             KnownStore::References => {
                 let mut references = RefsStore::open(path)?;
-                let is_share = |note: &[u8]| matches!(Note::read(note), Some(Note::Shared { .. }));
+                let is_share = |note: &[u8]| {
+                    matches!(Note::read(note), Some(Note::Shared { .. }))
+                        || crate::objects::published_name(note).is_some()
+                };
                 let (changes, shares) =
                     References::salvage(self.own, references.rows()?, is_share, now)?;
                 references.commit(changes)?;

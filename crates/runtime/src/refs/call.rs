@@ -78,7 +78,8 @@ pub struct Reply {
     pub refs: Vec<Result<Ref, TakenBack>>,
 }
 
-/// A future for a call's response. Dropping it does not cancel the call.
+/// A future for a call's response. Dropping it does not cancel the call, but its handler can
+/// [notice](super::CallContext::abandoned) that.
 #[derive(Debug)]
 pub struct Pending {
     promise: Ref,
@@ -103,6 +104,19 @@ impl Future for Pending {
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let answer = Pin::new(&mut self.answer).poll(context);
         answer.map(|answer| answer.map_or(Err(CallError::Closed), reply))
+    }
+}
+
+/// The object that a promise stands for, or why it cannot be called.
+pub(super) fn resolution(outcome: &Outcome<Ref>) -> Result<Ref, TakenBack> {
+    match outcome {
+        Outcome::Reference(object) => Ok(object.clone()),
+        Outcome::Data(_) => Err(TakenBack::new(Reason::CANNOT_SEND_TO_DATA, &[])),
+        Outcome::Rejected(_) => Err(TakenBack::new(
+            Reason::CANNOT_SEND_TO_DATA,
+            b"its call was refused",
+        )),
+        Outcome::Broken { reason, error } => Err(TakenBack::new(*reason, error)),
     }
 }
 

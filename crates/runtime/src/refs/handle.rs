@@ -7,13 +7,13 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 use bytes::Bytes;
-use overlane_peer::refs::{Ask, Handle, TakenBack};
-use overlane_relay::refs::table::{Local, LocalObject};
-use overlane_relay::refs::wire::{Hardness, Reason};
+use overlane_peer::refs::{Ask, AskOptions, Handle, TakenBack};
+use overlane_relay::refs::table::{Local, LocalObject, LocalPromise};
+use overlane_relay::refs::wire::{Hardness, Outcome, Reason};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
-use super::{ASKS_MAX, Pending, RefState, ReferenceError, Service, Token};
-use crate::runtime::{Command, ReferenceReply};
+use super::{ASKS_MAX, CallContext, Pending, RefState, ReferenceError, Service, Token};
+use crate::runtime::{Command, Operation, ReferenceReply};
 
 /// A reference to a local or remote service. Clones share it, and it is released when the last
 /// clone is dropped.
@@ -38,6 +38,8 @@ pub(crate) struct Inner {
     /// The number of handles in the reference tables that this one represents.
     handles: AtomicU32,
     state: watch::Sender<RefState>,
+    /// For a promise, the object that it has resolved to.
+    resolved: OnceLock<Ref>,
     shared: Arc<Shared>,
 }
 
@@ -50,6 +52,8 @@ pub(crate) struct Shared {
     /// Handles do not keep a node running.
     commands: mpsc::WeakSender<Command>,
     asks: Semaphore,
+    /// Makes the steps of publishing a name atomic.
+    pub(crate) publishing: tokio::sync::Mutex<()>,
     pub(crate) blocks: Arc<super::Blocks>,
     /// The directory for the indexes of shared folders, if the node has a home.
     pub(crate) share_indexes: OnceLock<PathBuf>,
@@ -58,6 +62,9 @@ pub(crate) struct Shared {
 impl Ref {
     /// Calls the reference. Returns once the call is on this node's disk; await the [`Pending`] for
     /// the response. The call is delivered when the other node is reachable, even if both restart.
+    ///
+    /// It waits for room while [many calls](super::UNANSWERED_MAX) to the object are unanswered. It fails instead if
+    /// the other node is offline, or no room has come for a minute.
     ///
     /// # Cancel safety
     /// The call is usually sent anyway, and a repeat is another call. In a `select!` loop, poll the [`Pending`] by
@@ -71,30 +78,62 @@ impl Ref {
         bytes: impl Into<Bytes>,
         refs: &[Ref],
     ) -> Result<Pending, ReferenceError> {
+        self.send_with(bytes.into().into(), refs.to_vec(), AskOptions::default())
+            .await
+    }
+
+    pub(crate) async fn send_with(
+        &self,
+        bytes: Vec<u8>,
+        mut refs: Vec<Ref>,
+        mut options: AskOptions,
+    ) -> Result<Pending, ReferenceError> {
+        if !self.inner.shared.owns(&refs) {
+            return Err(ReferenceError::Foreign);
+        }
+        options.is_nested = CallContext::current().is_some();
         let ask = Ask::Send {
             target: self.inner.local,
-            bytes: bytes.into().to_vec(),
+            bytes,
             refs: refs.iter().map(Self::local).collect(),
         };
-        let mut holds = refs.to_vec();
-        holds.push(self.clone());
-        match self.inner.shared.ask(ask, None, holds).await? {
+        refs.push(self.clone());
+        // Calls have their own budgets. With permits, those that wait for a slow object would block all others.
+        match self
+            .inner
+            .shared
+            .submit(Operation::Ask(ask, options), None, refs)
+            .await?
+        {
             ReferenceReply::Pending(pending) => Ok(pending),
             _ => Err(ReferenceError::Closed),
         }
     }
 
-    /// The reference's current state.
+    /// The reference's current state. A promise has the state of the object that it has resolved to, and is broken
+    /// after any other answer.
     pub fn state(&self) -> RefState {
-        self.inner.state.borrow().clone()
+        self.inner
+            .resolved
+            .get()
+            .unwrap_or(self)
+            .inner
+            .state
+            .borrow()
+            .clone()
     }
 
     /// Waits until the reference is revoked or lost, and returns that state.
     pub async fn lost(&self) -> RefState {
-        let mut state = self.inner.state.subscribe();
-        let lost = state.wait_for(|state| *state != RefState::Live).await;
-        // This handle owns the sender, so the channel cannot close.
-        lost.map_or_else(|_| self.state(), |state| state.clone())
+        let mut next = Some(self);
+        while let Some(Self { inner }) = next {
+            let is_over =
+                |state: &RefState| *state != RefState::Live || inner.resolved.get().is_some();
+            // This handle owns the sender, so the channel cannot close.
+            let _ = inner.state.subscribe().wait_for(is_over).await;
+            next = inner.resolved.get();
+        }
+        self.state()
     }
 
     /// Revokes the reference and notifies its holders. Calls then fail with `reason` and `text`.
@@ -148,6 +187,14 @@ impl Ref {
         };
         let asked = self.inner.shared.ask(ask, None, vec![self.clone()]);
         asked.await.map(drop)
+    }
+
+    /// The object, unless this is a promise that has not resolved to one.
+    pub(crate) fn object(&self) -> Option<Self> {
+        match self.inner.local {
+            Local::Object(_) => Some(self.clone()),
+            Local::Promise(_) => self.inner.resolved.get().cloned(),
+        }
     }
 
     pub(crate) fn local(&self) -> Local {
@@ -209,6 +256,7 @@ impl Shared {
             blocks: Arc::new(super::Blocks::new(commands.clone())),
             share_indexes: OnceLock::new(),
             commands,
+            publishing: tokio::sync::Mutex::default(),
             asks: Semaphore::new(ASKS_MAX),
         })
     }
@@ -233,7 +281,9 @@ impl Shared {
         let mut refs = self.lock();
         if let Some(inner) = refs.get(&local).and_then(Weak::upgrade) {
             inner.handles.fetch_add(1, Ordering::Relaxed);
-            inner.state.send_replace(state);
+            if matches!(local, Local::Object(_)) {
+                inner.state.send_replace(state);
+            }
             return Ref { inner };
         }
         let inner = Arc::new(Inner {
@@ -241,6 +291,7 @@ impl Shared {
             generation: self.generation(),
             handles: AtomicU32::new(1),
             state: watch::Sender::new(state),
+            resolved: OnceLock::new(),
             shared: Arc::clone(self),
         });
         refs.insert(local, Arc::downgrade(&inner));
@@ -255,6 +306,24 @@ impl Shared {
         }
     }
 
+    /// Makes the handles of a promise follow its outcome.
+    pub(crate) fn resolve(&self, promise: LocalPromise, outcome: &Outcome<Ref>) {
+        let known = self.lock().get(&promise.into()).and_then(Weak::upgrade);
+        if let Some(inner) = known {
+            let resolved =
+                super::call::resolution(outcome).map(|object| inner.resolved.set(object));
+            inner
+                .state
+                .send_replace(resolved.map_or_else(RefState::Broken, |_| RefState::Live));
+        }
+    }
+
+    /// Whether all these are handles of this node. Another node's would name other objects here.
+    pub(super) fn owns(&self, refs: &[Ref]) -> bool {
+        refs.iter()
+            .all(|handle| std::ptr::eq(&*handle.inner.shared, self))
+    }
+
     /// Submits a request to the driver. `holds` stay alive until the driver has accepted it.
     pub(crate) async fn ask(
         &self,
@@ -264,20 +333,24 @@ impl Shared {
     ) -> Result<ReferenceReply, ReferenceError> {
         let place = self.asks.acquire().await;
         let _place = place.map_err(|_| ReferenceError::Closed)?;
-        self.ask_at_once(ask, service, holds).await
+        let mut options = AskOptions::default();
+        // An export ends with the process, so it need not wait for the disk.
+        options.is_early = ask == Ask::Export;
+        self.submit(Operation::Ask(ask, options), service, holds)
+            .await
     }
 
     /// Like [`ask`](Self::ask), but without waiting for a request permit.
-    pub(crate) async fn ask_at_once(
+    pub(crate) async fn submit(
         &self,
-        ask: Ask,
+        operation: Operation,
         service: Option<Arc<dyn Service>>,
         holds: Vec<Ref>,
     ) -> Result<ReferenceReply, ReferenceError> {
         let (reply, answer) = oneshot::channel();
         let commands = self.commands.upgrade().ok_or(ReferenceError::Closed)?;
         let command = Command::References(Box::new(crate::runtime::Request {
-            ask,
+            operation,
             service,
             holds,
             reply,

@@ -5,24 +5,30 @@
 //! response or through a [`Ticket`]. Calls arrive once and in order as long as both nodes keep
 //! their stores. A call that was in progress when its service's process ended is delivered again.
 //!
+//! This module passes bytes. [`objects`](crate::objects) adds methods with typed arguments.
+//!
 //! Dropping the last clone of a [`Ref`] only queues its release; the destructor does no other work.
 
 mod blocks;
 mod call;
+mod context;
 mod handle;
 mod of_node;
 mod reach;
 mod service;
+mod shutdown;
 
 pub use call::{Answer, Call, Pending, Reply};
+pub use context::CallContext;
 pub use handle::Ref;
 pub use of_node::{RedeemError, ReferenceStatus};
 pub use service::Service;
 
 pub use overlane_peer::refs::{
     BODY_MAX_BYTES, BadTicket, CALLS_MAX, CallError, EXPORTS_MAX, FARS_MAX, FarView, KEPT_MAX,
-    KeptView, NOTE_MAX_BYTES, RefState, ReferenceCounters, ReferenceError, TICKET_MAX_CHARS,
-    TICKET_URL_MAX_BYTES, TICKETS_MAX, TakenBack, Ticket, Token,
+    KeptView, NOTE_MAX_BYTES, PeerView, RefState, ReferenceCounters, ReferenceError, ReferenceLoad,
+    TICKET_MAX_CHARS, TICKET_URL_MAX_BYTES, TICKETS_MAX, TakenBack, Ticket, Token, UNANSWERED_MAX,
+    UNANSWERED_MAX_BYTES,
 };
 pub use overlane_relay::refs::wire::{FRAME_MAX_BYTES, REFS_PER_BODY_MAX, Reason};
 
@@ -31,5 +37,5 @@ pub(crate) use call::split_body;
 pub(crate) use handle::{Dropped, STALE_HANDLE, Shared};
 pub(crate) use service::serve;
 
-/// The maximum number of pending reference requests. Further callers wait.
+/// The maximum number of pending reference requests other than calls. Further callers wait.
 pub const ASKS_MAX: usize = 1_024;

@@ -3,15 +3,17 @@
 use std::sync::Arc;
 
 use overlane_core::{Coded, Fault};
+use overlane_peer::Now;
 use overlane_peer::refs::{Ask, References, ticket_digest};
+use tokio::sync::oneshot;
 
 use super::{
-    CallError, FarView, KeptView, Pending, Ref, ReferenceCounters, ReferenceError, Service,
+    CallError, FarView, KeptView, Pending, Reason, Ref, ReferenceCounters, ReferenceError, Service,
     TICKET_URL_MAX_BYTES, Ticket, Token,
 };
 use crate::error::NodeError;
 use crate::node::Node;
-use crate::runtime::ReferenceReply;
+use crate::runtime::{Command, ReferenceReply};
 
 /// Attempts to redeem a ticket if the link to its node is lost during the request.
 const REACH_TRIES: u32 = 3;
@@ -80,7 +82,8 @@ impl Node {
     /// Exports a service that any holder of the reference can call.
     ///
     /// The export ends with this process, and holders are notified. To keep it across restarts,
-    /// store it with [`Ref::token`] and then call [`attach`](Self::attach) on each start.
+    /// [publish](crate::objects::Objects::publish) it, or store it with [`Ref::token`] and then call
+    /// [`attach`](Self::attach) on each start.
     ///
     /// # Errors
     /// [`ReferenceError`]
@@ -154,8 +157,13 @@ impl Node {
         if ticket.peer == self.did() {
             return Err(ReferenceError::ToItself { did: ticket.peer }.into());
         }
-        let pending = self.request_redeem(ticket).await?;
-        let mut reply = pending.await?;
+        let mut reply = match self.request_redeem(ticket).await?.await {
+            // The owner had ended the epoch while this node was offline. The next request begins another.
+            Err(CallError::Broken(cause)) if cause.reason == Reason::DISCONNECTED => {
+                self.request_redeem(ticket).await?.await?
+            }
+            reply => reply?,
+        };
         match reply.refs.pop() {
             Some(Ok(of)) => Ok(of),
             Some(Err(taken_back)) => Err(CallError::Broken(taken_back).into()),
@@ -223,7 +231,27 @@ impl Node {
         }
     }
 
-    async fn look<T: Send + 'static>(
+    /// Runs `update` on the driver's task.
+    pub(crate) async fn update_references<T: Send + 'static>(
+        &self,
+        update: impl FnOnce(&mut References, Now) -> T + Send + 'static,
+    ) -> Result<T, ReferenceError> {
+        let (reply, answer) = oneshot::channel();
+        let command = Command::host(move |host, now| {
+            drop(reply.send(host.update_references(now, |references| update(references, now))));
+        });
+        self.parts()
+            .commands
+            .send(command)
+            .await
+            .map_err(|_| ReferenceError::Closed)?;
+        answer
+            .await
+            .map_err(|_| ReferenceError::Closed)?
+            .ok_or(ReferenceError::NoStore)
+    }
+
+    pub(super) async fn look<T: Send + 'static>(
         &self,
         look: impl FnOnce(&References) -> T + Send + 'static,
     ) -> Result<Option<T>, ReferenceError> {

@@ -43,7 +43,7 @@ use crate::error::NodeError;
 use crate::membership::Registrar;
 use crate::messages::{Messages, SlotOutcome, SlotRelease};
 use crate::permits::SendPermit;
-use crate::refs::{Dropped, ReferenceError, STALE_HANDLE, SendBlocks};
+use crate::refs::{Dropped, SendBlocks};
 use crate::store_times::StoreWatch;
 use crate::watch::WatchPublisher;
 use closing::{Closing, links_down};
@@ -269,6 +269,7 @@ impl Driver {
         let now = self.clock.now();
         ready(&mut inbox.worked).for_each(|worked| self.handle_worked(worked, now));
         ready(&mut inbox.stored).for_each(|output| self.handle_stored(output));
+        ready(&mut inbox.dropped).for_each(|dropped| self.handle_dropped(dropped));
         if takes_sends {
             ready(&mut inbox.posted).for_each(|posted| self.handle_posted(posted));
         }
@@ -444,24 +445,7 @@ impl Driver {
             }
             Command::Dial(peer, reply) => self.courier.dial(peer, Some(reply)),
             Command::Host(call) => call(&mut self.host, now),
-            Command::References(request) => {
-                let Request {
-                    ask,
-                    service,
-                    holds,
-                    reply,
-                } = *request;
-                if holds
-                    .iter()
-                    .any(|it| !self.refs.is_current(it.generation()))
-                {
-                    let cause = STALE_HANDLE.to_owned();
-                    return drop(reply.send(Err(ReferenceError::StoreFailed { cause })));
-                }
-                let id = self.refs.note(service, reply);
-                self.host.ask_references(id, ask, now);
-                drop(holds);
-            }
+            Command::References(request) => self.refs.submit(&mut self.host, *request, now),
             Command::Blocks(request) => self.refs.send_blocks(&mut self.host, request, now),
             Command::TakeMail(digest, reply) => {
                 let id = self.mail.note_take(reply);
@@ -594,6 +578,7 @@ impl Driver {
     }
 
     fn end_turn(&mut self) {
+        self.refs.notify_abandoned(&mut self.host);
         while let Some(((link, class), frames)) = self.taken.pop_first() {
             if let Some(handle) = self.handles.get(&link) {
                 handle.taken(class, frames);

@@ -73,7 +73,7 @@ pub use neighbours::{NEIGHBOURS_MAX, Neighbour};
 pub(crate) use queues::{QueueInput, Reply};
 pub(crate) use recovery::{HomeStores, Opener};
 pub(crate) use reference_store::AnyStore;
-pub(crate) use references::{ReferenceReply, Request};
+pub(crate) use references::{Operation, ReferenceReply, Request};
 pub use supervisor::PEERS_MAX;
 pub(crate) use supervisor::{LinksUp, Supervisor};
 pub(crate) use worker::Worker;

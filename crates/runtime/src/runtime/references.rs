@@ -3,19 +3,27 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use overlane_core::Did;
 use overlane_peer::refs::{
-    Ask, AskId, Block, Call as TableCall, CallId, Effect, Handle, ReferenceError, References,
-    Reply, Token,
+    Ask, AskId, AskOptions, Block, Call as TableCall, CallId, Effect, Handle, ReferenceError,
+    References, Reply, Token,
 };
 use overlane_peer::{BlockEvent, Now, Peer, SendId};
 use overlane_relay::refs::table::{Local, LocalObject, LocalPromise};
 use overlane_relay::refs::wire::{Body, Outcome, Slot};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::refs::{Call, Pending, Ref, SendBlocks, Service, Shared, serve};
+use crate::refs::{
+    Call, CallContext, Pending, Ref, STALE_HANDLE, SendBlocks, Service, Shared, serve,
+};
+
+pub(crate) enum Operation {
+    Ask(Ask, AskOptions),
+    ReleasePeer(Did),
+}
 
 pub(crate) struct Request {
-    pub(crate) ask: Ask,
+    pub(crate) operation: Operation,
     /// The service of the object that the request exports or restores.
     pub(crate) service: Option<Arc<dyn Service>>,
     /// Keeps the request's references alive until the host has it.
@@ -43,7 +51,8 @@ pub(crate) struct ReferenceWaiters {
     asked: BTreeMap<AskId, PendingRequest>,
     next_ask: u64,
     awaited: BTreeMap<LocalPromise, oneshot::Sender<Outcome<Ref>>>,
-    services: BTreeMap<LocalObject, mpsc::UnboundedSender<(CallId, Call)>>,
+    services: BTreeMap<LocalObject, mpsc::UnboundedSender<(CallContext, Call)>>,
+    running: BTreeMap<CallId, CallContext>,
     /// The service of each object. Unlike its task, it outlasts a failure of the store.
     attached: BTreeMap<LocalObject, Arc<dyn Service>>,
     resumes_shares: bool,
@@ -59,6 +68,7 @@ impl ReferenceWaiters {
             next_ask: 0,
             awaited: BTreeMap::new(),
             services: BTreeMap::new(),
+            running: BTreeMap::new(),
             attached: BTreeMap::new(),
             resumes_shares: false,
             sending_blocks: BTreeMap::new(),
@@ -95,8 +105,45 @@ impl ReferenceWaiters {
         self.shared.generation() == generation
     }
 
+    /// Passes a request to the peer.
+    pub(crate) fn submit(&mut self, peer: &mut Peer, request: Request, now: Now) {
+        let Request {
+            operation,
+            service,
+            holds,
+            reply,
+        } = request;
+        if holds
+            .iter()
+            .any(|handle| !self.is_current(handle.generation()))
+        {
+            let cause = STALE_HANDLE.to_owned();
+            return drop(reply.send(Err(ReferenceError::StoreFailed { cause })));
+        }
+        if let Operation::Ask(Ask::Answer { call, .. }, _) = &operation {
+            self.running.remove(call);
+        }
+        let id = self.note(service, reply);
+        let submitted = peer.update_references(now, |references| match operation {
+            Operation::Ask(ask, options) => references.ask_with(id, ask, options, now),
+            Operation::ReleasePeer(did) => references.release_peer(id, did, now),
+        });
+        if submitted.is_none() {
+            self.answer(id, Err(ReferenceError::NoStore));
+        }
+    }
+
+    /// Notifies the handlers whose callers have given up.
+    pub(crate) fn notify_abandoned(&mut self, peer: &mut Peer) {
+        while let Some(call) = peer.poll_abandoned_call() {
+            if let Some(context) = self.running.remove(&call) {
+                context.abandon();
+            }
+        }
+    }
+
     /// Registers a request's caller, and returns the request's id.
-    pub(crate) fn note(
+    fn note(
         &mut self,
         service: Option<Arc<dyn Service>>,
         reply: oneshot::Sender<Result<ReferenceReply, ReferenceError>>,
@@ -136,6 +183,7 @@ impl ReferenceWaiters {
             Effect::Call(call) => self.call(*call),
             Effect::Became { promise, outcome } => {
                 let outcome = self.outcome(outcome);
+                self.shared.resolve(promise, &outcome);
                 if let Some(awaited) = self.awaited.remove(&promise) {
                     let _ = awaited.send(outcome);
                 }
@@ -145,12 +193,18 @@ impl ReferenceWaiters {
                 self.services.remove(&object);
                 self.attached.remove(&object);
             }
+            Effect::Ended {
+                peer,
+                code: "refs/ended",
+                ..
+            } => tracing::debug!(%peer, "released a node's references"),
             Effect::Ended { peer, code, text } => {
                 tracing::warn!(%peer, code, "lost all references shared with a node: {text}");
             }
             Effect::Failed { cause } => {
                 tracing::error!(cause, "the reference store failed");
                 self.services.clear();
+                self.running.clear();
                 self.awaited.clear();
             }
             // The peer does these itself.
@@ -208,9 +262,11 @@ impl ReferenceWaiters {
             again,
             key: id.to_string(),
         };
+        let context = CallContext::new(id, from, again);
+        self.running.insert(id, context.clone());
         match self.services.get(&target) {
             // The task lives as long as it is listed here.
-            Some(service) => drop(service.send((id, call))),
+            Some(service) => drop(service.send((context, call))),
             None => tracing::error!(?target, "received a call to an object that has no service"),
         }
     }

@@ -1,0 +1,96 @@
+//! Encodes values that contain references. Each reference is `{"$ref": index}`, an index into the body's slots.
+
+use std::cell::RefCell;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
+
+use super::Remote;
+use crate::refs::{Ref, TakenBack};
+
+/// A value that is one reference and nothing else.
+pub(super) const ONE_REFERENCE: &[u8] = b"\xa1\x64$ref\x00";
+
+/// The deepest nesting of a received value. It bounds the decoder's stack.
+const DEPTH_MAX: usize = 64;
+
+const OUTSIDE: &str = "a Remote can only be an argument or a result of a call";
+
+pub(super) type Slots = Vec<Result<Ref, TakenBack>>;
+
+tokio::task_local! {
+    /// The slots of the value that is being encoded or decoded. Serde passes no context.
+    static SLOTS: RefCell<Slots>;
+}
+
+#[derive(Debug)]
+pub(super) struct Encoded {
+    pub(super) bytes: Vec<u8>,
+    pub(super) refs: Vec<Ref>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(expecting = "a reference")]
+struct Slot {
+    #[serde(rename = "$ref")]
+    index: usize,
+}
+
+pub(super) fn encode(value: &impl Serialize) -> Result<Encoded, String> {
+    SLOTS.sync_scope(RefCell::default(), || {
+        let mut bytes = Vec::new();
+        ciborium::into_writer(value, &mut bytes).map_err(|error| match error {
+            ciborium::ser::Error::Value(message) => message,
+            ciborium::ser::Error::Io(error) => error.to_string(),
+        })?;
+        Ok(Encoded {
+            bytes,
+            refs: SLOTS.with(RefCell::take).into_iter().flatten().collect(),
+        })
+    })
+}
+
+pub(super) fn decode<T: DeserializeOwned>(mut bytes: &[u8], slots: Slots) -> Result<T, String> {
+    use ciborium::de::{Error, from_reader_with_recursion_limit};
+    match SLOTS.sync_scope(RefCell::new(slots), || {
+        from_reader_with_recursion_limit(&mut bytes, DEPTH_MAX)
+    }) {
+        Ok(value) if bytes.is_empty() => Ok(value),
+        Ok(_) => Err("there are more values than expected".to_owned()),
+        Err(Error::Semantic(_, message)) => Err(message),
+        Err(Error::RecursionLimitExceeded) => {
+            Err(format!("values are nested more than {DEPTH_MAX} deep"))
+        }
+        Err(Error::Io(_) | Error::Syntax(_)) => Err("invalid CBOR".to_owned()),
+    }
+}
+
+impl Serialize for Remote {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let index = SLOTS.try_with(|slots| {
+            let mut slots = slots.borrow_mut();
+            slots.push(Ok(self.reference().clone()));
+            slots.len() - 1
+        });
+        Slot {
+            index: index.map_err(|_| ser::Error::custom(OUTSIDE))?,
+        }
+        .serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Remote {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let Slot { index } = Slot::deserialize(deserializer)?;
+        match SLOTS.try_with(|slots| slots.borrow().get(index).cloned()) {
+            Ok(Some(Ok(reference))) => Ok(reference.into()),
+            Ok(Some(Err(cause))) => Err(de::Error::custom(format!(
+                "a reference was hard-revoked: {cause}"
+            ))),
+            Ok(None) => Err(de::Error::custom(format!(
+                "the message has no reference {index}"
+            ))),
+            Err(_) => Err(de::Error::custom(OUTSIDE)),
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! What a running handler can learn about its call.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use overlane_core::Did;
+use overlane_peer::refs::CallId;
+use tokio::sync::Notify;
+
+tokio::task_local! {
+    static CURRENT: CallContext;
+}
+
+/// The call that a handler is answering.
+#[derive(Debug, Clone)]
+pub struct CallContext(Arc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    id: CallId,
+    caller: Option<Did>,
+    is_repeat: bool,
+    is_abandoned: AtomicBool,
+    changed: Notify,
+}
+
+impl CallContext {
+    /// The call of the running handler. `None` elsewhere, also in a task that the handler has spawned.
+    pub fn current() -> Option<Self> {
+        CURRENT.try_with(Self::clone).ok()
+    }
+
+    /// The node that sent or forwarded the call; `None` for a local call.
+    pub fn caller(&self) -> Option<Did> {
+        self.0.caller
+    }
+
+    /// Whether the call may already have run before a restart.
+    pub fn is_repeat(&self) -> bool {
+        self.0.is_repeat
+    }
+
+    /// A unique key that is the same each time that this call runs.
+    pub fn key(&self) -> String {
+        self.0.id.to_string()
+    }
+
+    /// Waits until nobody waits for the answer: the caller has timed out, dropped the call, restarted or shut down.
+    /// The handler is not cancelled, and frees the call by returning.
+    pub async fn abandoned(&self) {
+        let changed = self.0.changed.notified();
+        if !self.0.is_abandoned.load(Ordering::SeqCst) {
+            changed.await;
+        }
+    }
+
+    /// Runs `work` as a part of this call. Use it in a spawned task whose calls the handler waits for, so that they
+    /// get the room that is reserved for nested calls.
+    pub fn scope<F: Future>(self, work: F) -> impl Future<Output = F::Output> {
+        CURRENT.scope(self, work)
+    }
+
+    pub(crate) fn new(id: CallId, caller: Option<Did>, is_repeat: bool) -> Self {
+        Self(Arc::new(Inner {
+            id,
+            caller,
+            is_repeat,
+            is_abandoned: AtomicBool::new(false),
+            changed: Notify::new(),
+        }))
+    }
+
+    pub(crate) fn id(&self) -> CallId {
+        self.0.id
+    }
+
+    pub(crate) fn abandon(&self) {
+        self.0.is_abandoned.store(true, Ordering::SeqCst);
+        self.0.changed.notify_waiters();
+    }
+}
