@@ -37,6 +37,8 @@
 //! | `GET /v1/events` | an [`EventLine`] per line, or as server-sent events where those are accepted |
 //! | `GET /v1/watch` | the same, and with it the right to take messages while it is read |
 //! | `GET /v1/refs` | [`ReferencesReport`] |
+//! | `GET /v1/refs/peers` | [`ReferencePeersReport`] |
+//! | `POST /v1/refs/release` with [`ReleasePeerRequest`] | [`ReferencePeerReport`] before the release |
 //! | `POST /v1/refs/ticket` with [`TicketRequest`] | [`TicketReport`] |
 //! | `POST /v1/refs/revoke` with [`RevokeRequest`] | [`ReferenceReport`] after the change |
 //! | `DELETE /v1/refs` with [`DropRequest`] | [`ReferenceReport`] before the deletion |
@@ -101,6 +103,7 @@ mod openapi;
 mod overlay;
 mod probes;
 mod queue_status;
+mod reference_peers;
 mod references;
 mod report;
 mod role;
@@ -172,6 +175,7 @@ pub use queue_status::{
     AppDepthReport, AppReport, BacklogReport, DeliveryReport, DepthReport, FullStatusReport,
     SkipReport,
 };
+pub use reference_peers::{ReferencePeerReport, ReferencePeersReport, ReleasePeerRequest};
 pub use references::{
     DropRequest, FetchLine, FetchRequest, FileReport, RawPart, ReasonReport, ReferenceReport,
     ReferencesReport, RevokeRequest, ShareRequest, SharedContent, SharedReport, TicketReport,

@@ -9,6 +9,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::Response;
 use futures_util::stream::{StreamExt, iter, once};
 use overlane_runtime::Node;
+use overlane_runtime::objects::published_name;
 use overlane_runtime::refs::{
     KeptView, Reason, RefState, ReferenceCounters, ReferenceError, ReferenceStatus, Ticket, Token,
 };
@@ -43,7 +44,7 @@ pub struct ReferenceReport {
     /// Whether this node owns the target.
     pub own: bool,
     /// `live`, `revoked`, `broken` if it was hard-revoked or lost, or `unavailable` while a file or
-    /// folder that this node shares is missing or has changed.
+    /// folder that this node shares is missing or has changed, or while no service is attached to its object.
     pub state: String,
     /// The reason, unless the reference is live.
     pub reason: Option<ReasonReport>,
@@ -482,6 +483,17 @@ fn report(kept: &KeptView, indexes: &Indexes) -> ReferenceReport {
         })
     };
     let (state, reason) = match &kept.state {
+        RefState::Live if kept.own && !kept.attached && note.is_none() => {
+            let text = match published_name(&kept.note) {
+                Some(name) => {
+                    format!("unattached, so calls wait until the program publishes {name:?}")
+                }
+                None => {
+                    "unattached, so calls wait until the program attaches its service".to_owned()
+                }
+            };
+            ("unavailable", reason(Reason::SERVICE_ENDED, text))
+        }
         RefState::Live => match note.as_ref().map_or(Ok(()), |it| indexes.check(it)) {
             Ok(()) => ("live", None),
             Err(why) => ("unavailable", reason(Reason::FIRST_FREE, why.to_string())),

@@ -41,7 +41,7 @@ use super::state::watching::Watching;
 use super::state::{Daemon, OpenedStore, Renewal, Shared, stopped};
 use super::{
     apps, backup, body, contact_names, contacts, dashboard, delivery, groups, handlers, inbox,
-    references, share_copies, story, streams, upload,
+    reference_peers, references, share_copies, story, streams, upload,
 };
 use crate::home::Home;
 use crate::logs::Logs;
@@ -266,6 +266,8 @@ fn routes() -> OpenApiRouter<Arc<Daemon>> {
         .routes(routes!(dashboard::routes::history))
         .routes(routes!(dashboard::routes::invite))
         .routes(routes!(references::list, references::drop))
+        .routes(routes!(reference_peers::list))
+        .routes(routes!(reference_peers::release))
         .routes(routes!(references::revoke))
         .routes(routes!(references::share))
         .routes(routes!(share_copies::share_copy))

@@ -8,7 +8,7 @@ use super::queue_status::{DeliveryReport, FullStatusReport};
 use super::sql_status::SqlReport;
 use super::state::Daemon;
 use super::types::{BoundReport, StatusReport, StoreReport};
-use super::{groups, inbox, references, report};
+use super::{groups, inbox, reference_peers, references, report};
 
 impl Daemon {
     pub(super) async fn status(&self) -> Result<StatusReport, ApiError> {
@@ -21,7 +21,10 @@ impl Daemon {
         let home = self.home.dir().display().to_string();
         let account = self.node.account();
         let links = report::links(&self.node);
-        let (failed, numbers) = references::numbers(&self.node.references().await?);
+        let (failed, mut numbers) = references::numbers(&self.node.references().await?);
+        numbers.extend(reference_peers::numbers(
+            &self.node.objects().load().await.unwrap_or_default(),
+        ));
         let (groups_failed, groups) = groups::numbers(self.node.group_numbers().await);
         let (mail_failed, mail) = inbox::numbers(&self.node.mail().await?);
         Ok(StatusReport {

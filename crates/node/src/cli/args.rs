@@ -600,6 +600,17 @@ pub(super) enum Refs {
         #[arg(value_parser = number)]
         number: u64,
     },
+    /// List the peers that hold your references, or whose references you hold
+    #[command(after_help = "Example: overlane ref peers --json")]
+    Peers,
+    /// Break all references shared with a peer that will not return
+    ///
+    /// Calls between the two nodes that have not started are dropped. The peer's tickets still work.
+    #[command(after_help = "Example: overlane ref release ben")]
+    Release {
+        /// The peer: a contact name, or a DID from `overlane ref peers`
+        peer: String,
+    },
     /// Revoke a reference that you shared, and notify its holders
     #[command(after_help = "Example: overlane ref revoke 1 --reason \"plan expired\"")]
     Revoke {

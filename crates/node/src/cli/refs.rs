@@ -1,15 +1,15 @@
-//! `ref list | show | ticket | drop | revoke`: the references that the running node stores.
+//! `ref list | show | ticket | drop | revoke | peers | release`: the references that the running node stores.
 
 use axum::http::Method;
 use overlane_core::Fault;
 use overlane_node::api::{
-    Client, DropRequest, ReferenceReport, ReferencesReport, RevokeRequest, TicketReport,
-    TicketRequest, counted,
+    Client, DropRequest, ReferencePeerReport, ReferencePeersReport, ReferenceReport,
+    ReferencesReport, ReleasePeerRequest, RevokeRequest, TicketReport, TicketRequest, counted,
 };
 use overlane_node::home::Home;
 
 use super::args::Refs;
-use super::output::{Done, Failure, Output, Text, notice, size};
+use super::output::{Done, Failure, Output, Text, notice, size, span};
 use super::request;
 
 pub(super) fn refs(home: &Home, asked: &Refs, output: &Output) -> Result<Done, Failure> {
@@ -34,6 +34,14 @@ pub(super) fn refs(home: &Home, asked: &Refs, output: &Output) -> Result<Done, F
             ))?;
             output.answer(&dropped, |_| format!("Dropped reference {number}."))?;
         }
+        Refs::Peers => output.answer(&request::get(home, "/v1/refs/peers")?, peers)?,
+        Refs::Release { ref peer } => {
+            let released: ReferencePeerReport =
+                request::post(home, "/v1/refs/release", &ReleasePeerRequest::new(peer))?;
+            output.answer(&released, |peer| {
+                format!("Released {}: {}.", peer.did, shared_with(peer))
+            })?;
+        }
         Refs::Revoke {
             number,
             hard,
@@ -56,6 +64,30 @@ pub(super) fn refs(home: &Home, asked: &Refs, output: &Output) -> Result<Done, F
         }
     }
     Ok(Done::Yes)
+}
+
+fn peers(report: &ReferencePeersReport) -> Text {
+    if report.peers.is_empty() {
+        return Text::new("No peer shares references with this node.");
+    }
+    let line = |peer: &ReferencePeerReport| {
+        let state = match peer.absent_ms {
+            Some(absent_ms) => format!("absent for {}", span(absent_ms)),
+            None if peer.silent => "not responding".to_owned(),
+            None => "online".to_owned(),
+        };
+        format!("{}  {state}  {}", peer.did, shared_with(peer))
+    };
+    report.peers.iter().map(line).collect()
+}
+
+fn shared_with(peer: &ReferencePeerReport) -> String {
+    let calls = counted(peer.calls_in + peer.calls_out, "unanswered call");
+    format!(
+        "{} given, {} received, {calls}",
+        counted(peer.exports, "reference"),
+        peer.imports
+    )
 }
 
 fn find(home: &Home, number: u64) -> Result<ReferenceReport, Failure> {

@@ -307,3 +307,50 @@ fn cli_references_say_what_is_wrong() {
         .is_refused(2, "send/reserved_namespace");
     drop((daemon, back));
 }
+
+#[test]
+#[ignore = "slow"]
+fn cli_a_released_peer_holds_nothing_and_can_fetch_again() {
+    let (ann, ben) = (Place::with_fixed_port(), Place::with_fixed_port());
+    let (_at_ann, at_ben) = (ann.daemon(), ben.daemon());
+    let shared = shared(&ann, "notes.bin", &bytes(100));
+    assert_eq!(fetch(&ben, &shared, "first.bin").code, 0);
+    let listed = ann.overlane(["ref", "peers", "--json"]).json();
+    assert_eq!(listed["peers"][0]["did"], at_ben.up["did"]);
+    let release = [
+        "ref",
+        "release",
+        at_ben.up["did"].as_str().expect("a DID"),
+        "--json",
+    ];
+    assert_eq!(ann.overlane(release).json()["exports"], 1);
+    ann.overlane(release).is_refused(2, "refs/no_such_peer");
+    assert_eq!(show(&ann, 1)["holders"], Value::Array(Vec::new()));
+    let again = fetch(&ben, &shared, "second.bin");
+    assert_eq!(again.code, 0, "{again:?}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn cli_list_and_doctor_name_an_unattached_reference() {
+    let ann = Place::with_fixed_port();
+    tokio::runtime::Runtime::new()
+        .expect("a runtime")
+        .block_on(async {
+            let node = overlane_node::Node::open(ann.home()).await.expect("a node");
+            let room = overlane_node::objects::Object::new(());
+            node.objects()
+                .publish("room", room)
+                .await
+                .expect("published");
+            node.shutdown().await;
+        });
+    let _daemon = ann.daemon();
+    let listed = ann.overlane(["ref", "list"]);
+    assert!(
+        listed.out.contains("unavailable: unattached") && listed.out.contains("room"),
+        "{listed:?}"
+    );
+    let doctor = ann.overlane(["doctor"]);
+    assert!(doctor.out.contains("unattached: reference 1"), "{doctor:?}");
+}

@@ -17,6 +17,7 @@ mod overlay;
 mod peers;
 mod postgres;
 mod problems;
+mod references;
 mod running;
 mod socket;
 mod stopped;
@@ -235,6 +236,7 @@ fn whole(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
             steps.extend(mail::in_short(home, output)?);
             steps.extend(delivery::of_running(home, output)?);
             steps.extend(groups::steps(home, output));
+            steps.extend(references::steps(home, &status, output));
             steps.extend(storage::deleted(home, output));
             steps.extend(postgres::of_active(home, output)?);
         }

@@ -18,6 +18,7 @@ pub(in crate::cli) fn problem_check(home: &Home, output: &Output) -> ProblemChec
         let mut steps = Vec::from_iter(overlay::own(&home, has_links, &output));
         steps.extend(running::steps(&status, &diagnosis(&home), &output));
         super::leaf::adapt(&mut steps, &home, &output);
+        steps.extend(super::references::steps(&home, &status, &output));
         steps.push(stopped::disk(&home));
         steps.extend(super::fleet::steps(&home, &output));
         // A failed mail store is in the status, and must not hide the other problems.

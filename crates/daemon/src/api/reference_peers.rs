@@ -1,0 +1,145 @@
+//! The peers that a node shares references with, and the problems of references in its health report.
+
+use std::cmp::Reverse;
+
+use axum::extract::State;
+use overlane_runtime::refs::{PeerView, ReferenceError, ReferenceLoad};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::counted;
+use super::error::Refused;
+use super::extract::{Answer, JsonRequest};
+use super::json::Json;
+use super::object::Object;
+use super::state::Shared;
+use super::types::StatusReport;
+
+/// The peers that the node shares references with.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct ReferencePeersReport {
+    /// The longest-absent first.
+    pub peers: Vec<ReferencePeerReport>,
+}
+
+/// What the node shares with one peer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct ReferencePeerReport {
+    /// The peer's DID.
+    pub did: String,
+    /// How long it has been unreachable, in milliseconds; null while it is reachable.
+    pub absent_ms: Option<u64>,
+    /// Whether it is reachable, but has not responded for minutes.
+    pub silent: bool,
+    /// The number of this node's objects that it holds.
+    pub exports: usize,
+    /// The number of its objects that this node holds.
+    pub imports: usize,
+    /// The number of its calls that this node has not answered.
+    pub calls_in: usize,
+    /// The number of this process's calls that it has not answered.
+    pub calls_out: usize,
+}
+
+/// A request to break all references between the node and a peer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct ReleasePeerRequest {
+    /// The peer's DID or contact name.
+    pub peer: String,
+}
+
+impl ReleasePeerRequest {
+    /// Asks to release this peer.
+    pub fn new(peer: impl Into<String>) -> Self {
+        Self { peer: peer.into() }
+    }
+}
+
+fn report(peer: &PeerView) -> ReferencePeerReport {
+    ReferencePeerReport {
+        did: peer.did.to_string(),
+        absent_ms: peer.absent_ms,
+        silent: peer.is_silent,
+        exports: peer.exports,
+        imports: peer.imports,
+        calls_in: peer.calls_in,
+        calls_out: peer.calls_out,
+    }
+}
+
+/// Lists the peers that the node shares references with.
+#[utoipa::path(get, path = "/v1/refs/peers", operation_id = "list_reference_peers",
+    responses((status = 200, description = "success", body = ReferencePeersReport), Refused))]
+pub(super) async fn list(State(daemon): Shared) -> Answer<ReferencePeersReport> {
+    let mut peers = daemon.node.objects().peers().await?;
+    peers.sort_by_key(|peer| Reverse(peer.absent_ms));
+    Ok(Json(ReferencePeersReport {
+        peers: peers.iter().map(report).collect(),
+    }))
+}
+
+/// Breaks all references between the node and a peer, and returns what they shared.
+#[utoipa::path(post, path = "/v1/refs/release", operation_id = "release_reference_peer",
+    request_body = ReleasePeerRequest,
+    responses((status = 200, description = "success", body = ReferencePeerReport), Refused))]
+pub(super) async fn release(
+    State(daemon): Shared,
+    asked: JsonRequest<ReleasePeerRequest>,
+) -> Answer<ReferencePeerReport> {
+    let Json(Object(asked)) = asked?;
+    let (peer, objects) = (daemon.resolve(&asked.peer)?, daemon.node.objects());
+    let shared = objects
+        .peers()
+        .await?
+        .into_iter()
+        .find(|known| known.did == peer);
+    let shared = shared.ok_or(ReferenceError::NoSuchPeer { peer })?;
+    objects.release_peer(peer).await?;
+    Ok(Json(report(&shared)))
+}
+
+/// The numbers that the status has beside the references' counters.
+pub(super) fn numbers(load: &ReferenceLoad) -> [(String, u64); 7] {
+    [
+        ("unattached", load.unattached.len() as u64),
+        ("unattached_calls", load.unattached_calls as u64),
+        ("unsent_calls", load.unsent_calls as u64),
+        ("stalled", load.stalled as u64),
+        ("nodes_silent", load.silent_peers as u64),
+        ("nodes_evicted", load.evicted_peers),
+        ("nodes_full", load.refuses_peers.into()),
+    ]
+    .map(|(name, number)| (name.to_owned(), number))
+}
+
+/// The remarks on references in the report of a healthy node.
+pub(super) fn health_remarks(status: &StatusReport) -> String {
+    let number = |name: &str| {
+        status
+            .references
+            .get(name)
+            .copied()
+            .filter(|number| *number > 0)
+    };
+    let remarks = [
+        number("nodes_full").map(|_| "new peers get no references (refs/peers_full)".to_owned()),
+        number("unattached_calls").map(|calls| {
+            format!(
+                "{} waiting for an unattached reference",
+                counted(calls, "call")
+            )
+        }),
+        number("stalled")
+            .or(number("nodes_silent"))
+            .map(|_| "calls to references are stuck".to_owned()),
+    ];
+    remarks
+        .into_iter()
+        .flatten()
+        .map(|remark| format!("; {remark}: run `overlane doctor`"))
+        .collect()
+}

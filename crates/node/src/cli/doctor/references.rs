@@ -1,0 +1,64 @@
+//! Checks the references of a running node.
+
+use overlane_node::api::{ReferencesReport, StatusReport, counted};
+use overlane_node::home::Home;
+
+use super::{Finding, Step};
+use crate::cli::explain::to_do;
+use crate::cli::output::Output;
+use crate::cli::request;
+
+/// The most unattached references that a step names.
+const NAMED_MAX: usize = 10;
+
+/// Empty if there is nothing to report.
+pub(super) fn steps(home: &Home, status: &StatusReport, output: &Output) -> Vec<Step> {
+    let number = |name: &str| status.references.get(name).copied().unwrap_or_default();
+    let step =
+        |found: String| Step::good("references", "check the references and their calls", found);
+    let (overlane, mut steps) = (&output.overlane, Vec::new());
+    if number("unattached") > 0
+        && let Some(numbers) = unattached(home)
+    {
+        let found = format!(
+            "unattached: {numbers}; {} waiting",
+            counted(number("unattached_calls"), "call")
+        );
+        let next = format!(
+            "publish or attach each at every start, or run `{overlane} ref revoke NUMBER --reason TEXT`"
+        );
+        steps.push(step(found).but(Finding::Warning, "no service answers their calls", next));
+    }
+    if number("nodes_full") > 0 {
+        let found = format!(
+            "shared with {}, of which none can be evicted",
+            counted(number("nodes"), "peer")
+        );
+        let meaning = "other nodes cannot redeem tickets or fetch files";
+        steps.push(step(found).but(Finding::Bad, meaning, to_do("refs/peers_full", overlane)));
+    }
+    if number("stalled") + number("nodes_silent") > 0 {
+        let found = format!(
+            "{}, {}",
+            counted(number("stalled"), "stalled reference"),
+            counted(number("nodes_silent"), "silent peer")
+        );
+        let next =
+            format!("find the owner with `{overlane} ref peers`, and run `overlane doctor` there");
+        steps.push(step(found).but(Finding::Warning, "their calls are not answered", next));
+    }
+    steps
+}
+
+fn unattached(home: &Home) -> Option<String> {
+    let report: ReferencesReport = request::get(home, "/v1/refs").ok()?;
+    let unattached = report
+        .references
+        .iter()
+        .filter(|stored| stored.file.is_none() && stored.state == "unavailable");
+    let numbers: Vec<_> = unattached
+        .take(NAMED_MAX)
+        .map(|stored| format!("reference {}", stored.number))
+        .collect();
+    (!numbers.is_empty()).then(|| numbers.join(", "))
+}
