@@ -210,6 +210,9 @@ impl World<'_> {
             return;
         };
         running.leaving = true;
+        running
+            .host
+            .update_references(now, |references| references.close(now));
         running.host.leave_ring(now);
         self.dirty_nodes.insert(number);
         self.ring_lost_a_node();

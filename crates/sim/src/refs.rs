@@ -1,6 +1,8 @@
 //! The reference workload: applications share, fetch, call, release and revoke objects. Simulates
 //! `runtime::references` and `runtime::reference_store`.
 
+mod departures;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use overlane_core::{Coded, Did};
@@ -26,6 +28,15 @@ const SHARED_MAX: usize = 2;
 
 /// Maximum remote references that one application holds.
 const HELD_MAX: usize = 4;
+
+/// One in this many objects has a slow service.
+const SLOW_EVERY: u64 = 3;
+
+/// The longest delay of a slow service, in milliseconds.
+const SLOW_MAX_MS: u64 = 15_000;
+
+/// The most calls in a burst. It exceeds the send window, and the number of calls that an object runs at a time.
+const BURST_MAX: u64 = refs::CALLS_MAX as u64 * 3 / 2;
 
 /// An application's record of an object that it shares. It survives restarts.
 #[derive(Debug, Clone)]
@@ -58,6 +69,7 @@ enum Purpose {
     Call(Shared, u64),
     Answer,
     Revoke(Shared),
+    ReleasePeer,
 }
 
 /// The reference state of one process.
@@ -73,6 +85,18 @@ pub(super) struct RefsWorker {
     held: Vec<RemoteRef>,
     /// Calls dispatched in this incarnation.
     given: BTreeSet<CallId>,
+    /// The answers that slow services have yet to give.
+    delayed: Vec<Ask>,
+    /// The peers as of the latest commit.
+    peers: BTreeSet<Did>,
+}
+
+impl RefsWorker {
+    fn note(&mut self, purpose: Purpose) -> AskId {
+        self.next_ask += 1;
+        self.asked.insert(AskId(self.next_ask), purpose);
+        AskId(self.next_ask)
+    }
 }
 
 impl StoreWorker for RefsWorker {
@@ -107,7 +131,8 @@ impl World<'_> {
         let mut store = node.refs_disk.open_references()?;
         let rows = store.rows().map_err(|error| error.to_string())?;
         let references = References::open(node.did, limits, &rows, now);
-        let references = references.map_err(|error| error.to_string())?;
+        let mut references = references.map_err(|error| error.to_string())?;
+        references.set_peers_max(self.nodes.len());
         Ok(Some((store, references)))
     }
 
@@ -125,7 +150,10 @@ impl World<'_> {
             objects: BTreeMap::new(),
             held: Vec::new(),
             given: BTreeSet::new(),
+            delayed: Vec::new(),
+            peers: BTreeSet::new(),
         });
+        self.note_evictions(number);
         let Some(node) = self.nodes.get_mut(number) else {
             return;
         };
@@ -150,7 +178,7 @@ impl World<'_> {
         }
     }
 
-    /// Performs a random operation: share, fetch, call, release or revoke.
+    /// Performs a random operation: share, fetch, call, release or revoke, or the arrival or release of a peer.
     pub(super) fn use_references(&mut self, node: usize) {
         if self.phase != Phase::Faults {
             return;
@@ -160,11 +188,13 @@ impl World<'_> {
         let Some(held) = up.and_then(|it| Some(it.refs.as_ref()?.held.len())) else {
             return;
         };
-        match self.rng.below(10) {
+        match self.rng.below(11) {
             0..2 => self.share(node),
             2..5 if held < HELD_MAX => self.fetch(node),
             8 => self.release_one(node),
             9 => self.revoke_one(node),
+            10 if self.permille(200) => drop(self.release_a_peer(node)),
+            10 => drop(self.visit(node)),
             _ => self.call_one(node),
         }
     }
@@ -215,6 +245,20 @@ impl World<'_> {
         let Some((of, local)) = self.one_held(node) else {
             return;
         };
+        let calls = match self.rng.below(20) {
+            0 => BURST_MAX,
+            1 | 2 => self.between(2, 20),
+            _ => 1,
+        };
+        if calls == BURST_MAX {
+            self.trace.note(self.now_ms, &[b"burst"], || {
+                format!("node {node} makes a burst of calls")
+            });
+        }
+        (0..calls).for_each(|_| self.call_object(node, of, local));
+    }
+
+    fn call_object(&mut self, node: usize, of: Shared, local: Local) {
         self.counts.references.calls += 1;
         let number = self.counts.references.calls;
         let ask = Ask::Send {
@@ -298,9 +342,7 @@ impl World<'_> {
         let Some(worker) = &mut running.refs else {
             return;
         };
-        worker.next_ask += 1;
-        let id = AskId(worker.next_ask);
-        worker.asked.insert(id, asked);
+        let id = worker.note(asked);
         running.host.ask_references(id, ask, now);
         self.dirty_nodes.insert(node);
     }
@@ -309,6 +351,7 @@ impl World<'_> {
 
     /// Starts a commit to the node's reference store.
     pub(super) fn commit_references(&mut self, node: usize, commit: Commit) {
+        self.note_evictions(node);
         let slow = self.permille(20);
         let wait_ms = self.idle_ms(node) + self.rng.below(if slow { 200 } else { 4 });
         let incarnation = self.incarnation(node);
@@ -377,7 +420,8 @@ impl World<'_> {
                     self.release(node, local);
                 }
             }
-            Effect::Ended { code, .. } => {
+            Effect::Ended { peer, code, text } => {
+                self.check_epoch_end(node, peer, code, &text);
                 *self.counts.references.ended.entry(code).or_default() += 1;
             }
             Effect::State { .. }
@@ -481,6 +525,7 @@ impl World<'_> {
                     format!("node {node} took back what it shared as {}", of.number)
                 });
             }
+            (Purpose::ReleasePeer, Reply::Done) => {}
             (Purpose::Answer, Reply::Done) => self.counts.references.answered += 1,
             (asked, reply) => {
                 let words = format!("node {node} was answered {reply:?} for {asked:?}");
@@ -490,11 +535,11 @@ impl World<'_> {
     }
 
     fn refused_reference(&mut self, node: usize, asked: Purpose, error: &refs::ReferenceError) {
-        use refs::ReferenceError::{ExportsFull, StoreFailed};
+        use refs::ReferenceError::{Closed, ExportsFull, StoreFailed};
         let code = error.code();
         *self.counts.references.refused.entry(code).or_default() += 1;
         // These errors do not show whether the object is still stored.
-        let unsaid = matches!(error, StoreFailed { .. } | ExportsFull);
+        let unsaid = matches!(error, StoreFailed { .. } | ExportsFull | Closed);
         // A revoked object may have been deleted.
         if let (Purpose::Attach(of), false) = (asked, unsaid)
             && !self.is_revocation_requested(of)
@@ -518,17 +563,51 @@ impl World<'_> {
             worker.given.insert(call.id),
         );
         let bytes = call.body.bytes.to_vec();
-        let judged = self
-            .checks
-            .references
-            .served(of, &bytes, (first, call.again));
+        let caller = self
+            .nodes
+            .iter()
+            .position(|state| Some(state.did) == call.from);
+        let checker = &mut self.checks.references;
+        let ordered = caller.map_or(Ok(()), |caller| checker.in_order(caller, &bytes));
+        let judged = checker.served(of, &bytes, (first, call.again)).and(ordered);
         self.counts.references.served += 1;
         if let Err((law, words)) = judged {
             self.record_violation(law, format!("node {node}: {words}"));
         }
         let outcome = Outcome::Data(Body::data(&bytes));
-        let call = call.id;
-        self.ask_references(node, Purpose::Answer, Ask::Answer { call, outcome });
+        let answer = Ask::Answer {
+            call: call.id,
+            outcome,
+        };
+        let is_slow =
+            self.phase == Phase::Faults && of.is_some_and(|of| of.number % SLOW_EVERY == 0);
+        let Some(worker) = self
+            .running(node)
+            .and_then(|running| running.refs.as_mut())
+            .filter(|_| is_slow)
+        else {
+            return self.ask_references(node, Purpose::Answer, answer);
+        };
+        worker.delayed.push(answer);
+        if worker.delayed.len() == 1 {
+            let (wait_ms, incarnation) = (self.between(1, SLOW_MAX_MS), self.incarnation(node));
+            self.trace.note(self.now_ms, &[b"slow service"], || {
+                format!("a service of node {node} is slow")
+            });
+            self.after(wait_ms, Event::AnswerCalls(incarnation));
+        }
+    }
+
+    pub(super) fn answer_slow_calls(&mut self, incarnation: Incarnation) {
+        let worker = self
+            .process_of(incarnation)
+            .and_then(|running| running.refs.as_mut());
+        for answer in worker
+            .map(|worker| std::mem::take(&mut worker.delayed))
+            .unwrap_or_default()
+        {
+            self.ask_references(incarnation.node, Purpose::Answer, answer);
+        }
     }
 
     fn promise_resolved(
@@ -576,6 +655,18 @@ impl World<'_> {
                 if let Err((law, words)) = judged {
                     self.record_violation(law, format!("node {node}: {words}"));
                 }
+            }
+            (
+                Purpose::Call(_, number),
+                Outcome::Broken {
+                    reason: Reason::BUSY | Reason::UNDELIVERABLE,
+                    ..
+                },
+            ) => {
+                self.record_violation(
+                    "accepted calls run in order",
+                    format!("call {number} was dropped at a limit"),
+                );
             }
             (_, Outcome::Broken { reason, .. }) => {
                 *self.counts.references.broken.entry(reason.0).or_default() += 1;

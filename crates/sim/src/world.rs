@@ -119,6 +119,8 @@ pub(super) enum Event {
     Reference(usize),
     /// A commit to the reference store completes.
     Committed(Incarnation),
+    /// The slow services of a process answer their calls.
+    AnswerCalls(Incarnation),
     /// A node replaces a message that failed through congestion.
     SendAgain(SentAgain),
     /// Signed bytes are offered again, by this node.
@@ -367,6 +369,7 @@ impl<'t> World<'t> {
             Event::GroupWorkerTimer(incarnation) => self.group_timer_fired(incarnation),
             Event::Reference(node) => self.use_references(node),
             Event::Committed(incarnation) => self.committed(incarnation),
+            Event::AnswerCalls(incarnation) => self.answer_slow_calls(incarnation),
             Event::SendAgain(again) => self.send_again(again),
             Event::OfferAgain(carrier, signed) => self.again(carrier, &signed),
             Event::Delivery(incarnation, step) => self.delivery_step(incarnation, step),

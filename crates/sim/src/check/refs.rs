@@ -2,7 +2,8 @@
 //!
 //! **Nothing is served once it was taken back**: a revocation holds across restarts of the owner. **A
 //! call is served once**, and again only after a restart. **An answer is its call's**: calls and answers
-//! are never mismatched.
+//! are never mismatched. **Accepted calls run in order.** **No honest node ends an epoch**, unless it releases or
+//! evicts the other, or a store has gone back in time.
 //!
 //! An owner whose store goes back to before a revocation must repeat it once it is linked to a witness.
 
@@ -35,6 +36,12 @@ pub(crate) struct ReferenceChecker {
     revived: BTreeSet<Shared>,
     called: Map<u64, Shared>,
     served: BTreeSet<u64>,
+    /// The newest served call of each caller to each object.
+    newest: Map<(usize, Shared), u64>,
+    /// The nodes whose store has gone back in time.
+    reverted: BTreeSet<usize>,
+    /// Each node with a peer that it has released or evicted.
+    released: BTreeSet<(usize, usize)>,
 }
 
 impl ReferenceChecker {
@@ -59,6 +66,7 @@ impl ReferenceChecker {
 
     /// An owner's store goes back to when it had made only these revocations.
     pub(crate) fn revert(&mut self, node: usize, revoked: Vec<Shared>) {
+        self.reverted.insert(node);
         self.revived.extend(self.revoked_by(node));
         self.revoked.retain(|of| of.node != node);
         revoked.into_iter().for_each(|of| self.revoked(of));
@@ -66,6 +74,40 @@ impl ReferenceChecker {
 
     pub(crate) fn is_revoked(&self, of: Shared) -> bool {
         self.revoked.contains(&of)
+    }
+
+    pub(crate) fn released(&mut self, node: usize, peer: usize) {
+        self.released.insert((node, peer));
+    }
+
+    /// Whether `node` may lose its epoch with `peer` for the cause with this code.
+    pub(crate) fn may_end(&self, node: usize, peer: usize, code: &str) -> bool {
+        let is_released = match code {
+            "refs/ended" => self.released.contains(&(node, peer)),
+            "refs/peer_closed" | "refs/other_epoch" => self.released.contains(&(peer, node)),
+            _ => false,
+        };
+        is_released || self.reverted.contains(&node) || self.reverted.contains(&peer)
+    }
+
+    /// Checks that a call which is about to be served for the first time follows its caller's earlier ones.
+    pub(crate) fn in_order(&mut self, caller: usize, bytes: &[u8]) -> Result<(), Failure> {
+        let number = bytes.try_into().map(u64::from_be_bytes).unwrap_or_default();
+        let Some(&of) = self
+            .called
+            .get(&number)
+            .filter(|_| !self.served.contains(&number))
+        else {
+            return Ok(());
+        };
+        let is_reverted = self.reverted.contains(&caller) || self.reverted.contains(&of.node);
+        match self.newest.insert((caller, of), number) {
+            Some(newest) if newest > number && !is_reverted => Err((
+                "accepted calls run in order",
+                format!("call {number} follows call {newest}"),
+            )),
+            _ => Ok(()),
+        }
     }
 
     /// Records a call to an object.
@@ -128,6 +170,18 @@ mod tests {
 
     fn law(judged: Result<(), Failure>) -> Option<&'static str> {
         judged.err().map(|(law, _)| law)
+    }
+
+    #[test]
+    fn law_reordered_calls_and_unexplained_epoch_ends_are_detected() {
+        let mut checker = ReferenceChecker::default();
+        (1..=2).for_each(|number| checker.called(number, ONE));
+        assert!(checker.in_order(0, &2_u64.to_be_bytes()).is_ok());
+        assert!(checker.in_order(0, &1_u64.to_be_bytes()).is_err());
+        assert!(!checker.may_end(0, 1, "refs/peer_closed"));
+        checker.released(1, 0);
+        assert!(checker.may_end(0, 1, "refs/peer_closed") && checker.may_end(1, 0, "refs/ended"));
+        assert!(!checker.may_end(0, 1, "refs/limit_exceeded"));
     }
 
     #[test]

@@ -160,6 +160,27 @@ fn sim_references_serve_once_and_never_after_revocation() {
     });
 }
 
+#[test]
+#[ignore = "slow"]
+fn sim_epochs_outlast_bursts_slow_services_and_absent_clients() {
+    find_seed("bursts, slow services and absent clients", 1, |seed| {
+        let mut missing = vec![
+            "a burst of calls",
+            "is slow",
+            "evicts a holder",
+            "releases a holder",
+        ];
+        let config = SimConfig {
+            mails_per_minute: 0,
+            references_per_minute: 40,
+            ..ring(4, 2, seed)
+        };
+        let tracer = |line: &str| missing.retain(|text| !line.contains(text));
+        assert_kept(&Sim::traced(config, tracer).unwrap().run(|_| ()));
+        missing.is_empty()
+    });
+}
+
 /// Restores and rollbacks take the group and reference stores back too.
 #[test]
 #[ignore = "slow"]
