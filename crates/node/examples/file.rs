@@ -1,27 +1,32 @@
-//! Shares a file and a service by reference, then revokes both.
+//! Shares a file and a service by reference, then revokes the file.
 //!
 //! Ann and Ben are two nodes in one process, linked over WebRTC, each with its own stores.
 //!
-//! Run it with `cargo run --example file`.
+//! Run it with `cargo run --example file`. With a directory as its argument, it keeps the homes there, and the
+//! service has the same ticket in every run.
 
 mod scratch;
 
 use std::error::Error;
+use std::path::PathBuf;
 use std::pin::pin;
 
 use overlane_node::futures_util::StreamExt;
-use overlane_node::refs::{Answer, Call, Reason, RefState};
+use overlane_node::objects::{Object, Remote};
+use overlane_node::refs::{Reason, RefState};
 use overlane_node::share::{self, Fetch};
-use overlane_node::{Coded, Node, blake3};
+use overlane_node::{Node, blake3};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let folder = scratch::Scratch::new()?;
-    let ann = Node::open(folder.path().join("ann")).await?;
-    let ben = Node::open(folder.path().join("ben")).await?;
+    let scratch = scratch::Scratch::new()?;
+    let given = std::env::args_os().nth(1).map(PathBuf::from);
+    let folder = given.as_deref().unwrap_or(scratch.path());
+    let ann = Node::open(folder.join("ann")).await?;
+    let ben = Node::open(folder.join("ben")).await?;
 
     // The ticket names the file's owner and its address.
-    let path = folder.path().join("notes.txt");
+    let path = folder.join("notes.txt");
     std::fs::write(&path, "to be fetched, not sent\n".repeat(10_000))?;
     let offer = share::share(&ann, &path).await?;
     println!(
@@ -42,26 +47,20 @@ async fn main() -> Result<(), Box<dyn Error>> {
     );
 
     // A call can carry references: ben passes his own service, and ann calls it back.
-    let greeter = ann.export(|call: Call| async move {
-        match call.refs.into_iter().next() {
-            Some(Ok(back)) => match back.send("who are you?", &[]).await {
-                Ok(answer) => match answer.await {
-                    Ok(reply) => Answer::bytes([b"hello, ", &reply.bytes[..]].concat()),
-                    Err(error) => Answer::refuse(&error.to_string()),
-                },
-                Err(error) => Answer::refuse(&error.to_string()),
-            },
-            _ => Answer::refuse("the call needs a callback reference"),
-        }
+    let greeter = Object::new(()).method("greet", async |(), caller: Remote| {
+        let name: String = caller.call("name", ()).await?;
+        Ok(format!("hello, {name}"))
     });
-    let greeter = greeter.await?;
-    let ticket = ann.ticket(greeter.token(b"greeter").await?).await?;
-    let name = ben.export(|_: Call| async { Answer::bytes("ben") }).await?;
-    let at_ben = ben.redeem(&ticket).await?;
-    let reply = at_ben.send("", &[name]).await?.await?;
-    println!("ann replies: {}", String::from_utf8_lossy(&reply.bytes));
+    let ticket = ann.objects().publish("greeter", greeter).await?;
+    let own = Object::new(()).method("name", async |(), ()| Ok("ben"));
+    let own = ben.objects().export(own).await?;
+    let greeter = ben.objects().redeem(&ticket).await?;
+    println!(
+        "ann replies: {}",
+        greeter.call::<String>("greet", own).await?
+    );
 
-    // Ann revokes both. Ben is notified without polling.
+    // Ann revokes the file. Ben is notified without polling.
     let shared = ann.restore(offer.token).await?;
     shared
         .revoke_soft(Reason::FIRST_FREE, "the notes are out of date")
@@ -70,13 +69,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     if let RefState::Revoked(why) = file.lost().await {
         println!("the file was revoked: {why}");
     }
-    greeter
-        .revoke_hard(Reason::FIRST_FREE, "ann is asleep")
-        .await?;
-    at_ben.lost().await;
-    if let Err(error) = at_ben.send("", &[]).await?.await {
-        println!("calling the greeter fails: {error} ({})", error.code());
-    }
+    ann.forget(offer.token).await?;
+    ben.forget(token).await?;
 
     ann.shutdown().await;
     ben.shutdown().await;
