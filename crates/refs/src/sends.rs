@@ -26,7 +26,7 @@ use super::effect::map_outcome;
 use super::{AskId, AskOptions, CALLS_MAX, Effect, References, Reply};
 
 /// How long calls wait for a peer that acknowledges nothing and sends nothing, in milliseconds.
-pub const SILENCE_MAX_MS: u64 = 10_000;
+pub const SILENCE_MAX_MS: u64 = 30_000;
 
 /// How long calls wait for a target that has room for none of them, in milliseconds.
 pub const STALL_MAX_MS: u64 = 60_000;
