@@ -4,7 +4,7 @@ use overlane_core::Did;
 use overlane_core::wire::cbor::Reader;
 use overlane_relay::log::{Access, LogId, LogStore, LogsError, Peer, Rules};
 
-use super::post_keys::AskedPost;
+use super::keys::AskedPost;
 use super::state::Follower;
 use super::wire::{FrameBytes, WireMessage};
 use super::{FOLLOW_MS, Groups};
@@ -142,7 +142,7 @@ impl<S: LogStore> Groups<S> {
         let Some(group) = self.groups.get_mut(&log) else {
             return;
         };
-        group.search.note_reachable(from, now);
+        group.keyring.search.note_reachable(from, now);
         if revision == 0 {
             // It has no roster, or it is about to compare this node's.
             group.compared.insert(from);

@@ -9,7 +9,7 @@ use overlane_core::seal::SealingKey;
 use overlane_relay::log::{LogId, LogStore};
 
 use super::history::Role;
-use super::shared_keys::SharedKeys;
+
 use super::{AskId, Effect, GroupTicket, Groups, GroupsError, Reply};
 use crate::Now;
 
@@ -86,7 +86,7 @@ impl<S: LogStore> Groups<S> {
         let mut readers = OrderedSet::new();
         if let Some(known) = self.groups.get_mut(&log) {
             known.members.extend(&joiners);
-            readers.extend(known.shared_keys.iter().flat_map(SharedKeys::readers));
+            readers.extend(known.keyring.history_readers());
         }
         let published = self.publish(log, history, None, now);
         if let (Err(_), Some(known)) = (&published, self.groups.get_mut(&log)) {

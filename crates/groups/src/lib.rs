@@ -36,16 +36,13 @@ mod history;
 mod idempotency;
 mod inbound;
 mod invitation;
-mod key_search;
+mod keys;
 mod leaving;
 mod open;
 mod order;
 mod owner;
 mod partial;
-mod past_rosters;
-mod periods;
 mod plans;
-mod post_keys;
 mod quiet;
 mod range;
 mod read;
@@ -54,14 +51,11 @@ mod regained;
 mod repair;
 mod requests;
 mod retention;
-mod rival_keys;
 mod room;
 mod rosters;
 mod rows;
 mod send_queue;
-mod shared_keys;
 mod signatures;
-mod signed_periods;
 mod state;
 mod status;
 mod sync;
@@ -95,6 +89,16 @@ pub use history::History;
 pub use history::{HISTORY_ACCOUNTS_MAX, HISTORY_ROSTERS_MAX};
 pub use idempotency::{POST_KEY_KEPT_MS, PostKey};
 pub use invitation::Admissions;
+#[doc(hidden)]
+pub use keys::KeyBundle;
+#[doc(hidden)]
+pub use keys::MaskedPostKey;
+#[doc(hidden)]
+pub use keys::Period;
+#[doc(hidden)]
+pub use keys::PeriodList;
+pub use keys::SHARED_KEYS_MAX;
+pub use keys::{EARLIER_MAX, EARLIER_MAX_BYTES};
 pub use leaving::{LEAVING_MAX, LEAVING_MS};
 pub use open::{OpenError, Own};
 pub use order::{
@@ -103,21 +107,11 @@ pub use order::{
 };
 pub use overlane_relay::log::group::GROUPS_MAX;
 pub use partial::FetchFrom;
-pub use past_rosters::{EARLIER_MAX, EARLIER_MAX_BYTES};
-#[doc(hidden)]
-pub use periods::Period;
-#[doc(hidden)]
-pub use post_keys::MaskedPostKey;
 pub use quiet::{QUIET_SYNC_MS, REMINDERS_MAX};
 pub use refused::{REFUSED_KEPT_MS, REFUSED_MAX, RefusedPost};
 pub use repair::repair;
 pub use retention::GroupRetention;
-#[doc(hidden)]
-pub use shared_keys::KeyBundle;
-pub use shared_keys::SHARED_KEYS_MAX;
 pub use signatures::{Task, Workers};
-#[doc(hidden)]
-pub use signed_periods::PeriodList;
 pub use status::GroupStatus;
 pub use ticket::{BadGroupTicket, GROUP_TICKET_URL_MAX_BYTES, GroupTicket};
 pub use unsent::UnsentPost;
@@ -286,7 +280,7 @@ impl<S: LogStore> Groups<S> {
     pub fn handle_linked(&mut self, peer: Did, now: Now) {
         self.note(now);
         for group in self.groups.values_mut() {
-            group.search.note_reachable(peer, now);
+            group.keyring.search.note_reachable(peer, now);
             if let Some(sync) = group.syncs.get_mut(&peer) {
                 sync.failures = 0;
                 sync.give_back.due_ms = 0;

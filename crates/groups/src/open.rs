@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use overlane_core::group::{GroupId, GroupKey, Roster};
+use overlane_core::group::Roster;
 use overlane_core::identity::{Signer, Verified, VerifyContext};
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::seal::{SealingKey, SealingSecret};
@@ -13,15 +13,12 @@ use overlane_relay::log::group::GroupRules;
 use overlane_relay::log::{LogId, LogStore, Logs, LogsError, Numbering, Retention, Row};
 use zeroize::Zeroizing;
 
+use super::keys::Keyring;
 use super::leaving::Leaving;
-use super::past_rosters::{EarlierRow, RosterInfo};
-use super::rival_keys::read_rival_key;
 use super::rows::{
-    COMPLETE_ROWS, EARLIER_ROWS, FLOOR_ROWS, GROUP_ROWS, GroupRow, HISTORY_ROWS, HOME_ROWS,
-    KEY_ROWS, LEAVING_ROWS, LEFT_ROWS, MEMBER_ROWS, ORDER_ROWS, PART_ROWS, REMOVED_ROWS,
-    RETENTION_ROWS, of_key,
+    COMPLETE_ROWS, GROUP_ROWS, GroupRow, HISTORY_ROWS, HOME_ROWS, LEAVING_ROWS, LEFT_ROWS,
+    MEMBER_ROWS, ORDER_ROWS, PART_ROWS, REMOVED_ROWS, RETENTION_ROWS, of_key,
 };
-use super::shared_keys::SharedKeys;
 use super::state::Group;
 use super::{GONE_MS, GroupCounters, Groups};
 use crate::Now;
@@ -166,17 +163,6 @@ fn read<S: LogStore>(
         let (log, group) = group.ok_or_else(|| corrupt(&key))?;
         groups.insert(log, group);
     }
-    for (key, value) in rows(store, KEY_ROWS)? {
-        let read = of_key(&key).and_then(|(log, epoch)| {
-            let epoch = u64::from_be_bytes(epoch.try_into().ok()?);
-            let key = GroupKey::unwrap(GroupId(log.0), epoch, did, secret?, &value).ok()?;
-            Some((log, key))
-        });
-        let (log, epoch_key) = read.ok_or_else(|| corrupt(&key))?;
-        if let Some(group) = groups.get_mut(&log) {
-            group.keys.insert(epoch_key.epoch(), epoch_key);
-        }
-    }
     for (key, value) in rows(store, MEMBER_ROWS)? {
         let read = of_key(&key).and_then(|(log, member)| {
             let member = Did(member.try_into().ok()?);
@@ -193,13 +179,6 @@ fn read<S: LogStore>(
         let (log, to) = read.ok_or_else(|| corrupt(&key))?;
         if let Some(group) = groups.get_mut(&log) {
             group.complete_to = u64::from_be_bytes(to);
-        }
-    }
-    for (key, value) in rows(store, FLOOR_ROWS)? {
-        let read = of_key(&key).and_then(|(log, _)| Some((log, value.as_slice().try_into().ok()?)));
-        let (log, floor) = read.ok_or_else(|| corrupt(&key))?;
-        if let Some(group) = groups.get_mut(&log) {
-            group.floor = u64::from_be_bytes(floor);
         }
     }
     for (key, value) in rows(store, HOME_ROWS)? {
@@ -221,45 +200,9 @@ fn read<S: LogStore>(
             group.histories = from_slice(&value).map_err(|_| corrupt(&key))?;
             rules.set_removals(*log, group.histories.merged.removals());
         }
-        let periods = store.rows(&super::rows::key(super::rows::PERIOD_ROWS, log, &[]));
-        for (key, value) in periods.map_err(unreadable)? {
-            group.periods = from_slice(&value).map_err(|_| corrupt(&key))?;
-        }
-        let lists = store.rows(&super::rows::key(super::rows::SIGNED_PERIOD_ROWS, log, &[]));
-        for (key, value) in lists.map_err(unreadable)? {
-            group.signed_periods = from_slice(&value).map_err(|_| corrupt(&key))?;
-        }
-        let rivals = store.rows(&super::rows::key(super::rows::RIVAL_KEY_ROWS, log, &[]));
-        for (key, value) in rivals.map_err(unreadable)? {
-            let rival = secret.and_then(|secret| read_rival_key(log, &key, &value, did, secret));
-            let rival = rival.ok_or_else(|| corrupt(&key))?;
-            group.rival_keys.insert(rival.epoch(), rival);
-        }
-        let shared = store.rows(&super::rows::key(super::rows::SHARED_KEY_ROWS, log, &[]));
-        for (key, value) in shared.map_err(unreadable)? {
-            group.shared_keys = Some(SharedKeys::read(&value).map_err(|_| corrupt(&key))?.1);
-        }
-        let earlier = store.rows(&super::rows::key(EARLIER_ROWS, log, &[]));
-        for (key, value) in earlier.map_err(unreadable)? {
-            let read = earlier_roster(&key, &value);
-            let (epoch, kept) = read.ok_or_else(|| corrupt(&key))?;
-            group.earlier.put(epoch, kept);
-        }
+        group.keyring = Keyring::load(store, log, did, secret)?;
     }
     Ok(groups)
-}
-
-fn earlier_roster(key: &[u8], value: &[u8]) -> Option<(u64, RosterInfo)> {
-    let (_, epoch) = of_key(key)?;
-    let epoch = u64::from_be_bytes(epoch.try_into().ok()?);
-    let row: EarlierRow = from_slice(value).ok()?;
-    let roster: Roster = from_slice(&row.roster).ok()?;
-    let kept = RosterInfo {
-        revision: roster.subject().revision(),
-        bytes: row.roster.len(),
-        last: row.last,
-    };
-    Some((epoch, kept))
 }
 
 /// Decodes a stored group. Its roster was verified on arrival, so it is checked as of its issue
@@ -289,13 +232,13 @@ fn rows<S: LogStore>(store: &mut S, kind: u8) -> Result<Vec<Row>, OpenError> {
     store.rows(&[kind]).map_err(unreadable)
 }
 
-fn unreadable(error: impl std::fmt::Display) -> OpenError {
+pub(super) fn unreadable(error: impl std::fmt::Display) -> OpenError {
     OpenError::Store {
         cause: error.to_string(),
     }
 }
 
-fn corrupt(key: &[u8]) -> OpenError {
+pub(super) fn corrupt(key: &[u8]) -> OpenError {
     OpenError::Corrupt {
         key: hex::encode(key),
     }

@@ -66,7 +66,7 @@ impl<S: LogStore> Groups<S> {
             }
         }
         if let Some(known) = self.groups.get_mut(&log).filter(|_| has_stopped) {
-            known.search.note_waiting(now);
+            known.keyring.search.note_waiting(now);
             next = None;
         }
         let page = Page { posts, next };

@@ -1,23 +1,19 @@
 //! Installs and maintains rosters and their keys.
 
 use overlane_core::Did;
-use overlane_core::group::{GroupId, GroupKey, Roster};
+use overlane_core::group::{GroupId, Roster};
 use overlane_core::identity::{CLOCK_SLACK_MS, Life, Verified};
 use overlane_core::wire::cbor::to_vec;
 use overlane_relay::log::{Access, EARLIEST_MS, LogId, LogStore, LogsError, Numbering};
 
-use super::owner::wrapped_key;
-use super::past_rosters::earlier_row;
-use super::rival_keys::rival_key_row;
 use super::rows::{
-    COMPLETE_ROWS, FLOOR_ROWS, GROUP_ROWS, HISTORY_ROWS, HOME_ROWS, KEY_ROWS, LEFT_ROWS,
-    MEMBER_ROWS, PART_ROWS, PERIOD_ROWS, POST_KEY_ROWS, REGAINED_ROWS, RETENTION_ROWS,
-    RIVAL_KEY_ROWS, SHARED_KEY_ROWS, SIGNED_PERIOD_ROWS, key,
+    COMPLETE_ROWS, GROUP_ROWS, HISTORY_ROWS, HOME_ROWS, LEFT_ROWS, MEMBER_ROWS, PART_ROWS,
+    POST_KEY_ROWS, REGAINED_ROWS, RETENTION_ROWS, key,
 };
 use super::state::Group;
 use super::wire::WireMessage;
 use super::{
-    Effect, GroupEvent, Groups, GroupsError, KEYS_MAX, MAINTAIN_MS, REFUSED_KEPT_MS, REFUSED_MAX,
+    Effect, GroupEvent, Groups, GroupsError, MAINTAIN_MS, REFUSED_KEPT_MS, REFUSED_MAX,
     TRIM_AGAIN_MS, TRIM_PARTS_MAX,
 };
 use crate::Now;
@@ -123,55 +119,6 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    /// The roster's key, if it gives this node one.
-    pub(super) fn unwrap_key(&self, roster: &Verified<Roster>) -> Option<GroupKey> {
-        roster.key(self.did, self.secret.as_ref()?).ok()
-    }
-
-    /// Unwraps and stores the key of the roster's epoch, if this node is a member.
-    pub(super) fn take_key(&mut self, log: LogId, roster: &Verified<Roster>) {
-        let Some(secret) = self.secret.as_ref() else {
-            return;
-        };
-        let own = self.did;
-        let epoch = roster.subject().epoch();
-        let Some(wrapped) = wrapped_key(roster, own) else {
-            return;
-        };
-        let Some(group) = self.groups.get_mut(&log) else {
-            return;
-        };
-        if group.rival_keys.contains_key(&epoch) {
-            return;
-        }
-        match roster.key(own, secret) {
-            Ok(key) if group.keys.contains_key(&epoch) => self.store_rival_key(log, key, &wrapped),
-            Ok(key) => self.store_key(log, key, wrapped),
-            Err(error) => {
-                tracing::warn!(group = %GroupId(log.0), %error, "cannot decrypt the group key");
-            }
-        }
-    }
-
-    /// Stores an epoch's key, which `wrapped` seals to this account. The oldest is evicted at the limit.
-    pub(super) fn store_key(&mut self, log: LogId, key: GroupKey, wrapped: Vec<u8>) {
-        let Some(group) = self.groups.get_mut(&log) else {
-            return;
-        };
-        self.logs.put_row(key_row(&log, key.epoch()), Some(wrapped));
-        group.search.found_epoch(key.epoch());
-        group.keys.insert(key.epoch(), key);
-        let oldest = group.keys.first_key_value().map(|(epoch, _)| *epoch);
-        if let Some(oldest) = oldest.filter(|_| group.keys.len() > KEYS_MAX) {
-            group.keys.remove(&oldest);
-            if group.rival_keys.remove(&oldest).is_some() {
-                self.logs.put_row(rival_key_row(&log, oldest), None);
-            }
-            self.logs.put_row(key_row(&log, oldest), None);
-            self.raise_floor(log, oldest);
-        }
-    }
-
     /// Chooses whose numbering the log uses. A host uses its own. A member prefers its chosen
     /// primary host, then the host that sent the roster, then the first listed.
     fn number(&mut self, log: LogId, from: Option<Did>) -> Result<(), GroupsError> {
@@ -231,19 +178,11 @@ impl<S: LogStore> Groups<S> {
         self.prune_refused(&log, 0, 0);
         self.logs.put_row(key(GROUP_ROWS, &log, &[]), None);
         self.logs.put_row(key(COMPLETE_ROWS, &log, &[]), None);
-        self.logs.put_row(key(FLOOR_ROWS, &log, &[]), None);
         self.logs.put_row(key(HOME_ROWS, &log, &[]), None);
         self.logs.put_row(key(PART_ROWS, &log, &[]), None);
         self.logs.put_row(key(RETENTION_ROWS, &log, &[]), None);
         self.logs.put_row(key(HISTORY_ROWS, &log, &[]), None);
-        self.logs.put_row(key(SHARED_KEY_ROWS, &log, &[]), None);
-        for kind in [
-            PERIOD_ROWS,
-            POST_KEY_ROWS,
-            REGAINED_ROWS,
-            RIVAL_KEY_ROWS,
-            SIGNED_PERIOD_ROWS,
-        ] {
+        for kind in [POST_KEY_ROWS, REGAINED_ROWS] {
             let rows = self.logs.store().rows(&key(kind, &log, &[]));
             for (row, _) in self
                 .check(rows.map_err(LogsError::Store))
@@ -252,11 +191,8 @@ impl<S: LogStore> Groups<S> {
                 self.logs.put_row(row, None);
             }
         }
-        for epoch in group.earlier.epochs() {
-            self.logs.put_row(earlier_row(&log, epoch), None);
-        }
-        for epoch in group.keys.keys() {
-            self.logs.put_row(key_row(&log, *epoch), None);
+        for row in group.keyring.rows(&log) {
+            self.logs.put_row(row, None);
         }
         for member in group.members.keys() {
             self.logs.put_row(key(MEMBER_ROWS, &log, &member.0), None);
@@ -397,8 +333,4 @@ impl Group {
 /// Whether this was signed before the node's clock was set back, so that peers may refuse it.
 fn is_ahead(life: Life, now: Now) -> bool {
     life.issued_ms > now.wall_ms.saturating_add(CLOCK_SLACK_MS)
-}
-
-fn key_row(log: &LogId, epoch: u64) -> Vec<u8> {
-    key(KEY_ROWS, log, &epoch.to_be_bytes())
 }

@@ -9,17 +9,13 @@ use overlane_core::seal::SealingKey;
 use super::AskId;
 use super::exchange::Histories;
 use super::give_back::GiveBack;
-use super::key_search::KeySearch;
+use super::keys::{Keyring, RosterFetch};
 use super::order::Order;
 use super::partial::Part;
-use super::past_rosters::{EarlierRosters, RosterFetch};
-use super::periods::Periods;
 use super::quiet::Quiet;
 use super::range::Search;
 use super::retention::GroupRetention;
 use super::rows::GroupRow;
-use super::shared_keys::SharedKeys;
-use super::signed_periods::SignedPeriods;
 use super::status::Unconfirmed;
 use crate::Now;
 
@@ -33,19 +29,7 @@ pub(super) struct Group {
     pub(super) rival: Option<Roster>,
     /// The nodes whose rosters this node has seen since it started.
     pub(super) compared: OrderedSet<Did>,
-    /// The group keys, by epoch.
-    pub(super) keys: OrderedMap<u64, GroupKey>,
-    /// The second keys of epochs that an owner has begun twice, because it went back in time.
-    pub(super) rival_keys: OrderedMap<u64, GroupKey>,
-    /// A host was asked for the keys of this epoch and the earlier ones.
-    pub(super) floor: u64,
-    pub(super) search: KeySearch,
-    pub(super) periods: Periods,
-    pub(super) signed_periods: SignedPeriods,
-    /// The rosters of past epochs.
-    pub(super) earlier: EarlierRosters,
-    /// The past keys for the members that were invited with the earlier posts.
-    pub(super) shared_keys: Option<SharedKeys>,
+    pub(super) keyring: Keyring,
     pub(super) quiet: Quiet,
     /// At the owner: the members' sealing keys, to which the group key is wrapped.
     pub(super) members: OrderedMap<Did, SealingKey>,
@@ -139,14 +123,7 @@ impl Group {
             histories: Histories::default(),
             rival: None,
             compared: OrderedSet::new(),
-            keys: OrderedMap::new(),
-            rival_keys: OrderedMap::new(),
-            floor: 0,
-            search: KeySearch::default(),
-            periods: Periods::default(),
-            signed_periods: SignedPeriods::default(),
-            earlier: EarlierRosters::default(),
-            shared_keys: None,
+            keyring: Keyring::default(),
             quiet: Quiet::default(),
             members: OrderedMap::new(),
             syncs: OrderedMap::new(),
@@ -188,7 +165,7 @@ impl Group {
 
     /// The key of the current epoch.
     pub(super) fn key(&self) -> Option<&GroupKey> {
-        self.keys.get(&self.roster.as_ref()?.subject().epoch())
+        self.keyring.key(self.roster.as_ref()?.subject().epoch())
     }
 
     /// Whether a host has been silent long enough to try the others.

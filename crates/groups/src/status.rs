@@ -95,7 +95,7 @@ impl<S: LogStore> Groups<S> {
             held_since_ms: waited_ms.map(|waited_ms| now.wall_ms.saturating_sub(waited_ms)),
             gaps: known.order.gaps().to_vec(),
             authors: known.order.authors(),
-            key_awaited_since_ms: known.search.awaited_since_ms(now),
+            key_awaited_since_ms: known.keyring.search.awaited_since_ms(now),
             no_room: !self.logs.has_room(),
             fetch: known.part.from,
             retention: known.retention,

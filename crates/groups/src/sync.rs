@@ -34,7 +34,7 @@ impl Group {
             // A ready sync starts when another ends, not on a timer.
             Stage::Ready | Stage::Planning | Stage::Syncing => None,
         });
-        syncs.chain(self.search.due_ms()).min()
+        syncs.chain(self.keyring.search.due_ms()).min()
     }
 }
 

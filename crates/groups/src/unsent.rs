@@ -35,10 +35,10 @@ impl<S: LogStore> Groups<S> {
         let mut envelopes = self.unconfirmed_envelopes(&log, from)?;
         let waiting = self.logs.waiting_envelopes(&log);
         envelopes.extend(self.check(waiting)?);
-        let keys = &self.groups.get(&log).ok_or(unknown)?.keys;
+        let keys = &self.groups.get(&log).ok_or(unknown)?.keyring;
         let open = |(id, envelope): &(EnvelopeId, Vec<u8>)| {
             let post = StoredPost::read(envelope).ok()?;
-            let key = keys.get(&post.epoch());
+            let key = keys.key(post.epoch());
             Some(UnsentPost {
                 id: *id,
                 written_ms: post.written_ms(),

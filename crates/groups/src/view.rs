@@ -145,7 +145,7 @@ impl<S: LogStore> Groups<S> {
             posts,
             bytes,
             waiting,
-            keys: group.keys.len(),
+            keys: group.keyring.epochs(),
             courses: syncs.collect(),
         })
     }

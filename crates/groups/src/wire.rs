@@ -6,8 +6,8 @@ use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_
 use overlane_relay::log::bounds::FRAME_MAX_BYTES;
 use overlane_relay::log::{Located, LogId, Wanted};
 
-use super::periods::{PERIODS_SENT_MAX, Period};
-use super::post_keys::{MaskedPostKey, POST_KEYS_MAX};
+use super::keys::{MaskedPostKey, POST_KEYS_MAX};
+use super::keys::{PERIODS_SENT_MAX, Period};
 
 /// The namespace that groups travel in.
 pub const GROUPS_NAMESPACE: &str = "overlane/groups";
@@ -301,7 +301,7 @@ fn log(reader: &mut Reader<'_>) -> Result<LogId, CborError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::post_keys::POST_KEYS_MAX_BYTES;
+    use crate::keys::POST_KEYS_MAX_BYTES;
 
     #[test]
     fn law_group_messages_round_trip_and_fit() {

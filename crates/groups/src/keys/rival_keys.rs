@@ -8,24 +8,16 @@ use overlane_core::group::{GroupId, GroupKey};
 use overlane_core::seal::SealingSecret;
 use overlane_relay::log::{LogId, LogStore};
 
-use super::Groups;
-use super::rows::{RIVAL_KEY_ROWS, key};
-use super::state::Group;
+use crate::Groups;
+use crate::rows::{RIVAL_KEY_ROWS, key};
+use crate::state::Group;
 
 const ROW_VERSION: u8 = 1;
 
 impl Group {
-    /// The keys that may open a post of this epoch.
-    pub(super) fn keys_of(&self, epoch: u64) -> impl Iterator<Item = &GroupKey> {
-        self.keys
-            .get(&epoch)
-            .into_iter()
-            .chain(self.rival_keys.get(&epoch))
-    }
-
     /// Whether an epoch may have a second key that this node lacks.
     pub(super) fn may_lack_rival_key(&self, epoch: u64) -> bool {
-        self.keys_of(epoch).count() == 1 && self.histories.merged.has_branched()
+        self.keyring.keys_of(epoch).count() == 1 && self.histories.merged.has_branched()
     }
 }
 
@@ -35,14 +27,15 @@ impl<S: LogStore> Groups<S> {
         let (epoch, group) = (key.epoch(), self.groups.get_mut(&log));
         let is_new = |group: &&mut Group| {
             group
+                .keyring
                 .keys_of(epoch)
                 .all(|known| *known.to_secret() != *key.to_secret())
         };
         let Some(group) = group.filter(is_new) else {
             return;
         };
-        group.search.found_epoch(epoch);
-        group.rival_keys.insert(epoch, key);
+        group.keyring.search.found_epoch(epoch);
+        group.keyring.rival_keys.insert(epoch, key);
         let value = [&[ROW_VERSION], wrapped].concat();
         self.logs.put_row(rival_key_row(&log, epoch), Some(value));
     }

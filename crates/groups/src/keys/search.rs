@@ -22,12 +22,12 @@ use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::{Backoff, Did};
 use overlane_relay::log::{Entry, EnvelopeId, LogId, LogStore};
 
-use super::history::roles;
 use super::past_rosters::{RETRY_MISSED, ask_earlier};
 use super::post_keys::{POST_KEYS_MAX, POST_KEYS_MAX_BYTES};
-use super::state::Group;
-use super::wire::{FrameBytes, WireMessage};
-use super::{
+use crate::history::roles;
+use crate::state::Group;
+use crate::wire::{FrameBytes, WireMessage};
+use crate::{
     EVERY_MS, Effect, GAP_WAIT_MAX_MS, GAP_WAIT_MS, GREETING_MS, GroupEvent, Groups, KEYS_MAX, Now,
     PAUSE_MS,
 };
@@ -55,7 +55,7 @@ pub(super) const NO_EPOCH: u64 = 0;
 
 /// One group's search. Its times are on the monotonic clock.
 #[derive(Debug, Default)]
-pub(super) struct KeySearch {
+pub(crate) struct KeySearch {
     wanted: OrderedMap<Want, Attempt>,
     /// The last request that each node has not answered.
     unanswered: OrderedMap<Did, Pending>,
@@ -150,14 +150,14 @@ impl Attempt {
 
 impl KeySearch {
     /// When the search next has work.
-    pub(super) fn due_ms(&self) -> Option<u64> {
+    pub(crate) fn due_ms(&self) -> Option<u64> {
         let asks_ms = self.due_ms.map(|due_ms| due_ms.max(self.paused_to_ms));
         let wake_ms = self.waiting.and_then(|waiting| waiting.wake_ms);
         asks_ms.into_iter().chain(wake_ms).min()
     }
 
     /// Since when a reader has been waiting for a key, in Unix milliseconds.
-    pub(super) fn awaited_since_ms(&self, now: Now) -> Option<u64> {
+    pub(crate) fn awaited_since_ms(&self, now: Now) -> Option<u64> {
         let waiting = self.waiting.filter(|waiting| waiting.is_current(now))?;
         let waited_ms = now.steady_ms.saturating_sub(waiting.since_ms);
         Some(now.wall_ms.saturating_sub(waited_ms))
@@ -189,7 +189,7 @@ impl KeySearch {
     }
 
     /// A node is reachable. If it has missed a request, it is asked for everything at once.
-    pub(super) fn note_reachable(&mut self, node: Did, now: Now) {
+    pub(crate) fn note_reachable(&mut self, node: Did, now: Now) {
         let is_missed = |last: &Pending| last.request.sent_ms + PAUSE_MS <= now.steady_ms;
         if self.unanswered.get(&node).is_some_and(is_missed) {
             self.unanswered.remove(&node);
@@ -201,7 +201,7 @@ impl KeySearch {
     }
 
     /// A reader has stopped at a post. It is told to look again after a while.
-    pub(super) fn note_waiting(&mut self, now: Now) {
+    pub(crate) fn note_waiting(&mut self, now: Now) {
         let current = self.waiting.filter(|waiting| waiting.is_current(now));
         let wake_ms = current.and_then(|waiting| waiting.wake_ms);
         self.waiting = Some(Waiting {
@@ -263,7 +263,7 @@ impl Group {
 
     fn note_locked(&mut self, want: Want, entry: &Entry, epoch: u64, now: Now) {
         let post = matches!(want, Want::Post(_)).then_some(*entry);
-        self.search.note(want, epoch, post, now);
+        self.keyring.search.note(want, epoch, post, now);
     }
 
     /// Whether a roster of this epoch may open a post that is locked here.
@@ -273,8 +273,9 @@ impl Group {
 
     /// Whether this node lacks an epoch's key, and would not evict it at once.
     fn can_add_key(&self, epoch: u64) -> bool {
-        let has_room = self.keys.len() < KEYS_MAX || self.keys.range(..epoch).next().is_some();
-        has_room && !self.keys.contains_key(&epoch)
+        let has_room =
+            self.keyring.keys.len() < KEYS_MAX || self.keyring.keys.range(..epoch).next().is_some();
+        has_room && !self.keyring.keys.contains_key(&epoch)
     }
 
     /// Takes the attempts that are due, as many as one request holds.
@@ -285,7 +286,12 @@ impl Group {
         };
         let mut bytes = 0;
         let is_due = |attempt: &Attempt| attempt.due_ms().is_some_and(|ms| ms <= now.steady_ms);
-        let due = self.search.wanted.iter().filter(|(_, of)| is_due(of));
+        let due = self
+            .keyring
+            .search
+            .wanted
+            .iter()
+            .filter(|(_, of)| is_due(of));
         // Those that were asked for least go first, so that lost keys delay no others.
         let mut due: Vec<_> = due.collect();
         due.sort_by_key(|(_, attempt)| attempt.tries);
@@ -309,14 +315,14 @@ impl Group {
             }
         }
         for want in &request.wants {
-            if let Some(attempt) = self.search.wanted.get_mut(want) {
+            if let Some(attempt) = self.keyring.search.wanted.get_mut(want) {
                 attempt.is_retried |= attempt.asked_ms.is_some();
                 (attempt.asked_ms, attempt.tries) = (Some(now.steady_ms), attempt.tries + 1);
                 attempt.is_awaited = false;
             }
         }
-        let attempts = self.search.wanted.values();
-        self.search.due_ms = attempts.filter_map(Attempt::due_ms).min();
+        let attempts = self.keyring.search.wanted.values();
+        self.keyring.search.due_ms = attempts.filter_map(Attempt::due_ms).min();
         request
     }
 
@@ -328,7 +334,7 @@ impl Group {
             .flat_map(|roster| roles(roster.subject()));
         let mut listed: OrderedSet<Did> = listed.map(|(account, _)| account).collect();
         listed.remove(own);
-        let search = &mut self.search;
+        let search = &mut self.keyring.search;
         search.unanswered.retain(|node, _| listed.contains(node));
         let is_pending = |node: &Did| {
             let last = search.unanswered.get(node);
@@ -357,12 +363,12 @@ impl Group {
 
 impl<S: LogStore> Groups<S> {
     /// Starts the search for the posts that the next commit stores without their epoch's key.
-    pub(super) fn note_locked_arrivals(&mut self, now: Now) {
+    pub(crate) fn note_locked_arrivals(&mut self, now: Now) {
         for (log, entry, envelope) in self.logs.staged_envelopes() {
             if let Some(group) = self.groups.get_mut(log)
                 && let Ok(post) = StoredPost::read(envelope)
-                && !group.keys.contains_key(&post.epoch())
-                && group.search.wanted.len() < WANTED_MAX
+                && !group.keyring.keys.contains_key(&post.epoch())
+                && group.keyring.search.wanted.len() < WANTED_MAX
                 && let Some(want) = group.want(&self.did, entry, &post, now)
             {
                 group.note_locked(want, entry, post.epoch(), now);
@@ -371,7 +377,7 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// Searches for the key of a post that a reader cannot open. Returns whether it may still come.
-    pub(super) fn search_key(
+    pub(crate) fn search_key(
         &mut self,
         log: &LogId,
         entry: &Entry,
@@ -387,7 +393,7 @@ impl<S: LogStore> Groups<S> {
             return false;
         };
         group.note_locked(want, entry, post.epoch(), now);
-        let Some(attempt) = group.search.wanted.get(&want) else {
+        let Some(attempt) = group.keyring.search.wanted.get(&want) else {
             return false;
         };
         let is_recent = |at_ms: u64| now.steady_ms < at_ms.saturating_add(GREETING_MS);
@@ -409,14 +415,14 @@ impl<S: LogStore> Groups<S> {
                     && group.is_member_since(&own, post.written_ms(), now);
                 age_ms.min(uptime_ms) < GAP_WAIT_MS
                     || is_recent(attempt.noted_ms)
-                    || group.search.found_ms.is_some_and(is_recent)
+                    || group.keyring.search.found_ms.is_some_and(is_recent)
                     || is_owed
                         && (!anyone
                             || is_silent(group.row.owner, owner)
                             || is_silent(entry.author, author))
             }
         };
-        let search = &mut group.search;
+        let search = &mut group.keyring.search;
         if let Some(attempt) = search.wanted.get_mut(&want).filter(|_| may_come) {
             attempt.is_awaited = true;
             search.due_ms = search.due_ms.into_iter().chain(attempt.due_ms()).min();
@@ -431,15 +437,19 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// Sends the requests that are due, and wakes the readers that wait.
-    pub(super) fn continue_key_searches(&mut self, now: Now) {
+    pub(crate) fn continue_key_searches(&mut self, now: Now) {
         if self.failure.is_some() {
             return;
         }
         let is_due = |due_ms: u64| due_ms <= now.steady_ms;
         let groups = self.groups.iter();
-        let due = groups.filter(|(_, group)| group.search.due_ms().is_some_and(is_due));
+        let due = groups.filter(|(_, group)| group.keyring.search.due_ms().is_some_and(is_due));
         for log in due.map(|(log, _)| *log).collect::<Vec<_>>() {
-            let Some(search) = self.groups.get_mut(&log).map(|group| &mut group.search) else {
+            let Some(search) = self
+                .groups
+                .get_mut(&log)
+                .map(|group| &mut group.keyring.search)
+            else {
                 continue;
             };
             let waiting = search.waiting.as_mut();
@@ -459,7 +469,7 @@ impl<S: LogStore> Groups<S> {
             return;
         };
         let Some(sealing) = self.secret.as_ref().filter(|_| group.has(&self.did)) else {
-            group.search = KeySearch::default();
+            group.keyring.search = KeySearch::default();
             return;
         };
         let request = Arc::new(group.next_request(now));
@@ -467,7 +477,7 @@ impl<S: LogStore> Groups<S> {
             return;
         }
         let nodes = group.nodes_to_ask(&self.did, &request);
-        let search = &mut group.search;
+        let search = &mut group.keyring.search;
         search.sent_ms = Some(now.steady_ms);
         search.paused_to_ms = now.steady_ms.saturating_add(PAUSE_MS);
         if request.is_first_retry {
@@ -505,27 +515,32 @@ impl<S: LogStore> Groups<S> {
         for (want, id) in posts.zip(&request.posts) {
             let entry = self.logs.entry_of(&log, id);
             if let (Ok(None), Some(group)) = (self.check(entry), self.groups.get_mut(&log)) {
-                group.search.wanted.remove(want);
+                group.keyring.search.wanted.remove(want);
             }
         }
     }
 
     /// A node has replied that it does not list this one. Returns whether that may answer a request for
     /// keys, each message of which gets such a reply.
-    pub(super) fn key_request_refused(&mut self, from: Did, log: LogId, now: Now) -> bool {
+    pub(crate) fn key_request_refused(&mut self, from: Did, log: LogId, now: Now) -> bool {
         let group = self.groups.get_mut(&log);
-        if let Some(pending) = group.and_then(|group| group.search.unanswered.get_mut(&from)) {
+        if let Some(pending) =
+            group.and_then(|group| group.keyring.search.unanswered.get_mut(&from))
+        {
             pending.is_shown = true;
         }
         self.key_request_answered(from, log, now);
-        let sent_ms = self.groups.get(&log).and_then(|group| group.search.sent_ms);
+        let sent_ms = self
+            .groups
+            .get(&log)
+            .and_then(|group| group.keyring.search.sent_ms);
         sent_ms.is_some_and(|sent_ms| now.steady_ms < sent_ms.saturating_add(GREETING_MS))
     }
 
     /// Shows a member the posts whose ids it had no keys for. `None` if it is shown none.
     fn show_posts(&mut self, to: Did, log: LogId) -> Option<()> {
         let group = self.groups.get_mut(&log).filter(|group| group.has(&to))?;
-        let (is_owner, search) = (group.row.owner == to, &mut group.search);
+        let (is_owner, search) = (group.row.owner == to, &mut group.keyring.search);
         let pending = search.unanswered.get_mut(&to);
         let pending = pending.filter(|pending| !pending.is_shown)?;
         let (mut ids, mut is_owed) = (Vec::new(), false);
@@ -576,7 +591,7 @@ impl<S: LogStore> Groups<S> {
             return;
         };
         let (is_host, is_owner) = (group.is_host(&from), group.row.owner == from);
-        let search = &mut group.search;
+        let search = &mut group.keyring.search;
         let Some(Pending { request, .. }) = search.unanswered.remove(&from) else {
             return;
         };
@@ -601,7 +616,7 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// How long ago a post was stored, in milliseconds.
-    pub(super) fn age_ms(&self, entry: &Entry, now: Now) -> u64 {
+    pub(crate) fn age_ms(&self, entry: &Entry, now: Now) -> u64 {
         let stamp_ms = self.logs.stamp_ms(now.wall_ms);
         stamp_ms.saturating_sub(entry.stored_ms)
     }

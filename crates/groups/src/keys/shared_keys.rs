@@ -19,10 +19,10 @@ use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_
 use overlane_relay::log::{LogId, LogStore};
 use zeroize::Zeroizing;
 
-use super::rows::{SHARED_KEY_ROWS, key};
-use super::wire::WireMessage;
-use super::{Effect, GroupEvent, Groups, GroupsError};
 use crate::Now;
+use crate::rows::{SHARED_KEY_ROWS, key};
+use crate::wire::WireMessage;
+use crate::{Effect, GroupEvent, Groups, GroupsError};
 
 /// The most epochs, counted from the newest, whose keys an invitation includes.
 pub const SHARED_KEYS_MAX: usize = 700;
@@ -68,7 +68,7 @@ pub(super) struct SharedKeys {
 
 impl SharedKeys {
     /// Decodes a statement without checking its signature.
-    pub(super) fn read(bytes: &[u8]) -> Result<(SignedHistory, Self), CborError> {
+    pub(crate) fn read(bytes: &[u8]) -> Result<(SignedHistory, Self), CborError> {
         let statement: SignedHistory = from_slice(bytes)?;
         let bundle = from_slice(statement.subject().body())?;
         let signed = bytes.to_vec();
@@ -97,7 +97,7 @@ pub(super) fn mask(secret: &[u8; 32], name: &[u8], key: &[u8; 32]) -> Zeroizing<
 
 impl<S: LogStore> Groups<S> {
     /// At the owner: signs a bundle of its keys for those of `readers` that are members.
-    pub(super) fn share_keys(
+    pub(crate) fn share_keys(
         &mut self,
         log: LogId,
         readers: &OrderedSet<Did>,
@@ -108,7 +108,7 @@ impl<S: LogStore> Groups<S> {
         let seeds: Vec<_> = readers.iter().map(|_| self.draw()).collect();
         let group = self.groups.get(&log);
         let group = group.ok_or(GroupsError::NotKnown { group: id })?;
-        let newest = group.keys.iter().rev().take(SHARED_KEYS_MAX);
+        let newest = group.keyring.keys.iter().rev().take(SHARED_KEYS_MAX);
         let keys = newest.map(|(&epoch, key)| MaskedKey {
             epoch,
             key: *mask(&secret.to_secret(), &epoch.to_be_bytes(), &key.to_secret()),
@@ -136,7 +136,7 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// Sends the bundle to another host, ahead of a roster.
-    pub(super) fn send_keys_to_host(&mut self, to: Did, log: LogId) {
+    pub(crate) fn send_keys_to_host(&mut self, to: Did, log: LogId) {
         if self
             .groups
             .get(&log)
@@ -147,7 +147,7 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// Sends the bundle to a member whose roster, of this revision, is older.
-    pub(super) fn offer_keys(&mut self, to: Did, log: LogId, revision: u64) {
+    pub(crate) fn offer_keys(&mut self, to: Did, log: LogId, revision: u64) {
         self.send_keys_if(to, log, |shared| {
             revision < shared.bundle.revision && shared.opens_for(to)
         });
@@ -162,7 +162,7 @@ impl<S: LogStore> Groups<S> {
 
     fn send_keys_if(&mut self, to: Did, log: LogId, is_wanted: impl Fn(&SharedKeys) -> bool) {
         let group = self.groups.get(&log);
-        let shared = group.and_then(|group| group.shared_keys.as_ref());
+        let shared = group.and_then(|group| group.keyring.shared_keys.as_ref());
         if let Some(shared) = shared.filter(|shared| is_wanted(shared)) {
             let signed = shared.signed.clone();
             self.send(to, &WireMessage::Keys(&signed));
@@ -170,7 +170,7 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// Stores a newer bundle from a host or the owner, and opens it if it is for this node.
-    pub(super) fn handle_shared_keys(&mut self, from: Did, bytes: &[u8]) {
+    pub(crate) fn handle_shared_keys(&mut self, from: Did, bytes: &[u8]) {
         let Ok((statement, shared)) = SharedKeys::read(bytes) else {
             self.counters.malformed += 1;
             return;
@@ -179,7 +179,7 @@ impl<S: LogStore> Groups<S> {
         let log = LogId::group(id);
         // The cheap checks come before the signature check.
         let is_wanted = self.groups.get(&log).is_some_and(|group| {
-            let (owner, stored) = (group.row.owner, group.shared_keys.as_ref());
+            let (owner, stored) = (group.row.owner, group.keyring.shared_keys.as_ref());
             (from == owner || group.hosts().contains(&from))
                 && statement.signer() == owner
                 && stored.is_none_or(|stored| stored.bundle.revision < shared.bundle.revision)
@@ -212,7 +212,7 @@ impl<S: LogStore> Groups<S> {
         let own_key = sealing.key();
         for MaskedKey { epoch, key } in &bundle.keys {
             let known = self.groups.get(&log);
-            if known.is_some_and(|known| !known.keys.contains_key(epoch)) {
+            if known.is_some_and(|known| !known.keyring.keys.contains_key(epoch)) {
                 let key =
                     GroupKey::new(*epoch, mask(&secret.to_secret(), &epoch.to_be_bytes(), key));
                 let wrapped = key.wrap(group, own, &own_key, self.draw())?;
@@ -227,7 +227,7 @@ impl<S: LogStore> Groups<S> {
         if let Some(group) = self.groups.get_mut(&log) {
             let row = key(SHARED_KEY_ROWS, &log, &[]);
             self.logs.put_row(row, Some(shared.signed.clone()));
-            group.shared_keys = Some(shared);
+            group.keyring.shared_keys = Some(shared);
         }
     }
 }

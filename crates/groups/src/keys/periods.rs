@@ -11,23 +11,23 @@ use overlane_core::Did;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, to_vec};
 use overlane_relay::log::{LogId, LogStore};
 
-use super::history::{HISTORY_ACCOUNTS_MAX, History, Role};
-use super::rows::{PERIOD_ROWS, key};
-use super::state::Group;
-use super::wire::WireMessage;
-use super::{Groups, Now};
+use crate::history::{HISTORY_ACCOUNTS_MAX, History, Role};
+use crate::rows::{PERIOD_ROWS, key};
+use crate::state::Group;
+use crate::wire::WireMessage;
+use crate::{Groups, Now};
 
 /// The most ended memberships on record per group. The one that was recorded first is dropped.
 const PERIODS_MAX: usize = HISTORY_ACCOUNTS_MAX;
 
 /// The most periods in one message, counted from the latest.
-pub(super) const PERIODS_SENT_MAX: usize = 32;
+pub(crate) const PERIODS_SENT_MAX: usize = 32;
 
 const ROW_VERSION: u64 = 1;
 
 /// The ended memberships of one group. Its row is `[1, [[account, from_ms, to_ms], …]]`.
 #[derive(Debug, Default)]
-pub(super) struct Periods(Vec<Period>);
+pub(crate) struct Periods(Vec<Period>);
 
 /// `[account, from_ms, to_ms]`: a membership that has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,7 +40,7 @@ pub struct Period {
 
 impl Periods {
     /// Those that were recorded last, as many as one message holds.
-    pub(super) fn latest(&self) -> &[Period] {
+    pub(crate) fn latest(&self) -> &[Period] {
         self.0.rchunks(PERIODS_SENT_MAX).next().unwrap_or_default()
     }
 
@@ -88,13 +88,13 @@ impl Group {
         let removed_ms = self.histories.merged.removed_ms(account);
         self.is_member_since(account, at_ms, now)
             || self.histories.merged.has(account, Role::Member)
-                && self.periods.contain(account, at_ms, removed_ms)
+                && self.keyring.periods.contain(account, at_ms, removed_ms)
     }
 }
 
 impl<S: LogStore> Groups<S> {
     /// Records the memberships that have ended since the history was `before`.
-    pub(super) fn note_ended_periods(&mut self, log: LogId, before: &History) {
+    pub(crate) fn note_ended_periods(&mut self, log: LogId, before: &History) {
         let Some(group) = self.groups.get(&log) else {
             return;
         };
@@ -116,7 +116,7 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// A merge keeps the later of two admissions. Records the time since the one in `branch`, if no removal followed it.
-    pub(super) fn note_earlier_admissions(&mut self, log: LogId, branch: &History) {
+    pub(crate) fn note_earlier_admissions(&mut self, log: LogId, branch: &History) {
         let Some(merged) = self.groups.get(&log).map(|group| &group.histories.merged) else {
             return;
         };
@@ -133,7 +133,7 @@ impl<S: LogStore> Groups<S> {
 
     /// A merge drops an admission on a lost branch if this branch has removed the account since. Records the time
     /// in between.
-    pub(super) fn note_dropped_admissions(&mut self, log: LogId, lost: &History) {
+    pub(crate) fn note_dropped_admissions(&mut self, log: LogId, lost: &History) {
         let Some(histories) = self.groups.get(&log).map(|group| &group.histories) else {
             return;
         };
@@ -156,7 +156,9 @@ impl<S: LogStore> Groups<S> {
             .groups
             .get(&log)
             .filter(|group| group.is_host(&self.did));
-        let periods = group.iter().flat_map(|group| group.periods.0.iter().rev());
+        let periods = group
+            .iter()
+            .flat_map(|group| group.keyring.periods.0.iter().rev());
         let periods = periods
             .filter(|period| period.account == to)
             .take(PERIODS_SENT_MAX);
@@ -166,7 +168,7 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    pub(super) fn handle_periods(&mut self, from: Did, log: LogId, mut periods: Vec<Period>) {
+    pub(crate) fn handle_periods(&mut self, from: Did, log: LogId, mut periods: Vec<Period>) {
         let Some(group) = self.groups.get(&log).filter(|group| group.is_host(&from)) else {
             return;
         };
@@ -181,11 +183,11 @@ impl<S: LogStore> Groups<S> {
         };
         let mut is_changed = false;
         for period in periods {
-            is_changed |= group.periods.insert(period);
+            is_changed |= group.keyring.periods.insert(period);
         }
         if is_changed {
             let row = key(PERIOD_ROWS, &log, &[]);
-            self.logs.put_row(row, Some(to_vec(&group.periods)));
+            self.logs.put_row(row, Some(to_vec(&group.keyring.periods)));
         }
     }
 }

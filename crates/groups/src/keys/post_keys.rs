@@ -15,21 +15,21 @@ use overlane_recon::Id;
 use overlane_relay::log::{Access, Entry, EnvelopeId, LogId, LogStore, LogsError, address};
 use zeroize::Zeroizing;
 
-use super::rows::{POST_KEY_ROWS, key, of_key};
 use super::shared_keys::{SECRET_EPOCH, mask};
-use super::state::Group;
-use super::wire::WireMessage;
-use super::{Effect, GroupEvent, Groups, GroupsError, Now};
+use crate::rows::{POST_KEY_ROWS, key, of_key};
+use crate::state::Group;
+use crate::wire::WireMessage;
+use crate::{Effect, GroupEvent, Groups, GroupsError, Now};
 
 /// The most posts in one request for their keys.
-pub(super) const POST_KEYS_MAX: usize = 256;
+pub(crate) const POST_KEYS_MAX: usize = 256;
 
 /// The most bytes of those posts, so that they fit one message for a node that lacks them.
-pub(super) const POST_KEYS_MAX_BYTES: usize = POST_MAX_BYTES;
+pub(crate) const POST_KEYS_MAX_BYTES: usize = POST_MAX_BYTES;
 
 /// A post that a member wants the key of.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum AskedPost<'a> {
+pub(crate) enum AskedPost<'a> {
     Named(&'a [u8; 32]),
     /// The whole post, for a node that may have evicted it.
     Shown(&'a [u8]),
@@ -55,14 +55,17 @@ impl Group {
 
     /// The key must open the post. A member could otherwise get an older post's key by signing a new one with its nonce.
     fn derive_key(&self, author: Did, post: &StoredPost<'_>) -> Option<Zeroizing<[u8; 32]>> {
-        let mut keys = self.keys_of(post.epoch()).map(|key| post.own_key(key));
+        let mut keys = self
+            .keyring
+            .keys_of(post.epoch())
+            .map(|key| post.own_key(key));
         keys.find(|key| post.open_alone(author, key).is_ok())
     }
 }
 
 impl<S: LogStore> Groups<S> {
     /// Decrypts a stored post, with its epoch's key or its own.
-    pub(super) fn open_post(
+    pub(crate) fn open_post(
         &mut self,
         log: &LogId,
         entry: &Entry,
@@ -70,7 +73,9 @@ impl<S: LogStore> Groups<S> {
     ) -> Result<Option<Vec<u8>>, GroupsError> {
         let group = self.groups.get(log);
         let open = |key| post.open(entry.author, key).ok();
-        if let Some(body) = group.and_then(|group| group.keys_of(post.epoch()).find_map(open)) {
+        if let Some(body) =
+            group.and_then(|group| group.keyring.keys_of(post.epoch()).find_map(open))
+        {
             return Ok(Some(body));
         }
         let key = self.stored_post_key(log, &entry.id)?;
@@ -78,7 +83,7 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// Answers a member's request. It gets no reply if this node has no key for it.
-    pub(super) fn serve_post_keys<'a>(
+    pub(crate) fn serve_post_keys<'a>(
         &mut self,
         from: Did,
         log: LogId,
@@ -166,7 +171,7 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// Stores the requested keys that open their posts.
-    pub(super) fn handle_post_keys(
+    pub(crate) fn handle_post_keys(
         &mut self,
         from: Did,
         log: LogId,
@@ -176,7 +181,7 @@ impl<S: LogStore> Groups<S> {
     ) -> Result<(), GroupsError> {
         let group = GroupId(log.0);
         let known = self.groups.get(&log);
-        let was_asked = known.is_some_and(|known| known.search.has_asked(&from));
+        let was_asked = known.is_some_and(|known| known.keyring.search.has_asked(&from));
         let Some((sealing, row_secret)) = self.secret.as_ref().zip(self.row_secret()) else {
             return Ok(());
         };
@@ -197,7 +202,9 @@ impl<S: LogStore> Groups<S> {
             let post = StoredPost::read(&envelope);
             let opens = post.is_ok_and(|post| post.open_alone(entry.author, &own_key).is_ok());
             let known = self.groups.get_mut(&log);
-            if opens && known.is_some_and(|known| known.search.found_post(entry.seq, from, now)) {
+            if opens
+                && known.is_some_and(|known| known.keyring.search.found_post(entry.seq, from, now))
+            {
                 let value = [&[ROW_VERSION][..], &*mask(&row_secret, id, &own_key)].concat();
                 self.logs.put_row(key(POST_KEY_ROWS, &log, id), Some(value));
                 has_found = true;
@@ -229,7 +236,7 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// A durable post with its envelope.
-    pub(super) fn stored_post(
+    pub(crate) fn stored_post(
         &mut self,
         log: &LogId,
         id: &EnvelopeId,
@@ -244,7 +251,7 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// Deletes some of the keys whose posts are gone.
-    pub(super) fn prune_stored_post_keys(&mut self) -> Result<(), GroupsError> {
+    pub(crate) fn prune_stored_post_keys(&mut self) -> Result<(), GroupsError> {
         for (row, _) in self.next_rows_to_prune(POST_KEY_ROWS)? {
             let post = of_key(&row).and_then(|(log, id)| Some((log, Id(id.try_into().ok()?))));
             let entry = post.map_or(Ok(None), |(log, id)| self.logs.entry_of(&log, &id));

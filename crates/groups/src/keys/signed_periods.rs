@@ -11,11 +11,11 @@ use overlane_core::identity::{Verified, VerifyContext};
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
 use overlane_relay::log::{LogId, LogStore};
 
-use super::Groups;
-use super::exchange::{BRANCHES_MAX, Histories};
 use super::periods::{PERIODS_SENT_MAX, Period};
-use super::rows::{SIGNED_PERIOD_ROWS, key};
-use super::wire::WireMessage;
+use crate::Groups;
+use crate::exchange::{BRANCHES_MAX, Histories};
+use crate::rows::{SIGNED_PERIOD_ROWS, key};
+use crate::wire::WireMessage;
 
 /// Distinguishes the list from a membership history, which is signed in the same envelope.
 const LABEL: &str = "periods";
@@ -33,7 +33,7 @@ pub struct PeriodList {
 
 /// The lists of a node's histories, and at most one whose history has yet to arrive. Its row is `[1, [list, …]]`.
 #[derive(Debug, Default)]
-pub(super) struct SignedPeriods(Vec<SignedHistory>);
+pub(crate) struct SignedPeriods(Vec<SignedHistory>);
 
 impl SignedPeriods {
     fn retain_current(&mut self, histories: &Histories) {
@@ -50,37 +50,38 @@ fn is_current(list: &SignedHistory, histories: &Histories) -> bool {
 
 impl<S: LogStore> Groups<S> {
     /// At the owner: signs the latest periods for the roster and the history that it has just signed.
-    pub(super) fn sign_periods(&mut self, log: LogId) -> Result<(), GroupError> {
+    pub(crate) fn sign_periods(&mut self, log: LogId) -> Result<(), GroupError> {
         let Some(group) = self.groups.get_mut(&log) else {
             return Ok(());
         };
         let (revision, periods) = (
             group.histories.merged.revision,
-            group.periods.latest().to_vec(),
+            group.keyring.periods.latest().to_vec(),
         );
         let life = group.roster.as_ref().map(|roster| roster.life());
         if let Some(life) = life.filter(|_| !periods.is_empty()) {
             let subject =
                 HistorySubject::new(GroupId(log.0), to_vec(&PeriodList { revision, periods }));
-            group.signed_periods.0 = vec![SignedHistory::sign(subject, &self.signer, life)?];
+            group.keyring.signed_periods.0 =
+                vec![SignedHistory::sign(subject, &self.signer, life)?];
             self.store_signed_periods(log);
         }
         Ok(())
     }
 
     /// Sends the lists, ahead of their histories.
-    pub(super) fn send_signed_periods(&mut self, to: Did, log: LogId) {
+    pub(crate) fn send_signed_periods(&mut self, to: Did, log: LogId) {
         let Some(group) = self.groups.get(&log) else {
             return;
         };
-        let lists = group.signed_periods.0.iter();
+        let lists = group.keyring.signed_periods.0.iter();
         let current = lists.filter(|list| is_current(list, &group.histories));
         for list in current.map(to_vec).collect::<Vec<_>>() {
             self.send(to, &WireMessage::SignedPeriods(&list));
         }
     }
 
-    pub(super) fn handle_signed_periods(&mut self, bytes: &[u8]) -> Result<(), GroupError> {
+    pub(crate) fn handle_signed_periods(&mut self, bytes: &[u8]) -> Result<(), GroupError> {
         let list: SignedHistory = from_slice(bytes)?;
         let PeriodList { periods, .. } = from_slice(list.subject().body())?;
         let log = LogId::group(list.subject().group());
@@ -88,7 +89,7 @@ impl<S: LogStore> Groups<S> {
         let Some(group) = self.groups.get_mut(&log) else {
             return Ok(());
         };
-        if list.signer() != group.row.owner || group.signed_periods.0.contains(&list) {
+        if list.signer() != group.row.owner || group.keyring.signed_periods.0.contains(&list) {
             return Ok(());
         }
         // Its expiry does not matter: it only describes the past.
@@ -98,8 +99,11 @@ impl<S: LogStore> Groups<S> {
         };
         let list = Verified::verify(list, &context)?.into_inner();
         let has_history = is_current(&list, &group.histories);
-        group.signed_periods.retain_current(&group.histories);
-        group.signed_periods.0.push(list);
+        group
+            .keyring
+            .signed_periods
+            .retain_current(&group.histories);
+        group.keyring.signed_periods.0.push(list);
         if has_history {
             self.store_signed_periods(log);
         }
@@ -108,14 +112,18 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// Stores the lists of the present histories, and drops the others.
-    pub(super) fn store_signed_periods(&mut self, log: LogId) {
+    pub(crate) fn store_signed_periods(&mut self, log: LogId) {
         let group = self.groups.get_mut(&log);
-        let Some(group) = group.filter(|group| !group.signed_periods.0.is_empty()) else {
+        let Some(group) = group.filter(|group| !group.keyring.signed_periods.0.is_empty()) else {
             return;
         };
-        group.signed_periods.retain_current(&group.histories);
+        group
+            .keyring
+            .signed_periods
+            .retain_current(&group.histories);
         let row = key(SIGNED_PERIOD_ROWS, &log, &[]);
-        self.logs.put_row(row, Some(to_vec(&group.signed_periods)));
+        self.logs
+            .put_row(row, Some(to_vec(&group.keyring.signed_periods)));
     }
 }
 

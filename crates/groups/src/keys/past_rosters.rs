@@ -6,7 +6,7 @@
 //! not on that roster, and gets nothing, unless it was invited with the earlier posts.
 //!
 //! A node walks through the epochs that it lacks, newest first, until it has them all or the host's
-//! next older roster does not list it. [`key_search`](super::key_search) finds the other keys.
+//! next older roster does not list it. [`key_search`](super::search) finds the other keys.
 //!
 //! Invariant: readers stop waiting for a walk only once it has ended.
 //!
@@ -21,11 +21,11 @@ use overlane_core::ordered::OrderedMap;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
 use overlane_relay::log::{Access, LogId, LogStore, LogsError};
 
-use super::key_search::NO_EPOCH;
-use super::rows::{EARLIER_ROWS, FLOOR_ROWS, key};
-use super::state::Group;
-use super::wire::WireMessage;
-use super::{Effect, GroupEvent, Groups, GroupsError, KEYS_MAX, Now, PAUSE_MS};
+use super::search::NO_EPOCH;
+use crate::rows::{EARLIER_ROWS, FLOOR_ROWS, key};
+use crate::state::Group;
+use crate::wire::WireMessage;
+use crate::{Effect, GroupEvent, Groups, GroupsError, KEYS_MAX, Now, PAUSE_MS};
 
 /// Retries of a request that nobody could serve; at most about 18 hours apart.
 pub(super) const RETRY_MISSED: Backoff = Backoff::new(PAUSE_MS, PAUSE_MS << 16);
@@ -57,7 +57,7 @@ pub(super) struct RosterInfo {
 
 /// The progress of fetching past rosters from one host.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct RosterFetch {
+pub(crate) struct RosterFetch {
     /// The epoch of the unanswered request.
     asked: Option<u64>,
     /// Every missing epoch from this one upwards has been requested.
@@ -118,7 +118,7 @@ impl EarlierRosters {
         below.next_back().map(|(epoch, _)| *epoch)
     }
 
-    pub(super) fn epochs(&self) -> impl Iterator<Item = u64> {
+    pub(crate) fn epochs(&self) -> impl Iterator<Item = u64> {
         self.kept.keys().copied()
     }
 }
@@ -141,27 +141,30 @@ impl Group {
             return None;
         }
         let lacks = |epoch: &u64| match keeps {
-            true => !self.earlier.is_sure(*epoch),
-            false => !self.keys.contains_key(epoch),
+            true => !self.keyring.earlier.is_sure(*epoch),
+            false => !self.keyring.keys.contains_key(epoch),
         };
         (1..current.min(below)).rev().take(KEYS_MAX).find(lacks)
     }
 
     /// Whether a walk may still bring this epoch's key.
-    pub(super) fn awaits_key(&self, own: &Did, epoch: u64) -> bool {
+    pub(crate) fn awaits_key(&self, own: &Did, epoch: u64) -> bool {
         let current = self.roster.as_ref().map(|it| it.subject().epoch());
         let over = current.is_some_and(|current| epoch < current);
         // A host with the epoch's last roster has already looked there. Without another host,
         // nobody can be asked.
         let asks = self.hosts().iter().any(|host| host != own)
-            && !(self.is_host(own) && self.earlier.is_sure(epoch));
-        asks && over && epoch > self.floor && self.has(own) && !self.keys.contains_key(&epoch)
+            && !(self.is_host(own) && self.keyring.earlier.is_sure(epoch));
+        asks && over
+            && epoch > self.keyring.floor
+            && self.has(own)
+            && !self.keyring.keys.contains_key(&epoch)
     }
 }
 
 impl<S: LogStore> Groups<S> {
     /// Stores the previous roster if its epoch has ended.
-    pub(super) fn store_previous_roster(&mut self, log: LogId, before: &Verified<Roster>) {
+    pub(crate) fn store_previous_roster(&mut self, log: LogId, before: &Verified<Roster>) {
         let Some(now) = self.groups.get(&log).and_then(|it| it.roster.as_ref()) else {
             return;
         };
@@ -180,7 +183,7 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// Stores the roster of a past epoch. Returns whether there was room.
-    pub(super) fn store_earlier(
+    pub(crate) fn store_earlier(
         &mut self,
         log: LogId,
         roster: &Verified<Roster>,
@@ -205,7 +208,7 @@ impl<S: LogStore> Groups<S> {
             bytes: row.roster.len(),
             last,
         };
-        let Some(gone) = group.earlier.put_within(epoch, kept, max_bytes) else {
+        let Some(gone) = group.keyring.earlier.put_within(epoch, kept, max_bytes) else {
             return true;
         };
         self.logs
@@ -218,9 +221,9 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// Requests missing rosters from a greeted host, unless it was asked recently.
-    pub(super) fn ask_for_earlier(&mut self, log: LogId, host: Did, now: Now) {
+    pub(crate) fn ask_for_earlier(&mut self, log: LogId, host: Did, now: Now) {
         if let Some(group) = self.groups.get_mut(&log) {
-            group.search.note_reachable(host, now);
+            group.keyring.search.note_reachable(host, now);
         }
         let Some(sync) = self.sync(&log, &host) else {
             return;
@@ -250,6 +253,7 @@ impl<S: LogStore> Groups<S> {
         };
         if asking.asked != lacks {
             group
+                .keyring
                 .search
                 .pause_to(now.steady_ms.saturating_add(PAUSE_MS));
         }
@@ -259,7 +263,7 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// Answers a member's or host's request for a past roster.
-    pub(super) fn serve_earlier(&mut self, from: Did, log: LogId, epoch: u64, revision: u64) {
+    pub(crate) fn serve_earlier(&mut self, from: Did, log: LogId, epoch: u64, revision: u64) {
         let access = self.access(&log, &from);
         if access == Access::None {
             return self.reject_stranger(from, log);
@@ -273,7 +277,7 @@ impl<S: LogStore> Groups<S> {
             self.serve_keys(from, log, epoch);
         }
         let found = self.groups.get(&log);
-        let found = found.and_then(|it| it.earlier.at_or_below(epoch));
+        let found = found.and_then(|it| it.keyring.earlier.at_or_below(epoch));
         let bytes = match found.map(|epoch| self.read_earlier(&log, epoch)) {
             Some(Err(_)) => return,
             Some(Ok(row)) => row.map(|it| it.roster),
@@ -305,7 +309,7 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// Handles a past roster that a walk or a search has asked for.
-    pub(super) fn handle_earlier(&mut self, from: Did, bytes: &[u8], now: Now) {
+    pub(crate) fn handle_earlier(&mut self, from: Did, bytes: &[u8], now: Now) {
         match self.try_earlier(from, bytes, now) {
             Ok(()) => self.counters.earlier += 1,
             Err(_) => self.counters.rosters_refused += 1,
@@ -327,11 +331,11 @@ impl<S: LogStore> Groups<S> {
             .is_some_and(|current| epoch < current.subject().epoch());
         let asked = known.syncs.get(&from).and_then(|sync| sync.asking.asked);
         let asked = asked.filter(|asked| epoch <= *asked);
-        if !is_past || asked.is_none() && !known.search.has_asked(&from) {
+        if !is_past || asked.is_none() && !known.keyring.search.has_asked(&from) {
             let (current, found) = (known.revision(), claimed.subject().revision());
             return Err(GroupError::OldRevision { current, found }.into());
         }
-        let had_key = known.keys.contains_key(&epoch);
+        let had_key = known.keyring.keys.contains_key(&epoch);
         // Its expiry does not matter: it only yields the key for posts of its own epoch.
         let context = VerifyContext {
             network: self.network,
@@ -344,8 +348,8 @@ impl<S: LogStore> Groups<S> {
         let Some(known) = self.groups.get_mut(&log) else {
             return Ok(());
         };
-        if !had_key && known.keys.contains_key(&epoch) {
-            known.search.note_helper(from, now);
+        if !had_key && known.keyring.keys.contains_key(&epoch) {
+            known.keyring.search.note_helper(from, now);
         }
         let Some((asked, sync)) = asked.zip(known.syncs.get_mut(&from)) else {
             return Ok(());
@@ -363,7 +367,7 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// The node has no roster of this epoch or an earlier one for this node.
-    pub(super) fn handle_no_earlier(&mut self, from: Did, log: LogId, epoch: u64, now: Now) {
+    pub(crate) fn handle_no_earlier(&mut self, from: Did, log: LogId, epoch: u64, now: Now) {
         if epoch == NO_EPOCH {
             self.key_request_answered(from, log, now);
         } else if self.sync(&log, &from).and_then(|sync| sync.asking.asked) == Some(epoch) {
@@ -387,7 +391,7 @@ impl<S: LogStore> Groups<S> {
         let Some(group) = self.groups.get_mut(&log) else {
             return;
         };
-        group.search.pause_to(now.steady_ms);
+        group.keyring.search.pause_to(now.steady_ms);
         let current = group
             .roster
             .as_ref()
@@ -398,10 +402,10 @@ impl<S: LogStore> Groups<S> {
     /// Stops waiting for a walk to bring the keys of this epoch and earlier ones.
     pub(super) fn raise_floor(&mut self, log: LogId, epoch: u64) {
         let group = self.groups.get_mut(&log);
-        let Some(group) = group.filter(|it| it.floor < epoch) else {
+        let Some(group) = group.filter(|it| it.keyring.floor < epoch) else {
             return;
         };
-        group.floor = epoch;
+        group.keyring.floor = epoch;
         let row = key(FLOOR_ROWS, &log, &[]);
         self.logs.put_row(row, Some(epoch.to_be_bytes().to_vec()));
     }
