@@ -166,6 +166,7 @@ impl<S: LogStore> Groups<S> {
                 return;
             }
         }
+        self.search_part_again(log);
         let followed = matches!(self.logs.numbering(&log), Ok(Numbering::Of(_)));
         let held = self.logs.hold(log).and_then(|()| self.logs.next_seq(&log));
         let (Ok(next_seq), Some(group)) = (self.check(held), self.groups.get_mut(&log)) else {

@@ -6,6 +6,7 @@
 
 use overlane_core::Did;
 use overlane_core::group::PostVerifier;
+use overlane_core::ordered::OrderedMap;
 use overlane_recon::{End, Report};
 use overlane_relay::log::{
     Entry, Frame, LogId, LogStore, LogsError, NOT_ITS_AUTHOR, Refused, is_evicted, is_passing,
@@ -22,8 +23,8 @@ const OFFER_EVERY_MS: u64 = 15 * 60_000;
 pub(super) struct GiveBack {
     /// The newest of them, until the host has answered for it.
     newest: Option<Entry>,
-    /// The host has evicted the post at this place in the member's log, and presumably all before it.
-    evicted_seq: u64,
+    /// The host has evicted the post at this place in the member's log, and so its author's earlier ones.
+    evicted_seqs: OrderedMap<Did, u64>,
     /// When the next offer may be made, on the monotonic clock.
     pub(super) due_ms: u64,
     /// Whether syncs send the posts of all authors.
@@ -69,6 +70,12 @@ impl<S: LogStore> Groups<S> {
             let entry = self.logs.entry_of(&log, &refused.id);
             let is_newer = |entry: &Entry| newest.is_none_or(|newest| newest.seq < entry.seq);
             let entry = self.check(entry)?.filter(is_newer);
+            let entry = entry.filter(|entry| {
+                let sync = self.sync(&log, &host);
+                sync.is_some_and(|sync| {
+                    sync.give_back.evicted_seqs.get(&entry.author) < Some(&entry.seq)
+                })
+            });
             newest = self.if_acceptable(log, entry)?.or(newest);
         }
         let Some(sync) = self.sync(&log, &host) else {
@@ -84,7 +91,7 @@ impl<S: LogStore> Groups<S> {
             state.is_running = state.is_wanted;
             return Ok(());
         }
-        state.newest = newest.filter(|entry| entry.seq > state.evicted_seq && !state.is_wanted);
+        state.newest = newest.filter(|_| !state.is_wanted);
         let Some(entry) = state.newest.filter(|_| state.due_ms <= now.steady_ms) else {
             return Ok(());
         };
@@ -98,7 +105,7 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// The post, if a host takes it from a member: its author is a member, or was one when it was written.
-    fn if_acceptable(
+    pub(super) fn if_acceptable(
         &mut self,
         log: LogId,
         entry: Option<Entry>,
@@ -146,7 +153,15 @@ impl<S: LogStore> Groups<S> {
                 ..
             }) if id == offered.id => {
                 if is_evicted(code) {
-                    (state.newest, state.evicted_seq) = (None, offered.seq);
+                    state.newest = None;
+                    // Each author has its own share, so the next sync tries another.
+                    if state
+                        .evicted_seqs
+                        .insert(offered.author, offered.seq)
+                        .is_none()
+                    {
+                        return true;
+                    }
                 }
                 // A restored host may not have the roster that lists the author yet.
                 if !is_passing(code) && code != "group/not_a_member" {

@@ -41,7 +41,23 @@ impl<S: LogStore> Groups<S> {
                 self.note_follower(from, log, false);
                 self.check_other_host(log, from);
             }
-            Ok(WireMessage::Locate(log, wanted)) => self.serve_start(from, log, wanted, now),
+            Ok(WireMessage::Locate(log, wanted)) => self.serve_start(from, log, wanted, None, now),
+            Ok(WireMessage::LocateAfter(log, wanted, starts)) => {
+                self.serve_start(from, log, wanted, Some(&starts), now)
+            }
+            Ok(WireMessage::AskProgress(log)) => self.serve_progress(from, log),
+            Ok(WireMessage::Progress {
+                log,
+                end,
+                latest_ms,
+                authors,
+            }) => {
+                self.handle_latest_kept(from, log, latest_ms);
+                self.handle_progress(from, log, end, authors);
+            }
+            Ok(WireMessage::KeepsLatest(log, latest_ms)) => {
+                self.handle_latest_kept(from, log, latest_ms)
+            }
             Ok(WireMessage::Located(log, located)) => self.handle_located(from, log, located),
             Ok(WireMessage::Leave(log)) => self.handle_leave(from, log, now),
             Ok(WireMessage::NotHere(log)) => {
@@ -159,6 +175,7 @@ impl<S: LogStore> Groups<S> {
         }
         if follows {
             self.note_follower(from, log, true);
+            self.announce_latest_kept(from, log);
         }
         if revision == 0 {
             self.renew_watch(from, log);

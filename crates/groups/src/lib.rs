@@ -51,6 +51,7 @@ mod regained;
 mod repair;
 mod requests;
 mod retention;
+mod returns;
 mod room;
 mod rosters;
 mod rows;
@@ -101,6 +102,8 @@ pub use keys::SHARED_KEYS_MAX;
 pub use keys::{EARLIER_MAX, EARLIER_MAX_BYTES};
 pub use leaving::{LEAVING_MAX, LEAVING_MS};
 pub use open::{OpenError, Own};
+#[doc(hidden)]
+pub use order::{AuthorProgress, AuthorStart};
 pub use order::{
     Backlog, BadGroupCursor, CURSOR_SPANS_MAX, CursorPage, GAP_WAIT_MAX_MS, GAP_WAIT_MS, Gap,
     GroupCursor,
@@ -249,6 +252,8 @@ pub struct Groups<S: LogStore> {
     marks_posts: bool,
     /// Whether readers wait for the search for a key.
     awaits_keys: bool,
+    /// Whether starts are kept in the authors' order. Only a broken variant turns it off.
+    keeps_starts: bool,
     /// The posts stored since the last flush whose number is not their place in the log.
     shifted: OrderedMap<EnvelopeId, Option<u64>>,
     /// The logs from which the next commit removes an own post.
@@ -286,6 +291,7 @@ impl<S: LogStore> Groups<S> {
                 sync.give_back.due_ms = 0;
                 sync.resumes_ms = None;
                 sync.search.answered_ms = None;
+                sync.progress.interrupt();
                 sync.due_ms = now.steady_ms;
             }
         }

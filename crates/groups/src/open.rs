@@ -16,8 +16,8 @@ use zeroize::Zeroizing;
 use super::keys::Keyring;
 use super::leaving::Leaving;
 use super::rows::{
-    COMPLETE_ROWS, GROUP_ROWS, GroupRow, HISTORY_ROWS, HOME_ROWS, LEAVING_ROWS, LEFT_ROWS,
-    MEMBER_ROWS, ORDER_ROWS, PART_ROWS, REMOVED_ROWS, RETENTION_ROWS, of_key,
+    COMPLETE_ROWS, GROUP_ROWS, GroupRow, HISTORY_ROWS, HOME_ROWS, HOST_LATEST_ROWS, LEAVING_ROWS,
+    LEFT_ROWS, MEMBER_ROWS, ORDER_ROWS, PART_ROWS, REMOVED_ROWS, RETENTION_ROWS, of_key,
 };
 use super::state::Group;
 use super::{GONE_MS, GroupCounters, Groups};
@@ -114,6 +114,7 @@ impl<S: LogStore> Groups<S> {
             copy: None,
             marks_posts: true,
             awaits_keys: true,
+            keeps_starts: true,
             shifted: OrderedMap::new(),
             losing: OrderedSet::new(),
             excluded: BTreeSet::new(),
@@ -131,6 +132,13 @@ impl<S: LogStore> Groups<S> {
             let read = of_key(&key).zip(from_slice(&value).ok());
             let ((log, _), retention) = read.ok_or_else(|| corrupt(&key))?;
             this.use_retention(log, retention);
+        }
+        for (key, value) in rows(this.logs.store(), HOST_LATEST_ROWS)? {
+            let read = of_key(&key).zip(super::retention::read_host_latest(&value));
+            let ((log, _), latest_ms) = read.ok_or_else(|| corrupt(&key))?;
+            if let Some(group) = this.groups.get_mut(&log) {
+                group.host_latest_ms = latest_ms;
+            }
         }
         let logs: Vec<_> = this.groups.keys().copied().collect();
         for log in logs {

@@ -1,7 +1,7 @@
 //! The owner's side of a group: changes its history, merges other branches, and signs rosters.
 //!
 //! Invariant: a new roster outranks every known one, and keeps a key only if every account that may
-//! have that key is still a member.
+//! have that key is still a member. An account that returns never gets a key that was in use during its absence.
 
 use std::collections::BTreeSet;
 
@@ -315,7 +315,8 @@ impl<S: LogStore> Groups<S> {
         Ok(self.sign_periods(log)?)
     }
 
-    /// The key of the latest epoch, unless two branches have different ones or a removed account has it.
+    /// The key of the latest epoch, unless two branches have different ones or a removed account has it, or
+    /// would get it on its return.
     fn safe_key(
         &self,
         log: LogId,
@@ -327,7 +328,10 @@ impl<S: LogStore> Groups<S> {
         for roster in rosters.filter(|it| it.subject().epoch() == history.epoch) {
             let key = self.unwrap_key(roster)?;
             let mut members = roster.subject().members().iter();
-            if !members.all(|it| history.has(&it.member, Role::Member))
+            let returns =
+                |account: Did| history.removed_ms(&account) > 0 && !roster.subject().has(&account);
+            if self.keeps_starts && history.accounts(Role::Member).any(returns)
+                || !members.all(|it| history.has(&it.member, Role::Member))
                 || latest.is_some_and(|it| *it.to_secret() != *key.to_secret())
             {
                 return None;

@@ -2,7 +2,7 @@
 //!
 //! It asks its host for the number at which that part starts, and its reconciliations skip the lower numbers. A skipped
 //! range says nothing about either side, so no host takes it for lost posts. Hosts number independently, so the member
-//! also keeps the time of the start, by which another host finds it.
+//! also keeps the time of the start. Another host finds it by that, and by each author's last post before it.
 //!
 //! Invariant: the member gets every post of its part. In doubt, as with an older host, it fetches more.
 
@@ -12,10 +12,11 @@ use overlane_recon::bounds::TOP;
 use overlane_relay::log::bounds::FULL_COMPARISON_MS;
 use overlane_relay::log::{Bookmark, Located, LogId, LogStore, Numbering, Rules, Wanted};
 
+use super::returns::Returns;
 use super::rows::{PART_ROWS, key};
 use super::{AskId, EVERY_MS, Effect, GroupTicket, Groups, GroupsError, Now};
 
-const ROW_VERSION: u8 = 1;
+const ROW_VERSION: u8 = 2;
 
 /// Marks a start that was estimated from the size of the log, because the host is of release 0.5.0 or older.
 const ESTIMATED_MS: u64 = u64::MAX;
@@ -48,8 +49,11 @@ pub(super) struct Part {
     since_ms: Option<u64>,
     /// Where it starts in a host's numbers. For a log with its own numbers, where the last settled sync ended.
     start: Option<Start>,
-    /// Whether the host has no posts before it, so that there is nothing to skip.
+    /// Whether the present host has no posts before it, or cannot skip any.
     is_whole: bool,
+    /// For a log with its own numbers: the host had this log's posts below this place before `start`. It is zero until
+    /// the host has listed the whole part.
+    pub(super) listed_below: u64,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -193,7 +197,10 @@ impl<S: LogStore> Groups<S> {
         let search = self.sync(log, host)?.search;
         let is_fresh =
             |answered_ms: u64| now.steady_ms < answered_ms.saturating_add(FULL_COMPARISON_MS);
-        Some(match (part.start_at(host), part.since_ms, part.from) {
+        let start = part
+            .start_at(host)
+            .filter(|_| follows || part.listed_below > 0);
+        Some(match (start, part.since_ms, part.from) {
             (Some(_), ..) if follows && search.answered_ms.is_some_and(is_fresh) => return None,
             (Some(bookmark), ..) => Wanted::After(bookmark),
             (None, Some(since_ms), _) => Wanted::Recent {
@@ -213,7 +220,7 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// Takes a host's answer to `wanted`, or its silence. Returns the number from which a log with its own numbers
-    /// fetches, if it skips any.
+    /// fetches, unless it skips none or must ask again.
     pub(super) fn take_start(
         &mut self,
         log: LogId,
@@ -230,6 +237,39 @@ impl<S: LogStore> Groups<S> {
             None => None,
         };
         let known = part.start_at(&host);
+        let age_ms = located.map_or(0, |located| located.age_ms);
+        if bookmark.is_some() {
+            part.since_ms
+                .get_or_insert(now.wall_ms.saturating_sub(age_ms));
+        }
+        if let Some(bookmark) = bookmark.filter(|_| !follows) {
+            match wanted {
+                Wanted::After(asked) if bookmark.seq < asked.seq || part.listed_below == 0 => {
+                    self.search_part_again(log);
+                    return None;
+                }
+                Wanted::After(_) => {}
+                _ => {
+                    self.sync(&log, &host)?.returns = Returns::default();
+                    self.store_part(
+                        log,
+                        Part {
+                            listed_below: 0,
+                            ..part
+                        },
+                    );
+                }
+            }
+            return Some(bookmark.seq);
+        }
+        if located
+            .zip(known)
+            .is_some_and(|(located, known)| located.start.seq < known.seq)
+        {
+            // The host has lost posts, and gives their numbers again.
+            self.fail_over(log, host, now);
+            return None;
+        }
         let Some(bookmark) = bookmark.filter(|bookmark| bookmark.stored_ms > 0) else {
             // The numbers before the host's first post are not missed.
             if let Some(bookmark) = bookmark.filter(|_| follows && known.is_none()) {
@@ -246,32 +286,45 @@ impl<S: LogStore> Groups<S> {
             return None;
         };
         if known.is_none_or(|known| known.seq != bookmark.seq) {
-            let age_ms = located.map_or(0, |located| located.age_ms);
-            part.since_ms
-                .get_or_insert(now.wall_ms.saturating_sub(age_ms));
             part.start = Some(Start { host, bookmark });
             self.store_part(log, part);
         }
-        if follows && located.is_some() && known.is_some_and(|known| bookmark.seq < known.seq) {
-            // The host has lost posts, and gives their numbers again.
-            self.fail_over(log, host, now);
-        } else if follows {
-            let skipped = self.logs.skip_to(log, bookmark.seq);
-            self.check(skipped).ok()?;
-            return None;
+        let skipped = self.logs.skip_to(log, bookmark.seq);
+        self.check(skipped).ok()?;
+        None
+    }
+
+    /// The member has another host, or its host has lost posts. The next sync covers the whole part.
+    pub(super) fn search_part_again(&mut self, log: LogId) {
+        let mut part = self.part(&log);
+        if std::mem::take(&mut part.is_whole) {
+            part.since_ms.get_or_insert(0);
         }
-        Some(bookmark.seq)
+        self.store_part(
+            log,
+            Part {
+                listed_below: 0,
+                ..part
+            },
+        );
     }
 
     /// A log with its own numbers has everything of its part that the host had up to `end`.
-    pub(super) fn advance_part(&mut self, log: LogId, host: Did, end: Bookmark) {
+    pub(super) fn advance_part(&mut self, log: LogId, host: Did, end: Bookmark, listed_below: u64) {
         let part = self.part(&log);
-        if part.start_at(&host) != Some(end) {
+        if part.start_at(&host) != Some(end) || part.listed_below != listed_below {
             let start = Some(Start {
                 host,
                 bookmark: end,
             });
-            self.store_part(log, Part { start, ..part });
+            self.store_part(
+                log,
+                Part {
+                    start,
+                    listed_below,
+                    ..part
+                },
+            );
         }
     }
 
@@ -280,7 +333,7 @@ impl<S: LogStore> Groups<S> {
     }
 }
 
-/// `[1, kind, its number, since_ms or null, [host, bookmark] or null, is whole]`.
+/// `[2, kind, its number, since_ms or null, [host, bookmark] or null, is whole, listed below]`. Version 1 lacks the last.
 impl Encode for Part {
     fn encode(&self, writer: &mut Writer) {
         let (kind, number) = match self.from {
@@ -291,32 +344,38 @@ impl Encode for Part {
             FetchFrom::Retained => (4, 0),
             FetchFrom::Nothing => (5, 0),
         };
-        let writer = writer.array(6).value(&ROW_VERSION).uint(kind).uint(number);
+        let writer = writer.array(7).value(&ROW_VERSION).uint(kind).uint(number);
         writer
             .value(&self.since_ms)
             .value(&self.start)
-            .boolean(self.is_whole);
+            .boolean(self.is_whole)
+            .uint(self.listed_below);
     }
 }
 
 impl<'a> Decode<'a> for Part {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
         let at = reader.at();
-        reader.expect_array(6)?;
-        let from = match (reader.u8()?, reader.u8()?, reader.uint()?) {
-            (ROW_VERSION, 0, _) => FetchFrom::All,
-            (ROW_VERSION, 1, _) => FetchFrom::Now,
-            (ROW_VERSION, 2, since_ms) => FetchFrom::Since(since_ms),
-            (ROW_VERSION, 3, posts) => FetchFrom::Last(posts),
-            (ROW_VERSION, 4, _) => FetchFrom::Retained,
-            (ROW_VERSION, 5, _) => FetchFrom::Nothing,
+        let is_current = match (reader.array()?, reader.u8()?) {
+            (6, 1) => false,
+            (7, ROW_VERSION) => true,
             _ => return Err(Reader::invalid(at, "partial log version")),
+        };
+        let from = match (reader.u8()?, reader.uint()?) {
+            (0, _) => FetchFrom::All,
+            (1, _) => FetchFrom::Now,
+            (2, since_ms) => FetchFrom::Since(since_ms),
+            (3, posts) => FetchFrom::Last(posts),
+            (4, _) => FetchFrom::Retained,
+            (5, _) => FetchFrom::Nothing,
+            _ => return Err(Reader::invalid(at, "kind of partial log")),
         };
         Ok(Self {
             from,
             since_ms: reader.value()?,
             start: reader.value()?,
             is_whole: reader.boolean()?,
+            listed_below: if is_current { reader.uint()? } else { 0 },
         })
     }
 }

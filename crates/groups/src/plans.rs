@@ -27,6 +27,7 @@ impl<S: LogStore> Groups<S> {
             End::Refused { code } => return self.failed(log, with, code, now),
             end => return self.failed(log, with, end.code(), now),
         }
+        let is_partial = self.part(&log).skips();
         let size = self.logs.size(&log);
         let numbering = self.logs.numbering(&log);
         let (Ok((here, here_bytes)), Ok(numbering)) = (self.check(size), self.check(numbering))
@@ -49,7 +50,8 @@ impl<S: LogStore> Groups<S> {
             bytes: planned.report.bytes(),
             exact: !cut,
         };
-        if cut {
+        // The size of the whole log says nothing about a part.
+        if cut && !is_partial {
             view.at_least(numbering, here_bytes, there_bytes);
         }
         let plans = sync

@@ -263,7 +263,10 @@ impl<S: LogStore> Groups<S> {
         self.unsent(log) == Ok(0)
             && self.groups.get(log).is_some_and(|group| {
                 let (held, _) = group.order.held(now_ms);
-                let gives_back = group.syncs.values().any(|sync| sync.give_back.is_wanted);
+                let gives_back = group
+                    .syncs
+                    .values()
+                    .any(|sync| sync.give_back.is_wanted || sync.returns.is_due());
                 // A host sends it no notifications, or it ignores them.
                 let polls =
                     group.part.only_publishes() || group.syncs.values().any(|sync| sync.lacks_room);

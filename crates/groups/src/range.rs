@@ -6,11 +6,13 @@
 //! The question precedes a greeting. If the greeting is answered and the question is not, the host is too old for it.
 
 use overlane_core::Did;
-use overlane_relay::log::{Access, Bookmark, Located, LogId, LogStore, Wanted};
+use overlane_core::ordered::OrderedMap;
+use overlane_recon::Report;
+use overlane_relay::log::{Access, Bookmark, EnvelopeId, Located, LogId, LogStore, Wanted};
 
 use super::state::Stage;
 use super::wire::WireMessage;
-use super::{Groups, GroupsError, Now, PAUSE_MS};
+use super::{AuthorStart, Groups, GroupsError, Now, PAUSE_MS};
 
 /// A log that lacks more of a host's posts than this fetches them in order. Fewer arrive in about one batch anyway.
 const FAR_BEHIND_POSTS: u64 = 512;
@@ -61,6 +63,13 @@ impl<S: LogStore> Groups<S> {
         if let Some(wanted) = wanted {
             self.send(host, &WireMessage::Locate(log, wanted));
         }
+        // An older host answers only the first question. A newer one's second answer replaces its first.
+        if let Some(wanted @ Wanted::Recent { age_ms, .. }) = wanted
+            && let Some(group) = self.groups.get(&log).filter(|group| group.part.skips())
+            && let Some(starts) = group.order.starts(now.wall_ms.saturating_sub(age_ms))
+        {
+            self.send(host, &WireMessage::LocateAfter(log, wanted, starts));
+        }
     }
 
     fn wanted_catch_up(&mut self, log: &LogId, host: &Did, now: Now) -> Option<Wanted> {
@@ -74,12 +83,27 @@ impl<S: LogStore> Groups<S> {
         self.check(wanted).ok()
     }
 
-    pub(super) fn serve_start(&mut self, from: Did, log: LogId, wanted: Wanted, now: Now) {
+    pub(super) fn serve_start(
+        &mut self,
+        from: Did,
+        log: LogId,
+        wanted: Wanted,
+        starts: Option<&[AuthorStart]>,
+        now: Now,
+    ) {
         // The greeting that follows gets the refusal.
         if self.access(&log, &from) == Access::None {
             return;
         }
-        let located = self.logs.locate(&log, &from, wanted, now.wall_ms);
+        let history: Option<OrderedMap<_, _>> = starts.map(|starts| {
+            starts
+                .iter()
+                .map(|start| (start.author, start.last))
+                .collect()
+        });
+        let located = self
+            .logs
+            .locate_after(&log, &from, wanted, history.as_ref(), now.wall_ms);
         if let Ok(located) = self.check(located) {
             self.send(from, &WireMessage::Located(log, located));
         }
@@ -120,6 +144,9 @@ impl<S: LogStore> Groups<S> {
         let first = match (self.part(&log).skips(), self.follows(&log, &host), wanted) {
             (true, _, Some(wanted)) => {
                 let from = self.take_start(log, host, wanted, located, now);
+                if from.is_none() && self.part(&log).skips() && !self.follows(&log, &host) {
+                    return Some(0);
+                }
                 from.map_or(First::Nothing, First::Part)
             }
             (_, true, _) => First::Nothing,
@@ -170,21 +197,40 @@ impl<S: LogStore> Groups<S> {
         Ok((end.seq.saturating_sub(from) > FAR_BEHIND_POSTS && !has_first).then_some(from))
     }
 
-    /// Applies the chosen start to a sync that has just begun.
-    pub(super) fn apply_start(&mut self, log: LogId, host: Did) {
+    /// Applies the chosen start to a sync or plan that has just begun. Returns whether it covers only a part.
+    pub(super) fn apply_start(&mut self, log: LogId, host: Did, plans: bool) -> bool {
         let unsent_from = self.groups.get(&log).map_or(0, |group| group.complete_to);
-        match self.sync(&log, &host).map(|sync| sync.search.first) {
-            Some(First::CatchUp(from)) => self.logs.catch_up_first(log, host, from),
-            Some(First::Part(from)) => {
-                self.logs
-                    .fetch_only(log, host, from, self.own(), unsent_from)
+        let is_partial = self.part(&log).skips() && !self.follows(&log, &host);
+        let search = self
+            .sync(&log, &host)
+            .map(|sync| sync.search)
+            .unwrap_or_default();
+        let from = match (search.first, search.located) {
+            (First::Part(from), _) => from,
+            // No start was chosen at a host that is only asked for a plan.
+            (_, Some(located)) if plans && is_partial => located.start.seq,
+            (First::CatchUp(from), _) if !plans => {
+                self.logs.catch_up_first(log, host, from);
+                return false;
             }
-            _ => {}
+            _ => return false,
+        };
+        self.logs
+            .fetch_only(log, host, from, self.own(), unsent_from);
+        if !plans {
+            self.offer_returns(log, host);
         }
+        true
     }
 
     /// A sync has settled, and has covered the host's log as it was at the greeting.
-    pub(super) fn note_covered(&mut self, log: LogId, host: Did) {
+    pub(super) fn note_covered(
+        &mut self,
+        log: LogId,
+        host: Did,
+        at_host: &OrderedMap<EnvelopeId, u64>,
+        report: &Report,
+    ) {
         let Some(search) = self.sync(&log, &host).map(|sync| &mut sync.search) else {
             return;
         };
@@ -194,7 +240,9 @@ impl<S: LogStore> Groups<S> {
             .unwrap_or_default();
         search.covered_below = end.seq;
         if matches!(search.first, First::Part(_)) {
-            self.advance_part(log, host, end);
+            if let Some(listed_below) = self.note_returns(log, host, end, at_host, report) {
+                self.advance_part(log, host, end, listed_below);
+            }
             // One sync sends only a batch of this node's posts.
             let has_more = self.unsent(&log).is_ok_and(|posts| posts > 0);
             if let Some(sync) = self.sync(&log, &host) {

@@ -101,7 +101,9 @@ impl<S: LogStore> Groups<S> {
             history.admit(host, Role::Host, now.wall_ms);
         }
         let log = LogId::group(group);
-        self.groups.insert(log, Group::new(row));
+        let mut created = Group::new(row);
+        created.order.has_start = true;
+        self.groups.insert(log, created);
         if let Err(refused) = self.sign_roster(log, nonce, history, None, now) {
             self.groups.remove(&log);
             return Err(refused);

@@ -1,13 +1,17 @@
 //! This node's retention limits for single groups.
 
+use overlane_core::Did;
 use overlane_core::group::GroupId;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, to_vec};
-use overlane_relay::log::{LogId, LogStore};
+use overlane_relay::log::{LogId, LogStore, LogsError, Retention, Rules};
 
-use super::rows::{RETENTION_ROWS, key};
+use super::rows::{HOST_LATEST_ROWS, RETENTION_ROWS, key};
+use super::wire::WireMessage;
 use super::{AskId, Effect, Groups, GroupsError, Now, Reply};
 
 const ROW_VERSION: u8 = 1;
+/// The version of a row that declines the latest posts.
+const DECLINING_ROW_VERSION: u8 = 2;
 
 /// How long this node keeps one group's posts. Each `None` stands for the node's own setting.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize)]
@@ -21,6 +25,8 @@ pub struct GroupRetention {
     pub keep_max_bytes: Option<u64>,
     /// Whether each current member's last post is kept whatever its age.
     pub keep_latest: bool,
+    /// Without `keep_latest`: whether those posts expire on a member although its host keeps them.
+    pub expire_latest: bool,
 }
 
 impl<S: LogStore> Groups<S> {
@@ -41,6 +47,9 @@ impl<S: LogStore> Groups<S> {
             self.logs
                 .put_row(key(RETENTION_ROWS, &log, &[]), Some(to_vec(&retention)));
             self.maintain_ms = now.steady_ms;
+            // Members learn with their next greeting how long the last posts are kept.
+            let own = self.did;
+            self.notify_followers(log, &own, now);
         }
         self.held.push(Effect::Answer(
             id,
@@ -59,38 +68,150 @@ impl<S: LogStore> Groups<S> {
         settings.bytes = retention.keep_max_bytes;
     }
 
-    /// Evicts a batch of a log's posts by age. Returns whether there may be more.
-    pub(super) fn expire(&mut self, log: &LogId, now: Now) -> Result<bool, GroupsError> {
+    /// How long this node keeps each member's last post, in milliseconds.
+    pub(super) fn latest_kept_ms(&mut self, log: &LogId) -> u64 {
+        let age_ms = self.logs.rules().retention(log).age_ms;
+        let Some(group) = self.groups.get(log) else {
+            return age_ms;
+        };
+        let has_own_age = group.retention.keep_ms.is_some() || age_ms != Retention::GROUP.age_ms;
+        match group.host_latest_ms {
+            _ if group.retention.keep_latest => u64::MAX,
+            _ if group.retention.expire_latest || group.is_host(&self.did) => age_ms,
+            host_ms if host_ms == u64::MAX || !has_own_age => host_ms.max(age_ms),
+            _ => age_ms,
+        }
+    }
+
+    /// Tells a member that greets this host how long it keeps the last posts, if the group has a setting for that.
+    pub(super) fn announce_latest_kept(&mut self, to: Did, log: LogId) {
+        let latest_ms = self.latest_kept_ms(&log);
+        let group = self.groups.get(&log).filter(|group| !group.is_host(&to));
+        if group.is_some_and(|group| {
+            latest_ms > Retention::GROUP.age_ms || group.retention.expire_latest
+        }) {
+            self.send(to, &WireMessage::KeepsLatest(log, latest_ms));
+        }
+    }
+
+    pub(super) fn handle_latest_kept(&mut self, from: Did, log: LogId, latest_ms: u64) {
+        if let Some(sync) = self.sync(&log, &from) {
+            sync.latest_ms = Some(if latest_ms > Retention::GROUP.age_ms {
+                latest_ms
+            } else {
+                0
+            });
+        }
+    }
+
+    /// Stores what a member's primary host has said with its answer to a greeting.
+    pub(super) fn inherit_latest_kept(&mut self, log: LogId, host: Did) {
+        if let Some(latest_ms) = self
+            .sync(&log, &host)
+            .and_then(|sync| sync.latest_ms.take())
+            && let Some(group) = self.groups.get_mut(&log)
+            && group.host_latest_ms != latest_ms
+            && !group.is_host(&self.did)
+        {
+            group.host_latest_ms = latest_ms;
+            let value = [&[ROW_VERSION][..], &latest_ms.to_be_bytes()].concat();
+            self.logs
+                .put_row(key(HOST_LATEST_ROWS, &log, &[]), Some(value));
+        }
+    }
+
+    /// About how many posts exceed the limits, and have yet to be evicted.
+    pub(super) fn excess(&mut self, log: &LogId, now: Now) -> Result<u64, GroupsError> {
+        let (limits, size) = (self.logs.rules().retention(log), self.logs.size(log));
+        let (posts, bytes) = self.check(size)?;
+        let by_size = bytes
+            .saturating_sub(limits.bytes)
+            .div_ceil((bytes / posts.max(1)).max(1));
+        let (mut expired, spared) = (0, self.spared(log, now)?);
+        let before_ms = self
+            .logs
+            .age_now_ms(now.wall_ms)
+            .saturating_sub(limits.age_ms);
+        if posts > 0 {
+            let counted = self.logs.count_stored_before(log, before_ms);
+            expired = self.check(counted)?.saturating_sub(spared.len() as u64);
+        }
+        Ok(posts
+            .saturating_sub(limits.entries)
+            .max(by_size)
+            .max(expired))
+    }
+
+    /// Where the log stores the last posts that are kept beyond its age limit.
+    fn spared(&mut self, log: &LogId, now: Now) -> Result<Vec<u64>, GroupsError> {
+        let kept_ms = self.latest_kept_ms(log);
         let group = self
             .groups
             .get(log)
-            .filter(|group| group.retention.keep_latest);
+            .filter(|_| kept_ms > self.logs.rules().retention(log).age_ms);
+        let latest = group.map(|group| group.latest_seqs()).unwrap_or_default();
+        if kept_ms == u64::MAX {
+            return Ok(latest);
+        }
+        let (now_ms, mut spared) = (self.logs.age_now_ms(now.wall_ms), Vec::new());
+        for seq in latest {
+            let entry = self.logs.store().entry(log, seq).map_err(LogsError::Store);
+            if self
+                .check(entry)?
+                .is_some_and(|entry| now_ms.saturating_sub(entry.stored_ms) <= kept_ms)
+            {
+                spared.push(seq);
+            }
+        }
+        Ok(spared)
+    }
+
+    /// Evicts a batch of a log's posts by age. Returns whether there may be more.
+    pub(super) fn expire(&mut self, log: &LogId, now: Now) -> Result<bool, GroupsError> {
+        let spared = self.spared(log, now)?;
         // A post without a number yet may turn out to be its author's last.
-        if group.is_some_and(|group| group.order.held(0).0 > 0) {
+        if !spared.is_empty()
+            && self
+                .groups
+                .get(log)
+                .is_some_and(|group| group.order.held(0).0 > 0)
+        {
             return Ok(false);
         }
-        let spared = group.map(|group| group.latest_seqs()).unwrap_or_default();
         let expired = self.logs.expire_sparing(log, &spared, now.wall_ms);
         self.check(expired)
     }
 }
 
-/// `[1, keep_ms or null, posts or null, bytes or null, keeps the latest]`.
+pub(super) fn read_host_latest(row: &[u8]) -> Option<u64> {
+    Some(u64::from_be_bytes(
+        row.strip_prefix(&[ROW_VERSION])?.try_into().ok()?,
+    ))
+}
+
+/// `[1, keep_ms or null, posts or null, bytes or null, keeps the latest]`. Version 2 appends `expire_latest`.
 impl Encode for GroupRetention {
     fn encode(&self, writer: &mut Writer) {
-        let writer = writer.array(5).value(&ROW_VERSION).value(&self.keep_ms);
+        match self.expire_latest {
+            true => writer.array(6).value(&DECLINING_ROW_VERSION),
+            false => writer.array(5).value(&ROW_VERSION),
+        };
         writer
+            .value(&self.keep_ms)
             .value(&self.keep_posts)
             .value(&self.keep_max_bytes)
             .boolean(self.keep_latest);
+        if self.expire_latest {
+            writer.boolean(true);
+        }
     }
 }
 
 impl<'a> Decode<'a> for GroupRetention {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
         let at = reader.at();
-        reader.expect_array(5)?;
-        if reader.u8()? != ROW_VERSION {
+        let head = (reader.array()?, reader.u8()?);
+        if ![(5, ROW_VERSION), (6, DECLINING_ROW_VERSION)].contains(&head) {
             return Err(Reader::invalid(at, "group retention version"));
         }
         Ok(Self {
@@ -98,6 +219,7 @@ impl<'a> Decode<'a> for GroupRetention {
             keep_posts: reader.value()?,
             keep_max_bytes: reader.value()?,
             keep_latest: reader.boolean()?,
+            expire_latest: head.1 == DECLINING_ROW_VERSION && reader.boolean()?,
         })
     }
 }

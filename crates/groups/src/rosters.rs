@@ -7,8 +7,8 @@ use overlane_core::wire::cbor::to_vec;
 use overlane_relay::log::{Access, EARLIEST_MS, LogId, LogStore, LogsError, Numbering};
 
 use super::rows::{
-    COMPLETE_ROWS, GROUP_ROWS, HISTORY_ROWS, HOME_ROWS, LEFT_ROWS, MEMBER_ROWS, PART_ROWS,
-    POST_KEY_ROWS, REGAINED_ROWS, RETENTION_ROWS, key,
+    COMPLETE_ROWS, GROUP_ROWS, HISTORY_ROWS, HOME_ROWS, HOST_LATEST_ROWS, LEFT_ROWS, MEMBER_ROWS,
+    PART_ROWS, POST_KEY_ROWS, REGAINED_ROWS, RETENTION_ROWS, key,
 };
 use super::state::Group;
 use super::wire::WireMessage;
@@ -138,7 +138,8 @@ impl<S: LogStore> Groups<S> {
             (Numbering::Of(host), _) if hosts_it || !hosts.contains(&host) => {
                 self.number_here(log);
             }
-            (Numbering::Own, Some(first)) if !hosts_it => {
+            // An empty log would otherwise forget its start.
+            (Numbering::Own, Some(first)) if !hosts_it && !group.order.has_start => {
                 let follows = self.logs.follow(log, first);
                 self.check(follows)?;
                 if let Some(group) = self.groups.get_mut(&log) {
@@ -179,6 +180,7 @@ impl<S: LogStore> Groups<S> {
         self.logs.put_row(key(GROUP_ROWS, &log, &[]), None);
         self.logs.put_row(key(COMPLETE_ROWS, &log, &[]), None);
         self.logs.put_row(key(HOME_ROWS, &log, &[]), None);
+        self.logs.put_row(key(HOST_LATEST_ROWS, &log, &[]), None);
         self.logs.put_row(key(PART_ROWS, &log, &[]), None);
         self.logs.put_row(key(RETENTION_ROWS, &log, &[]), None);
         self.logs.put_row(key(HISTORY_ROWS, &log, &[]), None);

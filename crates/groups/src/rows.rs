@@ -14,8 +14,8 @@
 //! | `99`, log, post | `[1, refused_ms, code]`: an own post that no host accepted |
 //! | `9a`, keyed digest of application and idempotency key, index | `[2, posted_ms, keyed digest of the bodies, post]` |
 //! | `9b`, log | `[1, [signed history, …]]` |
-//! | `9c`, log | `[1, …]`: the head of the reading order, with its latest runs |
-//! | `9d`, log, author | `[1, …]`: how far the author's streams are numbered, and its current wait |
+//! | `9c`, log | `[2, …]`: the head of the reading order, with its latest runs |
+//! | `9d`, log, author | `[3, …]`: how far the author's streams are numbered, and its current wait |
 //! | `9e`, log, number | `[1, [[number, place in the log, posts], …]]`: earlier runs, which end at this number |
 //! | `9f`, log, author, awaited stream and count, stream, place in the log | `1`: a post that waits for an earlier one |
 //! | `a0`, log | `1`: this node was removed from the group |
@@ -25,8 +25,9 @@
 //! | `ab`, log, end of a nonce | `[1, written_ms, post]`: an own post that another node has brought back |
 //! | `ac`, log | `[1, [signed list, …]]`: the owner's lists of ended memberships |
 //! | `ad`, log, epoch | `1`, then a second key of the epoch, sealed to this account |
-//! | `b0`, log | `[1, …]`: the part of the log that this member fetches |
+//! | `b0`, log | `[2, …]`: the part of the log that this member fetches |
 //! | `b1`, log | `[1, …]`: this node's retention for the group |
+//! | `b2`, log | `1`, then for how many milliseconds a member's host keeps the last posts |
 
 use overlane_core::Did;
 use overlane_core::group::GROUP_HOSTS_MAX;
@@ -58,6 +59,7 @@ pub(super) const SIGNED_PERIOD_ROWS: u8 = 0xac;
 pub(super) const RIVAL_KEY_ROWS: u8 = 0xad;
 pub(super) const PART_ROWS: u8 = 0xb0;
 pub(super) const RETENTION_ROWS: u8 = 0xb1;
+pub(super) const HOST_LATEST_ROWS: u8 = 0xb2;
 
 /// One group.
 #[derive(Debug, Clone, PartialEq, Eq)]

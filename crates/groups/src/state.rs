@@ -10,11 +10,12 @@ use super::AskId;
 use super::exchange::Histories;
 use super::give_back::GiveBack;
 use super::keys::{Keyring, RosterFetch};
-use super::order::Order;
+use super::order::{Order, ProgressSync};
 use super::partial::Part;
 use super::quiet::Quiet;
 use super::range::Search;
 use super::retention::GroupRetention;
+use super::returns::Returns;
 use super::rows::GroupRow;
 use super::status::Unconfirmed;
 use crate::Now;
@@ -48,6 +49,8 @@ pub(super) struct Group {
     pub(super) order: Order,
     pub(super) part: Part,
     pub(super) retention: GroupRetention,
+    /// How long a member's host keeps each member's last post, or zero if that is no longer than by default.
+    pub(super) host_latest_ms: u64,
     pub(super) unconfirmed: Option<Unconfirmed>,
     /// Whether this node was told that the roster no longer lists it. It is stored in a row.
     pub(super) is_removed: bool,
@@ -75,6 +78,10 @@ pub(super) struct HostSync {
     pub(super) requests: Vec<HostRequest>,
     pub(super) give_back: GiveBack,
     pub(super) search: Search,
+    pub(super) progress: ProgressSync,
+    pub(super) returns: Returns,
+    /// How long the host says that it keeps the last posts, until its greeting is handled.
+    pub(super) latest_ms: Option<u64>,
     /// Whether the last sync ended because the disk has no room for posts.
     pub(super) lacks_room: bool,
     /// The number and bytes of the posts that the host reported.
@@ -135,6 +142,7 @@ impl Group {
             order: Order::default(),
             part: Part::default(),
             retention: GroupRetention::default(),
+            host_latest_ms: 0,
             unconfirmed: None,
             is_removed: false,
         }

@@ -45,6 +45,12 @@ pub struct GroupStatus {
     pub fetch: FetchFrom,
     /// This node's retention for the group.
     pub retention: GroupRetention,
+    /// Whether each member's last post is spared from expiry, by this node's setting or by its host's.
+    pub keeps_latest: bool,
+    /// About how many posts exceed the limits, and have yet to be evicted.
+    pub excess: u64,
+    /// The accounts that were removed or have left, and are no members now.
+    pub former_members: Vec<Did>,
 }
 
 /// The count of a member's unconfirmed posts within a range of its log.
@@ -78,6 +84,7 @@ impl<S: LogStore> Groups<S> {
 
     fn status(&mut self, log: &LogId, now: Now) -> Result<GroupStatus, GroupsError> {
         let group = GroupId(log.0);
+        let (excess, keeps_latest) = (self.excess(log, now)?, self.latest_kept_ms(log) == u64::MAX);
         let (unsent, refused) = (self.unsent(log)?, self.refused_posts(group)?.len());
         let known = self.groups.get(log);
         let known = known.ok_or(GroupsError::NotKnown { group })?;
@@ -99,6 +106,9 @@ impl<S: LogStore> Groups<S> {
             no_room: !self.logs.has_room(),
             fetch: known.part.from,
             retention: known.retention,
+            keeps_latest,
+            excess,
+            former_members: known.histories.merged.removals().into_keys().collect(),
         })
     }
 

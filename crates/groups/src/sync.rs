@@ -100,6 +100,7 @@ impl<S: LogStore> Groups<S> {
             revision: if asks_first { 0 } else { group.revision() },
             follows: !group.part.only_publishes(),
         };
+        self.ask_progress(log, host, now);
         self.ask_start(log, host, now);
         let said = self.send(host, &greet);
         if let Some(sync) = self.sync(&log, &host) {
@@ -125,11 +126,12 @@ impl<S: LogStore> Groups<S> {
                 if !is_requested {
                     self.logs.skip_settled(log, host);
                 }
-                if !plans {
-                    self.apply_start(log, host);
-                }
+                let is_part = self.apply_start(log, host, plans);
                 let own = self.did;
-                if !gives_back && self.groups.get(&log).is_some_and(|it| !it.is_host(&own)) {
+                if !gives_back
+                    && !is_part
+                    && self.groups.get(&log).is_some_and(|it| !it.is_host(&own))
+                {
                     self.logs.send_only(log, host, own);
                 }
                 if let Some(sync) = self.sync(&log, &host) {
@@ -179,6 +181,9 @@ impl<S: LogStore> Groups<S> {
         self.ask_for_earlier(log, from, now);
         self.answered(log, from, now);
         let reconciles = self.reconciles(&log, &from);
+        if reconciles {
+            self.inherit_latest_kept(log, from);
+        }
         let pause_ms = EVERY_MS.saturating_add(self.jitter_ms());
         let Some(sync) = self.sync(&log, &from) else {
             return;
@@ -262,10 +267,14 @@ impl<S: LogStore> Groups<S> {
             .take_retry_ms(&with)
             .clamp(PAUSE_MS, RETRY_PAUSE_MAX_MS);
         self.take_refusals(log, with, &report, now);
+        let at_host = self.logs.take_inventory(log, with);
         if lacks_room {
             self.pause_for_room(log, with, now);
         } else if end == End::Settled && !behind {
-            self.note_covered(log, with);
+            self.note_covered(log, with, &at_host, &report);
+            if !anew {
+                self.confirm_progress(log, with, now);
+            }
         }
         if self.offer_lacked(log, with, &report, now).is_err() {
             return;
@@ -290,6 +299,9 @@ impl<S: LogStore> Groups<S> {
             .extract_if(.., |it| matches!(it, HostRequest::Sync(_)));
         let requests: Vec<_> = requests.collect();
         sync.lacks_room = lacks_room;
+        if lacks_room {
+            sync.progress.interrupt();
+        }
         if end == End::Settled || moved || lacks_room || is_busy {
             let pause_ms = match () {
                 () if is_busy => PAUSE_MS,
@@ -399,6 +411,7 @@ impl<S: LogStore> Groups<S> {
         sync.failing_since_ms.get_or_insert(now.steady_ms);
         sync.error = Some(code.to_owned());
         sync.give_back.due_ms = 0;
+        sync.progress.interrupt();
         let requests = std::mem::take(&mut sync.requests);
         self.counters.failed += 1;
         for want in requests {

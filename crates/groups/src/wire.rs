@@ -9,6 +9,8 @@ use overlane_relay::log::{Located, LogId, Wanted};
 use super::keys::{MaskedPostKey, POST_KEYS_MAX};
 use super::keys::{PERIODS_SENT_MAX, Period};
 
+use super::order::{AuthorProgress, AuthorStart, PROGRESS_AUTHORS_MAX};
+
 /// The namespace that groups travel in.
 pub const GROUPS_NAMESPACE: &str = "overlane/groups";
 
@@ -125,6 +127,23 @@ pub enum WireMessage<'a> {
     Locate(LogId, Wanted),
     /// `[61, log, located]`: the reply.
     Located(LogId, Located),
+    /// `[62, log]`: how far have you numbered each author's posts?
+    AskProgress(LogId),
+    /// `[63, log, end, latest_ms, authors]`: the reply.
+    Progress {
+        /// The group's log.
+        log: LogId,
+        /// The number in the log below which the posts are included.
+        end: u64,
+        /// As in [`KeepsLatest`](Self::KeepsLatest).
+        latest_ms: u64,
+        /// Each author's streams.
+        authors: Vec<AuthorProgress>,
+    },
+    /// `[64, log, wanted, starts]`: like [`Locate`](Self::Locate), with each author's last post before the range.
+    LocateAfter(LogId, Wanted, Vec<AuthorStart>),
+    /// `[65, log, latest_ms]`: I keep each member's last post for this long.
+    KeepsLatest(LogId, u64),
     /// `[45, roster, history]`: my roster, with one of the owner's signed histories.
     History {
         /// The roster.
@@ -211,6 +230,28 @@ impl Encode for WireMessage<'_> {
             Self::SignedPeriods(list) => writer.array(2).uint(58).bytes(list),
             Self::Locate(log, wanted) => writer.array(3).uint(60).value(&log.0).value(wanted),
             Self::Located(log, located) => writer.array(3).uint(61).value(&log.0).value(located),
+            Self::AskProgress(log) => writer.array(2).uint(62).value(&log.0),
+            Self::Progress {
+                log,
+                end,
+                latest_ms,
+                authors,
+            } => writer
+                .array(5)
+                .uint(63)
+                .value(&log.0)
+                .uint(*end)
+                .uint(*latest_ms)
+                .list(authors),
+            Self::LocateAfter(log, wanted, starts) => writer
+                .array(4)
+                .uint(64)
+                .value(&log.0)
+                .value(wanted)
+                .list(starts),
+            Self::KeepsLatest(log, latest_ms) => {
+                writer.array(3).uint(65).value(&log.0).uint(*latest_ms)
+            }
             Self::Leave(log) => writer.array(2).uint(5).value(&log.0),
             Self::NotHere(log) => writer.array(2).uint(6).value(&log.0),
             Self::AskEarlier {
@@ -285,6 +326,19 @@ impl<'a> Decode<'a> for WireMessage<'a> {
             (58, 2) => Self::SignedPeriods(reader.bytes()?),
             (60, 3) => Self::Locate(log(reader)?, reader.value()?),
             (61, 3) => Self::Located(log(reader)?, reader.value()?),
+            (62, 2) => Self::AskProgress(log(reader)?),
+            (63, 5) => Self::Progress {
+                log: log(reader)?,
+                end: reader.uint()?,
+                latest_ms: reader.uint()?,
+                authors: reader.list(PROGRESS_AUTHORS_MAX)?,
+            },
+            (64, 4) => Self::LocateAfter(
+                log(reader)?,
+                reader.value()?,
+                reader.list(PROGRESS_AUTHORS_MAX)?,
+            ),
+            (65, 3) => Self::KeepsLatest(log(reader)?, reader.uint()?),
             (45, 3) => Self::History {
                 roster: reader.bytes()?,
                 history: reader.bytes()?,

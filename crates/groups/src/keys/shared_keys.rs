@@ -52,7 +52,8 @@ pub struct KeyBundle {
     readers: Vec<Membership>,
 }
 
-/// `[epoch, key]`, encrypted under the bundle's secret.
+/// `[epoch, key]`, encrypted under the bundle's secret. An epoch's second key directly follows its first, where
+/// releases before 0.7.0 ignore it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct MaskedKey {
     epoch: u64,
@@ -95,6 +96,14 @@ pub(super) fn mask(secret: &[u8; 32], name: &[u8], key: &[u8; 32]) -> Zeroizing<
     masked
 }
 
+fn key_name(epoch: u64, is_second: bool) -> Vec<u8> {
+    epoch
+        .to_be_bytes()
+        .into_iter()
+        .chain(is_second.then_some(2))
+        .collect()
+}
+
 impl<S: LogStore> Groups<S> {
     /// At the owner: signs a bundle of its keys for those of `readers` that are members.
     pub(crate) fn share_keys(
@@ -108,11 +117,18 @@ impl<S: LogStore> Groups<S> {
         let seeds: Vec<_> = readers.iter().map(|_| self.draw()).collect();
         let group = self.groups.get(&log);
         let group = group.ok_or(GroupsError::NotKnown { group: id })?;
-        let newest = group.keyring.keys.iter().rev().take(SHARED_KEYS_MAX);
-        let keys = newest.map(|(&epoch, key)| MaskedKey {
-            epoch,
-            key: *mask(&secret.to_secret(), &epoch.to_be_bytes(), &key.to_secret()),
-        });
+        let newest = group.keyring.keys.iter().rev();
+        let keys = newest.flat_map(|(epoch, _)| group.keyring.keys_of(*epoch).zip([false, true]));
+        let keys = keys
+            .take(SHARED_KEYS_MAX)
+            .map(|(key, is_second)| MaskedKey {
+                epoch: key.epoch(),
+                key: *mask(
+                    &secret.to_secret(),
+                    &key_name(key.epoch(), is_second),
+                    &key.to_secret(),
+                ),
+            });
         let mut bundle = KeyBundle {
             revision: group.revision(),
             keys: keys.collect(),
@@ -210,13 +226,22 @@ impl<S: LogStore> Groups<S> {
         };
         let secret = GroupKey::unwrap(group, SECRET_EPOCH, own, sealing, &reader.key)?;
         let own_key = sealing.key();
+        let mut previous = None;
         for MaskedKey { epoch, key } in &bundle.keys {
-            let known = self.groups.get(&log);
-            if known.is_some_and(|known| !known.keyring.keys.contains_key(epoch)) {
-                let key =
-                    GroupKey::new(*epoch, mask(&secret.to_secret(), &epoch.to_be_bytes(), key));
+            let name = key_name(*epoch, previous.replace(*epoch) == Some(*epoch));
+            let key = GroupKey::new(*epoch, mask(&secret.to_secret(), &name, key));
+            let known = self
+                .groups
+                .get(&log)
+                .into_iter()
+                .flat_map(|known| known.keyring.keys_of(*epoch));
+            let known: Vec<_> = known.map(GroupKey::to_secret).collect();
+            if known.len() < 2 && !known.contains(&key.to_secret()) {
                 let wrapped = key.wrap(group, own, &own_key, self.draw())?;
-                self.store_key(log, key, wrapped);
+                match known.is_empty() {
+                    true => self.store_key(log, key, wrapped),
+                    false => self.store_rival_key(log, key, &wrapped),
+                }
             }
         }
         self.held.push(Effect::Event(GroupEvent::Keys { group }));

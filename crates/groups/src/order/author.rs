@@ -1,5 +1,7 @@
 //! What a reader knows of one author's order.
 
+use overlane_relay::log::Rank;
+
 use super::mark::{Place, Stream};
 
 /// The most streams that are remembered per author. A post that follows an older one waits like
@@ -34,6 +36,10 @@ pub(super) struct Author {
     pub(super) highest: Place,
     /// The highest place that was passed without all of the posts before it.
     pub(super) skipped_to: Place,
+    /// The posts up to here precede this node's log, so its readers do not miss them.
+    pub(super) start: Place,
+    /// The last post that a host has reported.
+    pub(super) reported: Rank,
     /// Whether the current wait is over, and its gaps are being skipped.
     pub(super) is_overdue: bool,
 }

@@ -15,10 +15,11 @@ use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_
 use super::Order;
 use super::mark::Mark;
 use super::numbers::JUMP_MIN;
+use super::start::{Kind, Start, Verdict};
 use crate::PostView;
 
-/// A cursor has the second version only if it needs its further fields.
-const VERSIONS: [u8; 2] = [1, 2];
+/// A cursor has the lowest version that holds its fields.
+const VERSIONS: [u8; 3] = [1, 2, 3];
 
 /// The value of [`GroupCursor::latest_below`] before the first read.
 pub(super) const UNRESOLVED: u64 = u64::MAX;
@@ -40,6 +41,7 @@ pub struct GroupCursor {
     pub(super) latest_below: u64,
     /// How many of the posts ahead were evicted before its first read, and so do not count as missed.
     pub(super) absent: u64,
+    pub(super) start: Option<Start>,
     /// `None` until its first use.
     origin: Option<Origin>,
     /// The latest to grow comes last.
@@ -73,7 +75,8 @@ pub struct CursorPage {
     pub posts: Vec<PostView>,
     /// The position after them.
     pub cursor: GroupCursor,
-    /// How many posts up to there were evicted before they were read.
+    /// How many posts up to there were evicted before they were read, or never reached the node. For a reader of the
+    /// last posts, it includes those that arrived after a newer one.
     pub missed: u64,
     /// Whether the node has further posts.
     pub has_more: bool,
@@ -96,12 +99,41 @@ impl GroupCursor {
         }
     }
 
-    /// The position before each current member's last post. A reader gets those, and then every later post.
+    /// The position before each current member's last post. A reader gets those, and then every later post
+    /// unless it has had a newer one of that author.
     pub fn latest() -> Self {
         Self {
             latest_below: UNRESOLVED,
             ..Self::default()
         }
+    }
+
+    /// The position after the posts that the node knows of at the first read. A reader gets none of those, even if
+    /// another host supplies them later. It does get the earlier posts that an offline author hands in afterwards.
+    pub fn now() -> Self {
+        Self::newest(0)
+    }
+
+    /// The position before this many of the posts that the node has numbered last at the first read.
+    pub fn newest(posts: u64) -> Self {
+        Self {
+            start: Some(Start::new(Kind::Newest(posts), 0)),
+            ..Self::default()
+        }
+    }
+
+    /// The start of a group, for a reader of the posts that were written at or after this Unix time.
+    pub fn since(since_ms: u64) -> Self {
+        Self {
+            start: Some(Start::new(Kind::Since, since_ms)),
+            ..Self::default()
+        }
+    }
+
+    /// Declares that a cursor of an earlier release began at the end of its log at this Unix time.
+    #[doc(hidden)]
+    pub fn assume_start(&mut self, started_ms: u64) {
+        self.start.get_or_insert(Start::new(Kind::Now, started_ms));
     }
 
     /// The number after the last post that it has passed.
@@ -114,7 +146,8 @@ impl GroupCursor {
         self.origin.as_ref().map(|origin| origin.group)
     }
 
-    /// Its stored form, of less than 7 KB.
+    /// Its stored form, of less than 7 KB. A start at the end or at the last posts adds 29 bytes for each author, up
+    /// to 7.5 KB.
     pub fn to_bytes(&self) -> Vec<u8> {
         to_vec(self)
     }
@@ -157,6 +190,9 @@ impl GroupCursor {
         let latest = terms.iter().rev().take(CURSOR_TERMS_MAX);
         let terms = latest.map(|term| term.id).collect();
         self.origin = Some(Origin { group, node, terms });
+        if let Some(start) = &mut self.start {
+            start.has_moved |= self.next != before;
+        }
         self.next != before
     }
 
@@ -206,19 +242,34 @@ impl GroupCursor {
 }
 
 impl CursorPage {
-    /// Moves the cursor past a post, and adds the post unless the reader has had it.
-    pub(crate) fn pass(&mut self, post: PostView, nonce: Option<[u8; 24]>) {
+    /// Moves the cursor past a post, and adds the post unless the reader has had it or does not want it.
+    pub(super) fn pass(&mut self, post: PostView, nonce: Option<[u8; 24]>, order: &Order) {
         let expected = std::mem::replace(&mut self.cursor.next, post.seq.saturating_add(1));
         let mark = nonce.as_ref().and_then(Mark::of_nonce);
-        if mark.is_none_or(|mark| self.cursor.record(&post, mark)) {
-            // A jump of the numbers passes no post.
-            let passed = post.seq.saturating_sub(expected);
-            let has_jumped = passed >= JUMP_MIN / 2;
-            if expected > 0 && !has_jumped {
-                self.count_missed(passed);
-            }
-            self.is_renumbered |= expected > 0 && has_jumped;
-            self.posts.push(post);
+        let start = self.cursor.start.as_mut();
+        let verdict = start.map_or(Verdict::Wanted, |start| start.judge(&post, mark, order));
+        if verdict != Verdict::History && mark.is_some_and(|mark| !self.cursor.record(&post, mark))
+        {
+            return;
+        }
+        // A jump of the numbers passes no post.
+        let passed = post.seq.saturating_sub(expected);
+        let has_jumped = passed >= JUMP_MIN / 2;
+        if expected > 0 && !has_jumped {
+            self.count_missed(passed);
+        }
+        match verdict {
+            Verdict::Wanted => self.posts.push(post),
+            Verdict::Overtaken => self.missed += 1,
+            Verdict::History => {}
+        }
+    }
+
+    /// The numbers jump before the next post, so the node has gone back in time.
+    pub(super) fn note_jump(&mut self) {
+        self.is_renumbered = true;
+        if let Some(start) = &mut self.cursor.start {
+            start.has_moved = true;
         }
     }
 
@@ -246,8 +297,14 @@ impl FromStr for GroupCursor {
 
 impl Encode for GroupCursor {
     fn encode(&self, writer: &mut Writer) {
-        let [first, second] = VERSIONS;
+        let [first, second, third] = VERSIONS;
         match (self.latest_below, self.absent) {
+            (latest_below, absent) if self.start.is_some() => writer
+                .array(7)
+                .value(&third)
+                .value(&self.start)
+                .uint(latest_below)
+                .uint(absent),
             (0, 0) => writer.array(4).value(&first),
             (latest_below, absent) => writer
                 .array(6)
@@ -262,8 +319,13 @@ impl Encode for GroupCursor {
 impl<'a> Decode<'a> for GroupCursor {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
         let at = reader.at();
-        let [first, second] = VERSIONS;
+        let [first, second, third] = VERSIONS;
+        let mut start = None;
         let (latest_below, absent) = match (reader.array()?, reader.u8()?) {
+            (7, version) if version == third => {
+                start = Some(reader.value()?);
+                (reader.uint()?, reader.uint()?)
+            }
             (4, version) if version == first => (0, 0),
             (6, version) if version == second => match (reader.uint()?, reader.uint()?) {
                 (0, 0) => return Err(Reader::invalid(at, "group cursor version")),
@@ -274,6 +336,7 @@ impl<'a> Decode<'a> for GroupCursor {
         Ok(Self {
             latest_below,
             absent,
+            start,
             next: reader.uint()?,
             origin: reader.value()?,
             spans: reader.list(CURSOR_SPANS_MAX)?,

@@ -31,6 +31,13 @@ pub(super) struct Place {
     pub(super) count: u16,
 }
 
+impl Place {
+    /// The [`Rank::position`] of the post that ends here.
+    pub(super) fn position(self) -> u64 {
+        self.stream << 16 | u64::from(self.count)
+    }
+}
+
 /// Where a post stands in its author's order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Mark {
@@ -122,9 +129,8 @@ impl Marker {
 /// The position of a marked post, by which a log evicts it.
 pub(crate) fn rank(envelope: &[u8]) -> Option<Rank> {
     let post = StoredPost::read(envelope).ok()?;
-    let Place { stream, count } = Mark::of_nonce(post.nonce())?.end();
     Some(Rank {
-        position: stream << 16 | u64::from(count),
+        position: Mark::of_nonce(post.nonce())?.end().position(),
         written_ms: post.written_ms(),
     })
 }

@@ -11,6 +11,7 @@
 //!   are not delayed.
 //! - **No endless wait.** A gap that stays open is skipped and recorded. A post that fills it later
 //!   gets the next number, and is counted as late.
+//! - **No silent loss.** A skipped post leaves a number unused, which readers count as missed.
 //! - **Durable with the log.** The state changes only in the log's own transactions.
 //! - **No cost per post.** Posts that arrive in order take no memory and no row.
 //!
@@ -22,8 +23,10 @@ mod cursor;
 mod mark;
 mod numbers;
 mod pass;
+mod progress;
 mod reading;
 mod rows;
+mod start;
 #[cfg(test)]
 mod tests;
 mod upkeep;
@@ -43,6 +46,8 @@ use mark::{Marker, Place};
 use numbers::Numbers;
 pub(super) use numbers::Run;
 use pass::{Arrival, Context, Pass};
+pub use progress::{AuthorProgress, AuthorStart};
+pub(super) use progress::{PROGRESS_AUTHORS_MAX, ProgressSync};
 pub use reading::Backlog;
 pub(super) use upkeep::rebuild;
 
@@ -84,6 +89,10 @@ pub(super) struct Order {
     inherited_below: u64,
     /// The highest place in the log that was empty when it was scanned.
     last_hole: u64,
+    /// The numbers that holes have left unused, and that are not yet attributed to an author's missing posts.
+    holes: u64,
+    /// Whether it is known for every author which posts precede the log. See [`progress`].
+    pub(super) has_start: bool,
     authors: OrderedMap<Did, Author>,
     /// A stack of the places whose held posts can be numbered.
     unblocked: Vec<(Did, Place)>,
@@ -103,6 +112,8 @@ pub(super) struct Order {
     was_reverted: bool,
 
     // The rest is not stored.
+    /// A host's progress, to which the next pass skips.
+    confirmed: Option<progress::Confirmed>,
     /// The term of this run, once it is drawn.
     term: Option<u64>,
     /// Whether this process created or joined the group.
@@ -128,6 +139,9 @@ impl Default for Order {
             scanned: 1,
             inherited_below: 0,
             last_hole: 0,
+            holes: 0,
+            has_start: false,
+            confirmed: None,
             authors: OrderedMap::new(),
             unblocked: Vec::new(),
             is_catching_up: false,
@@ -175,10 +189,9 @@ impl Order {
 
     /// The authors of the stored posts that carry a mark.
     pub(super) fn authors(&self) -> Vec<Did> {
-        let marked = self
-            .authors
-            .iter()
-            .filter(|(_, author)| author.held > 0 || !author.streams.is_empty());
+        let marked = self.authors.iter().filter(|(_, author)| {
+            author.held > 0 || author.last_seq > 0 && !author.streams.is_empty()
+        });
         marked.map(|(did, _)| *did).collect()
     }
 
@@ -222,9 +235,33 @@ impl Order {
     /// Passes a hole in the log. Its numbers are skipped too, so that later ones match the host's.
     fn scan_to(&mut self, seq: u64) {
         if seq > self.scanned {
+            self.holes = self.holes.saturating_add(seq - self.scanned);
             self.numbers.next = self.numbers.next.saturating_add(seq - self.scanned);
             (self.scanned, self.last_hole, self.is_changed) = (seq, seq - 1, true);
         }
+    }
+
+    /// Stops waiting for an author's posts before `place`, and leaves a number unused for each one that no hole stands
+    /// for. Returns how many those are.
+    fn skip_posts(&mut self, did: Did, place: Place, counts: bool) -> u64 {
+        let has_start = self.has_start;
+        let author = self.author(did);
+        let missing = u64::from(author.missing_before(place));
+        if missing == 0 {
+            return 0;
+        }
+        if !has_start && author.streams.is_empty() {
+            author.start = author.start.max(place);
+        }
+        author.skip_to(place);
+        author.reach(place);
+        if place <= author.start || !counts {
+            return 0;
+        }
+        let unexplained = missing.saturating_sub(self.holes);
+        self.holes = self.holes.saturating_sub(missing);
+        self.numbers.next = self.numbers.next.saturating_add(unexplained);
+        unexplained
     }
 
     fn record_gap(&mut self, log: &LogId, author: Did, missing: u64, skipped_ms: u64) {
@@ -315,12 +352,15 @@ impl<S: LogStore> Groups<S> {
         let Some(group) = self.groups.get_mut(&log) else {
             return Ok(());
         };
+        // An owner without another host has had every post.
+        group.order.has_start |= group.row.owner == self.did && group.hosts() == [self.did];
         let order = &mut group.order;
         let context = Context {
             log,
             own: self.did,
             follows,
-            is_partial: group.part.skips(),
+            is_partial: group.part.skips() && !order.has_start,
+            counts_gaps: self.keeps_starts,
             limit,
             now_ms: self.logs.stamp_ms(now.wall_ms),
             wall_ms: now.wall_ms,
@@ -341,6 +381,14 @@ impl<S: LogStore> Groups<S> {
             let (group, to) = (GroupId(log.0), order.end());
             self.held
                 .push(Effect::Event(GroupEvent::Complete { group, to }));
+        }
+        // An author that has lost its home can begin a stream with a lower id. Only the dates show that it is newer.
+        for post in outcome.displaced {
+            let newest = self.logs.newest_rank(&log, &post.author)?;
+            if newest.is_some_and(|newest| newest.position == post.mark.end().position()) {
+                let latest = &mut order.author(post.author).latest;
+                (latest.stream, latest.seq) = (post.mark.stream, post.seq);
+            }
         }
         for (key, value) in outcome.rows.into_iter().chain(order.changed_rows(&log)) {
             self.logs.put_row(key, value);

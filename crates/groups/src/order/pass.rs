@@ -45,8 +45,10 @@ pub(super) struct Context {
     pub(super) own: Did,
     /// Whether the log uses a host's numbering. A hole below `limit` is then an evicted post.
     pub(super) follows: bool,
-    /// Whether the log lacks the posts before a start, so that an author's first post here waits for none.
+    /// Whether the log lacks the posts before an unknown start, so that an author's first post here waits for none.
     pub(super) is_partial: bool,
+    /// Whether skipped posts leave numbers unused.
+    pub(super) counts_gaps: bool,
     /// Posts from here on must wait, because earlier ones may still arrive.
     pub(super) limit: u64,
     /// The store's time.
@@ -65,6 +67,8 @@ pub(super) struct Outcome {
     /// Whether it numbered a post that an earlier transaction stored.
     pub(super) has_released: bool,
     pub(super) has_held: bool,
+    /// The numbered posts that seem older than their author's last.
+    pub(super) displaced: Vec<HeldPost>,
 }
 
 pub(super) struct Pass<'a, S> {
@@ -114,9 +118,13 @@ impl<'a, S: LogStore> Pass<'a, S> {
         let is_scanned = self.order.scanned >= self.context.limit;
         if is_scanned {
             self.skip_overdue_gaps()?;
+            self.skip_to_confirmed()?;
         }
         let is_overdue = self.order.authors.values().any(|author| author.is_overdue);
-        self.order.is_behind = !is_scanned || is_overdue || !self.order.unblocked.is_empty();
+        self.order.is_behind = !is_scanned
+            || is_overdue
+            || self.order.confirmed.is_some()
+            || !self.order.unblocked.is_empty();
         let rows = self.held.into_iter();
         let rows = rows.map(|(key, post)| (key, post.map(|_| HeldPost::value())));
         self.outcome.rows.extend(rows);
@@ -190,7 +198,7 @@ impl<'a, S: LogStore> Pass<'a, S> {
             return Ok(None);
         }
         if !is_inherited {
-            author.skip_to(mark.after);
+            order.skip_posts(arrival.author, mark.after, self.context.counts_gaps);
         }
         let number = self.release(post);
         self.release_followers()?;
@@ -224,9 +232,11 @@ impl<'a, S: LogStore> Pass<'a, S> {
         author.reach(end);
         author.last_seq = author.last_seq.max(post.seq);
         let is_late = end <= author.skipped_to;
-        // A regained post of an earlier stream is not the last. An author that has lost its home follows no post.
-        if !is_late && (end.stream >= author.latest.stream || post.mark.after == Place::default()) {
+        // A regained post of an earlier stream is not the last.
+        if !is_late && end.stream >= author.latest.stream {
             (author.latest.stream, author.latest.seq) = (end.stream, post.seq);
+        } else {
+            self.outcome.displaced.push(post);
         }
         if author.held > 0 {
             self.unblock(post.author, end);
@@ -289,8 +299,8 @@ impl<'a, S: LogStore> Pass<'a, S> {
                     break;
                 };
                 let missing = author.missing_before(post.mark.after);
-                author.skip_to(post.mark.after);
-                author.reach(post.mark.after);
+                self.order
+                    .skip_posts(did, post.mark.after, self.context.counts_gaps);
                 self.order
                     .record_gap(&log, did, missing.into(), self.context.wall_ms);
                 self.unblock(did, post.mark.after);
@@ -298,6 +308,49 @@ impl<'a, S: LogStore> Pass<'a, S> {
                 from = post.key(&log);
             }
         }
+        Ok(())
+    }
+
+    /// Gives up on the posts that a host has had, and that a settled sync with it did not bring.
+    fn skip_to_confirmed(&mut self) -> Passed<(), S> {
+        let Some(mut confirmed) = self.order.confirmed.take() else {
+            return Ok(());
+        };
+        let Context { log, wall_ms, .. } = self.context;
+        while let Some(&(did, end)) = confirmed.places.last() {
+            if self.budget == 0 || !self.order.unblocked.is_empty() {
+                self.order.confirmed = Some(confirmed);
+                return Ok(());
+            }
+            // The held posts of the stream, and those that branch from it, come before its end.
+            let from = held_prefix(&log, &did, Some(Place { count: 0, ..end }));
+            let held = self.held_from(&held_prefix(&log, &did, None), &from)?;
+            let awaited = held
+                .first()
+                .map(|post| post.mark.after)
+                .filter(|place| *place <= end);
+            let place = awaited.unwrap_or(end);
+            if !self.order.has_start && self.order.author(did).last_seq == 0 {
+                let author = self.order.author(did);
+                author.start = author.start.max(place);
+            }
+            let missing = self.order.skip_posts(did, place, true);
+            self.outcome.has_released |= missing > 0;
+            if confirmed.records_gaps {
+                self.order.record_gap(&log, did, missing, wall_ms);
+            }
+            match awaited {
+                Some(place) => {
+                    self.unblock(did, place);
+                    self.release_followers()?;
+                }
+                None => _ = confirmed.places.pop(),
+            }
+        }
+        if !self.order.has_start || confirmed.last_hole == self.order.last_hole {
+            self.order.holes = 0;
+        }
+        (self.order.has_start, self.order.is_changed) = (true, true);
         Ok(())
     }
 

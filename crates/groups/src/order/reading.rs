@@ -8,7 +8,8 @@ use overlane_relay::log::{LogId, LogStore, LogsError};
 
 use super::cursor::UNRESOLVED;
 use super::numbers::JUMP_MIN;
-use super::{CursorPage, GroupCursor, Run};
+use super::start::{Kind, Start};
+use super::{AuthorStart, CursorPage, GroupCursor, Run};
 use crate::read::StoredPage;
 use crate::state::Group;
 use crate::{Groups, GroupsError, Now, PAGE_MAX};
@@ -71,8 +72,9 @@ impl<S: LogStore> Groups<S> {
                 let ahead = self.backlog(group, from, now)?.missed;
                 let beyond = self.backlog(group, post.seq, now)?.missed;
                 read.count_missed(ahead.saturating_sub(beyond));
+                read.note_jump();
             }
-            read.pass(post, nonce);
+            read.pass(post, nonce, &self.number_up_to(group, 0, now)?.order);
         }
         Ok(read)
     }
@@ -148,6 +150,9 @@ impl<S: LogStore> Groups<S> {
         if let Some(other) = cursor.group().filter(|other| *other != group) {
             return Err(GroupsError::NotKnown { group: other });
         }
+        if let Some(Kind::Newest(posts)) = cursor.start.as_ref().map(|start| start.kind) {
+            self.start_at_newest(group, &mut cursor, posts, now)?;
+        }
         let (own, to) = (self.did, cursor.next.saturating_add(PAGE_MAX as u64));
         let known = self.number_up_to(group, to, now)?;
         let is_renumbered = cursor.align(group, own, &known.order);
@@ -162,6 +167,10 @@ impl<S: LogStore> Groups<S> {
                 _ => cursor.absent = self.backlog(group, cursor.next, now)?.missed,
             }
         }
+        if cursor.start.is_none() && (1..UNRESOLVED).contains(&cursor.latest_below) {
+            cursor.start = Some(self.start_at_last(group, &cursor, now)?);
+        }
+        cursor.start.take_if(|_| !self.keeps_starts);
         Ok(CursorPage {
             posts: Vec::new(),
             cursor,
@@ -169,6 +178,79 @@ impl<S: LogStore> Groups<S> {
             has_more: false,
             is_renumbered,
         })
+    }
+
+    /// Puts a new cursor before this many of the last posts.
+    fn start_at_newest(
+        &mut self,
+        group: GroupId,
+        cursor: &mut GroupCursor,
+        posts: u64,
+        now: Now,
+    ) -> Result<(), GroupsError> {
+        let order = &self.number_up_to(group, u64::MAX, now)?.order;
+        let mut start = Start::new(Kind::Now, now.wall_ms);
+        cursor.next = order.end();
+        if posts == 0 {
+            start.is_exact = order.has_start;
+            for AuthorStart { author, last } in
+                self.newest_posts(&LogId::group(group))?.iter().rev()
+            {
+                start.set_floor(author, *last);
+            }
+        } else {
+            let mut open = 1..cursor.next;
+            while !open.is_empty() {
+                let middle = open.start.midpoint(open.end);
+                match self.backlog(group, middle, now)?.posts > posts {
+                    true => open.start = middle + 1,
+                    false => open.end = middle,
+                }
+            }
+            cursor.next = open.start;
+            cursor.absent = self.backlog(group, cursor.next, now)?.missed;
+            let first = self
+                .page(group, cursor.next, PAGE_MAX, false, now)?
+                .page
+                .posts;
+            start = Start::new(
+                Kind::Now,
+                first
+                    .iter()
+                    .map(|post| post.written_ms)
+                    .fold(now.wall_ms, u64::min),
+            );
+        }
+        cursor.start = Some(start);
+        Ok(())
+    }
+
+    /// The start of a reader of the last posts: just below each author's newest, which may be on another host only.
+    fn start_at_last(
+        &mut self,
+        group: GroupId,
+        cursor: &GroupCursor,
+        now: Now,
+    ) -> Result<Start, GroupsError> {
+        let (log, mut start) = (LogId::group(group), Start::new(Kind::Last, now.wall_ms));
+        let (newest, next_seq) = (self.newest_posts(&log)?, self.logs.next_seq(&log));
+        let next_seq = self.check(next_seq)?;
+        let order = &self.number_up_to(group, 0, now)?.order;
+        // The newest posts may lie ahead of a cursor of an earlier release, or have no numbers yet.
+        let is_behind =
+            cursor.next.max(cursor.latest_below) < order.end() || order.scanned < next_seq;
+        for AuthorStart { author, mut last } in newest.into_iter().rev() {
+            last.position = match order
+                .authors
+                .get(&author)
+                .filter(|known| is_behind || known.held > 0)
+            {
+                Some(known) => known.start.position(),
+                None => last.position.saturating_sub(1),
+            };
+            start.set_floor(&author, last);
+        }
+        Ok(start)
     }
 
     /// Reads the members' last posts that precede the cursor's creation.
@@ -196,7 +278,7 @@ impl<S: LogStore> Groups<S> {
                 return Ok(());
             };
             read.cursor.next = number;
-            read.pass(post, nonce);
+            read.pass(post, nonce, &self.number_up_to(group, 0, now)?.order);
         }
         read.cursor.next = read.cursor.latest_below;
         read.has_more =

@@ -15,6 +15,10 @@ const ROW_VERSION: u8 = 1;
 
 /// The version of an author's row that also names its last post, because that did not arrive last.
 const LATEST_ROW_VERSION: u8 = 2;
+/// The version of an author's row that also has its start.
+const START_ROW_VERSION: u8 = 3;
+/// The version of the head that says whether the authors' starts are fixed.
+const HEAD_VERSION: u8 = 2;
 
 /// The kinds of rows that a log's reading order has.
 pub(crate) const KINDS: [u8; 4] = [ORDER_ROWS, AUTHOR_ORDER_ROWS, RUN_ROWS, HELD_ROWS];
@@ -150,8 +154,10 @@ impl Encode for Order {
     fn encode(&self, writer: &mut Writer) {
         let numbers = &self.numbers;
         writer
-            .array(18)
-            .value(&ROW_VERSION)
+            .array(20)
+            .value(&HEAD_VERSION)
+            .boolean(self.has_start)
+            .uint(self.holes)
             .uint(numbers.next)
             .list(&numbers.open);
         writer
@@ -180,8 +186,14 @@ impl Encode for Order {
 
 impl<'a> Decode<'a> for Order {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        expect_row(reader, 17)?;
-        Ok(Self {
+        let at = reader.at();
+        let (has_start, holes) = match (reader.array()?, reader.u8()?) {
+            (18, ROW_VERSION) => (false, None),
+            (20, HEAD_VERSION) => (reader.boolean()?, Some(reader.uint()?)),
+            _ => return Err(Reader::invalid(at, "reading order version")),
+        };
+        let order = Self {
+            has_start,
             numbers: Numbers {
                 next: reader.uint()?,
                 open: reader.list(RUNS_PER_ROW)?,
@@ -211,6 +223,10 @@ impl<'a> Decode<'a> for Order {
             was_reverted: reader.boolean()?,
             is_changed: false,
             ..Self::default()
+        };
+        Ok(Self {
+            holes: holes.unwrap_or(order.last_hole),
+            ..order
         })
     }
 }
@@ -226,11 +242,7 @@ impl<'a> Decode<'a> for Unblocked {
 
 impl Encode for Author {
     fn encode(&self, writer: &mut Writer) {
-        let names_latest = self.latest != self.latest_by_arrival();
-        match names_latest {
-            true => writer.array(10).value(&LATEST_ROW_VERSION),
-            false => writer.array(8).value(&ROW_VERSION),
-        };
+        writer.array(12).value(&START_ROW_VERSION);
         writer.list(&self.streams).uint(self.last_seq);
         writer
             .uint(self.held)
@@ -238,18 +250,18 @@ impl Encode for Author {
             .value(&self.horizon)
             .value(&self.highest)
             .value(&self.skipped_to);
-        if names_latest {
-            writer.uint(self.latest.stream).uint(self.latest.seq);
-        }
+        writer.uint(self.latest.stream).uint(self.latest.seq);
+        writer.value(&self.start).value(&self.reported);
     }
 }
 
 impl<'a> Decode<'a> for Author {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
         let at = reader.at();
-        let names_latest = match (reader.array()?, reader.u8()?) {
-            (8, ROW_VERSION) => false,
-            (10, LATEST_ROW_VERSION) => true,
+        let version = match (reader.array()?, reader.u8()?) {
+            (8, version @ ROW_VERSION)
+            | (10, version @ LATEST_ROW_VERSION)
+            | (12, version @ START_ROW_VERSION) => version,
             _ => return Err(Reader::invalid(at, "reading order version")),
         };
         let mut author = Self {
@@ -262,13 +274,19 @@ impl<'a> Decode<'a> for Author {
             skipped_to: reader.value()?,
             ..Self::default()
         };
-        author.latest = match names_latest {
+        author.latest = match version >= LATEST_ROW_VERSION {
             true => Latest {
                 stream: reader.uint()?,
                 seq: reader.uint()?,
             },
             false => author.latest_by_arrival(),
         };
+        match version {
+            START_ROW_VERSION => {
+                (author.start, author.reported) = (reader.value()?, reader.value()?)
+            }
+            _ => author.start = author.skipped_to,
+        }
         Ok(author)
     }
 }

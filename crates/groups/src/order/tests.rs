@@ -99,6 +99,7 @@ impl Reader {
             own: Did([9; 20]),
             follows: self.follows,
             is_partial: false,
+            counts_gaps: true,
             limit: self.last_seq + 1,
             now_ms: NOW_MS,
             wall_ms: NOW_MS,

@@ -11,6 +11,9 @@ use crate::{Groups, Now};
 /// The most rows of runs that one maintenance checks per log.
 const PRUNED_ROWS_MAX: usize = 64;
 
+/// Up to this many authors, a former member's order outlasts its posts, because another host may still have those.
+const AUTHORS_KEPT: usize = overlane_core::group::GROUP_MEMBERS_MAX;
+
 impl Order {
     /// Notices that the store is another copy than before, or was restored since.
     pub(super) fn note_store(&mut self, copy: Option<u64>, restored_ms: Option<u64>) {
@@ -60,6 +63,7 @@ impl<S: LogStore> Groups<S> {
     /// Ends the waits that are over, and deletes what only evicted posts needed.
     pub(crate) fn maintain_orders(&mut self, now: Now) {
         for log in self.groups.keys().copied().collect::<Vec<_>>() {
+            self.apply_due_progress(&log, now);
             let kept = self
                 .end_waits(&log, now)
                 .and_then(|()| self.prune_order(&log));
@@ -128,11 +132,17 @@ impl<S: LogStore> Groups<S> {
                 .map_err(LogsError::Store)?
                 .pop()
                 .map_or(u64::MAX, |entry| entry.seq);
-            for (did, _) in former
+            for (did, last_seq) in former
                 .into_iter()
                 .filter(|(_, last_seq)| *last_seq < first_seq)
             {
-                order.authors.remove(&did);
+                if order.authors.len() > AUTHORS_KEPT {
+                    order.authors.remove(&did);
+                } else if last_seq > 0 {
+                    order.author(did).last_seq = 0;
+                } else {
+                    continue;
+                }
                 order.changed_authors.insert(did);
                 order.is_behind = true;
             }

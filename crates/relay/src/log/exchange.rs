@@ -55,7 +55,7 @@ pub(super) struct Exchange {
     /// If set, only this author's envelopes are sent, because this node may not forward others'.
     sends_only: Option<Did>,
     /// For a dry run, the totals so far.
-    plan: Option<Planned>,
+    pub(super) plan: Option<Planned>,
     /// The first of this node's envelopes that the peer gave an invalid number, and the error code.
     anew: Option<(EnvelopeId, &'static str)>,
     since_ms: u64,
@@ -233,6 +233,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         }
         let seq = if is_tail { seq } else { position };
         let item = Item { seq, id };
+        self.note_at_peer((log, with), item);
         let Some(exchange) = self.exchanges.get_mut(&(log, with)) else {
             return Ok(());
         };
@@ -269,6 +270,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         seq: u64,
         now_ms: u64,
     ) -> Result<(), S> {
+        self.note_at_peer((log, from), Item { seq, id });
         let mut unnumbered = None;
         if self.meta(&log)?.numbering == Numbering::Of(from)
             && self.outbox(&log)?.contains(&id)

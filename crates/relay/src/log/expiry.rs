@@ -6,6 +6,7 @@
 use overlane_core::identity::CLOCK_SKEW_MS;
 use overlane_core::replay::Now;
 use overlane_core::wire::cbor::{from_slice, to_vec};
+use overlane_recon::Storage;
 
 use super::bounds::EVICTED_PER_CALL;
 use super::clock::{AgeClock, ClockRow};
@@ -79,6 +80,32 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         let has_more = self.expire_some(log, false, spared, now_ms)?;
         let outlived = self.evict_outlived(log, spared);
         Ok(outlived.map_err(|error| self.close(error))? || has_more)
+    }
+
+    /// About how many of a log's envelopes were stored before this time of the store.
+    ///
+    /// # Errors
+    /// The store fails.
+    pub fn count_stored_before(&mut self, log: &LogId, stamp_ms: u64) -> Closing<u64, S> {
+        let mut open = 0..usize::try_from(self.meta(log)?.whole.entries).unwrap_or(usize::MAX);
+        // Usually there is none, which the first entry shows.
+        let mut probe = 0;
+        while !open.is_empty() {
+            let seq = self
+                .store
+                .index(log)
+                .and_then(|mut index| index.seq_at(probe));
+            let entry = seq.and_then(|seq| seq.map_or(Ok(None), |seq| self.store.entry(log, seq)));
+            match entry
+                .map_err(LogsError::Store)?
+                .is_some_and(|entry| entry.stored_ms < stamp_ms)
+            {
+                true => open.start = probe + 1,
+                false => open.end = probe,
+            }
+            probe = open.start.midpoint(open.end);
+        }
+        Ok(open.start as u64)
     }
 
     /// With `is_full`, also deletes what no peer would accept at the date that peers confirm.

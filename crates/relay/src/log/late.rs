@@ -30,7 +30,7 @@ pub(super) const LATE_ROWS: u8 = b'L';
 const ROW_VERSION: u64 = 1;
 
 /// An envelope's position among those of its author.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[doc(hidden)]
 pub struct Rank {
     /// It grows with each envelope, unless its author has lost its store or gone back in time.
@@ -55,8 +55,13 @@ pub(super) struct AuthorRanks {
 
 impl Rank {
     /// Both fields must agree, so that neither a lost store nor a wrong clock alone makes new envelopes look old.
-    fn precedes(self, other: Self) -> bool {
+    pub fn precedes(self, other: Self) -> bool {
         self.position < other.position && self.written_ms <= other.written_ms
+    }
+
+    /// Whether `other` is this envelope or an earlier one.
+    pub fn covers(self, other: Self) -> bool {
+        other.position <= self.position && other.written_ms <= self.written_ms
     }
 }
 
@@ -68,6 +73,25 @@ impl AuthorRanks {
 }
 
 impl<S: LogStore, R: Rules> Logs<S, R> {
+    /// The rank of the last envelope by this author that the log has had, even if it is evicted.
+    ///
+    /// # Errors
+    /// The store fails.
+    #[doc(hidden)]
+    pub fn newest_rank(&mut self, log: &LogId, author: &Did) -> Closing<Option<Rank>, S> {
+        Ok(self.meta(log)?.ranks.get(author).map(|known| known.newest))
+    }
+
+    /// The authors that may have late envelopes.
+    pub(super) fn late_authors(&mut self, log: &LogId) -> Closing<Vec<Did>, S> {
+        let late = self
+            .meta(log)?
+            .ranks
+            .iter()
+            .filter(|(_, known)| known.has_late);
+        Ok(late.map(|(author, _)| *author).collect())
+    }
+
     /// The rank of an arriving envelope, if it is late.
     pub(super) fn late_rank(
         &mut self,
@@ -287,7 +311,7 @@ pub(super) fn precedes(first: Option<Rank>, second: Option<Rank>) -> bool {
         .is_some_and(|(first, second)| first.precedes(second))
 }
 
-fn late_key(log: &LogId, entry: &Entry, rank: Rank) -> Vec<u8> {
+pub(super) fn late_key(log: &LogId, entry: &Entry, rank: Rank) -> Vec<u8> {
     let mut row = key(LATE_ROWS, log, &entry.author.0);
     row.extend_from_slice(&rank.position.to_be_bytes());
     row.extend_from_slice(&entry.id.0);

@@ -3,12 +3,14 @@
 use std::ops::Range;
 
 use overlane_core::Did;
+use overlane_core::ordered::OrderedMap;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 use overlane_recon::Storage;
 use overlane_recon::bounds::TOP;
 
 use super::bounds::{FRAME_WORK_BYTES, LOCATE_BYTES_MAX, LOCATE_ENTRIES_MAX, NUMBER_MAX};
 use super::id::{EnvelopeId, LogId};
+use super::late::{Rank, late_key};
 use super::logs::{Closing, Logs};
 use super::meta::HANDOFF_SLOT;
 use super::output::LogsError;
@@ -72,6 +74,23 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         wanted: Wanted,
         now_ms: u64,
     ) -> Closing<Located, S> {
+        self.locate_after(log, peer, wanted, None, now_ms)
+    }
+
+    /// Like [`locate`](Self::locate), for a peer that knows each author's last envelope before its range. A search by
+    /// time then passes only those and their predecessors, and so no envelope that its author has handed in late.
+    ///
+    /// # Errors
+    /// The store fails.
+    #[doc(hidden)]
+    pub fn locate_after(
+        &mut self,
+        log: &LogId,
+        peer: &Did,
+        wanted: Wanted,
+        history: Option<&OrderedMap<Did, Rank>>,
+        now_ms: u64,
+    ) -> Closing<Located, S> {
         if self.charge(peer, log, None, now_ms).is_err() {
             return Ok(Located::default());
         }
@@ -80,6 +99,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         let staged = self.stage.first(log).map(|entry| entry.seq);
         let end_seq = staged.unwrap_or(self.meta(log)?.next_seq);
         let mut search = Search {
+            late_authors: self.late_authors(log)?,
+            history,
             store: &mut self.store,
             rules: &self.rules,
             log,
@@ -117,6 +138,8 @@ struct Search<'a, S, R> {
     store: &'a mut S,
     rules: &'a R,
     log: &'a LogId,
+    late_authors: Vec<Did>,
+    history: Option<&'a OrderedMap<Did, Rank>>,
     end_seq: u64,
     read_entries: usize,
     read_bytes: u64,
@@ -184,11 +207,15 @@ impl<S: LogStore, R: Rules> Search<'_, S, R> {
         Ok(0..self.store.index(self.log)?.position(TOP)?)
     }
 
-    /// The start of the last envelopes. Sizes count only within the limits of a search.
+    /// The start of the last envelopes, among which late ones do not count. That and the sizes apply
+    /// only within the limits of a search.
     fn last(&mut self, entries: u64, mut bytes: u64) -> Result<u64, S::Error> {
         let mut end = self.positions()?.end;
-        let start = end.saturating_sub(usize::try_from(entries).unwrap_or(usize::MAX));
-        while bytes != u64::MAX && start < end && !self.is_spent() {
+        let mut start = end.saturating_sub(usize::try_from(entries).unwrap_or(usize::MAX));
+        while (bytes != u64::MAX || !self.late_authors.is_empty())
+            && start < end
+            && !self.is_spent()
+        {
             let page_start = end.saturating_sub(PAGE).max(start);
             let from = self.seq_at(page_start)?;
             for entry in self.read(from, end - page_start)?.iter().rev() {
@@ -196,10 +223,46 @@ impl<S: LogStore, R: Rules> Search<'_, S, R> {
                     Some(left) => bytes = left,
                     None => return Ok(entry.seq + 1),
                 }
+                start = start.saturating_sub(self.is_late(entry)?.into());
             }
             end = page_start;
         }
         self.seq_at(start)
+    }
+
+    fn is_late(&mut self, entry: &Entry) -> Result<bool, S::Error> {
+        if !self.late_authors.contains(&entry.author) {
+            return Ok(false);
+        }
+        let envelope = self.store.envelope(self.log, entry.seq)?;
+        match envelope.and_then(|envelope| self.rules.rank(&envelope)) {
+            Some(rank) => Ok(!self
+                .store
+                .rows(&late_key(self.log, entry, rank))?
+                .is_empty()),
+            None => Ok(false),
+        }
+    }
+
+    /// Whether an envelope precedes the peer's range. Without its history, that is one which was written before this
+    /// date, and which another holder has handed over since.
+    fn is_history(&mut self, entry: &Entry, date_ms: u64) -> Result<bool, S::Error> {
+        let envelope = self
+            .store
+            .envelope(self.log, entry.seq)?
+            .unwrap_or_default();
+        Ok(match self.history.zip(self.rules.rank(&envelope)) {
+            Some((history, rank)) => history
+                .get(&entry.author)
+                .is_some_and(|last| last.covers(rank)),
+            None => {
+                entry.slot == HANDOFF_SLOT
+                    && self
+                        .rules
+                        .written_ms(&envelope)
+                        .is_some_and(|written_ms| written_ms < date_ms)
+            }
+        })
     }
 
     /// The first number that was given at or after this time of the store.
@@ -220,15 +283,12 @@ impl<S: LogStore, R: Rules> Search<'_, S, R> {
         self.seq_at(open.start)
     }
 
-    /// Passes the envelopes that were written before this date, and that another holder has handed over since.
+    /// Passes the envelopes that precede the peer's range, although they arrived within its time.
     fn written_from(&mut self, mut seq: u64, date_ms: u64) -> Result<u64, S::Error> {
         while !self.is_spent() {
             let entries = self.read(seq, PAGE)?;
             for entry in &entries {
-                let written_ms = written_ms(self.store, self.rules, self.log, entry)?;
-                if entry.slot != HANDOFF_SLOT
-                    || written_ms.is_none_or(|written_ms| written_ms >= date_ms)
-                {
+                if !self.is_history(entry, date_ms)? {
                     return Ok(entry.seq);
                 }
                 seq = entry.seq + 1;

@@ -40,6 +40,7 @@ pub struct Logs<S: LogStore, R> {
     /// The peer that was served last, for round-robin sending.
     pub(super) turn: Option<Did>,
     pub(super) exchanges: OrderedMap<(LogId, Did), Exchange>,
+    pub(super) inventories: OrderedMap<(LogId, Did), super::tail::Inventory>,
     pub(super) overflows: OrderedMap<(LogId, Did), Overflow>,
     pub(super) differences: OrderedMap<(LogId, Did), Difference>,
     /// The outboxes that have been loaded.
@@ -98,6 +99,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             peers: OrderedMap::new(),
             turn: None,
             exchanges: OrderedMap::new(),
+            inventories: OrderedMap::new(),
             differences: OrderedMap::new(),
             overflows: OrderedMap::new(),
             outboxes: OrderedMap::new(),

@@ -8,9 +8,10 @@
 //! first, as in a dry run, and then fetches what it lacks.
 
 use overlane_core::Did;
+use overlane_core::ordered::OrderedMap;
 use overlane_recon::{Item, ItemSet};
 
-use super::bounds::{PLAN_ITEMS_MAX, SHARED_PUSH_IDS};
+use super::bounds::{EXCHANGE_ITEMS_MAX, PLAN_ITEMS_MAX, SHARED_PUSH_IDS};
 use super::differences::Progress;
 use super::frame::{Named, Space};
 use super::id::{EnvelopeId, LogId};
@@ -26,6 +27,15 @@ pub(super) struct Tail {
     pub(super) from: u64,
     /// Set if no comparison follows, so that the tail must also send this node's envelopes.
     pub(super) uploads: Option<Uploads>,
+}
+
+/// The record of a tail that no comparison follows.
+#[derive(Debug, Default)]
+pub(super) struct Inventory {
+    /// Further envelopes to send if the peer lacks them.
+    offered: Vec<EnvelopeId>,
+    /// The envelopes that the peer has listed, pushed or acknowledged, with its numbers.
+    at_peer: OrderedMap<EnvelopeId, u64>,
 }
 
 /// The two passes of a tail that no comparison follows.
@@ -75,6 +85,36 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         self.set_tail(log, with, Tail { from, uploads });
     }
 
+    /// After [`fetch_only`](Self::fetch_only): also sends these envelopes, as far as they fit one batch, and records
+    /// what the peer has. Call [`take_inventory`](Self::take_inventory) when the reconciliation has ended.
+    #[doc(hidden)]
+    pub fn begin_inventory(&mut self, log: LogId, with: Did, offered: Vec<EnvelopeId>) {
+        self.inventories.insert(
+            (log, with),
+            Inventory {
+                offered,
+                ..Inventory::default()
+            },
+        );
+    }
+
+    /// The envelopes that the peer has proved to hold, with its numbers.
+    #[doc(hidden)]
+    pub fn take_inventory(&mut self, log: LogId, with: Did) -> OrderedMap<EnvelopeId, u64> {
+        self.inventories
+            .remove(&(log, with))
+            .unwrap_or_default()
+            .at_peer
+    }
+
+    pub(super) fn note_at_peer(&mut self, key: (LogId, Did), item: Item) {
+        if let Some(inventory) = self.inventories.get_mut(&key)
+            && (inventory.at_peer.len() as u64) < EXCHANGE_ITEMS_MAX
+        {
+            inventory.at_peer.insert(item.id, item.seq);
+        }
+    }
+
     /// Whether the log holds an envelope, or remembers that it has evicted it.
     ///
     /// # Errors
@@ -86,7 +126,10 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     fn set_tail(&mut self, log: LogId, with: Did, tail: Tail) {
         if let Some(exchange) = self.exchanges.get_mut(&(log, with)) {
             exchange.tail = Some(tail);
-            exchange.listing = tail.uploads.map(|_| Listing::Running(Vec::new()));
+            exchange.listing = tail
+                .uploads
+                .filter(|_| exchange.plan.is_none())
+                .map(|_| Listing::Running(Vec::new()));
         }
     }
 
@@ -99,6 +142,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     ) -> Closing<(), S> {
         for Named { seq, id, .. } in Named::read(items) {
             let is_lacked = !self.has_seen(&key.0, &id)?;
+            self.note_at_peer(key, Item { seq, id });
             if let Some(exchange) = self.exchanges.get_mut(&key) {
                 exchange.note_listed(Item { seq, id }, is_lacked, now_ms);
             }
@@ -137,6 +181,15 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                 .entries(&key.0, from, SHARED_PUSH_IDS)
                 .map_err(LogsError::Store)?;
             let Some(last) = entries.last() else {
+                let offered = self
+                    .inventories
+                    .get(&key)
+                    .into_iter()
+                    .flat_map(|inventory| &inventory.offered);
+                for &id in offered.take(SHARED_PUSH_IDS.saturating_sub(set.len())) {
+                    let _ = set.insert(Item { seq: tail.from, id });
+                }
+
                 return Ok((set, progress));
             };
             from = last.seq.saturating_add(1);

@@ -190,10 +190,7 @@ impl WebNode {
         self.promise(
             (args(), signal),
             async |node, (group, cursor, limit, wait)| {
-                let cursor = match cursor {
-                    Some(cursor) => cursor,
-                    None => GroupCursor::at(node.group_end(group).await?),
-                };
+                let cursor = cursor.unwrap_or_else(GroupCursor::now);
                 let page = node.read_after(group, cursor, limit, wait).await?;
                 Ok(values::cursor_page(page))
             },

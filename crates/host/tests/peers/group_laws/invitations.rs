@@ -58,9 +58,9 @@ fn law_a_host_serves_earlier_keys_while_the_owner_is_offline() {
     }
     net.run_for(EVERY_MS);
     post_and_remove(&mut net, group, 4, "by a former member", 4);
-    net.post(0, group, &["current"]);
     let with = invite(&mut net, group, &[2], true);
     let without = invite(&mut net, group, &[3], false);
+    net.post(0, group, &["current"]);
     net.run_for(1_000);
     net.crash(0);
     net.crash(1);

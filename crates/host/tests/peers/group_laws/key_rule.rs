@@ -330,7 +330,6 @@ fn law_group_a_member_invited_again_reads_both_periods_and_nothing_between() {
     remove(&mut net, group, 2);
     post(&mut net, 1, group, "between, offline");
     post(&mut net, 0, group, "between");
-    rotate(&mut net, group, 3);
     let ticket = net.invite(0, group, 2);
     net.run_for(1_000);
     post(&mut net, 1, group, "second, offline");
@@ -533,4 +532,33 @@ fn law_group_a_restored_author_doubles_no_post_that_it_has_regained() {
         net.run_for(EVERY_MS);
         assert_eq!(net.bodies(0, group), ["a"; 3]);
     }
+}
+
+#[test]
+fn law_group_an_invitation_with_history_has_both_keys_of_an_epoch() {
+    let mut net = Net::linked(5, 21);
+    let group = group_with(&mut net, &[1]);
+    let backup = net.copied(0);
+    rotate(&mut net, group, 3);
+    post(&mut net, 0, group, "lost branch");
+    isolate(&mut net, 1);
+    net.put_back(0, backup);
+    rotate(&mut net, group, 4);
+    post(&mut net, 0, group, "new branch");
+    reconnect(&mut net, 1);
+    net.run_for(120_000);
+    let (mut admissions, now) = (overlane_peer::groups::Admissions::default(), net.now());
+    admissions
+        .members
+        .insert(net.nodes[2].did, super::fixture::sealing_key(2).unwrap());
+    admissions.earlier_posts = true;
+    let ticket = net.invite(0, group, 2);
+    net.groups(0).invite_all(
+        overlane_peer::groups::AskId(1 << 40),
+        group,
+        &admissions,
+        now,
+    );
+    net.join(2, ticket);
+    assert_follows(&mut net, 2, group, &["new branch", "lost branch"]);
 }

@@ -12,14 +12,14 @@ use crate::group_laws::fixture::{Net, sealing_key};
 use crate::group_laws::scenes::{said, two_hosts, view};
 use crate::mesh::{self, account};
 
-/// Each removal of a member starts an epoch. The number of retained keys is bounded.
+/// Each removal and each return of a member starts an epoch. The number of retained keys is bounded.
 #[test]
 #[ignore = "slow"]
 fn law_group_keys_of_earlier_epochs_are_bounded() {
     let mut net = Net::new(2, 29);
     let group = net.create(0, &[]);
     let account = net.nodes[1].did;
-    for _ in 0..=KEYS_MAX {
+    for _ in 0..=KEYS_MAX / 2 {
         net.invite(0, group, 1);
         net.asked(0, Ask::Remove { group, account }).unwrap();
     }
@@ -211,11 +211,21 @@ fn law_group_past_rosters_count_only_if_requested() {
     assert_eq!(view(&mut net, 1).revision, view(&mut net, 2).revision);
 }
 
-/// Starts a new epoch by removing a member and inviting it again.
+/// Starts one new epoch by inviting a new account, with the sealing key of `who`, and removing it.
 fn rotate(net: &mut Net, group: GroupId, who: usize) {
-    let account = net.nodes[who].did;
+    let account = overlane_core::Did([u8::try_from(view(net, 0).revision).unwrap(); 20]);
+    let (member, hosts) = (sealing_key(who), false);
+    net.asked(
+        0,
+        Ask::Invite {
+            group,
+            account,
+            member,
+            hosts,
+        },
+    )
+    .unwrap();
     net.asked(0, Ask::Remove { group, account }).unwrap();
-    net.invite(0, group, who);
 }
 
 /// Returns the key of the row that stores an epoch's key.
@@ -345,7 +355,7 @@ fn law_group_removed_member_reads_only_its_epochs() {
 }
 
 /// A member has the first epoch's key, is offline in the second, is removed in the third, and is a
-/// member again from the fourth on.
+/// member again from the fifth on, which its return begins.
 fn in_again_after_a_break(given: bool) -> Result<(), String> {
     let mut net = Net::linked(4, 73);
     let group = net.team();
@@ -380,7 +390,7 @@ fn in_again_after_a_break(given: bool) -> Result<(), String> {
         read.collect::<Vec<_>>()
     };
     let read = reads(&mut net, false);
-    if read != [1, 2, 4, 5] {
+    if read != [1, 2, 6] {
         return Err(format!("it reads epochs {read:?}"));
     }
     assert_eq!(reads(&mut net, true), read, "nothing is held back for it");
@@ -394,5 +404,5 @@ fn in_again_after_a_break(given: bool) -> Result<(), String> {
 fn law_group_readmitted_member_lacks_keys_of_its_absence() {
     in_again_after_a_break(true).unwrap();
     let broken = in_again_after_a_break(false).unwrap_err();
-    assert!(broken.contains("[1, 5]"), "{broken}");
+    assert!(broken.contains("[1, 6]"), "{broken}");
 }

@@ -6,7 +6,12 @@ use overlane_peer::groups::{Ask, AskId, GroupCursor, GroupRetention, MAINTAIN_MS
 use super::parts::{ANN, BEN, drain, list, post, read};
 use crate::group_laws::fixture::Net;
 
-fn retain(net: &mut Net, node: usize, group: GroupId, change: impl FnOnce(&mut GroupRetention)) {
+pub(super) fn retain(
+    net: &mut Net,
+    node: usize,
+    group: GroupId,
+    change: impl FnOnce(&mut GroupRetention),
+) {
     let (mut retention, now) = (GroupRetention::default(), net.now());
     change(&mut retention);
     net.groups(node)

@@ -98,7 +98,7 @@ fn law_group_removal_is_final_and_keeps_old_posts() {
         other => panic!("{other:?}"),
     };
     assert_eq!(keys, 1, "the key of the second epoch never came to it");
-    // Once it is invited again, it reads the epochs that have listed it, which both of these have.
+    // Once it is invited again, it reads the posts of its own time, and none of its absence.
     let ticket = net.invite(0, group, 2);
     net.link(0, 2);
     let leave = net.asked(2, Ask::Leave { group });
@@ -114,7 +114,10 @@ fn law_group_removal_is_final_and_keeps_old_posts() {
         net.run_until(|net| net.held(2, group) == 2);
         net.run_for(EVERY_MS);
         let posts = net.read(2, group, false);
-        assert!(posts.iter().all(|post| post.body.is_some()), "{posts:?}");
+        assert!(
+            posts[0].body.is_some() && posts[1].body.is_none(),
+            "{posts:?}"
+        );
         net.post(0, group, &["again"]);
         net.run_until_all_hold(&[0, 1, 2], group, 3);
         assert_eq!(

@@ -22,3 +22,4 @@ mod restores;
 mod retention;
 mod room;
 mod scenes;
+mod starts;

@@ -15,7 +15,7 @@ pub(super) const ANN: usize = 0;
 /// The member under test.
 pub(super) const BEN: usize = 1;
 /// A second host.
-const CEM: usize = 2;
+pub(super) const CEM: usize = 2;
 
 pub(super) fn post(net: &mut Net, node: usize, group: GroupId, numbers: Range<u64>) {
     let bodies: Vec<_> = numbers.map(|number| number.to_string()).collect();
@@ -67,7 +67,7 @@ pub(super) fn list(numbers: Range<u64>) -> Vec<u64> {
     numbers.collect()
 }
 
-fn join_from(net: &mut Net, group: GroupId, from: FetchFrom) {
+pub(super) fn join_from(net: &mut Net, group: GroupId, from: FetchFrom) {
     let (ticket, now) = (net.invite(ANN, group, BEN), net.now());
     net.groups(BEN)
         .join_from(AskId(1 << 40), ticket, None, from, now);
@@ -75,7 +75,7 @@ fn join_from(net: &mut Net, group: GroupId, from: FetchFrom) {
     assert!(net.nodes[BEN].groups.answers[&AskId(1 << 40)].is_ok());
 }
 
-fn add_host(net: &mut Net, group: GroupId) {
+pub(super) fn add_host(net: &mut Net, group: GroupId) {
     let ask = Ask::Invite {
         group,
         account: net.nodes[CEM].did,

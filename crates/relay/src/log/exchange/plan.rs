@@ -54,7 +54,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             return Ok(());
         }
         let exchange = exchange.filter(|it| it.plan.is_some() && it.opened.is_some());
-        let space = exchange.ok_or(Refusal::NotAsked { log })?.space;
+        let space = exchange.ok_or(Refusal::NotAsked { log })?.wire_space();
         for Named { seq, id, bytes } in Named::read(items) {
             let seq = match space {
                 Space::Numbered => seq,
