@@ -289,6 +289,11 @@ pub const ENTRIES: &[Entry] = &[
         "the error names the cause; `{overlane} group subscriptions` shows the existing ones",
     ),
     entry(
+        "subscription/publish_only",
+        "This node has joined the subscription's group again with `--publish-only`, so it fetches no posts.",
+        "leave the group and join it without that option, or run `{overlane} group unsubscribe NAME`",
+    ),
+    entry(
         "subscription/unknown",
         "No subscription of this name exists on this node.",
         "check the name with `{overlane} group subscriptions`",

@@ -106,12 +106,19 @@ fn parse_timestamp(text: &str) -> Option<SystemTime> {
     if matches!(zone, "" | "Z") {
         return Some(local);
     }
-    let digits = format!("{:0<4}", zone.get(1..)?.replace(':', ""));
-    let hhmm = digits
-        .parse::<u64>()
-        .ok()
-        .filter(|hhmm| *hhmm < 2_400 && zone.len() >= 3)?;
-    let offset = Duration::from_secs(hhmm / 100 * 3_600 + hhmm % 100 * 60);
+    let digits = zone.strip_prefix(['+', '-'])?;
+    let (hours, minutes) = match (digits.split_once(':'), digits.len()) {
+        (Some(parts), _) => parts,
+        (None, 3 | 4) => digits.split_at_checked(digits.len() - 2)?,
+        (None, _) => (digits, "00"),
+    };
+    let number = |text: &str, below: u64| {
+        let is_plain = text.len() <= 2 && text.bytes().all(|byte| byte.is_ascii_digit());
+        text.parse::<u64>()
+            .ok()
+            .filter(|number| is_plain && *number < below)
+    };
+    let offset = Duration::from_secs(number(hours, 24)? * 3_600 + number(minutes, 60)? * 60);
     match zone.starts_with('+') {
         true => local.checked_sub(offset),
         false => local.checked_add(offset),
@@ -206,6 +213,11 @@ mod tests {
             "2026-02-28 19:00:00 -0500",
             "1772323200",
             "@1772323200",
+            "2026-03-01T01:00+1:00",
+            "2026-03-01T01:00+1",
+            "2026-03-01T01:00+01",
+            "2026-03-01T05:30+530",
+            "2026-02-28T20:30-3:30",
             "1772323200000",
             "2h",
             "-120m",
@@ -220,6 +232,9 @@ mod tests {
             "2026-13-01",
             "2026-03-01T00:00+99:00",
             "2026-03-01T00:00+",
+            "2026-03-01T00:00+01:75",
+            "2026-03-01T00:00++1",
+            "2026-03-01T00:00Z01",
             "soon",
         ] {
             assert!(parse_time(text, now).is_err(), "{text}");

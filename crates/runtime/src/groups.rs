@@ -282,7 +282,7 @@ impl Group {
     /// [`GroupsError`]
     pub async fn cursor_at_end(&self) -> Result<GroupCursor, GroupsError> {
         self.catches_up(&self.view().await?).await;
-        self.cursor_at_local_end().await
+        self.pin(GroupCursor::now()).await
     }
 
     /// A cursor before each author's last post. Unlike [`GroupCursor::latest`], it first waits up to 5 seconds for a
@@ -449,11 +449,6 @@ impl Group {
         }
         let synced = timeout(SYNC_WITHIN, self.sync(None)).await;
         matches!(synced, Ok(Ok((_, report))) if report.end == Some(End::Settled))
-    }
-
-    async fn cursor_at_local_end(&self) -> Result<GroupCursor, GroupsError> {
-        self.pin(GroupCursor::at(self.backlog(u64::MAX).await?.end))
-            .await
     }
 
     /// Fixes a new cursor's start, so that it counts the posts that are evicted before its first read.

@@ -152,6 +152,18 @@ pub(super) fn groups(home: &Home, asked: Groups, output: &Output) -> Result<Done
     Ok(Done::Yes)
 }
 
+/// Warns of a start that has yet to come, which is usually a local time without its offset.
+fn warn_of_future(since_ms: u64) {
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+    if u128::from(since_ms) > now.as_millis() {
+        notice(format_args!(
+            "warning: the start {} is in the future, so posts until then can be left out; a time without an offset \
+             such as +02:00 is UTC",
+            instant(since_ms)
+        ));
+    }
+}
+
 fn refused(home: &Home, group: &str) -> Result<RefusedPostsReport, Failure> {
     let asked = GroupRequest {
         group: group.to_owned(),
@@ -204,8 +216,13 @@ struct Leaving {
 fn leave(home: &Home, group: String, yes: bool, output: &Output) -> Result<Done, Failure> {
     let overlane = &output.overlane;
     let known = find(listed(home)?, &group);
-    let loss =
-        |known: &GroupReport| loses(known).or_else(|| subscriptions::unread_loss(home, known));
+    let leftovers = known
+        .as_ref()
+        .map(|known| subscriptions::of_group(home, known))
+        .unwrap_or_default();
+    let loss = |known: &GroupReport| {
+        loses(known).or_else(|| subscriptions::unread_loss(&leftovers, known))
+    };
     if let Some((loses, known)) = known.as_ref().and_then(loss).zip(known)
         && !yes
     {
@@ -236,6 +253,12 @@ fn leave(home: &Home, group: String, yes: bool, output: &Output) -> Result<Done,
         };
         format!("left {} and deleted its local data{notified}", left.name)
     })?;
+    for subscription in leftovers {
+        let name = shell_word(&subscription.name);
+        notice(format_args!(
+            "the subscription {name} remains; to delete it: {overlane} group unsubscribe {name}"
+        ));
+    }
     Ok(Done::Yes)
 }
 

@@ -55,6 +55,9 @@ pub struct GroupInvitationReport {
     /// The accounts that got a new role.
     #[serde(default)]
     pub invited: Vec<String>,
+    /// Those of `invited` that had been removed from the group, or had left it.
+    #[serde(default)]
+    pub readmitted: Vec<String>,
     /// The accounts that had their roles already.
     #[serde(default)]
     pub already: Vec<String>,
@@ -130,6 +133,8 @@ pub(in crate::api) async fn invite(
     {
         return Err(error);
     }
+    let mut readmitted = group.status().await?.former_members;
+    readmitted.retain(|account| invited.contains(account));
     let ticket = group.invite_all(invitation).await?;
     if let (&[account], None, false) = (already.as_slice(), &asked.tag, asked.history) {
         return Err(GroupsError::InAlready { account }.into());
@@ -146,6 +151,7 @@ pub(in crate::api) async fn invite(
             ticket: ticket.to_string(),
         },
         invited: invited.iter().map(Did::to_string).collect(),
+        readmitted: readmitted.iter().map(Did::to_string).collect(),
         already: already.iter().map(Did::to_string).collect(),
         left_out: left_out.collect(),
     }))

@@ -50,6 +50,12 @@ pub struct RetentionReport {
     pub keep_latest: bool,
     /// The names of the limits that follow the node's configuration.
     pub inherited: Vec<String>,
+    /// Whether `keep_latest` follows the member's host.
+    #[serde(default)]
+    pub latest_from_host: bool,
+    /// About how many posts exceed the limits, and have yet to be evicted.
+    #[serde(default)]
+    pub evicting: u64,
 }
 
 /// A limit has the range of the configuration key that it replaces.
@@ -84,6 +90,7 @@ pub(in crate::api) async fn retention(
         false => before,
     };
     own.keep_latest = asked.keep_latest.unwrap_or(own.keep_latest);
+    own.expire_latest = asked.keep_latest.map_or(own.expire_latest, |keeps| !keeps);
     let mut inherited = Vec::new();
     for (field, limit, value) in [
         ("keep_ms", &mut own.keep_ms, asked.keep_ms),
@@ -100,13 +107,15 @@ pub(in crate::api) async fn retention(
     if own != before {
         group.set_retention(own).await?;
     }
-    let limits = group.limits().await?;
+    let (limits, status) = (group.limits().await?, group.status().await?);
     Ok(Json(RetentionReport {
         group: group.id().to_string(),
         keep_ms: limits.age_ms,
         keep_posts: limits.entries,
         keep_max_bytes: limits.bytes,
-        keep_latest: own.keep_latest,
+        keep_latest: status.keeps_latest,
+        latest_from_host: status.keeps_latest && !own.keep_latest,
+        evicting: status.excess,
         inherited,
     }))
 }

@@ -36,6 +36,8 @@ pub(in crate::api) struct SubscribeRequest {
     from: Option<SubscriptionStart>,
     /// Instead of `from`: leave out the posts that were written before this time, in Unix milliseconds.
     since_ms: Option<u64>,
+    /// Instead of both: start with this many of the newest posts.
+    last: Option<u64>,
 }
 
 /// A request to delete a subscription.
@@ -114,11 +116,16 @@ pub(in crate::api) async fn subscribe(
 ) -> Answer<SubscriptionReport> {
     let Json(Object(asked)) = asked?;
     let start = match (asked.from, asked.since_ms) {
+        (Some(_), _) | (_, Some(_)) if asked.last.is_some() => {
+            return Err(bad_request("give either a start or \"last\""));
+        }
         (Some(_), Some(_)) => return Err(bad_request("give either \"from\" or \"since_ms\"")),
         (None, Some(since_ms)) => Start::Since(since_ms),
         (Some(SubscriptionStart::Now), None) => Start::Now,
         (Some(SubscriptionStart::Last), None) => Start::Last,
-        (Some(SubscriptionStart::Beginning) | None, None) => Start::Beginning,
+        (Some(SubscriptionStart::Beginning) | None, None) => {
+            asked.last.map_or(Start::Beginning, Start::Newest)
+        }
     };
     let group = named(&daemon.node, &asked.group).await?;
     let view = group.view().await?;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use clap::{Args, Subcommand};
-use overlane_node::groups::{FetchFrom, Start};
+use overlane_node::groups::Start;
 use overlane_node::input::{
     parse_boolean, parse_duration, parse_duration_in, parse_size, parse_time,
 };
@@ -180,9 +180,11 @@ pub(in crate::cli) struct GroupJoin {
     /// A local name for the group [default: the owner's name for it]
     #[arg(long)]
     pub(in crate::cli) name: Option<String>,
-    /// Fetch the posts from here on: beginning, now, a time ago such as 2h, or a time such as 2026-03-01T09:30:00Z
-    #[arg(long, value_name = "START", value_parser = parse_fetch_start, allow_hyphen_values = true, group = "part")]
-    pub(in crate::cli) from: Option<FetchFrom>,
+    /// Where to start: beginning, now, last, a time ago such as 2h, or a time such as 2026-03-01T09:30:00Z
+    ///
+    /// A time without an offset is UTC. `last` fetches the whole log, because an author's last post can be anywhere in it.
+    #[arg(long, value_name = "START", value_parser = parse_start, allow_hyphen_values = true, group = "part")]
+    pub(in crate::cli) from: Option<Start>,
     /// Fetch this many of the newest posts, and all later ones
     #[arg(long, value_name = "NUMBER", group = "part")]
     pub(in crate::cli) last: Option<u64>,
@@ -195,9 +197,14 @@ pub(in crate::cli) struct GroupJoin {
 pub(in crate::cli) struct GroupLog {
     /// The group's local name or ID
     pub(in crate::cli) group: String,
-    /// Where to start: a post's number, now, or last for each author's last post
-    #[arg(long, value_name = "START", value_parser = parse_log_start, default_value = "0")]
+    /// Where to start: beginning, now, last, a time ago such as 2h, or a time such as 2026-03-01T09:30:00Z
+    ///
+    /// `last` starts with each author's last post, and a bare number is a post's number. A time without an offset is UTC.
+    #[arg(long, value_name = "START", value_parser = parse_log_start, default_value = "0", allow_hyphen_values = true)]
     pub(in crate::cli) from: LogStart,
+    /// Start with this many of the newest posts
+    #[arg(long, value_name = "NUMBER", conflicts_with = "from")]
+    pub(in crate::cli) last: Option<u64>,
     /// Stop after this many posts
     #[arg(long, value_name = "NUMBER")]
     pub(in crate::cli) count: Option<u64>,
@@ -216,6 +223,14 @@ pub(in crate::cli) enum LogStart {
     Number(u64),
     Now,
     Last,
+    Since(u64),
+}
+
+/// How long posts are kept.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::cli) struct Age {
+    pub(in crate::cli) duration: Duration,
+    pub(in crate::cli) has_unit: bool,
 }
 
 #[derive(Debug, Args)]
@@ -224,14 +239,14 @@ pub(in crate::cli) struct GroupLimits {
     pub(in crate::cli) group: String,
     /// Keep a post this long, from 1h to 3650d
     #[arg(long, value_name = "DURATION", value_parser = parse_age)]
-    pub(in crate::cli) keep: Option<Duration>,
+    pub(in crate::cli) keep: Option<Age>,
     /// Keep at most this many posts, from 256 to 1048576
     #[arg(long, value_name = "NUMBER")]
     pub(in crate::cli) posts: Option<u64>,
     /// Keep at most this size of posts, from 1MiB to 1TiB
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     pub(in crate::cli) max_bytes: Option<u64>,
-    /// Spare each member's last post from expiry; set it on every host
+    /// Spare each member's last post from expiry; set it on every host, and members follow
     #[arg(long, value_name = "BOOL", value_parser = parse_boolean, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(in crate::cli) keep_latest: Option<bool>,
     /// First return to the node's limits, without --keep-latest
@@ -279,6 +294,9 @@ pub(in crate::cli) struct Subscribe {
     /// of each post's author.
     #[arg(long, value_name = "START", value_parser = parse_start, default_value = "beginning", allow_hyphen_values = true)]
     pub(in crate::cli) from: Start,
+    /// Start with this many of the newest posts
+    #[arg(long, value_name = "NUMBER", conflicts_with = "from")]
+    pub(in crate::cli) last: Option<u64>,
 }
 
 fn parse_start(text: &str) -> Result<Start, String> {
@@ -288,16 +306,7 @@ fn parse_start(text: &str) -> Result<Start, String> {
         "last" => Ok(Start::Last),
         _ => parse_time(text, SystemTime::now())
             .map(Start::Since)
-            .map_err(|cause| format!("{cause}, or give beginning or now")),
-    }
-}
-
-fn parse_fetch_start(text: &str) -> Result<FetchFrom, String> {
-    match parse_start(text)? {
-        Start::Beginning => Ok(FetchFrom::All),
-        Start::Now => Ok(FetchFrom::Now),
-        Start::Since(since_ms) => Ok(FetchFrom::Since(since_ms)),
-        _ => Err("for the newest posts, give --last NUMBER; for each author's last post, join without --from and read with --from last".to_owned()),
+            .map_err(|cause| format!("{cause}, or give beginning, now or last")),
     }
 }
 
@@ -307,11 +316,22 @@ fn parse_log_start(text: &str) -> Result<LogStart, String> {
         (_, Ok(Start::Beginning)) => Ok(LogStart::Number(0)),
         (_, Ok(Start::Now)) => Ok(LogStart::Now),
         (_, Ok(Start::Last)) => Ok(LogStart::Last),
-        _ => Err("expected a post's number, beginning, now or last".to_owned()),
+        (_, Ok(Start::Since(since_ms))) => Ok(LogStart::Since(since_ms)),
+        _ => Err("expected a post's number, beginning, now, last, or a time such as 2h".to_owned()),
     }
 }
 
 /// Unlike a wait, it may exceed a year.
-fn parse_age(text: &str) -> Result<Duration, String> {
-    parse_duration_in(text, Duration::from_secs(1))
+fn parse_age(text: &str) -> Result<Age, String> {
+    const DAY: Duration = Duration::from_secs(86_400);
+    let duration = parse_duration_in(text, Duration::from_secs(1))?;
+    Ok(Age {
+        // Ten years with their leap days mean the longest age.
+        duration: if duration == DAY * 7_305 / 2 {
+            DAY * 3_650
+        } else {
+            duration
+        },
+        has_unit: text.trim().parse::<f64>().is_err(),
+    })
 }

@@ -25,6 +25,11 @@ pub(super) fn invite(home: &Home, args: GroupInvite, output: &Output) -> Result<
         _ => failure,
     })?;
     output.answer(&report, |report| report.invitation.ticket.clone())?;
+    for account in report.readmitted.iter().filter(|_| asked.tag.is_some()) {
+        notice(names::in_message(&format!(
+            "warning: readmitted {account}, which had been removed or had left; to keep it out, remove and untag it"
+        )));
+    }
     if asked.tag.is_some() && !output.json {
         notice(format!(
             "invited {}; {} already in the group",

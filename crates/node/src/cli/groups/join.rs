@@ -2,7 +2,7 @@
 
 use overlane_core::Fault;
 use overlane_node::api::{GroupFetchReport, GroupReport, counted, instant};
-use overlane_node::groups::FetchFrom;
+use overlane_node::groups::Start;
 use overlane_node::home::Home;
 use serde_json::{Map, Value};
 
@@ -12,8 +12,8 @@ use crate::cli::request;
 
 pub(super) fn join(home: &Home, args: &GroupJoin, output: &Output) -> Result<Done, Failure> {
     let part: Option<(&str, Value)> = match (args.from, args.last) {
-        (Some(FetchFrom::Now), _) => Some(("from", "now".into())),
-        (Some(FetchFrom::Since(since_ms)), _) => Some(("since_ms", since_ms.into())),
+        (Some(Start::Now), _) => Some(("from", "now".into())),
+        (Some(Start::Since(since_ms)), _) => Some(("since_ms", since_ms.into())),
         (_, Some(posts)) => Some(("last", posts.into())),
         _ => args.publish_only.then(|| ("publish_only", true.into())),
     };
@@ -36,6 +36,13 @@ pub(super) fn join(home: &Home, args: &GroupJoin, output: &Output) -> Result<Don
                 false => failure,
             }
         })?;
+    match args.from {
+        Some(Start::Since(since_ms)) => super::warn_of_future(since_ms),
+        Some(Start::Last) => {
+            notice("this node fetches the whole log; read or subscribe with --from last")
+        }
+        _ => {}
+    }
     if is_partial && joined.host {
         notice("warning: this node is a host of the group, so it fetches the whole log");
     }

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use overlane_core::Fault;
 use overlane_node::api::{
-    Client, FollowLine, NamedPage, NamedPost, PostReport, ReadGroupRequest, counted,
+    Client, FollowLine, FullGroupsReport, NamedPage, NamedPost, PostReport, ReadGroupRequest,
+    counted,
 };
 use overlane_node::groups::GroupCursor;
 use overlane_node::home::Home;
@@ -13,7 +14,7 @@ use super::cursor_file;
 use crate::cli::args::{GroupLog, LogStart};
 use crate::cli::delivery::{interrupted, stopped, stopped_early};
 use crate::cli::output::{Done, Failure, Output, names, notice};
-use crate::cli::{ask, shell_word};
+use crate::cli::{ask, request, shell_word};
 
 /// Shows the stored posts and, with `follow`, new ones as they arrive.
 pub(super) fn log(home: &Home, args: GroupLog, output: &Output) -> Result<Done, Failure> {
@@ -22,14 +23,38 @@ pub(super) fn log(home: &Home, args: GroupLog, output: &Output) -> Result<Done, 
         from: 0,
         most: None,
     };
+    explain_empty_log(home, &args);
     let client = Client::of(home);
     match (args.from, &args.cursor_file) {
-        (LogStart::Number(number), None) => asked.from = number,
+        (LogStart::Number(number), None) if args.last.is_none() => asked.from = number,
         _ => return print_after_cursor(client, asked, &args, output),
     }
     match args.follow {
         true => ask(print_stream(client, asked, args.count, output)),
         false => print_pages(client, asked, args.count, output),
+    }
+}
+
+/// Says on standard error why no post will be printed, if that is known beforehand.
+fn explain_empty_log(home: &Home, args: &GroupLog) {
+    match args.from {
+        LogStart::Since(since_ms) => super::warn_of_future(since_ms),
+        LogStart::Now if !args.follow && args.cursor_file.is_none() => notice(
+            "now and latest mean future posts: add --follow, or give --from last or --last NUMBER",
+        ),
+        _ => {}
+    }
+    // The read that follows reports any failure.
+    let report = request::get::<FullGroupsReport>(home, "/v1/groups");
+    let mut groups = report.iter().flat_map(|report| &report.groups);
+    let known = groups.find(|full| full.group.name == args.group || full.group.group == args.group);
+    if known
+        .and_then(|full| full.fetch)
+        .is_some_and(|fetch| fetch.publish_only)
+    {
+        notice(
+            "this node joined with --publish-only, so it has no posts; to read, leave and join again",
+        );
     }
 }
 
@@ -45,6 +70,10 @@ fn print_after_cursor(
     let saved = path.map(cursor_file::load).transpose()?.flatten();
     let mut cursor = match (saved, args.from) {
         (Some(saved), _) => saved.to_string(),
+        (None, _) if args.last.is_some() => {
+            GroupCursor::newest(args.last.unwrap_or_default()).to_string()
+        }
+        (None, LogStart::Since(since_ms)) => GroupCursor::since(since_ms).to_string(),
         (None, LogStart::Number(number)) => GroupCursor::at(number).to_string(),
         (None, LogStart::Now) => "now".to_owned(),
         (None, LogStart::Last) => "last".to_owned(),

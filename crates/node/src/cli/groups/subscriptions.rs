@@ -12,14 +12,23 @@ use crate::cli::output::{Done, Failure, Output, Text};
 use crate::cli::{request, shell_word};
 
 pub(super) fn subscribe(home: &Home, args: &Subscribe, output: &Output) -> Result<Done, Failure> {
-    let Subscribe { group, name, from } = args;
+    let Subscribe {
+        group,
+        name,
+        from,
+        last,
+    } = args;
     let asked = match from {
+        _ if last.is_some() => json!({"group": group, "name": name, "last": last}),
         Start::Since(since_ms) => json!({"group": group, "name": name, "since_ms": since_ms}),
         Start::Now => json!({"group": group, "name": name, "from": "now"}),
         Start::Last => json!({"group": group, "name": name, "from": "last"}),
         _ => json!({"group": group, "name": name}),
     };
     let report: SubscriptionReport = request::post(home, "/v1/groups/subscribe", &asked)?;
+    if let Some(since_ms) = report.since_ms {
+        super::warn_of_future(since_ms);
+    }
     output.answer(&report, |report| {
         let mut text = Text::new(match report.created {
             true => format!("subscribed {} to {group}", report.name),
@@ -76,13 +85,20 @@ pub(super) fn unsubscribe(home: &Home, name: &str, output: &Output) -> Result<Do
     Ok(Done::Yes)
 }
 
-/// Describes what a subscription never gets if this node leaves the group.
-pub(super) fn unread_loss(home: &Home, group: &GroupReport) -> Option<String> {
+pub(super) fn of_group(home: &Home, group: &GroupReport) -> Vec<SubscriptionReport> {
     let call = Call::get("/v1/groups/subscriptions").param("group", &group.group);
     // A daemon of an older release does not have the route.
-    let report: SubscriptionsReport = request::get(home, call.target()).ok()?;
-    let behind = report
-        .subscriptions
+    request::get(home, call.target())
+        .map(|report: SubscriptionsReport| report.subscriptions)
+        .unwrap_or_default()
+}
+
+/// Describes what a subscription never gets if this node leaves the group.
+pub(super) fn unread_loss(
+    subscriptions: &[SubscriptionReport],
+    group: &GroupReport,
+) -> Option<String> {
+    let behind = subscriptions
         .iter()
         .find(|subscription| subscription.unread > 0)?;
     Some(format!(
@@ -117,7 +133,7 @@ fn fields(report: &SubscriptionReport, output: &Output) -> Text {
         (
             "missed",
             report.missed,
-            "retention evicted them first".to_owned(),
+            "retention evicted them first, or they did not arrive in time".to_owned(),
         ),
     ];
     for (label, posts, note) in exceptions.into_iter().filter(|(_, posts, _)| *posts > 0) {

@@ -41,6 +41,7 @@ fn cli_a_member_fetches_only_the_part_that_it_asks_for() {
     eventually(|| texts(few, "") == ["17", "18", "19", "20"]);
     eventually(|| team(sensor)["waiting"] == 0);
     assert_eq!(texts(sensor, ""), [""; 0]);
+    assert!(run(sensor, "group log team").err.contains("--publish-only"));
     assert_eq!(team(few)["fetch"]["last"], 3);
     run(sensor, "group subscribe team feed --json").is_refused(2, "subscription/invalid");
     for place in [&host, recent, few, sensor] {
@@ -118,4 +119,32 @@ fn cli_a_group_has_its_own_limits_and_a_cursor_warns_of_what_they_evict() {
     let mut other = object(&host, "group retention other");
     assert_ne!(reset["group"].take(), other["group"].take());
     assert_eq!(reset, other);
+}
+
+#[test]
+#[ignore = "slow"]
+fn cli_starts_have_one_grammar_and_warn_of_likely_mistakes() {
+    let (host, _up, _) = group_of(0);
+    import(&host, &lines(0..3), "");
+    assert_eq!(texts(&host, "--last 2"), ["1", "2"]);
+    assert_eq!(texts(&host, "--from 2h"), ["0", "1", "2"]);
+    out(&host, "group subscribe team few --last 1");
+    assert_eq!(recv(&host, "few", 1), "2\n");
+    out(&host, "group retention team --keep 10y");
+    for (command, warning) in [
+        ("group log team --from 2200-01-01", "in the future"),
+        (
+            "group subscribe team late --from 2200-01-01",
+            "in the future",
+        ),
+        ("group log team --from latest", "--from last"),
+        ("group retention team --keep 3650", "without a unit"),
+        ("group leave team --yes", "group unsubscribe few"),
+    ] {
+        let ran = run(&host, command);
+        assert!(
+            ran.code == 0 && ran.err.contains(warning),
+            "{command}: {ran:?}"
+        );
+    }
 }

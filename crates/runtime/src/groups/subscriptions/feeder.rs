@@ -100,14 +100,16 @@ impl Feeder {
     async fn read(
         &self,
         state: &SubscriptionState,
-        from: GroupCursor,
+        mut from: GroupCursor,
     ) -> Result<Feed, GroupsError> {
         let (spec, mut feed) = (&state.spec, Feed::default());
         let group = GroupId(spec.group);
+        if let Some(started_ms) = spec.started_ms {
+            from.assume_start(started_ms);
+        }
         let page = self.groups.read_after(group, from, PAGE_MAX).await?;
         (feed.from, feed.to) = (spec.cursor.clone(), page.cursor.to_bytes().into());
-        feed.is_renumbered = page.is_renumbered;
-        let since_ms = (spec.since_ms).or(spec.started_ms.filter(|_| feed.is_renumbered));
+        let since_ms = spec.since_ms;
         let is_wanted =
             |post: &PostView| since_ms.is_none_or(|since_ms| post.written_ms >= since_ms);
         if page.posts.first().map_or(has_begun(state), is_wanted) {

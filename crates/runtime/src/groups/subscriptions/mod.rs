@@ -23,8 +23,10 @@ pub enum Start {
     Now,
     /// Every post that was written at or after this time, in Unix milliseconds by its author's clock.
     Since(u64),
-    /// Each author's last post, and every later post.
+    /// Each author's last post, and every later post that is newer than those before it.
     Last,
+    /// This many of the newest posts, and every later post.
+    Newest(u64),
 }
 
 /// Why a subscription could not be created or read.
@@ -97,6 +99,8 @@ impl SubscriptionStatus {
             }
             None => Err(feeder::UNREADABLE_CURSOR),
         };
+        let status = node.group(group).status().await;
+        let only_publishes = status.is_ok_and(|status| status.fetch == FetchFrom::Nothing);
         let evicted = unread.iter().filter(|_| has_begun);
         let evicted: u64 = evicted.map(|backlog| backlog.missed).sum();
         Self {
@@ -109,7 +113,10 @@ impl SubscriptionStatus {
             acked: totals.acked,
             skipped: totals.skipped,
             missed: totals.missed + evicted,
-            problem: unread.err().or(state.problem),
+            problem: unread
+                .err()
+                .or(state.problem)
+                .or(only_publishes.then_some("subscription/publish_only")),
         }
     }
 }
@@ -187,7 +194,11 @@ impl Group {
         let cursor = match start {
             Start::Now if self.catches_up(&view).await => {
                 spec.started_ms = Some(now_ms);
-                self.cursor_at_local_end().await?
+                self.pin(GroupCursor::now()).await?
+            }
+            Start::Newest(posts) => {
+                self.catches_up(&view).await;
+                self.pin(GroupCursor::newest(posts)).await?
             }
             Start::Last => self.cursor_at_last().await?,
             Start::Now | Start::Since(_) | Start::Beginning => {
