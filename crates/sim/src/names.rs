@@ -312,6 +312,10 @@ named! {
         HashOrder = "hash-order",
         /// Groups do not see that the disk is nearly full, as in version 0.5.0.
         BlindDisk = "blind-disk",
+        /// A start is only a number, and partial members return no posts, as in version 0.6.0.
+        NumberedStarts = "numbered-starts",
+        /// A member that is invited again gets the key of its absence, as in version 0.6.0.
+        ReusedKey = "reused-key",
     }
 }
 

@@ -450,6 +450,9 @@ pub(super) struct Sim {
     /// Run a group whose members come and go around restores, with small disks and limits
     #[arg(long, conflicts_with_all = ["access", "blackout"])]
     pub(super) turnover: bool,
+    /// With --turnover: let members fetch parts of the log and read from now and last, around failovers
+    #[arg(long, requires = "turnover")]
+    pub(super) starts: bool,
     /// Inject a known bug; an unknown name lists the choices
     #[arg(long, value_name = "NAME")]
     pub(super) broken: Option<super::sim::Defect>,

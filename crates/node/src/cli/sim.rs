@@ -138,6 +138,9 @@ fn run(config: SimConfig, asked: &args::Sim, output: &Output) -> Result<Report, 
         access.as_mut().ok_or_else(off)?.broken = Some(broken);
     }
     let mut turnover = asked.turnover.then(Turnover::default);
+    if let Some(turnover) = &mut turnover {
+        turnover.starts = asked.starts;
+    }
     if let Some(Defect::Turnover(broken)) = asked.broken {
         let off = || {
             cannot(format!(

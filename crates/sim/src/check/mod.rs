@@ -18,6 +18,7 @@ mod refs;
 mod ring;
 mod route;
 mod sequence;
+pub(crate) mod starts;
 pub(crate) mod turnover;
 
 use std::collections::{BTreeMap, HashMap, HashSet};

@@ -20,7 +20,7 @@ pub(crate) const NEWEST: &str = "retention keeps the newest";
 pub(crate) const ROOM: &str = "posts leave room on the disk";
 
 /// Nodes date posts and admissions by their own clocks, which differ by less than this.
-const DOUBT_MS: u64 = 5_000;
+pub(super) const DOUBT_MS: u64 = 5_000;
 
 pub(crate) type Verdict = Result<(), (&'static str, String)>;
 
@@ -30,20 +30,21 @@ pub(crate) struct TurnoverChecker {
     posts: BTreeMap<Vec<u8>, Written>,
     texts: BTreeMap<EnvelopeId, Vec<u8>>,
     accounts: BTreeMap<usize, Account>,
-    /// Each epoch with the members of any roster that had it.
-    listed: BTreeSet<(u64, usize)>,
+    /// Each epoch with the members of any roster that had it, and how many posts were written before the first such
+    /// roster.
+    listed: BTreeMap<(u64, usize), usize>,
     /// The owner's epoch, and the highest that any other node has had.
     owners_epoch: u64,
     spread_epoch: u64,
 }
 
 #[derive(Debug)]
-struct Written {
-    author: usize,
+pub(super) struct Written {
+    pub(super) author: usize,
     /// Its place among all posts.
-    serial: usize,
+    pub(super) serial: usize,
     /// From the request to its answer.
-    during_ms: Range<u64>,
+    pub(super) during_ms: Range<u64>,
     /// The nodes that have had its key, and have not lost their store since.
     holders: BTreeSet<usize>,
 }
@@ -53,6 +54,8 @@ struct Account {
     /// When it was a member for certain, and when it may have been one.
     certain: Periods,
     possible: Periods,
+    /// From each removal that the owner has not lost to the next invitation.
+    absent: Periods,
     /// The owner has forgotten its current membership, unless another node knows of it.
     forgotten: Option<Range<u64>>,
     /// The other nodes than the owner that have seen its last admission.
@@ -162,6 +165,7 @@ impl TurnoverChecker {
     pub(crate) fn inviting(&mut self, node: usize, now_ms: u64) {
         let account = self.account(node);
         account.possible.open(now_ms);
+        account.absent.close(now_ms);
         account.forgotten = None;
         account.witnesses.clear();
     }
@@ -186,13 +190,17 @@ impl TurnoverChecker {
         let account = self.account(node);
         account.removed_in = epoch;
         account.possible.close(now_ms);
+        account.absent.open(now_ms);
         account.is_leaving = false;
     }
 
     /// A roster of this epoch has listed these members.
     pub(crate) fn lists(&mut self, epoch: u64, members: &BTreeSet<usize>) {
-        self.listed
-            .extend(members.iter().map(|node| (epoch, *node)));
+        for node in members {
+            self.listed
+                .entry((epoch, *node))
+                .or_insert(self.posts.len());
+        }
     }
 
     /// A node has a roster. The owner's may bring back a membership that a restore had ended, or an account whose
@@ -230,6 +238,10 @@ impl TurnoverChecker {
     /// The owner goes back to a backup that lists `members`.
     pub(crate) fn restored(&mut self, backup_ms: u64, members: &BTreeSet<usize>, now_ms: u64) {
         for (node, account) in &mut self.accounts {
+            account
+                .absent
+                .0
+                .retain(|absence| absence.start <= backup_ms);
             let last = account.certain.0.last().cloned();
             if let Some(last) = last.as_ref().filter(|last| last.start > backup_ms)
                 && !account.witnesses.contains(node)
@@ -352,7 +364,12 @@ impl TurnoverChecker {
         post.holders.insert(node);
         self.texts.entry(view.id).or_insert_with(|| text.clone());
         let (account, serial) = (self.accounts.entry(node).or_default(), post.serial);
-        if !self.listed.contains(&(view.epoch, node)) && !account.possible.touch(&post.during_ms) {
+        // A newcomer gets the current key. An absent member has only the keys from before, which an offline author uses.
+        let listed_at = self.listed.get(&(view.epoch, node));
+        let has_key = listed_at.is_some_and(|listed_at| {
+            *listed_at <= serial || !account.absent.contain(&post.during_ms)
+        });
+        if !has_key && !account.possible.touch(&post.during_ms) {
             return Err((
                 NO_GAIN,
                 format!("node {node} reads post {serial}, but was no member then"),
@@ -466,7 +483,7 @@ impl TurnoverChecker {
         posts.any(|post| post.author == author && post.during_ms.start >= since_ms)
     }
 
-    fn post(&self, id: &EnvelopeId) -> Option<&Written> {
+    pub(super) fn post(&self, id: &EnvelopeId) -> Option<&Written> {
         self.posts.get(self.texts.get(id)?)
     }
 }

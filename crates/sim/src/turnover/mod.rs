@@ -5,6 +5,7 @@
 
 mod reading;
 mod script;
+mod starts;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
@@ -12,7 +13,7 @@ use std::ops::Range;
 use overlane_core::Did;
 use overlane_core::group::Roster;
 use overlane_core::wire::cbor::{from_slice, to_vec};
-use overlane_peer::groups::{GroupEvent, GroupTicket, Groups, Reply, WireMessage};
+use overlane_peer::groups::{FetchFrom, GroupEvent, GroupTicket, Groups, Reply, WireMessage};
 use overlane_relay::log::group::GroupRules;
 use overlane_relay::log::{Access, EnvelopeId, LogId, Retention, Rules as _};
 use overlane_storage_native::LogsStore;
@@ -37,14 +38,17 @@ const MEMBERS: Range<usize> = 2..TURNOVER_NODES_MIN;
 pub struct Turnover {
     /// The defect that the checkers must find.
     pub broken: Option<BrokenTurnover>,
+    /// Whether the members stay, fetch parts of the log, and read from `now` and `last`, while their hosts change.
+    pub starts: bool,
 }
 
 impl Turnover {
     /// The flags that add this to the command of a run.
     pub fn flags(&self) -> String {
+        let starts = if self.starts { " --starts" } else { "" };
         match self.broken {
-            Some(broken) => format!(" --turnover --broken {broken}"),
-            None => " --turnover".to_owned(),
+            Some(broken) => format!(" --turnover{starts} --broken {broken}"),
+            None => format!(" --turnover{starts}"),
         }
     }
 }
@@ -77,6 +81,8 @@ pub(crate) struct Scenario {
     nodes: BTreeMap<usize, Home>,
     ending: Option<reading::Ending>,
     checker: TurnoverChecker,
+    /// With [`Turnover::starts`]: the posts that any host has had.
+    spread: Option<BTreeSet<EnvelopeId>>,
 }
 
 /// What lasts over a node's restarts.
@@ -92,6 +98,7 @@ struct Home {
     revision: u64,
     /// The posts that its present store has had.
     had: BTreeSet<EnvelopeId>,
+    starter: starts::Starter,
 }
 
 impl Sim<'_> {
@@ -116,7 +123,11 @@ impl Sim<'_> {
         for node in &mut world.nodes {
             node.clock.ahead_ms /= 100;
         }
-        let mut scenario = world.draw_turnover();
+        let mut scenario =
+            match turnover.starts || turnover.broken == Some(BrokenTurnover::NumberedStarts) {
+                true => world.draw_starts(),
+                false => world.draw_turnover(),
+            };
         scenario.broken = turnover.broken;
         world.turnover = Some(scenario);
         world.after(5_000, Event::Turnover);
@@ -173,9 +184,21 @@ impl Scenario {
         if self.broken == Some(BrokenTurnover::HastyReader) {
             groups.forget_key_waits();
         }
+        if matches!(
+            self.broken,
+            Some(BrokenTurnover::NumberedStarts | BrokenTurnover::ReusedKey)
+        ) {
+            groups.forget_starts();
+        }
         if self.broken == Some(BrokenTurnover::HashOrder) {
             groups.logs().rules().rank_by(|_| None);
         }
+    }
+
+    fn reads(&self, node: usize) -> bool {
+        self.nodes
+            .get(&node)
+            .is_none_or(|home| home.starter.fetch != FetchFrom::Nothing)
     }
 
     fn home(&mut self, node: usize) -> &mut Home {
@@ -281,6 +304,13 @@ impl World<'_> {
         match event {
             GroupEvent::Kept { id, author, .. } => {
                 scenario.checker.stored(node, *id);
+                if let Some(spread) = scenario
+                    .spread
+                    .as_mut()
+                    .filter(|_| !MEMBERS.contains(&node))
+                {
+                    spread.insert(*id);
+                }
                 let home = scenario.home(node);
                 home.had.insert(*id);
                 // Its own posts move from its outbox to its log.

@@ -23,6 +23,8 @@ pub(super) struct Ending {
 impl World<'_> {
     /// A node's eager reader reads what is new, and its operator looks at the stalled one.
     pub(super) fn follow_turnover(&mut self, node: usize) -> Option<()> {
+        self.turnover.as_ref()?.reads(node).then_some(())?;
+        self.follow_starts(node);
         let (now, pins) = (
             self.now_at(node),
             !self.breaks_turnover(BrokenTurnover::SilentLoss),
@@ -74,7 +76,11 @@ impl World<'_> {
     }
 
     /// Reads as far as an in-order reader gets.
-    fn read_pages(&mut self, node: usize, mut cursor: GroupCursor) -> Option<Vec<CursorPage>> {
+    pub(super) fn read_pages(
+        &mut self,
+        node: usize,
+        mut cursor: GroupCursor,
+    ) -> Option<Vec<CursorPage>> {
         let (group, now) = (
             self.turnover.as_ref()?.ticket.as_ref()?.group,
             self.now_at(node),
@@ -127,18 +133,23 @@ impl World<'_> {
             .iter()
             .flat_map(|reader| members.iter().map(move |author| (*reader, *author)))
         {
-            if !scenario.checker.has_heard(reader, author, since_ms) {
+            if scenario.reads(reader) && !scenario.checker.has_heard(reader, author, since_ms) {
                 let text = format!("the reader of node {reader} gets no new post of node {author}");
                 return Some(Err((NO_WAIT, text)));
             }
         }
-        let nodes: Vec<usize> = members.union(&scenario.hosts).copied().collect();
+        let nodes: Vec<usize> = members
+            .union(&scenario.hosts)
+            .copied()
+            .filter(|node| scenario.reads(*node))
+            .collect();
         for node in nodes {
             let stopped = Err((
                 NO_WAIT,
                 format!("a reader of node {node} does not reach the end"),
             ));
             let verdict = self.check_log(node, members).unwrap_or(stopped);
+            let verdict = verdict.and_then(|()| self.check_starts(node).unwrap_or(Ok(())));
             if verdict.is_err() {
                 return Some(verdict);
             }

@@ -33,6 +33,8 @@ pub(super) enum Action {
     Remove(usize),
     /// A node writes this many posts.
     Post(usize, usize),
+    /// A host spares each member's last post from expiry.
+    KeepLatest(usize),
     BackUp,
     /// The owner goes back to its backup. It is told so in a restore, and not in a rollback.
     Restore {
@@ -135,7 +137,7 @@ impl World<'_> {
         actions
     }
 
-    fn draw_restore(&mut self) -> Vec<Action> {
+    pub(super) fn draw_restore(&mut self) -> Vec<Action> {
         let (for_ms, is_told) = (self.between(15_000, 40_000), self.permille(650));
         let alone = self.permille(500).then_some(Action::Isolate(OWNER, for_ms));
         alone
@@ -195,6 +197,7 @@ impl World<'_> {
             Action::AddHost { is_member } => self.invite_turnover(HOST, is_member, true)?,
             Action::Remove(node) => self.remove_turnover(node)?,
             Action::Post(node, posts) => _ = self.post_turnover(node, posts),
+            Action::KeepLatest(node) => self.keep_latest(node)?,
             Action::BackUp => {
                 self.groups_of(OWNER)?;
                 self.running(OWNER)?
@@ -347,6 +350,9 @@ impl World<'_> {
             .collect();
         if let Err(GroupsError::NotKnown { .. }) = self.groups_of(node)?.refused_posts(ticket.group)
         {
+            if self.turnover.as_ref()?.spread.is_some() {
+                return self.join_part(node, ticket);
+            }
             let ask = Ask::Join { ticket, name: None };
             self.ask_groups(node, ask, GroupRequest::Turnover(Vec::new()));
         }
@@ -366,8 +372,12 @@ impl World<'_> {
             .revert(image, restored_ms);
         let scenario = self.turnover.as_mut()?;
         scenario.checker.replaced(node);
+        for other in scenario.nodes.values_mut() {
+            other.starter.at_join.remove(&node);
+        }
         let home = scenario.home(node);
         (home.revision, home.had) = (0, BTreeSet::new());
+        home.starter.readers = None;
         self.after(500, Event::Start(node));
         Some(())
     }

@@ -38,6 +38,8 @@ fn sim_each_turnover_checker_finds_its_broken_variant() {
             BrokenTurnover::SilentLoss => ("every loss is reported", 2),
             BrokenTurnover::HashOrder => ("retention keeps the newest", 1001),
             BrokenTurnover::BlindDisk => ("posts leave room on the disk", 2),
+            BrokenTurnover::NumberedStarts => ("the latest value never goes back", 1),
+            BrokenTurnover::ReusedKey => ("nobody reads another time", 1),
             _ => panic!("{broken} has no test"),
         };
         let mut turnover = Turnover::default();
@@ -48,5 +50,29 @@ fn sim_each_turnover_checker_finds_its_broken_variant() {
                 .with_turnover(turnover)
                 .unwrap()
         });
+    }
+}
+
+fn with_starts(seed: u64, broken: Option<BrokenTurnover>) -> Sim<'static> {
+    let mut turnover = Turnover::default();
+    (turnover.starts, turnover.broken) = (true, broken);
+    Sim::new(config(seed))
+        .unwrap()
+        .with_turnover(turnover)
+        .unwrap()
+}
+
+#[test]
+#[ignore = "slow"]
+fn sim_starts_hold_across_failovers_and_restores_unless_they_are_numbers() {
+    for (law, pinned) in [
+        ("a reader from now gets only and all new posts", 1),
+        ("a host regains its members' posts", 1),
+        ("every post is read or counted as missed", 1),
+    ] {
+        let seed = catch(law, pinned, &[law], |seed| {
+            with_starts(seed, Some(BrokenTurnover::NumberedStarts))
+        });
+        assert_eq!(with_starts(seed, None).run(|_| ()).first, [], "seed {seed}");
     }
 }
