@@ -77,6 +77,8 @@ export class Api {
   #closed = false;
   /** @type {Set<{ destroy(): void }>} */
   #requests = new Set();
+  /** @type {Set<string>} */
+  #doubts = new Set();
 
   /**
    * @param {string} name The home or the URL, for error messages.
@@ -189,6 +191,12 @@ export class Api {
     outgoing.on("close", () => this.#requests.delete(outgoing));
     /** @type {import("node:http").IncomingMessage} */
     const response = await new Promise((resolve, reject) => outgoing.on("response", resolve).on("error", reject).end(content));
+    const doubt = response.headers["overlane-name-doubt"];
+    if (typeof doubt === "string" && !this.#doubts.has(doubt)) {
+      this.#doubts.add(doubt);
+      const warning = `a recipient's name is in doubt (${doubt}); \`overlane doctor\` has the remedy`;
+      process.emitWarning(warning, { type: "OverlaneWarning", code: "OVERLANE_NAME_IN_DOUBT" });
+    }
     if (response.statusCode === 200) return response;
     const { error, fault, message } = /** @type {{ error?: string, fault: Fault, message: string }} */ (await json(response));
     throw error ? new OverlaneError(error, fault, message) : new Error(`HTTP status ${response.statusCode}`);

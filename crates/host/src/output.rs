@@ -1,6 +1,6 @@
 //! The host's outputs, sorted by who carries them out.
 
-use overlane_core::overlay::{Charter, SignedRoster};
+use overlane_core::overlay::{Certificate, Charter, SignedRoster};
 use overlane_core::ring::{RingAnswer, RingError};
 use overlane_core::{Class, Did};
 use overlane_peer::{
@@ -27,6 +27,8 @@ pub enum Output {
     DailyKeys(Zeroizing<Vec<u8>>),
     /// For the application.
     Notice(Notice),
+    /// A neighbour's unverified certificate for this node. A driver that drops it gets it again when it next dials.
+    Certificate(Did, Box<Certificate>),
 }
 
 /// A task for the transport.
@@ -97,6 +99,8 @@ impl Host {
             Some(Output::Notice(Notice::Charter(from, Box::new(charter))))
         } else if let Some((from, roster)) = peer.poll_roster() {
             Some(Output::Notice(Notice::Roster(from, Box::new(roster))))
+        } else if let Some((from, certificate)) = peer.poll_certificate() {
+            Some(Output::Certificate(from, certificate))
         } else {
             Some(Output::Store(StoreInput::Queues(peer.poll_queue_input()?)))
         }

@@ -20,6 +20,9 @@ const NAME_ATTRIBUTE: &str = "a=x-overlane-name:";
 /// Precedes [`Certificate::to_text`]. Releases without certificates ignore it.
 const CERTIFICATE_ATTRIBUTE: &str = "a=x-overlane-certificate:";
 
+/// Stands for [`Credential::takes_renewals`].
+const RENEWALS_ATTRIBUTE: &str = "a=x-overlane-renewals:1";
+
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 const VERSION_MAX_BYTES: usize = 32;
@@ -41,6 +44,9 @@ pub fn attach(sdp: String, credential: Option<Credential>) -> String {
     if let Some(certificate) = &credential.certificate {
         sdp.extend([CERTIFICATE_ATTRIBUTE, &certificate.to_text(), "\r\n"]);
     }
+    if credential.takes_renewals {
+        sdp.extend([RENEWALS_ATTRIBUTE, "\r\n"]);
+    }
     match credential.charter {
         Some(charter) => format!(
             "{sdp}{CHARTER_ATTRIBUTE}{}\r\n{VERSION_ATTRIBUTE}{VERSION}\r\n",
@@ -56,6 +62,7 @@ pub fn extract(sdp: &str) -> Option<Credential> {
     let mut credential = Credential::from_text(value(ATTRIBUTE)?)?;
     let charter = value(CHARTER_ATTRIBUTE);
     credential.charter = charter.map(|it| Charter::from_text(it).unwrap_or_default());
+    credential.takes_renewals = value(RENEWALS_ATTRIBUTE).is_some();
     credential.name = value(NAME_ATTRIBUTE).and_then(Credential::name_from_text);
     credential.certificate = value(CERTIFICATE_ATTRIBUTE)
         .and_then(Certificate::from_text)

@@ -113,7 +113,13 @@ class Api:
         local = PipeConnector if sys.platform == "win32" else UnixConnector
         # With a limit, calls that wait could hold up the calls that they wait for.
         connector = local(address.socket, limit=0) if address.socket else TcpConnector(limit=0)
+        self._doubts: set[str] = set()
         self._session = aiohttp.ClientSession(connector=connector, headers=headers, timeout=aiohttp.ClientTimeout())
+
+    def _warn_of_doubt(self, doubt: str | None) -> None:
+        if doubt and doubt not in self._doubts:
+            self._doubts.add(doubt)
+            log.warning("a recipient's name is in doubt (%s); `overlane doctor` has the remedy", doubt)
 
     async def close(self) -> None:
         await self._session.close()
@@ -174,6 +180,7 @@ class Api:
                 async with await self._request(method, url, params=params, data=body, headers=http) as response:
                     if not response.ok:
                         raise await refusal(response)
+                    self._warn_of_doubt(response.headers.get("Overlane-Name-Doubt"))
                     if endless:
                         lift()
                     yield response

@@ -1,15 +1,41 @@
 //! What an issuer granted a member, in a form that the member can show to a restored or new owner.
 
 use super::credential::NAME_MAX_BYTES;
-use super::{InvitationId, PassSubject, VERSION, expect_versioned, sign};
+use super::{InvitationId, PassSubject, VERSION, sign};
 use crate::identity::{Signer, Statement, StatementError, Subject, Verified, sealed};
 use crate::wire::cbor::{CborError, Decode, Encode, Kind, Reader, Writer};
 use crate::wire::word;
 
 /// The longest certificate as text that is decoded.
-const TEXT_MAX_BYTES: usize = 2_048;
+const TEXT_MAX_BYTES: usize = 8_192;
+/// The version of a certificate with [changes](ContactChanges).
+const CHANGES_VERSION: u64 = 2;
 
-/// `[1, pass subject, ticket, name]`.
+/// What the operator has changed about a member's contact. The times are in Unix milliseconds.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ContactChanges {
+    /// When it was last named or lost its name, or zero.
+    pub named_ms: u64,
+    /// The tags that were taken from it.
+    pub withdrawn: Vec<WithdrawnTag>,
+}
+
+impl ContactChanges {
+    /// The most withdrawn tags in a certificate.
+    pub const WITHDRAWN_MAX: usize = 16;
+}
+
+/// `[tag, at_ms]`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct WithdrawnTag {
+    /// The tag, of up to 128 bytes.
+    pub tag: String,
+    /// When it was taken.
+    pub at_ms: u64,
+}
+
+/// `[1, pass subject, ticket, name]`, or with changes `[2, pass subject, ticket, name, named_ms, withdrawn tags]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CertificateSubject {
@@ -19,6 +45,8 @@ pub struct CertificateSubject {
     pub ticket: Option<InvitationId>,
     /// The account's name at the signer.
     pub name: Option<String>,
+    /// Releases before 0.7.0 can read the certificate only if there are none.
+    pub changes: ContactChanges,
 }
 
 /// The statement of the owner or an administrator on how an account joined, and under which name.
@@ -34,6 +62,7 @@ impl CertificateSubject {
             admission,
             ticket,
             name,
+            changes: ContactChanges::default(),
         }
     }
 
@@ -68,18 +97,33 @@ impl Subject for CertificateSubject {
 
 impl Encode for CertificateSubject {
     fn encode(&self, writer: &mut Writer) {
-        writer.array(4).uint(VERSION).value(&self.admission);
+        let has_changes = self.changes != ContactChanges::default();
+        match has_changes {
+            true => writer.array(6).uint(CHANGES_VERSION),
+            false => writer.array(4).uint(VERSION),
+        };
+        writer.value(&self.admission);
         writer.value(&self.ticket.map(|id| id.0.to_be_bytes()));
         match &self.name {
             Some(name) => writer.text(name),
             None => writer.null(),
         };
+        if has_changes {
+            writer
+                .uint(self.changes.named_ms)
+                .list(&self.changes.withdrawn);
+        }
     }
 }
 
 impl<'a> Decode<'a> for CertificateSubject {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        expect_versioned(reader, 3)?;
+        let at = reader.at();
+        let has_changes = match (reader.array()?, reader.uint()?) {
+            (4, VERSION) => false,
+            (6, CHANGES_VERSION) => true,
+            _ => return Err(Reader::invalid(at, "version")),
+        };
         let admission = reader.value()?;
         let ticket: Option<[u8; 8]> = reader.value()?;
         let at = reader.at();
@@ -90,10 +134,40 @@ impl<'a> Decode<'a> for CertificateSubject {
         if name.is_some_and(|name| name.len() > NAME_MAX_BYTES) {
             return Err(Reader::invalid(at, "certificate: name too long"));
         }
-        Ok(Self::new(
+        let mut subject = Self::new(
             admission,
             ticket.map(u64::from_be_bytes).map(InvitationId),
             name,
-        ))
+        );
+        if has_changes {
+            subject.changes = ContactChanges {
+                named_ms: reader.uint()?,
+                withdrawn: reader.list(ContactChanges::WITHDRAWN_MAX)?,
+            };
+            if subject.changes == ContactChanges::default() {
+                return Err(Reader::invalid(at, "certificate: not canonical"));
+            }
+        }
+        Ok(subject)
+    }
+}
+
+impl Encode for WithdrawnTag {
+    fn encode(&self, writer: &mut Writer) {
+        writer.array(2).text(&self.tag).uint(self.at_ms);
+    }
+}
+
+impl<'a> Decode<'a> for WithdrawnTag {
+    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
+        reader.expect_array(2)?;
+        let (at, tag) = (reader.at(), reader.text()?);
+        if tag.len() > NAME_MAX_BYTES {
+            return Err(Reader::invalid(at, "certificate: tag too long"));
+        }
+        Ok(Self {
+            tag: tag.to_owned(),
+            at_ms: reader.uint()?,
+        })
     }
 }

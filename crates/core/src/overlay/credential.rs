@@ -76,9 +76,11 @@ pub struct Credential {
     pub charter: Option<Charter>,
     /// The name that the sender gives itself, as unchecked text. It is encoded separately too.
     pub name: Option<String>,
-    /// The certificate of the node that dials: its present one in an offer, and a new one in an answer. It is encoded
-    /// separately too.
+    /// The certificate of the node that dials: its present one in an offer, and a new one in an answer. An answer to
+    /// the owner or an administrator has the sender's own instead. It is encoded separately too.
     pub certificate: Option<Box<Certificate>>,
+    /// Whether the sender reads certificates with changes, also on an open link. It is encoded separately too.
+    pub takes_renewals: bool,
 }
 
 impl Credential {
@@ -92,6 +94,7 @@ impl Credential {
             name: None,
             charter: None,
             certificate: None,
+            takes_renewals: false,
         }
     }
 
@@ -142,6 +145,7 @@ impl<'a> Decode<'a> for Credential {
             name: None,
             charter: None,
             certificate: None,
+            takes_renewals: false,
         })
     }
 }

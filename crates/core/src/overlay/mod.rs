@@ -15,7 +15,7 @@ mod credential;
 mod invitation;
 mod roster;
 
-pub use certificate::{Certificate, CertificateSubject};
+pub use certificate::{Certificate, CertificateSubject, ContactChanges, WithdrawnTag};
 pub use charter::{
     ADMINS_MAX, APPOINTMENTS_MAX, Anchor, Appointments, Charter, NotARecoveryKey, RecoveryKey,
     Succession,

@@ -226,6 +226,8 @@ pub enum RosterMessage {
     Amendment(Box<SignedRoster>),
     /// Kind 3: the sender's charter, unverified.
     Charter(Box<Charter>),
+    /// Kind 4: a new certificate for the receiver, unverified.
+    Certificate(Box<super::Certificate>),
 }
 
 impl Encode for RosterMessage {
@@ -236,6 +238,7 @@ impl Encode for RosterMessage {
             Self::Roster(roster) => writer.uint(1).value(&**roster),
             Self::Amendment(roster) => writer.uint(2).value(&**roster),
             Self::Charter(charter) => writer.uint(3).value(&**charter),
+            Self::Certificate(certificate) => writer.uint(4).value(&**certificate),
         };
     }
 }
@@ -249,6 +252,7 @@ impl<'a> Decode<'a> for RosterMessage {
             1 => Ok(Self::Roster(Box::new(reader.value()?))),
             2 => Ok(Self::Amendment(Box::new(reader.value()?))),
             3 => Ok(Self::Charter(Box::new(reader.value()?))),
+            4 => Ok(Self::Certificate(Box::new(reader.value()?))),
             _ => Err(Reader::invalid(at, "kind of roster message")),
         }
     }

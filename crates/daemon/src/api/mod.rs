@@ -98,6 +98,7 @@ mod inbox;
 mod json;
 mod metrics;
 mod mode;
+mod name_doubts;
 mod names;
 mod openapi;
 mod overlay;

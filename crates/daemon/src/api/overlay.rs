@@ -107,7 +107,8 @@ pub struct MemberReport {
     /// The name that it gave itself when it last dialled this node.
     #[serde(default)]
     pub claimed_name: Option<String>,
-    /// Why its contact name may be wrong: it is only `claimed`, or `contested` by another member.
+    /// Why its contact name may be wrong: it is only `claimed`, `contested` by another member, or `disputed` by its
+    /// own certificate.
     #[serde(default)]
     pub name_doubt: Option<String>,
     /// The id of the ticket that it proved when it last dialled this node.

@@ -406,7 +406,7 @@ async fn checked<F: Future<Output = Response>>(
     let admitted = refused.map_or_else(|| daemon.capacity.admit(request.uri()), Err);
     let refused = match admitted {
         Ok(permit) => {
-            let response = handler(request).await;
+            let response = super::name_doubts::report(handler(request)).await;
             if permit.is_none() || response.body().size_hint().exact().is_some() {
                 return response;
             }

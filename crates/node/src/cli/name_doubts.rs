@@ -43,6 +43,9 @@ pub(super) fn describe(
             NameDoubt::Contested(rival) => {
                 format!("the name {name} is claimed twice, also by {rival}")
             }
+            NameDoubt::Disputed => {
+                format!("the member named {name} has a newer certificate with another name")
+            }
             _ => format!("the name {name} and its tags are only claimed, without a certificate"),
         }
     });

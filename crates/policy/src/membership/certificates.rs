@@ -5,7 +5,7 @@
 use overlane_core::Did;
 use overlane_core::identity::Signer;
 use overlane_core::overlay::{
-    Certificate, CertificateSubject, Credential, InvitationId, PassSubject,
+    Certificate, CertificateSubject, ContactChanges, Credential, InvitationId, PassSubject,
 };
 
 use super::{Evidence, Membership};
@@ -22,6 +22,27 @@ impl Membership {
         name: Option<&str>,
         signer: &Signer,
     ) -> Option<Box<Certificate>> {
+        self.certify_changed(
+            member,
+            shown,
+            ticket,
+            name,
+            ContactChanges::default(),
+            signer,
+        )
+    }
+
+    /// Like [`certify`](Self::certify), for a member whose contact the operator has changed.
+    #[doc(hidden)]
+    pub fn certify_changed(
+        &self,
+        member: Did,
+        shown: &Credential,
+        ticket: Option<InvitationId>,
+        name: Option<&str>,
+        changes: ContactChanges,
+        signer: &Signer,
+    ) -> Option<Box<Certificate>> {
         let is_joining = shown.claim.is_some() && shown.pass.is_none();
         if !self.authority.governs(self.account)
             || self.check(member).is_err()
@@ -30,11 +51,17 @@ impl Membership {
             return None;
         }
         let ticket = ticket.filter(|&id| self.issued_as(id).is_none_or(|issued| issued.is_shared));
-        let subject = CertificateSubject::new(
+        let mut subject = CertificateSubject::new(
             self.admission(self.account, member),
             ticket,
             ticket.and(name),
         );
+        if shown.takes_renewals && ticket.is_some() {
+            subject.changes = changes;
+        } else if !changes.withdrawn.is_empty() {
+            // An older release cannot show the withdrawal, and would regain all of the ticket's tags.
+            subject.ticket = None;
+        }
         if shown
             .certificate
             .as_ref()
@@ -45,10 +72,29 @@ impl Membership {
         Some(Box::new(subject.sign(signer).ok()?.into_inner()))
     }
 
-    /// Keeps the certificate in an answer of `peer`.
-    pub(super) fn take_certificate(&mut self, peer: Did, answer: &Credential) {
-        if let Some(certificate) = answer.certificate.as_deref()
-            && certificate.signer() == peer
+    /// The certificate that a member shows, if it counts.
+    #[doc(hidden)]
+    pub fn certificate_in<'a>(
+        &self,
+        member: Did,
+        shown: &'a Credential,
+    ) -> Option<&'a Certificate> {
+        let certificate = shown.certificate.as_deref();
+        certificate.filter(|certificate| {
+            self.check(member).is_ok() && self.is_in_force(member, certificate)
+        })
+    }
+
+    /// Whether an account is the owner or an administrator.
+    #[doc(hidden)]
+    pub fn may_certify(&self, account: Did) -> bool {
+        self.authority.governs(account)
+    }
+
+    /// Keeps a certificate that `peer` has issued to this node.
+    #[doc(hidden)]
+    pub fn take_certificate(&mut self, peer: Did, certificate: &Certificate) {
+        if certificate.signer() == peer
             && certificate.subject().admission.account == self.overlay().alias(peer, self.account)
             && self.authority.verify(certificate).is_some()
         {
@@ -64,10 +110,7 @@ impl Membership {
         key: Option<&[u8; 32]>,
     ) -> Option<(InvitationId, Evidence)> {
         let is_member = self.check(peer).is_ok();
-        if let Some(certificate) = offer.certificate.as_deref()
-            && is_member
-            && self.is_in_force(peer, certificate)
-        {
+        if let Some(certificate) = self.certificate_in(peer, offer) {
             let CertificateSubject { ticket, name, .. } = certificate.subject();
             return Some(((*ticket)?, Evidence::Certified(name.clone())));
         }

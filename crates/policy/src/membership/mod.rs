@@ -233,6 +233,7 @@ impl Membership {
         let mut credential = Credential::new(self.overlay().owner);
         credential.pass = self.pass.as_deref().cloned();
         credential.claim = self.claim;
+        credential.takes_renewals = true;
         // One without a ticket only refutes a claim.
         let is_relevant =
             |held: &&Certificate| self.claim.is_some() || held.subject().ticket.is_some();
@@ -369,7 +370,9 @@ impl Membership {
             self.pass = Some(pass);
             self.claim.take_if(|claim| credential.claim != Some(*claim));
         }
-        self.take_certificate(peer, credential);
+        if let Some(certificate) = &credential.certificate {
+            self.take_certificate(peer, certificate);
+        }
         Ok(())
     }
 

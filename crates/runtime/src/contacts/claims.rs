@@ -31,14 +31,17 @@ pub enum NameDoubt {
     Claimed,
     /// This other member claims the name too.
     Contested(Did),
+    /// The member has a certificate with another name, which is newer than its contact.
+    Disputed,
 }
 
 impl NameDoubt {
-    /// `claimed` or `contested`.
+    /// `claimed`, `contested` or `disputed`.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Claimed => "claimed",
             Self::Contested(_) => "contested",
+            Self::Disputed => "disputed",
         }
     }
 }
@@ -53,6 +56,19 @@ pub(crate) struct Guest {
 }
 
 impl Contacts {
+    /// Logs once for each member that a message was addressed by a name in doubt.
+    pub(crate) fn log_doubt(&self, name: &str) {
+        if let Some((did, doubt)) = self.list().doubt_about(name)
+            && self
+                .0
+                .logged_doubts
+                .lock()
+                .is_ok_and(|mut logged| logged.insert(did))
+        {
+            tracing::warn!(name, %did, doubt = doubt.name(), "sending to a name in doubt; `contact add` confirms it");
+        }
+    }
+
     /// Gives members their names, and the tags of adopted tickets. [`enrol`](Self::enrol) gives the other tags.
     pub(crate) async fn welcome(
         &self,
@@ -103,7 +119,44 @@ impl ContactList {
                 doubts.insert(holder, NameDoubt::Contested(did));
             }
         }
+        for (did, changed) in &self.changes {
+            let Some(dispute) = &changed.dispute else {
+                continue;
+            };
+            let Some(did) = did.parse().ok().filter(|&did| self.is_member(did)) else {
+                continue;
+            };
+            if self.name(did).is_some() {
+                doubts.entry(did).or_insert(NameDoubt::Disputed);
+            }
+            let holder = dispute.name.as_deref().and_then(|name| self.named(name));
+            if let Some(holder) = holder.filter(|&holder| holder != did) {
+                doubts.insert(holder, NameDoubt::Contested(did));
+            }
+        }
         doubts
+    }
+
+    /// The member that has this name and the reason for doubting it, if the text is a name in doubt.
+    pub fn doubt_about(&self, name: &str) -> Option<(Did, NameDoubt)> {
+        let did = self.named(name.trim())?;
+        // Every send asks, so the usual answer must not cost a list of all doubts.
+        let contested = self
+            .claims
+            .values()
+            .filter_map(|claim| claim.contests.as_deref());
+        let disputed = self
+            .changes
+            .values()
+            .filter_map(|changed| changed.dispute.as_ref()?.name.as_deref());
+        let lower = |text| str::chars(text).flat_map(char::to_lowercase);
+        let name = self.name(did)?;
+        let is_wanted = contested
+            .chain(disputed)
+            .any(|other| lower(other).eq(lower(name)));
+        let has_entry = !(self.claims.is_empty() && self.changes.is_empty())
+            && (self.is_unverified(did) || self.is_disputed(did));
+        (is_wanted || has_entry).then(|| self.name_doubts().remove_entry(&did))?
     }
 
     /// Whether the account's name and tags rest on its own claim.
@@ -120,6 +173,7 @@ impl ContactList {
 
     /// Ends the doubts about an account that the operator has named. The entries stay, so that none comes back.
     pub(super) fn confirm_name(&mut self, did: Did) {
+        self.settle_disputes(did);
         let name = self.name(did).map(str::to_lowercase);
         for claim in self.claims.values_mut() {
             claim

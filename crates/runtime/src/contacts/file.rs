@@ -12,6 +12,7 @@ use overlane_core::identity::AccountKey;
 use overlane_home::{HomeDir, HomeError};
 use serde::{Deserialize, Serialize};
 
+use super::changes::Changes;
 use super::claims::Claims;
 use super::guests::Enrolment;
 use super::succession::Succession;
@@ -34,6 +35,8 @@ struct Stored<T> {
     succession: Succession,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     claims: Claims,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    changes: Changes,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -69,6 +72,7 @@ fn decode(bytes: &[u8]) -> Result<ContactList, Box<dyn std::error::Error>> {
         mut enrolments,
         succession,
         claims,
+        changes,
     } = serde_json::from_slice(&text)?;
     if ![VERSION_WITHOUT_TAGS, VERSION].contains(&version) {
         return Err(
@@ -81,6 +85,7 @@ fn decode(bytes: &[u8]) -> Result<ContactList, Box<dyn std::error::Error>> {
     }
     (list.guests, list.enrolments) = (guests, enrolments);
     (list.succession, list.claims) = (succession, claims);
+    list.changes = changes;
     for entry in serde_json::from_value::<Vec<Entry>>(contacts)? {
         let did: Did = entry.did.parse()?;
         let key: Option<AccountKey> = entry.did_key.map(|key| key.parse()).transpose()?;
@@ -118,6 +123,7 @@ pub(super) fn write(home: &HomeDir, list: &ContactList) -> Result<(), HomeError>
         enrolments: list.enrolments.clone(),
         succession: list.succession.clone(),
         claims: list.claims.clone(),
+        changes: list.changes.clone(),
     };
     let text = serde_json::to_string_pretty(&stored);
     let text = text.map_err(|error| HomeError::io("write", path)(error.into()))?;

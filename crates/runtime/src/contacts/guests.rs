@@ -86,6 +86,28 @@ impl ContactList {
         enrolment.map(|it| it.tags.clone()).unwrap_or_default()
     }
 
+    /// The tags that a ticket has been applied with to this member, as far as it is still on record.
+    pub(crate) fn ticket_tags(
+        &self,
+        id: InvitationId,
+        member: Did,
+        membership: &Membership,
+    ) -> Vec<String> {
+        let key = id.to_string();
+        let issued = self.enrolments.get(&key).zip(invitation(membership, &key));
+        let applied = issued.filter(|(enrolment, issued)| {
+            issued
+                .admitted
+                .iter()
+                .take(enrolment.applied)
+                .any(|guest| *guest == member)
+        });
+        applied.map_or_else(
+            || self.adopted_tags(id, member),
+            |(enrolment, _)| enrolment.tags.clone(),
+        )
+    }
+
     pub(super) fn expects_guests(&self) -> bool {
         !self.guests.is_empty() || !self.enrolments.is_empty()
     }
@@ -112,7 +134,8 @@ impl ContactList {
                 continue;
             };
             for &guest in issued.admitted.iter().skip(enrolment.applied) {
-                if let Err(error) = self.tag(guest.into(), &enrolment.tags) {
+                let admitted_ms = membership.roster().standing(guest).since_ms;
+                if let Err(error) = self.tag_by_ticket(guest, &enrolment.tags, admitted_ms) {
                     tracing::warn!(%guest, %error, "cannot tag a new member");
                     // A later call continues here, when the list may have room.
                     if matches!(error, ContactError::Full) {

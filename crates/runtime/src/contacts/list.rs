@@ -42,6 +42,7 @@ pub struct ContactList {
     pub(super) enrolments: BTreeMap<String, Enrolment>,
     pub(super) succession: super::succession::Succession,
     pub(super) claims: super::claims::Claims,
+    pub(super) changes: super::changes::Changes,
     pub(super) own: Option<Did>,
     pub(super) own_name: Option<String>,
     pub(super) accept: Accept,

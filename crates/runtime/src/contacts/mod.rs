@@ -12,6 +12,7 @@
 //! # Ok(()) }
 //! ```
 
+mod changes;
 mod claims;
 mod error;
 mod file;
@@ -60,6 +61,10 @@ struct Shared {
     /// Serializes edits, so that readers never wait for the disk. Holds whether the file lacks
     /// some of the list's guests.
     editing: Mutex<bool>,
+    /// Signals each durable edit to the task that renews certificates.
+    edited: tokio::sync::Notify,
+    /// The names in doubt that were logged.
+    logged_doubts: Mutex<std::collections::BTreeSet<Did>>,
 }
 
 impl Contacts {
@@ -75,8 +80,10 @@ impl Contacts {
     pub async fn add(&self, name: &str, peer: impl Into<Identifier>) -> Result<bool, ContactError> {
         let (name, peer) = (name.to_owned(), peer.into());
         let did = peer.did;
-        self.edit(move |list| list.add(&name, peer).map(|()| list.confirm_name(did)))
-            .await
+        self.edit_dated(did, move |list| {
+            list.add(&name, peer).map(|()| list.confirm_name(did))
+        })
+        .await
     }
 
     /// Removes an account's name and tags. A blocked account stays blocked.
@@ -84,8 +91,10 @@ impl Contacts {
     /// # Errors
     /// The list cannot be saved.
     pub async fn remove(&self, did: Did) -> Result<bool, ContactError> {
-        self.edit(move |list| list.update(did, |contact| contact.name = None))
-            .await
+        self.edit_dated(did, move |list| {
+            list.update(did, |contact| contact.name = None)
+        })
+        .await
     }
 
     /// Blocks an account, whether or not it has a name.
@@ -123,10 +132,16 @@ impl Contacts {
                 file::write(home, &list)?;
             }
             contacts.replace(list);
+            contacts.0.edited.notify_one();
             *is_unsaved = false;
             Ok(true)
         });
         edited.await.map_err(|_| ContactError::Closed)?
+    }
+
+    /// Waits for an edit since the last call.
+    pub(crate) async fn edited(&self) {
+        self.0.edited.notified().await;
     }
 
     fn lock_editing(&self) -> MutexGuard<'_, bool> {
@@ -184,7 +199,7 @@ impl Contacts {
         let contacts = Contacts(Arc::new(Shared {
             list: RwLock::new(Arc::new(file::read(&path)?)),
             home: Some(home.clone()),
-            editing: Mutex::default(),
+            ..Shared::default()
         }));
         contacts.configure(own, None, accept);
         if let Ok(Some(membership)) = membership {

@@ -85,7 +85,7 @@ impl Contacts {
             members.retain(|&member| list.is_member(member));
             members
                 .into_iter()
-                .try_for_each(|member| list.tag(member.into(), &tags))
+                .try_for_each(|member| list.tag_by_ticket(member, &tags, list.admitted_ms(member)))
         })
         .await
     }
@@ -128,13 +128,24 @@ impl ContactList {
         ticket.is_some_and(|ticket| self.has_adopted(ticket) && !self.lists(ticket, guest.did))
     }
 
+    pub(super) fn adopted_tags(&self, ticket: InvitationId, member: Did) -> Vec<String> {
+        let adoption = self
+            .succession
+            .adopted
+            .get(&ticket.to_string())
+            .filter(|_| self.lists(ticket, member));
+        adoption
+            .map(|adoption| adoption.tags.clone())
+            .unwrap_or_default()
+    }
+
     pub(super) fn apply_adoption(&mut self, guest: &Guest) -> Result<(), ContactError> {
         if let Some(ticket) = guest.entitlement.ticket
             && let Some(adoption) = self.succession.adopted.get_mut(&ticket.to_string())
             && adoption.members.insert(guest.did.to_string())
         {
             let tags = valid_tags(&adoption.tags)?;
-            self.tag(guest.did.into(), &tags)?;
+            self.tag_by_ticket(guest.did, &tags, self.admitted_ms(guest.did))?;
         }
         Ok(())
     }

@@ -50,7 +50,8 @@ impl Contacts {
         tags: impl IntoIterator<Item = impl AsRef<str>>,
     ) -> Result<bool, ContactError> {
         let (peer, tags) = (peer.into(), valid_tags(tags)?);
-        self.edit(move |list| list.tag(peer, &tags)).await
+        self.edit_dated(peer.did, move |list| list.tag(peer, &tags))
+            .await
     }
 
     /// Removes tags from an account. It stays a contact.
@@ -63,8 +64,10 @@ impl Contacts {
         tags: impl IntoIterator<Item = impl AsRef<str>>,
     ) -> Result<bool, ContactError> {
         let tags = valid_tags(tags)?;
-        self.edit(move |list| list.update(did, |it| it.tags.retain(|tag| !tags.contains(tag))))
-            .await
+        self.edit_dated(did, move |list| {
+            list.update(did, |it| it.tags.retain(|tag| !tags.contains(tag)))
+        })
+        .await
     }
 }
 

@@ -51,17 +51,8 @@ impl Registrar {
         };
         self.contacts().welcome(vec![guest], &membership).await?;
 
-        let contacts = self.contacts().list();
-        Ok(match contacts.is_unverified(did) {
-            true => None,
-            false => membership.certify(
-                did,
-                shown,
-                ticket,
-                contacts.given_name(did),
-                &self.identity().signer(),
-            ),
-        })
+        self.renewals().note_shown(did, shown, ticket, &membership);
+        Ok(self.renew(did, true).await?)
     }
 
     /// Names and tags the members that have shown the ticket `id`. Returns how many are entitled to that.
@@ -94,8 +85,11 @@ impl Registrar {
                 .map(|guest| (guest.did, guest.entitlement.clone())),
         );
         let count = entitled.len();
-        self.recognise(entitled).await?;
+        self.recognise(entitled.clone()).await?;
         self.contacts().welcome(guests, &membership).await?;
+        for (member, _) in entitled {
+            self.renewals().note_ticket(member, id);
+        }
         Ok(count)
     }
 

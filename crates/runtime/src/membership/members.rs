@@ -45,7 +45,7 @@ pub struct MemberStatus {
     pub name: Option<String>,
     /// The name that it gave itself when it last dialled this node.
     pub claimed_name: Option<String>,
-    /// Why its contact name is [in doubt](crate::contacts::NameDoubt): `claimed` or `contested`.
+    /// Why its contact name is [in doubt](crate::contacts::NameDoubt): `claimed`, `contested` or `disputed`.
     pub name_doubt: Option<&'static str>,
     /// The ticket that it proved when it last dialled this node. Only the members of a shared one keep doing so.
     pub ticket: Option<super::InvitationId>,

@@ -21,6 +21,7 @@ mod join;
 mod members;
 mod refusals;
 mod registrar;
+mod renewals;
 mod sightings;
 mod tickets;
 

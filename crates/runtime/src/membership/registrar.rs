@@ -13,7 +13,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use overlane_core::identity::Signer;
-use overlane_core::overlay::{Charter, Credential, Invitation, InvitationId, SignedRoster};
+use overlane_core::overlay::{
+    Certificate, Charter, Credential, Invitation, InvitationId, SignedRoster,
+};
 use overlane_core::{Coded, Did};
 use overlane_link::Admission;
 use overlane_peer::Event;
@@ -23,6 +25,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::refusals::{Refusals, RefusedNode};
+use super::renewals::Renewals;
 use super::sightings::{SAVE_LINKS, SAVE_NEWS, Sightings};
 use super::{Denied, Membership, MembershipError, MembershipStore, OverlaySettings, at_start};
 use crate::contacts::{ContactList, Contacts, valid_name};
@@ -40,6 +43,7 @@ struct Shared {
     identity: Arc<Identity>,
     contacts: Contacts,
     sightings: Sightings,
+    renewals: Renewals,
     /// Offers that wait for the next save. The limit on handshakes in progress bounds them.
     offers: Mutex<Vec<WaitingOffer>>,
     /// Held during a save. Only blocking threads lock it.
@@ -99,6 +103,7 @@ impl Registrar {
             identity,
             contacts,
             sightings: Sightings::default(),
+            renewals: Renewals::default(),
             offers: Mutex::default(),
             disk: Mutex::new(disk),
             publishing: Mutex::default(),
@@ -156,11 +161,53 @@ impl Registrar {
         &self.0.sightings
     }
 
+    pub(super) fn renewals(&self) -> &Renewals {
+        &self.0.renewals
+    }
+
+    /// Keeps the certificate that a neighbour has renewed.
+    pub(crate) fn receive_certificate(&self, from: Did, certificate: &Certificate) {
+        let taken = self.0.apply(|membership, _| {
+            membership.take_certificate(from, certificate);
+            Ok(())
+        });
+        if let Err(error) = taken {
+            tracing::warn!(%from, %error, "ignoring a certificate");
+        }
+    }
+
+    /// Records the withdrawals in an offer, before its ticket can give any tag.
+    async fn take_withdrawals(&self, peer: Did, shown: Option<&Credential>) -> Result<(), Denied> {
+        let withdraws = |held: &Certificate| !held.subject().changes.withdrawn.is_empty();
+        let Some(shown) = shown.filter(|shown| shown.certificate.as_deref().is_some_and(withdraws))
+        else {
+            return Ok(());
+        };
+        // The certificate may count only with the pass in the same offer.
+        let judge = judging(peer, Some(shown.clone()), self.contacts().list());
+        let judged = self
+            .0
+            .attempt(self.gate().current().as_deref(), |membership, signer| {
+                judge(membership, signer)?;
+                Ok(membership.certificate_in(peer, shown))
+            });
+        if let Ok((Some(held), changed)) = judged
+            && let Err(error) = self.contacts().compare(peer, held, false).await
+        {
+            tracing::warn!(%peer, %error, "cannot save the tags that were withdrawn from a member");
+            return changed.map_or(Ok(()), |_| Err(Denied::Unavailable));
+        }
+        Ok(())
+    }
+
     /// Notes the member that `event` shows to be online.
     pub(crate) fn observe(&self, event: &Event) {
         let (sightings, is_private) = (self.sightings(), || self.gate().current().is_some());
         match event {
-            Event::LinkUp { link, peer } => sightings.link(*link, *peer, true, is_private()),
+            Event::LinkUp { link, peer } => {
+                sightings.link(*link, *peer, true, is_private());
+                self.renewals().note_linked(*peer);
+            }
             Event::LinkDown { link, peer, .. } => sightings.link(*link, *peer, false, is_private()),
             Event::Admitted { stream, .. } if is_private() => sightings.traffic(stream.origin),
             _ => {}
@@ -208,6 +255,7 @@ impl Registrar {
     /// Reports changes to the driver and to `on_change`, and saves them, until the driver has ended.
     pub(crate) async fn run(self, driver: mpsc::WeakSender<Command>, on_change: impl Fn() + Send) {
         tokio::select! {
+            () = self.renew_on_links(driver.clone()) => {}
             () = self.follow_changes(driver, on_change) => {}
             () = self.save_records() => {}
             () = super::tickets::log_warnings(self.gate()) => {}
@@ -493,6 +541,7 @@ impl Admission for Registrar {
             return Ok(None);
         };
         self.take_charter(peer, credential.as_ref());
+        self.take_withdrawals(peer, credential.as_ref()).await?;
         let shown = credential.clone();
         let name = (shown.as_ref()).and_then(|shown| valid_name(shown.name.as_deref()?).ok());
         let judged = match current.is_owner() || current.is_admin() {
@@ -517,6 +566,9 @@ impl Admission for Registrar {
             }
         }
         let mut answer = accepted.answer;
+        if answer.certificate.is_none() && current.may_certify(peer) {
+            answer.certificate = current.credential().certificate;
+        }
         self.follow_owner(peer, shown.as_ref()).await;
         if current.is_owner() {
             answer.name = self.0.contacts.list().own_name().map(str::to_owned);
@@ -531,6 +583,12 @@ impl Admission for Registrar {
             let shown = credential.clone();
             let judged = self.adopt(move |it, _| Ok(it.handle_answer(peer, credential.as_ref())?));
             judged.await?;
+            if let Some((shown, current)) = shown.as_ref().zip(self.gate().current())
+                && current.may_certify(current.account())
+                && current.certificate_in(peer, shown).is_some()
+            {
+                self.renewals().note_shown(peer, shown, None, &current);
+            }
             self.follow_owner(peer, shown.as_ref()).await;
             self.gate().note(peer, shown.as_ref());
         }
@@ -600,6 +658,6 @@ fn denial(error: MembershipError) -> Denied {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -163,6 +163,10 @@ impl Sightings {
         all
     }
 
+    pub(super) fn is_linked(&self, member: Did) -> bool {
+        self.lock().links.values().any(|peer| *peer == member)
+    }
+
     pub(super) fn handshake(&self, member: Did, version: Option<String>) {
         let mut state = self.lock();
         let sighting = self.see(&mut state, member, SAVE_LINKS);

@@ -572,6 +572,9 @@ impl Driver {
                     }
                 }
                 host::Output::Notice(notice) => self.notify(notice),
+                host::Output::Certificate(from, certificate) => {
+                    self.registrar.receive_certificate(from, &certificate)
+                }
                 other => tracing::error!(?other, "internal error: an output was not handled"),
             }
         }

@@ -62,6 +62,10 @@ pub(super) async fn send_many(
         (None | Some(false), Some(tag)) => (members.with_tag(tag)?, contacts.tagged(tag)?),
         _ => return Err(bad_request("give either all=true or tag=TAG")),
     };
+    let mut doubts = contacts.name_doubts().into_iter();
+    crate::api::name_doubts::note(doubts.find(|(did, doubt)| {
+        *doubt == overlane_runtime::contacts::NameDoubt::Claimed && left_out.contains(did)
+    }));
     left_out.retain(|did| audience.recipients.binary_search(did).is_err());
     let goal = params.until.unwrap_or_default();
     if goal == Goal::Receipt {

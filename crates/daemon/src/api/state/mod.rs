@@ -171,6 +171,7 @@ impl Daemon {
     /// Resolves a request's destination. If the text contains a public key, the node learns it.
     pub(super) async fn destination(&self, text: &str) -> Result<Did, ApiError> {
         let peer = self.node.resolve(text)?;
+        super::name_doubts::note(self.node.contacts().list().doubt_about(text));
         // An unknown account may be a new member whose admission has yet to arrive.
         if let Some(membership) = self.node.membership()
             && let Err(denied @ Denied::Removed(_)) = membership.check(peer.did)

@@ -304,3 +304,52 @@ fn cli_a_missing_secret_has_a_supervisor_try_again_at_every_boot() {
     fs::remove_file(&secret).expect("removed");
     assert_eq!(exit_code(["run", "--enrol"]), Some(5));
 }
+
+#[test]
+#[ignore = "slow"]
+fn cli_a_rename_and_a_withdrawal_on_an_open_link_survive_a_restore() {
+    let (old, new) = (Machine::new(), Machine::new());
+    old.run(OWNER);
+    let ticket = old.invite("--uses 9 --shared --tag sensor --tag staff");
+    let early = Machine::device(&ticket, "pump");
+    let backup = old.0.dir.path().join("backup");
+    old.run(&format!("backup {}", backup.display()));
+    let late = Machine::device(&ticket, "kiosk");
+    old.run(&format!("member revoke {ticket}"));
+    for (device, name) in [(&early, "retired"), (&late, "counter")] {
+        old.run(&format!("contact untag {} staff", text(&device.did())));
+        old.run(&format!("contact add {name} {}", text(&device.did())));
+        let saved = || fs::read(device.0.home().join("membership")).expect("a membership");
+        eventually(|| String::from_utf8_lossy(&saved()).contains(name));
+    }
+    old.run("stop");
+    new.run(&format!("restore {}", backup.display()));
+    new.run(OWNER);
+    let invitation: overlane_node::membership::Invitation =
+        new.invite("").parse().expect("a ticket");
+    for device in [&early, &late] {
+        device.run(&format!("peer add {}", invitation.ticket().urls[0]));
+        eventually(|| new.entry_of("members", device)["online"] == true);
+        assert_eq!(new.entry_of("members", device)["tags"], json!(["sensor"]));
+    }
+    assert_eq!(new.entry_of("members", &late)["name"], "counter");
+    assert_eq!(new.entry_of("members", &late)["name_doubt"], Value::Null);
+    assert_eq!(new.entry_of("members", &early)["name_doubt"], "disputed");
+    assert!(
+        new.try_run("send pump hello")
+            .err
+            .contains("newer certificate")
+    );
+
+    // The operator's next decision outranks the certificate.
+    early.run("stop");
+    new.run("contact add pump pump");
+    new.run("contact tag pump staff");
+    early.run("start");
+    eventually(|| new.entry_of("members", &early)["online"] == true);
+    let entry = new.entry_of("members", &early);
+    assert_eq!(
+        (&entry["name_doubt"], &entry["tags"]),
+        (&Value::Null, &json!(["sensor", "staff"]))
+    );
+}
