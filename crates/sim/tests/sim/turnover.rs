@@ -39,7 +39,7 @@ fn sim_each_turnover_checker_finds_its_broken_variant() {
             BrokenTurnover::HashOrder => ("retention keeps the newest", 1001),
             BrokenTurnover::BlindDisk => ("posts leave room on the disk", 2),
             BrokenTurnover::NumberedStarts => ("the latest value never goes back", 1),
-            BrokenTurnover::ReusedKey => ("nobody reads another time", 1),
+            BrokenTurnover::ReusedKey => ("nobody reads another time", 2),
             _ => panic!("{broken} has no test"),
         };
         let mut turnover = Turnover::default();
