@@ -370,7 +370,7 @@ fn a_cursor_recognises_the_posts_of_its_latest_streams() {
             epoch: 1,
             body: None,
         };
-        page.pass(post, Some(mark.to_nonce(&random(0))));
+        page.pass(post, Some(mark.to_nonce(&random(0))), &Order::default());
         page.posts.pop().is_some()
     };
     let written = write(&mut Marker::default(), 100 * CURSOR_SPANS_MAX as u64 + 1, 0);
