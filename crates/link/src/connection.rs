@@ -51,6 +51,7 @@ use super::settings::{servers, settings};
 use super::socket::{
     FarEnd, IceName, LinkRuntime, Share, SharedPort, byte_window, window_scale_max,
 };
+use super::stun::{Registration, StunClient, StunPeers};
 use super::task_group::{AbortGuard, Work};
 use super::transport::{
     Connector, EVENTS_MAX, Ended, Opened, Transport, TransportError, TransportEvent, unless_stalled,
@@ -138,6 +139,8 @@ impl WebRtc {
                 },
                 host: Arc::clone(&far_host),
                 name: Arc::clone(&far_name),
+                stun: Arc::clone(runtime.stun()),
+                stun_peers: self.config.ice_servers.network().stun().clone(),
             },
             event_tx,
         ));
@@ -159,6 +162,7 @@ impl WebRtc {
             state,
             expected,
             scope,
+            shared_port: self.port.number(),
             mtu_tag: mtu_tag.to_be_bytes(),
             sent_bytes,
             progress_at,
@@ -330,11 +334,15 @@ async fn watch_state(
     events: mpsc::Sender<TransportEvent>,
 ) {
     let mut told_disturbed = false;
+    let mut registration: Option<Registration> = None;
     loop {
         let state = *states.borrow();
         let disturbed = state.stalled || state.connection == RTCPeerConnectionState::Disconnected;
         if disturbed != told_disturbed {
             told_disturbed = disturbed;
+            if let Some(registration) = &registration {
+                registration.set_disturbed(disturbed);
+            }
             let _ = events.send(TransportEvent::Disturbed(disturbed)).await;
         }
         tokio::select! {
@@ -365,9 +373,9 @@ async fn watch_state(
                 let path = taken.map(|it| it.path);
                 if let Some(taken) = taken {
                     far.relayed.set(taken.by_own_relay);
-                    if let Some(host) = taken.far_host {
+                    if let Some(remote) = taken.remote {
                         // As with the path, the first value is kept.
-                        let _ = far.host.set(host);
+                        let _ = far.host.set(remote.ip());
                     }
                 }
                 if seen.is_none() {
@@ -382,6 +390,10 @@ async fn watch_state(
                     Some(Ended::Relayed)
                 } else {
                     far.tries.note(AttemptEnd::Connected(path));
+                    let direct = taken
+                        .filter(|taken| !taken.by_own_relay)
+                        .and_then(|taken| taken.remote);
+                    registration = direct.map(|remote| far.stun.register(&far.stun_peers, remote));
                     if let Some(path) = path {
                         let _ = events.send(TransportEvent::Path(path)).await;
                     }
@@ -431,6 +443,8 @@ struct RemoteEnd {
     /// The peer's address, once the path is known and is not relayed.
     host: Arc<OnceLock<IpAddr>>,
     name: Arc<OnceLock<IceName>>,
+    stun: Arc<StunClient>,
+    stun_peers: StunPeers,
 }
 
 impl RemoteEnd {
@@ -467,7 +481,7 @@ struct SelectedPath {
     /// Whether this node's own TURN server relays it.
     by_own_relay: bool,
     /// The peer's own address, unless it is relayed.
-    far_host: Option<IpAddr>,
+    remote: Option<SocketAddr>,
 }
 
 async fn taken(peer_connection: &dyn PeerConnection) -> Option<SelectedPath> {
@@ -487,7 +501,12 @@ async fn taken(peer_connection: &dyn PeerConnection) -> Option<SelectedPath> {
     Some(SelectedPath {
         path,
         by_own_relay: pair.local().typ == RTCIceCandidateType::Relay,
-        far_host: own.then(|| far.address.parse().ok()).flatten(),
+        remote: far
+            .address
+            .parse()
+            .ok()
+            .filter(|_| own)
+            .map(|ip| SocketAddr::new(ip, far.port)),
     })
 }
 
@@ -499,6 +518,8 @@ pub(crate) struct Connection {
     /// The fingerprint in the other side's session description.
     expected: watch::Sender<Option<Fingerprint>>,
     scope: Scope,
+    /// The number of the node's shared port, if that is bound.
+    shared_port: Option<u16>,
     mtu_tag: Tag,
     sent_bytes: Arc<AtomicU64>,
     progress_at: Arc<Mutex<Option<Instant>>>,

@@ -38,6 +38,7 @@ pub mod server;
 mod settings;
 pub mod signal;
 pub mod socket;
+mod stun;
 mod task_group;
 #[cfg(test)]
 mod tests;
@@ -59,4 +60,5 @@ pub use overlane_signal::LinkId;
 pub use overlane_signal::rule::CROSSING_MS;
 #[doc(inline)]
 pub use overlane_signal::sdp;
+pub use stun::StunMode;
 pub use web::{WebConfig, WebSocketMode};

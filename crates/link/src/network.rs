@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 
+use super::stun::{StunMode, StunPeers};
 use crate::driver::lock;
 use crate::sdp::Reach;
 
@@ -104,6 +105,7 @@ struct State {
     advertised: Mutex<Vec<Host>>,
     changes: watch::Sender<()>,
     resolver: resolver::Resolver,
+    stun: StunPeers,
     scan: Mutex<Option<(Instant, Reach, Vec<IpAddr>)>>,
 }
 
@@ -181,6 +183,15 @@ impl Network {
                 on_new_address();
             }
         }
+    }
+
+    /// Sets the node's part in STUN between linked nodes, which is [`StunMode::Off`] at first.
+    pub fn set_stun(&self, mode: StunMode) {
+        self.0.stun.set_mode(mode);
+    }
+
+    pub(crate) fn stun(&self) -> &StunPeers {
+        &self.0.stun
     }
 
     pub(crate) fn changes(&self) -> watch::Receiver<()> {

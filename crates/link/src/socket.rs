@@ -33,6 +33,7 @@ use super::count::Held;
 use super::driver::lock;
 use super::ice::Gathering;
 use super::relay::Relayed;
+use super::stun::StunClient;
 use super::task_group::TaskGroup;
 
 mod checks;
@@ -44,7 +45,7 @@ mod keepalive;
 mod shared;
 mod udp;
 
-pub(crate) use checks::CheckPacer;
+pub(crate) use checks::{CheckPacer, TransactionId};
 use datagrams::LinkSocket;
 pub(crate) use datagrams::PeerPath;
 use endpoint::Endpoint;
@@ -202,6 +203,7 @@ pub(crate) struct LinkRuntime {
     received_bytes: Arc<AtomicU64>,
     far: FarEnd,
     gathering: Gathering,
+    stun: Arc<StunClient>,
     asks_relays: bool,
     relayed: Relayed,
     /// The shared port, and the connection's name on it.
@@ -258,6 +260,7 @@ impl LinkRuntime {
                 servers: gathering.clone(),
             },
             gathering,
+            stun: Arc::default(),
             asks_relays: relays,
             relayed,
             share: None,
@@ -298,6 +301,10 @@ impl LinkRuntime {
     /// The results of candidate gathering.
     pub(super) fn gathering(&self) -> &Gathering {
         &self.gathering
+    }
+
+    pub(super) fn stun(&self) -> &Arc<StunClient> {
+        &self.stun
     }
 
     /// The handle for running futures on the driver's task.

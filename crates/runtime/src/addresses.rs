@@ -2,9 +2,11 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
+use overlane_link::StunMode;
 use overlane_link::network::{Host, Network, primary_address};
 use overlane_link::socket::SharedPort;
 
+use crate::contacts::Accept;
 use crate::{Node, NodeBuilder, PeerState};
 
 /// The builder's address settings.
@@ -13,6 +15,7 @@ pub(crate) struct Addresses {
     /// [`NodeBuilder::links_bind`] named one address.
     pub(crate) pinned: bool,
     advertised: Vec<Host>,
+    is_stun_off: bool,
 }
 
 impl NodeBuilder {
@@ -24,8 +27,30 @@ impl NodeBuilder {
         self
     }
 
+    /// Whether the node uses STUN with the nodes that it is linked to, which it does by default. It then tells them
+    /// their public address, and learns its own from them to link through NATs.
+    ///
+    /// It only answers if it has [`ice_servers`](Self::ice_servers) or [`links_bind`](Self::links_bind), or
+    /// [accepts](Self::accept) only contacts. A metered leaf does neither.
+    pub fn links_stun(mut self, stun: bool) -> Self {
+        self.addresses.is_stun_off = !stun;
+        self
+    }
+
+    fn stun_mode(&self) -> StunMode {
+        let is_metered = self.leaf && self.web.as_ref().is_some_and(|web| web.metered);
+        if self.addresses.is_stun_off || is_metered {
+            StunMode::Off
+        } else if self.addresses.pinned || self.accept != Accept::Anyone {
+            StunMode::Answer
+        } else {
+            StunMode::AnswerAndAsk
+        }
+    }
+
     /// Completes the connection settings, once the listener is known.
     pub(crate) fn with_addresses(mut self) -> Self {
+        let stun = self.stun_mode();
         let connection = &mut self.connection;
         let mut network = Network::default();
         if !self.addresses.pinned {
@@ -33,6 +58,7 @@ impl NodeBuilder {
             connection.bind = primary_address(listener);
             network = Network::all_interfaces(listener);
         }
+        network.set_stun(stun);
         for host in &self.addresses.advertised {
             if !network.advertise(host.clone()) {
                 tracing::warn!("too many advertised hosts: ignoring one");

@@ -16,6 +16,8 @@ use crate::contacts::Accept;
 pub struct ExtendedConfig {
     /// Hosts that are offered to peers as addresses of this node.
     pub advertised: Vec<Host>,
+    /// Whether the node uses STUN with the nodes that it is linked to.
+    pub links_stun: bool,
     /// HTTP signalling and WebSocket links.
     pub http: HttpConfig,
     /// Rate limits on inbound messages.
@@ -55,6 +57,7 @@ impl Default for ExtendedConfig {
     fn default() -> Self {
         Self {
             advertised: Vec::new(),
+            links_stun: true,
             http: HttpConfig::default(),
             quotas: Quotas::default(),
             queues: QueueLimits::default(),

@@ -64,6 +64,7 @@ pub(super) enum Key {
     LinksRequire,
     LinksMax,
     LinksPorts,
+    LinksStun,
     LinksWebSocket,
     LinksMetered,
     LeavesMax,
@@ -378,6 +379,15 @@ pub const KEYS: &[KeySpec] = &[
         what: "The UDP ports for links. All accepted links share the first free one, which `overlane \
              status` shows: open it in the firewall. A dialled link takes another, or any port if \
              none is left. Nodes on one machine may share a range.",
+    },
+    KeySpec {
+        key: Key::LinksStun,
+        name: "links.stun",
+        kind: BOOLEAN,
+        unit: "",
+        what: "Whether linked nodes tell each other their public address (STUN), so that links \
+             cross NATs without a server. A node with `ice.servers`, `links.bind` or \
+             `accept = \"contacts\"` answers, but does not ask. A metered leaf does neither.",
     },
     KeySpec {
         key: Key::LinksWebSocket,

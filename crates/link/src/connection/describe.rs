@@ -7,14 +7,16 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use tokio::time::timeout;
 use webrtc::peer_connection::RTCSessionDescription;
+use webrtc::runtime::AsyncUdpSocket;
 
 use super::{Connection, negotiation};
-use crate::ice::{GATHER_DEADLINE_MS, GATHER_EXTENSION_MS, IceServer};
+use crate::ice::{GATHER_DEADLINE_MS, GATHER_EXTENSION_MS, IceServer, LinkPath};
 use crate::mtu::PathMtu;
 use crate::network::{is_loopback, route_source, wildcard};
 use crate::ports::bind_error;
 use crate::sdp::{self, Candidate, Description, Reach};
 use crate::socket::{CheckPacer, Flow, Keepalives, PeerPath};
+use crate::stun::{self, StunMode};
 use crate::transport::{RUNS, TransportError};
 use crate::tried::Way;
 
@@ -32,9 +34,10 @@ impl Connection {
         let reach = self.scope.expects;
         self.bind_for(reach).await?;
         let advertised = self.resolve(reach).await;
+        let mapped = self.ask_peers(&advertised, reach).await;
         let offer = self.peer_connection.create_offer(None).await;
         let offer = offer.map_err(negotiation("create an offer"))?;
-        let offer = self.gather(offer, &advertised, reach).await?;
+        let offer = self.gather(offer, &advertised, &mapped, reach).await?;
         Ok(format!(
             "{offer}{RUNS}\r\n{FAST_PATH}\r\n{FLOW}\r\n{REORDER}\r\n"
         ))
@@ -45,10 +48,11 @@ impl Connection {
         self.bind_for(reach).await?;
         // Before the offer is applied, which starts ICE's timeout.
         let advertised = self.resolve(reach).await;
+        let mapped = self.ask_peers(&advertised, reach).await;
         self.apply(RTCSessionDescription::offer(offer)).await?;
         let answer = self.peer_connection.create_answer(None).await;
         let answer = answer.map_err(negotiation("create an answer"))?;
-        let answer = self.gather(answer, &advertised, reach).await?;
+        let answer = self.gather(answer, &advertised, &mapped, reach).await?;
         Ok(match self.runtime.has_flow() {
             true => format!("{answer}{RUNS}\r\n{FAST_PATH}\r\n{FLOW}\r\n{REORDER}\r\n"),
             false => format!("{answer}{RUNS}\r\n{FAST_PATH}\r\n"),
@@ -77,6 +81,7 @@ impl Connection {
         if addresses.iter().any(|it| !self.scope.is_own(it.ip())) {
             config.ice_servers.network().note_remote_peer();
         }
+        self.runtime.stun().handle_description(sdp, &addresses);
         let relays = config.asked().filter(|server| server.is_turn()).count();
         let window = Duration::from_millis(config.disconnected_ms.saturating_add(config.failed_ms));
         let on_network = reach == Reach::Network;
@@ -192,11 +197,50 @@ impl Connection {
         found.flatten().collect()
     }
 
+    /// The connection's public addresses, as linked peers report them. Configured servers take their place.
+    async fn ask_peers(&self, advertised: &[IpAddr], reach: Reach) -> Vec<SocketAddr> {
+        let servers = &self.config.ice_servers;
+        if reach == Reach::Loopback || servers.iter().next().is_some() {
+            return Vec::new();
+        }
+        let endpoints = &self.runtime.endpoints();
+        let send = |to: SocketAddr, request: Vec<u8>| async move {
+            let endpoint = endpoints
+                .iter()
+                .find(|endpoint| endpoint.address.is_ipv4() == to.is_ipv4());
+            if let Some(endpoint) = endpoint {
+                // A request that the system refuses counts as lost.
+                let _ = endpoint.send_to(&request, to).await;
+            }
+        };
+        let is_known = |ip| self.scope.is_own(ip) || advertised.contains(&ip);
+        let mut mapped = self
+            .runtime
+            .stun()
+            .discover(servers.network().stun(), is_known, send)
+            .await;
+        mapped.retain(|address| reach.allows(address.ip()));
+        mapped
+    }
+
+    /// The line that announces STUN, unless the candidates show that this node is behind a NAT.
+    fn stun_announcement(&self, candidates: &[Candidate], advertised: &[IpAddr]) -> Option<String> {
+        let mut reflexive = candidates
+            .iter()
+            .filter(|candidate| candidate.kind == LinkPath::Reflexive);
+        let is_reachable = reflexive.all(|candidate| advertised.contains(&candidate.ip()));
+        let answers = self.config.ice_servers.network().stun().mode() != StunMode::Off;
+        self.shared_port
+            .filter(|_| answers && is_reachable)
+            .map(stun::announcement)
+    }
+
     /// Applies this side's description and returns it with every candidate.
     async fn gather(
         &self,
         local: RTCSessionDescription,
         advertised: &[IpAddr],
+        mapped: &[SocketAddr],
         reach: Reach,
     ) -> Result<String, TransportError> {
         let applied = self.peer_connection.set_local_description(local).await;
@@ -208,16 +252,18 @@ impl Connection {
         servers.judge(gathering, |server| self.asks(server, reach));
         let local = self.peer_connection.local_description().await;
         let local = local.ok_or(TransportError::Closed)?.sdp;
-        let gathered = Candidate::all_in(&local);
+        let mut gathered = Candidate::all_in(&local);
+        gathered.extend(
+            mapped
+                .iter()
+                .map(|address| Candidate::new(LinkPath::Reflexive, *address, 0)),
+        );
         let (candidates, standard) =
             self.scope
                 .candidates(&self.sockets(), advertised, &gathered, reach);
-        Ok(sdp::write_local(
-            &local,
-            &candidates,
-            standard,
-            self.mtu_tag,
-        ))
+        let mut text = sdp::write_local(&local, &candidates, standard, self.mtu_tag);
+        text.extend(self.stun_announcement(&candidates, advertised));
+        Ok(text)
     }
 
     async fn gathered_within(&self, ms: u64) -> bool {

@@ -20,7 +20,7 @@ const CHECKS_PER_ROUTE_MAX: usize = 64;
 const GAP_PART: u32 = 3;
 const GAP_MAX_PART: u32 = 25;
 
-pub(super) type TransactionId = [u8; 12];
+pub(crate) type TransactionId = [u8; 12];
 
 /// A STUN Binding message.
 pub(super) enum Binding {

@@ -22,6 +22,7 @@ use crate::ice::Gathering;
 use crate::mtu::{self, PathMtu, Received, Traffic};
 use crate::relay::{Relayed, Route, asks_in_vain, is_channel_bind, is_renewal};
 use crate::segments::Segments;
+use crate::stun::StunClient;
 
 /// Probes go unanswered while this many packets wait to be sent.
 const REPLIES_QUEUED_MAX: usize = 256;
@@ -57,6 +58,7 @@ pub(super) struct LinkSocket {
     idle: Arc<Idle>,
     far: FarEnd,
     gathering: Gathering,
+    stun: Arc<StunClient>,
     relayed: Relayed,
     /// Wakes the driver when the flow has something to do.
     timer: Mutex<Option<Pin<Box<Sleep>>>>,
@@ -77,6 +79,7 @@ impl LinkSocket {
             idle: Arc::clone(&runtime.idle),
             far: runtime.far.clone(),
             gathering: runtime.gathering.clone(),
+            stun: Arc::clone(&runtime.stun),
             relayed: runtime.relayed.clone(),
             timer: Mutex::default(),
             #[cfg(test)]
@@ -186,10 +189,11 @@ impl LinkSocket {
     /// Whether a transmit to the peer is to be sent as it is. Queues probes, fragments and records.
     fn passes_to_peer(&self, route: Route, contents: &[u8], segment_bytes: Option<usize>) -> bool {
         let (mut path, now) = (lock(&self.path), Instant::now());
-        if let Some(Binding::Request(_)) = Binding::of(contents)
-            && !path.pacer.admit(route, now)
-        {
-            return false;
+        if let Some(Binding::Request(id)) = Binding::of(contents) {
+            if !path.pacer.admit(route, now) {
+                return false;
+            }
+            self.stun.handle_check(id);
         }
         // A keepalive that is dropped still serves as the timer of the probes.
         let needed = path.keepalives.admit(route, contents, now);
@@ -224,6 +228,11 @@ impl LinkSocket {
 
     /// Handles a datagram, and queues the resulting packets for the library.
     fn receive(&self, from: SocketAddr, datagram: &[u8]) {
+        if let Some(Binding::Response(id)) = Binding::of(datagram)
+            && self.stun.handle_response(from, id, datagram)
+        {
+            return;
+        }
         let from_server = self.gathering.is_server(from);
         let relayed = from_server
             .then(|| Route::decapsulate(from, datagram))

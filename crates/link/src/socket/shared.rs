@@ -132,7 +132,8 @@ impl SharedPort {
         };
         let ports = self.number().into_iter().chain(self.config.ports.all());
         let udp = Udp::new(bind_first(ip, ports, pinned)?, buffers)?;
-        let mux = Arc::new(Mux::new(udp, link_bytes));
+        let stun = self.config.ice_servers.network().stun().clone();
+        let mux = Arc::new(Mux::new(udp, link_bytes, stun));
         let mut sockets = lock(&self.sockets);
         sockets.retain(|it| !of_family(it));
         sockets.push(Arc::clone(&mux));

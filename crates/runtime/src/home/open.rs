@@ -215,6 +215,7 @@ impl Configurable for NodeBuilder {
             .fold(builder, NodeBuilder::overlay_owner);
         builder
             .web(config.http.web())
+            .links_stun(config.links_stun)
             .accept(config.accept)
             .relay(config.relaying.enabled)
             .relay_limit(config.relaying.quota)

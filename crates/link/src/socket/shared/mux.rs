@@ -17,6 +17,7 @@ use crate::probe;
 use crate::socket::checks::Binding;
 use crate::socket::endpoint::datagrams;
 use crate::socket::udp::Udp;
+use crate::stun::StunPeers;
 
 /// The reads of one system call, and the most that the kernel coalesces into each.
 const READS_AT_ONCE: usize = 8;
@@ -40,6 +41,7 @@ pub(super) struct Mux {
 struct Socket {
     udp: Udp,
     routes: Mutex<Routes<Arc<Inbox>>>,
+    stun: StunPeers,
     senders: Arc<Senders>,
     /// Wakes all `senders`. The socket remembers only one waker.
     waker: Waker,
@@ -57,11 +59,12 @@ impl Wake for Senders {
 }
 
 impl Mux {
-    pub(super) fn new(udp: Udp, inbox_max_bytes: usize) -> Self {
+    pub(super) fn new(udp: Udp, inbox_max_bytes: usize, stun: StunPeers) -> Self {
         let (gso_segments, senders) = (udp.max_gso_segments(), Arc::<Senders>::default());
         let socket = Arc::new(Socket {
             udp,
             routes: Mutex::new(Routes::new()),
+            stun,
             waker: Arc::clone(&senders).into(),
             senders,
         });
@@ -130,17 +133,24 @@ impl Socket {
         let inbox = lock(&self.routes).route(meta.addr, first).cloned();
         if let Some(inbox) = inbox {
             inbox.push(bytes, meta);
+        } else if let Some(Binding::Request(_)) = Binding::of(first)
+            && let Some(response) = self.stun.answer(meta.addr, first)
+        {
+            self.reply(&response, meta);
         }
     }
 
     fn answer_probe(&self, name: &IceName, meta: &RecvMeta) {
-        if lock(&self.routes).contains(name) {
-            return;
+        if !lock(&self.routes).contains(name) {
+            self.reply(&probe::gone(name), meta);
         }
+    }
+
+    fn reply(&self, contents: &[u8], meta: &RecvMeta) {
         let reply = Transmit {
             destination: meta.addr,
             ecn: None,
-            contents: &probe::gone(name),
+            contents,
             segment_size: None,
             src_ip: meta.dst_ip,
         };
