@@ -14,7 +14,9 @@
 //!    - a request of the application, such as [`Peer::send`].
 //! 3. Carry out every [`poll_output`](Host::poll_output), in order. Inputs may be given meanwhile.
 //! 4. Repeat step 3 while [`read_frame`](Host::read_frame) returns `true`, then go to step 2.
-//! 5. To stop, call [`Peer::leave_ring`], close the links, and continue until [`is_idle`](Host::is_idle).
+//! 5. To stop, call [`Peer::leave_ring`], close the links, and continue until [`is_idle`](Host::is_idle). To confirm
+//!    all that is stored, first call [`Peer::pause_intake`] and wait for [`Peer::has_confirmed`]; then call
+//!    [`Peer::finish_intake`] once the links are closing.
 
 mod crypto;
 mod output;

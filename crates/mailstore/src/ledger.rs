@@ -190,11 +190,18 @@ impl Ledger {
         Ok(fresh.then(|| Changed::of(digest, entry, false)))
     }
 
-    /// Records the outcome that a holder reports. Returns `Err` for an unknown mail.
+    /// Records the outcome that a holder or the destination reports. Returns `Err` for an unknown mail.
     pub(super) fn end(&mut self, by: Did, outcome: &Outcome) -> Result<Option<Changed>, ()> {
         let digest = outcome.digest;
         let entry = self.mails.get_mut(&digest).ok_or(())?;
         let open = entry.destination == outcome.destination && entry.end().is_none();
+        // The destination has rejected it, so no holder can report it as taken any more.
+        if open && by == entry.destination && outcome.kind == OutcomeKind::Evicted {
+            for holding in entry.by.values_mut() {
+                holding.end = Some((outcome.kind, outcome.at_ms));
+            }
+            return Ok(Some(Changed::of(digest, entry, true)));
+        }
         let holding = entry.by.get_mut(&by).filter(|it| open && it.end.is_none());
         let Some(holding) = holding else {
             return Ok(None);

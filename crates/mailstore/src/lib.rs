@@ -27,7 +27,8 @@ use overlane_core::{Coded, Did, Fault, NetworkId, TransactionDigest};
 use overlane_policy::membership::Removals;
 use overlane_policy::{Holding, Policies};
 use overlane_relay::inbox::{
-    Bound, Drain, DrainEvent, End, Event, Frame, InboxRefusal, Inboxes, InboxesError, Outcome,
+    Bound, Discard, Drain, DrainEvent, End, Event, Frame, InboxRefusal, Inboxes, InboxesError,
+    Outcome,
 };
 use overlane_relay::log::{
     Frame as LogFrame, LogId, LogStore, LogsError, Peer as LogPeer, Refusal,
@@ -401,6 +402,16 @@ impl<S: LogStore> Keeper<S> {
             && let Ok(recall) = Recall::from_bytes(frame)
         {
             return self.recall(recall, now_ms);
+        }
+        if let Ok(discard) = Discard::from_bytes(frame) {
+            // This node's own discard is to be passed to its holders.
+            if by.slot == OWN_SLOT {
+                for digest in discard.digests() {
+                    self.drain.handle_rejected(*digest);
+                }
+                return Ok(());
+            }
+            self.touched.insert(by.account);
         }
         self.drain.handle_frame(by.account, frame);
         match self.inboxes.handle_frame(by, frame, now_ms) {

@@ -184,6 +184,7 @@ impl World<'_> {
             host.adapt_routing(options);
         }
         self.forget_pings(number);
+        host.discard_rejected_mail();
         host.set_metered(self.leaf(number) != Some(Leaf::Default));
         self.nodes.get_mut(number)?.start(host, signer);
         self.running(number)
@@ -213,6 +214,7 @@ impl World<'_> {
         running
             .host
             .update_references(now, |references| references.close(now));
+        running.host.pause_intake();
         running.host.leave_ring(now);
         self.dirty_nodes.insert(number);
         self.ring_lost_a_node();
@@ -222,10 +224,13 @@ impl World<'_> {
 
     /// Closes the links of a node that is shutting down.
     pub(super) fn end_links(&mut self, incarnation: Incarnation) {
+        let now = self.now_at(incarnation.node);
         let Some(running) = self.process_of(incarnation) else {
             return;
         };
         running.registry.shut_down();
+        running.host.finish_intake(now);
+        self.dirty_nodes.insert(incarnation.node);
         self.apply_registry(incarnation.node);
         self.after(100, Event::Stop(incarnation));
     }

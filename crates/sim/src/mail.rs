@@ -9,6 +9,7 @@ use overlane_peer::inbox::{
     Arrived, Effect, InboxError, Job, Keeper, MailEvent, TakeId, Told, Work,
 };
 use overlane_peer::{Delivery, Outgoing, Receipt, SealSeed, SendId};
+use overlane_relay::inbox::OutcomeKind;
 use overlane_relay::log::{Frame as LogFrame, LogId};
 use overlane_storage_native::LogsStore;
 
@@ -378,6 +379,12 @@ impl World<'_> {
 
     /// Handles a mail event.
     pub(super) fn handle_mail_event(&mut self, node: usize, event: MailEvent) {
+        if let MailEvent::Lost { digest, code, .. } = event
+            && code != "replay/spent_mail"
+            && let Some(mails) = &mut self.checks.mail
+        {
+            mails.rejected(digest);
+        }
         match event {
             // The receive queue has taken it already.
             MailEvent::Waits { .. } if has_queues(node) => {
@@ -417,6 +424,18 @@ impl World<'_> {
                     Some(Ok(false)) | None => {}
                     Some(Ok(true)) => *self.counts.mail.lost.entry(code).or_default() += 1,
                     Some(Err((law, words))) => self.record_violation(law, words),
+                }
+            }
+            MailEvent::Ended {
+                digest,
+                by,
+                kind: OutcomeKind::Taken,
+                ..
+            } => {
+                if let Some(mails) = &self.checks.mail
+                    && let Err((law, words)) = mails.check_taken(by, digest)
+                {
+                    self.record_violation(law, words);
                 }
             }
             MailEvent::Ended { .. } | MailEvent::Holds { .. } | MailEvent::Holders(_) => {}

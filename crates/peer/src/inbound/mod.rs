@@ -7,6 +7,7 @@ pub(crate) mod pipeline;
 mod reassembly;
 pub(crate) mod refusal;
 pub(crate) mod reorder;
+mod stopping;
 
 use std::sync::Arc;
 
@@ -32,6 +33,7 @@ use crate::{
 use allowance::Fit;
 use dispatch::{Charge, Dispatch};
 use reorder::{InboundLane, InboundLanes};
+use stopping::Intake;
 
 /// The maximum number of unadmitted frames kept from closed links. Beyond it, the frames of the
 /// next link that closes are dropped.
@@ -53,6 +55,7 @@ pub(crate) struct InboundState {
     allowance: Option<Allowance>,
     /// Lanes whose first message waits until those ahead of it are stored.
     undecided: OrderedSet<InboundLane>,
+    intake: Intake,
 }
 
 /// A frame's verified payload or its refusal, before it is staged.
@@ -242,6 +245,20 @@ impl Peer {
                     continue;
                 }
                 Ok(payload) => {
+                    if self.inbound.intake.affects(payload) {
+                        if let Intake::Paused(lanes) = &mut self.inbound.intake {
+                            lanes.insert(lane);
+                            return;
+                        }
+                        if self
+                            .services
+                            .mail
+                            .is_awaited(payload.origin(), &payload.digest())
+                        {
+                            self.leave_to_sender(lane);
+                            continue;
+                        }
+                    }
                     let (origin, wanted) = (payload.origin(), self.wanted_charge(payload));
                     match self.head_fits(lane, now) {
                         Fit::Yes => {}
@@ -547,7 +564,8 @@ impl Peer {
     /// A link went down. Its complete frames may still be admitted, within [`ORPHAN_FRAMES_MAX`].
     pub(crate) fn handle_orphans(&mut self, link: LinkId, peer: Did, now: Now) {
         let orphans = self.inbound.arrivals.count(|link| !self.links.is_up(link));
-        if orphans > ORPHAN_FRAMES_MAX {
+        // A stopping node opens no further links, so their credit bounds its orphans.
+        if orphans > ORPHAN_FRAMES_MAX && !self.inbound.intake.is_stopping() {
             self.inbound.chunks.drop_link(link);
             for (class, frames) in self.inbound.arrivals.forget(peer, link) {
                 let lane = (peer, class);

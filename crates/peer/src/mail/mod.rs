@@ -135,6 +135,8 @@ pub(crate) struct MailState {
     counters: MailCounters,
     /// The senders of lost mail from which nothing has been admitted since.
     lost_from: OrderedSet<Did>,
+    /// Whether holders are told to delete the mail that this node rejects.
+    discards_rejected: bool,
     next_tick_ms: u64,
     ticks: u64,
 }
@@ -192,6 +194,16 @@ impl MailState {
     /// Whether this is one of the latest transactions that the node confirms to their senders.
     pub(crate) fn is_confirmed(&self, digest: &TransactionDigest) -> bool {
         self.admitted.digests.contains_key(digest)
+    }
+
+    /// Whether `origin` has asked for the confirmation of a transaction that is not stored yet.
+    pub(crate) fn is_awaited(&self, origin: Did, digest: &TransactionDigest) -> bool {
+        self.admitted.asked.get(digest) == Some(&origin)
+    }
+
+    /// The nodes to which mail protocol messages are still being sent.
+    pub(crate) fn pending_destinations(&self) -> impl Iterator<Item = Did> {
+        self.out.destinations()
     }
 
     /// How many mails the replay engine is admitting.

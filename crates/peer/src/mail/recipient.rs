@@ -8,7 +8,7 @@
 //! - **Custody.** A mail is admitted, charged to the inbox's share, and put in custody in one
 //!   batch. A mail that finds no room stays with its holders.
 //! - **Released when taken.** Holders are asked to delete a mail only once the application has
-//!   durably taken it, now or earlier.
+//!   durably taken it, now or earlier, or once it is rejected for good.
 
 use overlane_core::identity::Verified;
 use overlane_core::mail::{HoldProof, Mail};
@@ -157,7 +157,7 @@ impl MailContext<'_> {
     }
 
     /// Keeps the holders from reporting a mail as taken when its custody ends.
-    pub(crate) fn leave_with_holders(&mut self, digest: TransactionDigest) {
+    pub(crate) fn reject_after_custody(&mut self, digest: TransactionDigest) {
         self.state().recipient.refused.insert(digest);
     }
 
@@ -172,7 +172,7 @@ impl MailContext<'_> {
         let refused = self.state().recipient.refused.remove(&digest);
         let result = match outcome {
             Outcome::Admitted(admitted) if refused => {
-                self.submit_mail_job(Job::Lost(digest), false);
+                self.reject_mail(admitted.item().origin(), digest);
                 Ok(Box::new(admitted))
             }
             Outcome::Admitted(admitted) => {
@@ -441,13 +441,27 @@ impl MailContext<'_> {
                 count(&mut self.state().counters.put_off, code);
                 self.submit_mail_job(Job::NotKept(digest), false);
             }
+            // Its live copy may be about to reach the receive queue.
+            replay::Refusal::Replay { .. }
+                if item
+                    .as_ref()
+                    .is_some_and(|mail| self.is_opening_from(mail.origin())) =>
+            {
+                count(&mut self.state().counters.put_off, code);
+                self.submit_mail_job(Job::NotKept(digest), false);
+            }
             // These refusals are permanent, so the mail is not fetched again.
             replay::Refusal::Replay { .. }
             | replay::Refusal::Stale { .. }
             | replay::Refusal::Fork(_)
             | replay::Refusal::Fenced { .. }
             | replay::Refusal::SpentMail { .. } => {
-                self.submit_mail_job(Job::Lost(digest), false);
+                // The operator can lower a floor that a wrong clock has raised, so spent mail stays with its holders.
+                let is_spent = matches!(refusal, replay::Refusal::SpentMail { .. });
+                match &item {
+                    Some(mail) if !is_spent => self.reject_mail(mail.origin(), digest),
+                    _ => self.submit_mail_job(Job::Lost(digest), false),
+                }
                 match item {
                     Some(item) => self.report_lost(item.origin(), digest, code),
                     None => count(&mut self.state().counters.lost, code),

@@ -5,10 +5,11 @@ use overlane_core::seal::SealError;
 use overlane_core::transaction::Data;
 use overlane_core::{Coded, Did, TransactionDigest};
 use overlane_delivery::REFUSED;
+use overlane_relay::inbox::{Discard, Frame, Outcome, OutcomeKind};
 
 use super::{Job, MailContext, MailEvent, MailState, Said};
-use crate::Event;
 use crate::counters::count;
+use crate::{Event, Peer};
 
 /// The number of senders of lost mail that are remembered. The mail of others is only counted.
 const LOST_SENDERS_MAX: usize = 1_024;
@@ -20,7 +21,37 @@ impl MailState {
     }
 }
 
+impl Peer {
+    /// Makes the holders delete mail that this node rejects for good, and reports it to its sender as evicted.
+    /// Otherwise that mail stays in the inbox until it expires.
+    pub fn discard_rejected_mail(&mut self) {
+        self.services.mail.discards_rejected = true;
+    }
+}
+
 impl MailContext<'_> {
+    /// Rejects a fetched mail for good.
+    pub(super) fn reject_mail(&mut self, origin: Did, digest: TransactionDigest) {
+        if !self.view().discards_rejected {
+            return self.submit_mail_job(Job::Lost(digest), false);
+        }
+        self.submit_own_frame(Discard::of(digest).to_bytes());
+        self.sign_removals_soon();
+        // The holders report it too, but the sender would wait for one that is offline or too old.
+        let outcome = Outcome {
+            digest,
+            destination: self.did(),
+            kind: OutcomeKind::Evicted,
+            at_ms: self.now().wall_ms,
+        };
+        if origin != self.did() {
+            self.send_mail_message(
+                origin,
+                &Said::Inbox(Frame::Outcomes(vec![outcome]).to_bytes()),
+            );
+        }
+    }
+
     /// Tells a sender that waits for a confirmation that none will come. Older releases ignore it.
     pub(crate) fn notify_refused(&mut self, sender: Did, digest: TransactionDigest) {
         self.send_mail_message(sender, &Said::Refused(digest, REFUSED.to_owned()));
@@ -51,8 +82,6 @@ impl MailContext<'_> {
     }
 
     /// Drops a fetched mail of a refused sender, unless the receive queue must answer it.
-    ///
-    /// Its holders keep it until it expires: if they released it, they would report it as taken.
     pub(super) fn refuses_mail(&mut self, mail: &Mail) -> bool {
         let payload = mail.payload();
         let Err(refusal) = self.accepts(payload.origin()) else {
@@ -68,7 +97,7 @@ impl MailContext<'_> {
         }
         self.note_refused_mail(payload, refusal);
         self.notify_refused(payload.origin(), payload.digest());
-        self.submit_mail_job(Job::Lost(payload.digest()), false);
+        self.reject_mail(payload.origin(), payload.digest());
         true
     }
 }

@@ -62,6 +62,10 @@ impl SendQueues {
         self.to.is_empty()
     }
 
+    pub(super) fn destinations(&self) -> impl Iterator<Item = Did> {
+        self.to.keys().copied()
+    }
+
     fn queue(&mut self, to: Did, data: Data) {
         let bytes = data.as_bytes().len();
         let lane = self.to.entry(to).or_default();

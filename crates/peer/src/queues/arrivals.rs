@@ -55,6 +55,11 @@ impl QueuePort {
         self.attached && is_link_local(payload) && !self.is_own(&payload.message())
     }
 
+    /// Whether the receive queue has committed every arrival that it can.
+    pub(crate) fn has_stored_all(&self) -> bool {
+        self.tickets.is_empty() || self.failure.is_some()
+    }
+
     /// Whether this transaction is on its way into the receive queue.
     pub(crate) fn is_storing(&self, digest: &TransactionDigest) -> bool {
         self.tickets.values().any(|it| it.of.digest == *digest)

@@ -97,6 +97,11 @@ impl Sealing {
         !self.opening.is_empty()
     }
 
+    /// Whether a worker is opening an application message of `origin`.
+    pub(crate) fn is_opening_from(&self, origin: Did) -> bool {
+        self.opening.holds((origin, Class::Application))
+    }
+
     pub(crate) fn is_settled(&self) -> bool {
         self.queues.is_empty() && self.opening.is_empty()
     }

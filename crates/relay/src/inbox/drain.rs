@@ -19,6 +19,7 @@ use super::bounds::{
     DRAIN_IDLE_MS, DRAIN_PUSHES_MAX, DRAIN_ROUNDS_MAX, IN_HAND_MAX, IN_HAND_OTHERS_MAX,
     INBOX_MAILS, LOST_KEPT, REMOVING_MAX, TAKEN_KEPT,
 };
+use super::discard::Discards;
 use super::frame::Frame;
 use crate::log::{EnvelopeId, LogId, Space, Transmit, Turn, mail_id};
 use overlane_core::identity::{Life, Signer, VerifyContext};
@@ -61,6 +62,7 @@ pub struct Drain {
     in_hand: OrderedSet<EnvelopeId>,
     /// Mail that can no longer be admitted, oldest first.
     lost: VecDeque<EnvelopeId>,
+    discards: Discards,
     /// Taken mail, with the holders that have not yet acknowledged its removal.
     removing: OrderedMap<TransactionDigest, OrderedSet<Did>>,
     /// Taken mail. `taken_order` lists it oldest first.
@@ -82,6 +84,7 @@ impl Drain {
             log: LogId::inbox(&own),
             in_hand: OrderedSet::new(),
             lost: VecDeque::new(),
+            discards: Discards::default(),
             removing: OrderedMap::new(),
             taken: OrderedSet::new(),
             taken_order: VecDeque::new(),
@@ -123,7 +126,8 @@ impl Drain {
         let removing = removing.filter(|(_, waiting)| is_in_chain || waiting.contains(&holder));
         let removing = removing.map(|(digest, _)| mail_id(*digest));
         let known = self.in_hand.iter().chain(&self.lost).copied();
-        let known = known.chain(removing);
+        let discarded = self.discards.skipped(holder, &self.holders).map(mail_id);
+        let known = known.chain(removing).chain(discarded);
         let mut set: ItemSet = known.map(item).collect();
         let limits = Limits::default().push_ids(usize::try_from(INBOX_MAILS).unwrap_or(64));
         let patience = Patience {
@@ -177,6 +181,7 @@ impl Drain {
         if let Ok(Frame::Removed(owner, digests)) = Frame::from_bytes(bytes)
             && owner == self.own
         {
+            self.discards.acknowledge(from, &digests);
             for digest in digests {
                 if let Some(waiting) = self.removing.get_mut(&digest) {
                     waiting.remove(&from);
@@ -207,6 +212,13 @@ impl Drain {
         self.lost.push_back(id);
     }
 
+    /// Records that a fetched mail is rejected for good. The next [`sign_removals`](Self::sign_removals) tells its
+    /// holders to [discard](super::Discard) it.
+    pub fn handle_rejected(&mut self, digest: TransactionDigest) {
+        self.in_hand.remove(&mail_id(digest));
+        self.discards.schedule(digest, self.holders.clone());
+    }
+
     /// Records that the application has durably taken a mail, now or earlier. The next
     /// [`sign_removals`](Self::sign_removals) tells its holders to delete it. Returns the digest
     /// that was forgotten to make room, if any.
@@ -231,14 +243,15 @@ impl Drain {
         Some(forgotten)
     }
 
-    /// Whether this holder has removals left to acknowledge.
+    /// Whether this holder has removals left to acknowledge, or a new discard to receive.
     pub fn is_to_let_go(&self, holder: &Did) -> bool {
-        self.removing.values().any(|it| it.contains(holder))
+        self.removing.values().any(|it| it.contains(holder)) || self.discards.has_unsent(holder)
     }
 
     /// Signs removals for the taken mail, and queues them for each holder that has not acknowledged
-    /// them.
+    /// them. Also queues the discards that are due.
     pub fn sign_removals(&mut self, signer: &Signer, now_ms: u64) {
+        self.discards.transmit(now_ms, &mut self.due);
         let life = Life {
             issued_ms: now_ms,
             ttl_ms: MAIL_LIFE_MAX_MS,
@@ -327,6 +340,11 @@ impl Drain {
                 let digest = mail.digest();
                 if self.taken.contains(&digest) || self.removing.contains_key(&digest) {
                     self.schedule_removal(from, digest);
+                } else if self.discards.contains(digest) {
+                    // The other holders may have replicated this copy already.
+                    let mut holders = self.holders.clone();
+                    holders.insert(from);
+                    self.discards.schedule(digest, holders);
                 } else if !self.lost.contains(&id) && self.in_hand.insert(id) {
                     self.events.push_back(DrainEvent::Fetched(Box::new(mail)));
                 }

@@ -1,6 +1,7 @@
 //! The holder's side of an inbox: deposits, receipts, removals, outcomes and hand-off.
 
 use super::bounds::{OUTCOME_LIFE_MS, OUTCOMES_MAX, OUTCOMES_PER_FRAME, OUTCOMES_PER_ORIGIN};
+use super::discard::Discard;
 use super::frame::Frame;
 use super::outcome::{Outcome, OutcomeKind};
 use super::rules::{InboxRefusal, InboxRules, MayHold, claimed_name, judged};
@@ -370,6 +371,9 @@ impl<S: LogStore> Inboxes<S> {
     /// The frame is malformed or refused, or the store fails.
     pub fn handle_frame(&mut self, peer: Peer, bytes: &[u8], now_ms: u64) -> Result<(), S> {
         let by = peer.account;
+        if let Ok(discard) = Discard::from_bytes(bytes) {
+            return self.handle_discard(by, &discard, now_ms);
+        }
         match Frame::from_bytes(bytes).map_err(Refusal::from)? {
             Frame::Announce(owner) => self.events.push_back(Event::Announced { owner, by }),
             Frame::Held(proof) => {
@@ -538,21 +542,7 @@ impl<S: LogStore> Inboxes<S> {
             return Err(InboxRefusal::NotAHolder { owner }.into());
         }
         let digests = removal.subject().digests().to_vec();
-        for digest in &digests {
-            let id = crate::log::mail_id(*digest);
-            if let Some(entry) = self.logs.entry_of(&log, &id)? {
-                self.logs.remove(&log, &id)?;
-                self.keep_outcome(
-                    entry.author,
-                    Outcome {
-                        digest: *digest,
-                        destination: owner,
-                        kind: OutcomeKind::Taken,
-                        at_ms: now_ms,
-                    },
-                );
-            }
-        }
+        self.delete(owner, &digests, OutcomeKind::Taken, now_ms)?;
         let bytes = to_vec(&removal);
         let address = *blake3::hash(&bytes).as_bytes();
         self.logs
@@ -563,6 +553,42 @@ impl<S: LogStore> Inboxes<S> {
         }
         let frame = Frame::Removed(owner, digests).to_bytes();
         self.staged.push(Transmit { to: by, frame });
+        Ok(())
+    }
+
+    fn handle_discard(&mut self, owner: Did, discard: &Discard, now_ms: u64) -> Result<(), S> {
+        if self.knows(&owner) {
+            self.delete(owner, discard.digests(), OutcomeKind::Evicted, now_ms)?;
+        }
+        let frame = Frame::Removed(owner, discard.digests().to_vec()).to_bytes();
+        self.staged.push(Transmit { to: owner, frame });
+        Ok(())
+    }
+
+    /// Deletes mail at its owner's request, and keeps an outcome for each sender.
+    fn delete(
+        &mut self,
+        owner: Did,
+        digests: &[TransactionDigest],
+        kind: OutcomeKind,
+        now_ms: u64,
+    ) -> Result<(), S> {
+        let log = LogId::inbox(&owner);
+        for digest in digests {
+            let id = crate::log::mail_id(*digest);
+            if let Some(entry) = self.logs.entry_of(&log, &id)? {
+                self.logs.remove(&log, &id)?;
+                self.keep_outcome(
+                    entry.author,
+                    Outcome {
+                        digest: *digest,
+                        destination: owner,
+                        kind,
+                        at_ms: now_ms,
+                    },
+                );
+            }
+        }
         Ok(())
     }
 

@@ -14,7 +14,7 @@
 //! - **Durable receipts.** A receipt is sent only after the mail is durable.
 //! - **Freshness.** A holder accepts a deposit only while the sender's proof is valid by the
 //!   holder's clock. A copy from another holder is validated as of the time that it was first held.
-//! - **Only the owner removes.** Mail is deleted by its owner's signed removal, by expiry, or by
+//! - **Only the owner removes.** Mail is deleted by its owner's signed removal or [`Discard`], by expiry, or by
 //!   eviction in favour of lighter users, and the sender is told which. A removal outlives the
 //!   mail, so a holder that missed it cannot bring the mail back.
 //! - **Copy, acknowledge, delete.** A holder that leaves the chain deletes only the mail that every
@@ -25,6 +25,7 @@
 //! - **Silence proves nothing.** An empty or unresponsive holder changes no state at the owner.
 
 pub mod bounds;
+mod discard;
 mod drain;
 mod frame;
 mod holder;
@@ -32,6 +33,7 @@ mod outcome;
 mod repair;
 mod rules;
 
+pub use discard::Discard;
 pub use drain::{Drain, DrainEvent};
 pub use frame::Frame;
 pub use holder::{Event, Inboxes, InboxesError};

@@ -15,7 +15,7 @@ pub enum OutcomeKind {
     Taken,
     /// Its lifetime ended.
     Expired,
-    /// It was evicted to make room for lighter users.
+    /// It was evicted to make room for lighter users, or its destination rejected it for good.
     Evicted,
 }
 

@@ -202,7 +202,7 @@ impl Driver {
             self.drain();
             self.publisher.publish(&self.host);
             if let Some(closing) = &mut closing {
-                closing.close_links_if_due(self.host.has_left(), &self.links);
+                self.advance_closing(closing);
             }
             if closing.as_ref().is_some_and(|it| self.may_end(it)) {
                 break;
@@ -301,7 +301,7 @@ impl Driver {
             None => Closing::begin(None),
         };
         self.questions.clear();
-        self.host.leave_ring(self.clock.now());
+        self.host.pause_intake();
         Some(closing)
     }
 

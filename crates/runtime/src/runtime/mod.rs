@@ -184,6 +184,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         .as_ref()
         .is_some_and(|(_, address)| !address.ip().is_loopback());
     host.adapt_routing(builder.routing);
+    host.discard_rejected_mail();
     if let Some(web) = &mut builder.web {
         web.metered &= builder.leaf;
         host.set_metered(web.metered);

@@ -1,7 +1,8 @@
 //! Invariants **mail is kept** and **mail is let go of when taken**. An honest holder deletes mail only
-//! when the recipient's application has taken it, when it expires or is evicted, or when every honest
+//! when the recipient's application has taken it or the recipient has rightly rejected it,
+//! when it expires or is evicted, or when every honest
 //! replica in the holder's view has had it. A restart never deletes mail, and all stored mail is
-//! eventually taken.
+//! eventually taken. Rejected mail leaves every honest holder.
 //!
 //! The checker inspects stores after each step and each start. One step may span several views of a
 //! replica chain, so every view in force since the second-last inspection counts. Nothing is guaranteed
@@ -134,8 +135,10 @@ pub(crate) struct MailChecker {
     duplicates: BTreeSet<TransactionDigest>,
     /// Messages whose live copy may have been admitted without reaching the receive queue.
     interrupted: BTreeSet<TransactionDigest>,
-    /// Mail that its recipient has rightly reported as lost. Its holders must still keep it.
+    /// Mail that its recipient has rightly reported as lost.
     reported: BTreeSet<TransactionDigest>,
+    /// Mail that its recipient has rejected for good. Its holders must delete it.
+    rejected: BTreeSet<TransactionDigest>,
     /// Single transactions of outboxes, whose messages the delivery checkers follow.
     pub(crate) retransmitted: BTreeSet<TransactionDigest>,
     /// Mail that an application deliberately leaves untaken.
@@ -210,6 +213,26 @@ impl MailChecker {
         let is_due = is_key_lost || self.interrupted.contains(&digest);
         self.reported.extend(is_due.then_some(digest));
         is_due
+    }
+
+    /// Records that a recipient has rejected a mail for good.
+    pub(crate) fn rejected(&mut self, digest: TransactionDigest) {
+        self.rejected.insert(digest);
+    }
+
+    /// Checks a holder's report to the sender that a mail was taken.
+    ///
+    /// # Errors
+    /// Its recipient has lost it.
+    pub(crate) fn check_taken(&self, by: Did, digest: TransactionDigest) -> Result<(), Failure> {
+        let is_lost = self.reported.contains(&digest) && !self.gone.contains(&digest);
+        match is_lost && !self.hostile.contains(&by) {
+            true => Err((
+                LET_GO,
+                format!("{by} reported the lost mail {digest} as taken"),
+            )),
+            false => Ok(()),
+        }
     }
 
     /// Records the start of a process.
@@ -320,7 +343,7 @@ impl MailChecker {
             };
             let full = held(&before).max(held(mails));
             let full = u64::try_from(full).is_ok_and(|mails| mails >= capacity);
-            if self.gone.contains(&digest) {
+            if self.gone.contains(&digest) || self.reported.contains(&digest) {
                 inspection.let_go += 1;
             } else if mail.may_expire(stored.true_ms)
                 || full
@@ -378,7 +401,7 @@ impl MailChecker {
         }
     }
 
-    /// Mail that honest nodes hold and that must still be taken.
+    /// Mail that honest nodes hold and that must still be taken or discarded.
     pub(crate) fn owed(&self) -> BTreeSet<TransactionDigest> {
         let honest = self.stores.iter();
         let honest = honest.filter(|it| !self.hostile.contains(it.0));
@@ -386,8 +409,10 @@ impl MailChecker {
         let owed = mails.filter(|(digest, mail)| {
             // After a long downtime, holders keep expired mail until they trust their clock.
             let expired = mail.until_ms < self.true_ms;
-            let settled = [&self.gone, &self.alone, &self.reported];
-            let over = expired || settled.iter().any(|mails| mails.contains(digest));
+            let is_settled = [&self.gone, &self.alone, &self.reported]
+                .iter()
+                .any(|mails| mails.contains(digest));
+            let over = expired || (is_settled && !self.rejected.contains(digest));
             !over && !self.ahead.contains(digest) && !self.hostile.contains(&mail.owner)
         });
         owed.map(|it| *it.0).collect()
@@ -554,6 +579,17 @@ mod tests {
         stored.start = Start::AfterRest;
         let failures = mails.inspect(stored).failures;
         assert_eq!(failures.first().map(|it| it.0), Some(KEPT));
+    }
+
+    #[test]
+    fn rejected_mail_must_leave_its_holders_and_is_never_called_taken() {
+        let mut mails = held(&[1]);
+        mails.interrupted(MAIL);
+        mails.rejected(MAIL);
+        assert!(mails.reported(MAIL, false));
+        assert!(mails.end().is_err() && mails.check_taken(did(1), MAIL).is_err());
+        assert_eq!(mails.inspect(stored(1, false)).failures, []);
+        assert_eq!(mails.end(), Ok(()));
     }
 
     #[test]

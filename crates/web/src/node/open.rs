@@ -241,5 +241,7 @@ fn restore(
             delegating: Delegating::default(),
         },
     };
-    Ok((Host::build(parts, now), stores))
+    let mut host = Host::build(parts, now);
+    host.discard_rejected_mail();
+    Ok((host, stores))
 }

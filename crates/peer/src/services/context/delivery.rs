@@ -136,7 +136,7 @@ impl DeliveryContext<'_> {
         let mut mail = self.peer.mail_service(self.now);
         mail.notify_refused(of.stream.origin, of.digest);
         if in_custody {
-            mail.leave_with_holders(of.digest);
+            mail.reject_after_custody(of.digest);
         }
     }
 
@@ -144,7 +144,7 @@ impl DeliveryContext<'_> {
     pub(crate) fn lose_mail(&mut self, origin: Did, digest: TransactionDigest, code: &'static str) {
         let mut mail = self.peer.mail_service(self.now);
         mail.report_lost(origin, digest, code);
-        mail.leave_with_holders(digest);
+        mail.reject_after_custody(digest);
     }
 
     /// Lets mail and receipts confirm a transaction whose body is stored.

@@ -173,6 +173,10 @@ impl MailContext<'_> {
             .enqueue_mail(mail, hold);
     }
 
+    pub(crate) fn is_opening_from(&self, origin: Did) -> bool {
+        self.peer.sealing.is_opening_from(origin)
+    }
+
     /// Whether the holders may drop their copy of a transaction that was admitted before.
     pub(crate) fn needs_no_copy(&self, mail: &Verified<Payload>) -> bool {
         let digest = mail.digest();

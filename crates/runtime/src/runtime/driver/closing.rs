@@ -6,6 +6,12 @@ use tokio::time::{Duration, Instant};
 
 use super::{Command, Driver};
 
+/// How long a shutdown waits to store and confirm the messages that it has admitted.
+const CONFIRM_MAX: Duration = Duration::from_secs(3);
+
+/// How long new messages still wait once the links are closing. A link with a backlog needs their credit to close.
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
 /// How long a shutdown waits to queue its leave notice on a full lane. Closing a link then waits until the
 /// queued frames and the FIN are acknowledged.
 const LEAVE_MAX: Duration = Duration::from_secs(2);
@@ -13,9 +19,22 @@ const LEAVE_MAX: Duration = Duration::from_secs(2);
 /// How long a shutdown waits for sends without a route, once every link is down.
 const SETTLE_MAX: Duration = Duration::from_secs(1);
 
-/// A graceful shutdown: the node notifies its neighbours, then drains and closes every link.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    /// Admitted messages are stored and confirmed, while new ones wait.
+    Confirming,
+    /// The neighbours are notified.
+    Leaving,
+    /// The links close, and the last requests for confirmations arrive.
+    Unlinking,
+    /// The remaining messages are stored.
+    Finishing,
+}
+
+/// A graceful shutdown: the node confirms what it has stored, notifies its neighbours, then closes every link.
 pub(super) struct Closing {
-    /// When the links close even if a neighbour has not been notified.
+    stage: Stage,
+    /// When the stage ends at the latest, unless it is the last.
     until: Instant,
     /// Resolves once every link is down; `None` before they close.
     links: Option<oneshot::Receiver<()>>,
@@ -28,7 +47,8 @@ pub(super) struct Closing {
 impl Closing {
     pub(super) fn begin(reply: Option<oneshot::Sender<()>>) -> Self {
         Self {
-            until: Instant::now() + LEAVE_MAX,
+            stage: Stage::Confirming,
+            until: Instant::now() + CONFIRM_MAX,
             links: None,
             links_down: false,
             settled_by: None,
@@ -45,7 +65,7 @@ impl Closing {
 
     /// The next deadline of the shutdown.
     pub(super) fn due(&self) -> Option<Instant> {
-        if self.links.is_none() {
+        if self.stage != Stage::Finishing {
             return Some(self.until);
         }
         self.settled_by
@@ -56,17 +76,15 @@ impl Closing {
         self.settled_by.is_some_and(|by| Instant::now() >= by)
     }
 
-    /// Closes the links once the neighbours are notified or the deadline has passed.
-    pub(super) fn close_links_if_due(&mut self, has_left: bool, links: &Links) {
-        if self.links_down && self.settled_by.is_none() {
-            self.settled_by = Some(Instant::now() + SETTLE_MAX);
-        }
-        if self.links.is_some() || !has_left && Instant::now() < self.until {
-            return;
-        }
-        if !has_left {
-            tracing::warn!("cannot notify a neighbour of the shutdown: its send queue is full");
-        }
+    fn ends(&self, stage: Stage, is_done: bool) -> bool {
+        self.stage == stage && (is_done || Instant::now() >= self.until)
+    }
+
+    fn enter(&mut self, stage: Stage, limit: Duration) {
+        (self.stage, self.until) = (stage, Instant::now() + limit);
+    }
+
+    fn close_links(&mut self, links: &Links) {
         let links = links.clone();
         let (down, links_down) = oneshot::channel();
         self.links = Some(links_down);
@@ -78,10 +96,39 @@ impl Closing {
 }
 
 impl Driver {
+    /// Ends each stage of the shutdown whose work is done or whose time is up.
+    pub(super) fn advance_closing(&mut self, closing: &mut Closing) {
+        if closing.ends(Stage::Confirming, self.has_confirmed()) {
+            closing.enter(Stage::Leaving, LEAVE_MAX);
+            self.host.leave_ring(self.clock.now());
+            self.drain();
+        }
+        if closing.ends(Stage::Leaving, self.host.has_left()) {
+            if !self.host.has_left() {
+                tracing::warn!("cannot notify a neighbour of the shutdown: its send queue is full");
+            }
+            closing.enter(Stage::Unlinking, PAUSE_MAX);
+            closing.close_links(&self.links);
+        }
+        if closing.ends(Stage::Unlinking, closing.links_down && self.has_confirmed()) {
+            closing.stage = Stage::Finishing;
+            self.host.finish_intake(self.clock.now());
+            self.drain();
+        }
+        if closing.links_down && closing.settled_by.is_none() {
+            closing.settled_by = Some(Instant::now() + SETTLE_MAX);
+        }
+    }
+
+    /// A frame that is not verified yet may ask for a confirmation.
+    fn has_confirmed(&self) -> bool {
+        self.host.verifying() == 0 && self.host.has_confirmed()
+    }
+
     /// Whether the shutdown can finish: the host is idle, or everything is durable and only sends without a
     /// route remain.
     pub(super) fn may_end(&self, closing: &Closing) -> bool {
-        if !closing.links_down {
+        if !closing.links_down || closing.stage != Stage::Finishing {
             return false;
         }
         let durable = self.host.verifying() == 0 && self.host.is_durable();

@@ -1,0 +1,116 @@
+//! What the sender of a single transaction learns when its destination crashes or stops.
+
+use overlane_core::Class;
+use overlane_peer::inbox::Said;
+use overlane_relay::inbox::{Discard, OutcomeKind};
+
+use super::{INBOX_MAILS, MINUTE_MS, arrived, comes_back, ring_of};
+use crate::mesh::Mesh;
+
+const SENDER: usize = 0;
+const RECIPIENT: usize = 1;
+const HOLDER: usize = 2;
+
+/// The recipient crashes between the admission and the storage of a transaction, which is then mailed.
+fn after_a_lossy_crash() -> Mesh {
+    let mut mesh = ring_of(3, 1, INBOX_MAILS);
+    let id = mesh.mail(SENDER, RECIPIENT, b"lost");
+    mesh.run(|mesh| mesh.nodes[SENDER].sent.contains_key(&id));
+    let stream = mesh.nodes[SENDER].sent[&id].as_ref().unwrap().stream;
+    let is_admitted = |event: &overlane_peer::Event| matches!(event, overlane_peer::Event::Admitted { stream: of, .. } if *of == stream);
+    while !mesh.nodes[RECIPIENT].events.iter().any(is_admitted) {
+        mesh.run_one_sync(1);
+    }
+    mesh.crash(RECIPIENT, true);
+    mesh.run_for(MINUTE_MS);
+    assert_eq!(arrived(&mesh, SENDER, id), "held");
+    assert_eq!(mesh.held(HOLDER, RECIPIENT), 1);
+    mesh
+}
+
+fn recipient_returns(mesh: &mut Mesh, via: usize) {
+    comes_back(mesh, RECIPIENT, via);
+    mesh.peer(RECIPIENT).discard_rejected_mail();
+    mesh.run_for(MINUTE_MS);
+}
+
+fn outcomes(mesh: &mut Mesh) -> Vec<OutcomeKind> {
+    mesh.mail_of(SENDER)
+        .ended
+        .iter()
+        .map(|mail| mail.end.unwrap().kind)
+        .collect()
+}
+
+#[test]
+fn law_rejected_mail_leaves_its_holders_and_its_sender_learns_that() {
+    for (offline, online) in [(SENDER, HOLDER), (HOLDER, SENDER)] {
+        let mut mesh = after_a_lossy_crash();
+        mesh.crash(offline, true);
+        recipient_returns(&mut mesh, online);
+        assert_eq!(mesh.held(online, RECIPIENT), 0);
+        if online == SENDER {
+            assert_eq!(outcomes(&mut mesh), [OutcomeKind::Evicted]);
+        }
+        // This node brings its copy back.
+        comes_back(&mut mesh, offline, online);
+        mesh.run_for(3 * MINUTE_MS);
+        assert_eq!(
+            [SENDER, HOLDER].map(|node| mesh.held(node, RECIPIENT)),
+            [0, 0]
+        );
+        assert_eq!(outcomes(&mut mesh), [OutcomeKind::Evicted]);
+        assert_eq!(mesh.mail_of(RECIPIENT).counters.lost["replay/replay"], 1);
+        assert_eq!(mesh.fetched(RECIPIENT), 0, "the replay window stays closed");
+    }
+}
+
+#[test]
+fn only_its_recipient_discards_mail() {
+    let mut mesh = after_a_lossy_crash();
+    let discard = Discard::of(mesh.mail_of(SENDER).held[0].digest);
+    mesh.say_of_mail(
+        SENDER,
+        mesh.nodes[HOLDER].did,
+        &Said::Inbox(discard.to_bytes()),
+    );
+    mesh.run_for(1_000);
+    assert_eq!(mesh.held(HOLDER, RECIPIENT), 1);
+}
+
+#[test]
+fn law_a_graceful_stop_confirms_what_it_stores() {
+    let mut mesh = ring_of(2, 1, INBOX_MAILS);
+    let mut ids = Vec::new();
+    for number in 0..12 {
+        if number == 8 {
+            mesh.peer(RECIPIENT).pause_intake();
+            assert!(!mesh.peer(RECIPIENT).has_confirmed());
+        }
+        ids.push(mesh.mail(SENDER, RECIPIENT, &[number]));
+        mesh.run_one_sync(1);
+    }
+    mesh.send(
+        SENDER,
+        mesh.nodes[RECIPIENT].did,
+        Class::Application,
+        b"sent once",
+    );
+    mesh.run_steps();
+    assert!(mesh.peer(RECIPIENT).has_confirmed());
+    mesh.unlink(SENDER, RECIPIENT);
+    let now = mesh.now(RECIPIENT);
+    mesh.peer(RECIPIENT).finish_intake(now);
+    mesh.drain(RECIPIENT);
+    mesh.run_steps();
+    let stored = mesh.taken_once(RECIPIENT).len();
+    mesh.crash(RECIPIENT, true);
+    mesh.run_for(MINUTE_MS);
+    let confirmed = ids
+        .iter()
+        .filter(|id| arrived(&mesh, SENDER, **id) == "delivered")
+        .count();
+    assert_eq!((confirmed, stored), (8, 9));
+    recipient_returns(&mut mesh, SENDER);
+    assert_eq!(mesh.fetched(RECIPIENT), 4);
+}
