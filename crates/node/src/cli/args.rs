@@ -354,7 +354,7 @@ pub(super) enum Command {
         after_help = "Example: overlane bench\n         overlane bench --serve\n         overlane bench TICKET --time 10s"
     )]
     Bench(Bench),
-    /// Show a message surviving an offline peer and kill -9, then replay protection
+    /// Show delivery across an outage and kill -9, and replay protection
     #[command(after_help = "Example: overlane demo --json")]
     Demo,
     /// Simulate a network with faults and check the protocol's invariants

@@ -11,41 +11,52 @@ use super::args::Cli;
 type Group = (&'static str, &'static [&'static str]);
 
 const EVERYDAY: &[Group] = &[
-    ("Run a node", &["start", "stop", "status", "doctor"]),
+    ("Run a node", &["start", "stop", "status", "doctor", "demo"]),
     ("Connect", &["invite", "join", "contact"]),
     (
         "Send and receive",
-        &["send", "recv", "outbox", "share", "fetch"],
+        &[
+            "send", "recv", "request", "outbox", "group", "share", "fetch",
+        ],
     ),
 ];
 
-/// A command that no group names is listed last.
-const OTHERS: &[Group] = &[
+/// This group also gets every command that no group names.
+const TOOLS: &str = "Tools";
+
+const ALL: &[Group] = &[
+    ("Run", &["start", "stop", "init", "run", "config", "demo"]),
     (
-        "Messages and files",
-        &[
-            "request", "queue", "ack", "nack", "app", "receipt", "group", "ref",
-        ],
-    ),
-    ("Network", &["id", "peer", "member", "route"]),
-    (
-        "Administer",
-        &[
-            "init", "run", "config", "key", "backup", "restore", "store", "replay",
-        ],
+        "Connect",
+        &["invite", "join", "contact", "id", "peer", "member"],
     ),
     (
-        "Monitor and diagnose",
+        "Messages",
         &[
+            "send", "recv", "request", "outbox", "queue", "ack", "nack", "app", "receipt",
+        ],
+    ),
+    ("Groups and files", &["group", "share", "fetch", "ref"]),
+    (
+        "Monitor",
+        &[
+            "status",
+            "doctor",
             "health",
             "dashboard",
             "explain",
+            "route",
             "log",
             "metrics",
             "bounds",
             "support-bundle",
         ],
     ),
+    (
+        "Back up and repair",
+        &["backup", "restore", "key", "store", "replay"],
+    ),
+    (TOOLS, &[]),
     ("Older ways to read; prefer recv", &["watch", "inbox"]),
 ];
 
@@ -76,17 +87,21 @@ pub(super) fn requested(typed: &[OsString]) -> Option<clap::Error> {
 /// The section `Commands:` has one command a line and no blank line, which scripts rely on.
 fn template(program: &Command, all: bool) -> String {
     let mut groups: Vec<(&str, Vec<&Command>)> = Vec::new();
-    for (title, names) in EVERYDAY.iter().chain(if all { OTHERS } else { &[] }) {
-        let commands = names.iter().filter_map(|it| program.find_subcommand(it));
-        groups.push((title, commands.collect()));
-    }
-    if all {
-        let is_named = |name| EVERYDAY.iter().chain(OTHERS).any(|it| it.1.contains(&name));
-        let rest = program.get_subcommands().filter(|it| !it.is_hide_set());
-        groups.push((
-            "Tools",
-            rest.filter(|it| !is_named(it.get_name())).collect(),
-        ));
+    let is_unnamed = |command: &&Command| {
+        !command.is_hide_set()
+            && ALL
+                .iter()
+                .all(|(_, names)| !names.contains(&command.get_name()))
+    };
+    for (title, names) in if all { ALL } else { EVERYDAY } {
+        let mut commands: Vec<_> = names
+            .iter()
+            .filter_map(|name| program.find_subcommand(name))
+            .collect();
+        if *title == TOOLS {
+            commands.extend(program.get_subcommands().filter(is_unnamed));
+        }
+        groups.push((title, commands));
     }
     let commands = groups.iter().flat_map(|(_, commands)| commands);
     let width = commands.map(|it| it.get_name().len()).max().unwrap_or(0);
@@ -105,5 +120,7 @@ fn template(program: &Command, all: bool) -> String {
             SHORT_END,
         ),
     };
-    format!("{{about-with-newline}}\n{{usage-heading}} {usage}\n\nCommands:\n{list}{end}")
+    // The short page must fit in 24 lines.
+    let gap = if all { "\n" } else { "" };
+    format!("{{about-with-newline}}{gap}{{usage-heading}} {usage}\n{gap}Commands:\n{list}{end}")
 }

@@ -21,8 +21,9 @@ Example: overlane send 0f1e2d3c4b5a69788796a5b4c3d2e1f00f1e2d3c \"hello\"
          overlane send DID --lines <events.log          one message per line
          overlane send DID --file photo.jpg             up to 60 MB
          overlane send DID \"hello\" --receipt-file r     save a signed proof of delivery
-         overlane send DID \"hello\" --keep signed.bin    save the signed message,
-         overlane send --signed signed.bin              then resend it; it is accepted only once";
+         overlane send DID \"hello\" --wait 0             do not wait; the outbox delivers it";
+
+const SINGLE_HEADING: &str = "Sent once; can be lost";
 
 /// The options that bypass the outbox.
 const SINGLE: [&str; 5] = ["plain", "class", "no_hold", "keep", "signed"];
@@ -73,13 +74,13 @@ pub(in crate::cli) struct Send {
     ///
     /// Only application, the default, is end-to-end encrypted. The other classes carry the node's own
     /// protocols; despite its name, e2e does not encrypt a body given here.
-    #[arg(long, value_name = "CLASS", value_parser = class_name())]
+    #[arg(long, value_name = "CLASS", value_parser = class_name(), help_heading = SINGLE_HEADING)]
     pub(in crate::cli) class: Option<ClassName>,
-    /// Do not wait for delivery, and do not leave the message with mail holders if the recipient is offline
-    #[arg(long)]
+    /// Ask for no confirmation and leave no mail; to send safely without waiting, use --wait 0
+    #[arg(long, help_heading = SINGLE_HEADING)]
     pub(in crate::cli) no_hold: bool,
     /// Send as plaintext: every node that forwards the message can read it
-    #[arg(long)]
+    #[arg(long, help_heading = SINGLE_HEADING)]
     pub(in crate::cli) plain: bool,
     /// Wait this long for the first delivery attempt; a bare number is seconds
     ///
@@ -106,12 +107,14 @@ pub(in crate::cli) struct Send {
     ///
     /// Replaces an earlier signed message, but refuses to overwrite any other file.
     #[arg(long, value_name = "FILE", conflicts_with = "signed", value_parser = PathBufValueParser::new().try_map(super::values::real_path))]
+    #[arg(help_heading = SINGLE_HEADING)]
     pub(in crate::cli) keep: Option<PathBuf>,
     /// Resend a message saved with --keep; the recipient accepts it at most once
     #[arg(
         long,
         value_name = "FILE",
-        conflicts_with_all = ["did", "text", "file", "namespace", "class", "plain"]
+        conflicts_with_all = ["did", "text", "file", "namespace", "class", "plain"],
+        help_heading = SINGLE_HEADING
     )]
     pub(in crate::cli) signed: Option<PathBuf>,
 }
