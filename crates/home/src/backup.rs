@@ -27,6 +27,7 @@ use zeroize::Zeroizing;
 use super::recovery::{Loss, recover_locked};
 use super::{HomeDir, HomeError, HomeLock, StoreName, files};
 use crate::clock::wall_ms;
+use crate::config::managed;
 use crate::words::instant;
 pub use tree::Piece;
 pub use writer::BackupWriter;
@@ -37,11 +38,13 @@ const LIST: &str = "backup.json";
 /// Holds the earliest start time. Written by `restore` in version 0.1.0, which had no fence.
 const RESTORED: &str = "restored.json";
 
+const CONFIG: &str = "config.toml";
+
 /// Files and folders of a home that are copied.
 const COPIED: &[&str] = &[
     "delegated.key",
     "account.key",
-    "config.toml",
+    CONFIG,
     crate::compatibility::MARKER,
     // Before the contacts, which have an invitation's guests once the membership drops it.
     "membership",
@@ -441,9 +444,25 @@ pub fn snapshot(
     let _checkpoints = checkpoints.unwrap_or_else(PoisonError::into_inner);
     let (did, taken_ms) = (did.as_deref(), wall_ms());
     sink(Piece::Begin { did, taken_ms })?;
-    COPIED
-        .iter()
-        .try_for_each(|name| tree::read(home.dir(), Path::new(name), owner, sink))
+    COPIED.iter().try_for_each(|name| match *name {
+        CONFIG if home.dir().join(managed::CHANGES).exists() => {
+            snapshot_managed_config(home, owner, sink)
+        }
+        _ => tree::read(home.dir(), Path::new(name), owner, sink),
+    })
+}
+
+/// A backup has one configuration file, which includes the changes that are saved beside a managed one.
+fn snapshot_managed_config(
+    home: &HomeDir,
+    owner: Option<u32>,
+    sink: &mut dyn FnMut(Piece<'_>) -> Result<(), BackupError>,
+) -> Result<(), BackupError> {
+    let text = String::from_utf8_lossy(&tree::contents(home.dir(), CONFIG, owner)?).into_owned();
+    let changes = tree::contents(home.dir(), managed::CHANGES, owner)?;
+    let text = managed::with_changes(text, &home.config_path(), &changes)?;
+    sink(Piece::File(CONFIG))?;
+    sink(Piece::Data(text.as_bytes()))
 }
 
 /// The size that a backup of the home would have now.
@@ -494,14 +513,20 @@ pub fn restore(
         return Err(BackupError::ClockBehind { taken_ms, now_ms });
     }
     let _lock = home.create_and_lock()?;
-    let names = COPIED.iter().map(|name| home.dir().join(name));
-    for there in names {
+    let keeps_config = managed::is_managed(&home.config_path());
+    let names = COPIED
+        .iter()
+        .filter(|name| !keeps_config || **name != CONFIG);
+    for there in names.clone().map(|name| home.dir().join(name)) {
         if files::exists(&there)? {
             return Err(BackupError::There(there));
         }
     }
+    if keeps_config {
+        managed::restore(&home.config_path(), &from.join(CONFIG))?;
+    }
     let mut writer = tree::Writer::new(home.dir());
-    for name in COPIED.iter().filter(|name| !KEYS.contains(name)) {
+    for name in names.filter(|name| !KEYS.contains(name)) {
         let path = home.dir().join(name);
         if from.join(name).is_file() {
             crate::gitignore::hide_new(&path, None);

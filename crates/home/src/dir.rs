@@ -350,7 +350,7 @@ impl HomeDir {
     /// # Errors
     /// Those of [`account`](Self::account).
     pub fn exported_account(path: &Path, key_lock: &KeyLock) -> Result<Account, HomeError> {
-        key::read(path, key_lock)
+        key::read_exported(path, key_lock)
     }
 
     /// Reads the configuration file without overrides. A missing file gives the defaults.

@@ -64,6 +64,13 @@ impl HomeDir {
     }
 }
 
+/// Makes the new directory of a backup ignore itself.
+pub(super) fn hide_backup(dir: &Path) -> Result<(), HomeError> {
+    let rules =
+        "# This is a backup of an Overlane node. Its keys and messages must stay out of git.\n*\n";
+    files::create(&dir.join(NAME), rules.as_bytes())
+}
+
 /// Hides a file that is about to be written, and its `temporary` name. One that exists already may be the user's.
 pub(super) fn hide_new(file: &Path, temporary: Option<&Path>) {
     let path = file.with_file_name(NAME);

@@ -8,7 +8,7 @@ use zeroize::Zeroizing;
 use super::{HomeDir, HomeError, KEY_FILE_MAX_BYTES, KeyConfig, KeyLock, PASSPHRASE_MAX_BYTES};
 
 /// The group may read a secret, because service managers hand credentials out that way.
-const FORBIDDEN_MODE_BITS: u32 = 0o037;
+pub(super) const FORBIDDEN_MODE_BITS: u32 = 0o037;
 
 impl HomeDir {
     /// Reads the secret that `config` names for this home's key. Without one, returns [`KeyLock::Open`].

@@ -134,7 +134,8 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "home/config_mode",
         "config.toml contains a TURN credential or a database password, and is accessible to other users.",
-        "run `chmod 600` on the file, and change the credential if someone may have read it",
+        "run `chmod 600` on the file, and change the credential if someone may have read it; if the file is \
+         mounted, move the credential to OVERLANE_ICE_SERVERS or OVERLANE_POSTGRES_URL",
     ),
     entry(
         "home/delegated",
@@ -146,7 +147,8 @@ pub const ENTRIES: &[Entry] = &[
         "The home directory belongs to another user or is world-writable, so others could replace \
          its files.",
         "run the command as its owner, which for the system service is `sudo -u overlane`; if it is \
-         world-writable and nobody has tampered with it, run `chmod 700` on it",
+         world-writable and nobody has tampered with it, run `chmod 700` on it; on a volume whose mode you \
+         cannot change, set OVERLANE_HOME to a subdirectory",
     ),
     entry(
         "home/in_use",
@@ -180,7 +182,8 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "home/key_mode",
         "The key file is accessible to other users.",
-        "run `chmod 600` on the file; if someone may have read the key, create a new account",
+        "run `chmod 600` on the file; if someone may have read the key, create a new account; in a pod, set \
+         `fsGroupChangePolicy: OnRootMismatch`, and give a Secret `defaultMode: 0440`",
     ),
     entry(
         "home/key_owner",
@@ -263,7 +266,8 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "key/secret_mode",
         "The passphrase file or key file is readable by other users.",
-        "run `chmod 600` on the file; if someone may have read it, change the secret with \
+        "run `chmod 600` on the file, or give its Secret `defaultMode: 0440`; if someone may have \
+         read it, change the secret with \
          `{overlane} key seal --passphrase-file FILE`",
     ),
     entry(

@@ -142,14 +142,18 @@ impl LocalApi {
 
     /// Also serves `GET /metrics`, and nothing else, on a TCP listener until shutdown.
     ///
-    /// The endpoint has no authentication. To prevent DNS rebinding, it answers only requests whose
-    /// Host header names the listener.
+    /// The endpoint has no authentication. To prevent DNS rebinding, a listener on loopback answers
+    /// only requests whose Host header names it.
     pub fn serve_metrics(&self, listener: TcpListener) {
         let stopping = self.daemon.stopping.clone();
-        let router = Router::new()
-            .route("/metrics", get(handlers::metrics))
-            .layer(middleware::from_fn(by_address))
-            .with_state(Arc::clone(&self.daemon));
+        let mut router = Router::new().route("/metrics", get(handlers::metrics));
+        let is_public = listener
+            .local_addr()
+            .is_ok_and(|address| !address.ip().is_loopback());
+        if !is_public {
+            router = router.layer(middleware::from_fn(by_address));
+        }
+        let router = router.with_state(Arc::clone(&self.daemon));
         let accept = move |_: &_| keep_alive::routed(router.clone());
         tokio::spawn(keep_alive::serve(listener, accept, stopped(stopping)));
     }

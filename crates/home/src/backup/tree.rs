@@ -85,6 +85,22 @@ pub(super) fn read(
     }
 }
 
+/// The contents of one small file, as [`read`] gives them.
+pub(super) fn contents(
+    root: &Path,
+    name: &str,
+    owner: Option<u32>,
+) -> Result<Vec<u8>, BackupError> {
+    let mut bytes = Vec::new();
+    read(root, Path::new(name), owner, &mut |piece| {
+        if let Piece::Data(data) = piece {
+            bytes.extend_from_slice(data);
+        }
+        Ok(())
+    })?;
+    Ok(bytes)
+}
+
 /// Writes pieces into a directory, readable only by its owner. Overwrites and flushes nothing.
 #[derive(Debug)]
 pub(super) struct Writer {

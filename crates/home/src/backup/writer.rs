@@ -55,7 +55,10 @@ impl BackupWriter {
             }
         }
         match writer.created.last() {
-            Some((dir, _)) if dir == to => Ok(writer),
+            Some((dir, _)) if dir == to => {
+                crate::gitignore::hide_backup(to)?;
+                Ok(writer)
+            }
             _ => Err(BackupError::There(to.to_owned())),
         }
     }
@@ -113,14 +116,7 @@ impl BackupWriter {
         for name in COPIED {
             tree::read(from, Path::new(name), owner, &mut |it| self.write(it))?;
         }
-        let mut text = Vec::new();
-        tree::read(from, Path::new(LIST), owner, &mut |piece| {
-            if let Piece::Data(data) = piece {
-                text.extend_from_slice(data);
-            }
-            Ok(())
-        })?;
-        self.commit(&text)?;
+        self.commit(&tree::contents(from, LIST, owner)?)?;
         let backup = checked(&self.dir)?;
         self.created.clear();
         Ok(backup)

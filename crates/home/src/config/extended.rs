@@ -20,6 +20,8 @@ pub struct ExtendedConfig {
     pub links_stun: bool,
     /// HTTP signalling and WebSocket links.
     pub http: HttpConfig,
+    /// Whether metrics may be served beyond loopback.
+    pub metrics_public: bool,
     /// Rate limits on inbound messages.
     pub quotas: Quotas,
     /// Limits of the outbox and the receive queue.
@@ -59,6 +61,7 @@ impl Default for ExtendedConfig {
             advertised: Vec::new(),
             links_stun: true,
             http: HttpConfig::default(),
+            metrics_public: false,
             quotas: Quotas::default(),
             queues: QueueLimits::default(),
             inbox_lifetime_ms: MAIL_LIFE_DEFAULT_MS,

@@ -44,6 +44,7 @@ pub(super) enum Key {
     Network,
     Listen,
     Metrics,
+    MetricsPublic,
     ApiListen,
     ApiHosts,
     ApiOrigins,
@@ -211,10 +212,18 @@ pub const KEYS: &[KeySpec] = &[
     KeySpec {
         key: Key::Metrics,
         name: "metrics",
-        kind: Kind::Text("a loopback address and port", "127.0.0.1:9464"),
+        kind: Kind::Text("an address and port", "127.0.0.1:9464"),
         unit: "",
-        what: "An address on which to serve GET /metrics for Prometheus. Metrics are always \
-             available through the local API.",
+        what: "An address on which to serve GET /metrics for Prometheus: on loopback, unless \
+             `metrics_public` is set. Metrics are always available through the local API.",
+    },
+    KeySpec {
+        key: Key::MetricsPublic,
+        name: "metrics_public",
+        kind: BOOLEAN,
+        unit: "",
+        what: "Whether `metrics` may be an address that other machines reach, such as \
+             0.0.0.0:9464. That port has no authentication, and serves nothing else of the API.",
     },
     KeySpec {
         key: Key::Store,

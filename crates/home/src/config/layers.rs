@@ -21,6 +21,7 @@ const NON_KEY_VARIABLES: &[&str] = &[
     "OVERLANE_FILE_NAME",
     "OVERLANE_FROM",
     "OVERLANE_FROM_NAME",
+    "OVERLANE_IDENTITY_FILE",
     "OVERLANE_MESSAGE_ID",
     "OVERLANE_LEASE",
     "OVERLANE_NAMESPACE",
@@ -35,6 +36,18 @@ const ENROLMENT_VARIABLES: [&str; 3] = [
     "OVERLANE_TICKET_FILE",
     "OVERLANE_TICKET",
 ];
+
+/// Whether Kubernetes has set this variable for a Service whose name begins with `overlane`.
+fn is_service_variable(name: &str, value: &str) -> bool {
+    let has_port_number = name
+        .split("_PORT_")
+        .skip(1)
+        .any(|rest| rest.starts_with(|first: char| first.is_ascii_digit()));
+    has_port_number
+        || name.ends_with("_SERVICE_HOST")
+        || name.contains("_SERVICE_PORT")
+        || (name.ends_with("_PORT") && value.contains("://"))
+}
 
 /// Configuration overrides from the environment and from flags.
 #[derive(Clone, Default)]
@@ -64,10 +77,11 @@ impl Sources {
 
     /// Reads overrides from these environment variables.
     pub fn of_environment(all: impl IntoIterator<Item = (String, String)>) -> Self {
-        let ours = |(name, _): &(String, String)| {
+        let ours = |(name, value): &(String, String)| {
             name.starts_with(ENVIRONMENT_PREFIX)
                 && !NON_KEY_VARIABLES.contains(&name.as_str())
                 && !name.starts_with("OVERLANE_HEADER")
+                && !is_service_variable(name, value)
         };
         Self {
             environment: all.into_iter().filter(ours).collect(),
@@ -163,10 +177,33 @@ impl Settings {
         })
     }
 
-    /// Whether the file, rather than the environment or a flag, supplies a credential.
-    pub(super) fn file_has_credential(&self) -> bool {
+    /// Attributes the `changed` keys to the file `changes`, and the file's other keys to their lines in `unchanged`.
+    pub(super) fn correct_origins(
+        &mut self,
+        unchanged: Option<&Self>,
+        changed: &[String],
+        changes: &Path,
+    ) {
+        for spec in KEYS {
+            let Some(origin @ Origin::File { .. }) = self.origins.get_mut(&spec.key) else {
+                continue;
+            };
+            if changed.iter().any(|name| name == spec.name) {
+                *origin = Origin::File {
+                    path: changes.to_owned(),
+                    line: 1,
+                };
+            } else if let Some(unchanged) = unchanged {
+                *origin = unchanged.origin(spec.key);
+            }
+        }
+    }
+
+    /// Whether `file`, rather than the environment or a flag, supplies a credential.
+    pub fn has_credential_in(&self, file: &Path) -> bool {
         let mut servers = self.config.ice_servers.iter();
-        let is_in_file = |key| matches!(self.origin(key), Origin::File { .. });
+        let is_in_file =
+            |key| matches!(self.origin(key), Origin::File { path, .. } if path == file);
         let url = self.extended.postgres_url.as_ref();
         (is_in_file(Key::IceServers) && servers.any(|server| server.credentials().is_some()))
             || (is_in_file(Key::PostgresUrl) && url.is_some_and(|url| url.has_password))
@@ -274,6 +311,20 @@ pub(super) fn resolve(
         let origin = settings.origin(Key::LinksMetered);
         let cause = "a metered link is a WebSocket; remove links.websocket = \"off\"".to_owned();
         reader.record_invalid("links.metered", &origin, InvalidValue { at: None, cause });
+    }
+    if let Some(address) = settings.config.metrics
+        && !address.ip().is_loopback()
+        && !settings.extended.metrics_public
+    {
+        let cause = format!(
+            "{address} is not a loopback address; use localhost:{}, or first set metrics_public to true",
+            address.port()
+        );
+        reader.record_invalid(
+            "metrics",
+            &settings.origin(Key::Metrics),
+            InvalidValue { at: None, cause },
+        );
     }
     if let Err(cause) = settings.extended.http.load_ca_file() {
         let origin = settings.origin(Key::HttpCaFile);

@@ -9,6 +9,7 @@ mod http;
 mod keys;
 mod layers;
 mod log;
+pub(crate) mod managed;
 mod page;
 mod quota;
 mod sections;
@@ -208,9 +209,29 @@ impl Config {
     /// Merges the file at `path` with `sources`, or returns every error. A missing file counts as
     /// empty. A file that contains a credential must be private to its owner.
     pub(super) fn resolve(path: &Path, sources: &Sources) -> Result<Settings, Vec<HomeError>> {
-        let RawFile { text, mode } = written(path).map_err(|error| vec![error])?;
-        let settings = layers::resolve(&text, path, sources)?;
-        if mode & OTHERS != 0 && settings.file_has_credential() {
+        let RawFile { text, mode } = read_file(path).map_err(|error| vec![error])?;
+        let mut resolved = layers::resolve(&text, path, sources);
+        match managed::with_saved_changes(text.clone(), path) {
+            Ok(changed) if changed == text => {}
+            // The changes shift the lines, so errors and origins come from the file itself where possible.
+            Ok(changed) => {
+                resolved = match layers::resolve(&changed, path, sources) {
+                    Ok(mut settings) => {
+                        let names = managed::changed_keys(&text, &changed);
+                        settings.correct_origins(
+                            resolved.ok().as_ref(),
+                            &names,
+                            &managed::changes_path(path),
+                        );
+                        Ok(settings)
+                    }
+                    Err(errors) => resolved.and(Err(errors)),
+                }
+            }
+            Err(error) => resolved = resolved.and(Err(vec![error])),
+        }
+        let settings = resolved?;
+        if mode & OTHERS != 0 && settings.has_credential_in(path) {
             let path = path.to_owned();
             return Err(vec![HomeError::ConfigMode { path, mode }]);
         }
@@ -239,8 +260,15 @@ struct RawFile {
     mode: u32,
 }
 
-/// Reads the file. A missing one counts as empty and private.
+/// Reads the file, with the changes that are saved beside a managed one.
 fn written(path: &Path) -> Result<RawFile, HomeError> {
+    let RawFile { text, mode } = read_file(path)?;
+    let text = managed::with_saved_changes(text, path)?;
+    Ok(RawFile { text, mode })
+}
+
+/// Reads the file. A missing one counts as empty and private.
+fn read_file(path: &Path) -> Result<RawFile, HomeError> {
     let read = || -> io::Result<RawFile> {
         let mut file = File::open(path)?;
         let mode = overlane_os::access(&file)?.mode;

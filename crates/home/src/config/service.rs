@@ -15,7 +15,7 @@ use toml_edit::{DocumentMut, Value};
 use super::keys::{KEYS, Key};
 use super::sections::sections;
 use super::write::edited;
-use super::{Origin, RawFile, Settings, Sources, layers, values, written};
+use super::{Origin, RawFile, Settings, Sources, layers, managed, values, written};
 use crate::files::{self, PRIVATE};
 use crate::{HomeDir, HomeError};
 
@@ -54,7 +54,7 @@ impl HomeDir {
     /// stopped. Invalid settings change nothing; [`settings`](Self::settings) reports them.
     ///
     /// # Errors
-    /// The home is in use, or the file is read-only, a link, or cannot be written.
+    /// The home is in use, or the file cannot be written.
     pub fn record_settings(&self, sources: &Sources) -> Result<(), HomeError> {
         let (_lock, path) = (self.lock()?, self.config_path());
         let RawFile { text: before, mode } = written(&path)?;
@@ -62,6 +62,8 @@ impl HomeDir {
             return Ok(());
         };
         let is_first_boot = !self.store_path().exists() && !self.is_in_postgres()?;
+        // A managed file's own value returns once the variable is gone.
+        let is_permanent = is_first_boot && !managed::is_managed(&path);
         let (earlier, saved) = (self.overrides(), documents(&before));
         let (mut keys, mut after) = (BTreeMap::new(), before.clone());
         for spec in KEYS {
@@ -84,7 +86,7 @@ impl HomeDir {
                 if is_recorded(&given, spec.key) {
                     wanted = value_of(&given, spec.key);
                     entry.value.clone_from(&wanted);
-                    entry.displaced = if is_first_boot { wanted.clone() } else { own };
+                    entry.displaced = if is_permanent { wanted.clone() } else { own };
                 }
                 keys.insert(spec.name.to_owned(), entry);
             }
@@ -113,17 +115,7 @@ impl HomeDir {
         if after == before {
             return Ok(());
         }
-        // Another tool manages such a file.
-        if path.is_symlink()
-            || path
-                .metadata()
-                .is_ok_and(|about| about.permissions().readonly())
-        {
-            return Err(HomeError::io("write", &path)(std::io::Error::other(
-                "it is read-only or a link",
-            )));
-        }
-        files::replace(&path, after.as_bytes(), mode)
+        managed::save(&path, &after, mode)
     }
 
     fn overrides_path(&self) -> PathBuf {
@@ -159,14 +151,18 @@ fn value_of(given: &Settings, key: Key) -> Option<String> {
     Some(value.decorated("", "").to_string())
 }
 
-fn documents(text: &str) -> Vec<DocumentMut> {
+pub(super) fn documents(text: &str) -> Vec<DocumentMut> {
     sections(text)
         .into_iter()
         .filter_map(|section| text.get(section)?.parse().ok())
         .collect()
 }
 
-fn value_in(documents: &[DocumentMut], table: Option<&str>, key: &str) -> Option<String> {
+pub(super) fn value_in(
+    documents: &[DocumentMut],
+    table: Option<&str>,
+    key: &str,
+) -> Option<String> {
     let item = documents.iter().rev().find_map(|document| match table {
         Some(table) => document.get(table)?.get(key),
         None => document.get(key),

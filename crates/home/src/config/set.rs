@@ -4,8 +4,8 @@ use toml_edit::Value;
 
 use super::keys::{Key, KeySpec, Kind};
 use super::write::edited;
-use super::{Config, ExtendedConfig, RawFile, Sources, key, layers, values, written};
-use crate::files::{self, PRIVATE};
+use super::{Config, ExtendedConfig, RawFile, Sources, key, layers, managed, values, written};
+use crate::files::PRIVATE;
 use crate::{HomeDir, HomeError};
 
 impl HomeDir {
@@ -39,7 +39,7 @@ impl HomeDir {
         }
         let resolve = |text: &str| layers::resolve(text, &path, &Sources::default());
         let mode = match resolve(&after) {
-            Ok(settings) if !settings.file_has_credential() => mode,
+            Ok(settings) if !settings.has_credential_in(&path) => mode,
             Err(errors) if resolve(&before).is_ok() => {
                 return Err(match errors.into_iter().next() {
                     // The line would be that of a file that is not written.
@@ -49,7 +49,7 @@ impl HomeDir {
             }
             _ => PRIVATE,
         };
-        files::replace(&path, after.as_bytes(), mode).map(|()| true)
+        managed::save(&path, &after, mode).map(|()| true)
     }
 }
 

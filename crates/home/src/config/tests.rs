@@ -511,3 +511,33 @@ fn profiles_are_other_bounds_and_a_credential_is_never_shown() {
     assert!(all.contains("turn:a") && !all.contains("hush"), "{all}");
     assert!(!format!("{settings:?}").contains("hush"));
 }
+
+#[test]
+fn service_variables_are_no_strays() {
+    for (name, value, strays) in [
+        ("OVERLANE_PORT", "tcp://192.0.2.1:7420", 0),
+        ("OVERLANE_PORT_7420_TCP_ADDR", "192.0.2.1", 0),
+        ("OVERLANE_HUB_SERVICE_HOST", "192.0.2.1", 0),
+        ("OVERLANE_SERVICE_PORT_METRICS", "9464", 0),
+        ("OVERLANE_PORT", "7420", 1),
+        ("OVERLANE_LINKS_PORT", "24000", 1),
+    ] {
+        let sources = Sources::of_environment([(name.to_owned(), value.to_owned())]);
+        assert_eq!(
+            settings("", &sources).expect(name).strays.len(),
+            strays,
+            "{name}"
+        );
+    }
+}
+
+#[test]
+fn public_metrics_do_not_open_the_api() {
+    let with = |key| {
+        settings(
+            &format!("metrics_public = true\n{key} = '0.0.0.0:1'"),
+            &Sources::default(),
+        )
+    };
+    assert!(with("metrics").is_ok() && with("api.listen").is_err());
+}

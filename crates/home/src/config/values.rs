@@ -81,7 +81,8 @@ pub(super) fn set(
         Key::Listen => {
             config.listen = parse_listen_address(text(value)?).map_err(|it| wrong(value, it))?
         }
-        Key::Metrics => config.metrics = loopback(value)?,
+        Key::Metrics => config.metrics = local_address(value)?,
+        Key::MetricsPublic => extended.metrics_public = boolean(value)?,
         Key::LogsFormat => config.logs.json = word(value, "text", "json")?,
         Key::LogsIdentities => config.logs.shows_all = word(value, "hidden", "shown")?,
         Key::PassphraseFile => config.key.passphrase_file = optional(value)?,
@@ -194,6 +195,7 @@ pub(super) fn written(config: &Config, extended: &ExtendedConfig, key: Key) -> O
         Key::Profile => profile.name().into(),
         Key::Network => number(network.0.into()),
         Key::Listen => listen.to_string().into(),
+        Key::MetricsPublic => extended.metrics_public.into(),
         Key::Metrics => (*metrics)?.to_string().into(),
         Key::LogsFormat => if logs.json { "json" } else { "text" }.into(),
         Key::LogsIdentities => if logs.shows_all { "shown" } else { "hidden" }.into(),
@@ -384,10 +386,18 @@ fn size(number: u64) -> usize {
 }
 
 /// An optional address that only this machine can reach.
+fn local_address(value: &Value) -> Result<Option<SocketAddr>, InvalidValue> {
+    match text(value)? {
+        "" => Ok(None),
+        text => parse_local_address(text)
+            .map(Some)
+            .map_err(|cause| wrong(value, cause)),
+    }
+}
+
 fn loopback(value: &Value) -> Result<Option<SocketAddr>, InvalidValue> {
-    let address = match text(value)? {
-        "" => return Ok(None),
-        text => parse_local_address(text).map_err(|cause| wrong(value, cause))?,
+    let Some(address) = local_address(value)? else {
+        return Ok(None);
     };
     if !address.ip().is_loopback() {
         let cause = format!(

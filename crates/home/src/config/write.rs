@@ -7,8 +7,8 @@ use toml_edit::{Array, DocumentMut, Item, Table, Value};
 
 use super::keys::{KEYS, Key, KeySpec, Kind};
 use super::sections::sections;
-use super::{Config, ExtendedConfig, RawFile, values, written};
-use crate::{HomeError, files};
+use super::{Config, ExtendedConfig, RawFile, managed, values, written};
+use crate::HomeError;
 
 /// The line width of generated comments.
 const WIDTH: usize = 98;
@@ -137,7 +137,7 @@ pub fn write_value(
 ) -> Result<(), HomeError> {
     let RawFile { text, mode } = written(path)?;
     let text = edited(&text, path, table, key, value)?;
-    files::replace(path, text.as_bytes(), mode)
+    managed::save(path, &text, mode)
 }
 
 /// The text of the file at `path` after [`write_value`].

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use overlane_core::Fault;
+use overlane_core::identity::Account;
 use overlane_node::api::{ApiError, DelegateeReport, Identity, Renewal, instant};
 use overlane_node::home::{Config, Home, HomeError, KeyConfig, KeyLock, LockError};
 use serde_json::json;
@@ -152,16 +153,21 @@ pub(super) fn sealed_under(lock: &KeyLock) -> String {
     }
 }
 
-fn import(home: &Home, file: &Path, lock: &Lock, output: &Output) -> Result<Done, Failure> {
-    let lock = lock.given()?;
-    let account = Home::exported_account(file, &lock).map_err(|error| {
+/// Reads the account that `key export` wrote to `file`.
+pub(super) fn exported(file: &Path, lock: &KeyLock) -> Result<Account, Failure> {
+    Home::exported_account(file, lock).map_err(|error| {
         // The file is an argument, so its errors are usage errors and not errors of the home.
         let failure = Failure::from(error);
         match failure.code() {
             "home/io" => Failure::new("cli/read", Fault::Usage, failure.message()),
             _ => failure,
         }
-    })?;
+    })
+}
+
+fn import(home: &Home, file: &Path, lock: &Lock, output: &Output) -> Result<Done, Failure> {
+    let lock = lock.given()?;
+    let account = exported(file, &lock)?;
     home.init(&account, &Config::default(), &lock)?;
     let identity = Identity::of(account.key(), config(home)?.network);
     output.answer(&identity, |identity| {

@@ -82,7 +82,9 @@ struct StoreUp {
 
 /// Runs the node of this home until a signal stops it.
 pub(super) fn run(home: &Home, run: Run, output: &Output) -> Result<Done, Failure> {
-    if let Some(address) = run.metrics {
+    if let Some(address) = run.metrics
+        && !has_public_metrics(home, &run)
+    {
         require_loopback(address)?;
     }
     let inherited_output = run.stop_when_unused.then(InheritedOutput::take).flatten();
@@ -350,6 +352,12 @@ fn address(listener: Option<&std::net::TcpListener>) -> Option<SocketAddr> {
 /// The port stays bound while the mode changes.
 fn share(listener: &std::net::TcpListener) -> std::io::Result<TcpListener> {
     TcpListener::from_std(listener.try_clone()?)
+}
+
+/// Without `--metrics`, which may be what makes the settings invalid. Their other errors are reported later.
+fn has_public_metrics(home: &Home, run: &Run) -> bool {
+    home.settings(&sources_with(&run.set))
+        .map_or(true, |settings| settings.extended.metrics_public)
 }
 
 fn require_loopback(address: SocketAddr) -> Result<(), Failure> {

@@ -11,7 +11,7 @@ pub(in crate::cli) struct Run {
     /// Override the configured listen address
     #[arg(long, value_name = "HOST:PORT", value_parser = parse_listen_address)]
     pub(in crate::cli) listen: Option<SocketAddr>,
-    /// Serve GET /metrics on this loopback address
+    /// Serve GET /metrics on this address: on loopback, unless the key metrics_public is set
     #[arg(long, value_name = "HOST:PORT", value_parser = parse_local_address)]
     pub(in crate::cli) metrics: Option<SocketAddr>,
     /// Override the log filter: a level, or TARGET=LEVEL pairs separated by commas
@@ -47,7 +47,8 @@ pub(in crate::cli) struct Enrol {
     /// First join with the ticket in OVERLANE_TICKET or OVERLANE_TICKET_FILE, or own a private overlay if OVERLANE_PRIVATE is true
     ///
     /// This is for services and containers. It creates a missing home, and records its variables and flags in
-    /// config.toml. Each ticket is applied once, so it can stay in place.
+    /// config.toml. Each ticket is applied once, so it can stay in place. A new home takes its account from the exported
+    /// key in OVERLANE_IDENTITY_FILE, if that is set.
     #[arg(long)]
     pub(in crate::cli) enrol: bool,
     /// With --enrol: the ticket, instead of those variables

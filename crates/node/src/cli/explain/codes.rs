@@ -66,8 +66,8 @@ pub(super) const ENTRIES: &[Entry] = &[
     ),
     entry(
         "cli/metrics_not_loopback",
-        "The metrics endpoint has no authentication, so it listens only on loopback addresses.",
-        "use an address such as 127.0.0.1:9464, and run the collector or a proxy on this machine",
+        "The metrics endpoint has no authentication, so by default it listens only on loopback addresses.",
+        "use an address such as 127.0.0.1:9464, or set `metrics_public` in config.toml to allow other machines",
     ),
     entry(
         "cli/no_body",

@@ -7,14 +7,14 @@ use std::path::{Path, PathBuf};
 use std::{env, fs};
 
 use overlane_core::Fault;
-use overlane_node::home::{Config, Home, KeyLock, Sources};
+use overlane_node::home::{Config, Home, KeyLock, Loss, Sources, recover};
 use overlane_node::input::{TextEncoding, parse_boolean, shortened_name};
 
 use crate::cli::args::Run;
 use crate::cli::join::{self, NodeTicket};
 use crate::cli::output::{Done, Failure, Output, notice};
 use crate::cli::tickets::{TICKET_MAX_BYTES, unwrapped};
-use crate::cli::{files, identity, peers, run};
+use crate::cli::{files, identity, keys, peers, run};
 
 /// The home's file with a version and the hash of the ticket that was applied last. Applying that
 /// again would undo an operator's `peer drop`. It needs no flush, as every step can be repeated.
@@ -43,13 +43,14 @@ pub(in crate::cli) fn serve(home: &Home, mut args: Run, output: &Output) -> Resu
     })
 }
 
-/// Whether the configuration names a passphrase file or key file that does not exist.
+/// Whether the configuration names a passphrase file, key file or identity file that does not exist.
 fn lacks_secret(home: &Home, args: &Run) -> bool {
     home.settings(&args.sources()).is_ok_and(|settings| {
         let key = &settings.config.key;
         key.passphrase_file
             .iter()
             .chain(&key.file)
+            .chain(&identity_file())
             .any(|path| !path.exists())
     })
 }
@@ -67,6 +68,8 @@ fn prepare(home: &Home, args: &Run, output: &Output) -> Result<(), Failure> {
     let sources = args.sources();
     if !home.is_initialised()? {
         create(home, &home.settings(&sources)?.config)?;
+    } else if let Some(file) = identity_file() {
+        check_identity(home, &file, &home.settings(&sources)?.config)?;
     }
     let recorded = home.record_settings(&sources);
     let settings = home.settings(&sources)?;
@@ -85,13 +88,49 @@ fn prepare(home: &Home, args: &Run, output: &Output) -> Result<(), Failure> {
         ));
     }
     enrol(home, args, output)?;
-    refuse_open(home, args)
+    refuse_open(home, args)?;
+    // The account may have run on a volume that is gone, and its old messages must not be admitted again.
+    let has_stores = home.store_path().exists()
+        || settings.extended.postgres_url.is_some()
+        || home.is_in_postgres()?;
+    if identity_file().is_some() && !has_stores {
+        recover(home, Loss::ReplayStore)?;
+    }
+    Ok(())
+}
+
+fn identity_file() -> Option<PathBuf> {
+    variable("OVERLANE_IDENTITY_FILE")
+        .filter(|path| !path.is_empty())
+        .map(PathBuf::from)
+}
+
+/// Warns unless `file` has the home's account, which is never replaced.
+fn check_identity(home: &Home, file: &Path, config: &Config) -> Result<(), Failure> {
+    let own = home.account_key()?.0.did();
+    let cause = match identity::configured_lock(config).and_then(|lock| keys::exported(file, &lock))
+    {
+        Ok(account) if account.did() == own => return Ok(()),
+        Ok(account) => format!(
+            "it has the account {}, which needs an empty home",
+            account.did()
+        ),
+        Err(failure) => failure.message().to_owned(),
+    };
+    notice(format_args!(
+        "warning: the node keeps its account {own}, and ignores OVERLANE_IDENTITY_FILE: {cause}"
+    ));
+    Ok(())
 }
 
 fn create(home: &Home, config: &Config) -> Result<(), Failure> {
     identity::refuse_orphaned_stores(home)?;
     let key_lock = identity::configured_lock(config)?;
-    Ok(home.init(&identity::new_account()?, &Config::default(), &key_lock)?)
+    let account = match identity_file() {
+        Some(file) => keys::exported(&file, &key_lock)?,
+        None => identity::new_account()?,
+    };
+    Ok(home.init(&account, &Config::default(), &key_lock)?)
 }
 
 /// Stops a node that would be open although it was meant to be private.
