@@ -19,6 +19,7 @@ mod doctor;
 mod embedded;
 mod explain;
 mod files;
+mod git;
 mod groups;
 mod help;
 mod identity;
@@ -152,6 +153,7 @@ fn run(
     if !matches!(command, Command::Contact(_)) {
         output::names::use_home(&home);
     }
+    let secrets = git::secret_files(&command, &home);
     let ended = match command {
         Command::Init(init) => identity::init(&home, &init, &output),
         Command::Id => identity::id(&home, &output),
@@ -212,6 +214,7 @@ fn run(
         #[cfg(feature = "sim")]
         Command::Sim(asked) => sim::sim(&asked, &output),
     };
+    git::warn_of_secrets(&secrets, &home);
     output.end(ended.map_err(|failure| embedded::explain(failure, &home)))
 }
 

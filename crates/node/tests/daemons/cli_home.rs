@@ -304,3 +304,32 @@ fn cli_git_sees_all_of_a_project_and_nothing_of_the_home_in_its_root() {
         assert_eq!(visible(), restored);
     }
 }
+
+#[test]
+#[ignore = "needs git"]
+fn cli_git_stages_no_backup_and_a_stageable_secret_gets_a_warning() {
+    let place = Place::with_node();
+    let git = |args: &[&str]| {
+        let output = std::process::Command::new("git")
+            .current_dir(place.dir.path())
+            .args(args)
+            .output();
+        String::from_utf8(output.unwrap().stdout).unwrap()
+    };
+    git(&["init"]);
+    run_text(&place, &["backup", "copy"]);
+    fs::write(place.dir.path().join(".gitignore"), "hidden\n").unwrap();
+    for (file, warns) in [("hidden", false), ("visible", true)] {
+        let export = place.overlane(["key", "export", file, "--open"]);
+        assert_eq!(
+            (export.code, export.err.contains("git would stage")),
+            (0, warns),
+            "{}",
+            export.err
+        );
+    }
+    assert_eq!(
+        git(&["ls-files", "--others", "--exclude-standard"]),
+        ".gitignore\nvisible\n"
+    );
+}
