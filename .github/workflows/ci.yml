@@ -32,7 +32,7 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 20
-      - uses: actions/cache@v4
+      - uses: actions/cache@v5
         with:
           path: /var/cache/overlane-ci
           key: linux-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}
@@ -63,10 +63,10 @@ jobs:
       - run: rustup toolchain install stable --profile minimal --no-self-update
       - run: >
           cargo test --locked --profile thorough -p overlane-os -p overlane-core -p overlane-delivery -p overlane-peer
-          --tests -- --include-ignored
+          -p overlane-storage-native --tests -- --include-ignored
       - run: >
           cargo test --locked --profile thorough -p overlane-os -p overlane-core -p overlane-delivery -p overlane-peer
-          --doc
+          -p overlane-storage-native --doc
       - run: python -m pip install .
         env:
           OVERLANE_WHEEL_PROFILE: dev

@@ -80,7 +80,7 @@ jobs:
           apt-get install -y -qq qemu-user
           scripts/packaging/package --for ${{ matrix.debian }}
           cp target/release/package/*.deb dist
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         if: matrix.name != 'checks'
         with:
           name: ${{ matrix.name }}
@@ -104,7 +104,7 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: "3.11"
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v7
         with:
           name: ${{ matrix.name }}
           path: dist
@@ -119,7 +119,7 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v7
         with:
           merge-multiple: true
       - run: sha256sum overlane* >SHA256SUMS
