@@ -7,6 +7,7 @@
 //!
 //! Invariant: no output leaves [`Keeper::flush`] before the changes behind it are durable.
 
+mod clock_readings;
 mod job;
 mod ledger;
 mod own_mail;
@@ -23,6 +24,7 @@ use overlane_core::identity::{Signer, VerifyContext};
 use overlane_core::ordered::OrderedSet;
 use overlane_core::replay::Now;
 use overlane_core::transaction::Payload;
+use overlane_core::wire::cbor::from_slice;
 use overlane_core::{Coded, Did, Fault, NetworkId, TransactionDigest};
 use overlane_policy::membership::Removals;
 use overlane_policy::{Holding, Policies};
@@ -34,6 +36,8 @@ use overlane_relay::log::{
     Frame as LogFrame, LogId, LogStore, LogsError, Peer as LogPeer, Refusal,
 };
 
+pub use clock_readings::ClockReading;
+use clock_readings::read_clock_readings;
 pub use job::{Holdings, Job, Told, Work};
 pub use ledger::{
     ASKED_AFTER_MS, ENDED_KEPT_MS, HELD_BY_MAX, HELD_ELSEWHERE_MAX, HeldElsewhere, MailEnd,
@@ -113,13 +117,16 @@ impl<S: LogStore> Keeper<S> {
             inboxes.logs().put_row(forgotten, None);
         }
         let ledger = read_ledger(&mut inboxes)?;
+        let readings = read_clock_readings(&mut inboxes)?
+            .into_iter()
+            .map(|frame| Told::Say(own, frame));
         let told = ledger
             .all()
             .map(|mail| Told::Sent(mail.digest, Some(Box::new(mail))));
         Ok(Self {
             own,
             network,
-            told: told.collect(),
+            told: told.chain(readings).collect(),
             unshared: read_unshared(&mut inboxes)?,
             ledger,
             inboxes,
@@ -402,6 +409,12 @@ impl<S: LogStore> Keeper<S> {
             && let Ok(recall) = Recall::from_bytes(frame)
         {
             return self.recall(recall, now_ms);
+        }
+        if by.slot == OWN_SLOT
+            && let Ok(reading) = from_slice::<ClockReading>(frame)
+        {
+            self.keep_clock_reading(&reading);
+            return Ok(());
         }
         if let Ok(discard) = Discard::from_bytes(frame) {
             // This node's own discard is to be passed to its holders.

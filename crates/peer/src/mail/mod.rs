@@ -31,8 +31,9 @@ use overlane_core::lane::bounds::BACKLOG_WAIT_MAX_MS;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::replay::Now;
 use overlane_core::transaction::Payload;
+use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_core::{Coded, Did, TransactionDigest};
-use overlane_mailstore::{Recall, STORE_FAILED, claims};
+use overlane_mailstore::{ClockReading, Recall, STORE_FAILED, claims};
 use overlane_relay::log::Peer as LogPeer;
 
 use crate::counters::count;
@@ -224,7 +225,10 @@ impl MailContext<'_> {
         match told {
             Told::Say(to, frame) if to == self.did() => match Recall::from_bytes(&frame) {
                 Ok(answer) => self.queues_mut().note_recalled(&answer),
-                Err(_) => self.submit_own_frame(frame),
+                Err(_) => match from_slice::<ClockReading>(&frame) {
+                    Ok(reading) => self.restore_clock_reading(&reading),
+                    Err(_) => self.submit_own_frame(frame),
+                },
             },
             Told::Say(to, frame) => self.send_mail_message(to, &Said::Inbox(frame)),
             Told::SayLog(to, frame) => self.send_mail_message(to, &Said::Log(frame)),
@@ -514,6 +518,12 @@ impl MailContext<'_> {
             return self.queues_mut().report(result);
         }
         self.submit_own_frame(recall.to_bytes());
+    }
+
+    /// Stores the answer to a challenge, so that the origin's later mail also passes the fence after a restart.
+    pub(crate) fn save_clock_reading(&mut self, origin: Did, issued_ms: u64) {
+        let reading = ClockReading::new(origin, issued_ms, self.engine().fence());
+        self.submit_own_frame(to_vec(&reading));
     }
 
     /// Gives the mail store a frame from this node.

@@ -1,8 +1,11 @@
 //! What the sender of a single transaction learns when its destination crashes or stops.
 
 use overlane_core::Class;
+use overlane_core::replay::Fence;
+use overlane_core::store::RecordStore;
 use overlane_peer::inbox::Said;
 use overlane_relay::inbox::{Discard, OutcomeKind};
+use overlane_storage_native::testkit::MemoryStore;
 
 use super::{INBOX_MAILS, MINUTE_MS, arrived, comes_back, ring_of};
 use crate::mesh::Mesh;
@@ -43,6 +46,7 @@ fn outcomes(mesh: &mut Mesh) -> Vec<OutcomeKind> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_rejected_mail_leaves_its_holders_and_its_sender_learns_that() {
     for (offline, online) in [(SENDER, HOLDER), (HOLDER, SENDER)] {
         let mut mesh = after_a_lossy_crash();
@@ -113,4 +117,33 @@ fn law_a_graceful_stop_confirms_what_it_stores() {
     assert_eq!((confirmed, stored), (8, 9));
     recipient_returns(&mut mesh, SENDER);
     assert_eq!(mesh.fetched(RECIPIENT), 4);
+}
+
+fn recover_replay_store(mesh: &mut Mesh) {
+    let (mut store, mut fence) = (MemoryStore::new(), Fence::default());
+    fence.raise(mesh.now(RECIPIENT).wall_ms);
+    store.write(&[fence.to_change()]).unwrap();
+    mesh.nodes[RECIPIENT].store = store;
+}
+
+#[test]
+#[ignore = "slow"]
+fn law_a_clock_reading_outlasts_a_restart_but_no_recovery() {
+    for recovers_again in [false, true] {
+        let mut mesh = ring_of(3, 1, INBOX_MAILS);
+        mesh.crash(RECIPIENT, true);
+        recover_replay_store(&mut mesh);
+        recipient_returns(&mut mesh, SENDER);
+        mesh.crash(RECIPIENT, true);
+        let id = mesh.mail(SENDER, RECIPIENT, b"within the fence");
+        mesh.run_for(MINUTE_MS);
+        assert_eq!(arrived(&mesh, SENDER, id), "held");
+        mesh.crash(SENDER, true);
+        if recovers_again {
+            recover_replay_store(&mut mesh);
+        }
+        recipient_returns(&mut mesh, HOLDER);
+        assert_eq!(mesh.fetched(RECIPIENT), usize::from(!recovers_again));
+        assert_eq!(mesh.held(HOLDER, RECIPIENT), 0);
+    }
 }

@@ -7,6 +7,7 @@ use overlane_core::replay::{Custodial, Introducer};
 use overlane_core::ring::{RequestId, RingError};
 use overlane_core::transaction::{Message, Payload};
 use overlane_delivery::wire::Position;
+use overlane_mailstore::ClockReading;
 use overlane_policy::Policies;
 
 use super::attach;
@@ -100,6 +101,14 @@ impl MailContext<'_> {
         holder: Did,
     ) -> Result<(), Refusal> {
         self.peer.policy_allows(mail, holder)
+    }
+
+    pub(crate) fn restore_clock_reading(&mut self, reading: &ClockReading) {
+        if reading.is_for(self.peer.engine.fence()) {
+            self.peer
+                .engine
+                .handle_clock_reading(reading.origin, reading.issued_ms);
+        }
     }
 
     /// The outcome goes to [`admitted_mail`](Self::admitted_mail).
