@@ -7,6 +7,7 @@
 //! and its socket.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use overlane_core::Did;
@@ -16,7 +17,7 @@ use overlane_core::signal::Source;
 use overlane_signal::LinkId;
 use overlane_signal::handshake::{Signing, mark};
 use overlane_signal::listening;
-use overlane_signal::registry::Direction;
+use overlane_signal::registry::{Direction, Stage};
 use overlane_signal::rule::Mark;
 use overlane_signal::transport::tunnel_key;
 use tokio::sync::oneshot;
@@ -35,6 +36,9 @@ const PROBE_RESTING_MS: u64 = 120_000;
 /// The time between lane probes on a metered link.
 const PROBE_METERED_MS: u64 = 3_600_000;
 
+/// How long a dial by account waits for a link to that peer that is already opening, which its offer would replace.
+const OPENING_WAIT: Duration = Duration::from_secs(3);
+
 impl Links {
     /// Like [`dial`](Self::dial), but to the node of an account. `carry` delivers the offer and
     /// returns the answer, over any channel, which need not be trusted.
@@ -49,8 +53,20 @@ impl Links {
     where
         F: Future<Output = Result<Vec<u8>, LinkError>>,
     {
+        if self.is_opening(peer)
+            && let Ok(Ok(up)) = timeout(OPENING_WAIT, self.wait_for(peer)).await
+        {
+            return Ok(up);
+        }
         let attempts_max = self.shared.config.dial_attempts;
         self.dial_by(Target::Peer(peer), attempts_max, carry).await
+    }
+
+    fn is_opening(&self, peer: Did) -> bool {
+        let links = lock(&self.shared.registry).links();
+        links
+            .iter()
+            .any(|(link, stage)| link.peer == peer && *stage == Stage::Opening)
     }
 
     pub(super) async fn dial_by<F>(

@@ -190,6 +190,13 @@ impl Network {
         self.0.stun.set_mode(mode);
     }
 
+    /// Whether this node is behind a NAT, and a linked peer can tell it its public address.
+    pub fn can_cross_nat(&self) -> bool {
+        self.0
+            .stun
+            .can_discover(|ip| ip.is_loopback() || self.0.addresses(Reach::Network).contains(&ip))
+    }
+
     pub(crate) fn stun(&self) -> &StunPeers {
         &self.0.stun
     }

@@ -20,6 +20,9 @@ pub(super) const SCTP_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 
 const _: () = assert!(LINK_WINDOW_WIDE_BYTES * WINDOW_SCALE_MAX as u32 <= SCTP_WINDOW_BYTES);
 
+/// How long a path through a NAT waits for one between the hosts' own addresses. Traffic is relayed meanwhile.
+const REFLEXIVE_ACCEPTED_AFTER: Duration = Duration::from_millis(200);
+
 /// The settings of WebRTC connections.
 #[derive(Debug, Clone)]
 pub struct ConnectionConfig {
@@ -111,6 +114,7 @@ pub(super) fn settings(config: &ConnectionConfig) -> SettingEngine {
         )
         // The socket paces and limits the checks.
         .with_ice_connection_attempts(ms(config.check_interval_ms), Some(u16::MAX - 1))
+        .with_srflx_acceptance_min_wait(Some(REFLEXIVE_ACCEPTED_AFTER))
         .with_relay_acceptance_min_wait(Some(RELAY_ACCEPTED_AFTER))
         .with_turn_allocation_refresh_interval_cap(ALLOCATION_REFRESH)
         .with_include_loopback_candidate(true)

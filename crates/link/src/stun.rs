@@ -92,6 +92,11 @@ impl StunPeers {
         is_served.then(|| message::response(datagram, from))?
     }
 
+    /// Whether a handshake would ask any peer.
+    pub(crate) fn can_discover(&self, is_known: impl Fn(IpAddr) -> bool) -> bool {
+        !self.choose(is_known).is_empty()
+    }
+
     /// The best peers to ask. One that sees this node at a known address, as on a LAN, has nothing to report.
     fn choose(&self, is_known: impl Fn(IpAddr) -> bool) -> Vec<Arc<Server>> {
         let table = lock(&self.0);

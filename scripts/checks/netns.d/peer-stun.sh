@@ -20,7 +20,10 @@ hub_bytes() { ip -n hub -j -s link show to-r | jq '.[0].stats64 | .rx.bytes + .t
 
 new hub 0.0.0.0:7420
 start hub hub
-for node in a a2 b; do new "$node" 127.0.0.1:7420; done
+for node in a b; do new "$node" 127.0.0.1:7420; done
+# The tickets of a2 name a private address, which does not answer b.
+new a2 0.0.0.0:7420
+drop r ip daddr 192.168.0.0/16
 join() { # node, arguments of run
   [ -z "${PID[$1]:-}" ] || stop "$1"
   start "$1" "$1" --set peers=http://10.0.1.2:7420 "${@:2}"

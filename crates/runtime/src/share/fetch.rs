@@ -5,11 +5,16 @@ use futures_util::stream::{self, Stream, StreamExt};
 use overlane_core::Did;
 use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_peer::refs::files::{About, IS_FOLDER, Note, Wanted};
+use tokio::time::{Duration, timeout};
 
 use super::ShareError;
 use super::parts::parts;
 use crate::node::Node;
 use crate::refs::{CallError, Reason, Ref, RefState, Reply, Ticket, Token};
+
+/// How long a file of at least [`DIRECT_MIN_BYTES`] waits for a link through NATs, before it takes the relays.
+const DIRECT_WAIT: Duration = Duration::from_secs(3);
+const DIRECT_MIN_BYTES: u64 = 1 << 20;
 
 /// A download. Its reference is stored, so that it can be resumed and a revocation is noticed.
 #[derive(Debug)]
@@ -33,6 +38,9 @@ impl Fetch {
             Some(kept) => kept,
             None => redeem(node, ticket, digest).await?,
         };
+        if about.size >= DIRECT_MIN_BYTES {
+            try_direct_link(node, ticket.peer).await;
+        }
         Ok(Self {
             node: node.clone(),
             file,
@@ -74,6 +82,15 @@ impl Fetch {
         )
         .take_while(|part| std::future::ready(part.is_some()))
         .filter_map(std::future::ready)
+    }
+}
+
+/// Signals through the overlay, because the ticket's address may be a private one that never answers.
+async fn try_direct_link(node: &Node, peer: Did) {
+    let is_linked = node.parts().up.borrow().values().any(|did| *did == peer);
+    if !is_linked && node.interfaces().can_cross_nat() {
+        // The dial continues after the timeout.
+        let _ = timeout(DIRECT_WAIT, node.link_to(peer)).await;
     }
 }
 
