@@ -124,7 +124,7 @@ async fn a_silent_server_is_not_awaited_until_it_answers_again() {
             TRANSMISSIONS as usize
         );
     }
-    assert_eq!(discover(&peers, 1).now_or_never().unwrap().found, []);
+    assert!(discover(&peers, 1).now_or_never().unwrap().found.is_empty());
     discover(&peers, 0).await;
     assert_eq!(discover(&peers, 1).await.found, [at(PUBLIC)]);
 }
