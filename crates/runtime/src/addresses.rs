@@ -15,7 +15,6 @@ pub(crate) struct Addresses {
     /// [`NodeBuilder::links_bind`] named one address.
     pub(crate) pinned: bool,
     advertised: Vec<Host>,
-    is_stun_off: bool,
 }
 
 impl NodeBuilder {
@@ -27,19 +26,19 @@ impl NodeBuilder {
         self
     }
 
-    /// Whether the node uses STUN with the nodes that it is linked to, which it does by default. It then tells them
-    /// their public address, and learns its own from them to link through NATs.
+    /// Whether the node discovers direct paths by itself, which it does by default. It then uses STUN with the nodes that
+    /// it is linked to, and dials housemates and nodes with which it has much relayed traffic.
     ///
-    /// It only answers if it has [`ice_servers`](Self::ice_servers) or [`links_bind`](Self::links_bind), or
+    /// It only answers STUN if it has [`ice_servers`](Self::ice_servers) or [`links_bind`](Self::links_bind), or
     /// [accepts](Self::accept) only contacts. A metered leaf does neither.
-    pub fn links_stun(mut self, stun: bool) -> Self {
-        self.addresses.is_stun_off = !stun;
+    pub fn links_discover(mut self, discover: bool) -> Self {
+        self.routing.links_directly = discover;
         self
     }
 
     fn stun_mode(&self) -> StunMode {
         let is_metered = self.leaf && self.web.as_ref().is_some_and(|web| web.metered);
-        if self.addresses.is_stun_off || is_metered {
+        if !self.routing.links_directly || is_metered {
             StunMode::Off
         } else if self.addresses.pinned || self.accept != Accept::Anyone {
             StunMode::Answer

@@ -61,11 +61,11 @@ echo "ring nodes: all are linked directly"
 
 stop a
 stop a2
-join b --leaf --set links.stun=false
+join b --leaf --set links.discover=false
 echo small >"$W/file"
 ticket=$(ask b share "$W/file" --json | jq -r .ticket)
 asked=$(requests)
-for setting in links.stun=false links.bind=192.168.10.2 accept=contacts 'ice.servers=[{url="stun:10.0.1.2:9"}]'; do
+for setting in links.discover=false links.bind=192.168.10.2 accept=contacts 'ice.servers=[{url="stun:10.0.1.2:9"}]'; do
   join a --leaf --set "$setting"
   ask a fetch "$ticket" -o "$W/copy" >/dev/null
   rm "$W/copy"

@@ -16,8 +16,8 @@ use crate::contacts::Accept;
 pub struct ExtendedConfig {
     /// Hosts that are offered to peers as addresses of this node.
     pub advertised: Vec<Host>,
-    /// Whether the node uses STUN with the nodes that it is linked to.
-    pub links_stun: bool,
+    /// Whether the node discovers direct paths, with STUN among other means.
+    pub links_discover: bool,
     /// HTTP signalling and WebSocket links.
     pub http: HttpConfig,
     /// Whether metrics may be served beyond loopback.
@@ -59,7 +59,7 @@ impl Default for ExtendedConfig {
     fn default() -> Self {
         Self {
             advertised: Vec::new(),
-            links_stun: true,
+            links_discover: true,
             http: HttpConfig::default(),
             metrics_public: false,
             quotas: Quotas::default(),

@@ -65,7 +65,7 @@ pub(super) enum Key {
     LinksRequire,
     LinksMax,
     LinksPorts,
-    LinksStun,
+    LinksDiscover,
     LinksWebSocket,
     LinksMetered,
     LeavesMax,
@@ -390,13 +390,13 @@ pub const KEYS: &[KeySpec] = &[
              none is left. Nodes on one machine may share a range.",
     },
     KeySpec {
-        key: Key::LinksStun,
-        name: "links.stun",
+        key: Key::LinksDiscover,
+        name: "links.discover",
         kind: BOOLEAN,
         unit: "",
-        what: "Whether linked nodes tell each other their public address (STUN), so that links \
-             cross NATs without a server. A node with `ice.servers`, `links.bind` or \
-             `accept = \"contacts\"` answers, but does not ask. A metered leaf does neither.",
+        what: "Whether the node discovers direct paths: linked nodes tell each other their public address (STUN), \
+             and it dials housemates and nodes with which it has much relayed traffic. With `ice.servers`, \
+             `links.bind` or `accept = \"contacts\"`, it answers STUN but does not ask. A metered leaf does neither.",
     },
     KeySpec {
         key: Key::LinksWebSocket,

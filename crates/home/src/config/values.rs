@@ -117,7 +117,7 @@ pub(super) fn set(
                 None => parsed(value)?,
             };
         }
-        Key::LinksStun => extended.links_stun = boolean(value)?,
+        Key::LinksDiscover => extended.links_discover = boolean(value)?,
         Key::LinksMetered => extended.http.metered = boolean(value)?,
         Key::LinksWebSocket => extended.http.websocket = parsed(value)?,
         Key::HttpCaFile => extended.http.ca_file = optional(value)?,
@@ -236,7 +236,7 @@ pub(super) fn written(config: &Config, extended: &ExtendedConfig, key: Key) -> O
         }
         .into(),
         Key::Accept => extended.accept.name().into(),
-        Key::LinksStun => extended.links_stun.into(),
+        Key::LinksDiscover => extended.links_discover.into(),
         Key::LinksMetered => extended.http.metered.into(),
         Key::LinksWebSocket => extended.http.websocket.name().into(),
         Key::HttpCaFile => extended.http.ca_file.as_ref()?.display().to_string().into(),

@@ -215,7 +215,7 @@ impl Configurable for NodeBuilder {
             .fold(builder, NodeBuilder::overlay_owner);
         builder
             .web(config.http.web())
-            .links_stun(config.links_stun)
+            .links_discover(config.links_discover)
             .accept(config.accept)
             .relay(config.relaying.enabled)
             .relay_limit(config.relaying.quota)
