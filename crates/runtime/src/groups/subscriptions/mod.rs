@@ -116,7 +116,7 @@ impl SubscriptionStatus {
             problem: unread
                 .err()
                 .or(state.problem)
-                .or(only_publishes.then_some("subscription/publish_only")),
+                .or(only_publishes.then_some(PublishOnly.code())),
         }
     }
 }
@@ -293,5 +293,14 @@ impl Subscription {
             name: self.name.chars().take(64).collect(),
         })?;
         Ok(SubscriptionStatus::of(&self.node, state).await)
+    }
+}
+
+/// The problem of a subscription on a node that fetches no posts.
+struct PublishOnly;
+
+impl PublishOnly {
+    fn code(&self) -> &'static str {
+        "subscription/publish_only"
     }
 }
