@@ -279,6 +279,10 @@ impl Peer {
 
     /// Opens a second link, to a registrar, so that the leaf outlives its gateway.
     fn dial_standby(&mut self, now: Now) {
+        // A detached node dials another server instead, and its registrars may be the very nodes that it cannot link to.
+        if self.is_detached() {
+            return;
+        }
         let has_room = self.ring.link_count() < self.ring.leaves_max();
         let Some(leaf) = &mut self.ring.leaf else {
             return;
