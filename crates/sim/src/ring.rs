@@ -77,7 +77,20 @@ impl World<'_> {
             let mut neighbours = member.successors.iter().chain(&member.predecessor);
             !member.successors.is_empty() && neighbours.all(|&of| Some(of) != own)
         });
-        known && allows_another_join(&others)
+        known && allows_another_join(&others) && self.can_all_link()
+    }
+
+    /// Whether any two members can link, as Zave's proof assumes. A member that reaches its successors only through a
+    /// relay loses them all with that relay.
+    fn can_all_link(&self) -> bool {
+        let members = || {
+            self.nodes
+                .iter()
+                .filter(|node| member(node).is_some())
+                .map(|node| node.number)
+        };
+        self.sites.is_none()
+            || members().all(|one| members().all(|other| self.can_link(one, other)))
     }
 
     /// Suspends the ring checks after a fault that can make running nodes appear failed.
@@ -185,6 +198,7 @@ impl World<'_> {
         } else if self.now_ms >= self.ring_checker.disturbed_until_ms
             && members.len() > 1
             && is_ideal(&members).is_empty()
+            && self.can_all_link()
         {
             self.ring_checker.preconditions_hold = true;
         }
