@@ -203,8 +203,16 @@ impl World<'_> {
                 .iter()
                 .filter_map(|server| self.by_did.get(&server.did)),
         );
+        // A blackout replaces the configured peers, whose addresses a home would keep.
+        saved.extend(self.nodes.get(node)?.wanted.keys());
         if host.seeks_server() || !host.has_ring_link() {
-            let saved = Vec::from_iter(saved.iter().copied());
+            let wanted = &self.nodes.get(node)?.wanted;
+            let saved = Vec::from_iter(
+                saved
+                    .iter()
+                    .copied()
+                    .filter(|server| !wanted.contains_key(server)),
+            );
             let server = *saved.get(self.any_of(saved.len()))?;
             self.dial(self.incarnation(node), server);
         }

@@ -398,19 +398,15 @@ fn caught(broken: Broken) -> (&'static str, SimConfig) {
 fn pinned_seed(broken: Broken) -> u64 {
     match broken {
         Broken::HeldMessage
-        | Broken::EarlyRemoval
         | Broken::LostMessage
-        | Broken::OldLease
         | Broken::NoRing
-        | Broken::DroppedInbox
         | Broken::DeafKeeper
         | Broken::Unasked => 2,
-        Broken::ForgetfulInbox => 3,
-        Broken::DeadPredecessor => 4,
+
         Broken::ForgetfulReferences => 5,
-        Broken::AnyPost => 6,
+        Broken::AnyPost => 17,
         Broken::EarlyPlace => 7,
-        Broken::EarlyTake => 13,
+        Broken::EarlyTake => 4,
         _ => 1,
     }
 }
