@@ -55,9 +55,13 @@ fn mail_that_an_application_refuses_is_never_called_taken() {
     let taken = object(&pair.here, &format!("{send} yes"));
     pair.start_receiver();
     await_output(&pair.here, "inbox list --json", "\"taken\"");
+    await_output(&pair.here, "inbox list --json", "\"evicted\"");
     let mail = object(&pair.here, "inbox list");
-    assert_eq!(text(&mail["ended"][0]["digest"]), text(&taken["digest"]));
-    assert_eq!(text(&mail["held"][0]["digest"]), text(&refused["digest"]));
+    for (sent, outcome) in [(&taken, "taken"), (&refused, "evicted")] {
+        let mut ended = mail["ended"].as_array().expect("a list").iter();
+        let found = ended.find(|entry| entry["digest"] == sent["digest"]);
+        assert_eq!(found.expect("it has ended")["outcome"], outcome);
+    }
     assert_eq!(pair.drain(), "yes\n");
 }
 
