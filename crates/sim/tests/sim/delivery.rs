@@ -151,7 +151,7 @@ fn sim_with_conditions(
 fn sim_the_invariants_hold_under_every_condition() {
     let deliveries = Deliveries::new(12).with_conditions(&Conditions::all());
     let mut met = BTreeSet::new();
-    find_seed("every condition", 4, |seed| {
+    find_seed("every condition", 1, |seed| {
         let sim = Sim::new(config(seed)).unwrap().with_deliveries(deliveries);
         let (report, counts) = sim.unwrap().run_with_delivery_counts(|_| ());
         assert_eq!(report.first, [], "{}", deliveries.command(&report.config));
@@ -198,7 +198,7 @@ fn sim_a_store_that_ignores_its_volume_is_caught() {
 fn sim_an_outbox_unaware_of_a_restore_is_caught() {
     assert_caught(
         BrokenDelivery::UnmarkedRestore,
-        18,
+        1,
         "restores",
         "accepted is durable",
     );
@@ -222,7 +222,7 @@ fn sim_an_acknowledgement_of_a_position_is_caught() {
             .unwrap()
     };
     let broken = BrokenDelivery::PositionalAcks;
-    let seed = catch(broken.name(), 5, &["delivered is stored"], |seed| {
+    let seed = catch(broken.name(), 4, &["delivered is stored"], |seed| {
         sim(seed, Some(broken))
     });
     assert_eq!(sim(seed, None).run(|_| ()).first, [], "seed {seed}");

@@ -41,7 +41,7 @@ fn until_all_came<const N: usize>(config: &SimConfig, counts: impl Fn(&Report) -
 #[test]
 #[ignore = "slow"]
 fn sim_mail_a_failed_take_is_no_holder_loss() {
-    find_seed("a failed take", 2, |seed| {
+    find_seed("a failed take", 3, |seed| {
         let config = SimConfig {
             faults: "churn,disk".parse().unwrap(),
             mails_per_minute: 30,
