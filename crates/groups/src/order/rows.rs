@@ -156,8 +156,6 @@ impl Encode for Order {
         writer
             .array(20)
             .value(&HEAD_VERSION)
-            .boolean(self.has_start)
-            .uint(self.holes)
             .uint(numbers.next)
             .list(&numbers.open);
         writer
@@ -181,19 +179,19 @@ impl Encode for Order {
             .uint(self.copy)
             .uint(self.restored_ms)
             .boolean(self.was_reverted);
+        writer.boolean(self.has_start).uint(self.holes);
     }
 }
 
 impl<'a> Decode<'a> for Order {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
         let at = reader.at();
-        let (has_start, holes) = match (reader.array()?, reader.u8()?) {
-            (18, ROW_VERSION) => (false, None),
-            (20, HEAD_VERSION) => (reader.boolean()?, Some(reader.uint()?)),
+        let is_first_version = match (reader.array()?, reader.u8()?) {
+            (18, ROW_VERSION) => true,
+            (20, HEAD_VERSION) => false,
             _ => return Err(Reader::invalid(at, "reading order version")),
         };
-        let order = Self {
-            has_start,
+        let mut order = Self {
             numbers: Numbers {
                 next: reader.uint()?,
                 open: reader.list(RUNS_PER_ROW)?,
@@ -224,10 +222,11 @@ impl<'a> Decode<'a> for Order {
             is_changed: false,
             ..Self::default()
         };
-        Ok(Self {
-            holes: holes.unwrap_or(order.last_hole),
-            ..order
-        })
+        (order.has_start, order.holes) = match is_first_version {
+            true => (false, order.last_hole),
+            false => (reader.boolean()?, reader.uint()?),
+        };
+        Ok(order)
     }
 }
 
