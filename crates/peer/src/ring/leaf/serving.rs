@@ -172,14 +172,19 @@ impl RingState {
 
     /// Whether fewer than `slots` link slots are free. A small link limit reserves a quarter at most.
     fn has_fewer_free(&self, slots: usize) -> bool {
-        let peers_max = self.budget.peers_max();
-        let reserved = slots.min(peers_max.div_ceil(4));
-        self.linked.len() + self.serving.leaves.len() + reserved > peers_max
+        self.shortfall(slots) > 0
     }
 
-    /// Whether only the slots are left that the ring's own links may need.
-    pub(in crate::ring) fn is_nearly_full(&self) -> bool {
-        self.has_fewer_free(FREE_TO_ACCEPT) || self.linked.len() + FREE_TO_ACCEPT > CONNECTIONS_MAX
+    fn shortfall(&self, slots: usize) -> usize {
+        let peers_max = self.budget.peers_max();
+        let reserved = slots.min(peers_max.div_ceil(4));
+        (self.linked.len() + self.serving.leaves.len() + reserved).saturating_sub(peers_max)
+    }
+
+    /// The number of links that occupy slots which the ring's own links may need.
+    pub(in crate::ring) fn links_in_reserve(&self) -> usize {
+        let connections = (self.linked.len() + FREE_TO_ACCEPT).saturating_sub(CONNECTIONS_MAX);
+        self.shortfall(FREE_TO_ACCEPT).max(connections)
     }
 
     /// Whether `did` lies between this node and one of its neighbours, as far as it knows them.

@@ -109,17 +109,15 @@ impl Peer {
             .into_iter()
             .take(ring.guests() - ring.seated_guests());
         let mut chosen = Vec::from_iter(others.into_iter().chain(guests).take(excess));
-        let is_refusal = chosen.is_empty() && pending == 0 && ring.is_nearly_full();
+        let is_refusal = chosen.is_empty() && pending == 0 && ring.links_in_reserve() > 0;
         if is_refusal {
-            let newcomer = self
-                .links
-                .iter()
-                .map(|(_, peer)| peer)
-                .filter(|&peer| self.links.to(peer).is_some())
-                .last();
+            // Several can arrive within the grace period, and the ring may need the very last.
+            let peers = self.links.iter().map(|(_, peer)| peer);
+            let open = Vec::from_iter(peers.filter(|&peer| self.links.to(peer).is_some()));
+            let mut newcomers = open.into_iter().rev().take(ring.links_in_reserve());
             chosen.extend(
-                newcomer
-                    .filter(|peer| spare.contains(peer) && answer_age_ms(peer) >= Some(GRACE_MS)),
+                newcomers
+                    .find(|peer| spare.contains(peer) && answer_age_ms(peer) >= Some(GRACE_MS)),
             );
         }
         for peer in chosen {
