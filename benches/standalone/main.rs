@@ -27,18 +27,19 @@ const BODY: [u8; 100] = [b'x'; 100];
 fn standalone(criterion: &mut Criterion) {
     let parent = std::env::var_os("OVERLANE_BENCH_DIR")
         .unwrap_or_else(|| env!("CARGO_TARGET_TMPDIR").into());
-    let folder = tempfile::tempdir_in(parent).unwrap();
+    let folder =
+        tempfile::tempdir_in(parent).expect("OVERLANE_BENCH_DIR must name a writable folder");
     let sender = Sender::open(
         folder.path().join("sender"),
-        Account::ed25519([1; 32].into()).unwrap(),
+        Account::ed25519([1; 32].into()).expect("any 32 bytes are an Ed25519 seed"),
     )
-    .unwrap();
+    .expect("the sender's store needs a writable disk with free space");
     let receiver = Receiver::open(
         folder.path().join("receiver"),
         RECEIVER,
         Senders::only([sender.did()]),
     )
-    .unwrap();
+    .expect("the receiver's store needs a writable disk with free space");
 
     let mut group = criterion.benchmark_group("admissions/standalone");
     group.sampling_mode(SamplingMode::Flat).sample_size(20);
@@ -56,7 +57,7 @@ fn standalone(criterion: &mut Criterion) {
             Vec::from_iter(
                 bodies
                     .chunks(signed_together)
-                    .flat_map(|run| sender.sign_all(RECEIVER, run).unwrap()),
+                    .flat_map(|run| sender.sign_all(RECEIVER, run).expect("the disk has space")),
             )
         };
         let admit = |frames: &mut Vec<Vec<u8>>| {
@@ -72,8 +73,12 @@ fn standalone(criterion: &mut Criterion) {
     let signature = key.sign(&[7; 32]);
     group.throughput(Throughput::Elements(1));
     group.bench_function("two_strict_checks", |bencher| {
-        bencher
-            .iter(|| [(); 2].map(|()| key.verify_strict(black_box(&[7; 32]), &signature).unwrap()));
+        bencher.iter(|| {
+            [(); 2].map(|()| {
+                key.verify_strict(black_box(&[7; 32]), &signature)
+                    .expect("the signature is of this message")
+            })
+        });
     });
     group.finish();
 }
