@@ -145,7 +145,11 @@ impl<S: LogStore> Groups<S> {
             self.delete_left();
         }
         self.check_open()?;
+        let is_repeat = self.groups.contains_key(&log);
         self.handle_request(id, crate::Ask::Join { ticket, name }, now)?;
+        if is_repeat {
+            return Ok(());
+        }
         let since_ms = match from {
             FetchFrom::Now => Some(now.wall_ms),
             FetchFrom::Since(since_ms) => Some(since_ms),

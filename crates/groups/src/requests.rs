@@ -119,7 +119,13 @@ impl<S: LogStore> Groups<S> {
         now: Now,
     ) -> Result<(), GroupsError> {
         let log = LogId::group(ticket.group);
-        if let Some(known) = self.groups.get(&log) {
+        if let Some(known) = self.groups.get_mut(&log) {
+            // A repeat ends with the join in progress, so that its caller finds the group ready too.
+            if !known.joining.is_empty() {
+                known.joining.push(id);
+                self.waiting += 1;
+                return Ok(());
+            }
             let name = known.row.name.clone();
             return Err(GroupsError::KnownAlready { name });
         }

@@ -439,12 +439,14 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    /// Answers join requests with the current view of the group.
+    /// Answers the first join request with the current view of the group. The others repeated it.
     pub(super) fn answer_joins(&mut self, log: LogId, joins: Vec<AskId>) {
-        for id in joins {
+        for (index, id) in joins.into_iter().enumerate() {
             self.waiting = self.waiting.saturating_sub(1);
-            let view = self.view(&log);
-            let reply = view.map(|view| Reply::Group(Box::new(view)));
+            let reply = self.view(&log).and_then(|view| match index {
+                0 => Ok(Reply::Group(Box::new(view))),
+                _ => Err(GroupsError::KnownAlready { name: view.name }),
+            });
             self.held.push(Effect::Answer(id, reply));
         }
     }

@@ -60,7 +60,7 @@ impl Node {
     /// node keeps retrying in the background.
     ///
     /// # Cancel safety
-    /// A join that is past its dial goes on in the background. A repeat then fails with
+    /// A join that is past its dial goes on in the background. A repeat waits for it, then fails with
     /// [`GroupsError::KnownAlready`], and [`group`](Self::group) gives the handle.
     ///
     /// # Errors

@@ -347,3 +347,22 @@ fn law_group_restored_owner_readmits_nobody() {
     listed.sort_unstable();
     assert_eq!(listed, members);
 }
+
+#[test]
+fn a_repeated_join_is_refused_only_once_the_group_can_be_used() {
+    let mut net = Net::linked(2, 5);
+    let group = net.create(0, &[]);
+    let ticket = net.invite(0, group, 1);
+    let [first, repeat] =
+        [ticket.clone(), ticket].map(|ticket| net.ask_groups(1, Ask::Join { ticket, name: None }));
+    net.flush_groups(1);
+    assert!(net.nodes[1].groups.answers.is_empty());
+    net.run_until(|net| net.nodes[1].groups.answers.contains_key(&repeat));
+    let answers = &net.nodes[1].groups.answers;
+    assert!(matches!(answers[&first], Ok(Reply::Group(_))));
+    assert!(matches!(
+        answers[&repeat],
+        Err(GroupsError::KnownAlready { .. })
+    ));
+    net.asked(1, Ask::Sync { group, with: None }).unwrap();
+}
