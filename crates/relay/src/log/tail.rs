@@ -187,6 +187,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                     .into_iter()
                     .flat_map(|inventory| &inventory.offered);
                 for &id in offered.take(SHARED_PUSH_IDS.saturating_sub(set.len())) {
+                    // No peer's number is the reserved one.
                     let _ = set.insert(Item { seq: tail.from, id });
                 }
 

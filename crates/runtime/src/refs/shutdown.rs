@@ -36,7 +36,12 @@ impl Node {
     /// Releases the references that are not stored, and notifies the reachable peers.
     pub(crate) async fn close_references(&self, grace: Duration) {
         let _ = self.update_references(References::close).await;
-        let _ = timeout(grace.min(FLUSH_MAX), self.until(References::is_flushed)).await;
+        let flushed = timeout(grace.min(FLUSH_MAX), self.until(References::is_flushed)).await;
+        if flushed.is_err() && !grace.is_zero() {
+            tracing::info!(
+                "a peer has not acknowledged the last calls and drops; the next start sends them again"
+            );
+        }
     }
 
     async fn until(&self, holds: fn(&References) -> bool) {
