@@ -2,12 +2,15 @@
 //!
 //! Programs use it through the `overlane-node` crate.
 
+// Rustdoc lists the methods of `Node` in the order of these modules, so those with the durable calls come first.
+pub mod delivery;
+mod send_builder;
+
 mod addresses;
 mod builder;
 #[doc(hidden)]
 pub mod codes;
 pub mod contacts;
-pub mod delivery;
 mod diagnosis;
 mod error;
 pub mod groups;
@@ -27,7 +30,6 @@ mod quota;
 mod receipts;
 pub mod refs;
 mod runtime;
-mod send_builder;
 mod sending;
 mod session;
 pub mod share;

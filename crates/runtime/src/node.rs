@@ -49,7 +49,14 @@ const UP_WITHIN: Duration = Duration::from_secs(5);
 /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// # let home = tempfile::tempdir()?;
 /// let node = Node::open(home.path().join("node")).await?;
-/// println!("{} listens at {:?}", node.did(), node.url());
+///
+/// // The message is on disk when this returns. Here the node sends to itself.
+/// node.message(node.did(), "hello").await?;
+///
+/// // It stays in the receive queue until it is acknowledged.
+/// let message = node.receiver().recv().await?;
+/// assert_eq!(message.text(), Some("hello"));
+/// message.ack().await?;
 /// node.shutdown().await;
 /// # Ok(()) }
 /// ```
