@@ -64,7 +64,7 @@ pub struct QueueCounters {
     pub unplaced_mails: u64,
     /// Conversations in which this node had acknowledged more than its restored store knows.
     pub restore_gaps: u64,
-    /// Messages that expired after a downtime which began before any peer had confirmed the clock.
+    /// Messages that expired after a downtime which began on a clock that no peer had confirmed.
     /// If the clock was behind then, they expired early.
     pub expired_undated: u64,
     /// An upper bound on the messages to this node that their senders gave up.

@@ -548,7 +548,7 @@ impl Outbox {
             if !conversation.recall(&starts) {
                 return Ok(false);
             }
-            if cx.clock.is_undated(page.expires) {
+            if cx.clock.may_have_aged_early(page.expires) {
                 let messages = page
                     .records
                     .iter()

@@ -237,3 +237,17 @@ fn no_expired_message_leaves_while_its_timer_is_still_queued() {
     assert_eq!(pair.b.stats().queue.messages, 0);
     assert_eq!(pair.a.stats().outbox.messages, 0);
 }
+
+#[test]
+fn an_expiry_is_reported_if_a_long_downtime_hid_a_clock_that_was_behind() {
+    let mut pair = apart();
+    pair.send(["before"]);
+    let wall_ms = pair.a.now.wall_ms + 30 * DAY_MS;
+    set_clock(&mut pair, wall_ms - 2 * DAY_MS, true);
+    let id = keyed(&mut pair).id;
+    set_clock(&mut pair, wall_ms, true);
+    pair.link(true);
+    pair.run(2);
+    assert!(pair.a.status(id).state.is_final());
+    assert_eq!(pair.a.stats().counters.expired_undated, 1);
+}

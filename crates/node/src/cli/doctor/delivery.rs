@@ -355,7 +355,7 @@ fn undated_expiries(report: &DeliveryReport, overlane: &str) -> Option<Step> {
         .get("expired_undated")
         .filter(|count| **count > 0)?;
     let found = format!(
-        "{} from before this node's first link expired",
+        "{} from a run without a link expired",
         counted(messages, "message")
     );
     let step = Step::good(
