@@ -31,7 +31,8 @@ const STEP_MIN_MS: u64 = 1_000;
 /// The longest time from the check of a handshake's date until its link is up.
 const HANDSHAKE_MS: u64 = 20_000;
 
-/// Entries for earlier eras. At the limit, two neighbours share one, which reads like the slower.
+/// The most entries that are kept for earlier eras. Beyond this, two adjacent entries are merged, which can make
+/// their stamps expire late but never early.
 const ERAS_MAX: usize = 256;
 
 /// Eras in the life of a store. The second half is reserved for long downtimes.

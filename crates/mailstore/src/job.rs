@@ -41,7 +41,7 @@ pub enum Job {
         /// The frame.
         frame: Vec<u8>,
     },
-    /// An account connected: send it the outcomes of its mail.
+    /// Send this account the outcomes of its mail, because it has become reachable.
     Met(Did),
     /// The last link to an account is down.
     Unlinked(Did),
@@ -60,13 +60,13 @@ pub enum Job {
     Holders(Vec<Did>),
     /// Fetch this node's mail from these holders.
     Fetch(Vec<Did>),
-    /// A fetched mail did not enter custody, so it stays with its holders.
+    /// This node fetched the mail but did not store it, so its holders must keep their copies.
     NotKept(TransactionDigest),
     /// A fetched mail can no longer be admitted.
     Lost(TransactionDigest),
     /// A mail was durably taken, now or earlier, so its holders may delete it.
     Taken(TransactionDigest),
-    /// Add a mail from this node to the ledger, which tracks its outcome from now on.
+    /// Record a mail that this node has sent in the ledger, which then tracks its outcome.
     Remember {
         /// Its transaction.
         digest: TransactionDigest,
