@@ -58,7 +58,7 @@ fn cli_init_explains_every_key_of_the_configuration() {
     let mut keys = Vec::new();
     for line in config.lines() {
         if let Some((key, _)) = line.split_once(" = ").filter(|_| !line.starts_with('#')) {
-            assert!(explained, "{key} stands there without a word");
+            assert!(explained, "{key} has no comment above it");
             keys.push(key.to_owned());
         }
         explained = line.starts_with('#');
