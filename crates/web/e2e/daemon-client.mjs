@@ -60,7 +60,7 @@ async function daemon(home) {
 const next = async (messages) => (await messages.next()).value ?? assert.fail("the messages ended");
 
 test("the manual's example runs, and the declarations check it", LIMIT, async () => {
-  const [, example] = readFileSync("docs/guides/clients.md", "utf8").match(/```js\n(.*?)```/s) ?? [];
+  const [, example] = readFileSync("docs/reference/clients.md", "utf8").match(/```js\n(.*?)```/s) ?? [];
   writeFileSync(join(root, "example.mjs"), example);
   assert.equal(await run(process.execPath, "example.mjs"), "hello\n");
   // An expected error fails the check if the types have decayed to `any`.

@@ -183,27 +183,43 @@ fn the_readme_quotes_the_python_guide() {
 #[test]
 #[ignore = "slow"]
 fn cli_guide_examples_work_as_printed() {
-    for guide in [
-        "applications",
-        "backups",
-        "contacts",
-        "delivery",
-        "files",
-        "groups",
-        "leaves",
-        "messaging",
-        "private-overlays",
+    for (guide, heading) in [
+        ("access", "Example"),
+        ("access", "Name other nodes"),
+        ("backups", "Example"),
+        ("delivery", "Example"),
+        ("diagnostics", "Example"),
+        ("files", "Example"),
+        ("groups", "Example"),
+        ("messaging", "Example"),
+        ("networks", "Example"),
+        ("operating", "Example"),
+        ("receiving", "Example"),
+        ("receiving", "Separate several programs"),
+        ("recovery", "Example"),
     ] {
-        let page = read_page(&format!("guides/{guide}.md"));
-        let (_, example) = page.split_once("\n## Example\n").expect("an example");
-        let (example, _) = example.split_once("\n## ").expect("a later section");
-        let blocks = blocks(example);
-        assert!(
-            blocks.iter().any(|block| block.printed.is_some()),
-            "{guide} shows no output"
-        );
-        run(&blocks);
+        run_section(guide, heading);
     }
+}
+
+#[test]
+#[ignore = "slow"]
+fn cli_a_hub_moves_to_a_new_address_as_printed() {
+    run_section("operating", "Move a hub");
+}
+
+/// Runs the commands under one heading of a guide, which must show some output.
+fn run_section(guide: &str, heading: &str) {
+    let page = read_page(&format!("guides/{guide}.md"));
+    let start = format!("\n## {heading}\n");
+    let (_, section) = page.split_once(&start).expect("the section");
+    let (section, _) = section.split_once("\n## ").expect("a later section");
+    let blocks = blocks(section);
+    assert!(
+        blocks.iter().any(|block| block.printed.is_some()),
+        "{guide} shows no output under {heading}"
+    );
+    run(&blocks);
 }
 
 /// A package holds no other page, and a registry cannot resolve a relative link.
@@ -403,6 +419,20 @@ fn every_link_of_the_documents_leads_somewhere() {
         assert!(dead.is_empty(), "{name} leads nowhere by {dead:?}");
     }
     assert!(seen > 30, "{seen} links");
+}
+
+#[test]
+fn every_redirect_of_the_book_leads_somewhere() {
+    let book = fs::read_to_string(workspace().join("book.toml")).expect("the book");
+    let (_, redirects) = book.split_once("redirect]\n").expect("the redirects");
+    assert!(redirects.lines().count() > 10, "{redirects}");
+    for line in redirects.lines() {
+        let line = line.replace('"', "").replace(".html", ".md");
+        let (old, new) = line.split_once(" = ").expect("two addresses");
+        let path = workspace().join(format!("docs{old}"));
+        let dead = dead_links(&path, &format!("[moved]({new})"));
+        assert!(dead.is_empty(), "{old} leads nowhere by {dead:?}");
+    }
 }
 
 #[test]

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 
-# reverse_proxy SPACE ADDRESS UPSTREAM: nginx with the location block of docs/guides/proxies.md, under a new CA in $W/ca.pem.
+# reverse_proxy SPACE ADDRESS UPSTREAM: nginx with the location block of docs/guides/networks.md, under a new CA in $W/ca.pem.
 # Ports 443 (TLS) and 8080 serve /node/; port 80 redirects to 443; /plain/ forwards no WebSocket upgrade.
 reverse_proxy() {
   local new=(openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 1)
@@ -15,7 +15,7 @@ http {
   server {
     listen 443 ssl; listen 8080;
     ssl_certificate $W/site.pem; ssl_certificate_key $W/site.key;
-    $(sed -n "/^location /,/^}/{s/127.0.0.1:7420/$3/;p}" docs/guides/proxies.md)
+    $(sed -n "/^location /,/^}/{s/127.0.0.1:7420/$3/;p}" docs/guides/networks.md)
     location /plain/ { proxy_pass http://$3/; }
   }
 }
