@@ -38,7 +38,7 @@ pub const ENTRIES: &[Entry] = &[
         "signal/no_upgrade",
         "A WebSocket request arrived without the upgrade headers or the subprotocol.",
         "make the reverse proxy forward the Upgrade and Connection headers over HTTP/1.1; see \
-         docs/guides/proxies.md",
+         docs/guides/networks.md",
     ),
     entry(
         "signal/websocket_off",
