@@ -366,7 +366,7 @@ fn key_of(key: &JsValue) -> Key {
         return Key::Text(text);
     }
     if let Some(number) = key.as_f64() {
-        let is_number = number >= 1.0 && number < NUMBER_MAX && number.fract() == 0.0;
+        let is_number = (1.0..NUMBER_MAX).contains(&number) && number.fract() == 0.0;
         return if is_number {
             Key::Frame(number as u64)
         } else {

@@ -27,7 +27,9 @@ impl Driver {
                 self.host.handle_report(Report::Groups(effect), now)
             }
             Effect::Answer(id, answer) => {
-                let _ = self.group_asks.remove(&id).map(|it| it.send(answer));
+                if let Some(reply) = self.group_asks.remove(&id) {
+                    let _ = reply.send(answer);
+                }
             }
             Effect::Event(
                 GroupEvent::Kept { group, .. }
