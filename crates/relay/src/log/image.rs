@@ -27,6 +27,7 @@ pub struct LogImage {
     logs: OrderedMap<LogId, Log>,
     rows: OrderedMap<Vec<u8>, Vec<u8>>,
     unsaved: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    room: Option<u64>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -83,6 +84,11 @@ impl LogImage {
     /// The rows that commits changed since the last call, in order. `None` deletes a row.
     pub fn take_unsaved(&mut self) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
         std::mem::take(&mut self.unsaved)
+    }
+
+    /// Sets the free space of the storage behind this image, which [`LogStore::room`] reports.
+    pub fn set_room(&mut self, room: Option<u64>) {
+        self.room = room;
     }
 
     /// Whether the entry's number is valid, and neither it nor the entry's ID is taken.
@@ -208,6 +214,10 @@ impl LogStore for LogImage {
             self.apply(change);
         }
         Ok(())
+    }
+
+    fn room(&mut self) -> Option<u64> {
+        self.room
     }
 }
 

@@ -237,6 +237,8 @@ impl Stores {
         self.poll_timeout().filter(|due| *due <= now.steady_ms)?;
         let mut has_mail = !std::mem::replace(&mut self.has_run, true);
         self.mail.handle_clock(now);
+        let room = self.quota.lock().room_for_posts();
+        self.groups.logs().store().set_room(room);
         if let Some(removed) = self.removals.poll() {
             self.groups.exclude(removed, now);
         }
@@ -277,6 +279,10 @@ impl Stores {
             }
         }
         let rows = self.groups.logs().store().take_unsaved();
+        for (_, value) in &rows {
+            let bytes = value.as_ref().map_or(0, Vec::len);
+            self.quota.lock().count_write(bytes as u64);
+        }
         self.journal.record(Table::Groups, rows);
         self.calls
             .end_round(self.outputs.make_contiguous(), now.wall_ms);

@@ -1,4 +1,4 @@
-//! Decides how much of the browser's quota the queues may take.
+//! Decides how much of the browser's quota the queues and the groups may take.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -26,9 +26,14 @@ pub(crate) struct Quota {
 }
 
 impl Quota {
-    /// A deleted row frees nothing until the browser's next checkpoint.
+    /// Counts a changed row of the queues.
     pub(super) fn count_change(&mut self, old_bytes: u64, new_bytes: u64) {
         self.held_bytes = (self.held_bytes + new_bytes).saturating_sub(old_bytes);
+        self.count_write(new_bytes);
+    }
+
+    /// A deleted row frees nothing until the browser's next checkpoint.
+    pub(super) fn count_write(&mut self, new_bytes: u64) {
         if let Some(free_bytes) = &mut self.free_bytes {
             *free_bytes = free_bytes.saturating_sub(new_bytes + ROW_OVERHEAD_BYTES);
         }
@@ -47,6 +52,16 @@ impl Quota {
                 .saturating_sub(self.held_bytes)
                 .max(beyond_logs_bytes),
         )
+    }
+
+    /// The free space that groups may use, if that is known. It excludes the space for emptying the queues, and is
+    /// halved because a checkpoint copies each post.
+    pub(super) fn room_for_posts(&self) -> Option<u64> {
+        if self.is_draining {
+            return Some(0);
+        }
+        let draining_bytes = (self.held_bytes * (AMPLIFICATION - 1)).min(LOGS_MAX_BYTES);
+        Some(self.free_bytes?.saturating_sub(draining_bytes) / 2)
     }
 }
 
