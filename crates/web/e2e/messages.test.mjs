@@ -105,6 +105,17 @@ export default [
     },
   },
   {
+    name: "private overlay: a tab saves a certificate that is renewed on its open link",
+    async run(world) {
+      const [owner, tab] = await Promise.all([world.daemon("--private"), world.tab()]);
+      await tab.join(await owner.invite("--uses", "2", "--shared", "--tag", "staff"));
+      await owner.json("contact", "add", "front-desk", tab.did);
+      const stored = () => tab.page.evaluate('import("./databases.js").then((databases) => databases.exportAll())');
+      const name = Buffer.from("front-desk").toString("hex");
+      await until("the tab has saved its new name", async () => JSON.stringify(await stored()).includes(name));
+    },
+  },
+  {
     name: "idempotent sends and receipts",
     core: true,
     async run(world) {

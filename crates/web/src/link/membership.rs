@@ -5,10 +5,11 @@
 //! never holds up a removal, and saving it is retried.
 
 use std::cell::Cell;
+use std::convert::Infallible;
 
 use futures_util::lock::Mutex;
 use overlane_core::Did;
-use overlane_core::overlay::{Charter, Credential, Invitation, SignedRoster};
+use overlane_core::overlay::{Certificate, Charter, Credential, Invitation, SignedRoster};
 use overlane_peer::driver::link::credential::extract;
 use overlane_peer::membership::{Gate, Membership, MembershipError};
 use overlane_peer::policy::PolicyRefusal;
@@ -68,7 +69,15 @@ impl Links {
         sdp: &str,
     ) -> Result<Option<Credential>, PolicyRefusal> {
         let (credential, signer) = (extract(sdp), self.0.host.signer());
-        Ok(self.update(|it| it.handle_offer(peer, credential.as_ref(), &signer, wall_ms()))?)
+        self.update(|membership| {
+            let mut answer =
+                membership.handle_offer(peer, credential.as_ref(), &signer, wall_ms())?;
+            // An issuer that dials needs the present certificate in order to renew it.
+            if answer.certificate.is_none() && membership.may_certify(peer) {
+                answer.certificate = membership.credential().certificate;
+            }
+            Ok(answer)
+        })
     }
 
     /// Checks the membership in the verified answer `sdp`.
@@ -87,6 +96,14 @@ impl Links {
         if let Err(error) = self.update(|it| it.handle_roster(roster, &self.0.host.signer())) {
             tracing::warn!(%from, %error, "ignoring a roster");
         }
+    }
+
+    /// Keeps the certificate that a neighbour has renewed, if it is valid.
+    pub(crate) fn adopt_certificate(&self, from: Did, certificate: &Certificate) {
+        let Ok(_) = self.update(|membership| {
+            membership.take_certificate(from, certificate);
+            Ok::<_, Infallible>(())
+        });
     }
 
     /// Applies `change` unless it fails. Returns `None` in an open network.

@@ -278,6 +278,9 @@ impl Driver {
                     self.stores
                         .push(Input::Setting(DAILY_KEYS_SAVE, name, keys));
                 }
+                host::Output::Certificate(from, certificate) => {
+                    node.links.adopt_certificate(from, &certificate);
+                }
                 host::Output::Notice(notice) => self.notify(node, notice, now),
                 _ => {}
             }
