@@ -10,10 +10,14 @@ function tally(items, word) {
   return [...counts];
 }
 
-function linksInWords({ links }) {
-  const up = links.filter((link) => link.up);
+// A leaf may be a browser, which hides its address and so appears to be behind a NAT even on this machine.
+const pathOf = ({ path }, isLeaf) => (isLeaf && path === "direct through a NAT" ? "direct" : path);
+
+function linksInWords({ links, leaves }) {
+  const up = links.filter((link) => link.up), leafDids = new Set(leaves);
   if (up.length === 0) return links.length === 0 ? "none" : "none yet";
-  const kinds = tally(up, (link) => link.path ?? "of unknown type").map(([path, of]) => `${of} ${path}`);
+  const kinds = tally(up, (link) => pathOf(link, leafDids.has(link.peer)) ?? "of unknown type")
+    .map(([path, of]) => `${of} ${path}`);
   const quiet = up.filter((link) => link.disturbed).length;
   return [...kinds, ...(quiet > 0 ? [`${quiet} of them silent`] : [])].join(", ");
 }
@@ -54,7 +58,8 @@ function lane(of) {
 }
 
 function link(of, isLeaf) {
-  const about = [isLeaf && "leaf", of.up ? of.path ?? "unknown path" : "connecting or closing", of.round_trip_ms !== null && `round trip ${of.round_trip_ms} ms`,
+  const about = [isLeaf && "leaf", of.up ? pathOf(of, isLeaf) ?? "unknown path" : "connecting or closing",
+    of.round_trip_ms !== null && `round trip ${of.round_trip_ms} ms`,
     of.dialed_url ? "outgoing" : "incoming", of.disturbed && "silent"].filter(Boolean).join(", ");
   return el("tbody", { class: of.disturbed && "disturbed" },
     el("tr", { class: "of" }, el("th", { scope: "rowgroup", colspan: 6 }, did(of.peer), ` ${about}`)), of.lanes.map(lane));
