@@ -198,6 +198,10 @@ impl World<'_> {
 
     /// Reports a failed dial to the ring.
     pub(super) fn connect_failed(&mut self, node: usize, peer: Did, code: &'static str) {
+        self.trace
+            .note(self.now_ms, &[b"dial failed", &peer.0], || {
+                format!("node {node} cannot link to {peer}: {code}")
+            });
         let now = self.now_at(node);
         if let Some(running) = self.running(node) {
             running.host.handle_connect_failed(peer, code, now);

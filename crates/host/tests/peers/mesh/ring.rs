@@ -18,6 +18,8 @@ pub(crate) struct Ring {
     pub(crate) answers: BTreeMap<AskId, Result<RingAnswer, RingError>>,
     /// Offers it answered.
     pub(crate) offers_answered: u64,
+    /// The offers of the nodes that it cannot link to always supersede its own.
+    pub(crate) is_always_crossed: bool,
     next: u64,
 }
 
@@ -64,6 +66,15 @@ impl Mesh {
     }
 
     pub(super) fn offer_link(&mut self, index: usize, peer: Did) {
+        let far = self.nodes.iter().position(|node| node.did == peer);
+        if self.nodes[index].ring.is_always_crossed
+            && far.is_some_and(|far| self.are_strangers(index, far))
+        {
+            let now = self.now(index);
+            return self
+                .peer(index)
+                .handle_connect_failed(peer, "link/crossed", now);
+        }
         let offer = self.signed_offer(index, &format!("link of {index} to {peer}"));
         let id = self.nodes[index].ring.draw();
         let dial = (peer, offer.digest());

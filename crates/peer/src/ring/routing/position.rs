@@ -58,6 +58,15 @@ struct Dial {
     due_ms: u64,
 }
 
+impl Dial {
+    fn note_answer(&mut self, now: Now) {
+        self.is_answered = true;
+        self.due_ms = self
+            .due_ms
+            .min(now.steady_ms.saturating_add(OPENS_WITHIN_MS));
+    }
+}
+
 #[derive(Debug)]
 struct Failure {
     since_ms: u64,
@@ -158,6 +167,12 @@ impl RingState {
     /// The driver has given up a dial.
     pub(in crate::ring) fn dial_failed(&mut self, peer: Did, code: &str, now: Now) {
         let position = &mut self.routing.position;
+        // The peer's own offer took precedence, which it may do at every attempt. It stands for the answer.
+        if code == "link/crossed"
+            && let Some(dial) = position.dials.get_mut(&peer)
+        {
+            return dial.note_answer(now);
+        }
         let is_answered = position
             .dials
             .get(&peer)
@@ -237,12 +252,7 @@ impl Peer {
             return;
         };
         match result {
-            Ok(_) => {
-                dial.is_answered = true;
-                dial.due_ms = dial
-                    .due_ms
-                    .min(now.steady_ms.saturating_add(OPENS_WITHIN_MS));
-            }
+            Ok(_) => dial.note_answer(now),
             // It can use none of the offered addresses.
             Err(RingError::Declined { code, .. })
                 if code.starts_with("sdp/") || code.starts_with("transport/") =>
