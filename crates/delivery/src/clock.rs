@@ -145,8 +145,8 @@ pub(crate) struct Clock {
     doubts_links_until_ms: u64,
     /// The eras below this one ended before any peer had confirmed the clock.
     undated_to: u64,
-/// The latest eras that began and ended between two confirmations.
-unconfirmed: Eras,
+    /// The latest eras that began and ended between two confirmations.
+    unconfirmed: Eras,
 }
 
 impl Clock {
@@ -164,7 +164,9 @@ impl Clock {
             stepped: false,
             doubts_links_until_ms: 0,
             undated_to: rows.get(&Table::Undated.key(&[]))?.unwrap_or(0),
-unconfirmed: rows.get(&Table::Undated.key(UNCONFIRMED_ROW))?.unwrap_or(Eras { first: 0, end: 0 }),
+            unconfirmed: rows
+                .get(&Table::Undated.key(UNCONFIRMED_ROW))?
+                .unwrap_or(Eras { first: 0, end: 0 }),
         };
         clock.count_downtime(now.wall_ms, timers.len());
         clock.state.forget_eras(timers.keys().next().copied());
@@ -253,8 +255,17 @@ unconfirmed: rows.get(&Table::Undated.key(UNCONFIRMED_ROW))?.unwrap_or(Eras { fi
             rows.lazily(|rows| rows.put(Table::Undated.key(&[]), &self.undated_to));
         }
         // The last confirmation fell into the first of the unsettled eras.
-        if let Some(era) = self.state.earlier.iter().filter(|era| era.wall_ms.is_some()).nth(1) {
-            self.unconfirmed = Eras { first: era_of(era.now), end: era_of(self.state.now) };
+        if let Some(era) = self
+            .state
+            .earlier
+            .iter()
+            .filter(|era| era.wall_ms.is_some())
+            .nth(1)
+        {
+            self.unconfirmed = Eras {
+                first: era_of(era.now),
+                end: era_of(self.state.now),
+            };
             rows.lazily(|rows| rows.put(Table::Undated.key(UNCONFIRMED_ROW), &self.unconfirmed));
         }
         let (state, mut settled) = (&mut self.state, false);
@@ -306,10 +317,11 @@ unconfirmed: rows.get(&Table::Undated.key(UNCONFIRMED_ROW))?.unwrap_or(Eras { fi
     /// Whether a stamp may have aged by the correction of a clock that no peer confirmed during its era. After a long
     /// downtime, a clock that is behind looks like a shorter downtime.
     pub(crate) fn may_have_aged_early(&self, stamp: u64) -> bool {
-        self.is_undated(stamp) || (self.unconfirmed.first..self.unconfirmed.end).contains(&era_of(stamp))
+        self.is_undated(stamp)
+            || (self.unconfirmed.first..self.unconfirmed.end).contains(&era_of(stamp))
     }
 
-/// Whether a downtime awaits confirmation.
+    /// Whether a downtime awaits confirmation.
     pub(crate) fn is_unsettled(&self) -> bool {
         self.state.earlier.iter().any(|era| era.wall_ms.is_some())
     }

@@ -66,7 +66,7 @@ impl World<'_> {
             home.contacts.blocked().clear();
         }
         scenario.checker.unblock_all();
-        outcasts.for_each(|node| self.kill(node));
+        outcasts.for_each(|node| self.retire(node));
         Some(())
     }
 

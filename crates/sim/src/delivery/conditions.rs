@@ -235,6 +235,18 @@ impl World<'_> {
         }
     }
 
+    /// Enlarges each volume that holds no message, and still lacks this much room. No consumer can end that fault.
+    pub(super) fn relieve_full_disks(&mut self, message_bytes: u64) {
+        for (node, disk) in self.delivery.disks.clone() {
+            if let Some(free_bytes) = disk.lock().grow_if_idle(message_bytes) {
+                self.note_delivery(
+                    node,
+                    &format!("its volume grows, because only {free_bytes} bytes are free"),
+                );
+            }
+        }
+    }
+
     /// Makes every volume large enough for the budgets.
     pub(super) fn enlarge_disks(&mut self) {
         for disk in self.delivery.disks.values() {

@@ -71,6 +71,17 @@ impl Contents {
         self.size_bytes = size_bytes;
     }
 
+    /// Adds `bytes` to a volume without messages that has less free space than that, which it returns.
+    pub(super) fn grow_if_idle(&mut self, bytes: u64) -> Option<u64> {
+        let free_bytes = self
+            .free_bytes()
+            .filter(|&free| free < bytes && self.foreign_bytes == 0)?;
+        self.bodies().is_empty().then(|| {
+            self.size_bytes = Some(self.used_bytes + free_bytes + bytes);
+            free_bytes
+        })
+    }
+
     /// Another program takes all free space of a small volume, except for the reserve.
     pub(super) fn fill(&mut self) {
         self.foreign_bytes += self.free_bytes().unwrap_or_default();

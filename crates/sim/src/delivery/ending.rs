@@ -1,6 +1,7 @@
 //! The stages after healing. Each must reach its goal in time.
 
 use overlane_core::Class;
+use overlane_core::mail::MAIL_DATA_MAX_BYTES;
 use overlane_delivery::{Request, Until};
 
 use super::worker::Purpose;
@@ -141,6 +142,7 @@ impl World<'_> {
                     && self.backlog().is_none() =>
             {
                 limit_ms = REPLICATE_WITHIN_MS;
+                self.relieve_full_disks(2 * MAIL_DATA_MAX_BYTES as u64);
                 (PROGRESS, Some("mail is not fetched".to_owned()), stage)
             }
             Stage::Drain => (

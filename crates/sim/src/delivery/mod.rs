@@ -226,8 +226,10 @@ pub(crate) struct Workload {
     snapshots: BTreeMap<usize, rollback::Snapshot>,
     turns: turns::Turns,
     wakes: wakes::Wakes,
-    /// The nodes that have only ever run with a clock that is behind.
+    /// The nodes whose clock has been behind since their first start, or since a downtime that hid the error.
     always_behind: BTreeSet<usize>,
+    /// How much time the outages had skipped at each node's last start.
+    skipped_at_start_ms: BTreeMap<usize, u64>,
     /// The latest error of each clock that was no larger than a trusted downtime.
     small_errors_ms: BTreeMap<usize, i64>,
 }
@@ -281,6 +283,12 @@ impl World<'_> {
 
     fn disk_of(&mut self, node: usize) -> disk::Disk {
         self.delivery.disks.entry(node).or_default().clone()
+    }
+
+    /// Stops a node for good.
+    pub(crate) fn retire(&mut self, node: usize) {
+        self.kill(node);
+        self.observe(&Observed::Retired(node));
     }
 
     fn observe(&mut self, observed: &Observed<'_>) {

@@ -35,6 +35,9 @@ impl World<'_> {
             // Parked messages would keep a queue full.
             (0..self.nodes.len()).for_each(|node| self.list_parked(node));
         }
+        if self.phase != Phase::Faults {
+            self.relieve_full_disks(self.delivery.budgets.queue_bytes / 4);
+        }
         let flows = self.due_flows().into_iter();
         for text in self.delivery.checks.flows.watch(flows, self.now_ms) {
             self.record_violation(STALL, text);
@@ -82,6 +85,20 @@ impl World<'_> {
     /// A fault has effects until this instant, even if healing comes first.
     pub(crate) fn fault_lasts_until(&mut self, until_ms: u64) {
         self.delivery.faults_end_ms = self.delivery.faults_end_ms.max(until_ms);
+    }
+
+    /// A node that starts with its clock behind by less than its downtime gets the inputs of a shorter downtime.
+    pub(super) fn note_hidden_clock_error(&mut self, node: usize) -> Option<()> {
+        let downtime_ms = self.skipped_ms
+            - self
+                .delivery
+                .skipped_at_start_ms
+                .insert(node, self.skipped_ms)?;
+        let wrong_by_ms = self.nodes.get(node)?.clock.wrong_by_ms;
+        if wrong_by_ms < 0 && wrong_by_ms.unsigned_abs() < downtime_ms {
+            self.delivery.always_behind.insert(node);
+        }
+        Some(())
     }
 
     /// Sets the error of a node's wall clock.

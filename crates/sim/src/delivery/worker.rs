@@ -148,6 +148,7 @@ impl World<'_> {
         for sent in self.delivery.checks.sent_by(node) {
             sent.restarted = true;
         }
+        self.note_hidden_clock_error(node);
         self.limit_turn(node);
         if self.delivery.config.fleet {
             self.declare_control(node);

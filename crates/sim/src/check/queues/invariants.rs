@@ -229,13 +229,21 @@ impl Invariant for Ordered {
 struct Redelivered {
     attempts: BTreeMap<MessageId, u32>,
     acks: BTreeMap<MessageId, u32>,
+    /// The node that holds each message.
+    nodes: BTreeMap<MessageId, usize>,
 }
 
 impl Invariant for Redelivered {
     fn check(&mut self, observed: &Observed<'_>, _: Option<(Serial, &Sent)>) -> Option<String> {
         match *observed {
-            Observed::Leased(_, message) => {
+            Observed::Retired(node) => {
+                self.attempts
+                    .retain(|id, _| self.nodes.get(id) != Some(&node));
+                None
+            }
+            Observed::Leased(node, message) => {
                 let (id, attempt) = (message.id, message.attempt);
+                self.nodes.insert(id, node);
                 let before = self.attempts.insert(id, attempt).unwrap_or_default();
                 (attempt <= before)
                     .then(|| format!("attempt {attempt} of {id} follows attempt {before}"))

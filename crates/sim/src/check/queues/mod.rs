@@ -168,6 +168,8 @@ pub(crate) enum Observed<'a> {
     Resent(Serial),
     /// This node was restored from a backup.
     Restored(usize, &'a Undone),
+    /// This node has stopped for good, so its queue keeps what it holds.
+    Retired(usize),
     /// A sender cannot know that it has given out this id.
     Unnamed(MessageId),
     /// All queues are empty and the run ends.
