@@ -25,6 +25,9 @@ const PROGRESS_STREAMS_MAX: usize = 2_048;
 /// The least time between two requests to one host, unless the link was lost, in milliseconds.
 const PROGRESS_EVERY_MS: u64 = GREETING_MS;
 
+/// A growing log with its own numbers is compared this often, in milliseconds. No hole shows it what the host evicts.
+const RECHECK_MS: u64 = 3 * crate::EVERY_MS;
+
 const _: () = assert!(
     PROGRESS_AUTHORS_MAX * 43 + PROGRESS_STREAMS_MAX * 13 + 1_024
         < overlane_core::wire::bounds::DATA_MAX_BYTES,
@@ -57,6 +60,8 @@ pub(crate) struct ProgressSync {
     waiting: Option<Comparison>,
     /// The log's last hole at the last comparison; `None` if one is due in any case.
     compared_hole: Option<u64>,
+    /// How far a log with its own numbers was scanned when the last comparison began.
+    compared_to: Option<u64>,
     next_ms: u64,
 }
 
@@ -66,6 +71,7 @@ struct Comparison {
     authors: Option<Vec<AuthorProgress>>,
     /// The end of the host's log, in its numbers.
     end: u64,
+    scanned: u64,
     last_hole: u64,
     due_ms: u64,
 }
@@ -180,6 +186,18 @@ impl<S: LogStore> Groups<S> {
     pub(super) fn newest_posts(&mut self, log: &LogId) -> Result<Vec<AuthorStart>, GroupsError> {
         let (mut members, mut others) = (Vec::new(), Vec::new());
         if let Some(group) = self.groups.get(log) {
+            // A member's first posts may be stored behind a hole, where the order has not seen them yet.
+            let listed = group
+                .roster
+                .iter()
+                .flat_map(|roster| roster.subject().members());
+            let unseen = listed
+                .map(|listed| listed.member)
+                .filter(|did| !group.order.authors.contains_key(did));
+            members.extend(unseen.map(|author| AuthorStart {
+                author,
+                last: Rank::default(),
+            }));
             for (did, author) in &group.order.authors {
                 let list = if group.has(did) {
                     &mut members
@@ -200,6 +218,12 @@ impl<S: LogStore> Groups<S> {
                 .filter(|stored| !stored.precedes(*last))
                 .unwrap_or(*last);
         }
+        let is_known = |did| {
+            self.groups
+                .get(log)
+                .is_some_and(|group| group.order.authors.contains_key(&did))
+        };
+        members.retain(|start| start.last != Rank::default() || is_known(start.author));
         Ok(members)
     }
 
@@ -216,10 +240,15 @@ impl<S: LogStore> Groups<S> {
             state
                 .filter(|state| state.waiting.is_none())
                 .is_some_and(|state| {
-                    state.compared_hole.is_none_or(|hole| {
-                        state.next_ms <= now.steady_ms
-                            && (hole != order.last_hole || order.held(0).0 > 0)
-                    })
+                    let is_outdated = state
+                        .compared_to
+                        .is_some_and(|scanned| scanned != order.scanned)
+                        && state.next_ms.saturating_add(RECHECK_MS) <= now.steady_ms;
+                    is_outdated
+                        || state.compared_hole.is_none_or(|hole| {
+                            state.next_ms <= now.steady_ms
+                                && (hole != order.last_hole || order.held(0).0 > 0)
+                        })
                 })
         })
     }
@@ -233,6 +262,7 @@ impl<S: LogStore> Groups<S> {
         let running = group.map(|group| Comparison {
             authors: None,
             end: 0,
+            scanned: group.order.scanned,
             last_hole: group.order.last_hole,
             due_ms: 0,
         });
@@ -309,6 +339,7 @@ impl<S: LogStore> Groups<S> {
             return None;
         };
         sync.progress.compared_hole = Some(comparison.last_hole);
+        sync.progress.compared_to = (!follows).then_some(comparison.scanned);
         sync.progress.next_ms = now.steady_ms.saturating_add(PROGRESS_EVERY_MS);
         comparison.due_ms = now.steady_ms.saturating_add(GAP_WAIT_MS);
         let end = comparison.end;
