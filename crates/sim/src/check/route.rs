@@ -12,21 +12,27 @@ const REMEMBERED: usize = 65_536;
 
 #[derive(Default)]
 pub(super) struct Routes {
-    /// The time and relay fields of each message's latest hop.
-    last: Map<TransactionDigest, (u64, RelayFields)>,
+    /// Each message's latest hop.
+    last: Map<TransactionDigest, Hop>,
     /// Messages that were offered again, whose copies take independent routes.
     again: Set<TransactionDigest>,
     /// They are outside the ring, so a route through it starts or ends at their gateway.
     pub(super) leaves: Set<Did>,
 }
 
+struct Hop {
+    at_ms: u64,
+    sender: Did,
+    relay: RelayFields,
+}
+
 impl Routes {
     fn forget(&mut self, at_ms: u64) {
         if self.last.len() > REMEMBERED {
-            let mut instants: Vec<u64> = self.last.values().map(|(at_ms, _)| *at_ms).collect();
+            let mut instants: Vec<u64> = self.last.values().map(|hop| hop.at_ms).collect();
             instants.sort_unstable();
             let middle_ms = instants.get(instants.len() / 2).copied().unwrap_or(at_ms);
-            self.last.retain(|_, (at_ms, _)| *at_ms > middle_ms);
+            self.last.retain(|_, hop| hop.at_ms > middle_ms);
         }
     }
 }
@@ -45,28 +51,33 @@ impl Checker for Routes {
                 ..
             } if !self.again.contains(&signed.digest) => {
                 self.forget(at_ms);
-                let at = self
-                    .last
-                    .get(&signed.digest)
-                    .map(|(_, relay)| relay.next_hop);
+                let at = self.last.get(&signed.digest).map(|hop| hop.relay.next_hop);
                 let sender = at
                     .filter(|_| relay.hop_budget < HOP_BUDGET_MAX)
                     .unwrap_or(signed.stream.origin);
-                // A gateway clears the mark in the messages that its leaves send or return.
-                let from_leaf = self.leaves.contains(&sender);
-                let received = RelayFields {
-                    handed_off: relay.handed_off && !from_leaf,
-                    ..relay
-                };
-                let before = self.last.insert(signed.digest, (at_ms, received));
+                let before = self.last.insert(
+                    signed.digest,
+                    Hop {
+                        at_ms,
+                        sender,
+                        relay,
+                    },
+                );
                 // A full budget marks the start of a route.
                 if relay.hop_budget == HOP_BUDGET_MAX {
                     return Ok(());
                 }
-                let Some((_, before)) = before else {
+                let Some(Hop {
+                    sender: earlier,
+                    relay: mut before,
+                    ..
+                }) = before
+                else {
                     return Ok(());
                 };
-                if from_leaf && relay.hop_budget < before.hop_budget {
+                // A gateway clears the mark in a message from its leaf, which may have detached since it sent it.
+                before.handed_off &= !self.leaves.contains(&earlier);
+                if self.leaves.contains(&sender) && relay.hop_budget < before.hop_budget {
                     return Ok(());
                 }
                 check_hop(&before, &relay).map_err(|words| {
