@@ -145,7 +145,7 @@ pub(crate) struct Clock {
     doubts_links_until_ms: u64,
     /// The eras below this one ended before any peer had confirmed the clock.
     undated_to: u64,
-    /// The latest eras that began and ended between two confirmations.
+    /// The latest eras that ended with the clock far ahead of the last confirmed time.
     unconfirmed: Eras,
 }
 
@@ -254,13 +254,15 @@ impl Clock {
             self.undated_to = era_of(self.state.now);
             rows.lazily(|rows| rows.put(Table::Undated.key(&[]), &self.undated_to));
         }
-        // The last confirmation fell into the first of the unsettled eras.
+        let vouched_ms = self
+            .state
+            .confirmed_ms
+            .map(|confirmed_ms| confirmed_ms.saturating_add(TRUSTED_DOWNTIME_MS));
         if let Some(era) = self
             .state
             .earlier
             .iter()
-            .filter(|era| era.wall_ms.is_some())
-            .nth(1)
+            .find(|era| era.wall_ms > vouched_ms)
         {
             self.unconfirmed = Eras {
                 first: era_of(era.now),

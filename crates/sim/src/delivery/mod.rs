@@ -228,7 +228,7 @@ pub(crate) struct Workload {
     wakes: wakes::Wakes,
     /// The nodes whose clock has been behind since their first start, or since a downtime that hid the error.
     always_behind: BTreeSet<usize>,
-    /// How much time the outages had skipped at each node's last start.
+    /// How much time the outages had skipped when each node last started with a clock that was not behind.
     skipped_at_start_ms: BTreeMap<usize, u64>,
     /// The latest error of each clock that was no larger than a trusted downtime.
     small_errors_ms: BTreeMap<usize, i64>,

@@ -89,13 +89,11 @@ impl World<'_> {
 
     /// A node that starts with its clock behind by less than its downtime gets the inputs of a shorter downtime.
     pub(super) fn note_hidden_clock_error(&mut self, node: usize) -> Option<()> {
-        let downtime_ms = self.skipped_ms
-            - self
-                .delivery
-                .skipped_at_start_ms
-                .insert(node, self.skipped_ms)?;
+        let before_ms = self.delivery.skipped_at_start_ms.entry(node).or_default();
         let wrong_by_ms = self.nodes.get(node)?.clock.wrong_by_ms;
-        if wrong_by_ms < 0 && wrong_by_ms.unsigned_abs() < downtime_ms {
+        if wrong_by_ms >= 0 {
+            *before_ms = self.skipped_ms;
+        } else if wrong_by_ms.unsigned_abs() < self.skipped_ms - *before_ms {
             self.delivery.always_behind.insert(node);
         }
         Some(())
