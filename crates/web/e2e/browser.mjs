@@ -104,6 +104,28 @@ export class Tab {
     return value;
   }
 
+  /**
+   * Gives the page a function `report`, which resolves once `record` has had its arguments. In Firefox, each call out
+   * of a page takes several round trips, so reports travel in batches.
+   * @param {(...texts: string[]) => void} record
+   */
+  async onReport(record) {
+    if (!FIREFOX) return this.page.exposeFunction("report", record);
+    await this.page.exposeFunction("reportBatch", (/** @type {string} */ batch) => {
+      for (const texts of JSON.parse(batch)) record(...texts);
+    });
+    await this.run(() => {
+      /** @type {string[][]} */
+      const waiting = [];
+      let sent = Promise.resolve();
+      const flush = () => Reflect.get(window, "reportBatch")(JSON.stringify(waiting.splice(0)));
+      Reflect.set(window, "report", (/** @type {string[]} */ ...texts) => {
+        if (waiting.push(texts) === 1) sent = sent.then(flush);
+        return sent;
+      });
+    });
+  }
+
   /** @param {string} ticket */
   join(ticket) {
     return this.run((node, ticket) => node.join(ticket), ticket);

@@ -71,7 +71,7 @@ export default [
         const goal = Math.floor((TOTAL * life) / (KILLS + 1));
         // More is offered than the goal, so that the kill interrupts both directions.
         const offered = Math.min(TOTAL, goal + 100);
-        await tab.page.exposeFunction("report", record);
+        await tab.onReport(record);
         const reached = new Promise((resolve) => {
           onProgress = () => {
             if (accepted < goal || idsByText.size < goal) return;

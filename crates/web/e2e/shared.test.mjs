@@ -89,7 +89,7 @@ export default [
       async function start() {
         const tab = await sharedTab(world);
         unconfirmed.set(tab, []);
-        await tab.page.exposeFunction("report", (/** @type {string} */ text, /** @type {string} */ id) => {
+        await tab.onReport((text, id) => {
           if (!id) return void unconfirmed.set(tab, unconfirmed.get(tab)?.filter((other) => other !== text) ?? []);
           const first = handled.get(text) ?? { id, tabs: [] };
           if (first.id !== id) problems.push(`${text} was queued twice`);

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 
 /** Ends a wait for something that never comes. It measures nothing. */
-export const TIMEOUT_MS = Number(process.env.TEST_TIMEOUT_MS ?? 120_000);
+export const TIMEOUT_MS = Number(process.env.TEST_TIMEOUT_MS ?? 300_000);
 
 /** @param {string} name An environment variable that scripts/wasm sets. */
 export function required(name) {
