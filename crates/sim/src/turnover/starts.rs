@@ -198,7 +198,11 @@ impl World<'_> {
 
     fn holdings(&mut self, node: usize) -> Option<Holdings> {
         let scenario = self.turnover.as_ref()?;
-        let (log, mut had) = (scenario.log()?, scenario.spread.clone()?);
+        // A host that stops during a commit never reports the posts in it.
+        let (log, mut had) = (
+            scenario.log()?,
+            scenario.spread.as_ref()? | &scenario.nodes.get(&node)?.had,
+        );
         let logs = self.groups_of(node)?.logs();
         let posts = usize::try_from(logs.size(&log).ok()?.0).ok()?;
         let stored = BTreeSet::from_iter(
