@@ -76,3 +76,20 @@ fn sim_starts_hold_across_failovers_and_restores_unless_they_are_numbers() {
         assert_eq!(with_starts(seed, None).run(|_| ()).first, [], "seed {seed}");
     }
 }
+
+/// In the first run, a host evicts posts that it holds back. In the second, a reader starts beside unnumbered posts.
+#[test]
+#[ignore = "slow"]
+fn sim_starts_account_for_posts_that_have_no_number_yet() {
+    for (seed, faults) in [(520_008, Faults::none()), (520_013, Faults::all())] {
+        let mut turnover = Turnover::default();
+        turnover.starts = true;
+        let sim = Sim::new(SimConfig {
+            nodes: 8,
+            faults,
+            ..config(seed)
+        })
+        .unwrap();
+        assert_eq!(sim.with_turnover(turnover).unwrap().run(|_| ()).first, []);
+    }
+}
