@@ -211,6 +211,7 @@ fn law_calls_are_bounded_per_sender() {
         pair.call_node(service, &body, Answer::New);
         pair.exchange();
         assert_eq!(pair.node.open_calls(), budget / cost);
+        assert_eq!(pair.node.counters().calls_refused, service as u64 + 1);
         let busy = Outcome::broken(Reason::BUSY);
         assert!(
             matches!(pair.events.pop(), Some(Event::Resolved { outcome, .. }) if outcome == busy)
