@@ -116,7 +116,7 @@ fn restored(home: &Home, review: &RestoreReview, has_groups: bool, output: &Outp
     let kinds = [
         (
             shares,
-            format!("`{overlane} ref list`, `ref revoke NUMBER`"),
+            format!("`{overlane} ref list`, `ref revoke NUMBER --reason TEXT`"),
         ),
         (
             Some("blocks and configuration changes since the backup are lost".to_owned()),
