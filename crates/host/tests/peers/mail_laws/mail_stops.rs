@@ -133,7 +133,11 @@ fn law_a_clock_reading_outlasts_a_restart_but_no_recovery() {
         let mut mesh = ring_of(3, 1, INBOX_MAILS);
         mesh.crash(RECIPIENT, true);
         recover_replay_store(&mut mesh);
-        recipient_returns(&mut mesh, SENDER);
+        // As in a daemon, the ring exists before the first link, whose peer is then challenged.
+        mesh.start(RECIPIENT, true);
+        mesh.join_one(RECIPIENT);
+        mesh.link(RECIPIENT, SENDER);
+        mesh.run_for(MINUTE_MS);
         mesh.crash(RECIPIENT, true);
         let id = mesh.mail(SENDER, RECIPIENT, b"within the fence");
         mesh.run_for(MINUTE_MS);
