@@ -48,3 +48,24 @@ fn sim_every_workload_survives_faults_behind_routers() {
         report.counts.mail.held > 0 && report.counts.groups.came > 0 && report.counts.forwarded > 0
     );
 }
+
+#[test]
+#[ignore = "slow"]
+fn sim_an_attach_from_before_a_restart_makes_no_leaf_of_a_ring_node() {
+    let config = SimConfig {
+        nodes: 9,
+        minutes: 2,
+        seed: 510_087,
+        messages_per_minute: 5,
+        mails_per_minute: 10,
+        ..SimConfig::default()
+    };
+    assert_eq!(
+        Sim::new(config)
+            .unwrap()
+            .with_internet(Internet::default())
+            .run(|_| ())
+            .first,
+        []
+    );
+}

@@ -294,7 +294,11 @@ impl Peer {
     ) {
         let reply = match (LeafMessage::from_bytes(bytes), self.is_leaf()) {
             // It describes a link, so it counts only on that link.
-            (Ok(LeafMessage::Attach { .. }), _) if carrier != from => return,
+            (Ok(LeafMessage::Attach { .. }), _)
+                if carrier != from || self.is_attach_outdated(from) =>
+            {
+                return;
+            }
             (Ok(LeafMessage::Attach { .. }), true) => Ok(LeafMessage::AlsoLeaf),
             (Ok(LeafMessage::Attach { standby }), false) => self.attach_leaf(from, standby, now),
             (Ok(LeafMessage::Register { .. }), true) => Err(LeafRefusal::NotResponsible),

@@ -47,6 +47,8 @@ const _: () = assert!(FREE_TO_KEEP < FREE_TO_ACCEPT);
 #[derive(Debug, Default)]
 pub(in crate::ring) struct Serving {
     leaves: OrderedMap<Did, Attached>,
+    /// Each linked peer's newest link that has brought an Attach, which may still await admission.
+    attach_links: OrderedMap<Did, LinkId>,
     /// Leaves whose link closed, until their registrations have expired.
     departed: OrderedMap<Did, u64>,
     /// The gateway of each registered leaf, and when its lease ends.
@@ -83,6 +85,8 @@ impl Serving {
     pub(in crate::ring) fn link_changed(&mut self, peer: Did, link: Option<LinkId>, now: Now) {
         if link.is_some() {
             self.renewals.hasten_for(peer, now);
+        } else {
+            self.attach_links.remove(&peer);
         }
         let attached = self.leaves.get(&peer);
         if attached.is_none_or(|it| Some(it.link) == link) {
@@ -328,6 +332,10 @@ impl Peer {
         if let Ok(RingMessage::Offer { offer, .. }) = RingMessage::from_body(body)
             && let Ok(LeafMessage::Attach { .. }) = LeafMessage::from_bytes(&offer)
         {
+            if self.links.to(peer).is_some() {
+                let newest = self.ring.serving.attach_links.entry(peer).or_insert(link);
+                *newest = link.max(*newest);
+            }
             if let Some(leaf_slot) = self.engine.claim_leaf_slot(peer) {
                 self.engine.release_slot(slot);
                 self.links.set_slot(link, leaf_slot);
@@ -335,6 +343,16 @@ impl Peer {
         } else if self.ring.serving.undecided.remove(&peer).is_some() {
             self.make_room(peer, now);
         }
+    }
+
+    /// Whether a newer link has replaced the one that brought an Attach. A detached node that has restarted since is
+    /// in the ring again.
+    pub(super) fn is_attach_outdated(&self, peer: Did) -> bool {
+        self.ring
+            .serving
+            .attach_links
+            .get(&peer)
+            .is_some_and(|&link| Some(link) < self.links.to(peer))
     }
 
     /// Takes the link to `leaf` out of the ring, whether the leaf is accepted or not.
