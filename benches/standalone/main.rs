@@ -5,7 +5,7 @@
 //! Stores live under the target folder, or in `OVERLANE_BENCH_DIR`; a RAM disk measures nothing.
 
 #![allow(
-    clippy::unwrap_used,
+    clippy::expect_used,
     missing_docs,
     reason = "a bench that cannot set up has nothing to measure"
 )]
