@@ -211,8 +211,9 @@ export async function openWithReserve(options, started) {
   const stopped = new AbortController(), freeBytes = await estimateFreeBytes();
   const onEvent = (/** @type {NodeEvent} */ event) => {
     if (event.type === "closed") stopped.abort();
-    if (event.type === "closed" && event.error?.code === "store/full") releasing = release(name);
-    options.onEvent?.(event);
+    if (event.type !== "closed" || event.error?.code !== "store/full") return options.onEvent?.(event);
+    // A page may reload as soon as it learns of the stop, which would cancel the release.
+    releasing = release(name).then(() => options.onEvent?.(event));
   };
   const open = (/** @type {boolean} */ draining) => (
     call(() => bindings.openNode({ ...options, onEvent, draining, freeBytes }))
