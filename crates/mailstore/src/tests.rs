@@ -388,3 +388,40 @@ fn a_recall_deletes_own_mail_and_knows_whether_it_was_given_out() {
         assert_eq!(holder.inboxes().held(&owner).unwrap(), 0);
     }
 }
+
+#[test]
+fn another_holder_does_not_bring_discarded_mail_back() {
+    let (own, owner, other) = (account(2).did(), account(3).did(), account(4).did());
+    let mut keeper = Keeper::open(MemoryLogs::default(), NETWORK, own, 10, NOW.wall_ms).unwrap();
+    keeper.inboxes().set_chain(owner, [own, other], []).unwrap();
+    let mut held_after = |job| {
+        keeper.handle(Work {
+            job,
+            now_ms: NOW.wall_ms,
+            holds_place: false,
+        });
+        keeper.flush(NOW.wall_ms);
+        keeper.inboxes().held(&owner).unwrap()
+    };
+    let held = Mail::hold(mail(1, 3), &signer(4), NOW.wall_ms, MAIL_LIFE_DEFAULT_MS).unwrap();
+    let (log, envelope) = (LogId::inbox(&owner), &held.to_held().to_bytes());
+    let replicate = || Job::Log {
+        by: LogPeer {
+            account: other,
+            slot: 1,
+        },
+        frame: LogFrame::Send { log, envelope }.to_bytes(),
+    };
+    let discard = |account| Job::Frame {
+        by: LogPeer { account, slot: 2 },
+        frame: Discard::of(held.digest()).to_bytes(),
+    };
+    assert_eq!(held_after(discard(other)), 0);
+    assert_eq!(
+        held_after(replicate()),
+        1,
+        "only the owner's discard counts"
+    );
+    assert_eq!(held_after(discard(owner)), 0);
+    assert_eq!(held_after(replicate()), 0);
+}

@@ -48,7 +48,7 @@ pub const IN_HAND_OTHERS_MAX: usize = 512;
 /// is forgotten first.
 pub const LOST_KEPT: usize = 256;
 
-/// The most discarded mails that the owner remembers: the largest inbox. The oldest is forgotten first.
+/// The most discarded mails that an owner or a holder remembers: the largest inbox. The oldest is forgotten first.
 pub const DISCARDS_KEPT: usize = INBOX_MAILS_MAX as usize;
 
 /// How long the owner waits for a holder that makes no progress, in milliseconds.

@@ -99,8 +99,8 @@ impl Discards {
         self.0.iter().any(|mail| mail.digest == digest)
     }
 
-    /// The mail that a fetch from `source` skips. While any of the `holders` keeps a copy, the others replicate it
-    /// again, so another discard would be wasted.
+    /// The mail that a fetch from `source` skips. While any of the `holders` keeps a copy, the others may replicate
+    /// it again, so another discard would be wasted.
     pub(super) fn skipped(
         &self,
         source: Did,

@@ -559,6 +559,9 @@ impl<S: LogStore> Inboxes<S> {
     fn handle_discard(&mut self, owner: Did, discard: &Discard, now_ms: u64) -> Result<(), S> {
         if self.knows(&owner) {
             self.delete(owner, discard.digests(), OutcomeKind::Evicted, now_ms)?;
+            for digest in discard.digests() {
+                self.logs.rules().remember_discard(owner, *digest);
+            }
         }
         let frame = Frame::Removed(owner, discard.digests().to_vec()).to_bytes();
         self.staged.push(Transmit { to: owner, frame });

@@ -1,14 +1,15 @@
 //! The log rules for inboxes: holder sets, mail validation and removals.
 
 use super::bounds::{
-    ALL_BYTES, CHAIN, INBOX_MAILS, INBOX_MAILS_MAX, INBOXES_MAX, REMOVALS_KEPT, SLOT_BYTES,
-    retention,
+    ALL_BYTES, CHAIN, DISCARDS_KEPT, INBOX_MAILS, INBOX_MAILS_MAX, INBOXES_MAX, REMOVALS_KEPT,
+    SLOT_BYTES, retention,
 };
 use crate::log::{Access, EnvelopeId, Judged, LogId, Refusal, Retention, Rules};
 use overlane_core::identity::{Verified, VerifyContext};
 use overlane_core::mail::{HeldMail, Mail, MailError, Removal};
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::{Coded, Did, Fault, NetworkId, TransactionDigest};
+use std::collections::VecDeque;
 use std::fmt;
 
 /// Why a holder refused a request.
@@ -92,6 +93,8 @@ pub struct InboxRules {
     pub(super) inboxes: OrderedMap<LogId, Inbox>,
     pub(super) may_hold: Option<MayHold>,
     pub(super) may_hold_from: Option<MayHoldFrom>,
+    /// The mail that owners have discarded since this node's start, oldest first.
+    discarded: VecDeque<(Did, TransactionDigest)>,
     retention: Retention,
 }
 
@@ -113,6 +116,7 @@ impl InboxRules {
             inboxes: OrderedMap::new(),
             may_hold: None,
             may_hold_from: None,
+            discarded: VecDeque::new(),
             retention: retention(INBOX_MAILS),
         }
     }
@@ -190,6 +194,14 @@ impl InboxRules {
         forgotten
     }
 
+    /// Remembers a discard, because a holder that has not received it yet would bring the mail back.
+    pub(super) fn remember_discard(&mut self, owner: Did, digest: TransactionDigest) {
+        if self.discarded.len() >= DISCARDS_KEPT {
+            self.discarded.pop_front();
+        }
+        self.discarded.push_back((owner, digest));
+    }
+
     /// Forgets expired removals, and returns their addresses.
     pub(super) fn end_removals(&mut self, log: &LogId, now_ms: u64) -> Vec<[u8; 32]> {
         let Some(inbox) = self.inboxes.get_mut(log) else {
@@ -231,7 +243,7 @@ impl InboxRules {
         }
         let mail = mail.verify(&VerifyContext { network, now_ms })?;
         let (digest, id) = (mail.digest(), overlane_recon::Id(mail.digest().0));
-        if self.removal_of(log, &id).is_some() {
+        if self.removal_of(log, &id).is_some() || self.discarded.contains(&(owner, digest)) {
             return Err(InboxRefusal::Removed { digest });
         }
         Ok(mail)
