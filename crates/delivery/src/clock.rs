@@ -11,8 +11,9 @@
 //! A new era starts at the reading that the last one reaches if its downtime is confirmed. The two
 //! then agree and share one entry, so the state stays small however often the node starts.
 
+use overlane_core::Did;
 use overlane_core::identity::CLOCK_SKEW_MS;
-use overlane_core::ordered::OrderedMap;
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::replay::Now;
 
 use crate::codec::record;
@@ -124,6 +125,15 @@ record! {
 /// The key of the row of unconfirmed eras, which is that row's version.
 const UNCONFIRMED_ROW: &[u8] = &[1];
 
+/// The key of the row that counts the confirmed time's witnesses: its kind and its version.
+const WITNESSES_ROW: &[u8] = &[2, 1];
+
+/// Witnesses are counted up to this number. A time that has this many is never overruled.
+const WITNESSES_MAX: u64 = 8;
+
+/// An earlier time overrules a confirmed one if this many more peers agree with it.
+const OVERRULING_LEAD: u64 = 2;
+
 /// Which way the wall clock has stepped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Step {
@@ -147,6 +157,10 @@ pub(crate) struct Clock {
     undated_to: u64,
     /// The latest eras that ended with the clock far ahead of the last confirmed time.
     unconfirmed: Eras,
+    /// The peers that have linked since the start or the last step, and so agree with the wall clock.
+    witnesses: OrderedSet<Did>,
+    /// The most witnesses that the confirmed time has had since it last jumped.
+    confirmed_by: u64,
 }
 
 impl Clock {
@@ -167,6 +181,10 @@ impl Clock {
             unconfirmed: rows
                 .get(&Table::Undated.key(UNCONFIRMED_ROW))?
                 .unwrap_or(Eras { first: 0, end: 0 }),
+            witnesses: OrderedSet::new(),
+            confirmed_by: rows
+                .get(&Table::Undated.key(WITNESSES_ROW))?
+                .unwrap_or(WITNESSES_MAX),
         };
         clock.count_downtime(now.wall_ms, timers.len());
         clock.state.forget_eras(timers.keys().next().copied());
@@ -218,6 +236,9 @@ impl Clock {
             return None;
         }
         self.changed = true;
+        if step_ms > CLOCK_SKEW_MS {
+            self.witnesses = OrderedSet::new();
+        }
         let forward = now.wall_ms > self.state.wall_ms;
         // The step may reveal a downtime, unless the clock can have been wrong from the first start.
         if forward && !self.is_behind() {
@@ -283,17 +304,26 @@ impl Clock {
             agrees
         });
         // The later time was wrong if no peer ever agreed with it. Otherwise two nodes can be behind
-        // together, so a smaller lead is left to be outlived.
+        // together, so a smaller lead is left to be outlived, unless clearly more peers contradict it.
+        let witnesses = (self.witnesses.len() as u64).max(1);
         let reach_ms = state.wall_ms.saturating_add(TRUSTED_DOWNTIME_MS);
         if state
             .confirmed_ms
             .is_none_or(|confirmed_ms| confirmed_ms <= reach_ms)
             || state.latest_ms.saturating_sub(state.wall_ms) > TTL_MAX_MS
+            || witnesses >= self.confirmed_by.saturating_add(OVERRULING_LEAD)
         {
             state.latest_ms = state.wall_ms;
         }
         if state.latest_ms <= reach_ms {
-            settled |= state.confirmed_ms.replace(state.wall_ms).is_none();
+            let before_ms = state.confirmed_ms.replace(state.wall_ms);
+            settled |= before_ms.is_none();
+            let has_jumped = before_ms
+                .is_some_and(|before_ms| before_ms.abs_diff(state.wall_ms) > TRUSTED_DOWNTIME_MS);
+            if has_jumped || witnesses > self.confirmed_by {
+                self.confirmed_by = witnesses;
+                rows.lazily(|rows| rows.put(Table::Undated.key(WITNESSES_ROW), &witnesses));
+            }
         }
         self.stepped = false;
         settled
@@ -301,8 +331,11 @@ impl Clock {
 
     /// A link came up. If it confirmed a wrong step, the right time would count as behind afterwards,
     /// and no downtime would count.
-    pub(crate) fn note_link(&mut self) {
+    pub(crate) fn note_link(&mut self, peer: Did) {
         self.stepped |= self.steady_ms < self.doubts_links_until_ms;
+        if !self.stepped && (self.witnesses.len() as u64) < WITNESSES_MAX {
+            self.witnesses.insert(peer);
+        }
     }
 
     /// Whether only a peer's message from after the last step can confirm the clock. The handshake

@@ -31,7 +31,7 @@ impl Queues {
         match &input {
             // A link that is reported again after a step proves nothing about the new time.
             Input::Linked(peer) if !self.cx.linked.contains(peer) => {
-                self.cx.clock.note_link();
+                self.cx.clock.note_link(*peer);
                 match self.cx.clock.needs_fresh_proof() {
                     true => self.cx.act(Action::Ping(*peer)),
                     false => self.confirm_clock(),

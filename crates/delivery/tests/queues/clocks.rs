@@ -251,3 +251,28 @@ fn an_expiry_is_reported_if_a_long_downtime_hid_a_clock_that_was_behind() {
     assert!(pair.a.status(id).state.is_final());
     assert_eq!(pair.a.stats().counters.expired_undated, 1);
 }
+
+#[test]
+fn a_later_time_is_overruled_only_by_clearly_more_peers() {
+    for (for_later, for_earlier, expires) in [(1, 2, false), (1, 3, true), (3, 3, false)] {
+        let mut pair = apart();
+        let right_ms = pair.a.now.wall_ms;
+        let start_at = |pair: &mut Pair, wall_ms, peers: u8| {
+            set_clock(pair, wall_ms, true);
+            for peer in (0..peers).map(|number| overlane_core::Did([100 + number; 20])) {
+                pair.a.input(Input::Linked(peer));
+                pair.a.input(Input::Unlinked(peer));
+            }
+            pair.run(2);
+        };
+        start_at(&mut pair, right_ms + 3 * DAY_MS, for_later);
+        start_at(&mut pair, right_ms, for_earlier);
+        let id = keyed(&mut pair).id;
+        start_at(&mut pair, right_ms + 2 * DAY_MS, 1);
+        assert_eq!(
+            pair.a.status(id).state.is_final(),
+            expires,
+            "{for_later} against {for_earlier}"
+        );
+    }
+}
