@@ -49,8 +49,10 @@ pub enum RoutingMessage {
     FormerHolder,
     /// The sender reaches the receiver only via this waypoint, so replies should take it too.
     ReplyVia(Did),
-    /// The negative reply to Release or Direct.
+    /// The negative reply to Release, Direct or IsServer.
     Denied,
+    /// The sender knows of no server among its links, and asks whether the receiver is one.
+    IsServer,
 }
 
 impl RoutingMessage {
@@ -92,6 +94,7 @@ impl Encode for RoutingMessage {
             Self::FormerHolder => writer.array(2).value(&VERSION).uint(13),
             Self::ReplyVia(waypoint) => writer.array(3).value(&VERSION).uint(14).value(waypoint),
             Self::Denied => writer.array(2).value(&VERSION).uint(15),
+            Self::IsServer => writer.array(2).value(&VERSION).uint(16),
         };
     }
 }
@@ -117,6 +120,7 @@ impl<'a> Decode<'a> for RoutingMessage {
             (2, VERSION, 13) => Self::FormerHolder,
             (3, VERSION, 14) => Self::ReplyVia(reader.value()?),
             (2, VERSION, 15) => Self::Denied,
+            (2, VERSION, 16) => Self::IsServer,
             _ => return Err(Reader::invalid(at, "kind of routing message")),
         })
     }
@@ -172,6 +176,7 @@ mod tests {
             RoutingMessage::FormerHolder,
             RoutingMessage::ReplyVia(Did([3; 20])),
             RoutingMessage::Denied,
+            RoutingMessage::IsServer,
         ];
         assert_eq!(messages[0].to_bytes(), b"OvLf\x83\x01\x08\xf5");
         for (kind, message) in (8..).zip(messages) {

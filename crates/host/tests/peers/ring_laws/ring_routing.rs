@@ -294,3 +294,15 @@ fn law_a_full_inviter_refuses_the_newcomer_and_evicts_no_only_link() {
     );
     assert!(mesh.peer(HUB).leaves_refused().0 > 0);
 }
+
+#[test]
+#[ignore = "slow"]
+fn law_members_find_a_server_that_they_have_not_dialled() {
+    let mut mesh = team(&[0, 1, 2, 3, 4, 5], |_, _| ());
+    for member in 1..6 {
+        mesh.link(member, HUB);
+    }
+    mesh.run_for(2 * MINUTE_MS);
+    assert!(detached(&mut mesh, 1..6).len() >= 3 && !mesh.peer(HUB).is_detached());
+    assert_reach(&mut mesh, &pairs(0..6));
+}

@@ -187,6 +187,7 @@ impl Peer {
             RoutingMessage::Release { is_refusal } if is_on_link => {
                 self.allow_release(from, is_refusal, now)
             }
+            RoutingMessage::IsServer if is_on_link => self.is_server(),
             RoutingMessage::FormerHolder => self.mail_service(now).note_former_holder(from),
             RoutingMessage::ReplyVia(waypoint) => self.reply_via(from, waypoint, now),
             _ => false,
@@ -220,6 +221,7 @@ impl Peer {
             RoutingMessage::Direct if is_accepted => self.dial_directly(to, now),
             RoutingMessage::FormerHolder if is_accepted => self.mail_service(now).hand_off_again(),
             _ if link != self.links.to(to) => {}
+            RoutingMessage::IsServer if is_accepted => self.found_server(to, now),
             // An older node learns a role only from a new link.
             RoutingMessage::Moved { .. } if !is_accepted => self.close_link_to(to, now),
             RoutingMessage::Release { is_refusal } => {

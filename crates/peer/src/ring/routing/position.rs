@@ -304,6 +304,10 @@ impl Peer {
             (true, false) => self.probe(now),
             (false, true) => {}
         }
+        let needs_gateway = seen.is_detached || seen.unlinkable >= UNLINKABLE_MIN;
+        if needs_gateway && seen.serverless_ms.is_some() && !self.is_server() {
+            self.look_for_linked_server(now);
+        }
         let position = &self.ring.routing.position;
         let may_be_orphaned = seen.is_detached && seen.serverless_ms.is_some() && seen.links > 0;
         if may_be_orphaned

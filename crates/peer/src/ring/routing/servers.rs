@@ -22,6 +22,9 @@ const INTRODUCTIONS: Backoff = Backoff::new(10_000, 300_000);
 /// The most dialled nodes that are remembered. At the limit, those without a link are forgotten.
 const DIALLED_MAX: usize = 128;
 
+/// How often a node that needs a server asks its linked peers whether they are one.
+const SEARCH_EVERY_MS: u64 = 20_000;
+
 const INTRODUCED_MAX: usize = RoutingMessage::INTRODUCED_MAX;
 
 /// Which end of a link dialled the other's URL.
@@ -52,6 +55,8 @@ pub(in crate::ring) struct Servers {
     callers: OrderedMap<Did, Caller>,
     /// The servers that were introduced last.
     pub(super) known: Vec<ServerAddress>,
+    /// When the linked peers may next be asked whether they are servers.
+    search_ms: u64,
 }
 
 #[derive(Debug, Default)]
@@ -267,6 +272,34 @@ impl Peer {
         for server in due {
             self.request_routing(server, RoutingMessage::Introduce { is_listening }, now);
         }
+    }
+
+    pub(super) fn is_server(&self) -> bool {
+        let routing = &self.ring.routing;
+        !self.is_detached()
+            && (routing.servers.has_dependants()
+                || routing.options.is_some_and(|options| options.is_listening))
+    }
+
+    /// A link that the ring has signalled may lead to a server that nobody has introduced, as when the inviter is gone.
+    pub(super) fn look_for_linked_server(&mut self, now: Now) {
+        let servers = &mut self.ring.routing.servers;
+        if now.steady_ms < servers.search_ms {
+            return;
+        }
+        servers.search_ms = now.steady_ms.saturating_add(SEARCH_EVERY_MS);
+        for peer in self.linked_peers() {
+            if !self.is_leaf_link(peer) && !self.ring.routing.servers.is_housemate(peer) {
+                self.request_routing(peer, RoutingMessage::IsServer, now);
+            }
+        }
+    }
+
+    /// The peer counts as a server until its link ends.
+    pub(super) fn found_server(&mut self, peer: Did, now: Now) {
+        self.ring.routing.servers.dialled.entry(peer).or_default();
+        self.rank_gateways(now);
+        self.ring.routing.review_soon(now);
     }
 
     pub(super) fn introduce(&mut self, to: Did, is_listening: bool, now: Now) -> RoutingMessage {
