@@ -21,7 +21,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use overlane_core::Did;
+use overlane_core::group::Post;
 use overlane_core::identity::CLOCK_SKEW_MS;
+use overlane_core::wire::cbor::to_vec;
 use overlane_relay::log::EnvelopeId;
 
 /// Violated by a missing or duplicate post, or by an order that differs from the host's.
@@ -143,6 +145,8 @@ pub(crate) struct GroupChecker {
     groups: BTreeMap<usize, Group>,
     /// Counts the posts written and stored, so that a revert can take back the later ones.
     events: u64,
+    /// The ids under which each author has transmitted each ciphertext, oldest first.
+    signings: BTreeMap<(Did, [u8; 32]), Vec<EnvelopeId>>,
 }
 
 impl GroupChecker {
@@ -166,6 +170,22 @@ impl GroupChecker {
                 event: Some(self.events),
             },
         );
+    }
+
+    /// Follows a post that was signed again to its new id. A tiny log may evict it before its author reads it.
+    pub(crate) fn transmitted(&mut self, post: &Post, id: EnvelopeId) {
+        let content = *blake3::hash(&to_vec(post.subject())).as_bytes();
+        let ids = self.signings.entry((post.signer(), content)).or_default();
+        if ids.contains(&id) {
+            return;
+        }
+        for group in self.groups.values_mut() {
+            if let Some(mut durable) = ids.last().and_then(|old| group.posted.remove(old)) {
+                durable.written_ms = post.life().issued_ms;
+                group.posted.insert(id, durable);
+            }
+        }
+        ids.push(id);
     }
 
     /// Records a post whose author knows of the removal.

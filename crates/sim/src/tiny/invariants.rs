@@ -9,7 +9,7 @@ use overlane_core::mail::HeldMail;
 use overlane_core::transaction::Data;
 use overlane_core::wire::cbor::from_slice;
 use overlane_peer::groups::{EVERY_MS, WireMessage};
-use overlane_relay::log::{EnvelopeId, Frame, LogId, LogStore};
+use overlane_relay::log::{EnvelopeId, Frame, LogId, LogStore, address};
 
 use crate::check::readers::ONCE;
 use crate::world::World;
@@ -51,9 +51,13 @@ impl World<'_> {
             && let Ok(Frame::Send { envelope, .. } | Frame::Push { envelope, .. }) =
                 Frame::from_bytes(frame)
         {
+            let post = from_slice::<Post>(envelope);
+            if let Ok(post) = &post {
+                self.group_checker.transmitted(post, address(envelope));
+            }
             // An envelope that a wrong clock dated ahead is retried until the other holders accept its
             // date.
-            if from_slice::<Post>(envelope).is_ok_and(|it| it.life().issued_ms > accepted_to_ms) {
+            if post.is_ok_and(|post| post.life().issued_ms > accepted_to_ms) {
                 return;
             }
             let mail = HeldMail::from_bytes(envelope)
