@@ -33,12 +33,27 @@ pub struct Found {
 /// A state's 128-bit fingerprint. The chance of a collision in a run is below one in 10^24.
 type StateHash = (u64, u64);
 
+/// Collects what a state hashes. Hashing that in one piece is several times quicker than field by field.
+struct Collected(Vec<u8>);
+
+impl Hasher for Collected {
+    fn write(&mut self, bytes: &[u8]) {
+        self.0.extend_from_slice(bytes);
+    }
+
+    fn finish(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        hasher.write(&self.0);
+        hasher.finish()
+    }
+}
+
 fn print(state: &impl Hash) -> StateHash {
-    let mut first = DefaultHasher::new();
+    let mut first = Collected(Vec::with_capacity(4_096));
     let mut second = DefaultHasher::new();
     second.write_u64(0x9e37_79b9_7f4a_7c15);
     state.hash(&mut first);
-    state.hash(&mut second);
+    second.write(&first.0);
     (first.finish(), second.finish())
 }
 

@@ -488,10 +488,7 @@ impl VfsFile for OpenFile {
         let offset = usize::try_from(offset).map_err(io::Error::other)?;
         let rest = content.get(offset..).unwrap_or_default();
         let taken = injected.shortened(into.len().min(rest.len()));
-        for (to, from) in into.iter_mut().zip(rest.iter().take(taken)) {
-            *to = *from;
-        }
-        Ok(taken)
+        io::Read::read(&mut rest.get(..taken).unwrap_or(rest), into)
     }
 
     fn write_at(&mut self, from: &[u8], offset: u64) -> io::Result<usize> {
