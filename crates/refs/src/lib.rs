@@ -90,6 +90,8 @@ pub use witnesses::{REVOCATIONS_NAMESPACE, WITNESSED_MAX, WITNESSES_MAX};
 
 #[doc(hidden)]
 pub use requests::ticket_digest;
+#[doc(hidden)]
+pub use wire::is_repeatable;
 
 /// The maximum body size of a call or response. References in it reduce the room slightly.
 pub const BODY_MAX_BYTES: usize = overlane_relay::refs::wire::FRAME_MAX_BYTES - 1_024;

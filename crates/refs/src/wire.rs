@@ -55,6 +55,22 @@ impl<'a> WireMessage<'a> {
     }
 }
 
+/// Whether the body of a message in [`REFERENCES_NAMESPACE`] is harmless to handle twice: an acknowledgement, or a frame
+/// that carries its number. The tables store what they have processed, so it needs no replay record.
+pub fn is_repeatable(body: &[u8]) -> bool {
+    const NUMBERED: u64 = 0;
+    const ACK: u64 = 1;
+    let Ok(WireMessage::Frame(frame)) = WireMessage::read(body) else {
+        return false;
+    };
+    // Both begin with their tag, their epoch and a number.
+    let mut reader = Reader::new(frame);
+    reader.array().is_ok()
+        && matches!(reader.uint(), Ok(NUMBERED | ACK))
+        && reader.uint().is_ok()
+        && reader.uint().is_ok()
+}
+
 impl Encode for WireMessage<'_> {
     fn encode(&self, writer: &mut Writer) {
         match self {
@@ -112,6 +128,24 @@ impl<'a> Decode<'a> for BootstrapCall {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_acknowledgements_and_frames_with_a_number_are_repeatable() {
+        let repeats = |frame: &[u8]| is_repeatable(&to_vec(&WireMessage::Frame(frame)));
+        assert!(repeats(&[0x85, 0, 7, 1, 0, 0x80]), "a numbered frame");
+        assert!(repeats(&[0x84, 1, 7, 0, 1]), "an acknowledgement");
+        assert!(
+            !repeats(&[0x85, 0, 7, 0xf6, 0, 0x80]),
+            "a frame with an implicit number"
+        );
+        assert!(!repeats(&[0x85, 2, 7, 1, 1, 1]), "a resumption");
+        assert!(!repeats(&[0x84, 3, 7, 0x60, 0x60]), "a close");
+        assert!(!repeats(&[]));
+        assert!(!is_repeatable(&to_vec(&WireMessage::Begin(
+            Epoch(7),
+            Limits::default()
+        ))));
+    }
 
     #[test]
     fn law_the_largest_frame_of_references_fits_a_transaction() {

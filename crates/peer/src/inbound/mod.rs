@@ -368,7 +368,8 @@ impl Peer {
             self.mail_service(now)
                 .save_clock_reading(origin, replay::Candidate::issued_ms(&payload));
         }
-        let ticket = match self.is_poll(&payload.message()) {
+        let message = payload.message();
+        let ticket = match self.is_poll(&message) || self.is_repeatable_reference(&message) {
             true => self.engine.stage_poll(payload, introducer, now),
             false => self.engine.stage_admission(payload, introducer, now),
         };

@@ -185,18 +185,20 @@ fn drops_share_frames() {
 }
 
 #[test]
-fn successive_calls_take_three_commits_each() {
+fn successive_calls_take_three_commits_each_and_no_replay_record() {
     let (mut net, target) = stalled(refs::limits());
     net.nodes[0].refs.echoes = true;
     let commits =
         |net: &Net| net.references(0).counters().commits + net.references(1).counters().commits;
-    let before = commits(&net);
+    let records = |net: &Net| net.nodes[0].batches + net.nodes[1].batches;
+    let (before, records_before) = (commits(&net), records(&net));
     for _ in 0..5 {
         let call = net.call(1, target, b"", &[]);
         assert!(net.became(1, call).is_some());
         net.release(1, call.into());
     }
     assert_eq!(commits(&net) - before, 15);
+    assert_eq!(records(&net), records_before);
 }
 
 #[test]
