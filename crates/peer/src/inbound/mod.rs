@@ -393,6 +393,8 @@ impl Peer {
                 let verdict = admitted.verdict();
                 self.note_step(trace_key(admitted.item()), Step::Admitted { verdict }, now);
                 self.services.mail.note_online(admitted.item().origin());
+                self.note_key_owner_online(admitted.item().origin());
+                self.announce_after_restart(admitted.item(), verdict, now);
                 let inbound = Inbound {
                     delivery: admitted,
                     link,

@@ -4,7 +4,8 @@
 //! A stream cannot outrun the clock, so after a start each stored stream skips to the clock. That
 //! needs no peer. If the clock was ahead in the lost history, the destination refuses a transaction
 //! and answers with its positions, and the streams skip past those. It also sends them on a new link,
-//! and after mail of that history. The first such notice makes the node ask its other correspondents.
+//! after a restart of an unlinked origin, and after mail of that history. The first such notice makes the node ask its
+//! other correspondents.
 //! A skip that the clock does not determine has a random length, so that two histories of a home
 //! do not sign the same sequence.
 //!
@@ -17,7 +18,7 @@ mod survey;
 use overlane_core::identity::Verified;
 use overlane_core::ordered::OrderedSet;
 use overlane_core::replay::resume::{Resumption, Skip, sequence_at};
-use overlane_core::replay::{Engine, Refusal};
+use overlane_core::replay::{Engine, Refusal, Verdict};
 use overlane_core::transaction::{Data, Message, Namespace, Payload};
 use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_core::{Class, Did, StreamKey};
@@ -135,6 +136,35 @@ impl Peer {
         }
     }
 
+    /// Notifies an unlinked origin that has restarted, which its sequences show by a skip to the clock.
+    pub(crate) fn announce_after_restart(
+        &mut self,
+        admitted: &Verified<Payload>,
+        verdict: Verdict,
+        now: Now,
+    ) {
+        let has_restarted = match verdict {
+            Verdict::First => true,
+            Verdict::Advance { gap } => gap >= sequence_at(LEAD_MIN_MS),
+            _ => false,
+        };
+        let origin = admitted.origin();
+        if has_restarted
+            && origin != self.did
+            && self.links.to(origin).is_none()
+            && !leads_clock(admitted.sequence(), now)
+            && self.has_position_ahead(origin, now)
+        {
+            self.answer_with_positions(admitted, now);
+        }
+    }
+
+    fn has_position_ahead(&self, origin: Did, now: Now) -> bool {
+        Class::ALL
+            .iter()
+            .any(|class| leads_clock(self.position_of(origin, *class), now))
+    }
+
     fn send_positions(&mut self, origin: Did, via: Option<Did>, now: Now) {
         let positions = Class::ALL.map(|class| self.position_of(origin, class));
         self.send_position_notice(origin, via, &PositionNotice(positions), now);
@@ -184,6 +214,21 @@ impl Peer {
             .collect()
     }
 
+    /// The members of a private overlay that have no link on which to report their positions.
+    fn unlinked_members(&self) -> OrderedSet<Did> {
+        let Some(membership) = self.policies.gate().current() else {
+            return OrderedSet::new();
+        };
+        let members = membership
+            .roster()
+            .entries()
+            .filter(|(_, standing)| !standing.removed);
+        let nodes = members.map(|(node, _)| node).chain([membership.owner()]);
+        nodes
+            .filter(|node| *node != self.did && self.links.to(*node).is_none())
+            .collect()
+    }
+
     fn take_positions(&mut self, peer: Did, notice: &PositionNotice, now: Now) {
         let mut skipped = false;
         for (class, highest) in Class::ALL.into_iter().zip(notice.0) {
@@ -207,6 +252,10 @@ impl Peer {
         }
         if let Some(survey) = &mut self.positions.survey {
             survey.note_answer(peer);
+            // A home that has lost sequences may also have lost the records of its correspondents.
+            if is_ahead && skipped {
+                survey.schedule_widening(now.steady_ms);
+            }
         }
         if skipped && self.positions.warned.may_send(peer, now.steady_ms) {
             count(&mut self.counters.sends_refused, "replay/stale");
@@ -229,10 +278,7 @@ impl Subsystem for PositionSubsystem {
     }
 
     fn link_up(&self, peer: &mut Peer, remote: Did, now: Now) {
-        if Class::ALL
-            .iter()
-            .any(|class| leads_clock(peer.position_of(remote, *class), now))
-        {
+        if peer.has_position_ahead(remote, now) {
             peer.send_positions(remote, None, now);
         }
     }
@@ -252,9 +298,19 @@ impl Subsystem for PositionSubsystem {
     }
 
     fn timeout(&self, peer: &mut Peer, now: Now) {
+        let is_widening = |survey: &Survey| survey.is_widening_due(now.steady_ms);
+        let members = peer
+            .positions
+            .survey
+            .as_ref()
+            .is_some_and(is_widening)
+            .then(|| peer.unlinked_members());
         let Some(survey) = &mut peer.positions.survey else {
             return;
         };
+        if let Some(members) = members {
+            survey.widen(members);
+        }
         for node in survey.poll(now.steady_ms) {
             peer.send_position_notice(node, None, &QUERY, now);
         }

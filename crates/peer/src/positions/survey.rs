@@ -23,6 +23,9 @@ struct Unanswered {
 pub(super) struct Survey {
     unanswered: VecDeque<Unanswered>,
     next_round_ms: u64,
+    /// When the survey is extended to all members, which happens at most once.
+    widening_ms: Option<u64>,
+    is_widened: bool,
 }
 
 impl Survey {
@@ -31,6 +34,8 @@ impl Survey {
         Self {
             unanswered: unanswered.collect(),
             next_round_ms: steady_ms,
+            widening_ms: None,
+            is_widened: false,
         }
     }
 
@@ -38,8 +43,30 @@ impl Survey {
         self.unanswered.retain(|query| query.node != node);
     }
 
+    /// The delay lets a node with an empty disk fetch the roster.
+    pub(super) fn schedule_widening(&mut self, steady_ms: u64) {
+        if !self.is_widened {
+            self.widening_ms
+                .get_or_insert(steady_ms.saturating_add(ROUND_MS));
+        }
+    }
+
+    pub(super) fn is_widening_due(&self, steady_ms: u64) -> bool {
+        self.widening_ms.is_some_and(|due_ms| due_ms <= steady_ms)
+    }
+
+    pub(super) fn widen(&mut self, mut nodes: OrderedSet<Did>) {
+        (self.widening_ms, self.is_widened) = (None, true);
+        for query in &self.unanswered {
+            nodes.remove(&query.node);
+        }
+        self.unanswered
+            .extend(nodes.into_iter().map(|node| Unanswered { node, tries: 0 }));
+    }
+
     pub(super) fn due_ms(&self) -> Option<u64> {
-        (!self.unanswered.is_empty()).then_some(self.next_round_ms)
+        let round_ms = (!self.unanswered.is_empty()).then_some(self.next_round_ms);
+        round_ms.into_iter().chain(self.widening_ms).min()
     }
 
     /// Returns the nodes to ask now.
@@ -62,6 +89,18 @@ impl Survey {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_survey_is_widened_once_and_asks_no_node_twice_in_a_round() {
+        let (known, member) = (Did([1; 20]), Did([2; 20]));
+        let mut survey = Survey::new([known].into(), 0);
+        survey.schedule_widening(0);
+        assert!(!survey.is_widening_due(ROUND_MS - 1) && survey.is_widening_due(ROUND_MS));
+        survey.widen([known, member].into());
+        assert_eq!(survey.poll(ROUND_MS), [known, member]);
+        survey.schedule_widening(ROUND_MS);
+        assert!(!survey.is_widening_due(u64::MAX));
+    }
 
     #[test]
     fn queries_are_paced_and_end_with_an_answer_or_the_last_try() {

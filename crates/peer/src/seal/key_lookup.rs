@@ -17,14 +17,16 @@ use super::daily_cards::complement;
 use super::outgoing::{ASKED_KEYS_MAX, no_key};
 use crate::{Now, Peer, SendError};
 
-/// How often a linked node is asked again for its daily card. One that has just been restored refuses
+/// How often a node that is online is asked again for its card. One that has just been restored refuses
 /// the first requests, and its successors may only have the card whose key it has lost.
-const LINKED_RETRIES: u8 = 2;
+const ONLINE_RETRIES: u8 = 2;
 
 /// The key lookups in progress.
 #[derive(Debug, Default)]
 pub(super) struct KeyLookups {
     asked: OrderedSet<Lookup>,
+    /// The lookups whose account has sent something since their last request.
+    online: OrderedSet<Lookup>,
     requests: OrderedMap<RequestId, (Lookup, Step)>,
 }
 
@@ -101,6 +103,16 @@ impl Peer {
         Ok(true)
     }
 
+    /// A transaction of `origin` was admitted, so it is worth another request if the current one fails.
+    pub(crate) fn note_key_owner_online(&mut self, origin: Did) {
+        let KeyLookups { asked, online, .. } = &mut self.sealing.lookups;
+        online.extend(
+            asked
+                .range((origin, Wanted::LongTerm)..=(origin, Wanted::Daily))
+                .copied(),
+        );
+    }
+
     /// Takes the result of a ring request. Returns whether it belonged to a key lookup.
     pub(crate) fn key_answered(
         &mut self,
@@ -112,6 +124,8 @@ impl Peer {
             return false;
         };
         let (destination, wanted) = lookup;
+        let is_online = self.sealing.lookups.online.remove(&lookup)
+            || (wanted == Wanted::Daily && self.links.to(destination).is_some());
         let found = self.take_key_answer(lookup, matches!(step, Step::Itself(_)), result, now);
         let next = match (found, step, result) {
             // A successor that has missed a restore has a card whose key is lost, so the newest of all counts.
@@ -119,11 +133,7 @@ impl Peer {
                 self.ask_next_successor(lookup, rest, now)
             }
             (true, ..) => None,
-            (false, Step::Itself(tries), Err(_))
-                if wanted == Wanted::Daily
-                    && tries < LINKED_RETRIES
-                    && self.links.to(destination).is_some() =>
-            {
+            (false, Step::Itself(tries), Err(_)) if is_online && tries < ONLINE_RETRIES => {
                 self.ask_for_key(destination, (lookup, Step::Itself(tries + 1)), now)
             }
             (false, Step::Itself(_), _) => self.look_up_successors(lookup, now),
