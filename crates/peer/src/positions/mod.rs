@@ -152,7 +152,6 @@ impl Peer {
         if has_restarted
             && origin != self.did
             && self.links.to(origin).is_none()
-            && !leads_clock(admitted.sequence(), now)
             && self.has_position_ahead(origin, now)
         {
             self.answer_with_positions(admitted, now);
