@@ -240,6 +240,15 @@ impl MailContext<'_> {
         self.fetch_from(holders);
     }
 
+    /// Ends the fetches in progress, whose answers had no route to this node. They would hold up those on its new route.
+    pub(crate) fn abandon_fetches(&mut self) {
+        let mail = self.state();
+        mail.recipient.announced.clear();
+        for holder in Vec::from_iter(mail.fetching.keys().copied()) {
+            self.submit_mail_job(Job::Unlinked(holder), false);
+        }
+    }
+
     /// Another node announced that it holds mail for this one.
     pub(super) fn handle_announced_own(&mut self, by: Did) {
         let mail = self.state();

@@ -306,3 +306,23 @@ fn law_members_find_a_server_that_they_have_not_dialled() {
     assert!(detached(&mut mesh, 1..6).len() >= 3 && !mesh.peer(HUB).is_detached());
     assert_reach(&mut mesh, &pairs(0..6));
 }
+
+#[test]
+#[ignore = "slow"]
+fn law_a_member_gets_its_mail_as_soon_as_it_has_detached() {
+    for late in 1..6 {
+        let mut sites = [0, 1, 1, 1, 1, 1];
+        sites[late] = 2;
+        let mut mesh = team(&sites, |_, _| ());
+        for node in (1..6).filter(|&node| node != late) {
+            dial(&mut mesh, node, HUB, 0);
+        }
+        mesh.run_for(MINUTE_MS);
+        mesh.mail(HUB, late, b"letter");
+        mesh.run_for(10_000);
+        dial(&mut mesh, late, HUB, 0);
+        mesh.run_for(25_000);
+        assert!(mesh.peer(late).is_detached());
+        assert_eq!(mesh.mail_of(late).waiting.len(), 1, "node {late}");
+    }
+}

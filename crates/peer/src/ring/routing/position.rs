@@ -411,6 +411,7 @@ impl Peer {
             probe_ms: held_until_ms,
             ..Detached::default()
         });
+        self.mail_service(now).abandon_fetches();
         let leaves = self.leaves();
         self.become_leaf(jitter, now);
         self.announce_move(leaves, now);
