@@ -326,3 +326,18 @@ fn law_a_member_gets_its_mail_as_soon_as_it_has_detached() {
         assert_eq!(mesh.mail_of(late).waiting.len(), 1, "node {late}");
     }
 }
+
+#[test]
+#[ignore = "slow"]
+fn law_a_member_dials_the_url_of_a_server_that_is_its_only_unlinkable_neighbour() {
+    const SERVER: usize = 1;
+    const MEMBER: usize = 2;
+    let mut mesh = joined(&[0, 0, 1], |_, _| ());
+    assert!(!mesh.peer(MEMBER).seeks_server());
+    block(&mut mesh, &[MEMBER]);
+    mesh.run_for(2 * MINUTE_MS);
+    assert!(mesh.peer(MEMBER).seeks_server() && !mesh.peer(MEMBER).is_detached());
+    dial(&mut mesh, MEMBER, SERVER, 1);
+    mesh.run_for(5_000);
+    assert!(!mesh.peer(MEMBER).seeks_server());
+}

@@ -20,6 +20,10 @@ const OPENS_WITHIN_MS: u64 = HANDSHAKE_DEADLINE_MS + 2_000;
 /// How long a failure counts after the ring has stopped needing that node.
 const FAILURE_KEPT_MS: u64 = 60_000;
 
+/// How long a neighbour that is a server stays unlinkable before it is dialled by URL. A node that has reason to detach
+/// has done so by then.
+const DIAL_SERVER_AFTER_MS: u64 = 20_000;
+
 /// The most dials, failures and notified holders that are tracked. Further ones are ignored.
 const TRACKED_MAX: usize = 64;
 
@@ -48,6 +52,8 @@ pub(super) struct Position {
     departures: u32,
     stays_until_ms: u64,
     serverless_since_ms: Option<u64>,
+    /// Whether a known server has been an unlinkable neighbour for [`DIAL_SERVER_AFTER_MS`].
+    lacks_adjacent_server: bool,
 }
 
 /// A dial for the ring or for a probe.
@@ -210,12 +216,13 @@ impl Peer {
     }
 
     /// Whether the driver should dial the [known servers](Self::known_servers) although it has links, because those may
-    /// lead only to the same site.
+    /// lead only to the same site, or because a ring neighbour can be linked only by its URL.
     #[doc(hidden)]
     pub fn seeks_server(&self) -> bool {
         let routing = &self.ring.routing;
         routing.position.has_failed
-            && routing.position.serverless_since_ms.is_some()
+            && (routing.position.serverless_since_ms.is_some()
+                || routing.position.lacks_adjacent_server)
             && !routing.servers.known.is_empty()
     }
 
@@ -335,6 +342,18 @@ impl Peer {
             }
             failure.until_ms > now.steady_ms
         });
+        let is_lacking = |server: Did| {
+            let failure = position
+                .failures
+                .get(&server)
+                .filter(|_| adjacent.contains(&server));
+            failure.is_some_and(|failure| {
+                now.steady_ms >= failure.since_ms.saturating_add(DIAL_SERVER_AFTER_MS)
+            })
+        };
+        let known = &self.ring.routing.servers.known;
+        position.lacks_adjacent_server =
+            position.detached.is_none() && known.iter().any(|server| is_lacking(server.did));
         position.serverless_since_ms =
             is_serverless.then(|| position.serverless_since_ms.unwrap_or(now.steady_ms));
     }
