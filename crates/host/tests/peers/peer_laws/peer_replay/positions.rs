@@ -76,14 +76,14 @@ fn law_no_stream_stays_stale_after_a_clock_that_was_ahead() {
         } else {
             mesh.link(0, 1);
         }
-        // A linked peer reports its positions before any loss.
+        // A peer reports its positions before any loss, on its link or at the first message of the ring.
         mesh.run_for(100);
-        assert_eq!(arrives(&mut mesh, 0), !relayed);
+        assert!(arrives(&mut mesh, 0));
         assert!(arrives(&mut mesh, 0) && arrives(&mut mesh, 1));
         assert_eq!(mesh.peer(0).counters().sends_refused["replay/stale"], 1);
         mesh.offer(0, &old, None);
         mesh.run_for(1_100);
-        assert_eq!(mesh.taken_once(1).len(), 3 + usize::from(!relayed));
+        assert_eq!(mesh.taken_once(1).len(), 4);
         assert_eq!(mesh.peer(0).counters().sends_refused["replay/stale"], 1);
     }
 }
