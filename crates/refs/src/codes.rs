@@ -55,7 +55,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "refs/no_answer",
         "The peer does not reply to reference requests.",
-        "check that it has a reference store and free disk space; release 0.1.0 also needs a \
+        "check that it has a reference store, free disk space and room for new senders; release 0.1.0 also needs a \
          direct link",
     ),
     entry(

@@ -11,6 +11,7 @@ use super::super::explain::to_do;
 use super::super::output::{Output, span};
 use super::super::replay::now;
 use super::stopped::ending;
+use super::way::SHARE_FULL;
 use super::{Finding, Step, peers, renew_delegation};
 use overlane_node::api::{counted, instant};
 
@@ -338,6 +339,14 @@ fn refusals(status: &StatusReport, output: &Output) -> Step {
         let meaning = "some had invalid timestamps, so this clock or a peer's is wrong";
         let next = "synchronise this machine's clock with NTP";
         return step.but(Finding::Warning, meaning, next.to_owned());
+    }
+    if status.refused.contains_key(SHARE_FULL) {
+        let meaning = "the replay table had no room for some new senders";
+        return step.but(
+            Finding::Warning,
+            meaning,
+            to_do(SHARE_FULL, &output.overlane),
+        );
     }
     Step {
         next: Some(format!("{} explain {code}", output.overlane)),

@@ -115,7 +115,7 @@ fn of_slot(link: &LinkReport, status: &StatusReport, output: &Output) -> Step {
 }
 
 /// The refusal code for a slot that has its maximum number of streams.
-const SHARE_FULL: &str = "replay/stream_share_full";
+pub(super) const SHARE_FULL: &str = "replay/stream_share_full";
 
 fn of_route(route: &RouteReport, output: &Output) -> Step {
     let hops = route.hops.len();
