@@ -33,6 +33,9 @@ struct Args {
     /// The number of one-time clients
     #[arg(long, default_value_t = 10_000)]
     clients: usize,
+    /// Make those clients ring nodes instead of leaves
+    #[arg(long)]
+    ring: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
@@ -82,7 +85,12 @@ async fn main() -> Result<()> {
         }
         Role::Syncs => client().await?.syncs(&args.dir).await?,
         Role::Chain => client().await?.chains().await?,
-        Role::Clients => client().await?.visits(args.clients, &args.dir).await?,
+        Role::Clients => {
+            client()
+                .await?
+                .visits(args.clients, args.ring, &args.dir)
+                .await?
+        }
     }
     node.shutdown().await;
     Ok(())
@@ -214,14 +222,14 @@ impl Client {
         Ok(times[4])
     }
 
-    async fn visits(&self, clients: usize, dir: &Path) -> Result<()> {
+    async fn visits(&self, clients: usize, in_ring: bool, dir: &Path) -> Result<()> {
         let (mut tickets, mut running) = (
             vec![self.ticket.clone(); clients].into_iter(),
             JoinSet::new(),
         );
         for served in 1..=clients {
             for ticket in tickets.by_ref().take(CLIENTS_AT_ONCE - running.len()) {
-                running.spawn(visit(ticket));
+                running.spawn(visit(ticket, in_ring));
             }
             running.join_next().await.context("no client runs")???;
             if served % clients.div_ceil(10) == 0 {
@@ -240,8 +248,9 @@ impl Client {
 }
 
 /// A client that stores its reference, so that the server must evict it.
-async fn visit(ticket: Ticket) -> Result<()> {
-    let node = NodeBuilder::in_memory()?.no_listen().spawn().await?;
+async fn visit(ticket: Ticket, in_ring: bool) -> Result<()> {
+    let builder = NodeBuilder::in_memory()?.no_listen();
+    let node = builder.leaf(!in_ring).spawn().await?;
     let root = node.objects().redeem(&ticket).await?;
     root.reference().token(b"").await?;
     root.call::<String>("echo", "").await?;
