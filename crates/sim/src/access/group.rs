@@ -8,6 +8,7 @@ use overlane_peer::groups::{Ask, GroupTicket, PAGE_MAX, Reply};
 use overlane_relay::log::LogId;
 
 use super::{FOUNDERS, HOST, NEWCOMERS, OWNER};
+use crate::Phase;
 use crate::check::access::GroupRoster;
 use crate::groups::GroupRequest;
 use crate::world::World;
@@ -89,6 +90,10 @@ impl World<'_> {
         let scenario = self.access.as_ref()?;
         let ticket = scenario.group.ticket.clone()?;
         let mut outside = scenario.group.invited.clone();
+        if self.phase != Phase::Faults {
+            // The script may have ended between an invitation and the handing over of its ticket.
+            outside.extend(NEWCOMERS.filter(|node| self.lists(OWNER, *node)));
+        }
         outside.retain(|it| scenario.checker.roster(*it).is_none());
         for node in outside {
             let (ticket, name) = (ticket.clone(), None);
