@@ -162,7 +162,7 @@ fn sim_a_quiet_ring_delivers_every_message() {
 #[test]
 #[ignore = "slow"]
 fn sim_congestion_is_reported_and_a_resend_arrives() {
-    find_seed("congestion", 21, |seed| {
+    find_seed("congestion", 11, |seed| {
         let report = run(SimConfig {
             faults: Faults::none(),
             messages_per_minute: 120,
@@ -401,12 +401,14 @@ fn pinned_seed(broken: Broken) -> u64 {
         | Broken::LostMessage
         | Broken::NoRing
         | Broken::DeafKeeper
+        | Broken::OldLease
+        | Broken::DeadPredecessor
         | Broken::Unasked => 2,
 
-        Broken::ForgetfulReferences => 5,
-        Broken::AnyPost => 17,
+        Broken::ForgetfulInbox => 5,
+        Broken::ForgetfulReferences => 6,
+        Broken::AnyPost => 11,
         Broken::EarlyPlace => 7,
-        Broken::EarlyTake => 4,
         _ => 1,
     }
 }
