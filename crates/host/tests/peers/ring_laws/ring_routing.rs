@@ -321,9 +321,9 @@ fn law_a_member_gets_its_mail_as_soon_as_it_has_detached() {
         mesh.mail(HUB, late, b"letter");
         mesh.run_for(10_000);
         dial(&mut mesh, late, HUB, 0);
-        mesh.run_for(25_000);
+        mesh.run_for(12_000);
         assert!(mesh.peer(late).is_detached());
-        assert_eq!(mesh.mail_of(late).waiting.len(), 1, "node {late}");
+        assert_eq!(mesh.fetched(late), 1, "node {late}");
     }
 }
 
