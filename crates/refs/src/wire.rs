@@ -55,8 +55,8 @@ impl<'a> WireMessage<'a> {
     }
 }
 
-/// Whether the body of a message in [`REFERENCES_NAMESPACE`] is harmless to handle twice: an acknowledgement, or a frame
-/// that carries its number. The tables store what they have processed, so it needs no replay record.
+/// Whether the body of a message in [`REFERENCES_NAMESPACE`] is harmless to handle twice: an acknowledgement, or a
+/// frame that carries its number. The tables store what they have processed, so it needs no replay record.
 pub fn is_repeatable(body: &[u8]) -> bool {
     const NUMBERED: u64 = 0;
     const ACK: u64 = 1;

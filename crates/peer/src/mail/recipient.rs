@@ -240,7 +240,8 @@ impl MailContext<'_> {
         self.fetch_from(holders);
     }
 
-    /// Ends the fetches in progress, whose answers had no route to this node. They would hold up those on its new route.
+    /// Ends the fetches in progress, whose answers had no route to this node. They would hold up those on its new
+    /// route.
     pub(crate) fn abandon_fetches(&mut self) {
         let mail = self.state();
         mail.recipient.announced.clear();
