@@ -49,7 +49,8 @@ fetches_directly b a
 fetches_directly b a2
 asked=$(requests)
 [ "$asked" -gt 0 ] || fail "no request is counted"
-sleep 6
+# This outlasts the dial of a2's private address, after which b must not link again.
+sleep 12
 [ "$(requests)" = "$asked" ] || fail "idle leaves send STUN requests"
 echo "leaves: linked directly, and silent while idle"
 

@@ -90,6 +90,10 @@ impl Node {
             },
             None => ReferenceError::Unreachable { peer: owner }.into(),
         };
+        // A link may have opened while the address was silent, and another would replace it.
+        if self.parts().up.borrow().values().any(|did| *did == owner) {
+            return Ok(());
+        }
         self.link_to(owner).await.map_err(|_| error)
     }
 }
