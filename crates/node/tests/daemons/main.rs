@@ -44,6 +44,7 @@ mod full_disk;
 mod leaves;
 mod mail_daemons;
 mod mail_node;
+mod ports;
 mod postgres;
 mod private_overlay;
 mod sigkill;

@@ -4,7 +4,6 @@ mod members;
 mod runbook;
 
 use std::fs;
-use std::net::TcpListener;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -15,6 +14,7 @@ use overlane_node::membership::InviteOptions;
 use overlane_node::{Node, NodeBuilder};
 use serde_json::{Value, json};
 
+use crate::ports::reserved_address;
 use crate::support::{Daemon, Place};
 
 /// A home whose node keeps its address across restarts.
@@ -27,8 +27,7 @@ pub(crate) struct Host {
 
 impl Host {
     pub(crate) fn init(args: &[&str]) -> Self {
-        let address = TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr());
-        let address = address.expect("a free port").to_string();
+        let address = reserved_address().to_string();
         let mut host = Self {
             place: Place::new(),
             daemon: None,

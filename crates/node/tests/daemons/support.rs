@@ -11,6 +11,8 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use tempfile::TempDir;
 
+use crate::ports::reserved_address;
+
 /// Makes `send` bypass the outbox: one transaction, which is held as mail if need be.
 pub(crate) const SINGLE: &str = "--class=application";
 
@@ -48,9 +50,7 @@ impl Place {
 
     /// Initialises a node that listens on the same port after a restart.
     pub(crate) fn with_fixed_port() -> Self {
-        let free = TcpListener::bind("127.0.0.1:0").expect("a port");
-        let address = free.local_addr().expect("its address").to_string();
-        drop(free);
+        let address = reserved_address().to_string();
         let place = Self::new();
         run_text(&place, &["init", "--listen", &address]);
         place

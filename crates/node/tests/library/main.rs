@@ -13,6 +13,8 @@ mod fast_path;
 mod objects;
 mod over_webrtc;
 mod policy;
+#[path = "../daemons/ports.rs"]
+mod ports;
 mod refs_embed;
 mod refs_limits;
 mod ring_webrtc;

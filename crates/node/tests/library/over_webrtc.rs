@@ -403,10 +403,13 @@ async fn next_up(events: &mut tokio::sync::broadcast::Receiver<Event>, peer: Did
 #[tokio::test(flavor = "multi_thread")]
 async fn a_configured_peer_that_restarts_is_dialled_again() {
     let store = MemoryStore::new();
-    let there = builder(2, &store).spawn().await.expect("a node");
+    let address = crate::ports::reserved_address();
+    let there = builder(2, &store)
+        .listen(address)
+        .spawn()
+        .await
+        .expect("a node");
     let url = there.url().expect("a URL").to_owned();
-    let address = url.trim_start_matches("http://").parse();
-    let address: std::net::SocketAddr = address.expect("its address");
     let here = builder(1, &MemoryStore::new()).peer(&url);
     let here = here.spawn().await.expect("a node");
     let mut events = here.events();

@@ -1,7 +1,5 @@
 //! Rings of whole nodes over real WebRTC on loopback, without sleeps.
 
-use std::net::SocketAddr;
-
 use overlane_core::ring::{PathEnd, WhyUnreachable};
 use overlane_core::transaction::{Message, Namespace};
 use overlane_core::{Coded, Did};
@@ -166,12 +164,9 @@ async fn a_message_for_nobody_is_reported_to_its_sender() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn three_nodes_survive_and_rejoin_their_bootstrap() {
-    let seed = builder(1).spawn().await.expect("a node");
+    let address = crate::ports::reserved_address();
+    let seed = builder(1).listen(address).spawn().await.expect("a node");
     let url = seed.url().expect("a URL").to_owned();
-    let address: SocketAddr = url
-        .trim_start_matches("http://")
-        .parse()
-        .expect("an address");
     let mut nodes = Vec::new();
     for number in 2..=4 {
         let node = builder(number).peer(url.clone()).spawn().await;

@@ -3,20 +3,18 @@
 mod deleted;
 
 use std::fs;
-use std::net::TcpListener;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use crate::mail_node::ring_of;
+use crate::ports::reserved_address;
 use crate::support::{Daemon, Place, SINGLE};
 
 /// A home whose node keeps its address across restarts.
 pub(crate) fn init(place: Place) -> Place {
-    let free = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let address = free.local_addr().expect("its address").to_string();
-    drop(free);
+    let address = reserved_address().to_string();
     run(&place, &["init", "--listen", &address]);
     place
 }
