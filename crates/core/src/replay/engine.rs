@@ -28,6 +28,7 @@ mod schedule;
 mod standalone;
 mod state;
 mod table;
+mod visitors;
 
 pub use judge::{LEASE_LIFE_MS, SIGN_WITHIN_MS};
 pub use restore::restored;
@@ -39,6 +40,7 @@ use self::batch::Touched;
 use self::judge::Decision;
 use self::state::State;
 use self::table::Tables;
+use self::visitors::Visitors;
 use super::bounds::Levels;
 use super::clock::{Now, Probation, Witness};
 use super::counters::{Counters, add, bump};
@@ -220,6 +222,7 @@ impl<T: Candidate> Engine<T> {
                 tables: Tables::new(slots),
                 quota: Quota::new(config.quota),
                 volatile: Volatile::default(),
+                visitors: Visitors::default(),
                 witness: Witness::default(),
                 probation: None,
                 is_standalone: false,

@@ -21,4 +21,5 @@ mod quota;
 mod regressions;
 mod retirement;
 mod slots;
+mod visitors;
 mod window;

@@ -369,9 +369,12 @@ impl Peer {
                 .save_clock_reading(origin, replay::Candidate::issued_ms(&payload));
         }
         let message = payload.message();
-        let ticket = match self.is_poll(&message) || self.is_repeatable_reference(&message) {
-            true => self.engine.stage_poll(payload, introducer, now),
-            false => self.engine.stage_admission(payload, introducer, now),
+        let ticket = if self.is_poll(&message) || self.is_repeatable_reference(&message) {
+            self.engine.stage_poll(payload, introducer, now)
+        } else if self.is_part_of_visit(&message) {
+            self.engine.stage_visit(payload, introducer, now)
+        } else {
+            self.engine.stage_admission(payload, introducer, now)
         };
         self.staged
             .insert(ticket, Staged::Admission(link, lane, charge));

@@ -300,7 +300,11 @@ impl State {
     }
 
     /// The slot of the connection that delivered a transaction, if its peer is the origin.
-    fn origins_slot(&self, item: &impl Candidate, introducer: Introducer) -> Option<Slot> {
+    pub(super) fn origins_slot(
+        &self,
+        item: &impl Candidate,
+        introducer: Introducer,
+    ) -> Option<Slot> {
         let Introducer::Slot(slot) = introducer else {
             return None;
         };

@@ -87,6 +87,12 @@ impl Schedule {
         }
     }
 
+    /// Drops the entries of streams that no longer exist, which would otherwise stay until their deadlines.
+    pub(super) fn retain(&mut self, exists: impl Fn(&StreamKey) -> bool) {
+        self.unripe.retain(|(_, stream)| exists(stream));
+        self.ripe.retain(|(_, stream)| exists(stream));
+    }
+
     fn place(&mut self, stream: StreamKey, now: Now, due: Option<Due>) {
         match due {
             Some(at) if at.ripe_ms > now.steady_ms => {

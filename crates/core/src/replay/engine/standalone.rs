@@ -82,7 +82,7 @@ impl State {
         }
     }
 
-    fn is_floor_damaged(&self) -> bool {
+    pub(super) fn is_floor_damaged(&self) -> bool {
         self.tables
             .unrestorable
             .contains_key(&RecordId::Floor.name())

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use super::batch::Touched;
 use super::schedule::{Due, ripe_ms};
 use super::table::{Receiver, Sender, Tables};
+use super::visitors::Visitors;
 use crate::ids::{Did, StreamKey};
 use crate::ordered::OrderedMap;
 use crate::replay::clock::{Now, Probation, Witness};
@@ -26,6 +27,7 @@ pub(super) struct State {
     pub(super) tables: Tables,
     pub(super) quota: Quota,
     pub(super) volatile: Volatile,
+    pub(super) visitors: Visitors,
     pub(super) witness: Witness,
     pub(super) probation: Option<Probation>,
     /// Whether streams retire by the rules of [`super::standalone`].
