@@ -127,10 +127,12 @@ pub(super) fn health_remarks(status: &StatusReport) -> String {
     };
     let remarks = [
         number("nodes_full").map(|_| "new peers get no references (refs/peers_full)".to_owned()),
-        status
-            .refused
-            .get("replay/stream_share_full")
-            .map(|_| "new senders have been refused (replay/stream_share_full)".to_owned()),
+        status.refused.get("replay/stream_share_full").map(|_| {
+            "new senders were refused since startup (replay/stream_share_full)".to_owned()
+        }),
+        (status.replay.get("sender_streams_full") > Some(&0)).then(|| {
+            "new destinations were refused since startup (replay/sender_streams_full)".to_owned()
+        }),
         number("unattached_calls").map(|calls| {
             format!(
                 "{} waiting for an unattached reference",

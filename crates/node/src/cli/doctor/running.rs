@@ -329,6 +329,12 @@ fn refusals(status: &StatusReport, output: &Output) -> Step {
         .map(|(code, count)| format!("{count} refused with {code}"))
         .collect();
     let tried = "count the messages refused since startup";
+    if let Some(count @ 1..) = status.replay.get("sender_streams_full") {
+        let code = "replay/sender_streams_full";
+        let meaning = "the replay table had no room for some new destinations";
+        let step = Step::good("refusals", tried, format!("{count} refused with {code}"));
+        return step.but(Finding::Warning, meaning, to_do(code, &output.overlane));
+    }
     let Some((code, _)) = codes.first() else {
         return Step::good("refusals", tried, "no messages refused since startup");
     };
