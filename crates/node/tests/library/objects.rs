@@ -5,11 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
+use overlane_core::wire::cbor::to_vec;
+use overlane_node::link::http::Refusal;
 use overlane_node::objects::{CallContext, MethodResult, Object, Remote};
 use overlane_node::refs::{Answer, Call, RefState, Service, UNANSWERED_MAX};
-use overlane_node::{Coded, Node, testing};
+use overlane_node::{Coded, Node, NodeBuilder, testing};
 use overlane_storage_native::RefsStore;
 use overlane_storage_native::testkit::MemoryStore;
+use tokio::io::{AsyncWriteExt, copy_bidirectional};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, mpsc};
 
 use crate::support::builder;
@@ -303,4 +307,41 @@ async fn a_published_ticket_outlasts_restarts_and_releases_but_not_its_revocatio
         objects.publish("adder", adder()).await.unwrap().secret(),
         first.secret()
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn redeeming_waits_for_an_owner_with_too_many_new_links() {
+    let spawn = async || NodeBuilder::in_memory().unwrap().spawn().await.unwrap();
+    let (server, client) = (spawn().await, spawn().await);
+    let mut ticket = server.objects().publish("root", adder()).await.unwrap();
+    let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = ticket
+        .url
+        .replace(format!("http://{}", proxy.local_addr().unwrap()))
+        .unwrap();
+    let refusal = to_vec(&Refusal {
+        code: "signal/guard_full".to_owned(),
+        message: String::new(),
+        refuser: server.did(),
+    });
+    // The proxy refuses the first offer, and passes the second to the server.
+    tokio::spawn(async move {
+        let (mut first, _) = proxy.accept().await.unwrap();
+        first.readable().await.unwrap();
+        let length = refusal.len();
+        let head = format!(
+            "HTTP/1.1 503 Busy\r\ncontent-type: application/cbor\r\ncontent-length: {length}\r\n\r\n"
+        );
+        first
+            .write_all(&[head.as_bytes(), &refusal].concat())
+            .await
+            .unwrap();
+        let (mut second, _) = proxy.accept().await.unwrap();
+        let mut upstream = TcpStream::connect(url.trim_start_matches("http://"))
+            .await
+            .unwrap();
+        copy_bidirectional(&mut second, &mut upstream).await
+    });
+    let adder = client.objects().redeem(&ticket).await.unwrap();
+    assert_eq!(adder.call::<u8>("add", (2, 3)).await.unwrap(), 5);
 }

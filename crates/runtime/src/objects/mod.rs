@@ -17,6 +17,7 @@
 //!
 //! Arguments and results may contain [`Remote`]s, which is how programs pass callbacks and return further objects.
 
+mod crowd;
 mod error;
 mod object;
 mod remote;
@@ -117,12 +118,12 @@ impl Objects {
         Ok(self.0.export(object).await?.into())
     }
 
-    /// Exchanges a ticket for its object.
+    /// Exchanges a ticket for its object. If the owner is at its limit of new links, this waits for up to six minutes.
     ///
     /// # Errors
     /// Those of [`Node::redeem`].
     pub async fn redeem(&self, ticket: &Ticket) -> Result<Remote, RedeemError> {
-        self.0.redeem(ticket).await.map(Remote::from)
+        crowd::redeem(&self.0, ticket).await.map(Remote::from)
     }
 
     /// Lists the peers that this node shares references with.

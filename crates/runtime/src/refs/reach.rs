@@ -19,9 +19,13 @@ const OFFLINE_RETRY: Duration = Duration::from_secs(1);
 const UPGRADE_RETRY: Duration = Duration::from_secs(30);
 
 impl Node {
+    fn has_link_to(&self, owner: Did) -> bool {
+        self.parts().up.borrow().values().any(|did| *did == owner)
+    }
+
     /// Waits until `owner` is linked or answers through relays.
     pub(super) async fn reach(&self, owner: Did, url: Option<&str>) -> Result<(), RedeemError> {
-        if self.parts().up.borrow().values().any(|did| *did == owner) {
+        if self.has_link_to(owner) {
             return Ok(());
         }
         // Dialling continues after relays answer: a link is faster, and older releases need one.
@@ -91,7 +95,7 @@ impl Node {
             None => ReferenceError::Unreachable { peer: owner }.into(),
         };
         // A link may have opened while the address was silent, and another would replace it.
-        if self.parts().up.borrow().values().any(|did| *did == owner) {
+        if self.has_link_to(owner) {
             return Ok(());
         }
         self.link_to(owner).await.map_err(|_| error)
