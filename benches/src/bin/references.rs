@@ -33,9 +33,9 @@ struct Args {
     /// The number of one-time clients
     #[arg(long, default_value_t = 10_000)]
     clients: usize,
-    /// Make those clients ring nodes instead of leaves
+    /// Make those clients leaves instead of ring nodes
     #[arg(long)]
-    ring: bool,
+    leaves: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
@@ -88,7 +88,7 @@ async fn main() -> Result<()> {
         Role::Clients => {
             client()
                 .await?
-                .visits(args.clients, args.ring, &args.dir)
+                .visits(args.clients, !args.leaves, &args.dir)
                 .await?
         }
     }
