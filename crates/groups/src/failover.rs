@@ -147,12 +147,16 @@ impl<S: LogStore> Groups<S> {
             let row = key(HOME_ROWS, &log, &[]);
             self.logs.put_row(row, Some(host.0.to_vec()));
         }
-        self.number_here(log);
+        // A primary that succeeds itself has renumbered its log, so it may lack posts that it acknowledged.
+        let trusts_acks = !self.follows(&log, &host);
+        self.number_here(log, trusts_acks);
         self.update_syncs(log, now);
     }
 
     /// Switches a log to local numbering, including the posts that wait for a host's number.
-    pub(super) fn number_here(&mut self, log: LogId) {
+    ///
+    /// Without `trusts_acks`, the own posts that no settled reconciliation has covered count as unconfirmed again.
+    pub(super) fn number_here(&mut self, log: LogId, trusts_acks: bool) {
         // A log without posts has no numbers to keep, and simply follows the next host.
         if let Some(group) = self
             .groups
@@ -175,6 +179,8 @@ impl<S: LogStore> Groups<S> {
         group.numbers_waiting = true;
         if followed {
             group.order.note_failover();
+        }
+        if followed && trusts_acks {
             // The former host has confirmed every own post that is in the log.
             self.set_complete_to(log, next_seq);
         }

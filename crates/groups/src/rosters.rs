@@ -136,7 +136,7 @@ impl<S: LogStore> Groups<S> {
             .next();
         match (numbering, first) {
             (Numbering::Of(host), _) if hosts_it || !hosts.contains(&host) => {
-                self.number_here(log);
+                self.number_here(log, true);
             }
             // An empty log would otherwise forget its start.
             (Numbering::Own, Some(first)) if !hosts_it && !group.order.has_start => {

@@ -5,7 +5,7 @@ use overlane_core::group::GroupId;
 use overlane_core::wire::cbor::{Reader, Writer};
 use overlane_peer::groups::{Ask, EVERY_MS, IN_HAND_MAX, Reply, STRAYS_MAX};
 use overlane_relay::log::bounds::NUMBER_MAX;
-use overlane_relay::log::{Frame, LogId, Mutant, Space, Turn};
+use overlane_relay::log::{Frame, LogId, Mutant, Retention, Space, Turn};
 
 use crate::group_laws::alone::frames_in;
 use crate::group_laws::fixture::Net;
@@ -323,6 +323,18 @@ fn acknowledged_as(log: LogId, seq: u64, body: &[u8]) -> Vec<Vec<u8>> {
     }
 }
 
+/// Also answers a greeting, and claims that the logs agree.
+fn acknowledged_and_settled(log: LogId, seq: u64, body: &[u8]) -> Vec<Vec<u8>> {
+    let mut answers = acknowledged_as(log, seq, body);
+    if body.get(1) == Some(&1) {
+        answers.push(greeted(log, 2));
+    }
+    if frames_in(body).contains(&"recon") {
+        answers.push(answered(log, &settled()));
+    }
+    answers
+}
+
 /// A host acknowledges a member's post with another post's number, or with the highest possible
 /// number.
 fn numbered_by_a_liar(seq: u64, mutant: Option<Mutant>) -> Result<(), String> {
@@ -341,14 +353,7 @@ fn numbered_by_a_liar(seq: u64, mutant: Option<Mutant>) -> Result<(), String> {
     net.run_steps();
     for _ in 0..20 {
         in_its_place(&mut net, 1, 2, |body| {
-            let mut answers = acknowledged_as(log, seq, body);
-            if body.get(1) == Some(&1) {
-                answers.push(greeted(log, 2));
-            }
-            if frames_in(body).contains(&"recon") {
-                answers.push(answered(log, &settled()));
-            }
-            answers
+            acknowledged_and_settled(log, seq, body)
         });
         net.run_for(1_000);
     }
@@ -376,6 +381,38 @@ fn law_group_bad_numbering_costs_a_member_nothing() {
     }
     let broken = numbered_by_a_liar(u64::MAX - 1, Some(Mutant::AnyNumber));
     assert_eq!(broken.unwrap_err(), "log/number_taken");
+}
+
+#[test]
+fn law_group_a_host_that_reuses_a_number_has_not_confirmed_its_first_post() {
+    let mut net = Net::linked(2, 21);
+    let group = net.team();
+    let log = LogId::group(group);
+    net.run_for(EVERY_MS);
+    net.nodes[0].groups.is_deaf = true;
+    net.post(1, group, &["first", "second"]);
+    // The host falls silent once the member has noticed.
+    for _ in 0..100 {
+        net.run_for(100);
+        for body in net.intercept(1, 0) {
+            for answer in acknowledged_and_settled(log, 5, &body) {
+                if net.counters(1).went_over == 0 {
+                    say(&mut net, 0, 1, &answer);
+                }
+            }
+        }
+    }
+    assert_eq!(net.counters(1).went_over, 1);
+    net.unlink(0, 1);
+    net.groups(1).set_retention(Retention {
+        entries: 1,
+        ..Retention::GROUP
+    });
+    net.post(1, group, &["third"]);
+    net.run_for(EVERY_MS);
+    let refused = net.groups(1).refused_posts(group).unwrap();
+    let codes: Vec<_> = refused.iter().map(|post| post.code.as_str()).collect();
+    assert_eq!(codes, ["group/evicted_unconfirmed"; 2]);
 }
 
 /// A host keeps sending new answers that make no progress. Each reconciliation fails at its limit.
