@@ -19,6 +19,9 @@ const RECHECK_MS = 500;
 /** How many checks without progress pass between two attempts to make the reserve. */
 const IDLE_CHECKS = 10;
 const ESTIMATE_EVERY_MS = 2000;
+/** Below this much free space, the writes that the node cannot count could use up the rest between two estimates. */
+const SCARCE_BYTES = 16 << 20;
+const SCARCE_ESTIMATE_EVERY_MS = 250;
 const RANDOM_MAX_BYTES = 65_536;
 const VERSION = 1;
 const STORE = "reserve";
@@ -52,9 +55,10 @@ async function estimateFreeBytes() {
  * @param {AbortSignal} stopped
  */
 async function superviseEstimate(node, stopped) {
-  for (; !stopped.aborted; await sleep(ESTIMATE_EVERY_MS)) {
+  while (!stopped.aborted) {
     const freeBytes = await estimateFreeBytes();
     if (freeBytes !== undefined) node.setFreeBytes(freeBytes);
+    await sleep((freeBytes ?? Infinity) < SCARCE_BYTES ? SCARCE_ESTIMATE_EVERY_MS : ESTIMATE_EVERY_MS);
   }
 }
 

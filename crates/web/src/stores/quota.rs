@@ -26,10 +26,10 @@ pub(crate) struct Quota {
 }
 
 impl Quota {
-    /// Counts a changed row of the queues.
+    /// Counts a changed row of the queues. The pages that a deletion frees can go through the log too.
     pub(super) fn count_change(&mut self, old_bytes: u64, new_bytes: u64) {
         self.held_bytes = (self.held_bytes + new_bytes).saturating_sub(old_bytes);
-        self.count_write(new_bytes);
+        self.count_write(new_bytes.max(old_bytes));
     }
 
     /// A deleted row frees nothing until the browser's next checkpoint.
@@ -72,5 +72,21 @@ pub(crate) struct SharedQuota(Arc<Mutex<Quota>>);
 impl SharedQuota {
     pub(crate) fn lock(&self) -> MutexGuard<'_, Quota> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_deletion_takes_free_space_until_the_next_estimate() {
+        let mut quota = Quota {
+            free_bytes: Some(1_000_000),
+            ..Quota::default()
+        };
+        quota.count_change(0, 60_000);
+        quota.count_change(60_000, 0);
+        assert_eq!(quota.free_bytes, Some(880_000 - 2 * ROW_OVERHEAD_BYTES));
     }
 }
