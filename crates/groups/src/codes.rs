@@ -61,6 +61,12 @@ pub const ENTRIES: &[Entry] = &[
         "find its local name with `{overlane} group list`",
     ),
     entry(
+        "group/lost_by_host",
+        "A host confirmed one of this node's posts, but no current host has a record of it, as after a restore or \
+         the removal of a host. This node has evicted its own copy.",
+        "post it again if the group still needs it",
+    ),
+    entry(
         "group/member_key_unknown",
         "The owner was restored from a backup and lacks the public key of a member who was added \
          after it, so that member has no current group key.",

@@ -78,6 +78,13 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
+    /// Whether this node is a member that numbers for itself.
+    pub(super) fn has_failed_over(&mut self, log: &LogId) -> bool {
+        let group = self.groups.get(log);
+        group.is_some_and(|group| !group.is_host(&self.did))
+            && matches!(self.logs.numbering(log), Ok(Numbering::Own))
+    }
+
     /// Whether this node reconciles with the host, instead of only sending it the roster.
     pub(super) fn reconciles(&mut self, log: &LogId, host: &Did) -> bool {
         let home = self.primary_host(log);
@@ -183,6 +190,9 @@ impl<S: LogStore> Groups<S> {
         if followed && trusts_acks {
             // The former host has confirmed every own post that is in the log.
             self.set_complete_to(log, next_seq);
+        }
+        if self.has_failed_over(&log) {
+            let _ = self.audit_past_evictions(&log, self.last);
         }
     }
 

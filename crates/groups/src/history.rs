@@ -149,6 +149,13 @@ impl History {
         Some(self.accounts.get(account)?.member_ms).filter(|since_ms| *since_ms > 0)
     }
 
+    /// Since when a host has been one without a break, or zero if that is unknown.
+    pub(super) fn host_since_ms(&self, account: &Did) -> u64 {
+        self.accounts
+            .get(account)
+            .map_or(0, |standing| standing.host_ms)
+    }
+
     /// When an account was last removed, or zero.
     pub(super) fn removed_ms(&self, account: &Did) -> u64 {
         self.accounts

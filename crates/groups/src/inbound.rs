@@ -58,6 +58,18 @@ impl<S: LogStore> Groups<S> {
             Ok(WireMessage::KeepsLatest(log, latest_ms)) => {
                 self.handle_latest_kept(from, log, latest_ms)
             }
+            Ok(WireMessage::Audit {
+                log,
+                request,
+                posts,
+            }) => self.serve_audit(from, log, request, &posts),
+            Ok(WireMessage::Audited {
+                log,
+                request,
+                denied,
+            }) => {
+                self.handle_audited(from, log, request, &denied, now);
+            }
             Ok(WireMessage::Located(log, located)) => self.handle_located(from, log, located),
             Ok(WireMessage::Leave(log)) => self.handle_leave(from, log, now),
             Ok(WireMessage::NotHere(log)) => {

@@ -24,6 +24,7 @@
 //! members. A host notifies each follower of new posts once, until that follower has asked for
 //! them.
 
+mod audit;
 mod clock;
 #[doc(hidden)]
 pub mod codes;

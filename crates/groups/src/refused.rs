@@ -5,7 +5,7 @@
 
 use overlane_core::group::GroupId;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
-use overlane_relay::log::{EnvelopeId, Event, LogId, LogStore, LogsError, Numbering};
+use overlane_relay::log::{EnvelopeId, Event, LogId, LogStore, LogsError};
 
 use super::rows::{REFUSED_ROWS, key, of_key};
 use super::{Effect, GroupEvent, Groups, GroupsError, POSTS_WAITING_MAX};
@@ -47,7 +47,7 @@ impl<S: LogStore> Groups<S> {
         self.read_refused(&log)
     }
 
-    fn read_refused(&mut self, log: &LogId) -> Result<Vec<RefusedPost>, GroupsError> {
+    pub(super) fn read_refused(&mut self, log: &LogId) -> Result<Vec<RefusedPost>, GroupsError> {
         let rows = self.logs.store().rows(&key(REFUSED_ROWS, log, &[]));
         let read = |(key, value): &(Vec<u8>, Vec<u8>)| {
             let id = overlane_recon::Id(of_key(key)?.1.try_into().ok()?);
@@ -88,6 +88,9 @@ impl<S: LogStore> Groups<S> {
                 Event::LetGo { log, entry, .. } if self.is_unconfirmed(&log, entry.seq) => {
                     self.refuse_post(log, entry.id, UNCONFIRMED, now);
                 }
+                Event::LetGo { log, entry, .. } if self.has_failed_over(&log) => {
+                    self.audit_later(&log, &entry.id)
+                }
                 _ => {}
             }
         }
@@ -96,8 +99,7 @@ impl<S: LogStore> Groups<S> {
     /// Whether a member that numbers for itself still waits for its host to answer for this number.
     pub(super) fn is_unconfirmed(&mut self, log: &LogId, seq: u64) -> bool {
         let group = self.groups.get(log);
-        group.is_some_and(|it| !it.is_host(&self.did) && seq >= it.complete_to)
-            && matches!(self.logs.numbering(log), Ok(Numbering::Own))
+        group.is_some_and(|group| seq >= group.complete_to) && self.has_failed_over(log)
     }
 
     /// Records a refusal, and reports it after the next transaction.

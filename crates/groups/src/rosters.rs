@@ -7,8 +7,8 @@ use overlane_core::wire::cbor::to_vec;
 use overlane_relay::log::{Access, EARLIEST_MS, LogId, LogStore, LogsError, Numbering};
 
 use super::rows::{
-    COMPLETE_ROWS, GROUP_ROWS, HISTORY_ROWS, HOME_ROWS, HOST_LATEST_ROWS, LEFT_ROWS, MEMBER_ROWS,
-    PART_ROWS, POST_KEY_ROWS, REGAINED_ROWS, RETENTION_ROWS, key,
+    AUDIT_ROWS, COMPLETE_ROWS, GROUP_ROWS, HISTORY_ROWS, HOME_ROWS, HOST_LATEST_ROWS, LEFT_ROWS,
+    MEMBER_ROWS, PART_ROWS, POST_KEY_ROWS, REGAINED_ROWS, RETENTION_ROWS, key,
 };
 use super::state::Group;
 use super::wire::WireMessage;
@@ -184,7 +184,7 @@ impl<S: LogStore> Groups<S> {
         self.logs.put_row(key(PART_ROWS, &log, &[]), None);
         self.logs.put_row(key(RETENTION_ROWS, &log, &[]), None);
         self.logs.put_row(key(HISTORY_ROWS, &log, &[]), None);
-        for kind in [POST_KEY_ROWS, REGAINED_ROWS] {
+        for kind in [AUDIT_ROWS, POST_KEY_ROWS, REGAINED_ROWS] {
             let rows = self.logs.store().rows(&key(kind, &log, &[]));
             for (row, _) in self
                 .check(rows.map_err(LogsError::Store))

@@ -28,6 +28,7 @@
 //! | `b0`, log | `[2, …]`: the part of the log that this member fetches |
 //! | `b1`, log | `[1, …]`: this node's retention for the group |
 //! | `b2`, log | `1`, then for how many milliseconds a member's host keeps the last posts |
+//! | `b3`, log, post | `1`: an own post that was evicted, and that the hosts have yet to be asked about |
 
 use overlane_core::Did;
 use overlane_core::group::GROUP_HOSTS_MAX;
@@ -60,6 +61,7 @@ pub(super) const RIVAL_KEY_ROWS: u8 = 0xad;
 pub(super) const PART_ROWS: u8 = 0xb0;
 pub(super) const RETENTION_ROWS: u8 = 0xb1;
 pub(super) const HOST_LATEST_ROWS: u8 = 0xb2;
+pub(super) const AUDIT_ROWS: u8 = 0xb3;
 
 /// One group.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -7,6 +7,7 @@ use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::seal::SealingKey;
 
 use super::AskId;
+use super::audit::Audit;
 use super::exchange::Histories;
 use super::give_back::GiveBack;
 use super::keys::{Keyring, RosterFetch};
@@ -46,6 +47,7 @@ pub(super) struct Group {
     /// A follower has all of the host's posts below this place in the log. After a failover, a host
     /// has confirmed the member's own posts below it.
     pub(super) complete_to: u64,
+    pub(super) audit: Audit,
     pub(super) order: Order,
     pub(super) part: Part,
     pub(super) retention: GroupRetention,
@@ -139,6 +141,7 @@ impl Group {
             numbers_waiting: false,
             joining: Vec::new(),
             complete_to: 0,
+            audit: Audit::default(),
             order: Order::default(),
             part: Part::default(),
             retention: GroupRetention::default(),

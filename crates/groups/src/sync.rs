@@ -322,6 +322,7 @@ impl<S: LogStore> Groups<S> {
                 self.fail_over(log, with, now);
             } else if end == End::Settled && !behind {
                 self.complete(log, with);
+                self.begin_audit(log, with, now);
             }
         } else {
             let code = match &end {

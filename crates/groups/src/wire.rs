@@ -6,6 +6,7 @@ use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_
 use overlane_relay::log::bounds::FRAME_MAX_BYTES;
 use overlane_relay::log::{Located, LogId, Wanted};
 
+use super::audit::{AUDIT_POSTS_MAX, EvictedPost};
 use super::keys::{MaskedPostKey, POST_KEYS_MAX};
 use super::keys::{PERIODS_SENT_MAX, Period};
 
@@ -144,6 +145,24 @@ pub enum WireMessage<'a> {
     LocateAfter(LogId, Wanted, Vec<AuthorStart>),
     /// `[65, log, latest_ms]`: I keep each member's last post for this long.
     KeepsLatest(LogId, u64),
+    /// `[66, log, request, posts]`: which of my posts have you never had?
+    Audit {
+        /// The group's log.
+        log: LogId,
+        /// A number that the reply repeats.
+        request: u64,
+        /// The posts.
+        posts: Vec<EvictedPost>,
+    },
+    /// `[67, log, request, denied]`: the reply.
+    Audited {
+        /// The group's log.
+        log: LogId,
+        /// The number of the request.
+        request: u64,
+        /// The ids of the posts that the sender has never had.
+        denied: Vec<[u8; 32]>,
+    },
     /// `[45, roster, history]`: my roster, with one of the owner's signed histories.
     History {
         /// The roster.
@@ -252,6 +271,26 @@ impl Encode for WireMessage<'_> {
             Self::KeepsLatest(log, latest_ms) => {
                 writer.array(3).uint(65).value(&log.0).uint(*latest_ms)
             }
+            Self::Audit {
+                log,
+                request,
+                posts,
+            } => writer
+                .array(4)
+                .uint(66)
+                .value(&log.0)
+                .uint(*request)
+                .list(posts),
+            Self::Audited {
+                log,
+                request,
+                denied,
+            } => writer
+                .array(4)
+                .uint(67)
+                .value(&log.0)
+                .uint(*request)
+                .list(denied),
             Self::Leave(log) => writer.array(2).uint(5).value(&log.0),
             Self::NotHere(log) => writer.array(2).uint(6).value(&log.0),
             Self::AskEarlier {
@@ -339,6 +378,16 @@ impl<'a> Decode<'a> for WireMessage<'a> {
                 reader.list(PROGRESS_AUTHORS_MAX)?,
             ),
             (65, 3) => Self::KeepsLatest(log(reader)?, reader.uint()?),
+            (66, 4) => Self::Audit {
+                log: log(reader)?,
+                request: reader.uint()?,
+                posts: reader.list(AUDIT_POSTS_MAX)?,
+            },
+            (67, 4) => Self::Audited {
+                log: log(reader)?,
+                request: reader.uint()?,
+                denied: reader.list(AUDIT_POSTS_MAX)?,
+            },
             (45, 3) => Self::History {
                 roster: reader.bytes()?,
                 history: reader.bytes()?,
@@ -363,6 +412,10 @@ mod tests {
         let frame = vec![7; FRAME_MAX_BYTES];
         let small = [9; 10];
         let many = vec![FrameBytes(&small); FRAMES_PER_MESSAGE];
+        let evicted = EvictedPost {
+            id: overlane_recon::Id([2; 32]),
+            written_ms: 3,
+        };
         for said in [
             WireMessage::Frames(vec![FrameBytes(&frame)]),
             WireMessage::Frames(many),
@@ -392,6 +445,16 @@ mod tests {
                 },
             ),
             WireMessage::Located(log, Located::default()),
+            WireMessage::Audit {
+                log,
+                request: u64::MAX,
+                posts: vec![evicted; AUDIT_POSTS_MAX],
+            },
+            WireMessage::Audited {
+                log,
+                request: 1,
+                denied: vec![[2; 32]; AUDIT_POSTS_MAX],
+            },
             WireMessage::Leave(log),
             WireMessage::NotHere(log),
             WireMessage::AskEarlier {

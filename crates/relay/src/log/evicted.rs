@@ -234,6 +234,41 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(!rows.map_err(LogsError::Store)?.is_empty())
     }
 
+    /// Whether the log holds the envelope, has evicted it, or can no longer tell.
+    ///
+    /// # Errors
+    /// The store fails.
+    #[doc(hidden)]
+    pub fn may_have_had(
+        &mut self,
+        log: &LogId,
+        id: &EnvelopeId,
+        author: &Did,
+        written_ms: u64,
+    ) -> Closing<bool, S> {
+        Ok(!self.remembers(log)
+            || written_ms < self.meta(log)?.evictions.floors.of(author)
+            || self.find(log, id)?.is_some()
+            || self.is_evicted(log, id)?)
+    }
+
+    /// The ids and dates of an author's envelopes that have durable tombstones.
+    ///
+    /// # Errors
+    /// The store fails.
+    #[doc(hidden)]
+    pub fn evicted_dates(
+        &mut self,
+        log: &LogId,
+        author: &Did,
+    ) -> Closing<Vec<(EnvelopeId, u64)>, S> {
+        let tombstones = self.tombstones(log)?.into_iter();
+        let own = tombstones.filter(|(_, tombstone)| tombstone.author == *author);
+        Ok(own
+            .map(|(id, tombstone)| (id, tombstone.written_ms))
+            .collect())
+    }
+
     /// Stages the tombstone of an entry that is about to be evicted.
     pub(super) fn remember_eviction(&mut self, log: &LogId, entry: &Entry) -> Closing<(), S> {
         if !self.remembers(log) {

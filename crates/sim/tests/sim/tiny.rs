@@ -1,6 +1,8 @@
 //! Stores at tiny limits, and outages of months.
 
-use overlane_sim::{BrokenRetention, Deliveries, Faults, Sim, SimConfig, TinyLimits};
+use overlane_sim::{
+    Acts, BrokenRetention, Conditions, Deliveries, Faults, Sim, SimConfig, TinyLimits,
+};
 
 use crate::catch;
 
@@ -30,6 +32,28 @@ fn sim_the_laws_hold_at_tiny_limits_and_after_months() {
         assert_eq!(report.first, [], "seed {seed}");
         assert!(report.counts.groups.came > 0, "seed {seed}");
     }
+}
+
+/// A host confirms posts without storing them, and their author evicts them.
+#[test]
+#[ignore = "slow"]
+fn sim_the_laws_hold_at_tiny_limits_with_a_lying_host() {
+    let config = SimConfig {
+        nodes: 6,
+        minutes: 2,
+        seed: 620_025,
+        hostile: Acts::all(),
+        messages_per_minute: 5,
+        references_per_minute: 15,
+        ..SimConfig::default()
+    };
+    let deliveries = Deliveries::new(2).with_conditions(&Conditions::all());
+    let sim = Sim::new(config)
+        .unwrap()
+        .with_deliveries(deliveries)
+        .unwrap();
+    let report = sim.with_tiny_limits(TinyLimits::default()).run(|_| ());
+    assert_eq!(report.first, []);
 }
 
 #[test]

@@ -2,6 +2,7 @@
 //! out of disk.
 
 mod alone;
+mod audits;
 mod bounds;
 mod clocks;
 mod durable;

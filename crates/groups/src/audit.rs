@@ -1,0 +1,274 @@
+//! Finds this node's own posts that a host confirmed and then lost, and that this node has evicted.
+//!
+//! A sync returns a lost post only while some node still holds it. After a failover, a member therefore asks the hosts
+//! about each own post that it has evicted. Hosts remember their evictions, so they can tell whether they ever had it.
+//!
+//! Invariant: a post is reported only if every host on the roster has denied it, and one of them was a host at its
+//! date. A silent host, such as one of a release before 0.7.0, denies nothing.
+
+use overlane_core::Did;
+use overlane_core::ordered::{OrderedMap, OrderedSet};
+use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
+use overlane_relay::log::group::POST_AGE_MAX_MS;
+use overlane_relay::log::{Access, EnvelopeId, LogId, LogStore, LogsError};
+
+use super::order::GAP_WAIT_MS;
+use super::rows::{AUDIT_ROWS, key};
+use super::wire::WireMessage;
+use super::{Groups, GroupsError, Now, REFUSED_MAX};
+
+/// The most posts in one request.
+pub(super) const AUDIT_POSTS_MAX: usize = 64;
+
+/// The least time between audits, and from a failover to the first, in milliseconds. Other members may give the posts
+/// back meanwhile.
+const AUDIT_EVERY_MS: u64 = GAP_WAIT_MS;
+
+const LOST: &str = "group/lost_by_host";
+
+const ROW_VERSION: u8 = 1;
+
+/// `[id, written_ms]`: a post that its author has evicted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[doc(hidden)]
+pub struct EvictedPost {
+    pub(super) id: EnvelopeId,
+    pub(super) written_ms: u64,
+}
+
+/// A member's audits of one group.
+#[derive(Debug, Default)]
+pub(super) struct Audit {
+    /// When the next may begin, on the monotonic clock.
+    due_ms: u64,
+    /// How often one was due since the last that ended.
+    attempts: u32,
+    running: Option<Round>,
+}
+
+/// Asks one host after another about the posts that all before it have denied.
+#[derive(Debug)]
+struct Round {
+    /// The revision of the roster that lists the hosts.
+    revision: u64,
+    /// The hosts that have yet to answer. The last is being asked.
+    hosts: Vec<Did>,
+    /// Identifies the open request, which is about the first of the `unanswered` posts.
+    request: u64,
+    unanswered: Vec<EvictedPost>,
+    denied: Vec<EvictedPost>,
+}
+
+impl<S: LogStore> Groups<S> {
+    /// Puts an evicted post on the list for the next audit.
+    pub(super) fn audit_later(&mut self, log: &LogId, id: &EnvelopeId) {
+        self.logs
+            .put_row(key(AUDIT_ROWS, log, &id.0), Some(vec![ROW_VERSION]));
+    }
+
+    /// At a failover, lists the posts that were evicted on the former host's word.
+    pub(super) fn audit_past_evictions(
+        &mut self,
+        log: &LogId,
+        now: Now,
+    ) -> Result<(), GroupsError> {
+        let reported: OrderedSet<_> = self.read_refused(log)?.iter().map(|post| post.id).collect();
+        for post in self.auditable_posts(log, now)? {
+            if !reported.contains(&post.id) {
+                self.audit_later(log, &post.id);
+            }
+        }
+        if let Some(group) = self.groups.get_mut(log) {
+            group.audit = Audit {
+                due_ms: now.steady_ms.saturating_add(AUDIT_EVERY_MS),
+                ..Audit::default()
+            };
+        }
+        Ok(())
+    }
+
+    /// The newest evicted posts of this node that a current host should have had.
+    fn auditable_posts(&mut self, log: &LogId, now: Now) -> Result<Vec<EvictedPost>, GroupsError> {
+        let hosted_ms = self.groups.get(log).and_then(|group| {
+            let hosts = group.hosts().iter();
+            hosts
+                .map(|host| group.histories.merged.host_since_ms(host))
+                .min()
+        });
+        let recent_ms = self
+            .logs
+            .settled_ms(now.wall_ms)
+            .saturating_sub(POST_AGE_MAX_MS);
+        let since_ms = recent_ms.max(hosted_ms.unwrap_or_default());
+        let evicted = self.logs.evicted_dates(log, &self.did);
+        let mut posts: Vec<_> = self
+            .check(evicted)?
+            .into_iter()
+            .map(|(id, written_ms)| EvictedPost { id, written_ms })
+            .filter(|post| post.written_ms >= since_ms)
+            .collect();
+        posts.sort_by_key(|post| std::cmp::Reverse(post.written_ms));
+        posts.truncate(REFUSED_MAX);
+        Ok(posts)
+    }
+
+    /// Reads the list, and drops from it the posts that can no longer be audited.
+    fn listed_posts(&mut self, log: &LogId, now: Now) -> Result<Vec<EvictedPost>, GroupsError> {
+        let rows = self.logs.store().rows(&key(AUDIT_ROWS, log, &[]));
+        let mut rows: OrderedMap<_, _> = self
+            .check(rows.map_err(LogsError::Store))?
+            .into_iter()
+            .collect();
+        if rows.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut posts = self.auditable_posts(log, now)?;
+        posts.retain(|post| rows.remove(&key(AUDIT_ROWS, log, &post.id.0)).is_some());
+        for (row, _) in rows {
+            self.logs.put_row(row, None);
+        }
+        Ok(posts)
+    }
+
+    /// Begins an audit if one is due. It follows a settled sync, so it never wakes a quiet node.
+    pub(super) fn begin_audit(&mut self, log: LogId, primary: Did, now: Now) -> Option<()> {
+        if now.steady_ms < self.groups.get(&log)?.audit.due_ms || !self.has_failed_over(&log) {
+            return None;
+        }
+        let unanswered = self.listed_posts(&log, now).ok()?;
+        let group = self.groups.get_mut(&log)?;
+        group.audit.due_ms = now.steady_ms.saturating_add(AUDIT_EVERY_MS);
+        group.audit.attempts = match unanswered.is_empty() {
+            true => 0,
+            false => group.audit.attempts.saturating_add(1),
+        };
+        // A host that stays silent is asked ever more rarely, until the roster changes.
+        let revision = group.revision();
+        if group
+            .audit
+            .running
+            .take_if(|round| round.revision != revision)
+            .is_some()
+        {
+            group.audit.attempts = group.audit.attempts.min(1);
+        }
+        if !group.audit.attempts.is_power_of_two() {
+            return None;
+        }
+        let mut hosts = group.hosts().to_vec();
+        hosts.sort_by_key(|host| *host == primary);
+        group.audit.running = Some(Round {
+            revision,
+            hosts,
+            request: now.wall_ms,
+            unanswered,
+            denied: Vec::new(),
+        });
+        self.send_audit(log)
+    }
+
+    fn send_audit(&mut self, log: LogId) -> Option<()> {
+        let round = self.groups.get_mut(&log)?.audit.running.as_mut()?;
+        round.request = round.request.wrapping_add(1);
+        let (host, request) = (*round.hosts.last()?, round.request);
+        let posts = round.unanswered.chunks(AUDIT_POSTS_MAX).next()?.to_vec();
+        self.send(
+            host,
+            &WireMessage::Audit {
+                log,
+                request,
+                posts,
+            },
+        );
+        Some(())
+    }
+
+    /// Tells an author which of its posts this node has certainly never had.
+    pub(super) fn serve_audit(
+        &mut self,
+        from: Did,
+        log: LogId,
+        request: u64,
+        posts: &[EvictedPost],
+    ) {
+        if self.access(&log, &from) == Access::None {
+            return;
+        }
+        let mut denied = Vec::new();
+        for post in posts {
+            let had = self
+                .logs
+                .may_have_had(&log, &post.id, &from, post.written_ms);
+            match self.check(had) {
+                Ok(true) => {}
+                Ok(false) => denied.push(post.id.0),
+                Err(_) => return,
+            }
+        }
+        self.send(
+            from,
+            &WireMessage::Audited {
+                log,
+                request,
+                denied,
+            },
+        );
+    }
+
+    pub(super) fn handle_audited(
+        &mut self,
+        from: Did,
+        log: LogId,
+        request: u64,
+        denied: &[[u8; 32]],
+        now: Now,
+    ) -> Option<()> {
+        let group = self.groups.get_mut(&log)?;
+        let revision = group.revision();
+        let round = group.audit.running.as_mut()?;
+        if round.hosts.last() != Some(&from)
+            || round.request != request
+            || round.revision != revision
+        {
+            return None;
+        }
+        for post in round
+            .unanswered
+            .drain(..round.unanswered.len().min(AUDIT_POSTS_MAX))
+        {
+            match denied.contains(&post.id.0) {
+                true => round.denied.push(post),
+                false => self.logs.put_row(key(AUDIT_ROWS, &log, &post.id.0), None),
+            }
+        }
+        if round.unanswered.is_empty() {
+            round.hosts.pop();
+            round.unanswered = std::mem::take(&mut round.denied);
+        }
+        if !round.hosts.is_empty() && !round.unanswered.is_empty() {
+            return self.send_audit(log);
+        }
+        group.audit.attempts = 0;
+        for post in group.audit.running.take()?.unanswered.iter().rev() {
+            self.logs.put_row(key(AUDIT_ROWS, &log, &post.id.0), None);
+            self.refuse_post(log, post.id, LOST, now);
+        }
+        Some(())
+    }
+}
+
+impl Encode for EvictedPost {
+    fn encode(&self, writer: &mut Writer) {
+        writer.array(2).value(&self.id.0).uint(self.written_ms);
+    }
+}
+
+impl<'a> Decode<'a> for EvictedPost {
+    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
+        reader.expect_array(2)?;
+        Ok(Self {
+            id: overlane_recon::Id(reader.value()?),
+            written_ms: reader.uint()?,
+        })
+    }
+}

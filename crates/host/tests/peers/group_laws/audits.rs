@@ -1,0 +1,104 @@
+//! An author learns of the posts that a host has lost after the author evicted them.
+
+use std::collections::BTreeSet;
+
+use overlane_core::group::GroupId;
+use overlane_peer::groups::{Ask, EVERY_MS, Reply};
+use overlane_relay::log::{EnvelopeId, LogStore, Retention};
+
+use crate::group_laws::fixture::Net;
+use crate::group_laws::scenes::two_hosts;
+
+const LAST_POST: Retention = Retention {
+    entries: 1,
+    ..Retention::GROUP
+};
+
+/// Long enough for a failover and the audit after it.
+const AUDITED_MS: u64 = 6 * EVERY_MS;
+
+fn post(net: &mut Net, node: usize, group: GroupId, count: u8) -> BTreeSet<EnvelopeId> {
+    let bodies = (0..count).map(|number| vec![number]).collect();
+    let Ok(Reply::Posted(posted)) = net.asked(node, Ask::Post { group, bodies }) else {
+        panic!("not posted")
+    };
+    net.run_for(EVERY_MS);
+    posted.iter().map(|post| post.id).collect()
+}
+
+/// Writes posts that a host confirms, and one more that evicts them at their author.
+fn post_and_evict(net: &mut Net, node: usize, group: GroupId, count: u8) -> BTreeSet<EnvelopeId> {
+    net.groups(node).set_retention(LAST_POST);
+    let evicted = post(net, node, group, count);
+    post(net, node, group, 1);
+    assert_eq!(net.held(node, group), 1);
+    evicted
+}
+
+fn lost(net: &mut Net, node: usize, group: GroupId) -> BTreeSet<EnvelopeId> {
+    let refused = net.groups(node).refused_posts(group).unwrap().into_iter();
+    refused
+        .filter(|post| post.code == "group/lost_by_host")
+        .map(|post| post.id)
+        .collect()
+}
+
+fn listed(net: &mut Net, node: usize) -> usize {
+    net.copied(node).rows(&[0xb3]).unwrap().len()
+}
+
+#[test]
+fn law_group_author_learns_what_a_restored_host_lost() {
+    let mut net = Net::linked(2, 1);
+    let group = net.team();
+    post_and_evict(&mut net, 1, group, 2);
+    let backup = net.copied(0);
+    // They take more than one request.
+    let evicted = post_and_evict(&mut net, 1, group, 70);
+    net.put_back(0, backup);
+    post(&mut net, 0, group, 1);
+    net.run_until(|net| net.counters(1).went_over > 0);
+    net.run_steps();
+    net.crash(1);
+    net.start(1);
+    net.run_for(AUDITED_MS);
+    assert_eq!(lost(&mut net, 1, group), evicted);
+    assert_eq!(listed(&mut net, 1), 0);
+}
+
+/// Node 2 has failed over to node 0. Only node 1, which is down, has had the returned posts.
+fn stranded() -> (Net, GroupId, BTreeSet<EnvelopeId>) {
+    let mut net = Net::linked(3, 2);
+    let group = two_hosts(&mut net);
+    net.groups(1).set_retention(LAST_POST);
+    net.crash(0);
+    let evicted = post_and_evict(&mut net, 2, group, 3);
+    net.crash(1);
+    net.start(0);
+    net.run_for(AUDITED_MS);
+    assert_eq!(listed(&mut net, 2), 3);
+    assert_eq!(
+        lost(&mut net, 2, group),
+        [].into(),
+        "the silent host may return"
+    );
+    (net, group, evicted)
+}
+
+#[test]
+fn law_group_author_learns_what_went_with_a_removed_host() {
+    let (mut net, group, evicted) = stranded();
+    let account = net.nodes[1].did;
+    net.asked(0, Ask::Remove { group, account }).unwrap();
+    net.run_for(AUDITED_MS);
+    assert_eq!(lost(&mut net, 2, group), evicted);
+}
+
+#[test]
+fn law_group_a_post_that_one_host_has_evicted_is_not_lost() {
+    let (mut net, group, _) = stranded();
+    net.start(1);
+    net.run_for(2 * AUDITED_MS);
+    assert_eq!(lost(&mut net, 2, group), [].into());
+    assert_eq!(listed(&mut net, 2), 0);
+}
