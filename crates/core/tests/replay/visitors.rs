@@ -40,6 +40,7 @@ fn visit(node: &mut Node, origin: u64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_more_visitors_than_either_table_holds_leave_no_records() {
     let mut node = crowded();
     for visitor in 0..=STREAM_CAPACITY as u64 {

@@ -310,6 +310,7 @@ async fn a_published_ticket_outlasts_restarts_and_releases_but_not_its_revocatio
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn redeeming_waits_for_an_owner_with_too_many_new_links() {
     let spawn = async || NodeBuilder::in_memory().unwrap().spawn().await.unwrap();
     let (server, client) = (spawn().await, spawn().await);

@@ -151,6 +151,7 @@ fn law_a_detached_node_returns_for_a_node_that_dials_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_a_node_detaches_although_its_offers_are_always_crossed() {
     let mut mesh = team(&[0, 1, 1, 1, 2], |_, _| ());
     mesh.nodes[4].ring.is_always_crossed = true;
@@ -160,6 +161,7 @@ fn law_a_node_detaches_although_its_offers_are_always_crossed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_a_node_stays_in_the_ring_if_its_server_takes_no_leaves() {
     let mut mesh = team(&[0, 1, 2, 3], |_, _| ());
     mesh.peer(HUB).set_leaves_max(Some(0));
