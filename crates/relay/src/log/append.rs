@@ -99,7 +99,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         {
             return Err(Refusal::NumberTooHigh { log, seq }.into());
         }
-        self.meta(&log)?;
+        self.examine_if_intact(&log)?;
         let has_share = |author: &Did| self.rules.has_share(&log, author);
         let meta = self.metas.get(&log);
         if meta.is_some_and(|meta| meta.exceeds_shareless_limit(&judged.author, &has_share)) {

@@ -50,7 +50,8 @@ pub(super) struct Evictions {
     floors: Floors,
     summary_changed: bool,
     floors_changed: bool,
-    /// Whether the log was examined for evictions that left no tombstone.
+    /// Whether the log was examined for evictions that left no tombstone. The summary's row records this, so that
+    /// later gaps, as from a failover, are not taken for such evictions.
     examined: bool,
 }
 
@@ -347,7 +348,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             ..Evictions::default()
         };
         match self.read_row(SUMMARY_ROWS, log)? {
-            Some(summary) => evictions.summary = summary,
+            Some(summary) => (evictions.summary, evictions.examined) = (summary, true),
             // A repair may have dropped the summary and salvaged tombstones.
             None => {
                 for (_, tombstone) in self.tombstones(log)? {
@@ -355,7 +356,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                 }
             }
         }
-        evictions.examined = evictions.any() || evictions.floors.common_ms > 0;
+        evictions.examined |= evictions.any() || evictions.floors.common_ms > 0;
         Ok(evictions)
     }
 
@@ -366,6 +367,17 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         value.map_err(|_| LogsError::Corrupt { log: *log })
     }
 
+    /// Loads a log, and records that it needs no inherited floor if it is empty or has no gaps.
+    pub(super) fn examine_if_intact(&mut self, log: &LogId) -> Closing<(), S> {
+        let meta = self.meta(log)?;
+        let is_intact =
+            meta.whole.entries == 0 || meta.next_seq.saturating_sub(1) <= meta.whole.entries;
+        if is_intact && !meta.evictions.examined && self.remembers(log) {
+            self.inherit_floor(log, None)?;
+        }
+        Ok(())
+    }
+
     /// Sets a floor for a log that release 0.1.0 evicted from, without tombstones. Such a log is at
     /// its limits, has gaps in its own numbers and has no tombstone. It then refuses anything older
     /// than its first envelopes. `now_ms` is `None` if the log is evicting right now.
@@ -374,6 +386,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         let meta = self.meta(log)?;
         let gaps = meta.next_seq.saturating_sub(1) > meta.whole.entries;
         let examined = std::mem::replace(&mut meta.evictions.examined, true);
+        meta.evictions.summary_changed |= !examined;
         if examined || !gaps || meta.numbering != Numbering::Own {
             return Ok(());
         }
@@ -400,6 +413,12 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         }
         Ok(())
     }
+}
+
+/// What a repair keeps of a summary's row: only the fact that a log has never evicted.
+pub(super) fn repaired_summary(row: &[u8]) -> Option<Vec<u8>> {
+    let summary: Summary = from_slice(row).ok()?;
+    (summary.tombstones == 0).then(|| to_vec(&Summary::default()))
 }
 
 /// Reads the head of a row that has `fields` after its version.

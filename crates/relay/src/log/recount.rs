@@ -2,7 +2,7 @@
 
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 
-use super::evicted::SUMMARY_ROWS;
+use super::evicted::{SUMMARY_ROWS, repaired_summary};
 use super::id::LogId;
 use super::logs::SLOT_ROWS;
 use super::meta::{AUTHOR_ROWS, HEAD_ROWS, LogMeta, Numbering, Share};
@@ -20,7 +20,10 @@ const PAGE_ENTRIES: usize = 4_096;
 pub fn recount<S: LogStore>(store: &mut S, logs: &[LogId], full: Full) -> Result<(), S::Error> {
     let mut rows = OrderedMap::new();
     // Without its eviction summary, a follower compares the whole log again.
-    for kind in [AUTHOR_ROWS, SLOT_ROWS, SUMMARY_ROWS] {
+    for (key, row) in store.rows(&[SUMMARY_ROWS])? {
+        rows.insert(key, repaired_summary(&row));
+    }
+    for kind in [AUTHOR_ROWS, SLOT_ROWS] {
         rows.extend(store.rows(&[kind])?.into_iter().map(|(key, _)| (key, None)));
     }
     let heads: OrderedMap<_, _> = store.rows(&[HEAD_ROWS])?.into_iter().collect();

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use overlane_recon::{End, Report};
 use overlane_relay::log::bounds::{TOMBSTONES_KEPT, TOMBSTONES_MAX};
-use overlane_relay::log::{Change, Entry, Full, LogStore, Logs};
+use overlane_relay::log::{Change, Entry, Full, LogStore, Logs, recount};
 
 use crate::support::*;
 
@@ -155,6 +155,21 @@ fn law_logs_a_full_log_refuses_older_envelopes() {
     assert_eq!(answer(&mut host, 2, 21), "ack 21");
     assert_eq!(answer(&mut host, 2, 31), "ack 31");
     assert_eq!(answer(&mut reopened(host), 2, 20), "log/below_floor");
+}
+
+#[test]
+fn law_logs_gaps_without_evictions_set_no_floor() {
+    for is_repaired in [false, true] {
+        let mut host = keeping(10);
+        fill(&mut host, 2, 21..26);
+        host.skip_to(LOG, 100).unwrap();
+        fill(&mut host, 2, 26..31);
+        if is_repaired {
+            let full = host.rules().retention.full;
+            recount(host.store(), &[LOG], full).unwrap();
+        }
+        assert_eq!(answer(&mut reopened(host), 1, 1), "ack 105");
+    }
 }
 
 #[test]
