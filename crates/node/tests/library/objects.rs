@@ -12,7 +12,7 @@ use overlane_node::refs::{Answer, Call, RefState, Service, UNANSWERED_MAX};
 use overlane_node::{Coded, Node, NodeBuilder, testing};
 use overlane_storage_native::RefsStore;
 use overlane_storage_native::testkit::MemoryStore;
-use tokio::io::{AsyncWriteExt, copy_bidirectional};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, mpsc};
 
@@ -328,7 +328,8 @@ async fn redeeming_waits_for_an_owner_with_too_many_new_links() {
     // The proxy refuses the first offer, and passes the second to the server.
     tokio::spawn(async move {
         let (mut first, _) = proxy.accept().await.unwrap();
-        first.readable().await.unwrap();
+        // A client drops the connection if a response arrives before its request has begun.
+        first.read_u8().await.unwrap();
         let length = refusal.len();
         let head = format!(
             "HTTP/1.1 503 Busy\r\ncontent-type: application/cbor\r\ncontent-length: {length}\r\n\r\n"
