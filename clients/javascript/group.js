@@ -85,7 +85,7 @@ export class Group extends GroupReader {
   }
 
   /**
-   * Lists this node's posts of the last 90 days that no host accepted, each with an error code.
+   * Lists this node's posts of the last 90 days that were refused or lost, each with an error code.
    * @returns {Promise<RefusedPost[]>}
    */
   refused() {

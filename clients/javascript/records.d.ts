@@ -236,7 +236,7 @@ export interface Post {
 /** One of this node's posts that no host has accepted yet. */
 export interface UnsentPost extends Pick<Post, "id" | "writtenMs" | "body" | "text"> {}
 
-/** One of this node's posts that no host accepted. */
+/** A post of this node's that was refused or lost. */
 export interface RefusedPost {
   id: string;
   /** An error code that says why. */

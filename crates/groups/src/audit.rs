@@ -24,7 +24,7 @@ pub(super) const AUDIT_POSTS_MAX: usize = 64;
 /// back meanwhile.
 const AUDIT_EVERY_MS: u64 = GAP_WAIT_MS;
 
-const LOST: &str = "group/lost_by_host";
+pub(super) const LOST: &str = "group/lost_by_host";
 
 const ROW_VERSION: u8 = 1;
 

@@ -1,4 +1,4 @@
-//! This node's own posts that no host accepted.
+//! This node's own posts that were refused or lost.
 //!
 //! Invariant: a post that is removed without a host's acknowledgement is recorded in the
 //! transaction that removes it, so its author can find out even if nobody was watching.
@@ -7,6 +7,7 @@ use overlane_core::group::GroupId;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
 use overlane_relay::log::{EnvelopeId, Event, LogId, LogStore, LogsError};
 
+use super::audit::LOST;
 use super::rows::{REFUSED_ROWS, key, of_key};
 use super::{Effect, GroupEvent, Groups, GroupsError, POSTS_WAITING_MAX};
 use crate::Now;
@@ -22,7 +23,7 @@ const UNCONFIRMED: &str = "group/evicted_unconfirmed";
 
 const ROW_VERSION: u64 = 1;
 
-/// A post of this node's that no host accepted.
+/// A post of this node's that was refused or lost.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RefusedPost {
@@ -35,7 +36,7 @@ pub struct RefusedPost {
 }
 
 impl<S: LogStore> Groups<S> {
-    /// This node's posts to a group that no host accepted, oldest first. Only durable records are returned.
+    /// This node's posts to a group that were refused or lost, oldest first. Only durable records are returned.
     ///
     /// # Errors
     /// The group is unknown, or the store fails.
@@ -114,7 +115,11 @@ impl<S: LogStore> Groups<S> {
     }
 
     fn record_refusal(&mut self, log: LogId, id: EnvelopeId, code: &str, now: Now) {
-        tracing::warn!(group = %GroupId(log.0), post = %id, code, "no host accepted a post; see `group refused`");
+        let outcome = match code {
+            LOST => "a host has lost a post",
+            _ => "no host accepted a post",
+        };
+        tracing::warn!(group = %GroupId(log.0), post = %id, code, "{outcome}; see `group refused`");
         self.note_refused(&log);
         self.losing.insert(log);
         let row = RefusedRow {

@@ -11,7 +11,7 @@
 //! | `96`, log, epoch | `[is last, roster]`: the latest known roster of a past epoch |
 //! | `97`, log | the host was asked for the keys of this epoch and earlier ones |
 //! | `98`, log | a member's primary host after a failover |
-//! | `99`, log, post | `[1, refused_ms, code]`: an own post that no host accepted |
+//! | `99`, log, post | `[1, refused_ms, code]`: an own post that was refused or lost |
 //! | `9a`, keyed digest of application and idempotency key, index | `[2, posted_ms, keyed digest of the bodies, post]` |
 //! | `9b`, log | `[1, [signed history, …]]` |
 //! | `9c`, log | `[2, …]`: the head of the reading order, with its latest runs |

@@ -422,7 +422,7 @@ impl Group {
         self.asked(Ask::Leave { group }).await.map(drop)
     }
 
-    /// This node's posts that no host accepted in the last 90 days, oldest first.
+    /// This node's posts that were refused or lost in the last 90 days, oldest first.
     ///
     /// # Errors
     /// [`GroupsError`]

@@ -308,7 +308,7 @@ class AsyncGroup:
         return parse(Retention, report)
 
     async def refused(self) -> list[RefusedPost]:
-        """Lists this node's posts of the last 90 days that no host accepted."""
+        """Lists this node's posts of the last 90 days that were refused or lost."""
         return [parse(RefusedPost, post) for post in (await self._call("refused"))["posts"]]
 
     async def subscribe(self, name: str, *, start: Start = "beginning") -> "AsyncSubscription":

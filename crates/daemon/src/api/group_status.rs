@@ -26,7 +26,7 @@ pub struct FullGroupReport {
     /// Whether the owner has removed this node.
     #[serde(default)]
     pub removed: bool,
-    /// This node's posts that no host accepted.
+    /// This node's posts that were refused or lost.
     #[serde(default)]
     pub refused: usize,
     /// Stored posts that cannot be read until an earlier post of their author arrives.

@@ -29,7 +29,7 @@ use super::state::Shared;
 use super::streams::{line, lines};
 use super::types::Refusal;
 
-/// This node's posts to a group that no host accepted.
+/// This node's posts to a group that were refused or lost.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct RefusedPostsReport {
@@ -37,7 +37,7 @@ pub struct RefusedPostsReport {
     pub posts: Vec<RefusedPostReport>,
 }
 
-/// A post that no host accepted.
+/// A post that was refused or lost.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct RefusedPostReport {
@@ -436,7 +436,7 @@ pub(super) async fn plan(
     }))
 }
 
-/// Lists this node's posts that no host accepted.
+/// Lists this node's posts that were refused or lost.
 #[utoipa::path(post, path = "/v1/groups/refused", request_body = GroupRequest,
     responses((status = 200, description = "success", body = RefusedPostsReport), Refused))]
 pub(super) async fn refused(

@@ -165,7 +165,7 @@ impl WebNode {
         })
     }
 
-    /// This node's posts that no host accepted.
+    /// This node's posts that were refused or lost.
     #[wasm_bindgen(js_name = refusedPosts)]
     pub fn refused_posts(&self, group: JsValue) -> Promise {
         self.query_group(group, |groups, group, _| {

@@ -128,7 +128,7 @@ pub(in crate::cli) enum Groups {
         #[arg(long, value_name = "DID")]
         host: Option<String>,
     },
-    /// List your posts that no host accepted; exit code 1 if there are any
+    /// List your posts that were refused or lost; exit code 1 if there are any
     ///
     /// A post is refused if it waited more than 31 days for a host, or if newer posts have displaced it.
     /// It stays on this list for 90 days.
