@@ -24,6 +24,9 @@ pub(super) const AUDIT_POSTS_MAX: usize = 64;
 /// back meanwhile.
 const AUDIT_EVERY_MS: u64 = GAP_WAIT_MS;
 
+/// A silent host is asked again after at most this many audits were due, which takes about an hour.
+const BACKOFF_MAX_AUDITS: u32 = 32;
+
 pub(super) const LOST: &str = "group/lost_by_host";
 
 const ROW_VERSION: u8 = 1;
@@ -44,6 +47,21 @@ pub(super) struct Audit {
     /// How often one was due since the last that ended.
     attempts: u32,
     running: Option<Round>,
+    /// The host that has left a request unanswered for `AUDIT_EVERY_MS`.
+    pub(super) silent_host: Option<Did>,
+}
+
+impl Audit {
+    /// Counts an audit that is due, and returns whether to begin it. A silent host is asked ever more rarely.
+    fn attempt(&mut self, now: Now) -> bool {
+        let is_overdue =
+            |round: &&Round| now.steady_ms.saturating_sub(round.asked_ms) >= AUDIT_EVERY_MS;
+        if let Some(round) = self.running.as_ref().filter(is_overdue) {
+            self.silent_host = round.hosts.last().copied();
+        }
+        self.attempts = self.attempts.wrapping_add(1);
+        self.attempts.is_power_of_two() || self.attempts.is_multiple_of(BACKOFF_MAX_AUDITS)
+    }
 }
 
 /// Asks one host after another about the posts that all before it have denied.
@@ -55,6 +73,8 @@ struct Round {
     hosts: Vec<Did>,
     /// Identifies the open request, which is about the first of the `unanswered` posts.
     request: u64,
+    /// When that request was sent, on the monotonic clock.
+    asked_ms: u64,
     unanswered: Vec<EvictedPost>,
     denied: Vec<EvictedPost>,
 }
@@ -137,22 +157,13 @@ impl<S: LogStore> Groups<S> {
         }
         let unanswered = self.listed_posts(&log, now).ok()?;
         let group = self.groups.get_mut(&log)?;
-        group.audit.due_ms = now.steady_ms.saturating_add(AUDIT_EVERY_MS);
-        group.audit.attempts = match unanswered.is_empty() {
-            true => 0,
-            false => group.audit.attempts.saturating_add(1),
-        };
-        // A host that stays silent is asked ever more rarely, until the roster changes.
         let revision = group.revision();
-        if group
-            .audit
-            .running
-            .take_if(|round| round.revision != revision)
-            .is_some()
-        {
-            group.audit.attempts = group.audit.attempts.min(1);
+        let running = group.audit.running.as_ref();
+        if unanswered.is_empty() || running.is_some_and(|round| round.revision != revision) {
+            group.audit = Audit::default();
         }
-        if !group.audit.attempts.is_power_of_two() {
+        group.audit.due_ms = now.steady_ms.saturating_add(AUDIT_EVERY_MS);
+        if unanswered.is_empty() || !group.audit.attempt(now) {
             return None;
         }
         let mut hosts = group.hosts().to_vec();
@@ -161,15 +172,17 @@ impl<S: LogStore> Groups<S> {
             revision,
             hosts,
             request: now.wall_ms,
+            asked_ms: now.steady_ms,
             unanswered,
             denied: Vec::new(),
         });
-        self.send_audit(log)
+        self.send_audit(log, now)
     }
 
-    fn send_audit(&mut self, log: LogId) -> Option<()> {
+    fn send_audit(&mut self, log: LogId, now: Now) -> Option<()> {
         let round = self.groups.get_mut(&log)?.audit.running.as_mut()?;
         round.request = round.request.wrapping_add(1);
+        round.asked_ms = now.steady_ms;
         let (host, request) = (*round.hosts.last()?, round.request);
         let posts = round.unanswered.chunks(AUDIT_POSTS_MAX).next()?.to_vec();
         self.send(
@@ -232,6 +245,7 @@ impl<S: LogStore> Groups<S> {
         {
             return None;
         }
+        group.audit.silent_host.take_if(|host| *host == from);
         for post in round
             .unanswered
             .drain(..round.unanswered.len().min(AUDIT_POSTS_MAX))
@@ -246,9 +260,10 @@ impl<S: LogStore> Groups<S> {
             round.unanswered = std::mem::take(&mut round.denied);
         }
         if !round.hosts.is_empty() && !round.unanswered.is_empty() {
-            return self.send_audit(log);
+            return self.send_audit(log, now);
         }
         group.audit.attempts = 0;
+        group.audit.silent_host = None;
         for post in group.audit.running.take()?.unanswered.iter().rev() {
             self.logs.put_row(key(AUDIT_ROWS, &log, &post.id.0), None);
             self.refuse_post(log, post.id, LOST, now);

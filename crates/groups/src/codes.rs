@@ -14,6 +14,12 @@ pub const ENTRIES: &[Entry] = &[
         "retry when some have finished",
     ),
     entry(
+        "group/audit_unanswered",
+        "A host does not say whether it has had the posts that this node wrote and evicted, so their loss cannot be \
+         reported. New posts are not affected.",
+        "bring that host online, upgrade it if it is older than 0.7.0, or have the owner remove it",
+    ),
+    entry(
         "group/bad_name",
         "The group name is empty, too long or contains control characters.",
         "use 1 to 64 bytes of text on one line",

@@ -51,6 +51,9 @@ pub struct GroupStatus {
     pub excess: u64,
     /// The accounts that were removed or have left, and are no members now.
     pub former_members: Vec<Did>,
+    /// A host that does not say whether it has had the posts that this node wrote and evicted. Until it does, their
+    /// loss cannot be reported.
+    pub audit_awaits: Option<Did>,
 }
 
 /// The count of a member's unconfirmed posts within a range of its log.
@@ -109,6 +112,10 @@ impl<S: LogStore> Groups<S> {
             keeps_latest,
             excess,
             former_members: known.histories.merged.removals().into_keys().collect(),
+            audit_awaits: known
+                .audit
+                .silent_host
+                .filter(|host| known.is_host(host) && !known.is_host(&self.did)),
         })
     }
 

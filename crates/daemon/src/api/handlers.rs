@@ -45,20 +45,23 @@ pub(super) async fn health(State(daemon): Shared) -> Answer<FullHealthReport> {
             cause.message, cause.error
         );
     }
-    let group_problems = super::groups::problems::of_node(&daemon.node).await;
-    match group_problems.first().filter(|_| health.healthy) {
+    let (group_problems, group_warnings) = super::groups::problems::of_node(&daemon.node).await;
+    match group_problems.first() {
+        _ if !health.healthy => {}
         Some(problem) if problem.is_failure => {
             (health.healthy, health.why) = (false, problem.message.clone());
         }
-        Some(_) => {
-            for problem in group_problems.iter().take(PROBLEMS_NAMED_MAX) {
-                health.why = format!("{}; {}", health.why, problem.message);
+        _ => {
+            let problems = group_problems.iter().map(|problem| &problem.message);
+            let mut messages =
+                problems.chain(group_warnings.iter().map(|warning| &warning.message));
+            for message in messages.by_ref().take(PROBLEMS_NAMED_MAX) {
+                health.why = format!("{}; {message}", health.why);
             }
-            if group_problems.len() > PROBLEMS_NAMED_MAX {
+            if messages.next().is_some() {
                 health.why += "; `overlane doctor` lists more";
             }
         }
-        None => {}
     }
     if let Some(error) = daemon.capacity.exhausted().filter(|_| health.healthy) {
         (health.healthy, health.why) = (false, error.to_string());
@@ -73,6 +76,7 @@ pub(super) async fn health(State(daemon): Shared) -> Answer<FullHealthReport> {
         health,
         mode,
         group_problems,
+        group_warnings,
     }))
 }
 

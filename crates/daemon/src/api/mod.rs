@@ -150,7 +150,7 @@ pub use groups::invite::{GroupInvitationReport, GroupInvitationRequest, LeftOutR
 pub use groups::posts::PostsAccepted;
 #[doc(hidden)]
 pub use groups::posts::{NamedPage, NamedPost};
-pub use groups::problems::{GroupProblem, GroupProblemKind};
+pub use groups::problems::{GroupProblem, GroupProblemKind, GroupWarning};
 pub use groups::retention::{RetentionReport, RetentionRequest};
 pub use groups::subscriptions::{SubscriptionReport, SubscriptionsReport};
 pub use groups::{

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::groups::problems::GroupProblem;
+use super::groups::problems::{GroupProblem, GroupWarning};
 use super::types::{Cause, HealthReport};
 
 /// Whether a daemon serves its identity.
@@ -56,6 +56,9 @@ pub struct FullHealthReport {
     /// What is stuck or lost in groups and subscriptions, failures first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub group_problems: Vec<GroupProblem>,
+    /// What else needs attention in groups.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub group_warnings: Vec<GroupWarning>,
 }
 
 impl From<HealthReport> for FullHealthReport {
@@ -64,6 +67,7 @@ impl From<HealthReport> for FullHealthReport {
             health,
             mode: None,
             group_problems: Vec::new(),
+            group_warnings: Vec::new(),
         }
     }
 }

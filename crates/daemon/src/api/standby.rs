@@ -107,6 +107,7 @@ async fn health(State(latest): Latest) -> Json<FullHealthReport> {
         },
         mode: Some(ModeName::Standby),
         group_problems: Vec::new(),
+        group_warnings: Vec::new(),
     })
 }
 

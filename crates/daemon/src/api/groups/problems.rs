@@ -27,6 +27,8 @@ const KEY_IN_TRANSIT_MS: u64 = 180_000;
 /// How long a skipped gap is reported.
 const GAP_REPORTED_MS: u64 = 7 * 24 * 3_600 * 1_000;
 
+const AUDIT_UNANSWERED: &str = "group/audit_unanswered";
+
 /// The kind of a [`GroupProblem`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
@@ -78,15 +80,37 @@ pub struct GroupProblem {
     pub is_failure: bool,
 }
 
-/// The problems, failures first. A store that is busy or has failed contributes none.
-pub(in crate::api) async fn of_node(node: &Node) -> Vec<GroupProblem> {
+/// Something in a group that needs attention, but holds up no post. Later releases may add codes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct GroupWarning {
+    /// The group's network-wide id.
+    pub group: String,
+    /// The error code.
+    pub code: String,
+    /// A description, as human-readable text.
+    pub message: String,
+}
+
+/// The problems, failures first, and the warnings. A store that is busy or has failed contributes none.
+pub(in crate::api) async fn of_node(node: &Node) -> (Vec<GroupProblem>, Vec<GroupWarning>) {
     let subscriptions = node.subscriptions();
     let (views, statuses, subscriptions) = tokio::join!(
         listed(node.groups()),
         listed(node.group_statuses()),
         listed(subscriptions.list())
     );
-    find(node, &views, &statuses, &subscriptions)
+    let warnings = statuses.iter().filter_map(unanswered_audit).collect();
+    (find(node, &views, &statuses, &subscriptions), warnings)
+}
+
+fn unanswered_audit(status: &GroupStatus) -> Option<GroupWarning> {
+    let (name, host) = (&status.name, status.audit_awaits?);
+    Some(GroupWarning {
+        group: status.group.to_string(),
+        code: AUDIT_UNANSWERED.to_owned(),
+        message: format!("group {name}: the check for lost posts waits for host {host}"),
+    })
 }
 
 /// The subscriptions, and the number of problems of each kind. A series of a metric must not vanish while a store is

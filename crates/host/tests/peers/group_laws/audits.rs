@@ -3,11 +3,13 @@
 use std::collections::BTreeSet;
 
 use overlane_core::group::GroupId;
+use overlane_core::wire::cbor::Writer;
 use overlane_peer::groups::{Ask, EVERY_MS, Reply};
 use overlane_relay::log::{EnvelopeId, LogStore, Retention};
 
 use crate::group_laws::fixture::Net;
-use crate::group_laws::scenes::two_hosts;
+use crate::group_laws::parts::status;
+use crate::group_laws::scenes::{say, two_hosts};
 
 const LAST_POST: Retention = Retention {
     entries: 1,
@@ -92,6 +94,7 @@ fn law_group_author_learns_what_went_with_a_removed_host() {
     net.asked(0, Ask::Remove { group, account }).unwrap();
     net.run_for(AUDITED_MS);
     assert_eq!(lost(&mut net, 2, group), evicted);
+    assert_eq!(status(&mut net, 2, group).audit_awaits, None);
 }
 
 #[test]
@@ -101,4 +104,42 @@ fn law_group_a_post_that_one_host_has_evicted_is_not_lost() {
     net.run_for(2 * AUDITED_MS);
     assert_eq!(lost(&mut net, 2, group), [].into());
     assert_eq!(listed(&mut net, 2), 0);
+}
+
+#[test]
+#[ignore = "slow"]
+fn law_group_a_silent_host_is_named_and_still_asked_after_hours() {
+    const HOUR_MS: u64 = 3_600_000;
+    let (mut net, group, _) = stranded();
+    net.run_for(2 * AUDITED_MS);
+    assert_eq!(
+        status(&mut net, 2, group).audit_awaits,
+        Some(net.nodes[1].did)
+    );
+    // Without a limit, the pause would by now be longer than eight hours.
+    net.run_for(13 * HOUR_MS);
+    net.start(1);
+    net.run_for(2 * HOUR_MS);
+    assert_eq!(listed(&mut net, 2), 0);
+    assert_eq!(status(&mut net, 2, group).audit_awaits, None);
+}
+
+#[test]
+fn law_group_a_reply_to_another_audit_reports_nothing() {
+    let (mut net, group, evicted) = stranded();
+    // An `Audited` message for request 0, which denies every post.
+    let mut reply = Writer::new();
+    reply
+        .array(4)
+        .uint(67)
+        .value(&group.0)
+        .uint(0)
+        .array(evicted.len());
+    for id in &evicted {
+        reply.value(&id.0);
+    }
+    say(&mut net, 1, 2, &reply.into_bytes());
+    net.run_for(EVERY_MS);
+    assert_eq!(lost(&mut net, 2, group), [].into());
+    assert_eq!(listed(&mut net, 2), 3);
 }

@@ -8,13 +8,24 @@ use crate::cli::explain::to_do;
 use crate::cli::output::Output;
 use crate::cli::{ask, shell_word};
 
-/// One step for each problem. A daemon of an older release reports none.
+const TRIED: &str = "check each group's posts and subscriptions";
+
+/// One step for each problem or warning. A daemon of an older release reports none.
 pub(super) fn steps(home: &Home, output: &Output) -> Vec<Step> {
     let health = ask(async { Ok(Client::of(home).get("/v1/health").await.ok()) });
     let health: Option<FullHealthReport> = health.ok().flatten();
     let problems = health.iter().flat_map(|health| &health.group_problems);
     let steps = problems.filter_map(|problem| step(problem, &output.overlane));
-    steps.collect()
+    let warnings = health.iter().flat_map(|health| &health.group_warnings);
+    let warnings = warnings.map(|warning| {
+        let remedy = to_do(&warning.code, &output.overlane);
+        Step::good("groups", TRIED, &warning.message).but(
+            Finding::Warning,
+            "it holds up no post",
+            remedy,
+        )
+    });
+    steps.chain(warnings).collect()
 }
 
 fn step(problem: &GroupProblem, overlane: &str) -> Option<Step> {
@@ -80,6 +91,5 @@ fn step(problem: &GroupProblem, overlane: &str) -> Option<Step> {
         true => Finding::Bad,
         false => Finding::Warning,
     };
-    let tried = "check each group's posts and subscriptions";
-    Some(Step::good("groups", tried, &problem.message).but(finding, meaning, next))
+    Some(Step::good("groups", TRIED, &problem.message).but(finding, meaning, next))
 }
