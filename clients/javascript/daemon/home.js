@@ -1,4 +1,5 @@
 import { spawn } from "node:child_process";
+import { randomInt } from "node:crypto";
 import { once } from "node:events";
 import { closeSync, existsSync, openSync, readFileSync, statSync } from "node:fs";
 import { createServer } from "node:net";
@@ -12,6 +13,9 @@ import { OverlaneError } from "../errors.js";
 /** @import { OpenOptions } from "./records.js" */
 
 const SOCKET_PATH_MAX_BYTES = 107;
+/** These lie below the ephemeral ports, which the system may give to any other socket while the daemon is stopped. */
+const LISTEN_PORTS = { first: 12_000, end: 30_000 };
+const LISTEN_ATTEMPTS = 32;
 const RESTART_MARKER = "on-demand";
 const EXIT_WAIT_MS = 30_000;
 const EXIT_POLL_MS = 20;
@@ -37,7 +41,16 @@ function pipeName(path) {
 }
 
 async function freeAddress() {
-  const probe = createServer().listen(0, "127.0.0.1");
+  for (let attempt = 0; attempt < LISTEN_ATTEMPTS; attempt++) {
+    const address = await probeAddress(randomInt(LISTEN_PORTS.first, LISTEN_PORTS.end)).catch(() => undefined);
+    if (address) return address;
+  }
+  return probeAddress(0);
+}
+
+/** @param {number} wanted The port, or 0 for the system's choice. */
+async function probeAddress(wanted) {
+  const probe = createServer().listen(wanted, "127.0.0.1");
   await once(probe, "listening");
   const { port } = /** @type {import("node:net").AddressInfo} */ (probe.address());
   await once(probe.close(), "close");

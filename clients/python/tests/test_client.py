@@ -217,6 +217,12 @@ def test_an_application_s_token_confines_its_client(tmp_path: Path) -> None:
             Node(url=f"http://{address}", token="wrong")
 
 
+def test_a_new_home_saves_no_ephemeral_port(tmp_path: Path) -> None:
+    with Node(tmp_path / "home"):
+        saved = re.search(r'^listen = "127.0.0.1:(\d+)"', (tmp_path / "home/config.toml").read_text(), re.MULTILINE)
+    assert saved and 1024 <= int(saved[1]) < 32768
+
+
 def test_a_missing_daemon_is_reported(tmp_path: Path) -> None:
     with fails("api/not_running"):
         Node(tmp_path / "home", start=False)

@@ -59,6 +59,13 @@ async function daemon(home) {
 /** @param {AsyncGenerator<Message, void, void>} messages */
 const next = async (messages) => (await messages.next()).value ?? assert.fail("the messages ended");
 
+test("a new home saves no ephemeral port", LIMIT, async () => {
+  const home = join(root, "port");
+  await (await open(home)).close();
+  const [, port] = readFileSync(join(home, "config.toml"), "utf8").match(/^listen = "127.0.0.1:(\d+)"/m) ?? [];
+  assert.ok(Number(port) >= 1024 && Number(port) < 32768, port);
+});
+
 test("the manual's example runs, and the declarations check it", LIMIT, async () => {
   const [, example] = readFileSync("docs/reference/clients.md", "utf8").match(/```js\n(.*?)```/s) ?? [];
   writeFileSync(join(root, "example.mjs"), example);

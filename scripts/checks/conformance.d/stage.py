@@ -6,7 +6,6 @@ import re
 import select
 import shlex
 import signal
-import socket
 import subprocess
 import sys
 import threading
@@ -18,6 +17,7 @@ from pathlib import Path
 from typing import Any
 
 import overlane
+from overlane._home import free_address
 
 HERE = Path(__file__).parent
 PATIENCE_SECONDS = 60
@@ -95,8 +95,7 @@ class Site:
         self.client, self.directory, self.program, self.rust_worker = client, directory, program, rust_worker
         self.home = self.worker_home = directory / "daemon"
         directory.mkdir()
-        with socket.create_server(("127.0.0.1", 0)) as probe:
-            address = f"127.0.0.1:{probe.getsockname()[1]}"
+        address = free_address()
         self._create(self.home, address)
         if client == "Rust":
             self.worker_home = directory / "embedded"

@@ -4,6 +4,7 @@ import asyncio
 import importlib.metadata
 import json
 import os
+import secrets
 import shutil
 import socket
 import subprocess
@@ -20,6 +21,9 @@ from ._api import closed
 from ._records import Fault, OverlaneError
 
 SOCKET_PATH_MAX_BYTES = 107
+# These lie below the ephemeral ports, which the system may give to any other socket while the daemon is stopped.
+LISTEN_PORTS = range(12_000, 30_000)
+LISTEN_ATTEMPTS = 32
 RESTART_MARKER = "on-demand"
 EXIT_WAIT_SECONDS = 30
 EXIT_POLL_SECONDS = 0.02
@@ -42,6 +46,10 @@ def installed_program() -> str:
 
 
 def free_address() -> str:
+    for _ in range(LISTEN_ATTEMPTS):
+        port = secrets.choice(LISTEN_PORTS)
+        with suppress(OSError), socket.create_server(("127.0.0.1", port)):
+            return f"127.0.0.1:{port}"
     with socket.create_server(("127.0.0.1", 0)) as probe:
         return f"127.0.0.1:{probe.getsockname()[1]}"
 
