@@ -345,7 +345,7 @@ impl Clock {
     }
 
     /// Whether a stamp may have aged by the correction of a clock that was wrong from the first start.
-    pub(crate) fn is_undated(&self, stamp: u64) -> bool {
+    fn is_undated(&self, stamp: u64) -> bool {
         era_of(stamp) < self.undated_to
     }
 

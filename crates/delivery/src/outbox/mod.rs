@@ -493,7 +493,7 @@ impl Outbox {
     pub(crate) fn expire(&mut self, cx: &mut Context, due: u64, keys: Vec<Bytes>) -> Stored {
         let mut kept = Vec::new();
         for key in keys {
-            if cx.clock.is_undated(due) && !Table::OutboxPage.owns(&key) {
+            if cx.clock.may_have_aged_early(due) && !Table::OutboxPage.owns(&key) {
                 // A late message does harm, but a key or a state that is kept too long does not.
                 kept.push(key);
             } else if Table::Key.owns(&key) {

@@ -253,6 +253,40 @@ fn an_expiry_is_reported_if_a_long_downtime_hid_a_clock_that_was_behind() {
 }
 
 #[test]
+fn keys_and_states_stay_for_a_week_if_a_long_downtime_hid_a_clock_that_was_behind() {
+    let mut pair = apart();
+    pair.send(["before"]);
+    let wall_ms = pair.a.now.wall_ms + 90 * DAY_MS;
+    set_clock(&mut pair, wall_ms - 60 * DAY_MS, true);
+    let id = keyed(&mut pair).id;
+    let cancelled = pair
+        .a
+        .statuses(Request::Cancel(id))
+        .unwrap()
+        .remove(0)
+        .state;
+    let start_at = |pair: &mut Pair, wall_ms| {
+        set_clock(pair, wall_ms, true);
+        pair.link(true);
+        pair.run(2);
+        pair.link(false);
+    };
+    let knows_key = |pair: &mut Pair| {
+        let mut message = NewMessage::new("another body");
+        message.key = Some("key".into());
+        let result = pair.a.statuses(Request::Send(B, vec![message]));
+        matches!(result, Err(DeliveryError::KeyReused { .. }))
+    };
+    for days in [0, 6] {
+        start_at(&mut pair, wall_ms + days * DAY_MS);
+        assert_eq!(pair.a.status(id).state, cancelled);
+        assert!(knows_key(&mut pair));
+    }
+    start_at(&mut pair, wall_ms + 60 * DAY_MS);
+    assert!(!knows_key(&mut pair));
+}
+
+#[test]
 fn a_later_time_is_overruled_only_by_clearly_more_peers() {
     for (for_later, for_earlier, expires) in [(1, 2, false), (1, 3, true), (3, 3, false)] {
         let mut pair = apart();
