@@ -274,7 +274,20 @@ impl Peer {
         }
     }
 
-    pub(super) fn is_server(&self) -> bool {
+    /// This node's servers, whether or not they are linked, the configured ones first. A configured leaf has only its
+    /// gateway.
+    #[doc(hidden)]
+    pub fn servers(&self) -> Vec<Did> {
+        if !self.ring.routing.is_on() {
+            return Vec::from_iter(self.leaf_status().and_then(|status| status.gateway));
+        }
+        let mut servers = self.ring.routing.servers.waypoints();
+        servers.retain(|&node| !self.is_leaf_link(node));
+        servers
+    }
+
+    /// Whether other nodes may count this one among their [servers](Self::servers).
+    pub(crate) fn is_server(&self) -> bool {
         let routing = &self.ring.routing;
         !self.is_detached()
             && (routing.servers.has_dependants()
