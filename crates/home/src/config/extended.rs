@@ -28,6 +28,8 @@ pub struct ExtendedConfig {
     pub queues: QueueLimits,
     /// How long mail is held for an offline peer, in milliseconds.
     pub inbox_lifetime_ms: u64,
+    /// How many mails a server keeps for one offline member. Zero selects the default.
+    pub inbox_copies: u64,
     /// Whose messages the node accepts.
     pub accept: Accept,
     /// Whether a confined node hides the posts of the accounts whose messages it refuses for that reason.
@@ -65,6 +67,7 @@ impl Default for ExtendedConfig {
             quotas: Quotas::default(),
             queues: QueueLimits::default(),
             inbox_lifetime_ms: MAIL_LIFE_DEFAULT_MS,
+            inbox_copies: 0,
             accept: Accept::default(),
             confines_posts: true,
             overlay_owner: None,

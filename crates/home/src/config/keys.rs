@@ -84,6 +84,7 @@ pub(super) enum Key {
     QueueRetry,
     InboxMails,
     InboxLifetime,
+    InboxCopies,
     InboxHold,
     RelayForward,
     RelayMessages,
@@ -549,6 +550,16 @@ pub const KEYS: &[KeySpec] = &[
         unit: "milliseconds",
         what: "How long this node holds new mail for an offline peer: 10 minutes to 7 days. Mail \
                that is already held, here or by another holder, keeps its lifetime.",
+    },
+    KeySpec {
+        key: Key::InboxCopies,
+        name: "inbox.copies",
+        kind: Kind::Number(0, 4_096),
+        unit: "mails",
+        what: "How many mails a server of a private overlay keeps for one offline member, in addition to \
+               the ring's holders. A message takes one for each 30 KiB, so 4096 hold two of the largest. \
+               With 0, `inbox.mails` applies; if that is at its default too, the server adopts this \
+               setting and the lifetime from an overlay owner that sets it.",
     },
     KeySpec {
         key: Key::InboxHold,

@@ -136,6 +136,7 @@ pub(super) fn set(
         }
         Key::QueueRetry => extended.queues.retry_ms = number(spec, value)?,
         Key::InboxMails => config.inbox_mails = number(spec, value)?,
+        Key::InboxCopies => extended.inbox_copies = number(spec, value)?,
         Key::InboxLifetime => extended.inbox_lifetime_ms = number(spec, value)?,
         Key::QuotaDirectMessages => {
             extended.quotas.direct.messages_per_s = quota::read_rate(value, spec.unit)?
@@ -253,6 +254,7 @@ pub(super) fn written(config: &Config, extended: &ExtendedConfig, key: Key) -> O
         Key::QueueMaxFailures => number(extended.queues.failures_max.into()),
         Key::QueueRetry => number(extended.queues.retry_ms),
         Key::InboxMails => number(*inbox_mails),
+        Key::InboxCopies => number(extended.inbox_copies),
         Key::InboxLifetime => number(extended.inbox_lifetime_ms),
         Key::QuotaDirectMessages => quota::write_rate(extended.quotas.direct.messages_per_s),
         Key::QuotaDirectBytes => quota::write_rate(extended.quotas.direct.bytes_per_s),
