@@ -286,7 +286,11 @@ pub(super) fn resolve(
     let profiles = reader.assignments.iter().rev();
     let profile = profiles
         .filter(|assignment| assignment.spec.key == Key::Profile)
-        .find_map(|assignment| assignment.value.as_str()?.trim().parse().ok());
+        .find_map(|assignment| {
+            values::listed_word(assignment.spec, &assignment.value)?
+                .parse()
+                .ok()
+        });
     let mut config = Config::of(profile.unwrap_or_default());
     let mut extended = ExtendedConfig::default();
     let mut origins = BTreeMap::new();

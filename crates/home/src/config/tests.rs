@@ -20,6 +20,28 @@ fn parse(text: &str) -> Result<Config, HomeError> {
 }
 
 #[test]
+fn every_enumerated_key_takes_any_letter_case() {
+    for spec in &keys::KEYS[..] {
+        let keys::Kind::Word(words) = spec.kind else {
+            continue;
+        };
+        for word in words {
+            let read = |typed: &str| {
+                let text = format!("{} = \"{typed}\"", spec.name);
+                let found = settings(&text, &Sources::default()).ok()?;
+                let value = values::written(&found.config, &found.extended, spec.key)?;
+                Some((found.config, value.to_string()))
+            };
+            assert_eq!(read(&word.to_uppercase()), read(word), "{}", spec.name);
+        }
+    }
+    assert_eq!(
+        parse("profile = \"Server\"").ok(),
+        Some(Config::of(Profile::Server))
+    );
+}
+
+#[test]
 fn the_written_file_reads_back() {
     let config = Config {
         profile: Profile::Server,

@@ -43,6 +43,18 @@ pub(super) fn wrong(value: &Value, cause: impl Into<String>) -> InvalidValue {
     InvalidValue { at, cause }
 }
 
+/// The word of an enumerated key that `value` spells, in any letter case.
+pub(super) fn listed_word(spec: &KeySpec, value: &Value) -> Option<&'static str> {
+    let Kind::Word(words) = spec.kind else {
+        return None;
+    };
+    let typed = value.as_str()?.trim();
+    words
+        .iter()
+        .copied()
+        .find(|word| word.eq_ignore_ascii_case(typed))
+}
+
 /// Validates `value` and assigns it to the key's setting.
 pub(super) fn set(
     config: &mut Config,
@@ -59,6 +71,8 @@ pub(super) fn set(
     if spec.key != Key::PostgresUrl && is_url(&value.clone().decorated("", "").to_string()) {
         return Err(wrong(value, "a database URL belongs in postgres.url"));
     }
+    let listed = listed_word(spec, value).map(Value::from);
+    let value = listed.as_ref().unwrap_or(value);
     match spec.key {
         Key::PostgresUrl => extended.postgres_url = optional(value)?,
         Key::PostgresNamespaces => extended.postgres_namespaces = Some(namespaces(spec, value)?),

@@ -43,7 +43,7 @@ use start::START_HELP;
 pub(super) use start::Start;
 pub(super) use store::Store;
 pub(super) use values::DAY_MS;
-use values::{number, real_path, seconds};
+use values::{number, one_of, real_path, seconds};
 
 const OVERVIEW: &str = "\
 Example: overlane start --private --listen 0.0.0.0 --name ben
@@ -477,6 +477,7 @@ pub(super) struct Health {
 #[derive(Debug, Args)]
 pub(super) struct Completions {
     /// The shell
+    #[arg(ignore_case = true)]
     pub(super) shell: clap_complete::Shell,
 }
 
@@ -667,7 +668,7 @@ pub(super) struct Explain {
     #[arg(requires = "code")]
     pub(super) sequence: Option<u64>,
     /// Only messages of this traffic class; needed to find control messages by sequence number
-    #[arg(long, value_name = "CLASS", value_parser = class_name(), requires = "code")]
+    #[arg(long, value_name = "CLASS", value_parser = class_name(), ignore_case = true, requires = "code")]
     pub(super) class: Option<ClassName>,
     /// Print the reference page in Markdown
     #[arg(long, conflicts_with = "code")]

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use clap::builder::{PathBufValueParser, PossibleValuesParser, TypedValueParser};
+use clap::builder::{PathBufValueParser, TypedValueParser};
 use clap::{Args, Subcommand};
 use overlane_core::identity::DELEGATION_TTL_DEFAULT_MS;
 use overlane_node::home::Profile;
@@ -24,13 +24,14 @@ pub(in crate::cli) struct Init {
     #[arg(long, value_name = "HOST:PORT", value_parser = parse_listen_address)]
     pub(in crate::cli) listen: Option<SocketAddr>,
     /// The format of the replay store [default: journal]
-    #[arg(long, value_name = "KIND", value_parser = store_kind())]
+    #[arg(long, value_name = "KIND", value_parser = store_kind(), ignore_case = true)]
     pub(in crate::cli) store: Option<StoreKind>,
     /// Succeed without changes if the home already has an account
     #[arg(long)]
     pub(in crate::cli) if_missing: bool,
     /// The key type; a secp256k1 account can delegate to a node but cannot join groups [default: ed25519]
-    #[arg(long, value_name = "KIND", value_parser = ["ed25519", "secp256k1"], conflicts_with = "delegated_by")]
+    #[arg(long, value_name = "KIND", value_parser = super::one_of(["ed25519", "secp256k1"]), ignore_case = true)]
+    #[arg(conflicts_with = "delegated_by")]
     pub(in crate::cli) kind: Option<String>,
     /// Create no account key; sign for this account, whose key is kept elsewhere (see `overlane key request`)
     #[arg(long, value_name = "DID-KEY")]
@@ -145,5 +146,5 @@ pub(in crate::cli) enum Key {
 fn store_kind() -> impl TypedValueParser<Value = StoreKind> {
     let names = [StoreKind::Journal, StoreKind::Files].map(StoreKind::name);
     let known = |name: String| StoreKind::from_name(&name).ok_or("no such store");
-    PossibleValuesParser::new(names).try_map(known)
+    super::one_of(names).try_map(known)
 }

@@ -24,7 +24,7 @@ pub(in crate::cli) struct Run {
     #[arg(long, value_name = "NAME")]
     pub(in crate::cli) name: Option<String>,
     /// Override the defaults for limits and ports
-    #[arg(long, value_name = "PROFILE", value_parser = ["home", "server"])]
+    #[arg(long, value_name = "PROFILE", value_parser = super::one_of(["home", "server"]), ignore_case = true)]
     pub(in crate::cli) profile: Option<String>,
     #[command(flatten)]
     pub(in crate::cli) enrol: Enrol,

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use clap::builder::{PathBufValueParser, PossibleValuesParser, TypedValueParser};
+use clap::builder::{PathBufValueParser, TypedValueParser};
 use clap::{Args, Subcommand};
 use overlane_core::Class;
 use overlane_node::api::ClassName;
@@ -74,7 +74,7 @@ pub(in crate::cli) struct Send {
     ///
     /// Only application, the default, is end-to-end encrypted. The other classes carry the node's own
     /// protocols; despite its name, e2e does not encrypt a body given here.
-    #[arg(long, value_name = "CLASS", value_parser = class_name(), help_heading = SINGLE_HEADING)]
+    #[arg(long, value_name = "CLASS", value_parser = class_name(), ignore_case = true, help_heading = SINGLE_HEADING)]
     pub(in crate::cli) class: Option<ClassName>,
     /// Ask for no confirmation and leave no mail; to send safely without waiting, use --wait 0
     #[arg(long, help_heading = SINGLE_HEADING)]
@@ -154,5 +154,5 @@ pub(in crate::cli) enum Receipt {
 
 /// A traffic class by its name, with the names in the help.
 pub(super) fn class_name() -> impl TypedValueParser<Value = ClassName> {
-    PossibleValuesParser::new(Class::ALL.map(Class::name)).try_map(|name| name.parse())
+    super::one_of(Class::ALL.map(Class::name)).try_map(|name| name.parse())
 }

@@ -26,7 +26,7 @@ pub(in crate::cli) struct Start {
     #[arg(long)]
     pub(in crate::cli) leaf: bool,
     /// The defaults for limits and ports from now on; a fleet's collector needs server
-    #[arg(long, value_name = "PROFILE", value_parser = ["home", "server"])]
+    #[arg(long, value_name = "PROFILE", value_parser = super::one_of(["home", "server"]), ignore_case = true)]
     pub(in crate::cli) profile: Option<String>,
     /// The address on which other nodes connect; 0.0.0.0 for other machines [default: a free port on 127.0.0.1, from 7420]
     #[arg(long, value_name = "HOST:PORT", value_parser = listen_address)]

@@ -1,7 +1,7 @@
 //! Arguments of `store`.
 
 use clap::Subcommand;
-use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::builder::TypedValueParser;
 use overlane_node::home::{Destination, StoreName};
 
 #[derive(Debug, Subcommand)]
@@ -10,7 +10,7 @@ pub(in crate::cli) enum Store {
     #[command(after_help = "Example: overlane store verify groups")]
     Verify {
         /// The stores to check [default: all]
-        #[arg(value_name = "STORE", value_parser = store_name())]
+        #[arg(value_name = "STORE", value_parser = store_name(), ignore_case = true)]
         stores: Vec<StoreName>,
     },
     /// Rebuild damaged stores from their intact rows; exit code 1 if data was lost or damage remains
@@ -21,7 +21,7 @@ pub(in crate::cli) enum Store {
     #[command(after_help = "Example: overlane store repair")]
     Repair {
         /// The stores to repair [default: all]
-        #[arg(value_name = "STORE", value_parser = store_name())]
+        #[arg(value_name = "STORE", value_parser = store_name(), ignore_case = true)]
         stores: Vec<StoreName>,
     },
     /// Move the node's data into the database that postgres.url names, or back into the home
@@ -31,13 +31,13 @@ pub(in crate::cli) enum Store {
     #[command(after_help = "Example: overlane store migrate --to postgres")]
     Migrate {
         /// Where the data goes
-        #[arg(long, value_name = "PLACE", value_parser = destination())]
+        #[arg(long, value_name = "PLACE", value_parser = destination(), ignore_case = true)]
         to: Destination,
     },
 }
 
 fn destination() -> impl TypedValueParser<Value = Destination> {
-    PossibleValuesParser::new(["postgres", "embedded"]).map(|name| match name.as_str() {
+    super::one_of(["postgres", "embedded"]).map(|name| match name.as_str() {
         "postgres" => Destination::Postgres,
         _ => Destination::Embedded,
     })
@@ -45,6 +45,6 @@ fn destination() -> impl TypedValueParser<Value = Destination> {
 
 fn store_name() -> impl TypedValueParser<Value = StoreName> {
     let all = || StoreName::ALL.iter().copied();
-    PossibleValuesParser::new(all().map(StoreName::name))
+    super::one_of(all().map(StoreName::name))
         .try_map(move |name| all().find(|it| it.name() == name).ok_or("no such store"))
 }

@@ -1,13 +1,21 @@
-//! Adapts the shared input parsers to flags that take whole seconds, days or numbers.
+//! Adapts the shared input parsers to flags that take whole seconds, days, numbers or listed words.
 
 use std::num::ParseIntError;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use overlane_core::identity::DELEGATION_TTL_MAX_MS;
 use overlane_node::input::{parse_duration, parse_duration_in};
 
 pub(in crate::cli) const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
+
+/// One of these lower-case words. The flag sets `ignore_case`, with which clap passes on the spelling as typed.
+pub(super) fn one_of(
+    words: impl IntoIterator<Item = &'static str>,
+) -> impl TypedValueParser<Value = String> {
+    PossibleValuesParser::new(words).map(|word| word.to_ascii_lowercase())
+}
 
 /// A duration of at most `MAX` seconds, rounded up to whole seconds.
 pub(super) fn seconds<T: TryFrom<u128>, const MAX: u128>(text: &str) -> Result<T, String> {

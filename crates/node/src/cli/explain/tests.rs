@@ -129,3 +129,23 @@ fn a_full_inbox_names_the_inbox_limit() {
     let remedy = super::to_do("log/share_full", "overlane").unwrap_or_default();
     assert!(remedy.contains("`inbox.mails`"), "{remedy}");
 }
+
+#[test]
+fn every_enumerated_flag_takes_any_letter_case() {
+    let mut commands = vec![Cli::command()];
+    while let Some(command) = commands.pop() {
+        for flag in command
+            .get_arguments()
+            .filter(|flag| flag.get_action().takes_values())
+        {
+            let words = flag.get_possible_values();
+            let is_enumerated = words.iter().any(|word| !word.is_hide_set());
+            assert!(
+                !is_enumerated || flag.is_ignore_case_set(),
+                "{} of {command}",
+                flag.get_id()
+            );
+        }
+        commands.extend(command.get_subcommands().cloned());
+    }
+}
