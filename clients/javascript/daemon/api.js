@@ -29,6 +29,8 @@ export const GRACE_MS = 5000;
 const RESPONSE_MS = 30_000;
 /** A large body gets the time that a slow disk needs to store it. */
 const SLOW_DISK_BYTES_PER_MS = 1000;
+/** The longest URL that the daemon takes. It also bounds the idempotency key. */
+const HEAD_MAX_BYTES = 65_534;
 const DAEMON_GONE = ["api/not_running", "api/broken", "api/stopping", "api/standby", "api/no_such_consumer", "api/too_many_waiting", "node/closed"];
 
 /**
@@ -144,6 +146,11 @@ export class Api {
     for (const [name, value] of Object.entries(headers)) {
       if (name.includes("=")) throw new OverlaneError("delivery/bad_header", "usage", `the header name ${name} contains "="`);
       url.searchParams.append("header", `${name}=${value}`);
+    }
+    const headBytes = url.pathname.length + url.search.length + encodeURIComponent(key ?? "").length;
+    if (headBytes > HEAD_MAX_BYTES) {
+      const cause = `the names, headers and key take ${headBytes} bytes, and at most ${HEAD_MAX_BYTES} can be sent`;
+      throw new OverlaneError("api/options_too_long", "usage", `${cause}; put large values in the body`);
     }
     const content = document ? JSON.stringify(document) : body;
     const http = {

@@ -223,6 +223,11 @@ def test_a_new_home_saves_no_ephemeral_port(tmp_path: Path) -> None:
     assert saved and 1024 <= int(saved[1]) < 32768
 
 
+def test_an_overlong_option_is_not_blamed_on_the_daemon(tmp_path: Path) -> None:
+    with Node(tmp_path / "home") as node, fails("api/options_too_long"):
+        node.send("self", "hello", namespace="n" * 70_000)
+
+
 def test_a_missing_daemon_is_reported(tmp_path: Path) -> None:
     with fails("api/not_running"):
         Node(tmp_path / "home", start=False)

@@ -110,6 +110,11 @@ pub const ENTRIES: &[Entry] = &[
         "open `GET /v1/watch` first and keep it open, or use `{overlane} recv`",
     ),
     entry(
+        "api/options_too_long",
+        "A name, namespace, header or id is too long for a request. Nothing was sent.",
+        "shorten it, and put large values in the body",
+    ),
+    entry(
         "api/origin_not_allowed",
         "A browser sent the request from an origin that is not allowed.",
         "if you trust the page, add its origin to `api.origins`",

@@ -267,8 +267,8 @@ pub const ENTRIES: &[Entry] = &[
     ),
     entry(
         "send/to_itself",
-        "A message that bypasses the outbox cannot go to this node itself.",
-        "omit `--plain`, `--class`, `--no-hold` and `--keep`, or use `POST /v1/messages`",
+        "A message to this node itself must name it as `self`, and cannot bypass the outbox.",
+        "name another node, or send an ordinary message to `self`",
     ),
     entry(
         "send/unreachable",

@@ -298,6 +298,7 @@ test("concurrent sends share calls, and each has its own result", LIMIT, async (
     node.send("self", BINARY, options),
     node.send("self", BINARY, options),
     assert.rejects(node.send("self", "other", options), { code: "delivery/key_reused" }),
+    assert.rejects(node.request("self", "", { namespace: "n".repeat(70_000) }), { code: "api/options_too_long" }),
     assert.rejects(node.send("self", "", { headers: { "a b": "" } }), { code: "delivery/bad_header" }),
     node.send("self", "", { waitMs: 60_000 }),
     node.send("ab".repeat(20), ""),

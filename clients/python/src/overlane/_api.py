@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from typing import Any
-from urllib.parse import quote
+from urllib.parse import quote, urlencode
 
 import aiohttp
 import cbor2
@@ -27,6 +27,8 @@ RESPONSE_SECONDS = 30
 GRACE_SECONDS = 5
 # A large body gets the time that a slow disk needs to store it.
 SLOW_DISK_BYTES_PER_SECOND = 1_000_000
+# The longest URL that the daemon takes. It also bounds the idempotency key.
+HEAD_MAX_BYTES = 65_534
 # The errors that a consumer waits out.
 DAEMON_GONE = {
     "api/broken",
@@ -74,6 +76,14 @@ async def _time_limit(seconds: float) -> AsyncIterator[Callable[[], None]]:
             yield lift
         finally:
             timer.cancel()
+
+
+def _check_head(path: str, params: list[tuple[str, str]], key: str | None) -> None:
+    """Refuses a request that could not reach the daemon, whose failure would look like a lost response."""
+    size = len(f"{path}?{urlencode(params, errors='replace')}{quote(key or '')}")
+    if size > HEAD_MAX_BYTES:
+        cause = f"the names, headers and key take {size} bytes, and at most {HEAD_MAX_BYTES} can be sent"
+        raise OverlaneError("api/options_too_long", "usage", f"{cause}; put large values in the body")
 
 
 def _descriptor(protocol: Any) -> int:
@@ -170,6 +180,7 @@ class Api:
             if "=" in name:
                 raise OverlaneError("delivery/bad_header", "usage", f"the header name {name!r} contains '='")
             params.append(("header", f"{name}={value}"))
+        _check_head(path, params, key)
         http = {} if key is None else {"Idempotency-Key": f'%"{quote(key)}"'}
         if body is not None and not isinstance(body, bytes):
             body, http["Content-Type"] = cbor2.dumps(body), CBOR

@@ -28,6 +28,23 @@ type Sender = hyper::client::conn::http1::SendRequest<Body>;
 /// plus its other fields.
 const LINE_MAX_BYTES: usize = 1 << 20;
 
+/// The longest URL that the HTTP library takes. It also bounds the idempotency key, which travels in a header.
+const HEAD_MAX_BYTES: usize = 65_534;
+
+/// Refuses a request that could not reach the node, whose failure would otherwise look like a lost response.
+fn check_head(bytes: usize) -> Result<(), ClientError> {
+    if bytes <= HEAD_MAX_BYTES {
+        return Ok(());
+    }
+    Err(ClientError::Refused(Refusal {
+        error: "api/options_too_long".to_owned(),
+        message: format!(
+            "the names, headers and id take {bytes} bytes, and at most {HEAD_MAX_BYTES} can be sent"
+        ),
+        fault: Fault::Usage.into(),
+    }))
+}
+
 /// A client for the local API of one home's daemon.
 #[derive(Debug, Clone)]
 pub struct Client {
@@ -146,6 +163,7 @@ impl Client {
     }
 
     async fn ask(&self, method: Method, path: &str, body: Bytes) -> Result<Incoming, ClientError> {
+        check_head(path.len())?;
         let request = Request::builder()
             .method(method)
             .uri(path)

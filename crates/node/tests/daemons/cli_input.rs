@@ -220,3 +220,23 @@ fn cli_a_misplaced_database_url_is_refused_without_its_password() {
         }
     }
 }
+
+#[test]
+fn cli_an_overlong_option_is_not_blamed_on_the_node() {
+    let place = Place::with_store("Journal");
+    let _daemon = place.daemon();
+    let long = format!("a={}", "b".repeat(70_000));
+    for (command, flag) in [
+        ("send", "--header"),
+        ("send", "--namespace"),
+        ("request", "--header"),
+    ] {
+        let answer = place.overlane([command, "self", "hello", flag, &long]);
+        assert_eq!(answer.code, 2, "{}", answer.err);
+        assert!(
+            answer.err.contains("api/options_too_long"),
+            "{}",
+            answer.err
+        );
+    }
+}

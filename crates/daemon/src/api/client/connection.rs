@@ -163,6 +163,7 @@ impl Connection {
     /// # Errors
     /// After [`ClientError::Broken`], the request may or may not have taken effect.
     pub async fn send<T: DeserializeOwned>(&mut self, call: Call) -> Result<T, ClientError> {
+        super::check_head(call.target.len() + call.key.as_ref().map_or(0, String::len))?;
         if let Some(sender) = &mut self.idle
             && sender.ready().await.is_err()
         {
