@@ -165,7 +165,8 @@ async fn a_home_moves_to_another_port_only_if_it_must() -> Result<()> {
     };
     let first = address().await?;
     assert_eq!(address().await?, first);
-    let _taken = TcpListener::bind(&first)?;
+    let taken = TcpListener::bind(&first)?;
+    assert!(taken.local_addr()?.port() < 32_768, "an ephemeral port");
     let second = address().await?;
     assert_ne!(second, first);
     assert_eq!(address().await?, second);
