@@ -293,11 +293,11 @@ async fn loss_recovery_lets_control_bypass_the_backlog() {
     assert_eq!(send(Class::Control).await, Ok(()));
 }
 
-/// Timeouts short enough that a test need not wait for the defaults.
+/// Timeouts below the defaults. They also limit the handshake, so they leave room for a busy machine.
 fn impatient() -> ConnectionConfig {
     ConnectionConfig {
-        disconnected_ms: 300,
-        failed_ms: 300,
+        disconnected_ms: 2_000,
+        failed_ms: 2_000,
         keepalive_ms: 50,
         ..ConnectionConfig::default()
     }

@@ -141,7 +141,9 @@ fn cli_fleet_recipe_works_as_printed() {
 
 #[test]
 fn cli_readme_commands_work_as_printed() {
-    let mut blocks = blocks(README);
+    // The reader's own node may be listening on the README's port.
+    let port = format!(":{}", crate::ports::reserved_address().port());
+    let mut blocks = blocks(&README.replace(":7420", &port));
     for block in &mut blocks {
         // The program is already built, and these tests are already running.
         let lines = block.commands.lines();

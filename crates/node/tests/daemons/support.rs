@@ -16,6 +16,9 @@ use crate::ports::reserved_address;
 /// Makes `send` bypass the outbox: one transaction, which is held as mail if need be.
 pub(crate) const SINGLE: &str = "--class=application";
 
+/// Under `cargo test` all tests share one process, which macOS gives 256 descriptors.
+const OPEN_FILES: u64 = 8_192;
+
 /// A temporary directory for a home that is not yet initialised.
 pub(crate) struct Place {
     pub(crate) dir: TempDir,
@@ -31,6 +34,7 @@ pub(crate) struct Answer {
 
 impl Place {
     pub(crate) fn new() -> Self {
+        overlane_os::raise_open_files(OPEN_FILES).expect("a limit within the hard one");
         let dir = tempfile::tempdir().expect("a temporary folder");
         Self { dir }
     }

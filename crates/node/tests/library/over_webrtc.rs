@@ -181,28 +181,21 @@ fn retired_ahead_of_time() -> MemoryStore {
     store
 }
 
+/// The refusal before a dial is checked on virtual time, by
+/// `law_two_clocks_a_fresh_link_confirms_a_clock_that_came_back`, because here a poll can confirm it first.
 #[tokio::test(flavor = "multi_thread")]
 async fn law_two_clocks_a_dial_confirms_the_clock() {
     let here = builder(1, &retired_ahead_of_time()).spawn().await;
     let here = here.expect("a node");
-    let spawn = async |number| builder(number, &MemoryStore::new()).spawn().await;
-    let asking = spawn(2).await.expect("a node");
-    let asked = spawn(3).await.expect("a node");
-    let mut events = here.events();
-    // An offer is no witness.
-    let linked = asking.connect(here.url().expect("a URL")).await;
-    linked.expect("a link");
-    let first = asking.send(here.did(), message(Class::E2e, b"is it so late?"));
-    first.await.expect("sent");
-    assert_eq!(refusal(&mut events).await, "replay/clock_suspect");
-
+    let asked = builder(2, &MemoryStore::new()).spawn().await;
+    let asked = asked.expect("a node");
     let linked = here.connect(asked.url().expect("a URL")).await;
     linked.expect("a link");
-    let second = asking.send(here.did(), message(Class::E2e, b"it is not"));
-    second.await.expect("sent");
+    let sent = asked.send(here.did(), message(Class::E2e, b"it is not"));
+    sent.await.expect("sent");
     let delivery = here.messages().next().await.expect("a message");
     assert_eq!(delivery.item().message().body(), b"it is not");
-    for node in [here, asking, asked] {
+    for node in [here, asked] {
         node.shutdown().await;
     }
 }

@@ -1,20 +1,34 @@
 //! Pinned seeds. Any change of the protocol shifts the traces, so an outdated pin only costs time.
 
+use std::fs;
+use std::path::Path;
+
 use overlane_sim::Sim;
 
 /// The seeds up to this one are tried if the pinned seed fails.
 const SEARCHED_MAX: u64 = 40;
 
-/// Returns a seed for which `occurs` holds, and prints it if it is not the pinned one.
+/// Returns a seed for which `occurs` holds. If that is not the pinned one, it is printed, and cached in the target
+/// directory so that the next run tries it first.
 pub(crate) fn find_seed(name: &str, pinned: u64, mut occurs: impl FnMut(u64) -> bool) -> u64 {
-    let others = (1..=SEARCHED_MAX).filter(|&seed| seed != pinned);
-    let found = [pinned]
-        .into_iter()
-        .chain(others)
-        .find(|&seed| occurs(seed));
+    let test = std::thread::current();
+    let key = format!("seed-{}-{name}-{pinned}", test.name().unwrap_or_default());
+    let file = key.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
+    let cache = Path::new(env!("CARGO_TARGET_TMPDIR")).join(file);
+    let cached = fs::read_to_string(&cache)
+        .ok()
+        .and_then(|text| text.parse().ok());
+    let mut tried = std::collections::BTreeSet::new();
+    let mut seeds = cached.into_iter().chain([pinned]).chain(1..=SEARCHED_MAX);
+    let found = seeds.find(|&seed| tried.insert(seed) && occurs(seed));
     let seed = found.unwrap_or_else(|| panic!("{name}: no seed up to {SEARCHED_MAX} shows it"));
     if seed != pinned {
         println!("{name}: pin seed {seed} in place of {pinned}");
+    }
+    if seed != cached.unwrap_or(pinned)
+        && let Err(error) = fs::write(&cache, seed.to_string())
+    {
+        println!("{name}: cannot cache the seed: {error}");
     }
     seed
 }
