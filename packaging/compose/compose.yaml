@@ -5,6 +5,7 @@
 services:
   overlane:
     image: overlane
+    pull_policy: build
     build:
       context: ../..
       dockerfile: packaging/Containerfile
@@ -17,10 +18,28 @@ services:
     volumes:
       - home:/var/lib/overlane
       - ./config.toml:/var/lib/overlane/config.toml:ro
+      - ./backups:/backups
     read_only: true
     cap_drop: [ALL]
     restart: unless-stopped
     stop_grace_period: 30s
+
+  # An application, which answers requests in upper case. It reaches the node through the socket in the shared home.
+  shout:
+    image: overlane
+    pull_policy: never
+    command: ["recv", "--namespace", "shout", "--reply", "--exec", "tr a-z A-Z"]
+    user: "7420"
+    volumes:
+      - home:/var/lib/overlane:ro
+    network_mode: none
+    depends_on:
+      overlane:
+        condition: service_healthy
+    read_only: true
+    tmpfs: [/tmp]
+    cap_drop: [ALL]
+    restart: unless-stopped
 
 volumes:
   home:

@@ -16,7 +16,7 @@ inside() {
   local variables
   mapfile -t variables < <(sed -n 's/^ENV //p' packaging/Containerfile | tr ' ' '\n' | cat - "$W/$1.env")
   at "$1" setpriv --reuid 7420 --regid 7420 --clear-groups \
-    env -i -C / PATH=/mnt/bin "${variables[@]/=\//=/mnt/$1/}" "${@:2}"
+    env -i -C / PATH=/mnt/bin:/usr/bin:/bin "${variables[@]/=\//=/mnt/$1/}" "${@:2}"
 }
 boot() { # name
   local arguments
@@ -40,6 +40,16 @@ ticket=$(inside compose overlane invite --url http://10.0.1.2:7420 --json | jq -
 restart compose
 inside compose overlane config show | grep 'advertise.*10.0.1.2' >/dev/null || fail "the advertised host is forgotten"
 echo "Compose: the owner runs with a mounted configuration, and keeps its changes"
+
+# The application has no network, its own processes, and a read-only home.
+home=${config%/*}
+mapfile -t shout < <(yq -r '.services.shout.command[]' packaging/compose/compose.yaml)
+install -d /mnt/shout
+mount --bind -o ro "$home" /mnt/shout
+unshare --net --pid --kill-child setpriv --reuid 7420 --regid 7420 --clear-groups \
+  env -i -C / PATH=/mnt/bin:/usr/bin:/bin OVERLANE_HOME=/mnt/shout overlane-start "${shout[@]}" >"$W/shout.log" 2>&1 &
+[ "$(inside compose overlane request self hello --namespace shout)" = HELLO ] || fail "the application does not answer"
+echo "Compose: an application in a second container answers a request"
 
 pod() { yq -r "select(.kind == \"StatefulSet\").spec.template.spec | $1" packaging/kubernetes.yaml; }
 pod '.containers[0].env[] | "\(.name)=\(.value)"' >"$W/pod.env"
@@ -77,13 +87,32 @@ for address in 10.0.1.2 10.0.2.2; do
 done
 echo "metrics: another machine scrapes both, and reaches nothing else"
 
+backups=/mnt/compose$(service '.volumes[2] | split(":")[1]')
+install -d -m 700 -o 7420 "$backups"
+inside compose overlane send self kept >/dev/null
+inside compose overlane backup "$backups/monday" >/dev/null
+inside compose overlane stop >/dev/null
+find "$home" -mindepth 1 ! -path "$config" -delete
+inside compose overlane-start restore "$backups/monday" >/dev/null
+boot compose
+[ "$(inside compose overlane-start --json recv --count 1 | jq -r .text)" = kept ] || fail "the restore lost a message"
+inside compose overlane config show | grep 'advertise.*10.0.1.2' >/dev/null || fail "the restore lost a setting"
+echo "Compose: the entry point restores a backup into a new volume"
+
 mkdir -p "$W/mac/Library/Logs" "$W/mac/.cargo/bin"
 ln -s /mnt/bin/overlane "$W/mac/.cargo/bin"
-python3 -c 'import os, plistlib, sys
+launch='import os, plistlib, sys
 command = plistlib.load(open("packaging/overlane.plist", "rb"))["ProgramArguments"]
-os.execve(command[0], command, {"HOME": sys.argv[1], "PATH": "/usr/bin:/bin"})' "$W/mac" &
+os.execve(command[0], command, {"HOME": sys.argv[1], "PATH": "/usr/bin:/bin"})'
+python3 -c "$launch" "$W/mac" &
 agent=$!
 await "the start of the agent" env -i HOME="$W/mac" /mnt/bin/overlane health
 kill "$agent"
 wait "$agent"
 echo "launchd: the agent's command starts a node, and exits with 0 on SIGTERM"
+
+echo "no setting" >>"$W/mac/.local/share/overlane/config.toml"
+truncate -s 9M "$W/mac/Library/Logs/overlane.log"
+python3 -c "$launch" "$W/mac" || fail "launchd would restart a node with a bad configuration"
+[ -s "$W/mac/Library/Logs/overlane.log.1" ] || fail "the log is not rotated"
+echo "launchd: a bad configuration ends the agent, and a large log is rotated"
