@@ -5,7 +5,7 @@ export CARGO_TERM_COLOR=never CARGO_INCREMENTAL=0
 # One unit for each crate takes the least CPU time, and a cold build has enough crates for every core.
 export CARGO_PROFILE_WEB_CODEGEN_UNITS=1
 # Many tests wait for disks and timers.
-export NEXTEST_TEST_THREADS=$((2 * $(nproc)))
+export NEXTEST_TEST_THREADS=$((2 * $(nproc))) RUST_TEST_THREADS=$((2 * $(nproc)))
 
 log=$(mktemp -d)
 declare -A lanes
