@@ -22,8 +22,8 @@ LOG = ("group", "log", "team")
 CURSOR = (*LOG, "--cursor-file", "hub.cursor")
 # The first bytes of the keys of rows, as in docs/internals/store-format.md.
 POST_KEY, ENDED_MEMBERSHIPS, PART, RETENTION = 0xA9, 0xAA, 0xB0, 0xB1
-# The CBOR of an array of six that starts with the version 2.
-CURSOR_START = "8602"
+# The CBOR of an array of seven that starts with the version 3.
+CURSOR_START = "8703"
 MEMBERSHIP_VERSION = 4
 
 

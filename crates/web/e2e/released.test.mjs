@@ -116,6 +116,13 @@ async function record(world, release) {
   const pending = [];
   for (const text of ["pending", "large"]) pending.push({ id: (await send(tab, daemon.did, text)).id, text });
   const cancelled = await tab.run(async (node, to) => node.cancel((await node.send(to, "cancelled")).id), "0f".repeat(20));
+  // The node keeps the result of the last post, because the tab's acknowledgement is lost.
+  await tab.run(() => {
+    const post = BroadcastChannel.prototype.postMessage;
+    BroadcastChannel.prototype.postMessage = function (/** @type {unknown} */ notes) {
+      post.call(this, Array.isArray(notes) ? notes.filter(({ method }) => method !== "forgetCalls") : notes);
+    };
+  });
   const unsent = [];
   for (const text of ["unsent 1", "unsent 2"]) unsent.push({ id: await post(tab, text), text });
   const group = { posts: await readPosts(tab, 2), unsent };
@@ -124,7 +131,9 @@ async function record(world, release) {
   const writtenMs = await tab.run(() => Date.now());
   await tab.page.reload();
   const databases = await tab.page.evaluate('import("./databases.js").then((it) => it.exportAll())');
-  assert.ok(JSON.stringify(databases).includes(Buffer.from("\0fence/").toString("hex")), "the tab has no fence");
+  for (const row of ["fence", "call"]) {
+    assert.ok(JSON.stringify(databases).includes(Buffer.from(`\0${row}/`).toString("hex")), `the tab has no ${row}`);
+  }
   const root = dirname(daemon.home);
   const expected = { did: tab.did, daemon: daemon.did, port: daemon.port, writtenMs, parked, waiting, delivered, pending, cancelled };
   writeFileSync(join(root, "expected.json"), JSON.stringify({ ...expected, group, shared: true }));
