@@ -8,6 +8,7 @@
 //!
 //! Reconciliation computes a union, so a file that was merely removed would come back. The items are therefore
 //! versions of files, and a deletion is a version without content: a tombstone. The latest version of a name wins.
+//! A file is dated by its modification time. A deletion leaves no date, so an edit on the other side wins over it.
 //!
 //! The example skips subfolders and hidden files, holds all files in memory, and neither authenticates nor encrypts.
 
@@ -16,7 +17,7 @@ use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use overlane_recon::{
     Budget, End, Id, Initiator, Item, ItemSet, Limits, Outgoing, Patience, Request, Responder,
@@ -141,7 +142,7 @@ fn serve(path: &Path, socket: TcpStream) -> Result<()> {
 
 struct Version {
     name: String,
-    /// When a scan first saw it.
+    /// When the file was modified. It is always later than the version that it replaced.
     time_ms: u64,
     /// `None` is a tombstone.
     content: Option<Vec<u8>>,
@@ -200,12 +201,17 @@ impl Folder {
         for bytes in read_files(&path.join(STATE))?.values() {
             folder.remember(Version::decode(bytes)?);
         }
-        let now_ms = u64::try_from(UNIX_EPOCH.elapsed()?.as_millis())?;
         let (mut files, mut changes) = (read_files(path)?, Vec::new());
         for known in folder.versions.values() {
             let content = files.remove(&known.name);
             if content != known.content {
-                let time_ms = now_ms.max(known.time_ms.saturating_add(1));
+                let deleted_ms = known.time_ms.saturating_add(1);
+                let time_ms = match content {
+                    Some(_) => {
+                        modified_ms(&path.join(&known.name))?.max(deleted_ms.saturating_add(1))
+                    }
+                    None => deleted_ms,
+                };
                 changes.push(Version {
                     name: known.name.clone(),
                     time_ms,
@@ -213,11 +219,13 @@ impl Folder {
                 });
             }
         }
-        changes.extend(files.into_iter().map(|(name, content)| Version {
-            name,
-            time_ms: now_ms,
-            content: Some(content),
-        }));
+        for (name, content) in files {
+            changes.push(Version {
+                time_ms: modified_ms(&path.join(&name))?,
+                name,
+                content: Some(content),
+            });
+        }
         for version in changes {
             folder.store(version)?;
         }
@@ -267,6 +275,16 @@ impl Folder {
         fs::write(&temporary, bytes)?;
         Ok(fs::rename(temporary, path)?)
     }
+}
+
+/// A date in the future counts as the present, because it would win over later edits.
+fn modified_ms(file: &Path) -> Result<u64> {
+    let modified = file.metadata()?.modified()?.min(SystemTime::now());
+    Ok(modified
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default()
+        .as_millis()
+        .try_into()?)
 }
 
 fn read_files(folder: &Path) -> Result<BTreeMap<String, Vec<u8>>> {
@@ -349,6 +367,25 @@ fn demonstrate() -> Result<()> {
     fs::remove_file(ben.join("notes"))?;
     assert_eq!(exchange()?, ["draft"]);
     assert_eq!(fs::read(ben.join("draft"))?, b"better words");
+
+    println!("Both change the plan, and the later edit wins");
+    let edit = |folder: &Path, day: u64| -> Result<()> {
+        let mut file = fs::File::create(folder.join("plan"))?;
+        write!(file, "day {day}")?;
+        Ok(file.set_modified(UNIX_EPOCH + Duration::from_secs(day * 86_400))?)
+    };
+    for (day, early, late) in [(2, ann, ben), (4, ben, ann), (6, ann, ben)] {
+        edit(late, day)?;
+        match day {
+            6 => fs::remove_file(early.join("plan"))?,
+            _ => edit(early, day - 1)?,
+        }
+        exchange()?;
+        assert_eq!(
+            fs::read_to_string(early.join("plan"))?,
+            format!("day {day}")
+        );
+    }
     Ok(())
 }
 
