@@ -114,6 +114,11 @@ fn object(objects: Objects) -> Object<Objects> {
 }
 
 async fn serve(node: &Node, dir: &Path) -> Result<()> {
+    // After a revocation, clients also serve as its witnesses.
+    node.objects()
+        .publish("old", object(node.objects()))
+        .await?;
+    node.objects().revoke("old", "replaced").await?;
     let ticket = node
         .objects()
         .publish("root", object(node.objects()))

@@ -608,8 +608,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "replay/sender_streams_full",
         "This node has reached its limit of outgoing streams.",
-        "wait for idle streams to expire: about ten minutes after their last message, or seven \
-         days for application streams",
+        "a node evicts idle streams unless its records are damaged: run `{overlane} doctor`",
     ),
     entry(
         "replay/sequences_exhausted",
@@ -642,7 +641,8 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "replay/stream_share_full",
         "The peer that introduced this new stream has used its share of the stream table.",
-        "wait for its idle streams to expire; `{overlane} bounds` shows the shares",
+        "wait for idle streams to expire, after two hours or, if their messages can be mail, seven days; \
+         `{overlane} bounds` shows the shares",
     ),
     entry(
         "replay/stream_unavailable",

@@ -173,6 +173,7 @@ impl Peer {
             None => Engine::new(config),
         };
         engine.distrust_steps(now);
+        engine.evict_senders();
         Self {
             network,
             did,

@@ -51,6 +51,11 @@ impl Candidate for Verified<Payload> {
         self.header_bytes()
     }
 
+    /// Holders and recipients [accept only sealed mail](crate::mail::check_holdable).
+    fn may_be_mail(&self) -> bool {
+        self.is_sealed()
+    }
+
     fn is_first_hand(&self) -> bool {
         self.hop() == self.origin() && self.hop_proof().life() == self.transaction().proof().life()
     }

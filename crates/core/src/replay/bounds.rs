@@ -98,7 +98,7 @@ const SHEET: [Line; LEVELS] = {
             "replay_sender_streams",
             STREAM_CAPACITY,
             "streams",
-            "new streams are refused with replay/sender_streams_full",
+            "a node evicts an idle stream, or else refuses with replay/sender_streams_full",
         ),
         // This limit depends on the successor count, so `sheet` fills it in.
         line(

@@ -28,19 +28,18 @@ mod schedule;
 mod standalone;
 mod state;
 mod table;
-mod visitors;
 
-pub use judge::{LEASE_LIFE_MS, SIGN_WITHIN_MS};
+pub use judge::{LEASE_LIFE_MS, SIGN_WITHIN_MS, Signing};
 pub use restore::restored;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use self::batch::Touched;
+use self::busy::Busy;
 use self::judge::Decision;
 use self::state::State;
 use self::table::Tables;
-use self::visitors::Visitors;
 use super::bounds::Levels;
 use super::clock::{Now, Probation, Witness};
 use super::counters::{Counters, add, bump};
@@ -111,8 +110,7 @@ struct Waiter<T> {
     ticket: Ticket,
     staged: Staged<T>,
     abandoned: bool,
-    /// When a busy stream made this reservation.
-    busy_at: Option<Now>,
+    busy: Option<Busy>,
 }
 
 #[derive(Debug, Clone)]
@@ -208,6 +206,8 @@ pub struct Engine<T> {
     counters: Counters,
     verdicts: ByClass,
     high_water: Levels,
+    /// Whose new stream was last refused for lack of room, and when on the monotonic clock.
+    last_full: Option<(Introducer, u64)>,
     next_ticket: u64,
     next_batch: u64,
 }
@@ -222,10 +222,10 @@ impl<T: Candidate> Engine<T> {
                 tables: Tables::new(slots),
                 quota: Quota::new(config.quota),
                 volatile: Volatile::default(),
-                visitors: Visitors::default(),
                 witness: Witness::default(),
                 probation: None,
                 is_standalone: false,
+                evicts_senders: false,
                 clock_readings: OrderedMap::new(),
                 open: Touched::default(),
             },
@@ -237,6 +237,7 @@ impl<T: Candidate> Engine<T> {
             counters: Counters::default(),
             verdicts: ByClass::default(),
             high_water: Levels::default(),
+            last_full: None,
             next_ticket: 0,
             next_batch: 0,
         }
@@ -311,6 +312,12 @@ impl<T: Candidate> Engine<T> {
         self.state.probation = Some(Probation::new(now));
     }
 
+    /// From now on a full sender table evicts its least recently used stream, instead of refusing a new one.
+    #[doc(hidden)]
+    pub fn evict_senders(&mut self) {
+        self.state.evicts_senders = true;
+    }
+
     /// The fence, which refuses transactions that the store may have admitted in lost history.
     pub const fn fence(&self) -> &Fence {
         &self.state.tables.fence
@@ -335,9 +342,8 @@ impl<T: Candidate> Engine<T> {
         self.stage_judged(item, now, |state, item| state.judge(item, introducer, now))
     }
 
-    /// Like [`stage_admission`](Self::stage_admission), for a poll or its reply: a message of the
-    /// node's own protocols that is harmless to handle twice. On its origin's own connection it is
-    /// link-local, and so costs no write.
+    /// Like [`stage_admission`](Self::stage_admission), for a message whose handler survives repeats, such as a poll.
+    /// On its origin's own connection it is link-local, and so costs no write.
     pub fn stage_poll(&mut self, item: T, introducer: Introducer, now: Now) -> Ticket {
         self.stage_judged(item, now, |state, item| {
             state.judge_poll(item, introducer, now)
@@ -357,6 +363,9 @@ impl<T: Candidate> Engine<T> {
             }
             judge(&mut self.state, &item)
         });
+        if let Err(Refusal::StreamShareFull { full, .. }) = &judged {
+            self.last_full = Some((full.introducer, now.steady_ms));
+        }
         let staged = match judged {
             Ok(Decision::Admit { verdict, local }) => Staged::Admit {
                 item,
@@ -390,17 +399,18 @@ impl<T: Candidate> Engine<T> {
 
     /// Stages the reservation of `count` sequences of a stream that this node signs on.
     pub fn stage_reservation(&mut self, stream: StreamKey, count: u64, now: Now) -> Ticket {
-        let staged = self.reserve(stream, count, false, now);
+        let signing = Signing {
+            is_busy: false,
+            may_be_mail: true,
+        };
+        let staged = self.reserve(stream, count, signing, now);
         self.stage(staged)
     }
 
-    fn reserve(&mut self, stream: StreamKey, count: u64, is_busy: bool, now: Now) -> Staged<T> {
+    fn reserve(&mut self, stream: StreamKey, count: u64, signing: Signing, now: Now) -> Staged<T> {
         let reserved = self.check_open().and_then(|()| {
             self.state.retire_spent(now);
-            if self.state.is_standalone {
-                self.state.make_sender_room(&stream);
-            }
-            self.state.reserve(stream, count, is_busy, now)
+            self.state.reserve(stream, count, signing, now)
         });
         reserved.map_or_else(refuse, |first| Staged::Reserve {
             stream,
@@ -536,7 +546,7 @@ impl<T: Candidate> Engine<T> {
             ticket,
             staged,
             abandoned: false,
-            busy_at: None,
+            busy: None,
         });
         self.note_high_water();
         #[cfg(test)]

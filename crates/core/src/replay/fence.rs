@@ -2,10 +2,10 @@
 //!
 //! Invariant: a transaction that was admitted before instant T was issued no later than T + σ. A
 //! store that is recovered at T therefore refuses everything issued up to T + σ, unless it is known
-//! to have been signed after the node started. The engine knows that in two cases:
+//! to have been signed after the recovery. The engine knows that in two cases:
 //!
 //! - The origin signed it for the link that it arrived on ([`Candidate::is_first_hand`]).
-//! - It was issued no earlier than the origin's answer to a challenge of this process.
+//! - It was issued no earlier than the origin's answer to a challenge that followed the recovery.
 //!
 //! Both rely on the origin, so only the origin itself could present a transaction twice.
 //!

@@ -1,4 +1,5 @@
-//! Gaps: sequences that an application stream skipped and that may still arrive as mail.
+//! Gaps: sequences that an application stream skipped and that may still arrive: as mail, or as a retry at a
+//! standalone receiver.
 //!
 //! Mail can wait for days while its origin keeps signing. After the origin restarts, its first live
 //! message is a whole lease ahead, which leaves all earlier mail below the window. The record

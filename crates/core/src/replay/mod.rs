@@ -1,5 +1,5 @@
-//! Replay protection: every signed transaction is admitted at most once, across restarts and
-//! crashes.
+//! Replay protection: a signed transaction takes effect at most once, across restarts and crashes. It is recorded for as
+//! long as a copy could take effect, unless it comes on its origin's link and its handler survives repeats.
 //!
 //! A **stream** is the traffic from one account to another in one class. The destination keeps a
 //! [`Window`] of admitted sequences, and the origin keeps a [`Lease`] on the sequences that it may
@@ -49,7 +49,8 @@ pub use clock::{Now, START_PROBATION_MS, STEP_PROBATION_MS, WITNESS_LIFE_MS, WIT
 pub use counters::Counters;
 pub use custody::{CUSTODY_CAPACITY, CustodyEntry};
 pub use engine::{
-    Batch, BatchId, Engine, EngineConfig, LEASE_LIFE_MS, NotInFlight, SIGN_WITHIN_MS, restored,
+    Batch, BatchId, Engine, EngineConfig, LEASE_LIFE_MS, NotInFlight, SIGN_WITHIN_MS, Signing,
+    restored,
 };
 pub use fence::{CLOCK_READINGS_MAX, FENCED_RECORDS_MAX, Fence};
 pub use forks::{FORK_LOG_CAPACITY, HEADER_MAX_BYTES, HEADER_RING_CAPACITY};

@@ -51,6 +51,11 @@ pub trait Candidate {
     fn is_first_hand(&self) -> bool {
         false
     }
+    /// Whether an application transaction can arrive as mail after its proof has expired. If not, its stream is not
+    /// kept for that long, and such mail is refused. Every copy must give the same answer.
+    fn may_be_mail(&self) -> bool {
+        true
+    }
 }
 
 /// Identifies a call within one engine.

@@ -25,7 +25,9 @@ pub enum Refusal {
     #[error("the node has no replay store, so it cannot send or admit messages")]
     StorageUnavailable,
     /// This call's batch failed, or an earlier one failed and the store has not been rescanned.
-    #[error("replay store failed; nothing was admitted or reserved: {cause}")]
+    #[error(
+        "replay store failed, and may have recorded the transaction without acting on it: {cause}"
+    )]
     StoreFailed {
         /// The store's first failure.
         cause: Arc<StoreError>,
@@ -181,8 +183,8 @@ pub enum Refusal {
     PendingFull,
     /// The store has lost history, so the transaction may have been admitted before.
     #[error(
-        "sequence {sequence} of stream {stream} may be a replay: it was signed before this node's \
-         replay store was recovered"
+        "sequence {sequence} of stream {stream} may be a replay: the replay store was recovered, and refuses \
+         transactions dated up to five minutes after that ({until_ms} ms)"
     )]
     Fenced {
         /// The stream.

@@ -4,7 +4,7 @@
 //! the lost history, only the destination knows how far to skip. A skip that the clock does not determine has a random
 //! length, so that two histories of a store do not sign the same sequence.
 
-use super::{Candidate, Engine, Lease, Now};
+use super::{Candidate, Engine, Lease, Now, Signing};
 use crate::identity::CLOCK_SKEW_MS;
 use crate::ids::StreamKey;
 use crate::ordered::OrderedSet;
@@ -107,7 +107,11 @@ impl Skip {
     pub fn apply(self, engine: &mut Engine<impl Candidate>, now: Now) -> bool {
         if engine.next_sequence(&self.stream).is_none() {
             // This creates the stream. The reserved sequence is never signed.
-            _ = engine.stage_reservation(self.stream, 1, now);
+            let signing = Signing {
+                is_busy: false,
+                may_be_mail: false,
+            };
+            _ = engine.stage_signing(self.stream, signing, now);
         }
         engine.skip_to(self.stream, self.sequence, now)
     }

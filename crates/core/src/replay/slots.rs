@@ -232,14 +232,6 @@ impl Slots {
         self.connected -= usize::from(held.is_some() && !slot.is_leaf());
     }
 
-    /// The peers connected in any slot.
-    pub(super) fn peers(&self) -> impl Iterator<Item = Did> {
-        self.slots
-            .iter()
-            .chain(&self.leaves)
-            .filter_map(|account| account.peer)
-    }
-
     /// The peer connected in this slot.
     pub(super) fn peer(&self, slot: Slot) -> Option<Did> {
         match slot.leaf_index() {

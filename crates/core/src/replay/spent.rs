@@ -5,8 +5,8 @@
 //! therefore needs no conversion, and its floor still covers everything that was retired.
 //!
 //! Invariant: after [`retire_after_ms`], no transaction of the stream passes verification on a
-//! clock up to σ behind. A proof is live until its last instant. An application transaction may
-//! also come from a relay inbox that took it while it was live and kept it for seven days.
+//! clock up to σ behind. A proof is live until its last instant. A sealed application transaction
+//! may also come from a relay inbox that took it while it was live and kept it for seven days.
 
 use crate::identity::CLOCK_SKEW_MS;
 use crate::ids::Class;
@@ -26,12 +26,19 @@ pub const RIPE_MS: u64 = PROOF_TTL_MAX_MS + 3 * CLOCK_SKEW_MS;
 /// value, mail that an existing floor refuses would be admitted again.
 pub(super) const RECORDED_MARGIN_MS: u64 = 3_000;
 
-/// The expiry time to record for a transaction whose proof is valid until `last_ms`.
+/// The latest expiry time to record for a transaction whose proof is valid until `last_ms`.
 pub const fn spent_ms(class: Class, last_ms: u64) -> u64 {
+    recorded_ms(class, last_ms, true)
+}
+
+/// Like [`spent_ms`], but adds the lifetime of mail only if the transaction may be mail.
+pub(super) const fn recorded_ms(class: Class, last_ms: u64, may_be_mail: bool) -> u64 {
     let live = last_ms.saturating_add(RECORDED_MARGIN_MS);
     match class {
-        Class::Application => live.saturating_add(MAIL_LIFE_MAX_MS + RECORDED_MARGIN_MS),
-        Class::Control | Class::Storage | Class::E2e => live,
+        Class::Application if may_be_mail => {
+            live.saturating_add(MAIL_LIFE_MAX_MS + RECORDED_MARGIN_MS)
+        }
+        _ => live,
     }
 }
 

@@ -98,7 +98,7 @@ pub(crate) struct Item {
     pub(crate) issued_ms: u64,
     pub(crate) last_ms: u64,
     pub(crate) namespace: Option<&'static str>,
-    pub(crate) is_first_hand: bool,
+    pub(crate) may_be_mail: bool,
 }
 
 impl Item {
@@ -112,7 +112,7 @@ impl Item {
             issued_ms: now.wall_ms,
             last_ms: now.wall_ms + 600_000,
             namespace: None,
-            is_first_hand: false,
+            may_be_mail: true,
         }
     }
 }
@@ -141,8 +141,8 @@ impl Candidate for Item {
     fn namespace(&self) -> Option<&str> {
         self.namespace
     }
-    fn is_first_hand(&self) -> bool {
-        self.is_first_hand
+    fn may_be_mail(&self) -> bool {
+        self.may_be_mail
     }
     fn signed_header(&self) -> Vec<u8> {
         let mut header = self.digest().0.to_vec();

@@ -3,6 +3,7 @@
 mod fixture;
 mod flow;
 mod older_peers;
+mod one_time_clients;
 mod promises;
 mod refs_bounds;
 mod refs_epochs;

@@ -7,6 +7,7 @@ pub(crate) mod pipeline;
 mod reassembly;
 pub(crate) mod refusal;
 pub(crate) mod reorder;
+mod repeats;
 mod stopping;
 
 use std::sync::Arc;
@@ -368,11 +369,8 @@ impl Peer {
             self.mail_service(now)
                 .save_clock_reading(origin, replay::Candidate::issued_ms(&payload));
         }
-        let message = payload.message();
-        let ticket = if self.is_poll(&message) || self.is_repeatable_reference(&message) {
+        let ticket = if self.survives_repeats(&payload.message()) {
             self.engine.stage_poll(payload, introducer, now)
-        } else if self.is_part_of_visit(&message) {
-            self.engine.stage_visit(payload, introducer, now)
         } else {
             self.engine.stage_admission(payload, introducer, now)
         };

@@ -2,7 +2,6 @@
 
 mod delegations;
 pub(crate) mod fast_path;
-mod idle;
 
 use std::sync::Arc;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use overlane_core::identity::{DelegationReason, Life, LifeError};
-use overlane_core::replay::{self, Outcome, Reservation};
+use overlane_core::replay::{self, Outcome, Reservation, Signing};
 use overlane_core::transaction::{
     Cutter, PROOF_TTL_DEFAULT_MS, Payload, RelayFields, SignError, Terms, Transaction, VerifyError,
 };
@@ -18,6 +18,7 @@ use super::{
 use crate::counters::count;
 use crate::fair_share::Shares;
 use crate::ring::is_own;
+use crate::seal::claims_sealed;
 use crate::trace::Step;
 use crate::{
     Effect, Event, LaneAnswer, LinkId, Now, Outgoing, Peer, Receipt, Released, SendError, SendId,
@@ -201,10 +202,11 @@ impl Peer {
                 class: stream.1,
             };
             self.skip_lost_history(key, now);
-            let ticket = match self.outbound.is_busy(stream) {
-                true => self.engine.stage_busy_reservation(key, now),
-                false => self.engine.stage_reservation(key, 1, now),
+            let signing = Signing {
+                is_busy: self.outbound.is_busy(stream),
+                may_be_mail: claims_sealed(&outgoing.data.message()),
             };
+            let ticket = self.engine.stage_signing(key, signing, now);
             let staged = Staged::Reservation(stream, id, Box::new(outgoing));
             self.staged.insert(ticket, staged);
         }

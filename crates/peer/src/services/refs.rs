@@ -150,13 +150,6 @@ impl Peer {
         self.settle(now);
     }
 
-    /// Whether the reference tables would recognise a repeat of this message.
-    pub(crate) fn is_repeatable_reference(&self, message: &Message<'_>) -> bool {
-        self.services.references.machine.is_some()
-            && namespace_of(message) == Some(REFERENCES_NAMESPACE)
-            && refs::is_repeatable(message.body())
-    }
-
     /// Takes the result of a ring request if it was a ping of the references.
     pub(crate) fn reference_ping_done(
         &mut self,

@@ -22,8 +22,8 @@ const GENERATION_MAX: usize = 2_048;
 
 /// Admits each signed request at most once, across crashes and clock steps. Share it between threads.
 ///
-/// A request is stale once its sender's 32nd later one has been admitted. Pass each sender's frames in their order,
-/// or let it sign no more than 31 after its oldest unanswered one.
+/// Requests may arrive in any order. For each sender it remembers up to
+/// [`GAPS_MAX`](overlane_core::replay::GAPS_MAX) runs of missing requests, and refuses those of older runs as stale.
 pub struct Receiver {
     did: Did,
     senders: Senders,

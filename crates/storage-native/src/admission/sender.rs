@@ -157,7 +157,7 @@ impl Sender {
     /// Continues above a receiver's [position](super::Receiver::position), unless that is over 100 years ahead.
     ///
     /// A sender that has lost history continues from its clock. If the clock was ahead in that history, the receiver
-    /// refuses every new request as stale until this call.
+    /// admits new requests only while it remembers the gap that they lie in. Then they are stale until this call.
     ///
     /// # Errors
     /// The store fails.

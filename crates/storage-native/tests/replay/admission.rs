@@ -1,5 +1,6 @@
 //! `Receiver` and `Sender` under restarts, failures, damage and wrong clocks.
 
+mod retries;
 mod years;
 
 use std::path::{Path, PathBuf};
@@ -8,7 +9,7 @@ use std::time::Duration;
 
 use overlane_core::identity::Account;
 use overlane_core::replay::record::{RecordId, Table};
-use overlane_core::replay::{Fence, Now, QuotaLimits};
+use overlane_core::replay::{Fence, GAPS_MAX, Now, QuotaLimits};
 use overlane_core::store::{Change, RecordName, RecordStore, Scan, StoreError};
 use overlane_core::{Coded, Did, NetworkId, Seeded};
 use overlane_storage_native::admission::{Options, Receiver, Sender, Senders, recover, repair};
@@ -474,6 +475,17 @@ fn a_restored_sender_continues_above_its_lost_history() {
     sign(&ann);
     clock.set(START_MS + YEAR_MS);
     assert_eq!(verdict(&ben, &sign(&ann)), "admitted");
+
+    // A sender that is behind is served until the receiver forgets its gap.
+    clock.set(START_MS + 2 * DAY_MS + MINUTE_MS);
+    assert_eq!(verdict(&ben, &sign(&start(&restored()))), "admitted");
+    let frames = ann.sign_all(BEN, &["order"; 2 * GAPS_MAX + 2]).unwrap();
+    assert!(
+        frames
+            .iter()
+            .step_by(2)
+            .all(|frame| ben.admit(frame).is_ok())
+    );
 
     clock.set(START_MS + 3 * DAY_MS);
     let ann = start(&disk);

@@ -16,7 +16,7 @@ use crate::replay::outcome::Candidate;
 use crate::replay::record::{Op, ReceiverRecord, Table};
 use crate::replay::refusal::{Forked, Refusal};
 use crate::replay::slots::{Introducer, STREAM_CAPACITY, Slot};
-use crate::replay::spent::{RECORDED_MARGIN_MS, retire_after_ms, spent_ms};
+use crate::replay::spent::{RECORDED_MARGIN_MS, recorded_ms, retire_after_ms};
 use crate::replay::volatile::VOLATILE_STREAMS;
 use crate::replay::window::{Verdict, Window, observe};
 use crate::transaction::PROOF_TTL_MAX_MS;
@@ -27,6 +27,26 @@ pub const LEASE_LIFE_MS: u64 = 3_600_000;
 /// How long after its reservation a sequence may be signed and still be covered by the lease's
 /// expiry time.
 pub const SIGN_WITHIN_MS: u64 = 60_000;
+
+/// What a sequence is reserved for.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy)]
+pub struct Signing {
+    /// Whether its stream signs many.
+    pub is_busy: bool,
+    /// As [`Candidate::may_be_mail`].
+    pub may_be_mail: bool,
+}
+
+impl Signing {
+    /// The latest recorded expiry of a transaction whose sequence is reserved now.
+    pub(super) const fn spent_ms(self, class: Class, now: Now) -> u64 {
+        let last_ms = now
+            .wall_ms
+            .saturating_add(SIGN_WITHIN_MS + PROOF_TTL_MAX_MS);
+        recorded_ms(class, last_ms, self.may_be_mail)
+    }
+}
 
 /// The result for a transaction that is not refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,7 +70,9 @@ impl State {
         }
         let (stream, sequence, digest) = (item.stream(), item.sequence(), item.digest());
         let mail = introducer == Introducer::Inbox;
-        let item_spent_ms = spent_ms(stream.class, item.last_ms());
+        // A standalone engine reads the proof's expiry back from this time, so its offset must be constant.
+        let may_be_mail = self.is_standalone || item.may_be_mail();
+        let item_spent_ms = recorded_ms(stream.class, item.last_ms(), may_be_mail);
         let Some(receiver) = self.tables.receivers.get(&stream) else {
             self.check_new(item, introducer, now)?;
             let used = self.charge(item, introducer, now)?;
@@ -78,7 +100,9 @@ impl State {
         if in_custody(receiver.record.custody_entry(sequence), item) {
             return Ok(Decision::Hold(Verdict::Replay));
         }
-        let verdict = receiver.record.classify(sequence, digest, mail);
+        // Only a node's lanes keep transactions in order.
+        let is_unordered = mail || self.is_standalone;
+        let verdict = receiver.record.classify(sequence, digest, is_unordered);
         refuse_verdict(verdict, item)?;
         self.check_fence(item, introducer)?;
         self.check_floor(item, introducer, verdict, now)?;
@@ -139,12 +163,12 @@ impl State {
         Err(Refusal::NotInCustody { stream, sequence })
     }
 
-    /// Reserves sequences of a sender stream, extending the lease if they exceed it, or early if `is_busy`.
+    /// Reserves sequences of a sender stream, extending the lease if they exceed it, or early if it is busy.
     pub(super) fn reserve(
         &mut self,
         stream: StreamKey,
         count: u64,
-        is_busy: bool,
+        signing: Signing,
         now: Now,
     ) -> Result<u64, Refusal> {
         if !(1..=RESERVATION_MAX).contains(&count) {
@@ -152,30 +176,50 @@ impl State {
         }
         let exhausted = |_| Refusal::SequencesExhausted { stream };
         let held = self.tables.senders.get(&stream);
+        let (leased_to, covered_ms) = held.map_or((None, 0), |sender| {
+            (Some(sender.lease.end()), sender.record.spent_ms)
+        });
         let mut lease = match held {
             Some(sender) => sender.lease,
             None => {
                 self.check_available(Table::Sender, &stream)?;
-                // Replies to leaves must not use up the streams of the ring.
-                let capacity = STREAM_CAPACITY + self.tables.slots.leaf_streams();
-                if self.tables.senders_used() >= capacity {
+                if !self.make_sender_room(now) {
                     return Err(Refusal::SenderStreamsFull { stream });
                 }
                 Lease::start(now.wall_ms, self.tables.floor.sender_end).map_err(exhausted)?
             }
         };
-        let (leased_to, covered_ms) = held.map_or((None, 0), |sender| {
-            (Some(sender.lease.end()), sender.record.spent_ms)
-        });
         let first = lease.reserve(count).map_err(exhausted)?;
-        if is_busy {
+        if signing.is_busy {
             lease.extend_early();
         }
-        let last_ms = last_valid_ms(now);
-        let renew = leased_to != Some(lease.end()) || spent_ms(stream.class, last_ms) > covered_ms;
-        let renewed_ms = spent_ms(stream.class, last_ms.saturating_add(LEASE_LIFE_MS));
+        let spent_ms = signing.spent_ms(stream.class, now);
+        let renew = leased_to != Some(lease.end()) || spent_ms > covered_ms;
+        let renewed_ms = spent_ms.saturating_add(LEASE_LIFE_MS);
         self.set_lease(stream, lease, renew.then_some(renewed_ms), now);
         Ok(first)
+    }
+
+    /// Returns whether the sender table has room for a new stream. Evicting one is safe at any time, because it starts
+    /// again above the floor.
+    fn make_sender_room(&mut self, now: Now) -> bool {
+        // Replies to leaves must not use up the streams of the ring.
+        let capacity = STREAM_CAPACITY + self.tables.slots.leaf_streams();
+        let retained = match self.is_standalone {
+            true => capacity.min(self.tables.slots.capacity),
+            false => capacity,
+        };
+        while self.evicts_senders
+            && self.tables.senders_used() >= retained
+            && !self.is_floor_damaged()
+        {
+            let used_ms = |stream: &StreamKey| Some(self.tables.senders.get(stream)?.used_ms);
+            let Some(idle) = self.tables.senders_due.pop_least_used(now, used_ms) else {
+                break;
+            };
+            self.retire_sender(idle);
+        }
+        self.tables.senders_used() < capacity
     }
 
     /// Refuses a stream whose record is damaged.
@@ -276,7 +320,7 @@ impl State {
 
     fn check_mail(&self, item: &impl Candidate, floor_ms: u64) -> Result<(), Refusal> {
         let stream = item.stream();
-        let mut recorded_ms = spent_ms(stream.class, item.last_ms());
+        let mut recorded_ms = recorded_ms(stream.class, item.last_ms(), item.may_be_mail());
         if mutant!(WidensTheMailFloorCheck) {
             recorded_ms = retire_after_ms(stream.class, recorded_ms);
         }
@@ -300,11 +344,7 @@ impl State {
     }
 
     /// The slot of the connection that delivered a transaction, if its peer is the origin.
-    pub(super) fn origins_slot(
-        &self,
-        item: &impl Candidate,
-        introducer: Introducer,
-    ) -> Option<Slot> {
+    fn origins_slot(&self, item: &impl Candidate, introducer: Introducer) -> Option<Slot> {
         let Introducer::Slot(slot) = introducer else {
             return None;
         };
@@ -357,12 +397,6 @@ impl State {
             .map(|bucket| Use { now, bucket })
             .map_err(|quota| Refusal::Quota { stream, quota })
     }
-}
-
-/// The latest expiry of a proof over a sequence that is reserved now.
-pub(super) const fn last_valid_ms(now: Now) -> u64 {
-    now.wall_ms
-        .saturating_add(SIGN_WITHIN_MS + PROOF_TTL_MAX_MS)
 }
 
 fn judged(mail: bool, verdict: Verdict) -> Decision {

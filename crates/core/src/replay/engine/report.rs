@@ -10,6 +10,7 @@ use crate::replay::outcome::Candidate;
 use crate::replay::quota::{Bucket, QuotaLimits};
 use crate::replay::record::{FloorRecord, ForkRecord, ReceiverRecord, SenderRecord};
 use crate::replay::slots::{Introducer, STREAM_CAPACITY, Slot};
+use crate::replay::spent::RIPE_MS;
 use crate::replay::unrestorable::Unrestorable;
 use crate::store::StoreError;
 
@@ -19,6 +20,19 @@ impl<T: Candidate> Engine<T> {
     #[doc(hidden)]
     pub fn limit_streams(&mut self, streams: usize) {
         self.state.tables.slots.capacity = streams.min(STREAM_CAPACITY);
+    }
+
+    /// Whether a new stream was refused for lack of room, and still would be. An idle engine retires nothing, so a
+    /// refusal counts only for [`RIPE_MS`].
+    pub fn refuses_new_streams(&self, steady_ms: u64) -> bool {
+        let tables = &self.state.tables;
+        self.last_full.is_some_and(|(introducer, refused_ms)| {
+            steady_ms.saturating_sub(refused_ms) < RIPE_MS
+                && tables
+                    .slots
+                    .check(introducer, tables.receivers_used())
+                    .is_err()
+        })
     }
 
     /// The event counters.

@@ -87,10 +87,26 @@ impl Schedule {
         }
     }
 
-    /// Drops the entries of streams that no longer exist, which would otherwise stay until their deadlines.
-    pub(super) fn retain(&mut self, exists: impl Fn(&StreamKey) -> bool) {
-        self.unripe.retain(|(_, stream)| exists(stream));
-        self.ripe.retain(|(_, stream)| exists(stream));
+    /// Removes a ripe stream, or else the least recently used one.
+    pub(super) fn pop_least_used(
+        &mut self,
+        now: Now,
+        used_ms: impl Fn(&StreamKey) -> Option<u64>,
+    ) -> Option<StreamKey> {
+        loop {
+            let (scheduled_ms, stream) = match take_until(&mut self.ripe, u64::MAX) {
+                Some(stream) => (now.steady_ms, stream),
+                None => (
+                    self.unripe.first()?.0,
+                    take_until(&mut self.unripe, u64::MAX)?,
+                ),
+            };
+            match used_ms(&stream).map(ripe_ms) {
+                Some(at_ms) if at_ms <= scheduled_ms => return Some(stream),
+                Some(at_ms) => self.schedule(at_ms, stream),
+                None => {}
+            }
+        }
     }
 
     fn place(&mut self, stream: StreamKey, now: Now, due: Option<Due>) {

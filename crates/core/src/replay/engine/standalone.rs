@@ -15,7 +15,6 @@ use crate::replay::outcome::Candidate;
 use crate::replay::quota::QuotaLimits;
 use crate::replay::record::{RecordId, Table};
 use crate::replay::refusal::Refusal;
-use crate::replay::slots::STREAM_CAPACITY;
 use crate::replay::spent::{RECORDED_MARGIN_MS, spent_ms};
 
 /// Expired streams are kept until the table holds its capacity divided by this.
@@ -32,6 +31,7 @@ impl<T: Candidate> Engine<T> {
         });
         let state = &mut engine.state;
         state.is_standalone = true;
+        state.evicts_senders = true;
         state.tables.slots.capacity = capacity;
         state.tables.slots.own_share = capacity;
         state.quota.records_max = state.quota.records_max.max(capacity);
@@ -66,19 +66,6 @@ impl State {
                 return;
             };
             self.retire_receiver(oldest, last_ms.saturating_add(RECORDED_MARGIN_MS + 1));
-        }
-    }
-
-    /// Retires a sender stream if `stream` is new and the table is full. That is safe at any time, because a retired
-    /// stream starts again above the floor.
-    pub(super) fn make_sender_room(&mut self, stream: &StreamKey) {
-        let is_full = self.tables.senders_used() >= self.tables.slots.capacity.min(STREAM_CAPACITY);
-        if !is_full || self.tables.senders.contains_key(stream) || self.is_floor_damaged() {
-            return;
-        }
-        let spent_ms = |stream: &StreamKey| Some(self.tables.senders.get(stream)?.record.spent_ms);
-        if let Some((_, oldest)) = self.tables.senders_due.pop_earliest(u64::MAX, spent_ms) {
-            self.retire_sender(oldest);
         }
     }
 

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use super::batch::Touched;
 use super::schedule::{Due, ripe_ms};
 use super::table::{Receiver, Sender, Tables};
-use super::visitors::Visitors;
 use crate::ids::{Did, StreamKey};
 use crate::ordered::OrderedMap;
 use crate::replay::clock::{Now, Probation, Witness};
@@ -27,11 +26,12 @@ pub(super) struct State {
     pub(super) tables: Tables,
     pub(super) quota: Quota,
     pub(super) volatile: Volatile,
-    pub(super) visitors: Visitors,
     pub(super) witness: Witness,
     pub(super) probation: Option<Probation>,
     /// Whether streams retire by the rules of [`super::standalone`].
     pub(super) is_standalone: bool,
+    /// Whether a full sender table evicts a stream.
+    pub(super) evicts_senders: bool,
     /// For each origin that answered a challenge, the issue time of its answer.
     pub(super) clock_readings: OrderedMap<Did, u64>,
     pub(super) open: Touched,
@@ -86,8 +86,13 @@ impl State {
             Op::LeaveCustody { sequence } => record.custody_entry(sequence).copied(),
             _ => None,
         };
-        record.apply(&op)?;
-        if touch.write(Some(op)) {
+        let delta = match record.apply(&op) {
+            Ok(()) => Some(op),
+            // In a stored delta, only mail may fill a gap below the window. The whole record is written instead.
+            Err(_) if self.is_standalone => record.apply_with(&op, true).map(|()| None)?,
+            Err(error) => return Err(error),
+        };
+        if touch.write(delta) {
             record.version = record.version.saturating_add(1);
         }
         if let Some(bucket) = bucket {

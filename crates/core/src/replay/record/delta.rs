@@ -136,6 +136,15 @@ impl ReceiverRecord {
     /// # Errors
     /// [`DeltaError::Misfit`]; the record is unchanged.
     pub(in crate::replay) fn apply(&mut self, op: &Op) -> Result<(), DeltaError> {
+        self.apply_with(op, false)
+    }
+
+    /// Like [`apply`](Self::apply). If `is_unordered`, any admission may fill a gap below the window, as mail does.
+    pub(in crate::replay) fn apply_with(
+        &mut self,
+        op: &Op,
+        is_unordered: bool,
+    ) -> Result<(), DeltaError> {
         match *op {
             Op::Admit {
                 sequence,
@@ -149,7 +158,7 @@ impl ReceiverRecord {
                     (true, Err(place)) if self.custody.len() < CUSTODY_CAPACITY => Some(place),
                     (true, _) => return Err(op.misfit()),
                 };
-                match self.classify(sequence, digest, custody.is_some()) {
+                match self.classify(sequence, digest, is_unordered || custody.is_some()) {
                     Verdict::Advance { gap } if self.stream.class == Class::Application => {
                         self.gaps.pass_over(sequence - gap..sequence);
                     }

@@ -370,31 +370,3 @@ fn law_the_longest_absent_ticket_holder_makes_room_or_both_ends_name_the_limit()
     );
     net.give(0, 1, SECRET);
 }
-
-#[test]
-fn law_one_time_clients_are_served_without_room_in_the_replay_table() {
-    let mut net = Net::new(3, 0);
-    for (one, other) in [(0, 1), (0, 2), (1, 2)] {
-        net.unlink(one, other);
-    }
-    net.share(0, SECRET);
-    net.peer(0).limit_streams(0);
-    net.join_one(0);
-    net.join_one(1);
-    net.join_leaf(2);
-    for client in [1, 2] {
-        net.link(0, client);
-        net.run_for(5_000);
-        let target = net.give(0, client, SECRET);
-        let call = net.call(client, target, b"once", &[]);
-        net.run_for(1_000);
-        assert_eq!(broken(&net.became(client, call).unwrap()), None);
-        let now = net.now(client);
-        net.peer(client).leave_ring(now);
-        net.drain(client);
-        net.run_for(1_000);
-        net.unlink(0, client);
-    }
-    assert_eq!(net.refusals(0).get("replay/stream_share_full"), None);
-    assert_eq!(net.peer(0).engine().receivers().count(), 0);
-}

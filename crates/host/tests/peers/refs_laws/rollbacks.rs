@@ -14,7 +14,7 @@ use crate::refs_laws::SECRET;
 use crate::refs_laws::fixture::{Net, broken, did, object};
 use crate::refs_laws::refs_bounds::{NOW, alone};
 
-fn revoke(net: &mut Net, local: Local) {
+pub(super) fn revoke(net: &mut Net, local: Local) {
     let ask = Ask::Revoke {
         object: object(local),
         hardness: Hardness::Hard,

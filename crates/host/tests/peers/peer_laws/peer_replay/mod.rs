@@ -3,6 +3,7 @@
 
 mod fence;
 mod positions;
+mod repeats;
 
 use overlane_core::identity::{Life, Signer};
 use overlane_core::replay::{RIPE_MS, WITNESS_LIFE_MS};

@@ -1,0 +1,89 @@
+//! Declares, for each subsystem, the messages whose handlers survive repeats.
+//!
+//! Invariant (one rule): a transaction is recorded for as long as a copy could take effect, unless it comes on its
+//! origin's link and its handler survives repeats. That must also hold after a restart or an eviction, and under any load.
+//!
+//! A message that is not listed here is recorded. That is always safe, but costs a write and a stream, so list what idle
+//! nodes and one-time clients send. The table in `host/tests/peers/peer_laws/peer_replay/repeats.rs` has a row for each
+//! kind. Whole namespaces, such as that of the outbox's bundles, are declared with [`Peer::delegate_replay`].
+
+use overlane_core::overlay::{ROSTER_MARKER, RosterMessage};
+use overlane_core::ring::{LeafMessage, RenewalMessage, RingMessage, RoutingMessage};
+use overlane_core::transaction::Message;
+use overlane_core::wire::cbor::from_slice;
+
+use crate::Peer;
+use crate::mail::Said;
+use crate::refs::{self, REFERENCES_NAMESPACE};
+use crate::services::namespace_of;
+
+/// Polls of rosters and inboxes, and their replies, are shorter than this unless they carry a roster or mail.
+const POLL_MAX_BYTES: usize = 256;
+
+impl Peer {
+    /// A subsystem that is not running declares nothing, because its messages may go to the application.
+    pub(super) fn survives_repeats(&self, message: &Message<'_>) -> bool {
+        match *message {
+            Message::Control(body) => match body.strip_prefix(&ROSTER_MARKER) {
+                Some(body) => roster(body) && self.policies.gate().current().is_some(),
+                None => self.ring().is_some() && RingMessage::from_body(body).is_ok_and(ring),
+            },
+            Message::Storage(body) => mail(body),
+            // The tables store the frame numbers of an epoch. The Begin that could revive an evicted epoch is recorded.
+            _ if namespace_of(message) == Some(REFERENCES_NAMESPACE) => {
+                self.references().is_some() && refs::is_repeatable(message.body())
+            }
+            _ => false,
+        }
+    }
+}
+
+/// A digest only asks for a comparison.
+fn roster(body: &[u8]) -> bool {
+    body.len() <= POLL_MAX_BYTES && matches!(from_slice(body), Ok(RosterMessage::Digest(_)))
+}
+
+/// A poll of an inbox only reads, and its reply counts only while it is open.
+fn mail(body: &[u8]) -> bool {
+    body.len() <= POLL_MAX_BYTES && matches!(Said::from_body(body), Ok(Said::Log(_)))
+}
+
+fn ring(message: RingMessage) -> bool {
+    match message {
+        // These only read.
+        RingMessage::Ask { .. }
+        | RingMessage::Find { .. }
+        | RingMessage::Ping { .. }
+        | RingMessage::Where { .. }
+        | RingMessage::KeyOf { .. } => true,
+        // These are hints about their origin, which stabilisation checks.
+        RingMessage::Notify | RingMessage::Leave { .. } => true,
+        // A report counts once, for a transaction that was sent recently.
+        RingMessage::Unreachable { .. } => true,
+        RingMessage::Offer { offer, .. } => routing(&offer),
+        // A card can replace a newer one. Its record also gives a linked home its positions after a rollback.
+        RingMessage::Key { card: Some(_), .. } => false,
+        // A reply counts only while its request is open.
+        _ => message.answers().is_some(),
+    }
+}
+
+/// These requests read, or set state of their origin's own route, which expires or ends with the link.
+fn routing(request: &[u8]) -> bool {
+    matches!(
+        LeafMessage::from_bytes(request),
+        Ok(LeafMessage::Attach { .. } | LeafMessage::Register { .. })
+    ) || matches!(
+        RenewalMessage::from_bytes(request),
+        Ok(RenewalMessage::Maintain(_) | RenewalMessage::Renew(_) | RenewalMessage::Refresh)
+    ) || matches!(
+        RoutingMessage::from_bytes(request),
+        Ok(RoutingMessage::Moved { .. }
+            | RoutingMessage::Release { .. }
+            | RoutingMessage::Introduce { .. }
+            | RoutingMessage::Direct
+            | RoutingMessage::FormerHolder
+            | RoutingMessage::ReplyVia(_)
+            | RoutingMessage::IsServer)
+    )
+}
