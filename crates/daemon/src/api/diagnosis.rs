@@ -1,4 +1,4 @@
-//! `GET /v1/diagnosis`: clock offsets and duplicate identities.
+//! `GET /v1/diagnosis`: clock offsets, duplicate identities and a full replay table.
 
 use axum::extract::State;
 use serde::{Deserialize, Serialize};
@@ -17,6 +17,9 @@ pub struct DiagnosisReport {
     pub clock_offsets: Vec<ClockOffsetReport>,
     /// Identities that appear to run twice.
     pub duplicates: Vec<DuplicateReport>,
+    /// Whether new senders were refused, and the replay table still has no room for them.
+    #[serde(default)]
+    pub replay_table_full: bool,
 }
 
 /// A peer whose clock is too far from this node's.
@@ -59,5 +62,8 @@ pub(super) async fn diagnosis(State(daemon): Shared) -> Answer<DiagnosisReport> 
     Ok(Json(DiagnosisReport {
         clock_offsets: offsets.collect(),
         duplicates: duplicates.collect(),
+        replay_table_full: daemon
+            .is_replay_table_full(daemon.node.status().await?.uptime_ms)
+            .await?,
     }))
 }

@@ -79,6 +79,7 @@ pub fn metrics_text(status: StatusReport, bounds: Vec<BoundReport>) -> Result<St
         delivery: None,
         mode: Default::default(),
         sql: None,
+        replay_table_full: false,
         udp_port: None,
         udp_port_failed: None,
         ticket_warnings: Default::default(),

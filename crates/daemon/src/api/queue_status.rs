@@ -30,6 +30,9 @@ pub struct FullStatusReport {
     /// The SQL functions, if the stores are in PostgreSQL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sql: Option<SqlReport>,
+    /// Whether new senders were refused, and the replay table still has no room for them.
+    #[serde(default)]
+    pub replay_table_full: bool,
     /// The UDP port on which the node accepts links, and which a firewall must let in.
     #[serde(default)]
     pub udp_port: Option<u16>,

@@ -12,8 +12,8 @@ use super::error::Refused;
 use super::extract::{Answer, JsonRequest};
 use super::json::Json;
 use super::object::Object;
+use super::queue_status::FullStatusReport;
 use super::state::Shared;
-use super::types::StatusReport;
 
 /// The peers that the node shares references with.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -117,9 +117,9 @@ pub(super) fn numbers(load: &ReferenceLoad) -> [(String, u64); 7] {
 }
 
 /// The remarks on references in the report of a healthy node.
-pub(super) fn health_remarks(status: &StatusReport) -> String {
+pub(super) fn health_remarks(full: &FullStatusReport) -> String {
     let number = |name: &str| {
-        status
+        full.node
             .references
             .get(name)
             .copied()
@@ -127,12 +127,8 @@ pub(super) fn health_remarks(status: &StatusReport) -> String {
     };
     let remarks = [
         number("nodes_full").map(|_| "new peers get no references (refs/peers_full)".to_owned()),
-        status.refused.get("replay/stream_share_full").map(|_| {
-            "new senders were refused since startup (replay/stream_share_full)".to_owned()
-        }),
-        (status.replay.get("sender_streams_full") > Some(&0)).then(|| {
-            "new destinations were refused since startup (replay/sender_streams_full)".to_owned()
-        }),
+        full.replay_table_full
+            .then(|| "new senders are refused (replay/stream_share_full)".to_owned()),
         number("unattached_calls").map(|calls| {
             format!(
                 "{} waiting for an unattached reference",

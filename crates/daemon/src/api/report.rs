@@ -275,7 +275,7 @@ pub(super) fn health(full: &FullStatusReport) -> HealthReport {
                 + &stalled(full)
                 + &unplaced(full)
                 + &full_apps(full)
-                + &super::reference_peers::health_remarks(status)
+                + &super::reference_peers::health_remarks(full)
                 + &stuck_keys(full)
                 + &refusing(full)
                 + without_gateway(full)

@@ -40,6 +40,13 @@ impl Daemon {
         })
     }
 
+    pub(super) async fn is_replay_table_full(&self, uptime_ms: u64) -> Result<bool, ApiError> {
+        Ok(self
+            .node
+            .seen(move |peer| peer.engine().refuses_new_streams(uptime_ms))
+            .await?)
+    }
+
     pub(super) async fn bounds(&self) -> Result<Vec<BoundReport>, ApiError> {
         let status = self.node.status().await?;
         let queues = self.queue_stats().await?;
@@ -70,6 +77,7 @@ impl Daemon {
         let sql = self.node.queue().sql_status();
         let port = self.node.shared_port();
         Ok(FullStatusReport {
+            replay_table_full: self.is_replay_table_full(node.uptime_ms).await?,
             node,
             role: self.node.role().await?.into(),
             delivery,

@@ -39,7 +39,7 @@ pub(super) fn steps(
     steps.extend(peers::unlinked(status, output));
     steps.push(neighbours(status, output));
     steps.push(queues(status, output));
-    steps.push(refusals(status, output));
+    steps.push(refusals(status, diagnosis, output));
     steps
 }
 
@@ -321,7 +321,7 @@ fn queues(status: &StatusReport, output: &Output) -> Step {
 }
 
 /// The refused messages, most frequent code first.
-fn refusals(status: &StatusReport, output: &Output) -> Step {
+fn refusals(status: &StatusReport, diagnosis: &DiagnosisReport, output: &Output) -> Step {
     let mut codes: Vec<_> = status.refused.iter().collect();
     codes.sort_by_key(|(code, count)| (std::cmp::Reverse(**count), (*code).clone()));
     let most = codes.iter().take(3);
@@ -329,11 +329,23 @@ fn refusals(status: &StatusReport, output: &Output) -> Step {
         .map(|(code, count)| format!("{count} refused with {code}"))
         .collect();
     let tried = "count the messages refused since startup";
-    if let Some(count @ 1..) = status.replay.get("sender_streams_full") {
-        let code = "replay/sender_streams_full";
-        let meaning = "the replay table had no room for some new destinations";
-        let step = Step::good("refusals", tried, format!("{count} refused with {code}"));
-        return step.but(Finding::Warning, meaning, to_do(code, &output.overlane));
+    if diagnosis.replay_table_full {
+        let count = status
+            .replay
+            .get("stream_share_full")
+            .copied()
+            .unwrap_or_default();
+        let meaning = "the replay table has no room for some new senders";
+        let step = Step::good(
+            "refusals",
+            tried,
+            format!("{count} refused with {SHARE_FULL}"),
+        );
+        return step.but(
+            Finding::Warning,
+            meaning,
+            to_do(SHARE_FULL, &output.overlane),
+        );
     }
     let Some((code, _)) = codes.first() else {
         return Step::good("refusals", tried, "no messages refused since startup");
@@ -345,14 +357,6 @@ fn refusals(status: &StatusReport, output: &Output) -> Step {
         let meaning = "some had invalid timestamps, so this clock or a peer's is wrong";
         let next = "synchronise this machine's clock with NTP";
         return step.but(Finding::Warning, meaning, next.to_owned());
-    }
-    if status.refused.contains_key(SHARE_FULL) {
-        let meaning = "the replay table had no room for some new senders";
-        return step.but(
-            Finding::Warning,
-            meaning,
-            to_do(SHARE_FULL, &output.overlane),
-        );
     }
     Step {
         next: Some(format!("{} explain {code}", output.overlane)),
