@@ -26,6 +26,7 @@ mod recovery;
 mod review;
 mod sealed;
 mod secrets;
+mod servers;
 mod store;
 mod store_name;
 pub mod words;

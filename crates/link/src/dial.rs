@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use overlane_signal::fallback::{
-    WEBRTC_RETRY, fallback_delay, is_webrtc_failure, with_fallback_cause,
+    WEBRTC_RETRY, fallback_delay, is_webrtc_failure, repeated_fallback_delay, with_fallback_cause,
 };
 use overlane_signal::registry::{Direction, Stage};
 use tokio::sync::Notify;
@@ -20,6 +20,9 @@ use super::links::{LinkUp, Links};
 use super::web::WebSocketMode;
 use super::{LinkId, websocket};
 
+/// How long WebRTC may take after the answer, given the duration of signalling.
+type Patience = fn(Duration) -> Duration;
+
 impl Links {
     /// Links to the node at `url` and waits until the link is open.
     ///
@@ -30,19 +33,35 @@ impl Links {
     /// # Errors
     /// [`LinkError`].
     pub async fn dial(&self, url: &str) -> Result<LinkUp, LinkError> {
-        self.dial_boxed(url).await
+        self.dial_boxed(url, fallback_delay).await
+    }
+
+    /// As [`dial`](Self::dial), but falls back sooner, because the last link to that node was a WebSocket.
+    #[doc(hidden)]
+    pub async fn dial_after_websocket(&self, url: &str) -> Result<LinkUp, LinkError> {
+        self.dial_boxed(url, repeated_fallback_delay).await
+    }
+
+    /// As [`dial`](Self::dial), for a URL that may be restricted.
+    #[doc(hidden)]
+    pub fn dial_url<'a>(&'a self, url: &'a NodeUrl) -> BoxFuture<'a, Result<LinkUp, LinkError>> {
+        Box::pin(async move { self.dial_at(&url.to_string(), url, fallback_delay).await })
     }
 
     /// Erases the future's type, so that callers in other crates do not compile the dialler again.
     #[inline(never)]
-    fn dial_boxed<'a>(&'a self, url: &'a str) -> BoxFuture<'a, Result<LinkUp, LinkError>> {
-        Box::pin(self.dial_any(url))
+    fn dial_boxed<'a>(
+        &'a self,
+        url: &'a str,
+        patience: Patience,
+    ) -> BoxFuture<'a, Result<LinkUp, LinkError>> {
+        Box::pin(self.dial_any(url, patience))
     }
 
-    async fn dial_any(&self, url: &str) -> Result<LinkUp, LinkError> {
+    async fn dial_any(&self, url: &str, patience: Patience) -> Result<LinkUp, LinkError> {
         let mut untried = NodeUrl::parse_list(url)?;
         if let [only] = untried.as_slice() {
-            return Box::pin(self.dial_at(url, only)).await;
+            return Box::pin(self.dial_at(url, only, patience)).await;
         }
         let (client, deadline) = (&self.web().client, self.config().signal_deadline());
         let mut peer_error = None;
@@ -52,7 +71,7 @@ impl Links {
                 Err(error) => return Err(peer_error.unwrap_or(error.into())),
             };
             untried.retain(|it| *it != at);
-            match Box::pin(self.dial_at(url, &at)).await {
+            match Box::pin(self.dial_at(url, &at, patience)).await {
                 Ok(up) => return Ok(up),
                 Err(error) if untried.is_empty() => return Err(peer_error.unwrap_or(error)),
                 // A private address may lead to another server here, or to this node.
@@ -63,7 +82,12 @@ impl Links {
     }
 
     /// Dials `at`, one of the URLs in `dialled`.
-    async fn dial_at(&self, dialled: &str, at: &NodeUrl) -> Result<LinkUp, LinkError> {
+    async fn dial_at(
+        &self,
+        dialled: &str,
+        at: &NodeUrl,
+        patience: Patience,
+    ) -> Result<LinkUp, LinkError> {
         if self.is_metered() {
             return self.dial_websocket(dialled, at).await;
         }
@@ -75,11 +99,16 @@ impl Links {
                 self.dial_by(Target::Url(dialled), attempts, |offer| self.post(at, offer))
                     .await
             }
-            _ => self.dial_with_fallback(dialled, at).await,
+            _ => self.dial_with_fallback(dialled, at, patience).await,
         }
     }
 
-    async fn dial_with_fallback(&self, dialled: &str, at: &NodeUrl) -> Result<LinkUp, LinkError> {
+    async fn dial_with_fallback(
+        &self,
+        dialled: &str,
+        at: &NodeUrl,
+        patience: Patience,
+    ) -> Result<LinkUp, LinkError> {
         let (target, started, answered) = (Target::Url(dialled), Instant::now(), Notify::new());
         let post = |offer| async {
             self.post(at, offer)
@@ -88,7 +117,7 @@ impl Links {
         };
         let overdue = async {
             answered.notified().await;
-            sleep(fallback_delay(started.elapsed())).await;
+            sleep(patience(started.elapsed())).await;
         };
         let mut webrtc = pin!(self.dial_by(target, 1, post));
         let websocket = self.dial_websocket(dialled, at);

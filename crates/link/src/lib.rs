@@ -23,6 +23,7 @@ mod forwarded;
 mod handshake;
 pub mod http;
 pub mod ice;
+mod identify;
 #[doc(hidden)]
 pub mod keep_alive;
 mod links;

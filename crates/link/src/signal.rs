@@ -25,6 +25,7 @@ use tokio::net::TcpListener;
 use super::error::LinkError;
 use super::forwarded::Requests;
 use super::http::{CONTENT_TYPE, LINK_PATH, NAME_PATH, OFFER_PATH, Refusal};
+use super::identify::PROBE_HEADER;
 use super::links::Links;
 use super::origin::Connection;
 use super::server::{Remote, ServerLimits, serve_sources};
@@ -141,6 +142,10 @@ async fn offer(State((links, requests)): State<(Links, Requests)>, request: Requ
         Ok(permit) => permit,
         Err(error) => return refuse(&links, &error),
     };
+    if request.headers().contains_key(PROBE_HEADER) {
+        let error = RequestError::ContentType;
+        return cbor(error.status(), to_vec(&Refusal::of(&error, links.did())));
+    }
     let kind = request.headers().get(header::CONTENT_TYPE);
     let kind = kind.and_then(|it| it.to_str().ok()?.split(';').next());
     let is_cbor = kind.is_some_and(|it| it.trim().eq_ignore_ascii_case(CONTENT_TYPE));

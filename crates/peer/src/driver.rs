@@ -3,7 +3,7 @@
 
 use overlane_core::identity::Life;
 
-pub use crate::ring::routing::{LinkOrigin, Release, RoutingOptions};
+pub use crate::ring::routing::{LinkOrigin, Reachability, Release, RoutingOptions, Spares};
 pub use overlane_signal::{
     HANDSHAKES_DEFAULT_MAX, LEAVES_MAX, LinkBudget, PEERS_DEFAULT_MAX, QUICK_PAUSE_MS, Redial,
     SIGNAL_DEADLINE_MS, registry, rule,
@@ -12,7 +12,7 @@ pub use overlane_signal::{
 /// The parts of a link that need no I/O.
 pub mod link {
     pub use overlane_signal::{
-        credential, error, fallback, handshake, http, listening, path, sdp, transport, url,
+        credential, error, fallback, handshake, http, listening, path, sdp, spares, transport, url,
     };
 }
 

@@ -2,7 +2,9 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
+use overlane_home::HomeDir;
 use overlane_link::StunMode;
+use overlane_link::http::NodeUrl;
 use overlane_link::network::{Host, Network, primary_address};
 use overlane_link::socket::SharedPort;
 
@@ -15,6 +17,9 @@ pub(crate) struct Addresses {
     /// [`NodeBuilder::links_bind`] named one address.
     pub(crate) pinned: bool,
     advertised: Vec<Host>,
+    pub(crate) public_urls: Vec<NodeUrl>,
+    /// Where the URLs of servers are saved.
+    pub(crate) home: Option<HomeDir>,
 }
 
 impl NodeBuilder {

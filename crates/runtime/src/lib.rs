@@ -31,6 +31,7 @@ mod receipts;
 pub mod refs;
 mod runtime;
 mod sending;
+pub mod servers;
 mod session;
 pub mod share;
 mod status;

@@ -166,6 +166,14 @@ impl Node {
     /// [`NodeError::Link`] if the node is unreachable, refuses the link or fails authentication;
     /// [`NodeError::LeafRefused`] if this is a leaf and the node does not serve it.
     pub async fn connect(&self, url: &str) -> Result<Did, NodeError> {
+        self.parts()
+            .supervisor
+            .note_chosen(&crate::input::complete_url(url));
+        self.connect_for_ticket(url).await
+    }
+
+    /// As [`connect`](Self::connect), for the URL in the ticket of an object or group. That node introduces nobody.
+    pub(crate) async fn connect_for_ticket(&self, url: &str) -> Result<Did, NodeError> {
         let url = crate::input::complete_url(url);
         let dialed = self.parts().links.dial(&url).await?;
         let (link, peer) = (dialed.link, dialed.peer);

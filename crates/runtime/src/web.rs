@@ -31,9 +31,17 @@ impl NodeBuilder {
 }
 
 impl Node {
-    /// The URLs for a ticket to this node: its advertised hosts, then the addresses it listens on.
+    /// The URLs for a ticket to this node: its public URLs, or else its advertised hosts and then its own addresses.
     /// There are at most [`TICKET_URLS_MAX`], and none if the node does not listen.
     pub fn urls(&self) -> Vec<String> {
+        let public = self.parts().supervisor.spares().public_urls();
+        if !public.is_empty() {
+            return public
+                .iter()
+                .take(TICKET_URLS_MAX)
+                .map(ToString::to_string)
+                .collect();
+        }
         let url = self.current_url();
         let Some(primary) = url
             .as_ref()

@@ -1,6 +1,7 @@
 //! Link signalling without I/O: offers and answers, session descriptions, the link registry and
 //! redialling. Native links, browser links and the simulator all build on it.
 
+pub mod address;
 mod budget;
 #[doc(hidden)]
 pub mod codes;
@@ -17,6 +18,8 @@ mod redial;
 pub mod registry;
 pub mod rule;
 pub mod sdp;
+#[doc(hidden)]
+pub mod spares;
 pub mod transport;
 pub mod url;
 

@@ -6,6 +6,9 @@
 //! A leaf is cut off until its gateway is back, and a thousand others may wait with it. Its pause
 //! therefore stops at 8 s, and jitter adds up to 100 %.
 //!
+//! A ring node may depend on its server just as much. It makes as many tries as a leaf, but with narrower jitter, so that
+//! it returns within 15 s.
+//!
 //! A metered leaf pays for each try, so its pause grows with the length of the outage. A leaf that an
 //! overlay turns away doubles its pause, because each refusal takes a whole signed offer.
 
@@ -27,6 +30,15 @@ const JITTER_PART: u64 = 5;
 /// A leaf's longest pause, before jitter.
 const LEAF_PAUSE_MAX_MS: u64 = 8_000;
 
+/// A ring node's longest pause for a server, and the most jitter. Their mean is a leaf's.
+const MEMBER_PAUSE_MS: u64 = 11_000;
+const MEMBER_JITTER_MS: u64 = 2_000;
+
+const _: () = assert!(2 * MEMBER_PAUSE_MS + MEMBER_JITTER_MS == 3 * LEAF_PAUSE_MAX_MS);
+
+/// A dial that times out sends its last SYN about this long before it ends, so that time counts towards the pause.
+const SILENT_TAIL: Duration = Duration::from_secs(3);
+
 /// A metered leaf pauses for the time that it has already waited, divided by this.
 const METERED_OUTAGE_PART: u64 = 16;
 
@@ -44,6 +56,7 @@ const METERED_REFUSED: Backoff = Backoff::new(QUICK_PAUSE_MS, 1_800_000);
 pub struct Redial {
     tries: u32,
     is_leaf: bool,
+    is_member: bool,
     is_metered: bool,
     /// The sum of the pauses.
     waited_ms: u64,
@@ -57,9 +70,19 @@ impl Redial {
         Self {
             tries: 0,
             is_leaf: true,
+            is_member: false,
             is_metered: false,
             waited_ms: 0,
             refusals: 0,
+        }
+    }
+
+    /// The backoff of a ring node for a server.
+    pub const fn for_member() -> Self {
+        Self {
+            is_leaf: false,
+            is_member: true,
+            ..Self::for_leaf()
         }
     }
 
@@ -74,7 +97,8 @@ impl Redial {
     /// The pause before the next try. `random` supplies the jitter.
     pub fn pause(&mut self, random: u64) -> Duration {
         let doublings = self.tries.saturating_add(1).saturating_sub(QUICK_TRIES);
-        let (max_ms, jitter_part) = match self.is_leaf {
+        let awaits_server = self.is_member && self.refusals == 0;
+        let (max_ms, jitter_part) = match self.is_leaf || awaits_server {
             true => (LEAF_PAUSE_MAX_MS, 1),
             false => (PAUSE_MAX_MS, JITTER_PART),
         };
@@ -87,9 +111,21 @@ impl Redial {
             (false, false) => usual_ms,
         };
         self.tries = self.tries.saturating_add(1);
-        let pause_ms = base_ms + random % (base_ms / jitter_part + 1);
+        let pause_ms = match awaits_server && base_ms == max_ms {
+            true => MEMBER_PAUSE_MS + random % (MEMBER_JITTER_MS + 1),
+            false => base_ms + random % (base_ms / jitter_part + 1),
+        };
         self.waited_ms = self.waited_ms.saturating_add(pause_ms);
         Duration::from_millis(pause_ms)
+    }
+
+    /// As [`pause`](Self::pause), after a dial that has taken `dial` to fail.
+    pub fn pause_after(&mut self, dial: Duration, random: u64) -> Duration {
+        let pause = self.pause(random);
+        match self.is_member && pause >= Duration::from_millis(MEMBER_PAUSE_MS) {
+            true => pause.saturating_sub(dial.min(SILENT_TAIL)),
+            false => pause,
+        }
     }
 
     /// A dial failed. If the two clocks disagree, the tries stay quick, because nothing announces that the peer's was
@@ -165,6 +201,19 @@ mod tests {
                 "{code}: {found:?}"
             );
         }
+    }
+
+    #[test]
+    fn law_a_member_redials_within_13_seconds_and_as_seldom_as_a_leaf() {
+        let [member, leaf] = [Redial::for_member(), Redial::for_leaf()].map(|mut backoff| {
+            Vec::from_iter((0..10_000).map(|count| backoff.pause(count * 7_919).as_millis()))
+        });
+        assert_eq!(
+            (member[10..].iter().min(), member.iter().max()),
+            (Some(&11_000), Some(&13_000))
+        );
+        assert!(member.iter().sum::<u128>() * 100 > leaf.iter().sum::<u128>() * 99);
+        assert_eq!(tries(Redial::for_member(), "overlay/removed", 3_600).1, 60);
     }
 
     #[test]

@@ -1,12 +1,13 @@
 //! The URL of a node: `http[s]://HOST[:PORT][/PREFIX]`.
 
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use http::Uri;
 use overlane_core::ring::TICKET_URLS_MAX;
 use overlane_core::{Coded, Fault};
 
+use super::address::{is_portable, is_public};
 use super::http::{HttpError, NAME_PATH, OFFER_PATH, URL_MAX_BYTES, printable};
 
 /// Separates the alternative URLs of one node.
@@ -24,6 +25,30 @@ pub struct NodeUrl {
     port: u16,
     /// Empty, or a path without a trailing slash.
     prefix: String,
+    permitted: Permitted,
+}
+
+/// The addresses to which a request for a URL may connect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Permitted {
+    Any,
+    PublicOr(Option<IpAddr>),
+}
+
+impl From<SocketAddr> for NodeUrl {
+    fn from(address: SocketAddr) -> Self {
+        let host = match address.ip() {
+            IpAddr::V4(host) => host.to_string(),
+            IpAddr::V6(host) => format!("[{host}]"),
+        };
+        Self {
+            tls: false,
+            host,
+            port: address.port(),
+            prefix: String::new(),
+            permitted: Permitted::Any,
+        }
+    }
 }
 
 impl NodeUrl {
@@ -90,6 +115,7 @@ impl NodeUrl {
             host: host.to_owned(),
             port: port.ok_or("the port must be a number up to 65535")?,
             prefix: prefix.to_owned(),
+            permitted: Permitted::Any,
         })
     }
 
@@ -106,6 +132,46 @@ impl NodeUrl {
     /// Whether the scheme is `https`.
     pub const fn is_tls(&self) -> bool {
         self.tls
+    }
+
+    /// The host and port, unless the host is a name.
+    #[doc(hidden)]
+    pub fn address(&self) -> Option<SocketAddr> {
+        Some(SocketAddr::new(self.host().parse().ok()?, self.port))
+    }
+
+    /// Whether the host is an IP address that is not public.
+    #[doc(hidden)]
+    pub fn is_private(&self) -> bool {
+        self.address()
+            .is_some_and(|address| !is_public(address.ip()))
+    }
+
+    /// For a URL that another node has named: requests connect only to public addresses and to `private_host`, whatever
+    /// the name resolves or redirects to.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn restricted(self, private_host: Option<IpAddr>) -> Self {
+        Self {
+            permitted: Permitted::PublicOr(private_host),
+            ..self
+        }
+    }
+
+    #[doc(hidden)]
+    pub fn is_restricted(&self) -> bool {
+        self.permitted != Permitted::Any
+    }
+
+    /// Whether a request for this URL may connect to `host`.
+    #[doc(hidden)]
+    pub fn permits(&self, host: IpAddr) -> bool {
+        match self.permitted {
+            Permitted::Any => true,
+            Permitted::PublicOr(own) => {
+                is_public(host) || is_portable(host) && own == Some(host.to_canonical())
+            }
+        }
     }
 
     /// Whether the host is `localhost` or an address that always means this machine.

@@ -1,14 +1,15 @@
 //! An internet on which not every pair can link: a few servers, and members at sites behind routers.
 //!
 //! Invariant **every pair delivers**: if the servers can link and each member reaches one, every node reaches every
-//! other. It is checked with pings soon after those links are up, whatever the state of the ring.
+//! other. It is checked with pings soon after those links are up, whatever the state of the ring, and again without each
+//! server in turn.
+
+mod servers;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{Ipv4Addr, SocketAddr};
 
 use overlane_core::Did;
-use overlane_core::signal::Source;
-use overlane_peer::driver::{LinkOrigin, RoutingOptions};
+use overlane_peer::driver::RoutingOptions;
 use overlane_peer::{Ask, AskId};
 
 use crate::lifecycle::LINK_DEAD_WITHIN_MS;
@@ -32,6 +33,8 @@ const DELIVERS_WITHIN_MS: u64 = 90_000;
 pub struct Internet {
     /// A deliberate defect: nodes assume that any two can link, so they stay in the ring and take no detours.
     pub has_plain_chord: bool,
+    /// A deliberate defect: servers introduce the address of any node that says that it listens.
+    pub trusts_claims: bool,
 }
 
 impl Internet {
@@ -39,6 +42,7 @@ impl Internet {
     pub fn flags(self) -> &'static str {
         match self.has_plain_chord {
             true => " --internet --broken plain-chord",
+            false if self.trusts_claims => " --internet --broken untested-servers",
             false => " --internet",
         }
     }
@@ -60,8 +64,7 @@ pub(crate) struct Sites {
     members: BTreeMap<usize, usize>,
     /// Whether all members joined with the ticket of the first server.
     has_one_inviter: bool,
-    /// The servers that each node has saved in its home.
-    saved: BTreeMap<usize, BTreeSet<usize>>,
+    servers: servers::Servers,
     /// Since when every configured link has been up.
     linked_ms: Option<u64>,
     /// The pairs that have yet to answer, and the pings in flight.
@@ -88,7 +91,7 @@ impl Sim<'_> {
                 .map(|node| (node, world.any_of(sites)))
                 .collect(),
             has_one_inviter: world.permille(500),
-            saved: BTreeMap::new(),
+            servers: servers::Servers::default(),
             linked_ms: None,
             unreached: BTreeSet::new(),
             pings: BTreeMap::new(),
@@ -134,38 +137,12 @@ impl World<'_> {
     /// `None` for a node that routes like an older release.
     pub(crate) fn routing_of(&self, node: usize) -> Option<RoutingOptions> {
         let mut options = RoutingOptions::default();
-        options.is_listening = self.is_server(node);
+        options.is_listening = self.is_listening(node);
         let adapts = self
             .sites
             .as_ref()
             .map_or(has_queues(node), |sites| !sites.settings.has_plain_chord);
         adapts.then_some(options)
-    }
-
-    /// Tells a node that its new link to `far` was dialled by URL, and by which end.
-    pub(crate) fn note_dialled_link(
-        &mut self,
-        node: usize,
-        far: usize,
-        has_dialled: bool,
-    ) -> Option<()> {
-        let number = self.site(far).map_or(far, |site| self.nodes.len() + site);
-        let host = Ipv4Addr::from_bits(
-            Ipv4Addr::new(198, 18, 0, 0).to_bits() + u32::try_from(number).ok()?,
-        );
-        let origin = match has_dialled {
-            true if self.nodes.get(node)?.wanted.contains_key(&far) => LinkOrigin::Configured,
-            true => LinkOrigin::Saved,
-            false => LinkOrigin::Accepted(Source::V4(host.octets())),
-        };
-        let (peer, now) = (self.nodes.get(far)?.did, self.now_at(node));
-        self.running(node)?.host.note_link_origin(
-            peer,
-            origin,
-            Some(SocketAddr::from((host, 7_420))),
-            now,
-        );
-        Some(())
     }
 
     /// Whether the ring may lack these links of a node. They must be impossible, and a member may lack only one.
@@ -184,39 +161,17 @@ impl World<'_> {
             return;
         }
         for node in 0..self.nodes.len() {
+            self.run_probes(node);
+            self.save_servers(node);
             self.seek_server(node);
             if self.phase == Phase::Faults && self.rng.below(MOVE_EVERY_MS) < CHECK_EVERY_MS {
                 self.move_laptop(node);
             }
         }
         if self.phase == Phase::Healing {
+            self.advance_losses();
             self.check_pairs();
         }
-    }
-
-    /// Dials a saved server, as the runtime does while a node has no way into the ring.
-    fn seek_server(&mut self, node: usize) -> Option<()> {
-        let host = &self.nodes.get(node)?.running.as_ref()?.host;
-        let saved = self.sites.as_mut()?.saved.entry(node).or_default();
-        saved.extend(
-            host.known_servers()
-                .iter()
-                .filter_map(|server| self.by_did.get(&server.did)),
-        );
-        // A blackout replaces the configured peers, whose addresses a home would keep.
-        saved.extend(self.nodes.get(node)?.wanted.keys());
-        if host.seeks_server() || !host.has_ring_link() {
-            let wanted = &self.nodes.get(node)?.wanted;
-            let saved = Vec::from_iter(
-                saved
-                    .iter()
-                    .copied()
-                    .filter(|server| !wanted.contains_key(server)),
-            );
-            let server = *saved.get(self.any_of(saved.len()))?;
-            self.dial(self.incarnation(node), server);
-        }
-        Some(())
     }
 
     /// Moves a member to another site. All its links end.
@@ -233,8 +188,13 @@ impl World<'_> {
     }
 
     fn check_pairs(&mut self) -> Option<()> {
-        let online = Vec::from_iter((0..self.nodes.len()).filter(|&node| !self.is_retired(node)));
-        let is_linked = self.missing_links().is_empty();
+        let online = Vec::from_iter(
+            (0..self.nodes.len()).filter(|&node| !self.is_retired(node) && !self.is_lost(node)),
+        );
+        let is_linked = match self.sites.as_ref()?.servers.lost {
+            Some(_) => online.iter().all(|&node| self.running(node).is_some()),
+            None => self.missing_links().is_empty(),
+        };
         let sites = self.sites.as_mut()?;
         if !is_linked {
             sites.linked_ms = None;
@@ -273,6 +233,7 @@ impl World<'_> {
         self.sites
             .as_ref()
             .is_some_and(|sites| sites.linked_ms.is_none() || !sites.unreached.is_empty())
+            || self.has_losses_to_come()
     }
 
     /// Takes the result of a ring request. `None` unless it is one of that check's pings.

@@ -24,7 +24,7 @@ const LEAVE_WITHIN_MS: u64 = 100;
 
 impl World<'_> {
     pub(super) fn start(&mut self, number: usize) {
-        if self.waits_for_turn(number) || self.is_kept_offline(number) {
+        if self.waits_for_turn(number) || self.is_kept_offline(number) || self.is_lost(number) {
             return self.after(1_000, Event::Start(number));
         }
         let torn = self.config.faults.has(Fault::Crash) && self.phase == Phase::Faults;
@@ -183,6 +183,7 @@ impl World<'_> {
         if let Some(options) = self.routing_of(number) {
             host.adapt_routing(options);
         }
+        self.start_spares(number, &mut host);
         self.forget_pings(number);
         host.discard_rejected_mail();
         host.set_metered(self.leaf(number) != Some(Leaf::Default));

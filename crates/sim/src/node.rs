@@ -90,11 +90,20 @@ pub(super) struct SimNode {
 }
 
 /// The redial state of a configured peer.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Wanted {
     pub(super) backoff: Redial,
     /// A dial is running or scheduled.
     pub(super) dialling: bool,
+}
+
+impl Default for Wanted {
+    fn default() -> Self {
+        Self {
+            backoff: Redial::for_member(),
+            dialling: false,
+        }
+    }
 }
 
 /// A node's process.

@@ -1,6 +1,7 @@
 //! Advertising the host of a URL at which the node is reachable.
 
 use axum::extract::State;
+use overlane_link::http::NodeUrl;
 use overlane_link::network::{ADVERTISED_MAX, Host};
 use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
@@ -25,6 +26,8 @@ pub struct AdvertisedReport {
 }
 
 /// Adds the host of a URL to `links.advertise`, at once and in the configuration file. Loopback is ignored.
+///
+/// Configured peers also test the URL, and then introduce this node as a spare server.
 #[utoipa::path(post, path = "/v1/advertised", request_body = PeerRequest,
     responses((status = 200, description = "success", body = AdvertisedReport), Refused))]
 pub(super) async fn advertise(
@@ -57,6 +60,11 @@ pub(super) async fn advertise(
             "{host} is advertised only until a restart: {cause}"
         ));
     }
+    daemon
+        .node
+        .servers()
+        .add_urls(NodeUrl::parse_list(&urls).unwrap_or_default())
+        .await?;
     let hosts = network.advertised().iter().map(Host::to_string).collect();
     Ok(Json(AdvertisedReport { hosts, warnings }))
 }

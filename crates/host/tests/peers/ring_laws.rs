@@ -8,6 +8,7 @@ mod ring_hostile;
 mod ring_leaf;
 mod ring_routing;
 mod ring_seal;
+mod ring_servers;
 mod ring_session;
 
 use std::collections::BTreeSet;

@@ -14,6 +14,7 @@ use overlane_core::wire::bounds::SIGNAL_MAX_BYTES;
 use overlane_signal::url::is_local;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 use super::proxies::Proxies;
 use super::redirect::redirected;
@@ -23,6 +24,11 @@ use super::{
 
 /// The most redirects that one request follows.
 pub const REDIRECTS_MAX: usize = 5;
+
+/// How long the name in a restricted URL may take to resolve before the request goes to a proxy.
+const LOOKUP_BESIDE_PROXY: Duration = Duration::from_secs(1);
+
+const NOT_PERMITTED: &str = "another node has named this URL, and it leads to a private address";
 
 const USER_AGENT: &str = concat!("overlane/", env!("CARGO_PKG_VERSION"));
 
@@ -117,15 +123,22 @@ impl Client {
     /// Sends a request and follows redirects. The method and body are kept for 301 and 302 too,
     /// as each route takes only one method.
     pub(crate) async fn send(&self, url: &NodeUrl, call: &Call) -> Result<Reply, Failure> {
-        let (mut url, mut allow_local) = (url.clone(), true);
+        let (first, mut url, mut allow_local) = (url, url.clone(), true);
         for _ in 0..=REDIRECTS_MAX {
             let reply = match self.proxy_for(&url)? {
                 Some(proxy) => {
                     allow_local = false;
+                    // Only the proxy may be able to resolve the name. Its own rules then apply.
+                    if first.is_restricted()
+                        && let Ok(Ok(addresses)) = timeout(LOOKUP_BESIDE_PROXY, resolve(&url)).await
+                        && !addresses.iter().all(|address| first.permits(address.ip()))
+                    {
+                        return Err(Failure::unreachable(NOT_PERMITTED));
+                    }
                     self.send_via(&proxy, &url, call).await?
                 }
                 None => {
-                    let (stream, local) = self.connect(&url, allow_local).await?;
+                    let (stream, local) = self.connect(&url, first, allow_local).await?;
                     allow_local = is_local(local);
                     exchange(stream, local, call.request(&url, url.path(call.route))?).await?
                 }
@@ -168,7 +181,7 @@ impl Client {
 
     async fn send_via(&self, proxy: &Proxy, url: &NodeUrl, call: &Call) -> Result<Reply, Failure> {
         let (stream, local) = self
-            .connect(&proxy.url, true)
+            .connect(&proxy.url, &proxy.url, true)
             .await
             .map_err(|it| proxy.failure(it))?;
         // Proxies often allow CONNECT to port 443 only, so it is used only where it is needed.
@@ -184,10 +197,18 @@ impl Client {
         exchange(stream, local, call.request(url, url.path(call.route))?).await
     }
 
-    /// Returns a connection to `url` and this machine's address on it.
-    async fn connect(&self, url: &NodeUrl, allow_local: bool) -> Result<(Stream, IpAddr), Failure> {
-        let addresses = tokio::net::lookup_host((url.host(), url.port())).await;
-        let addresses: Vec<SocketAddr> = addresses.map_err(Failure::unreachable)?.collect();
+    /// Returns a connection to `url` and this machine's address on it. The request was for `first`.
+    async fn connect(
+        &self,
+        url: &NodeUrl,
+        first: &NodeUrl,
+        allow_local: bool,
+    ) -> Result<(Stream, IpAddr), Failure> {
+        let mut addresses = resolve(url).await?;
+        addresses.retain(|address| first.permits(address.ip()));
+        if addresses.is_empty() && first.is_restricted() {
+            return Err(Failure::unreachable(NOT_PERMITTED));
+        }
         if !allow_local && addresses.iter().any(|it| is_local(it.ip())) {
             return Err(Failure::unreachable(
                 "redirect not followed, as it leads from another machine to loopback",
@@ -209,6 +230,11 @@ impl Client {
             .await
             .map_err(Failure::unreachable)
     }
+}
+
+async fn resolve(url: &NodeUrl) -> Result<Vec<SocketAddr>, Failure> {
+    let addresses = tokio::net::lookup_host((url.host(), url.port())).await;
+    Ok(addresses.map_err(Failure::unreachable)?.collect())
 }
 
 /// A forward proxy.
@@ -364,8 +390,6 @@ pub(crate) async fn within<T>(
             deadline.as_millis()
         )))
     };
-    let result = tokio::time::timeout(deadline, request)
-        .await
-        .unwrap_or_else(late);
+    let result = timeout(deadline, request).await.unwrap_or_else(late);
     result.map_err(|failure| failure.at(&url.to_string()))
 }

@@ -344,3 +344,27 @@ async fn law_one_source_cannot_fill_the_connection_slots() {
     must("a response", read).await.unwrap();
     assert!(response.starts_with(b"HTTP/1.1 200"));
 }
+
+#[tokio::test]
+async fn law_a_probe_identifies_a_node_and_a_restricted_url_reaches_no_private_address() {
+    let (asker, server) = (Node::new(1).await, Node::new(2).await);
+    let url = crate::http::NodeUrl::parse(&server.url.replace("127.0.0.1", "localhost")).unwrap();
+    let deadline = Duration::from_secs(60);
+    asker
+        .links
+        .probe(server.did(), &url, deadline)
+        .await
+        .unwrap();
+    let other = asker.links.probe(asker.did(), &url, deadline).await;
+    assert!(matches!(other, Err(crate::LinkError::OtherSigner { .. })));
+
+    let url = url.restricted(None);
+    let probed = asker.links.probe(server.did(), &url, deadline).await;
+    for error in [
+        probed.unwrap_err(),
+        asker.links.dial_url(&url).await.unwrap_err(),
+    ] {
+        assert!(error.to_string().contains("private address"), "{error}");
+    }
+    assert!(server.links.offers_refused().is_empty() && server.links.status().is_empty());
+}

@@ -342,7 +342,7 @@ impl Peer {
         let beside = self.outbound.waiting().filter(|&(from, at, it)| {
             from != lane && it.receipt.stream == *stream && !self.outbound.is_with_driver(from, at)
         });
-        let follows = |it: &LaneEntry| self.reroute(it.route).filter(|way| way.0 == link);
+        let follows = |entry: &LaneEntry| self.reroute(entry).filter(|way| way.0 == link);
         let following = beside.filter_map(|(from, at, it)| Some((from, at, follows(it)?.1)));
         let following: Vec<_> = following.collect();
         let mut moved = Vec::new();
@@ -366,7 +366,7 @@ impl Peer {
         let known = self.outbound.strays.take();
         let strays = known.unwrap_or_else(|| {
             let strays = self.outbound.waiting().filter_map(|((from, _), _, it)| {
-                let (to, _) = self.reroute(it.route)?;
+                let (to, _) = self.reroute(it)?;
                 (to != from).then_some((it.receipt.stream, to))
             });
             strays.collect()
@@ -421,7 +421,7 @@ impl Peer {
         let neighbour = self.links.link(link).map(|link| link.peer);
         let other = neighbour.and_then(|neighbour| self.links.to(neighbour));
         let other = other.or_else(|| {
-            let (other, relay) = self.reroute(entry.route)?;
+            let (other, relay) = self.reroute(&entry)?;
             self.redirect(&mut entry, relay, now).then_some(other)
         });
         match other {

@@ -114,13 +114,18 @@ impl Peer {
             );
             return;
         };
+        let server = self.relay_server_for(to, message);
         // If a request needs a server as its waypoint, so does the reply.
         let (via, reply_via) = match message
             .asks()
-            .and_then(|_| self.detour_to(to).or_else(|| self.uplink_to(to)))
+            .and_then(|_| self.detour_to(to).or_else(|| self.uplink_to(to)).or(server))
         {
             Some(waypoint) => (Some(waypoint), self.uplink().or(Some(waypoint))),
-            None => (via, reply_via),
+            // With this node as its waypoint, a message takes the ring.
+            None => (
+                via.or(self.relay_server_to(to).map(|_| self.did)),
+                reply_via,
+            ),
         };
         // Replies then reach a detached node even before it is registered.
         let reply_via = if self.is_detached() {

@@ -140,11 +140,16 @@ impl Peer {
         destination: Did,
         (via, reply_via): (Option<Did>, Option<Did>),
     ) -> Option<(LinkId, RelayFields)> {
-        // If this node is the waypoint, routing starts here.
+        // If this node is the waypoint, routing starts here, and not at its server.
+        let may_take_server = via.is_none();
         let via = via.filter(|&via| via != self.did);
         let via = via.or_else(|| {
             self.detour_to(destination)
                 .or_else(|| self.uplink_to(destination))
+                .or_else(|| {
+                    self.relay_server_to(destination)
+                        .filter(|_| may_take_server)
+                })
         });
         let (via, reply_via) = match (self.ring.is_off_ring_link(destination), self.is_leaf()) {
             (true, _) => (None, None),
@@ -166,7 +171,14 @@ impl Peer {
     }
 
     /// The link and relay fields for a queued message, given the current links.
-    pub(crate) fn reroute(&self, route: RouteInput) -> Option<(LinkId, RelayFields)> {
+    pub(crate) fn reroute(&self, entry: &LaneEntry) -> Option<(LinkId, RelayFields)> {
+        let (route, stream) = (entry.route, &entry.receipt.stream);
+        if route.relay.hop_budget == HOP_BUDGET_MAX
+            && !super::is_own(entry.id)
+            && self.has_chosen_route(route.relay.destination, stream.destination)
+        {
+            return self.route_own(stream.destination, (None, route.relay.reply_via));
+        }
         let way = self.next_hop(route);
         way.filter(|way| self.may_reach(route.relay.destination, way.1.next_hop))
     }

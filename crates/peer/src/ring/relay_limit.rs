@@ -138,6 +138,7 @@ impl Subsystem for RelaySubsystem {
     fn receive(&self, peer: &mut Peer, inbound: Inbound, now: Now) {
         let payload = inbound.delivery.item();
         peer.ring.relay_limit.advance(now);
+        peer.avoid_relay_server(payload.origin(), now);
         // An unsolicited notice must not make this node dial a node that it never wrote to.
         if let Some(destination) = declined_destination(&payload.message())
             && peer.outbound.sends_to(destination)

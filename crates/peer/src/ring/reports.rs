@@ -55,6 +55,7 @@ struct Recent {
     sequence: u64,
     request: Option<RequestId>,
     detour: Option<Did>,
+    takes_relay_server: bool,
 }
 
 impl Reports {
@@ -125,6 +126,7 @@ impl Peer {
             return;
         }
         let (request, detour) = (self.ring_request(id), self.detour_to(stream.destination));
+        let takes_relay_server = self.takes_relay_server(stream.destination, neighbour, request);
         let reports = &mut self.ring.reports;
         if reports.order.len() >= RECENT_MAX
             && let Some(oldest) = reports.order.pop_front()
@@ -136,6 +138,7 @@ impl Peer {
             sequence: receipt.sequence,
             request,
             detour,
+            takes_relay_server,
         };
         if reports.recent.insert(receipt.digest, recent).is_none() {
             reports.order.push_back(receipt.digest);
@@ -219,8 +222,11 @@ impl Peer {
         };
         reports.recent.remove(&digest);
         reports.order.retain(|of| *of != digest);
-        let has_detour =
-            why != WhyUnreachable::Congested && self.route_failed(destination, recent.detour, now);
+        let has_detour = why != WhyUnreachable::Congested
+            && match recent.takes_relay_server {
+                true => self.relay_server_failed(destination, now),
+                false => self.route_failed(destination, recent.detour, now),
+            };
         if let (true, Some(request), Some(ring)) = (has_detour, recent.request, &mut self.ring.ring)
         {
             ring.resend(request);

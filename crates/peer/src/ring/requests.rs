@@ -69,7 +69,10 @@ impl Peer {
     pub fn ask(&mut self, id: AskId, ask: Ask, now: Now) {
         let (Ask::Ping(to) | Ask::Way(to) | Ask::Offer(to, _)) = &ask;
         let to = *to;
-        let waypoint = self.detour_to(to).or_else(|| self.uplink_to(to));
+        let waypoint = self
+            .detour_to(to)
+            .or_else(|| self.uplink_to(to))
+            .or_else(|| self.relay_server_to(to));
         let first_hop = waypoint.or_else(|| self.ring.leaf_first_hop(to));
         let is_offer = matches!(ask, Ask::Offer(..));
         let asked = match &mut self.ring.ring {

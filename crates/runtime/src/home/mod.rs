@@ -20,6 +20,7 @@
 //!   last-seen.json     0600  when each member was last seen, and its version
 //!   overrides.json     0600  the settings that a service was last given, and those that they displaced
 //!   neighbours         0600  neighbour addresses from the last run
+//!   servers            0600  the URLs of spare servers, and those of this node's invitations
 //!   inbox/                   mail held for offline nodes, in an embedded database
 //!   queues/                  the outbox and the receive queue: a log and an embedded database
 //!   references/              stored references, in an embedded database

@@ -114,6 +114,7 @@ impl Home {
                 tracing::warn!(%error, "cannot save the addresses of neighbours");
             }
         });
+        builder.addresses.home = Some(overlane_home::HomeDir::at(self.dir()));
         builder.restore_shares = true;
         builder.group_settings.restored_ms = self.restore_review().and_then(|it| it.restored_ms);
         builder.share_indexes = Some(self.dir().join("share-indexes"));

@@ -84,7 +84,7 @@ impl Node {
             return Err(ReferenceError::Unreachable { peer: owner }.into());
         }
         let error = match url {
-            Some(url) => match self.connect(url).await {
+            Some(url) => match self.connect_for_ticket(url).await {
                 Ok(found) if found == owner => return Ok(()),
                 Ok(found) => RedeemError::OtherNode {
                     wanted: owner,

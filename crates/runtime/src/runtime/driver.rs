@@ -14,6 +14,8 @@ use overlane_core::{Class, Did, TransactionDigest};
 use overlane_host::{
     self as host, Host, Job, JobResult, LinkCommand, NewLink, Notice, Report, StoreInput,
 };
+use overlane_link::http::NodeUrl;
+use overlane_link::network::local_addresses;
 use overlane_link::{LinkError, LinkEvent, LinkHandle, LinkId, LinkUp, Links};
 use overlane_peer::driver::LinkOrigin;
 use overlane_peer::inbox::{Arrived, InboxError};
@@ -173,6 +175,7 @@ pub(crate) struct Driver {
     pub(crate) refs: ReferenceWaiters,
     pub(crate) mail: MailWaiters,
     pub(crate) neighbours: Neighbours,
+    pub(crate) spares: super::spares::SpareDriver,
     /// The introduced servers that were last saved among the neighbours.
     pub(crate) saved_servers: Vec<ServerAddress>,
     /// The task that saves the neighbours. It ends after the last save.
@@ -387,15 +390,8 @@ impl Driver {
                 leaving,
                 dialed_url,
             } => {
-                let dialled = dialed_url.map(|url| match self.neighbours.is_sought(&url) {
-                    true => LinkOrigin::Saved,
-                    false => LinkOrigin::Configured,
-                });
                 if let Some(handle) = self.links.handle(link) {
-                    if let Some(origin) = dialled.or(handle.caller().map(LinkOrigin::Accepted)) {
-                        self.host
-                            .note_link_origin(peer, origin, handle.listens_at(), now);
-                    }
+                    self.note_origin(peer, &handle, dialed_url.as_deref(), now);
                     self.handles.insert(link, handle);
                 }
                 let new = NewLink {
@@ -404,7 +400,7 @@ impl Driver {
                     account: account.as_deref(),
                     witness_ms: witness.map(|witness| witness.at_ms(Instant::now())),
                     quota: Some(quota),
-                    is_pinned: dialled == Some(LinkOrigin::Configured),
+                    is_pinned: dialed_url.is_some_and(|url| !self.neighbours.is_sought(&url)),
                     is_leaving: leaving,
                 };
                 self.host.link_up(&new, now);
@@ -431,6 +427,26 @@ impl Driver {
                 self.handles.remove(&link);
                 self.host.link_down(link, peer, &reason.to_string(), now);
             }
+        }
+    }
+
+    /// Tells the peer which end of a new link has dialled, and at which addresses the two are.
+    fn note_origin(&mut self, peer: Did, handle: &LinkHandle, dialled_url: Option<&str>, now: Now) {
+        // A WebSocket link has no remote address of its own.
+        let url = dialled_url
+            .and_then(|url| NodeUrl::parse(url).ok())
+            .filter(|url| !url.is_local());
+        let address = handle.listens_at().or_else(|| url?.address());
+        self.host.spares_mut().note_address(peer, address);
+        if dialled_url.is_some() && address.is_none_or(|address| !address.ip().is_loopback()) {
+            let is_translated = self.links.ice_servers().network().can_cross_nat();
+            self.host
+                .spares_mut()
+                .set_own_hosts(local_addresses(), is_translated);
+        }
+        let dialled = dialled_url.map(|url| self.neighbours.origin_of(url));
+        if let Some(origin) = dialled.or(handle.caller().map(LinkOrigin::Accepted)) {
+            self.host.note_link_origin(peer, origin, address, now);
         }
     }
 
@@ -591,6 +607,7 @@ impl Driver {
             self.saved_servers = self.host.known_servers().to_vec();
             self.note_neighbours();
         }
+        self.spares.update(self.host.spares_mut(), &self.links);
         self.roles.update(&self.host, self.clock, &self.up);
         self.store_watch.gathered(self.host.engine().gathered());
     }

@@ -23,6 +23,7 @@ mod recovery;
 mod reference_store;
 mod references;
 mod roles;
+mod spares;
 mod stores;
 mod supervisor;
 mod suspends;
@@ -39,6 +40,7 @@ use overlane_host::Host;
 use overlane_host::parts::{self, DailyKeyStore, Delegating, Keys, Policy, Randomness, Role};
 use overlane_link::sdp::Reach;
 use overlane_link::{self as link, LinkConfig, Links};
+use overlane_peer::driver::link::spares::Claim;
 use overlane_peer::driver::{HANDSHAKES_DEFAULT_MAX, LinkBudget};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -74,6 +76,7 @@ pub(crate) use queues::{QueueInput, Reply};
 pub(crate) use recovery::{HomeStores, Opener};
 pub(crate) use reference_store::AnyStore;
 pub(crate) use references::{Operation, ReferenceReply, Request};
+pub(crate) use spares::PROBE_DEADLINE;
 pub use supervisor::PEERS_MAX;
 pub(crate) use supervisor::{LinksUp, Supervisor};
 pub(crate) use worker::Worker;
@@ -83,6 +86,7 @@ use daily_keys::KeySaver;
 use driver::{Driver, Inbox};
 use mailroom::MailWaiters;
 use references::ReferenceWaiters;
+use spares::SpareDriver;
 use stores::Stores;
 use verify::CryptoPool;
 use worker::StoreWorkers;
@@ -231,6 +235,26 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     };
     links.ask_policy(builder.policies);
     links.ask_admission(Arc::new(registrar.clone()));
+    let claim = listener
+        .as_ref()
+        .filter(|_| !builder.leaf)
+        .map(|(_, address)| Claim {
+            port: builder.routing.is_listening.then_some(address.port()),
+            urls: builder.addresses.public_urls,
+        });
+    let spares = SpareDriver::open(builder.addresses.home, claim, commands.downgrade());
+    // A metered leaf would pay for every introduction.
+    if !links.is_metered() {
+        let (state, claim) = (
+            host.spares_mut(),
+            spares.list.claim(links.ice_servers().network()),
+        );
+        if !claim.is_empty() {
+            state.set_own_hosts(link::network::local_addresses(), false);
+        }
+        state.set_claim(claim, clock.now());
+        state.start(spares.published.clone(), clock.now());
+    }
     let observer = Observer::default();
     let (stop_listening, url) = match listener {
         Some((listener, address)) => {
@@ -257,6 +281,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         up.clone(),
         roles.subscribe(),
         neighbours.clone(),
+        spares.list.clone(),
         observer.clone(),
     );
     let (dropped_out, dropped) = mpsc::unbounded_channel();
@@ -284,6 +309,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         refs: ReferenceWaiters::new(Arc::clone(&refs)).resuming_shares(builder.restore_shares),
         mail: MailWaiters::default(),
         neighbours,
+        spares,
         saved_servers: Vec::new(),
         keeping,
         key_saver,

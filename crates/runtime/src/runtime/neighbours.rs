@@ -8,8 +8,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 pub use overlane_home::{NEIGHBOURS_MAX, Neighbour};
 use overlane_host::rejoin::Rejoin;
+use overlane_peer::driver::LinkOrigin;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, spawn_blocking};
+
+/// The most URLs that are remembered as the user's choice. The one that was dialled longest ago is evicted.
+const CHOSEN_MAX: usize = 4 * overlane_home::PEERS_MAX;
 
 /// Saves the list. It may block.
 pub(crate) type Keep = Box<dyn FnMut(&[Neighbour]) + Send>;
@@ -24,6 +28,8 @@ struct Known {
     keep: Option<watch::Sender<Vec<Neighbour>>>,
     /// The URL last dialled to rejoin the ring. A link to it is not pinned.
     sought: Option<String>,
+    /// The URLs that the user has chosen as peers, the latest first.
+    chosen: Vec<String>,
     /// The neighbours that may be in another ring. They outlast their eviction from `known`.
     lost: Rejoin<Neighbour>,
 }
@@ -47,6 +53,7 @@ impl Neighbours {
             known,
             keep: changes,
             sought: None,
+            chosen: Vec::new(),
             lost: Rejoin::default(),
         };
         (Self(Arc::new(Mutex::new(known))), keeping)
@@ -91,6 +98,26 @@ impl Neighbours {
     /// Whether this URL was dialled only to rejoin the ring.
     pub(crate) fn is_sought(&self, url: &str) -> bool {
         self.with(|this| this.sought.as_deref() == Some(url))
+    }
+
+    /// Records that the user has chosen the node at `url` as a peer, so that it may introduce others.
+    pub(crate) fn note_chosen(&self, url: &str) {
+        self.with(|this| {
+            this.sought.take_if(|sought| sought == url);
+            this.chosen.retain(|chosen| chosen != url);
+            this.chosen.truncate(CHOSEN_MAX - 1);
+            this.chosen.insert(0, url.to_owned());
+        });
+    }
+
+    /// Why this node has dialled `url`.
+    pub(crate) fn origin_of(&self, url: &str) -> LinkOrigin {
+        match !self.is_sought(url)
+            && self.with(|this| this.chosen.iter().any(|chosen| chosen == url))
+        {
+            true => LinkOrigin::Configured,
+            false => LinkOrigin::Saved,
+        }
     }
 
     /// The neighbours in dialling order.
@@ -158,6 +185,20 @@ mod tests {
         let did = Did([number; 20]);
         let at = SocketAddr::from(([127, 0, 0, 1], port));
         Neighbour { did, at }
+    }
+
+    #[test]
+    fn law_only_the_latest_urls_that_the_user_has_chosen_count_as_configured() {
+        let neighbours = Neighbours::default();
+        for port in 0..=CHOSEN_MAX {
+            neighbours.note_chosen(&format!("http://peer:{port}"));
+        }
+        let origins = ["http://peer:0", "http://peer:1", "http://ticket:1"]
+            .map(|url| neighbours.origin_of(url));
+        assert_eq!(
+            origins,
+            [LinkOrigin::Saved, LinkOrigin::Configured, LinkOrigin::Saved]
+        );
     }
 
     #[tokio::test]

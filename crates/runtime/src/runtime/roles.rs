@@ -18,9 +18,11 @@ use crate::NodeError;
 /// The state that the driver publishes.
 #[derive(Debug, Default)]
 pub(crate) struct Roles {
-    is_leaf: bool,
+    pub(crate) is_leaf: bool,
     /// Whether some link may lead into the ring. Links to leaves do not, nor do those within a site that has lost its server.
     pub(crate) has_ring_link: bool,
+    /// Whether a spare server is known, and should be dialled.
+    pub(crate) needs_spare: bool,
     refusals: BTreeMap<Did, Refused>,
     /// The peers that have closed their link for lack of slots, and are not to be dialled.
     pub(crate) releases: BTreeMap<Did, Release>,
@@ -50,7 +52,7 @@ impl Roles {
     pub(crate) fn redial(&self) -> Redial {
         match self.is_leaf {
             true => Redial::for_leaf(),
-            false => Redial::default(),
+            false => Redial::for_member(),
         }
     }
 
@@ -85,6 +87,7 @@ pub(crate) async fn clock_step(mut roles: watch::Receiver<Roles>, seen: u64) {
 pub(crate) struct RoleWatch {
     roles: watch::Sender<Roles>,
     has_ring_link: bool,
+    needs_spare: bool,
     releases: Vec<(Did, Release)>,
     /// The links of this leaf that are neither accepted nor refused.
     pub(crate) attaching: LinksUp,
@@ -117,6 +120,12 @@ impl RoleWatch {
         if std::mem::replace(&mut self.has_ring_link, has_ring_link) != has_ring_link {
             self.roles
                 .send_modify(|roles| roles.has_ring_link = has_ring_link);
+        }
+        let needs_spare =
+            !peer.spares().known().is_empty() && (!has_ring_link || peer.spares().is_needed());
+        if std::mem::replace(&mut self.needs_spare, needs_spare) != needs_spare {
+            self.roles
+                .send_modify(|roles| roles.needs_spare = needs_spare);
         }
         self.attaching.retain(|&link, &mut remote| {
             if peer.is_attaching(remote) {

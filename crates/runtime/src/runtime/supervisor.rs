@@ -1,11 +1,12 @@
 //! Keeps a link to each configured peer, and redials when it is lost.
 //!
-//! These peers bootstrap the ring. An offline one is redialled with a backoff of at most a
-//! minute. When the node loses its last link or gains its first, the network has probably changed, so it
+//! These peers bootstrap the ring. An offline one is redialled with a backoff of at most
+//! 13 s. When the node loses its last link or gains its first, the network has probably changed, so it
 //! redials all of them after the shortest backoff.
 //!
 //! A metered leaf keeps one link. It dials its peers one at a time, and only while it has no link into the ring.
 
+mod failover;
 mod rejoin;
 
 use std::collections::BTreeMap;
@@ -20,6 +21,7 @@ use tokio::time::{Duration, Instant, sleep, timeout};
 
 use super::neighbours::{Neighbour, Neighbours};
 use super::roles::{self, Refused, Roles};
+use super::spares::SpareList;
 use crate::diagnosis::{Observer, REPLACED};
 use crate::status::{PeerState, PeerStatus};
 
@@ -43,6 +45,7 @@ pub(crate) struct Supervisor {
     roles: watch::Receiver<Roles>,
     peers: Arc<Mutex<BTreeMap<String, Entry>>>,
     neighbours: Neighbours,
+    spares: SpareList,
     seeking: Arc<OnceLock<AbortHandle>>,
     /// The one dial that a metered leaf makes at a time.
     turn: Arc<Semaphore>,
@@ -61,6 +64,7 @@ impl Supervisor {
         up: watch::Receiver<LinksUp>,
         roles: watch::Receiver<Roles>,
         neighbours: Neighbours,
+        spares: SpareList,
         observer: Observer,
     ) -> Self {
         Self {
@@ -69,6 +73,7 @@ impl Supervisor {
             roles,
             peers: Arc::default(),
             neighbours,
+            spares,
             seeking: Arc::default(),
             turn: Arc::new(Semaphore::new(1)),
             observer,
@@ -78,6 +83,15 @@ impl Supervisor {
     /// The observer that receives the result of each dial.
     pub(crate) fn observer(&self) -> &Observer {
         &self.observer
+    }
+
+    pub(crate) fn spares(&self) -> &SpareList {
+        &self.spares
+    }
+
+    /// Lets the node at `url` introduce others, as a configured peer does.
+    pub(crate) fn note_chosen(&self, url: &str) {
+        self.neighbours.note_chosen(url);
     }
 
     /// Resolves if this node is a leaf and is refused on `link`.
@@ -90,7 +104,8 @@ impl Supervisor {
     pub(crate) fn seek(&self, ring: Option<RingAccess>) {
         let supervisor = self.clone();
         let task = tokio::spawn(async move {
-            let alone = seek(supervisor.clone());
+            let alone =
+                async { _ = tokio::join!(seek(supervisor.clone()), supervisor.fail_over()) };
             match ring {
                 Some(ring) => _ = tokio::join!(alone, supervisor.rejoin(ring)),
                 None => alone.await,
@@ -110,9 +125,7 @@ impl Supervisor {
         if !peers.contains_key(url) && peers.len() >= PEERS_MAX {
             return false;
         }
-        if self.neighbours.is_sought(url) {
-            self.neighbours.seek_at(None);
-        }
+        self.note_chosen(url);
         let did = peers.remove(url).and_then(|entry| {
             entry.task.abort();
             entry.status.did
@@ -148,6 +161,9 @@ impl Supervisor {
             return false;
         };
         entry.task.abort();
+        if let Some(did) = entry.status.did {
+            self.spares.forget(did).await;
+        }
         let of_peer =
             |(link, did): (&LinkId, &Did)| (Some(*did) == entry.status.did).then_some(*link);
         let links: Vec<_> = self.up.borrow().iter().filter_map(of_peer).collect();
@@ -214,6 +230,7 @@ impl Supervisor {
         let mut backoff = self.redial();
         // The reason for the failed dials that was logged last.
         let mut logged: Option<String> = None;
+        let mut was_websocket = false;
         loop {
             // The peer may have dialled this node meanwhile; one link to it is enough.
             let linked = |links: &LinksUp| links.values().any(|peer| Some(*peer) == did);
@@ -227,7 +244,19 @@ impl Supervisor {
                     status.last_error = None;
                 });
                 let since = Instant::now();
-                if up.wait_for(|links| !linked(links)).await.is_err() {
+                // A WebRTC link may replace the WebSocket meanwhile.
+                let mut latest = None;
+                let unlinked = up.wait_for(|links| {
+                    let link = links
+                        .iter()
+                        .rfind(|(_, peer)| Some(**peer) == did)
+                        .map(|(&link, _)| link);
+                    if let Some(link) = link.filter(|&link| latest < Some(link)) {
+                        (latest, was_websocket) = (Some(link), self.links.is_websocket(link));
+                    }
+                    link.is_none()
+                });
+                if unlinked.await.is_err() {
                     return;
                 }
                 if self.links.is_metered() && since.elapsed() < STABLE_AFTER {
@@ -266,7 +295,12 @@ impl Supervisor {
                 status.dials = status.dials.saturating_add(1);
             });
             let clock_steps = self.roles.borrow().clock_steps;
-            let result = self.links.dial(&url).await;
+            self.note_chosen(&url);
+            let began = Instant::now();
+            let result = match was_websocket {
+                true => self.links.dial_after_websocket(&url).await,
+                false => self.links.dial(&url).await,
+            };
             self.observer.dialled(&url, did, &result);
             match result {
                 Ok(dialed) => {
@@ -312,7 +346,7 @@ impl Supervisor {
             }
             drop(turn);
             self.note(&url, |status| status.state = PeerState::Waiting);
-            let pause = backoff.pause(super::random_u64());
+            let pause = backoff.pause_after(began.elapsed(), super::random_u64());
             self.note_next(&url, Instant::now().checked_add(pause));
             let is_fresh_start = tokio::select! {
                 woken = waited(pause, &mut up, did) => woken == WakeReason::Turned,
@@ -391,7 +425,12 @@ async fn seek(supervisor: Supervisor) {
         observer,
         ..
     } = supervisor.clone();
-    let mut backoff = supervisor.redial();
+    let is_leaf = roles.borrow().is_leaf;
+    let mut backoff = if is_leaf {
+        supervisor.redial()
+    } else {
+        Redial::default()
+    };
     let mut clock_steps = 0;
     loop {
         if roles.borrow().has_ring_link {
@@ -422,7 +461,15 @@ async fn seek(supervisor: Supervisor) {
                 .borrow()
                 .values()
                 .any(|peer| *peer == neighbour.did);
-            if is_linked || roles.borrow().avoids(neighbour.did) {
+            // Another task dials the spares.
+            let at = neighbour.at.into();
+            let is_spare = roles.borrow().needs_spare
+                && supervisor
+                    .spares
+                    .known()
+                    .iter()
+                    .any(|spare| spare.did == neighbour.did && spare.urls.contains(&at));
+            if is_linked || is_spare || roles.borrow().avoids(neighbour.did) {
                 continue;
             }
             let url = neighbour.url();

@@ -69,3 +69,14 @@ fn sim_an_attach_from_before_a_restart_makes_no_leaf_of_a_ring_node() {
         []
     );
 }
+
+#[test]
+#[ignore = "slow"]
+fn sim_a_team_does_not_outlive_its_server_if_spares_are_untested() {
+    let mut internet = Internet::default();
+    internet.trusts_claims = true;
+    let laws = ["an introduced server answers", "every pair delivers"];
+    catch("untested-servers", 1, &laws, |seed| {
+        quiet(seed, false).with_internet(internet)
+    });
+}

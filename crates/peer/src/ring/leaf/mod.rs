@@ -315,7 +315,10 @@ impl Peer {
             (_, Ok(request)) => self
                 .take_routing_request(from, carrier, &request, now)
                 .ok_or(LeafRefusal::Unsupported),
-            _ => reply.map(|message| message.to_bytes()),
+            _ => reply.map(|message| message.to_bytes()).or_else(|refusal| {
+                let reply = (from == carrier).then(|| self.take_spare_request(from, bytes, now));
+                reply.flatten().ok_or(refusal)
+            }),
         };
         if let Err(refusal) = reply {
             crate::counters::count(&mut self.counters.offers_declined, refusal.code());

@@ -66,6 +66,13 @@ impl Detours {
         self.0.retain(|_, detour| !detour.has_expired(now));
     }
 
+    /// Whether the ring's route to `destination` has failed recently.
+    pub(super) fn has_search(&self, destination: Did, now: Now) -> bool {
+        self.0
+            .get(&destination)
+            .is_some_and(|detour| !detour.has_expired(now))
+    }
+
     pub(super) fn note_used(&mut self, destination: Did, now: Now) {
         if let Some(detour) = self.0.get_mut(&destination) {
             detour.used_ms = now.steady_ms;
@@ -113,6 +120,7 @@ impl Peer {
         failed: Option<Did>,
         now: Now,
     ) -> bool {
+        self.ring.routing.relay.end_bypass(destination);
         let routing = &self.ring.routing;
         if !routing.is_on() || self.links.to(destination).is_some() {
             return false;

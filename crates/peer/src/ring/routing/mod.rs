@@ -6,6 +6,8 @@
 //!   (`position`). One pure function decides that (`decision`).
 //! - A node learns of other **servers**, which are nodes that accept offers by URL, from those that it has dialled
 //!   (`servers`).
+//! - A server tests the URLs of other servers before it introduces them (`spares`).
+//! - A node behind a NAT sends through its server (`relay_server`).
 //! - A route that fails is tried again with a server as its waypoint (`detours`).
 //! - Sustained relayed traffic opens a direct link (`direct`).
 //! - A node that is short of link slots asks before it closes a link (`release`).
@@ -14,8 +16,10 @@ mod decision;
 mod detours;
 mod direct;
 mod position;
+mod relay_server;
 mod release;
 mod servers;
+mod spares;
 
 use overlane_core::Did;
 use overlane_core::ordered::OrderedMap;
@@ -27,6 +31,7 @@ use crate::{LinkId, Now, Peer};
 pub use release::Release;
 pub use servers::LinkOrigin;
 pub(super) use servers::Preference;
+pub use spares::{Reachability, Spares};
 
 /// The time between reviews while any of this state is unsettled.
 const REVIEW_MS: u64 = 1_000;
@@ -63,6 +68,8 @@ pub(super) struct Routing {
     options: Option<RoutingOptions>,
     position: position::Position,
     pub(super) servers: servers::Servers,
+    spares: Spares,
+    relay: relay_server::RelayServer,
     detours: detours::Detours,
     direct: direct::DirectLinks,
     releases: release::Releases,
@@ -86,10 +93,18 @@ impl Routing {
 
     pub(super) fn stop(&mut self) {
         self.options = None;
+        self.spares.stop();
     }
 
     pub(super) fn due_ms(&self) -> Option<u64> {
-        self.is_on().then_some(self.review_ms)
+        let review_ms = self.is_on().then_some(self.review_ms);
+        review_ms.into_iter().chain(self.spares.due_ms()).min()
+    }
+
+    /// A node behind a reverse proxy listens on loopback, but has a URL.
+    fn is_listening(&self) -> bool {
+        self.options
+            .is_some_and(|options| options.is_listening || self.spares.has_stated_url())
     }
 
     fn links_directly(&self) -> bool {
@@ -114,6 +129,7 @@ impl Peer {
     /// A link to `peer` came up.
     pub(crate) fn routing_link_up(&mut self, peer: Did, now: Now) {
         let routing = &mut self.ring.routing;
+        routing.spares.linked(peer, now);
         if routing.is_on() {
             routing.position.linked(peer);
             routing.servers.linked(peer, now);
@@ -127,6 +143,7 @@ impl Peer {
     /// The last link to `peer` went down.
     pub(crate) fn routing_link_down(&mut self, peer: Did, now: Now) {
         let routing = &mut self.ring.routing;
+        routing.spares.unlinked(peer, now);
         routing.servers.unlinked(peer);
         routing.detours.forget(peer);
         routing.releases.unlinked(peer);
@@ -134,18 +151,15 @@ impl Peer {
     }
 
     pub(super) fn routing_timeout(&mut self, now: Now) {
-        if self
-            .ring
-            .routing
-            .due_ms()
-            .is_none_or(|due_ms| due_ms > now.steady_ms)
-        {
+        self.review_spares(now);
+        if !self.ring.routing.is_on() || self.ring.routing.review_ms > now.steady_ms {
             return;
         }
         self.ring.routing.review_ms = now.steady_ms.saturating_add(REVIEW_RESTING_MS);
         self.ring.routing.detours.expire(now);
         self.request_introductions(now);
         self.review_position(now);
+        self.choose_relay_server(now);
         self.review_direct_links(now);
         self.review_releases(now);
     }
@@ -206,8 +220,13 @@ impl Peer {
         now: Now,
     ) -> bool {
         self.offer_answered(id, result, now);
-        if let Err(RingError::NoAnswer { to, .. }) = result {
-            self.route_timed_out(*to, now);
+        match (result, self.ring.routing.relay.take_request(id)) {
+            (Err(RingError::NoAnswer { to, .. }), true) => self.relay_server_timed_out(*to, now),
+            (Err(RingError::NoAnswer { to, .. }), false) => self.route_timed_out(*to, now),
+            _ => {}
+        }
+        if self.ring.routing.spares.answered(id, result, now) {
+            return true;
         }
         let Some(Request { to, link, message }) = self.ring.routing.requests.remove(&id) else {
             return false;

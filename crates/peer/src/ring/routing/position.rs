@@ -223,7 +223,7 @@ impl Peer {
         routing.position.has_failed
             && (routing.position.serverless_since_ms.is_some()
                 || routing.position.lacks_adjacent_server)
-            && !routing.servers.known.is_empty()
+            && routing.servers.introduced().next().is_some()
     }
 
     /// Asks the driver for a link, and observes whether it opens.
@@ -351,9 +351,8 @@ impl Peer {
                 now.steady_ms >= failure.since_ms.saturating_add(DIAL_SERVER_AFTER_MS)
             })
         };
-        let known = &self.ring.routing.servers.known;
-        position.lacks_adjacent_server =
-            position.detached.is_none() && known.iter().any(|server| is_lacking(server.did));
+        let mut introduced = self.ring.routing.servers.introduced();
+        position.lacks_adjacent_server = position.detached.is_none() && introduced.any(is_lacking);
         position.serverless_since_ms =
             is_serverless.then(|| position.serverless_since_ms.unwrap_or(now.steady_ms));
     }
@@ -374,7 +373,7 @@ impl Peer {
             is_detached: detached.is_some(),
             must_stay: !options.may_detach || now.steady_ms < position.stays_until_ms,
             is_dialled: routing.servers.has_dependants(),
-            is_listening: options.is_listening,
+            is_listening: routing.is_listening(),
             serverless_ms: position.serverless_since_ms.map(age_ms),
             links: self.links.iter().count(),
             unlinkable: position.failures.len(),

@@ -7,7 +7,7 @@
 //! Invariant: an introduction names only nodes that asked for one or that were dialled by URL, and only the reply of a
 //! configured peer can make a node dial an address.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 
 use overlane_core::ordered::OrderedMap;
 use overlane_core::ring::{RoutingMessage, ServerAddress};
@@ -33,7 +33,7 @@ const INTRODUCED_MAX: usize = RoutingMessage::INTRODUCED_MAX;
 pub enum LinkOrigin {
     /// This node dialled a URL that the user gave it.
     Configured,
-    /// This node dialled an address that it had saved.
+    /// This node dialled an address that it had saved, or one from the ticket of an object or group.
     Saved,
     /// The peer dialled, from this address.
     Accepted(Source),
@@ -43,6 +43,8 @@ pub enum LinkOrigin {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::ring) enum Preference {
     Configured,
+    /// A configured peer has tested it.
+    Spare,
     Server,
     Other,
 }
@@ -55,6 +57,10 @@ pub(in crate::ring) struct Servers {
     callers: OrderedMap<Did, Caller>,
     /// The servers that were introduced last.
     pub(super) known: Vec<ServerAddress>,
+    /// The servers that configured peers have tested.
+    pub(super) spares: Vec<Did>,
+    /// The servers that this node has tested.
+    pub(super) tested: Vec<Did>,
     /// When the linked peers may next be asked whether they are servers.
     search_ms: u64,
 }
@@ -79,12 +85,7 @@ struct Caller {
 
 /// Whether an address can mean the same machine to another node.
 fn is_portable(address: &SocketAddr) -> bool {
-    let host = address.ip().to_canonical();
-    let is_link_local = match host {
-        IpAddr::V4(host) => host.is_link_local(),
-        IpAddr::V6(host) => host.is_unicast_link_local(),
-    };
-    !is_link_local && !host.is_loopback() && !host.is_unspecified() && !host.is_multicast()
+    overlane_signal::address::is_portable(address.ip())
 }
 
 /// The first [`INTRODUCED_MAX`] different servers other than `except`.
@@ -103,8 +104,9 @@ fn select(servers: impl Iterator<Item = ServerAddress>, except: Did) -> Vec<Serv
 impl Servers {
     pub(in crate::ring) fn preference(&self, node: Did) -> Preference {
         match self.dialled.get(&node) {
-            _ if self.is_housemate(node) => Preference::Other,
+            _ if self.is_housemate(node) && !self.spares.contains(&node) => Preference::Other,
             Some(dialled) if dialled.is_configured => Preference::Configured,
+            _ if self.spares.contains(&node) => Preference::Spare,
             Some(_) => Preference::Server,
             None if self.known.iter().any(|server| server.did == node) => Preference::Server,
             None => Preference::Other,
@@ -128,25 +130,66 @@ impl Servers {
             .any(|&caller| !self.is_housemate(caller))
     }
 
+    /// Whether a linked node has asked for introductions.
+    pub(super) fn is_asked(&self) -> bool {
+        self.callers
+            .values()
+            .any(|caller| caller.is_listening.is_some())
+    }
+
+    /// Whether `node` was dialled by URL, or has said that it listens.
+    pub(super) fn may_listen(&self, node: Did) -> bool {
+        self.dialled.contains_key(&node)
+            || self
+                .callers
+                .get(&node)
+                .is_some_and(|caller| caller.is_listening == Some(true))
+    }
+
+    /// The servers that configured peers have named. Some appear twice.
+    pub(super) fn introduced(&self) -> impl Iterator<Item = Did> {
+        self.spares
+            .iter()
+            .copied()
+            .chain(self.known.iter().map(|server| server.did))
+    }
+
+    pub(super) fn is_configured_or_introduced(&self, node: Did) -> bool {
+        self.preference(node) == Preference::Configured
+            || self.introduced().any(|server| server == node)
+    }
+
     /// Every node that is probably a server, the configured ones first.
     pub(super) fn waypoints(&self) -> Vec<Did> {
-        let (configured, saved): (Vec<Did>, Vec<Did>) = self
+        self.ranked(true)
+    }
+
+    /// With `trusts_claims`, the list ends with the nodes that only say that they listen.
+    fn ranked(&self, trusts_claims: bool) -> Vec<Did> {
+        let (mut ranked, saved): (Vec<Did>, Vec<Did>) = self
             .dialled
             .keys()
             .partition(|&&node| self.preference(node) == Preference::Configured);
+        let claimed = self.listening_callers().filter(|_| trusts_claims);
         let others = self
             .known
             .iter()
             .copied()
-            .chain(self.listening_callers())
+            .chain(claimed)
             .map(|server| server.did);
-        let mut waypoints = configured;
-        for node in saved.into_iter().chain(others) {
-            if !waypoints.contains(&node) {
-                waypoints.push(node);
+        for node in self
+            .spares
+            .iter()
+            .chain(&self.tested)
+            .copied()
+            .chain(saved)
+            .chain(others)
+        {
+            if !ranked.contains(&node) {
+                ranked.push(node);
             }
         }
-        waypoints
+        ranked
     }
 
     pub(super) fn linked(&mut self, peer: Did, now: Now) {
@@ -219,6 +262,7 @@ impl Peer {
         now: Now,
     ) {
         let routing = &mut self.ring.routing;
+        routing.spares.note_origin(peer, origin, address);
         if !routing.is_on() {
             return;
         }
@@ -255,7 +299,7 @@ impl Peer {
             .servers
             .callers
             .retain(|&caller, _| self.links.to(caller).is_some());
-        let is_listening = routing.options.is_some_and(|options| options.is_listening);
+        let is_listening = routing.is_listening();
         let mut due = Vec::new();
         for (&server, dialled) in &mut routing.servers.dialled {
             if let Some(ask_ms) = dialled
@@ -281,7 +325,7 @@ impl Peer {
         if !self.ring.routing.is_on() {
             return Vec::from_iter(self.leaf_status().and_then(|status| status.gateway));
         }
-        let mut servers = self.ring.routing.servers.waypoints();
+        let mut servers = self.ring.routing.servers.ranked(!self.spares().is_on());
         servers.retain(|&node| !self.is_leaf_link(node));
         servers
     }
@@ -289,9 +333,7 @@ impl Peer {
     /// Whether other nodes may count this one among their [servers](Self::servers).
     pub(crate) fn is_server(&self) -> bool {
         let routing = &self.ring.routing;
-        !self.is_detached()
-            && (routing.servers.has_dependants()
-                || routing.options.is_some_and(|options| options.is_listening))
+        !self.is_detached() && (routing.servers.has_dependants() || routing.is_listening())
     }
 
     /// A link that the ring has signalled may lead to a server that nobody has introduced, as when the inviter is gone.
@@ -318,7 +360,10 @@ impl Peer {
     pub(super) fn introduce(&mut self, to: Did, is_listening: bool, now: Now) -> RoutingMessage {
         let is_detached = self.is_detached();
         let routing = &mut self.ring.routing;
-        routing.servers.callers.entry(to).or_default().is_listening = Some(is_listening);
+        let caller = routing.servers.callers.entry(to).or_default();
+        if caller.is_listening.replace(is_listening) != Some(is_listening) {
+            routing.spares.review_soon(now);
+        }
         if is_detached {
             routing.review_soon(now);
         }
@@ -333,7 +378,11 @@ impl Peer {
             .chain(state.listening_callers())
             .filter(|server| self.ring.linked.contains(&server.did));
         RoutingMessage::Introduced {
-            servers: select(linked.chain(state.known.iter().copied()), to),
+            servers: match self.spares().is_on() {
+                true => select(self.spares().addresses_for(to).into_iter(), to),
+                // This driver cannot test an address.
+                false => select(linked.chain(state.known.iter().copied()), to),
+            },
             housemates: state.housemates_of(to),
         }
     }
@@ -355,6 +404,7 @@ impl Peer {
             servers.into_iter().chain(state.known.iter().copied()),
             self.did,
         );
+        self.ring.routing.spares.review_soon(now);
         self.rank_gateways(now);
         for peer in housemates {
             if peer != self.did && self.may_link_directly(peer) && self.has_slot_for(peer) {

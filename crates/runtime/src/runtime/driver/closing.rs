@@ -153,6 +153,7 @@ impl Driver {
             saver.close(unsaved).await;
         }
         self.stores.close().await;
+        self.spares.close().await;
         self.neighbours.close();
         if let Some(keeping) = self.keeping {
             let _ = keeping.await;

@@ -86,6 +86,7 @@ impl TestDriver {
             mail: MailWaiters::default(),
             neighbours: Neighbours::default(),
             keeping: None,
+            spares: crate::runtime::SpareDriver::open(None, None, mpsc::channel(1).0.downgrade()),
             key_saver: None,
             links,
             workers,

@@ -1,0 +1,112 @@
+//! This node as a server, and the spare servers that it dials when its configured peers are down.
+
+use futures_util::future::join_all;
+use overlane_core::Did;
+use overlane_link::LinkError;
+use overlane_link::http::NodeUrl;
+use overlane_link::network::Host;
+pub use overlane_peer::driver::Reachability;
+use tokio::time::{Duration, Instant, sleep};
+
+use crate::runtime::{Command, PROBE_DEADLINE};
+use crate::{Node, NodeBuilder, NodeError};
+
+/// How long to wait for the result of a test that is in progress.
+const RESULT_WITHIN: Duration = PROBE_DEADLINE.saturating_add(Duration::from_secs(4));
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The result of testing one URL of a spare server.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct SpareStatus {
+    /// The server.
+    pub did: Did,
+    /// The URL.
+    pub url: String,
+    /// Why it does not answer there; `None` if it does.
+    pub error: Option<LinkError>,
+}
+
+/// A handle to what a node knows of servers, from [`Node::servers`].
+#[derive(Debug, Clone, Copy)]
+pub struct Servers<'a>(&'a Node);
+
+impl NodeBuilder {
+    /// States a URL at which other machines reach this node, and [advertises](Self::advertise) its host. Tickets name
+    /// it. This node's configured peers test it, and then introduce it to their other members as a spare server.
+    pub fn public_url(mut self, url: NodeUrl) -> Self {
+        let host = Host::of_url(&url.to_string());
+        self.addresses.public_urls.push(url);
+        host.into_iter().fold(self, Self::advertise)
+    }
+}
+
+impl Node {
+    /// This node as a server, and its spare servers.
+    pub fn servers(&self) -> Servers<'_> {
+        Servers(self)
+    }
+}
+
+impl Servers<'_> {
+    /// The URLs that were stated for this node: its [public URLs](NodeBuilder::public_url), those that were
+    /// [added](Self::add_urls), and its advertised hosts.
+    pub fn stated_urls(self) -> Vec<String> {
+        let claim = self
+            .0
+            .parts()
+            .supervisor
+            .spares()
+            .claim(self.0.interfaces());
+        claim.urls.iter().map(NodeUrl::to_string).collect()
+    }
+
+    /// States further URLs of this node, as for an invitation. A home keeps the latest four. Loopback is ignored.
+    ///
+    /// # Errors
+    /// [`NodeError::Closed`].
+    pub async fn add_urls(self, urls: Vec<NodeUrl>) -> Result<(), NodeError> {
+        let spares = self.0.parts().supervisor.spares();
+        spares.add_own_urls(urls);
+        let claim = spares.claim(self.0.interfaces());
+        self.0
+            .command(Command::host(|host, now| {
+                host.spares_mut().set_claim(claim, now)
+            }))
+            .await
+    }
+
+    /// Whether other members can use this node as a spare. It waits some seconds for a test that is in progress.
+    ///
+    /// # Errors
+    /// [`NodeError::Closed`].
+    pub async fn reachability(self) -> Result<Reachability, NodeError> {
+        let deadline = Instant::now() + RESULT_WITHIN;
+        loop {
+            match self.0.seen(|peer| peer.spares().reachability()).await? {
+                Reachability::Testing if Instant::now() < deadline => sleep(POLL_INTERVAL).await,
+                reachability => return Ok(reachability),
+            }
+        }
+    }
+
+    /// Tests every URL of this node's spares now, which takes up to five seconds. It opens no link.
+    pub async fn test_spares(self) -> Vec<SpareStatus> {
+        let (parts, mut tests) = (self.0.parts(), Vec::new());
+        for spare in parts.supervisor.spares().known() {
+            for url in spare.restricted_urls() {
+                let did = spare.did;
+                tests.push(async move {
+                    let error = parts.links.probe(did, &url, PROBE_DEADLINE).await.err();
+                    SpareStatus {
+                        did,
+                        url: url.to_string(),
+                        error,
+                    }
+                });
+            }
+        }
+        join_all(tests).await
+    }
+}
