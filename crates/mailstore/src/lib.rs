@@ -8,6 +8,8 @@
 //! Invariant: no output leaves [`Keeper::flush`] before the changes behind it are durable.
 
 mod clock_readings;
+mod copies;
+mod copy_note;
 mod job;
 mod ledger;
 mod own_mail;
@@ -29,15 +31,17 @@ use overlane_core::{Coded, Did, Fault, NetworkId, TransactionDigest};
 use overlane_policy::membership::Removals;
 use overlane_policy::{Holding, Policies};
 use overlane_relay::inbox::{
-    Bound, Discard, Drain, DrainEvent, End, Event, Frame, InboxRefusal, Inboxes, InboxesError,
-    Outcome,
+    Bound, CopyFrame, Discard, Drain, DrainEvent, End, Event, Frame, InboxRefusal, Inboxes,
+    InboxesError, Outcome,
 };
 use overlane_relay::log::{
-    Frame as LogFrame, LogId, LogStore, LogsError, Peer as LogPeer, Refusal,
+    Frame as LogFrame, LogId, LogStore, LogsError, Peer as LogPeer, Refusal, SEPARATE_SLOT,
 };
 
 pub use clock_readings::ClockReading;
 use clock_readings::read_clock_readings;
+use copies::Copies;
+pub use copy_note::CopyNote;
 pub use job::{Holdings, Job, Told, Work};
 pub use ledger::{
     ASKED_AFTER_MS, ENDED_KEPT_MS, HELD_BY_MAX, HELD_ELSEWHERE_MAX, HeldElsewhere, MailEnd,
@@ -79,6 +83,7 @@ pub struct Keeper<S: LogStore> {
     in_flight: OrderedSet<(Did, Did)>,
     ledger: Ledger,
     unshared: Unshared,
+    copies: Copies,
     told: Vec<Told>,
     places: usize,
     reports_holdings: bool,
@@ -127,6 +132,7 @@ impl<S: LogStore> Keeper<S> {
             own,
             network,
             told: told.chain(readings).collect(),
+            copies: Copies::read(&mut inboxes)?,
             unshared: read_unshared(&mut inboxes)?,
             ledger,
             inboxes,
@@ -241,6 +247,12 @@ impl<S: LogStore> Keeper<S> {
             Job::Deposit {
                 payload,
                 by,
+                signer,
+                ..
+            } if by.slot == SEPARATE_SLOT => return self.keep_copy(&payload, by, &signer, now_ms),
+            Job::Deposit {
+                payload,
+                by,
                 owner,
                 chain,
                 signer,
@@ -311,6 +323,7 @@ impl<S: LogStore> Keeper<S> {
                     self.inboxes.forget_empty(now_ms)?;
                 }
                 self.inboxes.maintain(now_ms)?;
+                self.advertise_copies()?;
                 self.drain.handle_timeout(now_ms);
                 let settled_ms = self.inboxes.logs().settled_ms(now_ms);
                 self.expire_unshared(settled_ms);
@@ -330,8 +343,20 @@ impl<S: LogStore> Keeper<S> {
     fn delete_mail_from(&mut self, removed: &BTreeSet<Did>, now_ms: u64) -> Fatal<S::Error> {
         // The store lists only committed mail.
         self.inboxes.flush(now_ms)?;
-        for owner in self.inboxes.owners() {
-            let log = LogId::inbox(&owner);
+        for &member in removed {
+            self.unregister(member);
+        }
+        let inboxes = self
+            .inboxes
+            .owners()
+            .into_iter()
+            .map(|owner| (owner, LogId::inbox(&owner)));
+        let copies = self
+            .inboxes
+            .copy_owners()
+            .into_iter()
+            .map(|owner| (owner, LogId::copies(&owner)));
+        for (owner, log) in inboxes.chain(copies) {
             let entries = self.inboxes.logs().store().entries(&log, 0, usize::MAX);
             let entries = entries.map_err(LogsError::Store)?;
             for entry in entries.iter().filter(|it| removed.contains(&it.author)) {
@@ -416,6 +441,15 @@ impl<S: LogStore> Keeper<S> {
             self.keep_clock_reading(&reading);
             return Ok(());
         }
+        if by.slot == OWN_SLOT
+            && let Ok(note) = CopyNote::from_bytes(frame)
+        {
+            self.handle_copy_note(note);
+            return Ok(());
+        }
+        if let Ok(frame) = CopyFrame::from_bytes(frame) {
+            return self.handle_copy_frame(by.account, frame, now_ms);
+        }
         if let Ok(discard) = Discard::from_bytes(frame) {
             // This node's own discard is to be passed to its holders.
             if by.slot == OWN_SLOT {
@@ -444,6 +478,7 @@ impl<S: LogStore> Keeper<S> {
         if let Ok(Frame::Remove(removal)) = Frame::from_bytes(frame) {
             self.touched.insert(removal.signer());
         }
+        self.replicate_deletion(by.account, frame);
         // Handled now, while the frame's sender is known. These events do not depend on this store.
         while let Some(event) = self.inboxes.poll_event() {
             self.handle_event(Some(by.account), event);
@@ -543,6 +578,7 @@ impl<S: LogStore> Keeper<S> {
             .iter()
             .flat_map(mpsc::Receiver::try_iter);
         self.told.extend(policy_refusals.map(Told::NotLetIn));
+        self.report_copies()?;
         if std::mem::take(&mut self.reports_holdings) {
             let holdings = self.holdings()?;
             self.told.push(Told::Held(holdings));
@@ -559,6 +595,7 @@ impl<S: LogStore> Keeper<S> {
 
     /// Starts queued reconciliations, up to the concurrency limit.
     fn reconcile_more(&mut self, now_ms: u64) -> Fatal<S::Error> {
+        self.reconcile_copies(now_ms)?;
         while self.in_flight.len() < RECONCILED_AT_ONCE {
             let Some((owner, with)) = self.waiting.pop_front() else {
                 return Ok(());

@@ -74,6 +74,9 @@ pub(crate) fn inbox_frame(bytes: &[u8]) {
     if let Ok(discard) = inbox::Discard::from_bytes(bytes) {
         assert_eq!(discard.to_bytes(), bytes);
     }
+    if let Ok(frame) = inbox::CopyFrame::from_bytes(bytes) {
+        assert_eq!(frame.to_bytes(), bytes);
+    }
     if let Ok(frame) = inbox::Frame::from_bytes(bytes) {
         assert_eq!(frame.to_bytes(), bytes);
         assert!(from_slice::<Value>(bytes).is_ok());

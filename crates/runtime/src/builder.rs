@@ -60,6 +60,7 @@ pub struct NodeBuilder {
     pub(crate) group_settings: GroupSettings,
     pub(crate) inbox_mails: u64,
     pub(crate) inbox_lifetime_ms: u64,
+    pub(crate) inbox_copies: u64,
     pub(crate) quotas: crate::Quotas,
     pub(crate) listen: Option<SocketAddr>,
     /// Already bound in place of `listen`.
@@ -111,6 +112,7 @@ impl NodeBuilder {
             queue_limits: QueueLimits::default(),
             group_settings: GroupSettings::default(),
             inbox_mails: overlane_relay::inbox::bounds::INBOX_MAILS,
+            inbox_copies: 0,
             inbox_lifetime_ms: overlane_core::mail::MAIL_LIFE_DEFAULT_MS,
             quotas: crate::Quotas::default(),
             listen: Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))),

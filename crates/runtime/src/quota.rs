@@ -55,6 +55,13 @@ impl NodeBuilder {
         self
     }
 
+    /// How many mails this node keeps for one offline member while it is a server of a private overlay: at most 4,096.
+    /// Zero selects the default, as for the setting `inbox.copies`.
+    pub fn inbox_copies(mut self, mails: u64) -> Self {
+        self.inbox_copies = mails;
+        self
+    }
+
     /// How long this node holds new mail for an offline peer; one day by default. The value is
     /// clamped to between 10 minutes and 7 days.
     pub fn inbox_lifetime(mut self, lifetime: Duration) -> Self {

@@ -12,7 +12,7 @@ use overlane_core::ring::bounds::CONNECTIONS_MAX;
 use overlane_link::ice::ICE_SERVERS_MAX;
 use overlane_peer::driver::LEAVES_MAX;
 use overlane_peer::groups::{GONE_MAX_MS, GONE_MIN_MS};
-use overlane_relay::inbox::bounds::INBOX_MAILS_MAX;
+use overlane_relay::inbox::bounds::{COPIES_MAX, INBOX_MAILS_MAX};
 use overlane_relay::log::Retention;
 
 use super::ALLOWED_MAX;
@@ -554,7 +554,7 @@ pub const KEYS: &[KeySpec] = &[
     KeySpec {
         key: Key::InboxCopies,
         name: "inbox.copies",
-        kind: Kind::Number(0, 4_096),
+        kind: Kind::Number(0, COPIES_MAX),
         unit: "mails",
         what: "How many mails a server of a private overlay keeps for one offline member, in addition to \
                the ring's holders. A message takes one for each 30 KiB, so 4096 hold two of the largest. \

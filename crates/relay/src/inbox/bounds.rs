@@ -73,6 +73,21 @@ pub const FRAME_MAX_BYTES: usize = 16 * 1024;
 /// The most outcomes in one frame.
 pub const OUTCOMES_PER_FRAME: usize = 64;
 
+/// The highest configurable limit on a server's copies for one recipient.
+pub const COPIES_MAX: u64 = 4_096;
+
+/// A server's copies take at most the room of this many full recipients, or [`ALL_BYTES`] if that is more.
+pub const COPIES_FULL_RECIPIENTS: u64 = 8;
+
+/// The most servers that one node uses for mail.
+pub const SERVERS_MAX: usize = 4;
+
+/// The most items in one page of a server's listing, and in any other list of a copy frame.
+pub const LISTING_MAX: usize = 256;
+
+/// The most copies that a recipient has requested and not yet received.
+pub const REQUESTED_MAX: usize = 8;
+
 /// The retention limits of an inbox for `mails` mails.
 pub(super) const fn retention(mails: u64) -> Retention {
     Retention {
@@ -89,3 +104,4 @@ const _: () =
     assert!(INBOX_MAILS as usize <= IN_HAND_OTHERS_MAX && IN_HAND_OTHERS_MAX < IN_HAND_MAX);
 const _: () = assert!(DRAIN_PUSHES_MAX > INBOX_MAILS_MAX);
 const _: () = assert!(SLOT_BYTES >= INBOX_BYTES && SLOT_BYTES <= ALL_BYTES);
+const _: () = assert!(INBOX_MAILS_MAX <= COPIES_MAX && COPIES_MAX as usize <= TAKEN_KEPT);

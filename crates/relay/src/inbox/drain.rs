@@ -15,6 +15,8 @@
 //! rounds and [`DRAIN_PUSHES_MAX`] pushes, and is aborted after [`DRAIN_IDLE_MS`] without progress.
 //! Fetches from other holders run concurrently.
 
+mod copies;
+
 use super::bounds::{
     DRAIN_IDLE_MS, DRAIN_PUSHES_MAX, DRAIN_ROUNDS_MAX, IN_HAND_MAX, IN_HAND_OTHERS_MAX,
     INBOX_MAILS, LOST_KEPT, REMOVING_MAX, TAKEN_KEPT,
@@ -63,6 +65,7 @@ pub struct Drain {
     /// Mail that can no longer be admitted, oldest first.
     lost: VecDeque<EnvelopeId>,
     discards: Discards,
+    copies: copies::Copies,
     /// Taken mail, with the holders that have not yet acknowledged its removal.
     removing: OrderedMap<TransactionDigest, OrderedSet<Did>>,
     /// Taken mail. `taken_order` lists it oldest first.
@@ -85,6 +88,7 @@ impl Drain {
             in_hand: OrderedSet::new(),
             lost: VecDeque::new(),
             discards: Discards::default(),
+            copies: copies::Copies::default(),
             removing: OrderedMap::new(),
             taken: OrderedSet::new(),
             taken_order: VecDeque::new(),
@@ -127,7 +131,10 @@ impl Drain {
         let removing = removing.map(|(digest, _)| mail_id(*digest));
         let known = self.in_hand.iter().chain(&self.lost).copied();
         let discarded = self.discards.skipped(holder, &self.holders).map(mail_id);
-        let known = known.chain(removing).chain(discarded);
+        let known = known
+            .chain(removing)
+            .chain(discarded)
+            .chain(self.copies.skipped());
         let mut set: ItemSet = known.map(item).collect();
         let limits = Limits::default().push_ids(usize::try_from(INBOX_MAILS).unwrap_or(64));
         let patience = Patience {
@@ -203,6 +210,7 @@ impl Drain {
     pub fn handle_lost(&mut self, digest: TransactionDigest) {
         let id = mail_id(digest);
         self.in_hand.remove(&id);
+        self.copies.end(digest);
         if self.lost.contains(&id) {
             return;
         }
@@ -216,7 +224,9 @@ impl Drain {
     /// holders to [discard](super::Discard) it.
     pub fn handle_rejected(&mut self, digest: TransactionDigest) {
         self.in_hand.remove(&mail_id(digest));
-        self.discards.schedule(digest, self.holders.clone());
+        let mut holders = self.holders.clone();
+        holders.extend(self.copies.end(digest));
+        self.discards.schedule(digest, holders);
     }
 
     /// Records that the application has durably taken a mail, now or earlier. The next
@@ -224,7 +234,8 @@ impl Drain {
     /// that was forgotten to make room, if any.
     pub fn handle_taken(&mut self, digest: TransactionDigest) -> Option<TransactionDigest> {
         self.in_hand.remove(&mail_id(digest));
-        if self.removing.len() < REMOVING_MAX {
+        let may_be_in_ring = self.copies.handle_taken(digest);
+        if may_be_in_ring && self.removing.len() < REMOVING_MAX {
             self.removing.insert(digest, self.holders.clone());
         }
         self.remember_taken(digest)
@@ -256,6 +267,7 @@ impl Drain {
             issued_ms: now_ms,
             ttl_ms: MAIL_LIFE_MAX_MS,
         };
+        self.copies.sign_removals(signer, life, &mut self.due);
         let digests: Vec<TransactionDigest> = self.removing.keys().copied().collect();
         for some in digests.chunks(REMOVAL_DIGESTS_MAX) {
             let Some(subject) = RemovalSubject::of(some.iter().copied()) else {

@@ -1,6 +1,11 @@
 //! The holder's side of an inbox: deposits, receipts, removals, outcomes and hand-off.
 
-use super::bounds::{OUTCOME_LIFE_MS, OUTCOMES_MAX, OUTCOMES_PER_FRAME, OUTCOMES_PER_ORIGIN};
+mod copies;
+
+use super::bounds::{
+    COPIES_MAX, OUTCOME_LIFE_MS, OUTCOMES_MAX, OUTCOMES_PER_FRAME, OUTCOMES_PER_ORIGIN,
+};
+use super::copy_frame::{CopyFrame, CopyTerms};
 use super::discard::Discard;
 use super::frame::Frame;
 use super::outcome::{Outcome, OutcomeKind};
@@ -116,6 +121,11 @@ struct HandOff {
 pub struct Inboxes<S: LogStore> {
     logs: Logs<S, InboxRules>,
     lifetime_ms: u64,
+    /// The configured limit on copies per recipient, and the terms that apply while that is zero.
+    copies_max: u64,
+    adopted: CopyTerms,
+    /// The sequences of the copies that have been listed, which saves reading them again.
+    sequences: OrderedMap<LogId, OrderedMap<EnvelopeId, u64>>,
     outcomes: OrderedMap<Did, OrderedMap<TransactionDigest, Outcome>>,
     outcomes_lost: u64,
     hand_offs: OrderedMap<LogId, HandOff>,
@@ -144,9 +154,11 @@ impl<S: LogStore> Inboxes<S> {
         let rows = |logs: &mut Logs<S, InboxRules>, kind| {
             logs.store().rows(&[kind]).map_err(LogsError::Store)
         };
-        for (_, owner) in rows(&mut logs, OWNER_ROWS)? {
+        for (key, owner) in rows(&mut logs, OWNER_ROWS)? {
             if let Ok(owner) = owner.try_into().map(Did)
-                && let Err(refusal) = logs.rules().open(owner)
+                && let Err(refusal) = logs
+                    .rules()
+                    .open(owner, key.ends_with(&LogId::copies(&owner).0))
             {
                 return Err(refusal.into());
             }
@@ -156,16 +168,25 @@ impl<S: LogStore> Inboxes<S> {
                 let now_ms = it.life().issued_ms;
                 Verified::verify(it, &VerifyContext { network, now_ms }).ok()
             });
-            match (removal, key.get(33..).and_then(|it| it.try_into().ok())) {
+            match (
+                removal,
+                key.get(33..)
+                    .and_then(|address| <[u8; 32]>::try_from(address).ok()),
+            ) {
                 (Some(removal), Some(address)) => {
-                    let log = LogId::inbox(&removal.signer());
-                    logs.rules().remember(&log, address, removal);
+                    let mut all = logs.rules().logs_of(&removal.signer()).into_iter();
+                    if let Some(log) = all.find(|log| key == row(REMOVAL_ROWS, &log.0, &address)) {
+                        logs.rules().remember(&log, address, removal);
+                    }
                 }
                 _ => logs.put_row(key, None),
             }
         }
         let mut this = Self {
             lifetime_ms: MAIL_LIFE_DEFAULT_MS,
+            copies_max: 0,
+            adopted: CopyTerms::default(),
+            sequences: OrderedMap::new(),
             outcomes: OrderedMap::new(),
             outcomes_lost: 0,
             hand_offs: OrderedMap::new(),
@@ -232,12 +253,7 @@ impl<S: LogStore> Inboxes<S> {
 
     /// The accounts whose inboxes are here.
     pub fn owners(&mut self) -> Vec<Did> {
-        self.logs
-            .rules()
-            .inboxes
-            .values()
-            .map(|it| it.owner)
-            .collect()
+        self.logs.rules().owners(false).collect()
     }
 
     /// Whether an account's inbox is here.
@@ -274,7 +290,7 @@ impl<S: LogStore> Inboxes<S> {
             .rules()
             .inboxes
             .contains_key(&LogId::inbox(&owner));
-        let log = self.logs.rules().open(owner)?;
+        let log = self.logs.rules().open(owner, false)?;
         if !known {
             self.logs
                 .put_row(row(OWNER_ROWS, &log.0, &[]), Some(owner.0.to_vec()));
@@ -325,8 +341,20 @@ impl<S: LogStore> Inboxes<S> {
         holder: &Signer,
         now_ms: u64,
     ) -> Result<(), S> {
+        let log = LogId::inbox(&payload.stream().destination);
+        self.deposit_in(log, payload, by, holder, now_ms).map(drop)
+    }
+
+    /// Returns the held mail, unless the log had it already.
+    fn deposit_in(
+        &mut self,
+        log: LogId,
+        payload: Verified<Payload>,
+        by: Peer,
+        holder: &Signer,
+        now_ms: u64,
+    ) -> Result<Option<Vec<u8>>, S> {
         let owner = payload.stream().destination;
-        let log = LogId::inbox(&owner);
         if !self.logs.rules().holds(&log) {
             return Err(InboxRefusal::NotAHolder { owner }.into());
         }
@@ -339,15 +367,21 @@ impl<S: LogStore> Inboxes<S> {
         if self.logs.rules().removal_of(&log, &id).is_some() {
             return Err(InboxRefusal::Removed { digest }.into());
         }
-        let mail = match self.held_mail(&log, &id)? {
-            Some(hold) => return self.stage_receipt(origin, log, hold),
-            None => Mail::hold(payload, holder, now_ms, self.lifetime_ms),
+        if let Some(hold) = self.held_mail(&log, &id)? {
+            self.stage_receipt(origin, log, hold);
+            return Ok(None);
+        }
+        let lifetime_ms = match self.logs.rules().is_copies(&log) {
+            true => self.copy_terms().lifetime_ms,
+            false => self.lifetime_ms,
         };
+        let mail = Mail::hold(payload, holder, now_ms, lifetime_ms);
         let mail = mail.map_err(InboxRefusal::from)?;
         let bytes = mail.to_held().to_bytes();
         self.logs
             .keep(log, judged(&mail), &bytes, by.slot, now_ms)?;
-        self.stage_receipt(origin, log, mail.hold_proof().clone())
+        self.stage_receipt(origin, log, mail.hold_proof().clone());
+        Ok(Some(bytes))
     }
 
     /// Processes a peer's frame for an inbox's log.
@@ -459,6 +493,9 @@ impl<S: LogStore> Inboxes<S> {
                 self.logs.put_row(row(REMOVAL_ROWS, &log.0, &address), None);
             }
             let (mails, _) = self.logs.size(&log)?;
+            if mails == 0 {
+                self.sequences.remove(&log);
+            }
             if mails == 0 && self.logs.rules().forget(&log) {
                 self.hand_offs.remove(&log);
                 self.logs.put_row(row(OWNER_ROWS, &log.0, &[]), None);
@@ -473,7 +510,7 @@ impl<S: LogStore> Inboxes<S> {
     /// # Errors
     /// The store failed. No dependent output was released.
     pub fn flush(&mut self, now_ms: u64) -> Result<(), S> {
-        self.stage_outcomes(now_ms);
+        self.stage_outcomes(now_ms)?;
         self.logs.flush(now_ms)?;
         self.handed.clear();
         // Mail that a later deposit of the same transaction evicted was never stored.
@@ -524,12 +561,14 @@ impl<S: LogStore> Inboxes<S> {
         Ok(mail.map(|it| it.hold().clone()))
     }
 
-    fn stage_receipt(&mut self, origin: Did, log: LogId, hold: HoldProof) -> Result<(), S> {
+    fn stage_receipt(&mut self, origin: Did, log: LogId, hold: HoldProof) {
         let id = crate::log::mail_id(hold.digest());
         self.receipts.push((self.staged.len(), log, id));
-        let frame = Frame::Held(Box::new(hold)).to_bytes();
+        let frame = match self.logs.rules().is_copies(&log) {
+            true => CopyFrame::Kept(Box::new(hold)).to_bytes(),
+            false => Frame::Held(Box::new(hold)).to_bytes(),
+        };
         self.staged.push(Transmit { to: origin, frame });
-        Ok(())
     }
 
     fn handle_removal(&mut self, by: Did, removal: Removal, now_ms: u64) -> Result<(), S> {
@@ -537,19 +576,23 @@ impl<S: LogStore> Inboxes<S> {
         let removal = Verified::verify(removal, &VerifyContext { network, now_ms });
         let removal = removal.map_err(|error| InboxRefusal::Mail(error.into()))?;
         let owner = removal.signer();
-        let log = LogId::inbox(&owner);
-        if !self.logs.rules().inboxes.contains_key(&log) {
+        let logs = self.logs.rules().logs_of(&owner);
+        if logs.is_empty() {
             return Err(InboxRefusal::NotAHolder { owner }.into());
         }
         let digests = removal.subject().digests().to_vec();
-        self.delete(owner, &digests, OutcomeKind::Taken, now_ms)?;
+        for &log in &logs {
+            self.delete(log, owner, &digests, OutcomeKind::Taken, now_ms)?;
+        }
         let bytes = to_vec(&removal);
         let address = *blake3::hash(&bytes).as_bytes();
-        self.logs
-            .put_row(row(REMOVAL_ROWS, &log.0, &address), Some(bytes));
-        for forgotten in self.logs.rules().remember(&log, address, removal) {
+        for log in logs {
             self.logs
-                .put_row(row(REMOVAL_ROWS, &log.0, &forgotten), None);
+                .put_row(row(REMOVAL_ROWS, &log.0, &address), Some(bytes.clone()));
+            for forgotten in self.logs.rules().remember(&log, address, removal.clone()) {
+                self.logs
+                    .put_row(row(REMOVAL_ROWS, &log.0, &forgotten), None);
+            }
         }
         let frame = Frame::Removed(owner, digests).to_bytes();
         self.staged.push(Transmit { to: by, frame });
@@ -557,8 +600,8 @@ impl<S: LogStore> Inboxes<S> {
     }
 
     fn handle_discard(&mut self, owner: Did, discard: &Discard, now_ms: u64) -> Result<(), S> {
-        if self.knows(&owner) {
-            self.delete(owner, discard.digests(), OutcomeKind::Evicted, now_ms)?;
+        for log in self.logs.rules().logs_of(&owner) {
+            self.delete(log, owner, discard.digests(), OutcomeKind::Evicted, now_ms)?;
             for digest in discard.digests() {
                 self.logs.rules().remember_discard(owner, *digest);
             }
@@ -571,17 +614,18 @@ impl<S: LogStore> Inboxes<S> {
     /// Deletes mail at its owner's request, and keeps an outcome for each sender.
     fn delete(
         &mut self,
+        log: LogId,
         owner: Did,
         digests: &[TransactionDigest],
         kind: OutcomeKind,
         now_ms: u64,
     ) -> Result<(), S> {
-        let log = LogId::inbox(&owner);
         for digest in digests {
             let id = crate::log::mail_id(*digest);
             if let Some(entry) = self.logs.entry_of(&log, &id)? {
                 self.logs.remove(&log, &id)?;
                 self.keep_outcome(
+                    &log,
                     entry.author,
                     Outcome {
                         digest: *digest,
@@ -610,7 +654,7 @@ impl<S: LogStore> Inboxes<S> {
     }
 
     /// Stages an outcome for each mail that the next transaction evicts.
-    fn stage_outcomes(&mut self, now_ms: u64) {
+    fn stage_outcomes(&mut self, now_ms: u64) -> Result<(), S> {
         let leaving: Vec<_> = self.logs.leaving().collect();
         for (log, entry, expired) in leaving {
             let owner = self.logs.rules().inboxes.get(&log).map(|it| it.owner);
@@ -619,8 +663,11 @@ impl<S: LogStore> Inboxes<S> {
             } else {
                 OutcomeKind::Evicted
             };
-            if let Some(destination) = owner {
+            if let Some(destination) = owner
+                && !self.is_in_other_log(&log, &destination, &entry.id)?
+            {
                 self.keep_outcome(
+                    &log,
                     entry.author,
                     Outcome {
                         digest: TransactionDigest(entry.id.0),
@@ -631,12 +678,22 @@ impl<S: LogStore> Inboxes<S> {
                 );
             }
         }
+        Ok(())
     }
 
-    fn keep_outcome(&mut self, origin: Did, outcome: Outcome) {
+    fn keep_outcome(&mut self, log: &LogId, origin: Did, outcome: Outcome) {
         let all: usize = self.outcomes.values().map(OrderedMap::len).sum();
         let kept = self.outcomes.entry(origin).or_default();
-        if kept.len() >= OUTCOMES_PER_ORIGIN || all >= OUTCOMES_MAX {
+        // A server that is also a holder reports a mail once.
+        if kept.get(&outcome.digest) == Some(&outcome) {
+            return;
+        }
+        // The outcomes of large messages leave a quarter of the room to the others.
+        let kept_max = match self.logs.rules().is_copies(log) && all < OUTCOMES_MAX / 4 * 3 {
+            true => COPIES_MAX as usize,
+            false => OUTCOMES_PER_ORIGIN,
+        };
+        if kept.len() >= kept_max || all >= OUTCOMES_MAX {
             self.outcomes_lost += 1;
             return;
         }
@@ -691,6 +748,9 @@ impl<S: LogStore> Inboxes<S> {
                 let frame = Frame::Remove(removal).to_bytes();
                 self.due.push_back(Transmit { to: with, frame });
             }
+        }
+        if self.logs.rules().is_copies(&log) {
+            return Ok(());
         }
         let end = report.end.clone();
         let hand_off = self.hand_offs.get_mut(&log);

@@ -25,6 +25,7 @@
 //! - **Silence proves nothing.** An empty or unresponsive holder changes no state at the owner.
 
 pub mod bounds;
+mod copy_frame;
 mod discard;
 mod drain;
 mod frame;
@@ -33,6 +34,8 @@ mod outcome;
 mod repair;
 mod rules;
 
+#[doc(hidden)]
+pub use copy_frame::{CopyFrame, CopyTerms, Listed, Listing};
 pub use discard::Discard;
 pub use drain::{Drain, DrainEvent};
 pub use frame::Frame;

@@ -1,8 +1,8 @@
 //! The log rules for inboxes: holder sets, mail validation and removals.
 
 use super::bounds::{
-    ALL_BYTES, CHAIN, DISCARDS_KEPT, INBOX_MAILS, INBOX_MAILS_MAX, INBOXES_MAX, REMOVALS_KEPT,
-    SLOT_BYTES, retention,
+    ALL_BYTES, CHAIN, COPIES_FULL_RECIPIENTS, DISCARDS_KEPT, INBOX_MAILS, INBOX_MAILS_MAX,
+    INBOXES_MAX, REMOVALS_KEPT, SLOT_BYTES, retention,
 };
 use crate::log::{Access, EnvelopeId, Judged, LogId, Refusal, Retention, Rules};
 use overlane_core::identity::{Verified, VerifyContext};
@@ -71,6 +71,8 @@ impl Coded for InboxRefusal {
 #[derive(Debug, Clone)]
 pub(super) struct Inbox {
     pub(super) owner: Did,
+    /// Whether this is a server's log of copies. Its chain then consists of servers.
+    pub(super) is_copies: bool,
     /// Its holders, by this node's view of the ring.
     pub(super) chain: OrderedSet<Did>,
     /// Its recent former holders, which may still hand off mail.
@@ -95,7 +97,9 @@ pub struct InboxRules {
     pub(super) may_hold_from: Option<MayHoldFrom>,
     /// The mail that owners have discarded since this node's start, oldest first.
     discarded: VecDeque<(Did, TransactionDigest)>,
-    retention: Retention,
+    pub(super) retention: Retention,
+    /// The most copies per recipient. Zero stands for the limit of an inbox.
+    pub(super) copies_max: u64,
 }
 
 impl fmt::Debug for InboxRules {
@@ -118,6 +122,7 @@ impl InboxRules {
             may_hold_from: None,
             discarded: VecDeque::new(),
             retention: retention(INBOX_MAILS),
+            copies_max: 0,
         }
     }
 
@@ -126,14 +131,36 @@ impl InboxRules {
         self.retention = retention(mails.clamp(1, INBOX_MAILS_MAX));
     }
 
-    pub(super) fn open(&mut self, owner: Did) -> Result<LogId, InboxRefusal> {
-        let log = LogId::inbox(&owner);
+    pub(super) fn is_copies(&self, log: &LogId) -> bool {
+        self.inboxes.get(log).is_some_and(|inbox| inbox.is_copies)
+    }
+
+    /// The owners of the inboxes, or of the logs of copies.
+    pub(super) fn owners(&self, is_copies: bool) -> impl Iterator<Item = Did> {
+        let inboxes = self.inboxes.values();
+        inboxes
+            .filter(move |inbox| inbox.is_copies == is_copies)
+            .map(|inbox| inbox.owner)
+    }
+
+    /// The logs here that can have an account's mail.
+    pub(super) fn logs_of(&self, owner: &Did) -> Vec<LogId> {
+        let logs = [LogId::inbox(owner), LogId::copies(owner)].into_iter();
+        logs.filter(|log| self.inboxes.contains_key(log)).collect()
+    }
+
+    pub(super) fn open(&mut self, owner: Did, is_copies: bool) -> Result<LogId, InboxRefusal> {
+        let log = match is_copies {
+            true => LogId::copies(&owner),
+            false => LogId::inbox(&owner),
+        };
         if !self.inboxes.contains_key(&log) {
-            if self.inboxes.len() >= INBOXES_MAX {
+            if self.inboxes.len() >= INBOXES_MAX && self.owners(is_copies).count() >= INBOXES_MAX {
                 return Err(InboxRefusal::InboxesFull);
             }
             let inbox = Inbox {
                 owner,
+                is_copies,
                 chain: OrderedSet::new(),
                 former: OrderedSet::new(),
                 removals: OrderedMap::new(),
@@ -196,6 +223,9 @@ impl InboxRules {
 
     /// Remembers a discard, because a holder that has not received it yet would bring the mail back.
     pub(super) fn remember_discard(&mut self, owner: Did, digest: TransactionDigest) {
+        if self.discarded.contains(&(owner, digest)) {
+            return;
+        }
         if self.discarded.len() >= DISCARDS_KEPT {
             self.discarded.pop_front();
         }
@@ -261,8 +291,16 @@ impl Rules for InboxRules {
         }
     }
 
-    fn retention(&self, _: &LogId) -> Retention {
-        self.retention
+    fn retention(&self, log: &LogId) -> Retention {
+        match self.copies_max > 0 && self.is_copies(log) {
+            true => retention(self.copies_max),
+            false => self.retention,
+        }
+    }
+
+    fn separate_bytes(&self, log: &LogId) -> Option<u64> {
+        self.is_copies(log)
+            .then(|| ALL_BYTES.max(COPIES_FULL_RECIPIENTS * self.retention(log).bytes))
     }
 
     fn name(&self, envelope: &[u8]) -> EnvelopeId {

@@ -111,6 +111,10 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         if let NumberSource::At(seq) = place {
             self.evict_on_arrival(&log, &judged, envelope, seq)?;
         }
+        let slot = self
+            .rules
+            .separate_bytes(&log)
+            .map_or(slot, |_| super::SEPARATE_SLOT);
         let rank = self.rules.rank(envelope);
         let late = self.late_rank(&log, &judged.author, rank)?;
         let has_room = self.make_room(&log, &judged.author, slot, envelope.len(), late, now_ms)?;
@@ -209,7 +213,10 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     ) -> Result<bool, S> {
         let retention = self.rules.retention(log);
         if is_few(&retention) {
-            self.check_slot(slot, bytes)?;
+            match self.rules.separate_bytes(log) {
+                Some(budget_bytes) => self.check_separate(budget_bytes, bytes)?,
+                None => self.check_slot(slot, bytes)?,
+            }
             if self.meta(log)?.is_full(bytes, &retention) {
                 self.expire_some(log, true, &[], now_ms)?;
             }
@@ -251,7 +258,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         if slot != HANDOFF_SLOT && brought.saturating_add(bytes as u64) > bound_bytes {
             return Err(Refusal::SlotFull { slot, bound_bytes });
         }
-        let held = self.slots.values().sum::<u64>();
+        let held = self.slots.values().sum::<u64>() - self.separate_bytes_held();
         let room = self.store.room().unwrap_or(u64::MAX);
         let all_bytes = self.rules.all_bytes().min(room);
         if held.saturating_add(bytes as u64) > all_bytes {

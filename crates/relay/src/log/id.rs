@@ -10,6 +10,9 @@ pub use overlane_recon::Id as EnvelopeId;
 /// The key derivation context for the ID of an inbox's log.
 const INBOX_CONTEXT: &str = "overlane inbox";
 
+/// The same for a server's copies of an inbox, with the version of that log.
+const COPIES_CONTEXT: &str = "overlane inbox copies 1";
+
 /// The ID of a log.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogId(pub [u8; 32]);
@@ -23,6 +26,11 @@ impl LogId {
     /// The log that the holders of an account's inbox keep.
     pub fn inbox(owner: &Did) -> Self {
         Self(blake3::derive_key(INBOX_CONTEXT, &owner.0))
+    }
+
+    /// The log in which a server keeps copies of an account's mail.
+    pub fn copies(owner: &Did) -> Self {
+        Self(blake3::derive_key(COPIES_CONTEXT, &owner.0))
     }
 
     pub(super) fn read(reader: &mut Reader<'_>) -> Result<Self, CborError> {

@@ -238,8 +238,12 @@ impl LogMeta {
     /// author.
     pub(super) fn victim(&self, slot: u32, author: &Did) -> Option<Entry> {
         let few = self.few.as_ref()?;
-        let slots = |slot: u32| few.values().filter(|it| it.slot == slot).count();
-        let authors = |author: &Did| few.values().filter(|it| it.author == *author).count();
+        let mut per_slot = OrderedMap::<u32, u64>::new();
+        for entry in few.values() {
+            *per_slot.entry(entry.slot).or_default() += 1;
+        }
+        let slots = |slot: u32| per_slot.get(&slot).copied().unwrap_or(0);
+        let authors = |author: &Did| self.authors.get(author).map_or(0, |share| share.entries);
         let weight = |slot: u32, author: &Did| {
             let by_author = authors(author);
             let by_slot = if slot == HANDOFF_SLOT {

@@ -49,6 +49,7 @@ mod retention;
 mod room;
 mod rules;
 mod send_queue;
+mod separate;
 mod serve;
 mod stage;
 mod store;
@@ -79,4 +80,6 @@ pub use refusal::{NOT_ITS_AUTHOR, Refusal, TOO_OLD, is_numbered_anew, is_passing
 pub use retention::{Full, Retention};
 pub use room::NO_ROOM;
 pub use rules::{Access, Allowance, Judged, Rules};
+#[doc(hidden)]
+pub use separate::SEPARATE_SLOT;
 pub use store::{Change, Entry, LogStore, Row};

@@ -145,6 +145,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         payload: &[u8],
     ) -> Result<Response, S> {
         let loads = space == Space::Shared && self.is_broken(Mutant::LoadTheShared);
+        let shared_limits = self.shared_limits(&log);
         let index = match space {
             Space::Numbered => self.store.index(&log),
             Space::Shared => self.store.shared_index(&log),
@@ -157,7 +158,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         }
         let response = match space {
             Space::Numbered => respond_in_order(&mut index, payload, &limits().push_ids(PUSH_IDS)),
-            Space::Shared => respond(&mut index, payload, &limits()),
+            Space::Shared => respond(&mut index, payload, &shared_limits),
         };
         let work = index.work_bytes().saturating_sub(before);
         drop(index);

@@ -225,6 +225,7 @@ impl Configurable for NodeBuilder {
             .stay_in_ring(config.stays_in_ring)
             .quotas(config.quotas.clone())
             .queue_limits(config.queues)
+            .inbox_copies(config.inbox_copies)
             .inbox_lifetime(Duration::from_millis(config.inbox_lifetime_ms))
     }
 }

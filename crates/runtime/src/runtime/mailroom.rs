@@ -50,6 +50,7 @@ pub(crate) struct MailSettings {
     pub(crate) network: NetworkId,
     pub(crate) own: Did,
     pub(crate) mails_max: u64,
+    pub(crate) copies_max: u64,
     pub(crate) lifetime_ms: u64,
     pub(crate) policies: Policies,
     pub(crate) now_ms: u64,
@@ -67,6 +68,7 @@ impl InboxStore {
                 network,
                 own,
                 mails_max,
+                copies_max,
                 lifetime_ms,
                 policies,
                 now_ms,
@@ -75,6 +77,7 @@ impl InboxStore {
             let mut keeper = keeper.map_err(|error| error.to_string())?;
             keeper.ask_policy(policies);
             keeper.inboxes().set_lifetime_ms(lifetime_ms);
+            keeper.inboxes().set_copies_max(copies_max);
             Ok(Box::new(keeper) as Box<dyn MailWorker>)
         }))
     }
@@ -248,6 +251,7 @@ mod tests {
             network: NetworkId(7),
             own: Did([7; 20]),
             mails_max: 1,
+            copies_max: 0,
             lifetime_ms: 1,
             now_ms: 0,
             policies: Policies::default(),

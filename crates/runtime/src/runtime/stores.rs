@@ -119,6 +119,7 @@ impl Stores {
                 network: builder.network,
                 own,
                 mails_max: builder.inbox_mails,
+                copies_max: builder.inbox_copies,
                 lifetime_ms: builder.inbox_lifetime_ms,
                 policies: builder.policies.clone(),
                 now_ms: clock.now().wall_ms,

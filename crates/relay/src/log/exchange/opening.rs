@@ -113,7 +113,12 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             start.and_then(|start| start.below),
         );
         let mut initiator = match space {
-            Space::Shared => Initiator::open(&mut set, limits(), Patience::default(), now_ms),
+            Space::Shared => Initiator::open(
+                &mut set,
+                self.shared_limits(&log),
+                Patience::default(),
+                now_ms,
+            ),
             Space::Numbered => Initiator::open_following(
                 &mut set,
                 from,

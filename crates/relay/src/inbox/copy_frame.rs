@@ -1,0 +1,232 @@
+//! The inbox frames for the copies of mail that servers keep: `[7, 1, [tag, …]]`.
+
+use overlane_core::mail::{HoldProof, REMOVAL_DIGESTS_MAX};
+use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
+use overlane_core::{Did, TransactionDigest};
+
+use super::bounds::{LISTING_MAX, REQUESTED_MAX, SERVERS_MAX};
+
+/// The frame's kind, which follows that of a [`Discard`](super::Discard), and its version.
+const KIND: u64 = 7;
+const VERSION: u64 = 1;
+
+/// A copy in a listing. Its order is the order of admission.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Listed {
+    /// The sender.
+    pub origin: Did,
+    /// The mail's sequence in its stream.
+    pub sequence: u64,
+    /// The mail's transaction.
+    pub digest: TransactionDigest,
+}
+
+/// A server's settings for copies.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct CopyTerms {
+    /// The most copies per recipient. Zero stands for the limit of an ordinary inbox.
+    pub mails: u64,
+    /// How long it keeps a new copy.
+    pub lifetime_ms: u64,
+}
+
+/// One page of the copies that a server has for a recipient.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Listing {
+    /// The server's settings.
+    pub terms: CopyTerms,
+    /// The cursor of the request.
+    pub after: Option<Listed>,
+    /// The copies, ascending.
+    pub items: Vec<Listed>,
+    /// The cursor of the next page, if there is one.
+    pub next: Option<Listed>,
+}
+
+/// A frame about copies.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum CopyFrame {
+    /// Requests a page of the sender's copies, and registers it as a recipient.
+    List {
+        /// The sender's servers, which may exchange its copies.
+        servers: Vec<Did>,
+        /// The page starts after this copy.
+        after: Option<Listed>,
+    },
+    /// Answers `List`.
+    Listing(Box<Listing>),
+    /// Requests copies.
+    Get(Vec<TransactionDigest>),
+    /// Answers `Get` for one copy, with the held mail.
+    Mail(TransactionDigest, Vec<u8>),
+    /// Answers `Get` for a copy that is gone.
+    Gone(TransactionDigest),
+    /// Asks a server to keep a copy.
+    Keep {
+        /// The signed mail.
+        payload: Vec<u8>,
+        /// Whether this is also a deposit, because the server is one of the ring's holders.
+        is_deposit: bool,
+    },
+    /// The copy is durable.
+    Kept(Box<HoldProof>),
+    /// The server keeps no copy.
+    Declined {
+        /// The mail.
+        digest: TransactionDigest,
+        /// Whether it only lacks room.
+        is_full: bool,
+    },
+    /// Asks a recipient to send `List`.
+    Offer,
+    /// Gives another server a new copy, as held mail.
+    Replica(Vec<u8>),
+    /// Asks another server to reconcile this recipient's copies with the sender.
+    Compare(Did),
+    /// Tells another server that these recipients have registered.
+    Recipients(Vec<Did>),
+    /// Tells another server that this recipient has rejected these mails.
+    Discarded(Did, Vec<TransactionDigest>),
+}
+
+impl CopyFrame {
+    /// Encodes the frame.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        to_vec(self)
+    }
+
+    /// Decodes the frame.
+    ///
+    /// # Errors
+    /// The input is not what [`to_bytes`](Self::to_bytes) would write, or a list is too long.
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, CborError> {
+        from_slice(bytes)
+    }
+}
+
+impl Encode for CopyFrame {
+    fn encode(&self, writer: &mut Writer) {
+        writer.array(3).uint(KIND).uint(VERSION);
+        match self {
+            Self::List { servers, after } => writer.array(3).uint(0).list(servers).value(after),
+            Self::Listing(page) => {
+                writer.array(5).uint(1).value(&page.terms);
+                writer
+                    .value(&page.after)
+                    .list(&page.items)
+                    .value(&page.next)
+            }
+            Self::Get(digests) => writer.array(2).uint(2).list(digests),
+            Self::Mail(digest, mail) => writer.array(3).uint(3).value(digest).bytes(mail),
+            Self::Gone(digest) => writer.array(2).uint(4).value(digest),
+            Self::Keep {
+                payload,
+                is_deposit,
+            } => writer.array(3).uint(5).bytes(payload).value(is_deposit),
+            Self::Kept(proof) => writer.array(2).uint(6).value(&**proof),
+            Self::Declined { digest, is_full } => {
+                writer.array(3).uint(7).value(digest).value(is_full)
+            }
+            Self::Offer => writer.array(1).uint(8),
+            Self::Replica(mail) => writer.array(2).uint(9).bytes(mail),
+            Self::Compare(owner) => writer.array(2).uint(10).value(owner),
+            Self::Recipients(owners) => writer.array(2).uint(11).list(owners),
+            Self::Discarded(owner, digests) => writer.array(3).uint(12).value(owner).list(digests),
+        };
+    }
+}
+
+impl<'a> Decode<'a> for CopyFrame {
+    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
+        let at = reader.at();
+        reader.expect_array(3)?;
+        if (reader.uint()?, reader.uint()?) != (KIND, VERSION) {
+            return Err(Reader::invalid(at, "copy frame"));
+        }
+        let fields = reader.array()?;
+        Ok(match (reader.u8()?, fields) {
+            (0, 3) => Self::List {
+                servers: reader.list(SERVERS_MAX)?,
+                after: reader.value()?,
+            },
+            (1, 5) => Self::Listing(Box::new(Listing {
+                terms: reader.value()?,
+                after: reader.value()?,
+                items: reader.list(LISTING_MAX)?,
+                next: reader.value()?,
+            })),
+            (2, 2) => Self::Get(reader.list(REQUESTED_MAX)?),
+            (3, 3) => Self::Mail(reader.value()?, reader.bytes()?.to_vec()),
+            (4, 2) => Self::Gone(reader.value()?),
+            (5, 3) => Self::Keep {
+                payload: reader.bytes()?.to_vec(),
+                is_deposit: reader.value()?,
+            },
+            (6, 2) => Self::Kept(Box::new(reader.value()?)),
+            (7, 3) => Self::Declined {
+                digest: reader.value()?,
+                is_full: reader.value()?,
+            },
+            (8, 1) => Self::Offer,
+            (9, 2) => Self::Replica(reader.bytes()?.to_vec()),
+            (10, 2) => Self::Compare(reader.value()?),
+            (11, 2) => Self::Recipients(reader.list(LISTING_MAX)?),
+            (12, 3) => Self::Discarded(reader.value()?, reader.list(REMOVAL_DIGESTS_MAX)?),
+            _ => return Err(Reader::invalid(at, "copy frame")),
+        })
+    }
+}
+
+impl Encode for Listed {
+    fn encode(&self, writer: &mut Writer) {
+        writer
+            .array(3)
+            .value(&self.origin)
+            .uint(self.sequence)
+            .value(&self.digest);
+    }
+}
+
+impl<'a> Decode<'a> for Listed {
+    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
+        reader.expect_array(3)?;
+        Ok(Self {
+            origin: reader.value()?,
+            sequence: reader.uint()?,
+            digest: reader.value()?,
+        })
+    }
+}
+
+impl Encode for CopyTerms {
+    fn encode(&self, writer: &mut Writer) {
+        writer.array(2).uint(self.mails).uint(self.lifetime_ms);
+    }
+}
+
+impl<'a> Decode<'a> for CopyTerms {
+    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
+        reader.expect_array(2)?;
+        Ok(Self {
+            mails: reader.uint()?,
+            lifetime_ms: reader.uint()?,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn golden_copy_frames_are_versioned_bounded_and_unknown_to_older_releases() {
+        assert_eq!(CopyFrame::Offer.to_bytes(), [0x83, 7, 1, 0x81, 8]);
+        assert!(CopyFrame::from_bytes(&[0x83, 7, 2, 0x81, 8]).is_err());
+        let get = |count| CopyFrame::Get(vec![TransactionDigest([7; 32]); count]);
+        let bytes = get(REQUESTED_MAX).to_bytes();
+        assert_eq!(CopyFrame::from_bytes(&bytes), Ok(get(REQUESTED_MAX)));
+        assert!(crate::inbox::Frame::from_bytes(&bytes).is_err());
+        assert!(CopyFrame::from_bytes(&get(REQUESTED_MAX + 1).to_bytes()).is_err());
+    }
+}
