@@ -63,6 +63,7 @@ pub use message::{
     Carrier, Filter, Hold, MailInfo, MessageInfo, NewMessage, QueuedMessage, REFUSED, Reply,
     SendState, SendStatus, Source,
 };
+pub use outbox::MailLoad;
 pub use outbox::{BACKLOG_FULL, BEHIND_SHARED, HEADERS_DROPPED};
 pub use outbox::{BacklogMessage, PipePosition};
 pub use overlane_core::store::queue::{Changes, Flush, QueueStore, Row};

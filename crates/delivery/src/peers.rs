@@ -15,6 +15,8 @@ pub(crate) struct Peers {
     witnesses: OrderedSet<Did>,
     /// Those whose own home did.
     rolled_back: OrderedSet<Did>,
+    /// Whether a server is configured for more mail than the ring holds.
+    pub(crate) has_ample_server: bool,
 }
 
 /// Returns whether the node was added.

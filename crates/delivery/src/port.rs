@@ -85,6 +85,24 @@ pub enum Input {
     Features(Did, u64),
     /// Like [`Arrival`](Self::Arrival), for a transaction whose lifetime carries a hint.
     Hinted(Box<Arrival>, Hint),
+    /// A server that keeps copies of mail has become reachable.
+    #[doc(hidden)]
+    ServerReady {
+        /// Whether a reachable server is configured for more mail than the ring holds.
+        is_ample: bool,
+    },
+    /// A server keeps a copy of a mail, whose result follows.
+    #[doc(hidden)]
+    Copied {
+        /// The mail's destination.
+        to: Did,
+        /// The mail.
+        digest: overlane_core::TransactionDigest,
+        /// All of this node's servers.
+        servers: Vec<Did>,
+        /// Whether that server is configured for more mail than the ring holds.
+        is_ample: bool,
+    },
 }
 
 /// The one result of an action with a token.

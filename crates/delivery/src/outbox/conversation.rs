@@ -622,6 +622,7 @@ impl Conversation {
                 .clamp(record.offset, record.end() - 1)
                 .saturating_sub(record.offset)
                 * PART_BYTES as u64,
+            held_bytes: self.held_bytes(cx, record),
             accepted_ms: cx.clock.to_wall_ms(page.accepted),
             expires_ms: cx.clock.to_wall_ms(page.expires),
             fanout: page.shared.map(|body| MessageId::new(body, 0)),

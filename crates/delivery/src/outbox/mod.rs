@@ -22,6 +22,7 @@ mod page;
 mod pipes;
 mod repair;
 mod resend;
+mod servers;
 mod shared;
 mod singles;
 mod stall;
@@ -61,6 +62,7 @@ pub use headers::HEADERS_DROPPED;
 use page::Page;
 pub use pipes::PipePosition;
 pub(crate) use repair::repair;
+pub use servers::MailLoad;
 pub(crate) use transmit::{OFFLINE, REDEPOSIT};
 
 /// An expiry that waits for the mail store is looked at this often.
@@ -418,6 +420,15 @@ impl Outbox {
                     // The first link may lead to every destination.
                     self.wake();
                 }
+                to
+            }
+            Input::ServerReady { is_ample } => {
+                cx.peers.has_ample_server = is_ample;
+                self.wake();
+                return Ok(());
+            }
+            Input::Copied { to, is_ample, .. } => {
+                cx.peers.has_ample_server = is_ample;
                 to
             }
             Input::Features(to, features) => {

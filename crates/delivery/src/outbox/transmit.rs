@@ -52,7 +52,7 @@ const DEPOSITS_MAX: usize = 256;
 
 /// What a holder keeps for one destination by default. On a node with applications, a conversation
 /// takes at most as many of these as it leaves free for the others.
-const SHARED_DEPOSITS: usize = 64;
+pub(super) const SHARED_DEPOSITS: usize = 64;
 
 pub(super) const RETRANSMITTING: &str = "delivery/retransmitting";
 
@@ -124,6 +124,7 @@ pub(super) struct Transmitter {
     pub(super) deposit_at_ms: Option<u64>,
     deposit_retries: u32,
     pub(super) singles: Singles,
+    pub(super) at_server: super::servers::ServerMail,
 }
 
 impl Transmitter {
@@ -195,6 +196,7 @@ impl Transmitter {
 
     /// Like [`hurry`](Self::hurry), for deposits too.
     pub(super) fn wake(&mut self) {
+        self.at_server.renew();
         self.forget_twins();
         self.hurry();
         (self.deposit_at_ms, self.deposit_retries) = (None, 0);
@@ -210,6 +212,7 @@ impl Transmitter {
         self.problem = Some(problem);
         if self.mode != Mode::Offline {
             self.mode = Mode::Offline;
+            self.at_server.fetching_until_ms = None;
             self.back_off(cx);
         }
     }
@@ -332,7 +335,7 @@ impl Conversation {
             return Ok(());
         }
         self.tx.delayed_to = self.progress().next;
-        if !self.may_deposit() {
+        if !self.may_deposit() && !self.has_room_at_server(cx) {
             return Ok(());
         }
         let from = self.progress().deposits.last().map_or(0, |last| last.end);
@@ -496,6 +499,9 @@ impl Conversation {
             Flow::TooManyConversations => Some("delivery/receiver_conversations"),
             Flow::Failed => Some("delivery/receiver_failed"),
         };
+        if ack.flow == Flow::Open && !by_mail && self.await_fetch(cx, advanced) {
+            return Ok(());
+        }
         let tx = &mut self.tx;
         if refusal.is_some() {
             if by_mail {
@@ -539,6 +545,12 @@ impl Conversation {
         if let Input::NewKey { has_queue, .. } = *input {
             self.seal_again(cx, has_queue);
             return Ok(());
+        }
+        if let Input::Copied {
+            digest, servers, ..
+        } = input
+        {
+            self.tx.at_server.note_copied(*digest, servers);
         }
         if let Input::NotAHolder(_) = input {
             self.deposit_elsewhere(cx.own);
@@ -606,6 +618,7 @@ impl Conversation {
             Some(deposit) if self.progress().capable => self.progress_mut().deposits.push(deposit),
             deposit => (self.stranger.bundle, self.stranger.changed) = (deposit, true),
         }
+        self.complete_copies(carrier.digest);
     }
 
     /// `None` if all of its messages have ended meanwhile.

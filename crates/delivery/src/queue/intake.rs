@@ -473,7 +473,7 @@ impl ReceiveQueue {
             return Ok(());
         };
         if arrival.source.mail.is_some() {
-            self.mailed_acks.owe(cx, key);
+            self.mailed_acks.owe(cx, key, bundle.records.last());
         }
         if bundle.from > incoming.next || !admitted {
             // The mail of a first contact often comes after the bundles that have replaced it.

@@ -10,10 +10,14 @@ use crate::id::conversation_id;
 use crate::machine::Context;
 use crate::outbox::REDEPOSIT;
 use crate::rows::{Stored, Table};
+use crate::wire::Record;
 use crate::{Outcome, RequestId, Response, Route};
 
 /// Mails that are fetched together share one acknowledgement.
 const DELAY_MS: u64 = 200;
+
+/// The same within a very large message, whose parts a slow line spaces out. Each would otherwise cause a mail.
+const BULK_DELAY_MS: u64 = 5_000;
 
 /// After a start, acknowledgements wait this long for a first link.
 const LINK_WAIT_MS: u64 = 5_000;
@@ -82,8 +86,14 @@ impl MailedAcks {
         Ok(acks)
     }
 
-    pub(super) fn owe(&mut self, cx: &mut Context, key: Key) {
-        self.due.set(key, (cx.after(DELAY_MS), 0));
+    pub(super) fn owe(&mut self, cx: &mut Context, key: Key, last: Option<&Record>) {
+        let expects_more = last.is_some_and(|record| record.is_bulk() && !record.is_last());
+        let delay_ms = if expects_more {
+            BULK_DELAY_MS
+        } else {
+            DELAY_MS
+        };
+        self.due.set(key, (cx.after(delay_ms), 0));
         cx.rows.put(row(cx, key), &key);
         self.fresh.insert(key);
     }

@@ -5,6 +5,7 @@ mod mail_alone;
 mod mail_clocks;
 mod mail_ends;
 mod mail_hostile;
+mod mail_servers;
 mod mail_stops;
 
 use std::collections::BTreeSet;

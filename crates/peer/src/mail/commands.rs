@@ -41,6 +41,12 @@ impl Peer {
         let mut counters = mail.counters.clone();
         counters.unsaid = mail.out.dropped;
         let (held, ended) = mail.sender.held();
+        let mut holdings = mail.holdings.clone();
+        // A server that is also a holder has mostly the same mail twice.
+        for (&owner, &copies) in &mail.copies.held {
+            let mails = holdings.inboxes.entry(owner).or_default();
+            *mails = copies.max(*mails);
+        }
         MailStatus {
             has_store: mail.open,
             failure: mail.failure.clone(),
@@ -54,7 +60,7 @@ impl Peer {
             sending: mail.sender.sending(),
             held,
             ended,
-            holdings: mail.holdings.clone(),
+            holdings,
             counters,
         }
     }
@@ -108,6 +114,7 @@ impl Peer {
     /// Fetches this node's mail from its holders now.
     pub fn fetch(&mut self, now: Now) {
         if self.services.mail.open {
+            self.services.mail.copies.servers.list_again();
             self.mail_service(now).fetch_mail();
         }
         self.settle(now);
@@ -143,6 +150,7 @@ impl Peer {
         mail.failure = None;
         // The new worker knows no holders and no chains. This makes the peer send them again.
         mail.recipient.holders.clear();
+        mail.copies.reset();
         (mail.ticks, mail.next_tick_ms) = (0, now.steady_ms);
         for remote in self.linked_peers() {
             self.mail_service(now)

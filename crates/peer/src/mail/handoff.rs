@@ -128,8 +128,11 @@ impl MailContext<'_> {
         }
     }
 
-    /// An unknown node reported an outcome. Asks the ring whether that node is a holder now.
+    /// An unknown node reported an outcome. It counts if that node is a server, or the ring names it as a holder.
     pub(super) fn handle_new_holder(&mut self, by: Did, outcome: Outcome) {
+        if self.view().copies.servers.contains(by) {
+            return self.submit_mail_job(Job::HandedOn(by, outcome), false);
+        }
         let destination = outcome.destination;
         let said = &mut self.state().handoffs.said;
         if said.len() < HEIRS_WAITING_MAX && !said.contains(&(by, outcome)) {

@@ -4,6 +4,7 @@
 //!   destination's successors, and tracks the outcome.
 //! - A holder (`holders`, and `overlane_mailstore`) stores mail for the nodes that precede it on the ring.
 //! - The recipient (`recipient`) fetches mail and keeps it until the application reads it.
+//! - In a private overlay, servers also keep `copies`.
 //!
 //! The storage worker, [`Keeper`], owns the store. The peer passes it [`Work`] as
 //! [`Effect::Keep`](crate::Effect::Keep) and receives committed results through
@@ -13,6 +14,7 @@
 //! sends faster than the disk commits is paused.
 
 mod commands;
+mod copies;
 #[cfg(test)]
 mod fixture;
 mod handoff;
@@ -34,6 +36,7 @@ use overlane_core::transaction::Payload;
 use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_core::{Coded, Did, TransactionDigest};
 use overlane_mailstore::{ClockReading, Recall, STORE_FAILED, claims};
+use overlane_relay::inbox::CopyFrame;
 use overlane_relay::log::Peer as LogPeer;
 
 use crate::counters::count;
@@ -81,6 +84,9 @@ pub const ADMITTED_KEPT: usize = 4_096;
 /// The maximum number of confirmation requests that wait for their message to arrive.
 pub const ASKED_MAX: usize = 1_024;
 
+/// A mail up to this size costs little on any line.
+const SMALL_MAIL_BYTES: usize = 4_096;
+
 /// Mail counters since the node started.
 #[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize)]
 pub struct MailCounters {
@@ -124,6 +130,7 @@ pub(crate) struct MailState {
     /// The holders that mail is being fetched from, and since when.
     fetching: OrderedMap<Did, u64>,
     chains: Chains,
+    copies: copies::Copies,
     sender: Sender,
     handoffs: Handoffs,
     /// Messages that were sent, and whose confirmation has yet to be requested.
@@ -223,6 +230,7 @@ impl MailState {
 impl MailContext<'_> {
     fn handle_store_output(&mut self, told: Told) {
         match told {
+            Told::Say(to, frame) if self.take_copy_output(to, &frame) => {}
             Told::Say(to, frame) if to == self.did() => match Recall::from_bytes(&frame) {
                 Ok(answer) => self.queues_mut().note_recalled(&answer),
                 Err(_) => match from_slice::<ClockReading>(&frame) {
@@ -293,6 +301,7 @@ impl MailContext<'_> {
             self.state().failure = Some(cause);
         }
         self.ledger_failed();
+        self.review_servers();
         self.own_deposits_failed();
         for lane in std::mem::take(&mut self.state().places) {
             self.release(lane);
@@ -324,6 +333,11 @@ impl MailContext<'_> {
                 let code = failed.map_or(InboxError::NoStore.code(), |it| it.code());
                 return self.refuse_deposit(&deposit, code);
             }
+            Ok(Said::Inbox(frame))
+                if matches!(CopyFrame::from_bytes(&frame), Ok(CopyFrame::Keep { .. })) =>
+            {
+                Said::Inbox(frame)
+            }
             Ok(Said::Ask(digest)) => {
                 self.handle_ask(from, digest);
                 return self.release(lane);
@@ -336,10 +350,7 @@ impl MailContext<'_> {
         };
         let by = log_peer(from, slot);
         match said {
-            Said::Inbox(frame) => {
-                self.state().places.push_back(lane);
-                self.submit_mail_job(Job::Frame { by, frame }, true);
-            }
+            Said::Inbox(frame) => self.handle_inbox_frame(by, frame, lane),
             Said::Log(frame) => {
                 self.state().places.push_back(lane);
                 self.submit_mail_job(Job::Log { by, frame }, true);
@@ -424,8 +435,12 @@ impl MailContext<'_> {
     pub(crate) fn mail_backlog(&mut self, remote: Did) {
         let now = self.now();
         self.postpone_sending(remote);
+        self.postpone_servers(remote);
         // Maintenance ends every fetch that has brought no complete mail since the previous run.
-        if let Some(since_ms) = self.state().fetching.get(&remote) {
+        let fetching = self.view().fetching.iter();
+        let behind = fetching
+            .filter(|(holder, _)| **holder == remote || self.first_hop(**holder) == Some(remote));
+        if let Some(since_ms) = behind.map(|(_, since_ms)| *since_ms).min() {
             let latest_ms = since_ms.saturating_add(BACKLOG_WAIT_MAX_MS);
             let due_ms = now.steady_ms.saturating_add(TICK_MS).min(latest_ms);
             let mail = self.state();
@@ -440,12 +455,15 @@ impl MailContext<'_> {
         }
         self.sender_timeout();
         self.recipient_timeout();
+        self.servers_timeout();
         if self.state().next_tick_ms > now.steady_ms {
             return;
         }
         let mail = self.state();
         mail.next_tick_ms = now.steady_ms.saturating_add(TICK_MS);
         mail.ticks = mail.ticks.wrapping_add(1);
+        mail.copies.fetch.expire(now.steady_ms);
+        self.review_servers();
         self.submit_mail_job(Job::Maintain, false);
         if self.state().ticks % ROUND_TICKS == 1 {
             self.run_round();
@@ -458,7 +476,7 @@ impl MailContext<'_> {
             // A node without a mail store still confirms arrivals.
             return self.pump_freed();
         }
-        let mut any = self.pump_freed();
+        let mut any = self.pump_freed() | self.serve_copies();
         if !self.state().begun.is_empty() {
             self.request_confirmations();
             any = true;

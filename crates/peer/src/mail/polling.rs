@@ -26,6 +26,7 @@ impl MailContext<'_> {
             self.fetch_mail();
         }
         self.sign_removals();
+        self.state().copies.servers.list_again();
         if is_poll_due || !self.is_metered() {
             self.request_outcomes();
         }

@@ -16,6 +16,7 @@ use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::replay::{self, CUSTODY_CAPACITY, Candidate, Custodial, Outcome};
 use overlane_core::transaction::Payload;
 use overlane_core::{Coded, Did, StreamKey, TransactionDigest};
+use overlane_relay::inbox::Listed;
 use overlane_relay::inbox::bounds::CHAIN;
 
 use super::types::{Effect, InboxError, MailEvent, TakeId, WaitingMail};
@@ -98,6 +99,16 @@ impl Recipient {
     /// Whether mail waits at its holders for room here.
     pub(super) fn leaves_some(&self) -> bool {
         !self.fetched.is_empty() || self.left_some
+    }
+
+    /// Whether a copy may be requested. An origin whose mail waits for custody leaves room for the others.
+    pub(super) fn has_room_for(&self, copy: &Listed) -> bool {
+        let earlier = self.fetched.keys().filter(|(stream, sequence, _)| {
+            stream.origin == copy.origin && *sequence < copy.sequence
+        });
+        let is_half_empty =
+            self.fetched.len() < FETCHED_MAX / 2 && self.fetched_bytes < FETCHED_MAX_BYTES / 2;
+        earlier.count() < if is_half_empty { CUSTODY_CAPACITY } else { 1 }
     }
 
     /// How many mails can be taken.
@@ -229,6 +240,7 @@ impl MailContext<'_> {
         owner.holders.clone_from(&holders);
         self.notify(Event::Mail(MailEvent::Holders(holders.clone())));
         self.submit_mail_job(Job::Holders(holders), false);
+        self.review_servers();
         self.fetch_mail();
         self.request_outcomes();
         true
@@ -258,7 +270,10 @@ impl MailContext<'_> {
         self.fetch_from(vec![by]);
     }
 
-    fn fetch_from(&mut self, holders: Vec<Did>) {
+    pub(super) fn fetch_from(&mut self, holders: Vec<Did>) {
+        if self.defer_fetch(&holders) {
+            return;
+        }
         let now = self.now();
         let owner = &mut self.state().recipient;
         // Holders that the ring names are always asked. Other announcers are limited to the number
@@ -300,8 +315,16 @@ impl MailContext<'_> {
             return self.submit_mail_job(Job::NotKept(digest), false);
         }
         owner.fetched_bytes += bytes;
-        owner.fetched_ever += 1;
+        let item = Listed {
+            origin: payload.origin(),
+            sequence: payload.sequence(),
+            digest,
+        };
         owner.fetched.insert(key, mail);
+        // Listed mail has its own order, so it need not prolong the fetch from the ring.
+        if !self.state().copies.fetch.note_fetched(&item) {
+            self.state().recipient.fetched_ever += 1;
+        }
     }
 
     pub(super) fn handle_drained(&mut self, from: Did, settled: bool) {
@@ -331,7 +354,7 @@ impl MailContext<'_> {
 
     /// Admits fetched mail in order, as far as custody and the receive queue have room.
     pub(crate) fn admit_fetched(&mut self) {
-        if self.state().recipient.gather_until_ms.is_some() {
+        if self.view().recipient.gather_until_ms.is_some() || self.awaits_listing() {
             return;
         }
         let keys: Vec<_> = self.state().recipient.fetched.keys().copied().collect();
@@ -347,7 +370,9 @@ impl MailContext<'_> {
             let fetched = self.view().recipient.fetched.get(&key);
             let fits = || fetched.is_none_or(|it| self.mail_fits(it.payload()));
             // A later mail must not overtake one that waits.
-            if !known && (!room || blocked.contains(&stream) || !fits()) {
+            let is_early = blocked.contains(&stream)
+                || self.view().copies.fetch.delays(stream.origin, sequence);
+            if !known && (!room || is_early || !fits()) {
                 blocked.insert(stream);
                 continue;
             }

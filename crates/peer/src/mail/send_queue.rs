@@ -10,7 +10,7 @@ use overlane_core::ordered::OrderedMap;
 use overlane_core::transaction::Data;
 use overlane_core::{Did, TransactionDigest, TxId};
 
-use super::{MailContext, Said};
+use super::{MailContext, SMALL_MAIL_BYTES, Said};
 use crate::seal::session::SESSION_SENDS;
 use crate::{Outgoing, Receipt, SendError, SendId};
 
@@ -69,6 +69,15 @@ impl SendQueues {
     fn queue(&mut self, to: Did, data: Data) {
         let bytes = data.as_bytes().len();
         let lane = self.to.entry(to).or_default();
+        // A request that is repeated on a slow line must not queue the same mail again.
+        if bytes > SMALL_MAIL_BYTES
+            && lane
+                .queue
+                .iter()
+                .any(|queued| queued.as_bytes() == data.as_bytes())
+        {
+            return;
+        }
         if lane.bytes + bytes > SAYING_MAX_BYTES || self.bytes + bytes > SAYING_ALL_MAX_BYTES {
             self.dropped += 1;
             return;

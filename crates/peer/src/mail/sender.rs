@@ -8,6 +8,7 @@
 //! A node without links is a ring of one and holds every inbox. It still signs a holdable message,
 //! holds it itself, and hands it over when the destination connects.
 
+mod copy;
 mod presigned;
 
 use std::collections::BTreeMap;
@@ -20,7 +21,7 @@ use overlane_core::{Class, Coded, Did, TransactionDigest};
 use overlane_relay::inbox::{Outcome, OutcomeKind};
 
 use super::types::{Arrived, Effect, InboxError, MailEvent};
-use super::{HeldElsewhere, Job, MailContext, MailState, STORE_FAILED, Said};
+use super::{HeldElsewhere, Job, MailContext, MailState, SMALL_MAIL_BYTES, STORE_FAILED, Said};
 use crate::services::SendResult;
 use crate::trace::Step;
 use crate::{Effect as PeerEffect, Event, Outgoing, Receipt, SendId, claims_sealed};
@@ -40,6 +41,14 @@ pub const HELD_TOO_WITHIN_MS: u64 = 2_000;
 /// The maximum number of deposit attempts per message. Each uses a fresh lookup of the chain.
 pub const DEPOSITS_MAX: u8 = 3;
 
+/// Large deposits get the time that they take on a line of 32 kbit/s, because a relay hides the backlog behind it.
+const SLOW_BYTES_PER_MS: usize = 4;
+
+/// How long the first receipt may take when a mail goes to this many nodes.
+fn receipt_wait_ms(bytes: usize, nodes: usize) -> u64 {
+    HELD_WITHIN_MS + (bytes.saturating_sub(SMALL_MAIL_BYTES) * nodes / SLOW_BYTES_PER_MS) as u64
+}
+
 /// The sender's state.
 #[derive(Debug, Default)]
 pub(super) struct Sender {
@@ -52,6 +61,8 @@ pub(super) struct Sender {
     recording: OrderedMap<TransactionDigest, Recording>,
     /// A copy of the ledger.
     held: OrderedMap<TransactionDigest, HeldElsewhere>,
+    /// Until when a server is assumed to keep no copies for a recipient.
+    declined: OrderedMap<(Did, Did), u64>,
 }
 
 #[derive(Debug)]
@@ -66,6 +77,9 @@ struct Sending {
     /// Every node that it was deposited with. Invariant: no other node's receipt counts, even if
     /// valid.
     asked: OrderedSet<Did>,
+    copy: copy::ServerCopy,
+    /// Whether the ring's holders have answered or timed out while the copy is pending.
+    awaits_only_copy: bool,
 }
 
 #[derive(Debug)]
@@ -91,6 +105,49 @@ enum State {
     },
 }
 
+impl State {
+    fn given(chain: &[Did]) -> Self {
+        Self::Given {
+            to: chain.iter().copied().collect(),
+            receipts: Vec::new(),
+            refused: BTreeMap::new(),
+        }
+    }
+}
+
+impl Sending {
+    /// The next deadline, of the ring's part or of the copy.
+    fn next_due_ms(&self) -> Option<u64> {
+        let copy_ms = self.copy.awaited().map(|(_, due_ms)| due_ms);
+        copy_ms
+            .into_iter()
+            .chain((!self.awaits_only_copy).then_some(self.due_ms))
+            .min()
+    }
+
+    /// The holders that have yet to answer, unless another node already has the mail.
+    fn awaited_holders(&self) -> impl Iterator<Item = Did> {
+        let is_local = |proof: &HoldProof| proof.signer() == self.receipt.stream.origin;
+        let to = match &self.state {
+            State::Given { to, receipts, .. }
+                if receipts.iter().chain(self.copy.proof()).all(is_local) =>
+            {
+                Some(to)
+            }
+            _ => None,
+        };
+        to.into_iter().flatten().copied()
+    }
+
+    /// The time `wait_ms` from now, within the bound on all postponements.
+    fn postponed_by(&mut self, now_ms: u64, wait_ms: u64) -> u64 {
+        let since_ms = *self.postponed_ms.get_or_insert(now_ms);
+        now_ms
+            .saturating_add(wait_ms)
+            .min(since_ms.saturating_add(BACKLOG_WAIT_MAX_MS))
+    }
+}
+
 impl Sender {
     /// Whether a send can be held, as far as that is known before it is signed.
     pub(super) fn is_to_be_held(&self, id: SendId) -> bool {
@@ -102,7 +159,7 @@ impl Sender {
     }
 
     pub(super) fn due_ms(&self) -> Option<u64> {
-        self.sending.values().map(|it| it.due_ms).min()
+        self.sending.values().filter_map(Sending::next_due_ms).min()
     }
 
     /// The mail that others hold: first the open, then the ended.
@@ -141,6 +198,8 @@ impl MailState {
                 postponed_ms: None,
                 tries: 0,
                 asked: OrderedSet::new(),
+                copy: copy::ServerCopy::default(),
+                awaits_only_copy: false,
             };
             self.sender.sending.insert(digest, sending);
             self.begun.push(digest);
@@ -257,25 +316,62 @@ impl MailContext<'_> {
         }
         let now = self.now();
         let is_only_link = self.linked_peers().iter().all(|it| *it == remote);
+        let asked = self
+            .view()
+            .sender
+            .sending
+            .values()
+            .flat_map(|sending| &sending.asked);
+        let mut behind: OrderedSet<Did> = asked.copied().collect();
+        behind
+            .retain(|&node| is_only_link || node == remote || self.first_hop(node) == Some(remote));
         for sending in self.state().sender.sending.values_mut() {
+            if sending
+                .copy
+                .awaited()
+                .is_some_and(|(server, due_ms)| due_ms <= now.steady_ms && behind.contains(&server))
+            {
+                let until_ms = sending.postponed_by(now.steady_ms, DELIVERED_WITHIN_MS);
+                sending.copy.postpone(until_ms);
+            }
             let crosses = match &sending.state {
                 State::Asked => sending.receipt.stream.destination == remote,
                 State::Looking => is_only_link,
-                State::Given { to, receipts, .. } => {
-                    receipts.is_empty() && (is_only_link || to.contains(&remote))
-                }
+                State::Given { .. } => sending
+                    .awaited_holders()
+                    .any(|holder| behind.contains(&holder)),
             };
             if crosses && (1..=now.steady_ms).contains(&sending.due_ms) {
-                let since_ms = *sending.postponed_ms.get_or_insert(now.steady_ms);
-                let again_ms = now.steady_ms.saturating_add(DELIVERED_WITHIN_MS);
-                sending.due_ms = again_ms.min(since_ms.saturating_add(BACKLOG_WAIT_MAX_MS));
+                sending.due_ms = sending.postponed_by(now.steady_ms, DELIVERED_WITHIN_MS);
+            }
+        }
+    }
+
+    /// A node's receipt shows that the other deposits with it are only queued, so their wait starts again.
+    fn note_receipt_from(&mut self, node: Did) {
+        let now_ms = self.now().steady_ms;
+        for sending in self.state().sender.sending.values_mut() {
+            let wait_ms = receipt_wait_ms(sending.receipt.signed.len(), 1);
+            if sending.awaited_holders().any(|holder| holder == node) {
+                sending.due_ms = sending.postponed_by(now_ms, wait_ms).max(sending.due_ms);
+            }
+            if sending
+                .copy
+                .awaited()
+                .is_some_and(|(server, _)| server == node)
+            {
+                let until_ms = sending.postponed_by(now_ms, wait_ms);
+                sending.copy.postpone(until_ms);
             }
         }
     }
 
     pub(super) fn sender_timeout(&mut self) {
+        self.copies_timeout();
         let now = self.now();
-        let due = |it: &Sending| it.due_ms <= now.steady_ms && it.due_ms > 0;
+        let due = |sending: &Sending| {
+            (1..=now.steady_ms).contains(&sending.due_ms) && !sending.awaits_only_copy
+        };
         let due: Vec<TransactionDigest> = {
             let sending = self.state().sender.sending.iter();
             sending.filter(|it| due(it.1)).map(|it| *it.0).collect()
@@ -313,6 +409,9 @@ impl MailContext<'_> {
             self.end_without_holders(digest, error.code());
             return self.arrived(id, Err(InboxError::NotHoldable { destination, error }));
         }
+        if self.copy_without_ring(digest) {
+            return;
+        }
         // If the lookup queue is full, the timeout retries it.
         self.look_up(destination, true);
     }
@@ -342,20 +441,22 @@ impl MailContext<'_> {
             return;
         };
         sending.tries = sending.tries.saturating_add(1);
-        sending.due_ms = now.steady_ms.saturating_add(HELD_WITHIN_MS);
+        sending.due_ms = now
+            .steady_ms
+            .saturating_add(receipt_wait_ms(sending.receipt.signed.len(), chain.len()));
+        if sending.copy.proof().is_some() {
+            sending.due_ms = now.steady_ms.saturating_add(HELD_TOO_WITHIN_MS);
+        }
         sending.asked.extend(chain);
         // A holder that inherited this mail answers with the receipt of an earlier holder.
         if let Some(earlier) = sender.held.get(&digest) {
             sending.asked.extend(earlier.by.keys());
         }
-        sending.state = State::Given {
-            to: chain.iter().copied().collect(),
-            receipts: Vec::new(),
-            refused: BTreeMap::new(),
-        };
+        sending.state = State::given(chain);
         let destination = sending.receipt.stream.destination;
         let payload = sending.receipt.signed.to_vec();
-        for &to in chain {
+        let server = self.start_copy(digest, chain);
+        for &to in chain.iter().filter(|&&holder| Some(holder) != server) {
             if to == self.did() && self.state().failure.is_some() {
                 self.handle_not_held(to, digest, STORE_FAILED.to_owned());
             } else if to == self.did() {
@@ -402,6 +503,7 @@ impl MailContext<'_> {
         if to.is_empty() {
             self.end_deposit(digest);
         }
+        self.note_receipt_from(by);
     }
 
     /// A late receipt adds one more holder.
@@ -449,11 +551,17 @@ impl MailContext<'_> {
     }
 
     fn no_holders(&mut self, digest: TransactionDigest, code: &'static str) {
+        self.start_copy(digest, &[]);
         let Some(sending) = self.state().sender.sending.get_mut(&digest) else {
             return;
         };
         sending.tries = sending.tries.saturating_add(1);
         let destination = sending.receipt.stream.destination;
+        if sending.copy.proof().is_some()
+            || (sending.copy.is_pending() && sending.tries >= DEPOSITS_MAX)
+        {
+            return self.finish_with_copy(digest);
+        }
         if sending.tries < DEPOSITS_MAX {
             return self.look_for_holders(digest);
         }
@@ -475,6 +583,12 @@ impl MailContext<'_> {
 
     /// Ends a deposit attempt once all holders have answered or timed out.
     fn end_deposit(&mut self, digest: TransactionDigest) {
+        if let Some(sending) = self.state().sender.sending.get_mut(&digest)
+            && sending.copy.is_pending()
+        {
+            sending.awaits_only_copy = true;
+            return;
+        }
         let Some(sending) = self.view().sender.sending.get(&digest) else {
             return;
         };
@@ -485,8 +599,11 @@ impl MailContext<'_> {
         else {
             return;
         };
+        // Beside a copy, only an outdated chain is worth another attempt.
+        let is_outdated =
+            receipts.is_empty() && refused.values().any(|code| code == "inbox/not_a_holder");
         let (unheld, tries, only_here) = (
-            receipts.is_empty(),
+            receipts.is_empty() && sending.copy.proof().is_none(),
             sending.tries,
             sending.asked.iter().eq([&self.did()]),
         );
@@ -509,7 +626,7 @@ impl MailContext<'_> {
             self.note_later(digest, Step::NotHeld { code });
             return self.arrived(id, Err(failed));
         }
-        if unheld && tries < DEPOSITS_MAX {
+        if (unheld || is_outdated) && tries < DEPOSITS_MAX {
             self.forget_chain(destination);
             return self.look_for_holders(digest);
         }
@@ -518,11 +635,18 @@ impl MailContext<'_> {
         };
         let (id, mut asked) = (ended.id, ended.asked);
         let State::Given {
-            receipts, refused, ..
+            mut receipts,
+            refused,
+            ..
         } = ended.state
         else {
             return;
         };
+        if let Some(proof) = ended.copy.proof() {
+            receipts.retain(|receipt| receipt.signer() != proof.signer());
+            receipts.push(proof.clone());
+            self.report_copy(destination, digest, proof.signer());
+        }
         // Without a receipt or a refusal for lack of room, the store may have it or have had it.
         if only_here && (!unheld || refused.values().any(|code| code.ends_with("_full"))) {
             self.queues_mut().note_deposited_locally(id);
@@ -633,7 +757,10 @@ impl MailContext<'_> {
         let State::Given { to, receipts, .. } = &mut sending.state else {
             return;
         };
-        let gave = receipts.iter().any(|it| it.signer() == by);
+        let gave = receipts
+            .iter()
+            .chain(sending.copy.proof())
+            .any(|it| it.signer() == by);
         if sending.receipt.stream.destination != destination || !gave && !to.contains(&by) {
             return;
         }
@@ -698,6 +825,8 @@ mod tests {
             postponed_ms: None,
             tries: DEPOSITS_MAX,
             asked: to.iter().copied().collect(),
+            copy: copy::ServerCopy::default(),
+            awaits_only_copy: false,
         };
         peer.services.mail.sender.sending.insert(DIGEST, sending);
         peer

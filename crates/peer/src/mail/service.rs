@@ -36,15 +36,22 @@ impl Service for MailState {
 
     fn link_up(cx: &mut MailContext<'_>, remote: Did) {
         cx.submit_mail_job(Job::Met(remote), false);
+        cx.copies_link_up(remote);
     }
 
     fn link_down(cx: &mut MailContext<'_>, remote: Did) {
         cx.submit_mail_job(Job::Unlinked(remote), false);
+        cx.server_is_silent(remote);
     }
 
     fn due_ms(&self) -> Option<u64> {
         let tick_ms = self.open.then_some(self.next_tick_ms);
-        let due = [tick_ms, self.sender.due_ms(), self.recipient.due_ms()];
+        let due = [
+            tick_ms,
+            self.sender.due_ms(),
+            self.recipient.due_ms(),
+            self.copies.servers.due_ms(),
+        ];
         due.into_iter().flatten().min()
     }
 

@@ -6,7 +6,7 @@ use overlane_core::transaction::{Data, Message, Namespace, PROOF_TTL_MAX_MS, Sig
 use overlane_core::wire::cbor::to_vec;
 use overlane_core::{Class, Coded, Did, StreamKey, TxId};
 use overlane_delivery::wire::{Position, Withdrawal};
-use overlane_delivery::{Carrier, Hint, Hold, Input, Outcome, Route};
+use overlane_delivery::{Carrier, Hint, Hold, Input, MailLoad, Outcome, Route};
 use overlane_mailstore::Recall;
 use zeroize::Zeroizing;
 
@@ -26,6 +26,7 @@ pub(super) struct Tracked {
     step: Step,
     /// Whether it was offered to its destination before any deposit.
     routed: bool,
+    load: MailLoad,
 }
 
 #[derive(Clone, Copy)]
@@ -60,6 +61,12 @@ impl QueuePort {
             step,
             None | Some(Step::Sending(Route::Control | Route::LiveOrMail))
         )
+    }
+
+    pub(crate) fn load_of(&self, id: SendId) -> MailLoad {
+        self.sends
+            .get(&id)
+            .map_or(MailLoad::Independent, |send| send.load)
     }
 
     fn seal_seed(&mut self) -> SealSeed {
@@ -195,6 +202,7 @@ impl DeliveryContext<'_> {
                 token,
                 step,
                 routed: false,
+                load: MailLoad::Independent,
             },
         );
         (id, tx_id)
@@ -210,6 +218,11 @@ impl DeliveryContext<'_> {
 
     pub(super) fn send_frame(&mut self, to: Did, token: u64, frame: &[u8], route: Route) {
         let (id, mut tx_id) = self.track(to, token, Step::Sending(route));
+        if route == Route::Mail
+            && let Some(tracked) = self.state().sends.get_mut(&id)
+        {
+            tracked.load = MailLoad::of(frame);
+        }
         if self.view().prepared == Some(token) {
             self.withhold(id);
         }
@@ -252,6 +265,10 @@ impl DeliveryContext<'_> {
 
     /// Unless `live`, the transaction goes straight to the holders.
     pub(super) fn offer_signed(&mut self, to: Did, token: u64, signed: Bytes, live: bool) {
+        self.offer_load(to, token, signed, live, MailLoad::Independent);
+    }
+
+    fn offer_load(&mut self, to: Did, token: u64, signed: Bytes, live: bool, load: MailLoad) {
         let ((id, _), routed) = (self.claim_send(to), live && self.has_route(to));
         let step = Step::Offering;
         self.state().sends.insert(
@@ -261,6 +278,7 @@ impl DeliveryContext<'_> {
                 token,
                 step,
                 routed,
+                load,
             },
         );
         self.deliver_or_hold(id, signed, live);
@@ -281,16 +299,21 @@ impl DeliveryContext<'_> {
         let any = !signed.is_empty();
         for (
             Tracked {
-                to, token, step, ..
+                to,
+                token,
+                step,
+                load,
+                ..
             },
             signed,
         ) in signed
         {
-            self.offer_signed(
+            self.offer_load(
                 to,
                 token,
                 signed,
                 matches!(step, Step::Sending(Route::LiveOrMail)),
+                load,
             );
         }
         any

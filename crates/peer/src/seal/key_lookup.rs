@@ -1,5 +1,5 @@
 //! Looks up an unknown key: first at the account itself, then at its successors on the ring, which
-//! were linked to it and hold its mail.
+//! were linked to it and hold its mail. In a private overlay, the servers are asked before the successors.
 //!
 //! Invariant: the number of concurrent lookups is bounded, and each asks the account, then the ring
 //! for the chain, then the chain's nodes one at a time. A key from any source counts if it hashes
@@ -11,7 +11,7 @@ use overlane_core::ring::{RequestId, RingAnswer, RingError};
 use overlane_core::seal::{CARD_TTL_MAX_MS, CardSubject, ContactCard};
 use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_core::{Coded, Did, Fault};
-use overlane_relay::inbox::bounds::CHAIN;
+use overlane_relay::inbox::bounds::{CHAIN, SERVERS_MAX};
 
 use super::daily_cards::complement;
 use super::outgoing::{ASKED_KEYS_MAX, no_key};
@@ -139,9 +139,14 @@ impl Peer {
             (false, Step::Itself(_), _) => self.look_up_successors(lookup, now),
             (false, Step::Chain, Ok(RingAnswer::Chain(chain))) => {
                 let chain = chain.iter().take(CHAIN).copied();
-                self.ask_next_successor(lookup, chain.collect(), now)
+                let mut sources = self.key_servers(destination);
+                let successors = Vec::from_iter(chain.filter(|node| !sources.contains(node)));
+                sources.extend(successors);
+                self.ask_next_successor(lookup, sources, now)
             }
-            (false, Step::Chain, _) => None,
+            (false, Step::Chain, _) => {
+                self.ask_next_successor(lookup, self.key_servers(destination), now)
+            }
             (false, Step::Successor(rest), _) => self.ask_next_successor(lookup, rest, now),
         };
         if next.is_some() {
@@ -190,6 +195,16 @@ impl Peer {
             }
             (Wanted::Daily, _) => false,
         }
+    }
+
+    /// The linked servers of a private overlay. They know a member's keys when the nodes that it was linked to are asleep.
+    fn key_servers(&self, of: Did) -> Vec<Did> {
+        let is_private = self.policies.gate().current().is_some();
+        let servers = self.servers().into_iter();
+        servers
+            .filter(|&server| is_private && server != of && self.links.to(server).is_some())
+            .take(SERVERS_MAX)
+            .collect()
     }
 
     /// Looks up the account's successors, after the account itself supplied no key.

@@ -115,6 +115,9 @@ pub struct PendingMessage {
     pub bytes: u64,
     /// How much of a large body the destination has stored.
     pub acked_bytes: u64,
+    /// How much of the body has been left with other nodes as mail. The state is `held` once that is all of it.
+    #[serde(default)]
+    pub held_bytes: u64,
     /// When the outbox accepted it, in Unix milliseconds.
     pub accepted_ms: u64,
     /// When it expires, in Unix milliseconds.

@@ -219,6 +219,7 @@ impl Daemon {
                 file_name: info.file_name,
                 bytes: info.bytes,
                 acked_bytes: info.acked_bytes,
+                held_bytes: info.held_bytes,
                 accepted_ms: info.accepted_ms,
                 expires_ms: info.expires_ms,
                 fanout: info.fanout.map(id_text),

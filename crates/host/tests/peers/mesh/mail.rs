@@ -52,6 +52,10 @@ impl Mail {
         self.mails_max = mails_max;
     }
 
+    pub(crate) fn keeper(&mut self) -> &mut Keeper<MemoryLogs> {
+        self.keeper.as_mut().expect("the node is running")
+    }
+
     /// Returns whether the node has a mail store.
     pub(super) fn start(&mut self, own: Did, now: Now) -> bool {
         let Some(store) = self.store.take() else {

@@ -217,11 +217,8 @@ fn reason(status: &MessageStatus) -> Option<String> {
             counted(others, "other node")
         ),
         "queued" => format!(
-            "{}; it stays in the outbox",
-            status
-                .problem
-                .as_deref()
-                .map_or("not confirmed yet", problem)
+            "{}; it stays in the outbox{}",
+status.problem.as_deref().map_or("not confirmed yet", problem), partly_held(status).unwrap_or_default()
         ),
         "cancelled" | "expired" => "it was never transmitted".to_owned(),
         "cancelled_unconfirmed" | "expired_unconfirmed" => {
@@ -237,6 +234,15 @@ fn reason(status: &MessageStatus) -> Option<String> {
         "rejected" if code == BACKLOG_FULL => problem(code).to_owned(),
         "rejected" => "it is too large for the destination".to_owned(),
         _ => return None,
+    })
+}
+
+/// The note for a message of which holders have only the beginning.
+fn partly_held(status: &MessageStatus) -> Option<String> {
+    let pending = status.pending.as_ref()?;
+    (1..pending.bytes).contains(&pending.held_bytes).then(|| {
+        let percent = pending.held_bytes * 100 / pending.bytes;
+        format!("; other nodes have {percent}% of it: keep this node running")
     })
 }
 
@@ -284,6 +290,7 @@ fn row(status: &MessageStatus) -> String {
             .iter()
             .map(|code| format!("  {}", problem(code))),
     );
+    row.extend(partly_held(status));
     row.extend(
         status
             .retried_as

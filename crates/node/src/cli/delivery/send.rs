@@ -183,8 +183,9 @@ async fn follow(
         else {
             break;
         };
-        if pending.acked_bytes > bar.position() {
-            bar.set_position(pending.acked_bytes);
+        let sent_bytes = pending.acked_bytes.max(pending.held_bytes);
+        if sent_bytes != bar.position() {
+            bar.set_position(sent_bytes);
             advanced = Instant::now();
         }
     }

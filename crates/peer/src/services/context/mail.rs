@@ -32,6 +32,21 @@ impl MailContext<'_> {
         self.peer.ring.is_metered()
     }
 
+    pub(crate) fn is_server(&self) -> bool {
+        self.peer.is_server()
+    }
+
+    pub(crate) fn servers(&self) -> Vec<Did> {
+        self.peer.servers()
+    }
+
+    /// The linked node at which the route to `node` starts.
+    pub(crate) fn first_hop(&self, node: Did) -> Option<Did> {
+        self.peer
+            .route_own(node, (None, None))
+            .map(|(_, relay)| relay.next_hop)
+    }
+
     /// Whether `leaf` is linked or registered here.
     pub(crate) fn serves(&self, leaf: Did) -> bool {
         self.peer.ring.serves(leaf)

@@ -1,0 +1,307 @@
+//! The copies that the servers of a private overlay keep while its laptops sleep.
+
+use std::net::SocketAddr;
+
+use overlane_core::mail::MAIL_LIFE_MAX_MS;
+use overlane_core::overlay::{OverlayId, Roster, Standing};
+use overlane_core::signal::Source;
+use overlane_delivery::PART_BYTES;
+use overlane_peer::driver::{LinkOrigin, RoutingOptions};
+use overlane_peer::membership::{Gate, Membership};
+use overlane_peer::policy::Policies;
+use overlane_relay::inbox::bounds::{COPIES_MAX, INBOX_MAILS};
+
+use super::{MINUTE_MS, arrived, behind, letters};
+use crate::mesh::{Mesh, NETWORK};
+
+/// The recipient. The ring continues with the laptops that hold its mail, the servers and the sender.
+const BEN: usize = 0;
+
+struct Team {
+    mesh: Mesh,
+    ann: usize,
+    laptops: Vec<usize>,
+    /// The first one owns the overlay, and has the setting `copies`.
+    servers: Vec<usize>,
+    copies: u64,
+    older: Option<usize>,
+    /// Leaves are metered, and dial only the first server that is up.
+    leaves: Vec<usize>,
+    down: Vec<usize>,
+}
+
+impl Team {
+    /// A team whose recipient has joined and gone offline.
+    fn new(laptops: usize, servers: usize, configure: impl FnOnce(&mut Self)) -> Self {
+        let mut mesh = Mesh::new(laptops + servers + 2, 1);
+        mesh.may_close = true;
+        for node in &mut mesh.nodes {
+            node.daily_keys = Some(Default::default());
+        }
+        mesh.with_mail(INBOX_MAILS);
+        let ring = behind(&mesh, BEN);
+        let mut team = Self {
+            ann: ring[laptops + servers],
+            laptops: ring[..laptops].to_vec(),
+            servers: ring[laptops..][..servers].to_vec(),
+            copies: COPIES_MAX,
+            older: None,
+            leaves: Vec::new(),
+            down: Vec::new(),
+            mesh,
+        };
+        configure(&mut team);
+        let all = [&team.servers[..], &team.laptops, &[team.ann, BEN]].concat();
+        team.stop(&all);
+        for node in all {
+            team.start(node);
+        }
+        team.run(30_000);
+        team.stop(&[BEN]);
+        team.run(10_000);
+        team
+    }
+
+    /// Runs in short steps, because the timers of the queues do not advance the time.
+    fn run(&mut self, ms: u64) {
+        (0..ms / 500).for_each(|_| self.mesh.run_for(500));
+    }
+
+    fn stop(&mut self, nodes: &[usize]) {
+        for &node in nodes {
+            self.mesh.crash(node, true);
+            self.down.push(node);
+        }
+    }
+
+    fn policies(&self, node: usize) -> Policies {
+        let (owner, own) = (&self.mesh.nodes[self.servers[0]], &self.mesh.nodes[node]);
+        let mut roster = Roster::default();
+        for member in self.mesh.nodes.iter().filter(|member| member.did != owner.did) {
+            roster.set(member.did, Standing { since_ms: 1, removed: false });
+        }
+        let mut membership = Membership::new(OverlayId { network: NETWORK, owner: owner.did }, own.did);
+        membership.handle_roster(roster.sign(&owner.signer).unwrap().into_inner(), &own.signer).unwrap();
+        let gate = Gate::default();
+        gate.publish(membership);
+        Policies::default().in_overlay(gate)
+    }
+
+    fn start(&mut self, node: usize) {
+        let (policies, is_leaf, mesh) = (self.policies(node), self.leaves.contains(&node), &mut self.mesh);
+        mesh.start(node, true);
+        mesh.peer(node).ask_policy(policies.clone());
+        mesh.peer(node).discard_rejected_mail();
+        let keeper = mesh.nodes[node].mail.keeper();
+        keeper.ask_policy(policies);
+        if node == self.servers[0] {
+            keeper.inboxes().set_copies_max(self.copies);
+            keeper.inboxes().set_lifetime_ms(MAIL_LIFE_MAX_MS);
+        }
+        if self.older == Some(node) {
+            mesh.peer(node).disable_mail_copies();
+        }
+        match is_leaf {
+            true => mesh.join_leaf(node),
+            false => mesh.join_one(node),
+        }
+        mesh.peer(node).set_metered(is_leaf);
+        let mut options = RoutingOptions::default();
+        options.is_listening = self.servers.contains(&node);
+        mesh.peer(node).adapt_routing(options);
+        let mut up = Vec::from_iter(self.servers.iter().copied().filter(|server| !self.down.contains(server)));
+        up.truncate(if is_leaf { 1 } else { usize::MAX });
+        for server in up {
+            self.dial(node, server);
+        }
+        self.down.retain(|other| *other != node);
+    }
+
+    fn dial(&mut self, from: usize, to: usize) {
+        let host = |node: usize| [192, 0, 2, u8::try_from(node + 1).unwrap()];
+        let accepted = match self.servers.contains(&from) {
+            true => LinkOrigin::Configured,
+            false => LinkOrigin::Accepted(Source::V4(host(from))),
+        };
+        for (end, far, origin) in [(from, to, LinkOrigin::Configured), (to, from, accepted)] {
+            let (did, now) = (self.mesh.nodes[far].did, self.mesh.now(end));
+            self.mesh.peer(end).note_link_origin(did, origin, Some(SocketAddr::from((host(far), 7_420))), now);
+        }
+        self.mesh.link(from, to);
+    }
+
+    fn send(&mut self, bodies: &[Vec<u8>]) {
+        for body in bodies {
+            self.mesh.enqueue(self.ann, BEN, body);
+            self.run(10_000);
+        }
+    }
+
+    fn sleep(&mut self) {
+        self.stop(&[&self.laptops[..], &[self.ann]].concat());
+    }
+
+    /// Starts the recipient, and returns all the mail that it has received.
+    fn morning(&mut self) -> Vec<Vec<u8>> {
+        self.start(BEN);
+        self.run(25_000);
+        self.mesh.opened(BEN)
+    }
+
+    fn copies_at(&mut self, server: usize) -> u64 {
+        let ben = self.mesh.nodes[BEN].did;
+        self.mesh.nodes[self.servers[server]].mail.keeper().inboxes().copies_held(&ben).unwrap()
+    }
+
+    /// The bytes on a node's links during `action`.
+    fn traffic(&mut self, node: usize, action: impl FnOnce(&mut Self)) -> usize {
+        self.mesh.overheard = Some((node, Vec::new()));
+        action(self);
+        self.mesh.overheard.take().unwrap().1.iter().map(Vec::len).sum()
+    }
+}
+
+fn notes(count: u8) -> Vec<Vec<u8>> {
+    (0..count).map(|number| vec![number; 5]).collect()
+}
+
+/// A message of this many mails, and a short one behind it.
+fn file(parts: usize) -> Vec<Vec<u8>> {
+    vec![vec![7; parts * PART_BYTES], b"see the file".to_vec()]
+}
+
+#[test]
+fn law_a_restarted_server_delivers_the_mail_of_sleeping_holders() {
+    let mut team = Team::new(3, 1, |_| ());
+    let server = team.servers[0];
+    team.send(&notes(2));
+    assert!(team.mesh.held(team.laptops[0], BEN) >= 2 && team.mesh.held(server, BEN) == 0);
+    team.sleep();
+    team.stop(&[server]);
+    team.start(server);
+    assert_eq!(team.morning(), notes(2));
+    assert_eq!(team.copies_at(0), 0);
+    team.start(team.ann);
+    team.run(5_000);
+    assert_eq!(team.mesh.mail_of(team.ann).held, []);
+}
+
+#[test]
+#[ignore = "slow"]
+fn law_either_server_delivers_alone_also_between_leaves() {
+    for (lost, has_leaves) in [(0, false), (1, false), (0, true)] {
+        let mut team = Team::new(3, 2, |team| team.leaves.extend([team.ann, BEN].into_iter().filter(|_| has_leaves)));
+        team.send(&file(70));
+        team.sleep();
+        team.stop(&[team.servers[lost]]);
+        assert!(team.morning() == file(70), "without server {lost}, with leaves: {has_leaves}");
+        team.start(team.servers[lost]);
+        team.run(MINUTE_MS);
+        assert_eq!([team.copies_at(0), team.copies_at(1)], [0, 0]);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_server_that_was_down_catches_up_on_the_owners_terms() {
+    let mut team = Team::new(3, 2, |_| ());
+    team.stop(&[team.servers[1]]);
+    team.send(&file(140));
+    team.sleep();
+    team.start(team.servers[1]);
+    team.run(10_000);
+    team.stop(&[team.servers[0]]);
+    assert!(team.morning() == file(140));
+}
+
+#[test]
+#[ignore = "slow"]
+fn law_a_large_message_crosses_each_line_once() {
+    for is_sender_online in [false, true] {
+        let (mut team, file) = (Team::new(3, 2, |_| ()), file(300));
+        let sent = team.traffic(team.ann, |team| team.send(&file));
+        assert_eq!(team.mesh.held(team.laptops[0], BEN), 0);
+        if !is_sender_online {
+            team.stop(&[team.ann]);
+        }
+        let received = team.traffic(BEN, |team| assert!(team.morning() == file));
+        assert!(sent.max(received) < file[0].len() / 10 * 12, "{sent} and {received} bytes");
+        assert_eq!([team.copies_at(0), team.copies_at(1)], [0, 0]);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_copy_brings_the_mail_that_was_sent_while_its_server_was_down() {
+    let mut team = Team::new(3, 1, |_| ());
+    team.stop(&[team.servers[0]]);
+    team.run(10_000);
+    team.send(&notes(2));
+    team.start(team.servers[0]);
+    team.dial(team.ann, team.servers[0]);
+    team.run(MINUTE_MS);
+    team.send(&notes(3)[2..]);
+    team.sleep();
+    assert_eq!(team.morning(), notes(3));
+}
+
+#[test]
+fn law_copies_stay_within_their_limit_and_displace_no_mail() {
+    let mut team = Team::new(0, 1, |team| team.copies = 2);
+    let ids = letters(&mut team.mesh, team.ann, BEN, 5);
+    team.run(10_000);
+    assert!(ids.iter().all(|id| arrived(&team.mesh, team.ann, *id) == "held"));
+    assert_eq!((team.copies_at(0), team.mesh.held(team.servers[0], BEN)), (2, 5));
+    team.sleep();
+    assert_eq!(team.morning(), notes(5));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_full_server_keeps_room_for_other_senders_and_the_rest_follows_in_the_next_turn() {
+    let mut team = Team::new(3, 1, |team| team.copies = 96);
+    team.send(&file(100));
+    assert_eq!(team.copies_at(0), 93);
+    team.mesh.mail(team.laptops[0], BEN, b"hello");
+    team.run(10_000);
+    team.sleep();
+    assert_eq!(team.morning(), [b"hello"]);
+    team.stop(&[BEN]);
+    team.start(team.ann);
+    team.run(MINUTE_MS);
+    team.stop(&[team.ann]);
+    assert!(team.morning()[1..] == file(100));
+}
+
+#[test]
+fn a_copy_goes_when_it_expires_or_is_rejected() {
+    let mut team = Team::new(0, 2, |team| team.leaves.push(BEN));
+    team.send(&notes(1));
+    team.sleep();
+    assert!(team.copies_at(0) > 0 && team.copies_at(1) > 0);
+    team.mesh.nodes[BEN].daily_keys = Some(Default::default());
+    assert_eq!(team.morning(), notes(0), "its key is lost");
+    assert_eq!([team.copies_at(0), team.copies_at(1)], [0, 0]);
+
+    let mut team = Team::new(0, 1, |_| ());
+    team.mesh.mail(team.ann, BEN, b"hello");
+    team.run(10_000);
+    team.sleep();
+    for (wait_ms, copies) in [(MAIL_LIFE_MAX_MS - 10 * MINUTE_MS, 1), (20 * MINUTE_MS, 0)] {
+        team.mesh.pass(wait_ms);
+        team.run(20_000);
+        assert_eq!(team.copies_at(0), copies);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_ring_alone_holds_the_mail_if_any_party_is_older() {
+    for party in 0..3 {
+        let mut team = Team::new(3, 1, |team| team.older = Some([team.ann, team.servers[0], BEN][party]));
+        team.send(&[notes(1), file(70)].concat());
+        assert_eq!((team.copies_at(0), team.mesh.held(team.laptops[0], BEN) as u64), (0, INBOX_MAILS));
+        team.stop(&[team.ann]);
+        assert_eq!(team.morning(), notes(1));
+    }
+}

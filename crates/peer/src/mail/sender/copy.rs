@@ -1,0 +1,308 @@
+//! Gives one server a copy of each mail that is deposited.
+//!
+//! Invariant: a mail is reported as held only after a server has confirmed its copy, or none is left to ask.
+
+use overlane_core::identity::Verified;
+use overlane_core::mail::HoldProof;
+use overlane_core::ordered::OrderedSet;
+use overlane_core::{Did, TransactionDigest};
+use overlane_delivery::MailLoad;
+use overlane_relay::inbox::CopyFrame;
+use overlane_relay::inbox::bounds::{INBOX_MAILS, SERVERS_MAX};
+
+use super::{DEPOSITS_MAX, HELD_TOO_WITHIN_MS, MailContext, Sending, State, receipt_wait_ms};
+
+/// How long a server gets no large mail for a recipient after it has declined one for another reason than room.
+const DECLINED_MS: u64 = 60_000;
+
+/// The most such refusals that are remembered.
+const DECLINED_MAX: usize = 256;
+
+/// The state of one mail's copy.
+#[derive(Debug, Default)]
+pub(super) struct ServerCopy {
+    step: Step,
+    /// The servers that have declined it or stayed silent.
+    tried: Vec<Did>,
+    /// How often it was sent.
+    attempts: usize,
+    /// Whether a server has declined it for another reason than room.
+    is_unwanted: bool,
+    /// Whether the ring's holders are left out, because they have no room for its message.
+    is_sole: bool,
+}
+
+#[derive(Debug, Default)]
+enum Step {
+    #[default]
+    New,
+    /// Waiting for a server's first answer.
+    Seeking,
+    Sent {
+        server: Did,
+        due_ms: u64,
+    },
+    Kept(Box<HoldProof>),
+    Failed,
+}
+
+impl ServerCopy {
+    pub(super) fn is_pending(&self) -> bool {
+        matches!(self.step, Step::Seeking | Step::Sent { .. })
+    }
+
+    pub(super) fn proof(&self) -> Option<&HoldProof> {
+        match &self.step {
+            Step::Kept(proof) => Some(proof),
+            _ => None,
+        }
+    }
+
+    /// The server whose answer is awaited, and the deadline.
+    pub(super) fn awaited(&self) -> Option<(Did, u64)> {
+        match self.step {
+            Step::Sent { server, due_ms } => Some((server, due_ms)),
+            _ => None,
+        }
+    }
+
+    fn awaits(&self, node: Did) -> bool {
+        self.awaited().is_some_and(|(server, _)| server == node)
+    }
+
+    pub(super) fn postpone(&mut self, until_ms: u64) {
+        if let Step::Sent { due_ms, .. } = &mut self.step {
+            *due_ms = until_ms.max(*due_ms);
+        }
+    }
+}
+
+impl MailContext<'_> {
+    fn sending(&mut self, digest: TransactionDigest) -> Option<&mut Sending> {
+        self.state().sender.sending.get_mut(&digest)
+    }
+
+    fn next_server(&self, sending: &Sending) -> Option<Did> {
+        let (mail, destination) = (self.view(), sending.receipt.stream.destination);
+        // A server's outbox is as reachable as its mail store, so only other mail needs a copy there.
+        let own =
+            (self.is_server() && !self.queues().carries_message(sending.id)).then(|| self.did());
+        let is_large = sending.receipt.signed.len() > crate::mail::SMALL_MAIL_BYTES;
+        own.into_iter()
+            .chain(mail.copies.servers.ready())
+            .find(|server| {
+                let has_declined = is_large
+                    && mail.sender.declined.get(&(*server, destination))
+                        > Some(&self.now().steady_ms);
+                *server != destination && !has_declined && !sending.copy.tried.contains(server)
+            })
+    }
+
+    /// Whether more mail for a destination is held than the ring has room for.
+    fn has_backlog(&self, destination: Did) -> bool {
+        let is_live = |until_ms: &u64| *until_ms > self.now().wall_ms;
+        let held = self.view().sender.held.values();
+        let mut open = held.filter(|mail| {
+            mail.destination == destination && mail.end.is_none() && mail.by.values().any(is_live)
+        });
+        open.nth(INBOX_MAILS as usize - 1).is_some()
+    }
+
+    /// Gives a mail only to a server, if the ring has no room for it. Returns whether it did.
+    pub(super) fn copy_without_ring(&mut self, digest: TransactionDigest) -> bool {
+        let is_sole = self
+            .view()
+            .sender
+            .sending
+            .get(&digest)
+            .is_some_and(|sending| {
+                matches!(sending.copy.step, Step::New)
+                    && self
+                        .next_server(sending)
+                        .is_some_and(|server| self.view().copies.servers.is_ample(server))
+                    && match self.queues().load_of(sending.id) {
+                        MailLoad::Bulk => true,
+                        MailLoad::Continuation => {
+                            self.has_backlog(sending.receipt.stream.destination)
+                        }
+                        MailLoad::Independent => false,
+                    }
+            });
+        if let Some(sending) = self.sending(digest).filter(|_| is_sole) {
+            sending.copy.is_sole = true;
+            self.finish_with_copy(digest);
+        }
+        is_sole
+    }
+
+    /// Ends a deposit with the result of its copy alone.
+    pub(super) fn finish_with_copy(&mut self, digest: TransactionDigest) {
+        if let Some(sending) = self.sending(digest) {
+            (sending.state, sending.tries) = (State::given(&[]), DEPOSITS_MAX);
+        }
+        self.start_copy(digest, &[]);
+        self.end_deposit(digest);
+    }
+
+    /// Sends the copy, unless that has been done. Returns its server, which needs no separate deposit.
+    pub(super) fn start_copy(&mut self, digest: TransactionDigest, chain: &[Did]) -> Option<Did> {
+        let is_new = matches!(self.sending(digest)?.copy.step, Step::New);
+        is_new.then(|| self.send_copy(digest, chain)).flatten()
+    }
+
+    fn send_copy(&mut self, digest: TransactionDigest, chain: &[Did]) -> Option<Did> {
+        let (now_ms, sending) = (
+            self.now().steady_ms,
+            self.view().sender.sending.get(&digest)?,
+        );
+        let destination = sending.receipt.stream.destination;
+        let may_send = self.uses_copies() && sending.copy.attempts <= SERVERS_MAX;
+        let Some(server) = self.next_server(sending).filter(|_| may_send) else {
+            let tried = sending.copy.tried.clone();
+            self.seek_server();
+            let servers = &self.view().copies.servers;
+            let is_expected = |server: Did| {
+                server != destination
+                    && !tried.contains(&server)
+                    && self.has_route(server)
+                    && servers.ready().all(|ready| ready != server)
+            };
+            let is_seeking = may_send && servers.listing().any(is_expected);
+            self.sending(digest)?.copy.step = if is_seeking {
+                Step::Seeking
+            } else {
+                Step::Failed
+            };
+            return None;
+        };
+        let sending = self.sending(digest)?;
+        let payload = sending.receipt.signed.to_vec();
+        let due_ms = now_ms.saturating_add(receipt_wait_ms(payload.len(), chain.len() + 1));
+        sending.copy.step = Step::Sent { server, due_ms };
+        sending.copy.attempts += 1;
+        sending.asked.insert(server);
+        if server == self.did() {
+            self.submit_copy(server, destination, payload, None);
+            return None;
+        }
+        self.send_copy_frame(
+            server,
+            &CopyFrame::Keep {
+                payload,
+                is_deposit: chain.contains(&server),
+            },
+        );
+        Some(server)
+    }
+
+    /// Continues the copies that wait for any server, or for the answer of one that is `lost`.
+    pub(in crate::mail) fn retry_copies(&mut self, lost: Option<Did>) {
+        let is_due = |copy: &ServerCopy| {
+            matches!(copy.step, Step::Seeking) || lost.is_some_and(|lost| copy.awaits(lost))
+        };
+        for digest in Vec::from_iter(self.view().sender.sending.keys().copied()) {
+            if self
+                .sending(digest)
+                .is_some_and(|sending| is_due(&sending.copy))
+            {
+                self.send_copy(digest, &[]);
+                self.resume_deposit(digest);
+            }
+        }
+    }
+
+    pub(in crate::mail) fn handle_copy_kept(&mut self, from: Did, proof: HoldProof) {
+        let (digest, signer) = (proof.digest(), proof.signer());
+        if !self
+            .sending(digest)
+            .is_some_and(|sending| sending.copy.awaits(from))
+        {
+            return;
+        }
+        // A replica has the proof of the server that got the mail first.
+        let is_by_server = signer == from || self.view().copies.servers.contains(signer);
+        let Some(proof) = Verified::verify(proof, &self.verify_context())
+            .ok()
+            .filter(|_| is_by_server)
+        else {
+            return self.handle_copy_declined(from, digest, false);
+        };
+        let due_ms = self.now().steady_ms.saturating_add(HELD_TOO_WITHIN_MS);
+        let is_local = from == self.did();
+        if let Some(sending) = self.sending(digest) {
+            sending.copy.step = Step::Kept(Box::new(proof.into_inner()));
+            if !is_local && matches!(sending.state, State::Given { .. }) {
+                sending.due_ms = sending.due_ms.min(due_ms);
+            }
+        }
+        self.note_receipt_from(from);
+        self.resume_deposit(digest);
+    }
+
+    pub(in crate::mail) fn handle_copy_declined(
+        &mut self,
+        from: Did,
+        digest: TransactionDigest,
+        is_full: bool,
+    ) {
+        let until_ms = self.now().steady_ms.saturating_add(DECLINED_MS);
+        let Some(sending) = self
+            .sending(digest)
+            .filter(|sending| sending.copy.awaits(from))
+        else {
+            return;
+        };
+        sending.copy.tried.push(from);
+        sending.copy.is_unwanted |= !is_full;
+        let destination = sending.receipt.stream.destination;
+        if !is_full {
+            let declined = &mut self.state().sender.declined;
+            if declined.len() >= DECLINED_MAX {
+                declined.clear();
+            }
+            declined.insert((from, destination), until_ms);
+        }
+        self.send_copy(digest, &[]);
+        self.resume_deposit(digest);
+    }
+
+    pub(super) fn copies_timeout(&mut self) {
+        let now_ms = self.now().steady_ms;
+        let mut silent = OrderedSet::new();
+        for sending in self.state().sender.sending.values_mut() {
+            if let Some((server, _)) = sending
+                .copy
+                .awaited()
+                .filter(|(_, due_ms)| *due_ms <= now_ms)
+            {
+                sending.copy.tried.push(server);
+                sending.copy.step = Step::Seeking;
+                silent.insert(server);
+            }
+        }
+        for server in silent {
+            self.server_is_silent(server);
+            self.retry_copies(None);
+        }
+    }
+
+    /// Ends a deposit that has only been waiting for its copy.
+    fn resume_deposit(&mut self, digest: TransactionDigest) -> Option<()> {
+        let sending = self.view().sender.sending.get(&digest)?;
+        let copy = &sending.copy;
+        if copy.is_pending() || !sending.awaits_only_copy {
+            return None;
+        }
+        // Behind a backlog at a server, the ring could not help, and the outbox tries again.
+        let turns_to_ring = copy.is_sole
+            && copy.proof().is_none()
+            && (copy.is_unwanted || !self.has_backlog(sending.receipt.stream.destination));
+        let sending = self.sending(digest)?;
+        sending.awaits_only_copy = false;
+        if turns_to_ring {
+            sending.tries = 0;
+        }
+        self.end_deposit(digest);
+        Some(())
+    }
+}
