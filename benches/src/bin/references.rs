@@ -18,6 +18,7 @@ use tokio::time::sleep;
 const BODY_BYTES: usize = 100;
 const IN_FLIGHT: usize = 256;
 const LONE_CALLS: u32 = 300;
+const DEPARTED_CLIENTS: usize = 1_000;
 const CLIENTS_AT_ONCE: usize = 10;
 
 #[derive(Parser)]
@@ -45,6 +46,7 @@ enum Role {
     Syncs,
     Chain,
     Clients,
+    Departed,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -85,6 +87,7 @@ async fn main() -> Result<()> {
         }
         Role::Syncs => client().await?.syncs(&args.dir).await?,
         Role::Chain => client().await?.chains().await?,
+        Role::Departed => client().await?.departed(&args).await?,
         Role::Clients => {
             client()
                 .await?
@@ -101,6 +104,17 @@ fn object(objects: Objects) -> Object<Objects> {
         .method("echo", async |_, body: String| Ok(body))
         .method("next", async |objects, ()| {
             Ok(objects.export(object(objects.clone())).await?)
+        })
+        .method("cpu", async |_, ()| {
+            // The user and system times, in ticks of 10 ms.
+            let stat = fs::read_to_string("/proc/self/stat")?;
+            Ok(stat
+                .split(' ')
+                .skip(13)
+                .take(2)
+                .map(str::parse::<f64>)
+                .sum::<Result<f64, _>>()?
+                / 100.0)
         })
         .method("memory", async |_, ()| {
             let status = fs::read_to_string("/proc/self/status")?;
@@ -181,6 +195,25 @@ impl Client {
         }
         Ok(callers.join_all().await.into_iter().sum::<Result<f64>>()?
             / start.elapsed().as_secs_f64())
+    }
+
+    async fn departed(&self, args: &Args) -> Result<()> {
+        let duration = Duration::from_secs(args.seconds);
+        let before = self.server_cpu_us(duration).await?;
+        self.visits(DEPARTED_CLIENTS, !args.leaves, &args.dir)
+            .await?;
+        let after = self.server_cpu_us(duration).await?;
+        println!(
+            "the server's CPU time for a call: {before:.0} µs, then {after:.0} µs, ratio {:.2}",
+            after / before
+        );
+        Ok(())
+    }
+
+    async fn server_cpu_us(&self, duration: Duration) -> Result<f64> {
+        let (before, start) = (self.root.call::<f64>("cpu", ()).await?, Instant::now());
+        let calls = self.rate(Kind::Reference, duration).await? * start.elapsed().as_secs_f64();
+        Ok((self.root.call::<f64>("cpu", ()).await? - before) * 1e6 / calls)
     }
 
     async fn syncs(&self, dir: &Path) -> Result<()> {

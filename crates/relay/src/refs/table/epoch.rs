@@ -111,9 +111,9 @@ impl Tables {
 
     /// When to call [`Tables::handle_timeout`], unless another input arrives first.
     pub fn poll_timeout(&self) -> Option<u64> {
-        self.links
-            .values()
-            .filter_map(|table| table.timeout(self.has_time_limits))
+        self.connected
+            .iter()
+            .filter_map(|link| self.links.get(link)?.timeout(self.has_time_limits))
             .min()
     }
 
@@ -121,7 +121,7 @@ impl Tables {
     /// the acknowledgement deadline.
     pub fn handle_timeout(&mut self, now_ms: u64) -> Step {
         let mut step = self.infallible(now_ms, |tx| {
-            let links: Vec<_> = tx.tables.links.keys().copied().collect();
+            let links: Vec<_> = tx.tables.connected.iter().copied().collect();
             for link in links {
                 tx.send_due(link);
             }
@@ -129,7 +129,7 @@ impl Tables {
         let late: Vec<_> = self
             .links
             .iter()
-            .filter(|_| self.has_time_limits)
+            .take_while(|_| self.has_time_limits)
             .filter_map(|(&link, table)| Some((link, table.late(now_ms)?)))
             .collect();
         for (link, cause) in late {
@@ -305,6 +305,7 @@ impl Tx<'_> {
         let Some(table) = self.tables.links.remove(&link) else {
             return;
         };
+        self.tables.connected.remove(&link);
         self.tables.record_end(link, &table);
         if !matches!(cause, LinkError::PeerClosed { .. }) {
             let mut text = cause.to_string();

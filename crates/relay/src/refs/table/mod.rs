@@ -57,6 +57,8 @@ use rows::{Logged, Rows};
 pub struct Tables {
     limits: Limits,
     links: OrderedMap<LinkId, LinkTable>,
+    /// The links whose peers are reachable, so that the others cost no time.
+    connected: OrderedSet<LinkId>,
     objects: Rows<LocalObject, Object>,
     promises: Rows<LocalPromise, Promise>,
     next: Logged<Next>,
@@ -83,6 +85,7 @@ impl Tables {
         Self {
             limits,
             links: OrderedMap::new(),
+            connected: OrderedSet::new(),
             objects: Rows::default(),
             promises: Rows::default(),
             next: Logged::new(Next::default()),

@@ -88,6 +88,9 @@ impl Tables {
                 Key::Link(link) => from_slice(value).map(|row: LinkRow| {
                     let mut table = LinkTable::new(row.epoch, row.limits);
                     table.head = Logged::new(row.head);
+                    tables
+                        .connected
+                        .extend(row.head.connected_since_ms.map(|_| link));
                     tables.links.insert(link, table);
                 }),
                 _ => {

@@ -44,8 +44,8 @@ impl Tx<'_> {
 
     /// Schedules a REVOKE for every importer.
     fn spread(&mut self, object: LocalObject, hardness: Hardness) {
-        let links: Vec<_> = self.tables.links.keys().copied().collect();
-        for link in links {
+        let importers = self.object(object).map_or(0, |row| row.refs.links);
+        for link in self.find_links(importers, |link| self.exported_on(link, object).is_some()) {
             let Some(id) = self.exported_on(link, object) else {
                 continue;
             };

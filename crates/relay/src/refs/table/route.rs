@@ -195,12 +195,12 @@ impl Tx<'_> {
             return;
         }
         let (outcome, followed_by) = (outcome.clone(), row.followed_by);
-        let links: Vec<_> = self.tables.links.keys().copied().collect();
-        for link in links {
-            let named = |table: &super::link::LinkTable| table.by_local.contains(&promise.into());
-            if self.link(link).is_some_and(named)
-                && let Some(table) = self.link_mut(link)
-            {
+        let is_named = |link| {
+            self.link(link)
+                .is_some_and(|table| table.by_local.contains(&promise.into()))
+        };
+        for link in self.find_links(row.refs.links, is_named) {
+            if let Some(table) = self.link_mut(link) {
                 table.due.insert(Due::Resolve(promise), ());
             }
         }

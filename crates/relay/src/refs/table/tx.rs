@@ -94,8 +94,12 @@ impl Tx<'_> {
         self.tables.promises.commit();
         self.tables.next.commit();
         for link in &self.touched {
-            if let Some(link) = self.tables.links.get_mut(link) {
-                link.commit();
+            if let Some(table) = self.tables.links.get_mut(link) {
+                table.commit();
+                match table.head.get().connected_since_ms {
+                    Some(_) => self.tables.connected.insert(*link),
+                    None => self.tables.connected.remove(link),
+                };
             }
         }
     }
@@ -135,6 +139,19 @@ impl Tx<'_> {
 
     pub(super) fn link(&self, link: LinkId) -> Option<&LinkTable> {
         self.tables.links.get(&link)
+    }
+
+    /// The links that match, of which there are at most `count`. Unreachable peers are searched only if necessary.
+    pub(super) fn find_links(&self, count: u32, matches: impl Fn(LinkId) -> bool) -> Vec<LinkId> {
+        let connected = self.tables.connected.iter().copied();
+        let found: Vec<_> = connected
+            .filter(|&link| matches(link))
+            .take(count as usize)
+            .collect();
+        if found.len() == count as usize {
+            return found;
+        }
+        self.tables.links().filter(|&link| matches(link)).collect()
     }
 
     pub(super) fn link_mut(&mut self, link: LinkId) -> Option<&mut LinkTable> {

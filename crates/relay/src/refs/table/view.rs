@@ -2,7 +2,7 @@
 
 use super::Tables;
 use super::link::{Direction, Pending};
-use super::local::{Decider, Object, Owner, Promise, State};
+use super::local::{Decider, Object, Owner, Promise, Refs, State};
 use super::names::{Id, LinkId, Local, LocalObject, LocalPromise};
 use crate::refs::wire::{Epoch, Hardness, Outcome, Reason, Seq, WireId};
 
@@ -254,6 +254,13 @@ impl Tables {
         self.promises
             .get(&promise)
             .is_some_and(|row| !row.refs.is_zero() || !row.queue.is_empty())
+    }
+
+    /// Whether a peer, an outcome or a queued message refers to an object.
+    pub fn is_referenced(&self, object: LocalObject) -> bool {
+        self.objects
+            .get(&object)
+            .is_some_and(|row| !Refs { app: 0, ..row.refs }.is_zero())
     }
 
     /// The newest promise that was ever created. Later ones have higher ids.
