@@ -70,7 +70,8 @@ impl SendPermits {
         let waits = self.lock().wait(destination, waiting);
         debug_assert!(waits, "a wait joins its destination's");
         self.serve();
-        granted.await.ok()
+        // The cooperative budget would wake a burst of waiters in reverse.
+        tokio::task::unconstrained(granted).await.ok()
     }
 
     /// Grants free permits to waiters.

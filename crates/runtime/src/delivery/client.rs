@@ -14,10 +14,11 @@ use overlane_delivery::{
     QueueStats, QueuedMessage, Request, RequestId, Response, SendStatus, Tally, matches,
 };
 use tokio::runtime::Handle;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::oneshot;
 
 use super::jobs::Jobs;
 use super::leasing::Answers;
+use super::ordered_permits::OrderedPermits;
 use crate::runtime::{QueueInput, Reply, Worker};
 
 /// The byte budget of bodies submitted to the outbox and not yet accepted. Further senders wait.
@@ -81,7 +82,7 @@ struct Shared {
     /// The node shares its runtime with a program's tasks, which may block.
     is_embedded: AtomicBool,
     next_id: AtomicU64,
-    submitted: Arc<Semaphore>,
+    submitted: OrderedPermits,
     refused: Mutex<BTreeMap<&'static str, u64>>,
     /// Namespaces whose messages only the SQL bridge may take.
     in_sql: OnceLock<Vec<String>>,
@@ -97,7 +98,7 @@ impl fmt::Debug for QueueClient {
 
 impl QueueClient {
     pub(crate) fn new(worker: Option<Worker<QueueInput>>, compatibility: Compatibility) -> Self {
-        let submitted = Arc::new(Semaphore::new(SUBMITTED_MAX_BYTES as usize));
+        let submitted = OrderedPermits::new(SUBMITTED_MAX_BYTES as usize);
         let shared = Shared {
             worker,
             compatibility,
@@ -264,15 +265,15 @@ impl QueueClient {
         let bytes = u32::try_from(bytes)
             .unwrap_or(u32::MAX)
             .min(SUBMITTED_MAX_BYTES);
-        // Tokio's cooperative budget could otherwise let a later send overtake this one.
-        let permit =
-            tokio::task::unconstrained(Arc::clone(&self.0.submitted).acquire_many_owned(bytes))
-                .await;
-        let accepted = move |statuses: R| {
-            drop(permit);
-            statuses
+        let client = self.clone();
+        let submit = move |permit| {
+            client.ask_with(send, move |statuses: R| {
+                drop(permit);
+                statuses
+            })
         };
-        let answer = self.ask_with(send, accepted).await;
+        let pending = self.0.submitted.run(bytes, submit, self.runtime()).await;
+        let answer = pending.ok_or(DeliveryError::Closed)?.await;
         answer.inspect_err(|error| *self.refused().entry(error.code()).or_default() += 1)
     }
 

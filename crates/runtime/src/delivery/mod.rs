@@ -13,6 +13,7 @@ mod fanout;
 mod handover;
 mod jobs;
 mod leasing;
+mod ordered_permits;
 mod outbox;
 mod queue;
 mod receiver;

@@ -199,7 +199,10 @@ impl GroupClient {
         input: impl FnOnce(Answer<T>) -> GroupInput,
     ) -> Result<T, GroupsError> {
         let worker = self.worker.as_ref().ok_or(GroupsError::NoStore)?;
-        let _permit = self.asks.acquire().await.map_err(|_| GroupsError::Closed)?;
+        // The cooperative budget would reorder a burst of posts.
+        let _permit = tokio::task::unconstrained(self.asks.acquire())
+            .await
+            .map_err(|_| GroupsError::Closed)?;
         let (reply, answer) = oneshot::channel();
         if !worker.send(input(reply)) {
             return Err(GroupsError::Closed);
