@@ -14,6 +14,7 @@ mod delegated;
 mod dir;
 mod encryption;
 mod error;
+mod fatal_calls;
 pub mod files;
 mod gitignore;
 pub mod input;

@@ -1,9 +1,11 @@
 //! A chat room of remote objects. A guest passes a callback and gets a seat, which the host can revoke.
+//! The seat is freed when its guest drops it, shuts down or stays absent.
 //!
 //! Run it with `cargo run --example room`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use overlane_node::Node;
 use overlane_node::objects::{MethodResult, Object, Objects, Remote};
@@ -17,9 +19,18 @@ async fn join(
     (objects, members): Room,
     (name, listener): (String, Remote),
 ) -> MethodResult<Remote> {
+    let mut seated = members.lock().await;
+    if seated.contains_key(&name) {
+        return Err("that name is taken".into());
+    }
     let seat = Object::new((members.clone(), name.clone())).method("say", say);
     let seat = objects.export(seat).await?;
-    members.lock().await.insert(name, (listener, seat.clone()));
+    seated.insert(name.clone(), (listener, seat.clone()));
+    let (members, given) = (members.clone(), seat.clone());
+    tokio::spawn(async move {
+        given.released().await;
+        members.lock().await.remove(&name);
+    });
     Ok(seat)
 }
 
@@ -34,6 +45,9 @@ async fn say((members, name): (Members, String), text: String) -> MethodResult<(
 #[tokio::main]
 async fn main() -> MethodResult<()> {
     let (host, guest) = (Node::in_memory().await?, Node::in_memory().await?);
+    host.objects()
+        .set_absence_limit(Duration::from_secs(60))
+        .await?;
     let members = Members::default();
     let room = Object::new((host.objects(), members.clone())).method("join", join);
     let ticket = host.objects().publish("room", room).await?;
@@ -47,7 +61,12 @@ async fn main() -> MethodResult<()> {
     let seat = room.pipeline("join", ("ben", listener)).await?;
     seat.call::<()>("say", "hello").await?;
 
-    let (_, given) = members.lock().await.remove("ben").ok_or("no such member")?;
+    let (_, given) = members
+        .lock()
+        .await
+        .get("ben")
+        .cloned()
+        .ok_or("no such member")?;
     given.revoke("the host removed you").await?;
     if let Err(error) = seat.call::<()>("say", "hello?").await {
         println!("{error}");

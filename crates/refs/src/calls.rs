@@ -95,6 +95,7 @@ impl References {
     ) -> Option<LocalObject> {
         let row = self.calls.remove(id)?;
         self.change(Key::Call(id).is_gone());
+        self.forget_repeats(id);
         self.answer_at_once(row.result, outcome, now_ms);
         self.release_refs(&row.body, now_ms);
         Some(row.target)

@@ -44,6 +44,8 @@ pub(super) struct OpenCall {
     /// Whether this process has delivered it to its service.
     pub(super) begun: bool,
     again: bool,
+    /// Whether an earlier process or service has left it unanswered.
+    pub(super) is_inherited: bool,
     is_abandoned: bool,
 }
 
@@ -70,21 +72,40 @@ impl OpenCalls {
             && self.of_caller.of(row.from).bytes + cost <= ACCEPTED_MAX_BYTES
     }
 
-    pub(super) fn insert(&mut self, id: CallId, row: CallRow, again: bool) {
+    pub(super) fn insert(&mut self, id: CallId, row: CallRow, again: bool) -> &mut OpenCall {
         let inbox = self.inboxes.entry(row.target).or_default();
         inbox.waiting.push_back(id);
         inbox.of_caller.add(row.from, cost(&row.body.bytes));
         self.of_caller.add(row.from, cost(&row.body.bytes));
         self.by_result.extend(row.result.map(|result| (result, id)));
-        self.all.insert(
-            id,
-            OpenCall {
-                row,
-                begun: false,
-                again,
-                is_abandoned: false,
-            },
-        );
+        self.all.entry(id).or_insert(OpenCall {
+            row,
+            begun: false,
+            again,
+            is_inherited: false,
+            is_abandoned: false,
+        })
+    }
+
+    /// Makes the running calls of an object wait again, ahead of the others.
+    pub(super) fn requeue(&mut self, object: LocalObject) {
+        let Some(inbox) = self.inboxes.get_mut(&object) else {
+            return;
+        };
+        // Result promises are numbered in the order of arrival.
+        let mut running = OrderedSet::new();
+        for (&id, call) in self
+            .all
+            .iter_mut()
+            .filter(|(_, call)| call.begun && call.row.target == object)
+        {
+            (call.begun, call.again, call.is_inherited) = (false, true, true);
+            running.insert((call.row.result, id));
+        }
+        while let Some((_, id)) = running.pop_last() {
+            inbox.waiting.push_front(id);
+        }
+        inbox.running = 0;
     }
 
     pub(super) fn remove(&mut self, id: CallId) -> Option<CallRow> {
@@ -124,6 +145,11 @@ impl References {
     /// after the effects.
     pub fn poll_abandoned(&mut self) -> Option<CallId> {
         self.calls.abandoned.pop_first()
+    }
+
+    /// Whether a call still needs an answer.
+    pub fn is_unanswered(&self, call: CallId) -> bool {
+        self.calls.all.contains_key(&call)
     }
 
     pub(super) fn note_abandoned(&mut self, result: LocalPromise) {
@@ -188,7 +214,7 @@ impl References {
         }
     }
 
-    fn detach(&mut self, object: LocalObject) {
+    pub(super) fn detach(&mut self, object: LocalObject) {
         if self.attached.remove(&object) {
             self.hold(Effect::Detach(object));
         }
@@ -208,6 +234,12 @@ impl References {
             inbox.extra = 0;
         }
         let index = inbox.waiting.iter().position(takes_answers)?;
+        if self.repeats.must_wait(now_ms)
+            && self.calls.all.get(inbox.waiting.get(index)?)?.is_inherited
+        {
+            self.check_soon(now_ms);
+            return None;
+        }
         if inbox.running >= usual + inbox.extra {
             if now_ms.saturating_sub(inbox.advanced_ms) < WIDEN_AFTER_MS {
                 self.check_soon(now_ms);
@@ -234,17 +266,17 @@ impl References {
         } = call.row.clone();
         let is_abandoned =
             call.is_abandoned || result.is_some_and(|result| !self.tables.is_awaited(result));
-        let again = call.again;
+        let (again, is_inherited) = (call.again, call.is_inherited);
+        if is_inherited {
+            self.begin_repeat(id);
+        }
         let refs: Vec<_> = body.refs().copied().collect();
         for &local in &refs {
             // This cannot fail, because the row holds a handle.
             let _ = self.tables.retain(local);
         }
         let body = map_body(body, |local| self.handle(local));
-        let from = match from {
-            Source::App => None,
-            Source::Link(link) => self.remotes.get(link).map(|remote| remote.did),
-        };
+        let from = self.did_of(from);
         let effect = Effect::Call(Box::new(Call {
             id,
             target,
@@ -252,7 +284,7 @@ impl References {
             body,
             again,
         }));
-        if id.is_pipelined() && self.may_start_early(id.link, target) {
+        if id.is_pipelined() && !is_inherited && self.may_start_early(id.link, target) {
             self.out.push_back(effect);
         } else {
             self.hold(effect);

@@ -153,9 +153,9 @@ impl References {
     pub(super) fn retry_epochs(&mut self, now_ms: u64) {
         let mut given_up = Vec::new();
         let mut again = Vec::new();
-        for (link, remote) in self.remotes.iter_mut() {
+        self.remotes.for_each_active(|link, remote| {
             let Some(asked) = &mut remote.asked else {
-                continue;
+                return;
             };
             if asked.until_ms <= now_ms {
                 let peer = remote.did;
@@ -165,7 +165,7 @@ impl References {
                 asked.again_ms = now_ms.saturating_add(ASK_AGAIN_MS);
                 again.push((link, asked.epoch));
             }
-        }
+        });
         for (link, epoch) in again {
             self.enqueue(link, Queued::Begin(epoch));
         }
@@ -320,6 +320,7 @@ impl References {
         }
         self.remotes.remove(link);
         self.routes.forget(link);
+        self.forget_owner(link);
         self.change(Key::Remote(link).is_gone());
     }
 }

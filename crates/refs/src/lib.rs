@@ -13,11 +13,12 @@
 //!   meanwhile shares the next. The module `early` has the exceptions, which a crash cannot contradict.
 //! - **Fails closed.** Nothing more is released after a failed commit.
 //! - **Answered once.** A committed call is redelivered to its service until it is answered, across
-//!   restarts too. Its answer and its removal share one commit.
+//!   restarts too, unless it keeps ending the process. Its answer and its removal share one commit.
 //! - **Repeats are flagged.** A call that an earlier process may have delivered is marked as such, even
 //!   if the store has gone back to before its arrival.
 //! - **Its own link alone.** A peer's protocol violation ends only the references shared with it.
 
+mod absence;
 mod block;
 mod budget;
 mod call_error;
@@ -29,13 +30,18 @@ mod early;
 mod effect;
 mod epochs;
 mod error;
+mod failures;
 #[doc(hidden)]
 pub mod files;
+mod holders;
 mod notice;
 mod open;
+mod owners;
 mod pace;
+mod records;
 mod recovery;
 mod remotes;
+mod repeats;
 mod requests;
 mod room;
 mod routes;
@@ -65,6 +71,7 @@ use overlane_relay::refs::table::{
 use overlane_relay::refs::wire::{Frame, Reason, Seq};
 use overlane_relay::refs::{Limits, LinkError};
 
+pub use absence::ABSENCE_MIN_MS;
 #[doc(hidden)]
 pub use block::{BLOCKS_NAMESPACE, Block, BlockId};
 pub use budget::{
@@ -79,7 +86,10 @@ pub use effect::{
 pub use error::ReferenceError;
 pub use notice::REVOCATIONS_MAX;
 pub use open::OpenError;
+pub use owners::REDIALS_MAX;
 pub use pace::PACE_MAX;
+pub use records::{FATAL_CALLS_MAX, FatalCall};
+pub use repeats::{CRASHES_MAX, STRIKES_MAX};
 pub use routes::ROUTE_IDLE_MS;
 pub use rows::{CallId, Token};
 pub use sends::{SILENCE_MAX_MS, STALL_MAX_MS};
@@ -179,6 +189,8 @@ pub struct References {
     linked: OrderedSet<Did>,
     remotes: Remotes,
     routes: routes::Routes,
+    absence: absence::Absence,
+    owners: owners::Owners,
     witnesses: witnesses::Witnesses,
     strays: usize,
     room: room::Room,
@@ -186,6 +198,10 @@ pub struct References {
     kept: OrderedMap<Token, KeptRow>,
     tickets: OrderedMap<[u8; 32], Token>,
     calls: dispatch::OpenCalls,
+    repeats: repeats::Repeats,
+    failures: failures::Failures,
+    /// The objects that [`References::poll_released`] has yet to return.
+    released: OrderedSet<LocalObject>,
     /// The newest promise that an earlier process created.
     inherited_promise: LocalPromise,
     sends: sends::Sends,
@@ -222,13 +238,15 @@ enum Deferred {
     /// A frame for a node that no references are shared with.
     SendStray(Did, Vec<u8>),
     Abandoned(CallId),
+    Released(LocalObject),
 }
 
 impl References {
-    /// Sets the policies that decide whose calls are accepted.
+    /// Sets the policies that decide whose calls are accepted. Call it again when their membership changes.
     #[doc(hidden)]
     pub fn set_policies(&mut self, policies: Policies) {
         self.policies = policies;
+        self.release_removed();
     }
 
     // Inputs.
@@ -259,6 +277,7 @@ impl References {
                 remote.note_message(acked.unwrap_or_default(), now_ms);
             }
             self.greet(link, now_ms);
+            self.watch(link);
         }
         if !self.unreported.is_empty() {
             self.check_soon(now_ms);
@@ -291,9 +310,13 @@ impl References {
     pub fn handle_unlinked(&mut self, peer: Did, now: Now) {
         self.linked.remove(&peer);
         self.witness_unlinked(peer);
+        let now_ms = self.at(now);
         if let Some(link) = self.remotes.link(peer) {
-            let now_ms = self.at(now);
             self.disconnect(link, now_ms);
+        }
+        if self.linked.is_empty() && !self.owners.is_empty() {
+            // The routes to idle owners have gone too.
+            self.sweep_soon();
         }
     }
 
@@ -334,6 +357,7 @@ impl References {
         }
         let now_ms = self.at(now);
         self.maintain_routes(now_ms);
+        self.sweep(now_ms);
         if self
             .tables
             .poll_timeout()
@@ -347,8 +371,7 @@ impl References {
         self.postponed
             .take_if(|postponed| postponed.until_ms <= now_ms);
         self.remotes
-            .iter_mut()
-            .for_each(|(_, remote)| remote.resume_pace(now_ms));
+            .for_each_active(|_, remote| remote.resume_pace(now_ms));
         if self.check_ms.take_if(|due_ms| *due_ms <= now_ms).is_some() {
             self.report_abandoned(now_ms);
             self.advance(now_ms);
@@ -400,6 +423,7 @@ impl References {
             self.tables.poll_timeout(),
             self.remotes.due_ms(),
             self.check_ms,
+            self.absence.sweep_ms,
             self.postponed.map(|postponed| postponed.until_ms),
             self.routes.due_ms(),
             self.witnesses.due_ms(),
@@ -512,6 +536,11 @@ impl References {
                     }
                 }
                 Deferred::SendStray(peer, frame) => self.send_stray(peer, &frame),
+                Deferred::Released(object) => {
+                    if self.tables.is_own(object) {
+                        self.released.insert(object);
+                    }
+                }
                 Deferred::Abandoned(id) => {
                     if self.calls.all.contains_key(&id) {
                         self.calls.abandoned.insert(id);
@@ -558,10 +587,7 @@ impl References {
             return None;
         }
         let limits = self.limits;
-        let (peer, queued) = self
-            .remotes
-            .iter_mut()
-            .find_map(|(_, remote)| Some((remote.did, remote.next()?)))?;
+        let (peer, queued) = self.remotes.next_message()?;
         let said = match &queued {
             Queued::Begin(epoch) => WireMessage::Begin(*epoch, limits),
             Queued::Begun(epoch) => WireMessage::Begun(*epoch, limits),
@@ -637,6 +663,7 @@ impl References {
     }
 
     fn count(&mut self, counts: &Counts) {
+        self.log_undeliverable(counts.undeliverable);
         let of = |count: u32| u64::from(count);
         let counters = &mut self.counters;
         counters.drops_executed += of(counts.drops_executed);
@@ -685,7 +712,10 @@ impl References {
     fn unreferenced(&mut self, object: LocalObject, now_ms: u64) {
         if self.tables.object(object).is_none() {
             self.said.remove(&object);
+            self.released.remove(&object);
             self.dispatch(object, None, now_ms);
+        } else {
+            self.note_released(object);
         }
     }
 }

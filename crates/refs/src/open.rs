@@ -74,6 +74,11 @@ impl References {
             check_ms: None,
             phase: Default::default(),
             room: Default::default(),
+            absence: Default::default(),
+            owners: Default::default(),
+            repeats: Default::default(),
+            failures: Default::default(),
+            released: OrderedSet::new(),
             sends: Default::default(),
             unreported: OrderedSet::new(),
             events: VecDeque::new(),
@@ -106,11 +111,14 @@ impl References {
                 .map_err(OpenError::Row)?;
         }
         for ((_, id), row) in calls {
-            references.calls.insert(id, row, true);
+            references.calls.insert(id, row, true).is_inherited = true;
         }
         let now_ms = references.at(now);
         references.disconnect_all(now_ms)?;
         references.release_unstored(now_ms)?;
+        if !references.owners.is_empty() {
+            references.sweep_soon();
+        }
         // No node is linked yet, and no request is waiting.
         references.held.clear();
         Ok(references)
@@ -141,6 +149,11 @@ impl References {
             Key::Revocations(owner) => {
                 self.witnesses.tags.insert(owner, from_slice(value)?);
             }
+            Key::Repeat(id) => {
+                self.repeats.rows.insert(id, from_slice(value)?);
+            }
+            Key::FatalCalls => self.repeats.fatal = from_slice(value)?,
+            Key::Address(link) => self.owners.insert(link, from_slice(value)?),
             Key::Call(id) => {
                 let row: CallRow = from_slice(value)?;
                 calls.insert((row.result, id), row);

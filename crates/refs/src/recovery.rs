@@ -20,6 +20,12 @@ impl References {
         self.fail(writing.unwrap_or_default(), cause);
     }
 
+    /// These references replace `failed` in the same process, so they keep its settings and count no crash.
+    pub fn take_over_from(&mut self, failed: &Self, now: Now) {
+        self.set_absence_limit(failed.absence.limit_ms, now);
+        self.end_repeats(None, false);
+    }
+
     /// The stored objects that this node exports and has not revoked, each with its note.
     pub fn offered(&self) -> impl Iterator<Item = (Token, LocalObject, &[u8])> {
         let live = self.kept.iter().filter(|(_, row)| row.revoked.is_none());

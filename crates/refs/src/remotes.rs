@@ -15,6 +15,7 @@ use overlane_core::wire::cbor::Reader;
 use overlane_relay::refs::table::{LinkId, LocalObject};
 use overlane_relay::refs::wire::{Epoch, Resume, Seq};
 
+use super::absence::Presence;
 use super::pace::Pace;
 use super::signalling::Greeting;
 use super::{AskId, IN_HAND_MAX};
@@ -37,6 +38,7 @@ pub(super) struct Remote {
     pub(super) has_idle_route: bool,
     /// When this process last had a message from it or a link to it; 0 if never.
     pub(super) seen_ms: u64,
+    pub(super) presence: Presence,
     /// How many of this process's commits must be durable for its processed frames to be.
     pub(super) commits_needed: u64,
     pub(super) greeting: Greeting,
@@ -172,6 +174,7 @@ impl Remote {
             relayed: false,
             has_idle_route: false,
             seen_ms: 0,
+            presence: Presence::default(),
             commits_needed: 0,
             greeting: Greeting::default(),
             pace: Pace::default(),
@@ -193,6 +196,7 @@ impl Remote {
     /// A message has arrived, and the node has acknowledged the frames up to `acked`.
     pub(super) fn note_message(&mut self, acked: Seq, now_ms: u64) {
         (self.seen_ms, self.is_paced) = (now_ms, false);
+        self.presence = Presence::since(now_ms);
         self.pace.confirm(acked, now_ms);
     }
 
@@ -269,6 +273,8 @@ impl Remote {
 pub(super) struct Remotes {
     fars: OrderedMap<LinkId, Remote>,
     by_did: OrderedMap<Did, LinkId>,
+    /// Includes every node that is reachable or is asked for an epoch, so that the others cost no time.
+    active: OrderedSet<LinkId>,
     next_link: u32,
 }
 
@@ -306,6 +312,7 @@ impl Remotes {
     }
 
     pub(super) fn get_mut(&mut self, link: LinkId) -> Option<&mut Remote> {
+        self.active.insert(link);
         self.fars.get_mut(&link)
     }
 
@@ -313,8 +320,29 @@ impl Remotes {
         self.fars.iter().map(|(&link, remote)| (link, remote))
     }
 
+    /// The caller must not make a node active.
     pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (LinkId, &mut Remote)> {
         self.fars.iter_mut().map(|(&link, remote)| (link, remote))
+    }
+
+    pub(super) fn for_each_active(&mut self, mut visit: impl FnMut(LinkId, &mut Remote)) {
+        self.active.retain(|link| {
+            self.fars.get_mut(link).is_some_and(|remote| {
+                visit(*link, remote);
+                remote.is_reachable() || remote.asked.is_some()
+            })
+        });
+    }
+
+    /// The next message to send to any node.
+    pub(super) fn next_message(&mut self) -> Option<(Did, Queued)> {
+        let mut next = None;
+        self.for_each_active(|_, remote| {
+            if next.is_none() {
+                next = remote.next().map(|queued| (remote.did, queued));
+            }
+        });
+        next
     }
 
     /// When the next request for an epoch must be retried or abandoned, or a paced frame may leave.
@@ -323,7 +351,10 @@ impl Remotes {
             Some(asked) => Some(asked.again_ms.min(asked.until_ms)),
             None => remote.pace.due_ms().filter(|_| remote.is_paced),
         };
-        self.fars.values().filter_map(due_ms).min()
+        self.active
+            .iter()
+            .filter_map(|link| due_ms(self.fars.get(link)?))
+            .min()
     }
 }
 

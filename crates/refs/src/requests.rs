@@ -130,10 +130,12 @@ impl References {
                 }
             }
         }
-        if let Local::Object(object) = local
-            && self.tables.object(object).is_none()
-        {
-            self.said.remove(&object);
+        match local {
+            Local::Object(object) if self.tables.object(object).is_none() => {
+                drop(self.said.remove(&object))
+            }
+            Local::Object(object) => self.note_released(object),
+            Local::Promise(_) => {}
         }
     }
 
@@ -170,6 +172,7 @@ impl References {
             self.room_for_a_service()?;
         }
         self.tables.retain(local)?;
+        self.count_previous_end();
         self.attached.insert(object);
         Ok(Reply::Handle(self.handle(local)))
     }
@@ -192,6 +195,7 @@ impl References {
         if outcome.refs().any(|&local| self.tables.handles(local) == 0) {
             return Err(ReferenceError::Tables(SendError::NotHeld));
         }
+        self.log_rejection(call, &outcome);
         self.note_dependents(outcome.refs().copied());
         let target = self
             .answer(call, outcome, now_ms)
@@ -325,7 +329,7 @@ impl References {
         waits.err().map(Err)
     }
 
-    fn kept_row(&self, kept: Token) -> Result<&KeptRow, ReferenceError> {
+    pub(super) fn kept_row(&self, kept: Token) -> Result<&KeptRow, ReferenceError> {
         let number = kept.0;
         self.kept
             .get(&kept)

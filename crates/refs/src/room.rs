@@ -41,11 +41,8 @@ impl References {
         let Some(link) = self.remotes.link(peer) else {
             return self.hold(Effect::Answer(id, Err(ReferenceError::NoSuchPeer { peer })));
         };
-        if let Ok(step) = self.tables.end_epoch(link, now_ms) {
-            self.follow(step, now_ms);
-        }
+        self.release_link(link, now_ms);
         self.drop_waiting_calls(link, now_ms);
-        self.room.is_full = false;
         self.hold(Effect::Answer(id, Ok(Reply::Done)));
         self.advance(now_ms);
     }
@@ -56,7 +53,14 @@ impl References {
         self.room.peers_max = Some(peers);
     }
 
-    fn drop_waiting_calls(&mut self, link: LinkId, now_ms: u64) {
+    pub(super) fn release_link(&mut self, link: LinkId, now_ms: u64) {
+        if let Ok(step) = self.tables.end_epoch(link, now_ms) {
+            self.follow(step, now_ms);
+        }
+        self.room.is_full = false;
+    }
+
+    pub(super) fn drop_waiting_calls(&mut self, link: LinkId, now_ms: u64) {
         let waiting = self
             .calls
             .all
@@ -149,7 +153,7 @@ impl References {
     }
 
     /// The longest-absent peer of the first kind that has one: unlinked and sharing nothing, removed by the overlay,
-    /// or unreachable and holding only what a ticket gives again.
+    /// or unreachable and holding only what a ticket gives again. A peer that may only be idle comes last.
     fn peer_to_evict(&self) -> Option<LinkId> {
         let longest_absent = |is_candidate: &dyn Fn(LinkId, &Remote) -> bool| {
             let mut found: Option<(u64, LinkId)> = None;
@@ -175,11 +179,15 @@ impl References {
             .or_else(|| longest_absent(&|_, remote| self.policies.member(remote.did).is_err()))
             .or_else(|| {
                 let replaceable = self.replaceable();
-                longest_absent(&|link, remote| {
+                let loses_little = |link, remote: &Remote| {
                     !remote.is_reachable()
                         && self.shares_only(link, remote, &replaceable)
                         && !self.has_calls(link)
+                };
+                longest_absent(&|link, remote| {
+                    !self.seems_online(remote) && loses_little(link, remote)
                 })
+                .or_else(|| longest_absent(&loses_little))
             })
     }
 
@@ -204,7 +212,7 @@ impl References {
     }
 
     /// Whether a call from the peer is unanswered, or a call to it is unacknowledged.
-    fn has_calls(&self, link: LinkId) -> bool {
+    pub(super) fn has_calls(&self, link: LinkId) -> bool {
         let is_call = |op: &Op| {
             matches!(
                 op,

@@ -7,10 +7,11 @@
 
 use std::collections::VecDeque;
 
-use overlane_core::ordered::OrderedMap;
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::{Backoff, Did};
 use overlane_relay::refs::table::LinkId;
 
+use super::absence::Presence;
 use super::{ACK_DEADLINE_MS, Now, References};
 
 /// How long a relayed route stays open without a message from its far end, in milliseconds.
@@ -36,7 +37,7 @@ pub(super) struct Routes {
     enabled: bool,
     /// When each open route closes.
     open: OrderedMap<LinkId, u64>,
-    probes: OrderedMap<LinkId, Probe>,
+    probes: Probes,
     next_retry_ms: u64,
     pings: VecDeque<Did>,
 }
@@ -47,7 +48,35 @@ struct Probe {
     retries: u32,
 }
 
+#[derive(Debug, Default)]
+struct Probes {
+    by_link: OrderedMap<LinkId, Probe>,
+    by_time: OrderedSet<(u64, LinkId)>,
+}
+
+impl Probes {
+    fn get(&self, link: &LinkId) -> Option<&Probe> {
+        self.by_link.get(link)
+    }
+
+    fn insert(&mut self, link: LinkId, probe: Probe) {
+        self.remove(&link);
+        self.by_time.insert((probe.due_ms, link));
+        self.by_link.insert(link, probe);
+    }
+
+    fn remove(&mut self, link: &LinkId) -> Option<Probe> {
+        let probe = self.by_link.remove(link)?;
+        self.by_time.remove(&(probe.due_ms, *link));
+        Some(probe)
+    }
+}
+
 impl Routes {
+    pub(super) fn is_sought(&self, link: LinkId) -> bool {
+        self.probes.get(&link).is_some()
+    }
+
     pub(super) fn forget(&mut self, link: LinkId) {
         self.open.remove(&link);
         self.probes.remove(&link);
@@ -55,8 +84,8 @@ impl Routes {
 
     /// The most overdue probe and when it may be sent.
     fn next_probe(&self) -> Option<(u64, LinkId)> {
-        let (&link, probe) = self.probes.iter().min_by_key(|(_, it)| it.due_ms)?;
-        Some((probe.due_ms.max(self.next_retry_ms), link))
+        let &(due_ms, link) = self.probes.by_time.first()?;
+        Some((due_ms.max(self.next_retry_ms), link))
     }
 
     pub(super) fn due_ms(&self) -> Option<u64> {
@@ -75,13 +104,13 @@ impl References {
         }
     }
 
-    /// The next node to ping. Its answer goes to [`handle_reachable`](Self::handle_reachable).
+    /// The next node to ping. Its answer goes to [`handle_pong`](Self::handle_pong).
     #[doc(hidden)]
     pub fn poll_ping(&mut self) -> Option<Did> {
         self.routes.pings.pop_front()
     }
 
-    /// `peer` answered a ping or sent a sealed message.
+    /// `peer` sent a sealed message.
     #[doc(hidden)]
     pub fn handle_reachable(&mut self, peer: Did, now: Now) {
         if let Some(link) = self.remotes.link(peer) {
@@ -116,6 +145,7 @@ impl References {
 
     /// Pings an unreachable node at once if frames wait for it, unless a retry is imminent.
     pub(super) fn seek_route(&mut self, link: LinkId, now_ms: u64) {
+        self.watch(link);
         let Some(remote) = self
             .remotes
             .get(link)
@@ -195,6 +225,7 @@ impl References {
                 remote.seen_ms = now_ms;
             }
             (remote.linked, remote.relayed) = (false, false);
+            remote.presence = Presence::since(now_ms);
             remote.clear_queue();
         }
         if self.failure.is_none() {

@@ -28,6 +28,15 @@ impl CallId {
     /// The index of a call that waited for a promise. Its `seq` is the id of its result, which a restart keeps.
     pub(super) const PIPELINED: u32 = u32::MAX;
 
+    fn read(reader: &mut Reader<'_>) -> Result<Self, CborError> {
+        Ok(Self {
+            link: reader.value()?,
+            epoch: reader.value()?,
+            seq: reader.value()?,
+            index: reader.value()?,
+        })
+    }
+
     pub(super) fn is_pipelined(self) -> bool {
         self.index == Self::PIPELINED
     }
@@ -41,6 +50,9 @@ pub(super) enum Key {
     Remote(LinkId),
     Call(CallId),
     Revocations(Did),
+    Repeat(CallId),
+    FatalCalls,
+    Address(LinkId),
 }
 
 /// The node's counters and its bootstrap object.
@@ -116,9 +128,11 @@ impl Encode for Key {
             Self::Kept(Token(number)) => writer.array(2).uint(1).value(number),
             Self::Remote(link) => writer.array(2).uint(2).value(link),
             Self::Revocations(owner) => writer.array(2).uint(4).value(owner),
-            Self::Call(call) => writer
+            Self::FatalCalls => writer.array(1).uint(6),
+            Self::Address(link) => writer.array(2).uint(7).value(link),
+            Self::Call(call) | Self::Repeat(call) => writer
                 .array(5)
-                .uint(3)
+                .uint(if matches!(self, Self::Call(_)) { 3 } else { 5 })
                 .value(&call.link)
                 .value(&call.epoch)
                 .value(&call.seq)
@@ -135,13 +149,11 @@ impl<'a> Decode<'a> for Key {
             (0, 1) => Ok(Self::Numbers),
             (1, 2) => Ok(Self::Kept(Token(reader.value()?))),
             (2, 2) => reader.value().map(Self::Remote),
-            (3, 5) => Ok(Self::Call(CallId {
-                link: reader.value()?,
-                epoch: reader.value()?,
-                seq: reader.value()?,
-                index: reader.value()?,
-            })),
+            (3, 5) => CallId::read(reader).map(Self::Call),
             (4, 2) => reader.value().map(Self::Revocations),
+            (5, 5) => CallId::read(reader).map(Self::Repeat),
+            (6, 1) => Ok(Self::FatalCalls),
+            (7, 2) => reader.value().map(Self::Address),
             _ => Err(Reader::invalid(at, "key of a peer row")),
         }
     }
@@ -287,6 +299,9 @@ mod tests {
             Key::Kept(Token(7)),
             Key::Remote(LinkId(9)),
             Key::Call(call),
+            Key::Repeat(call),
+            Key::FatalCalls,
+            Key::Address(LinkId(9)),
         ];
         for key in keys {
             assert_eq!(Key::read(&key.is_gone().key).unwrap().unwrap(), key);

@@ -53,6 +53,7 @@ struct Unanswered {
     cost: usize,
     /// Whether releasing the promise means that the caller has given up.
     can_abandon: bool,
+    is_one_way: bool,
     /// Whether the application has released its last handle, which this entry then owns.
     is_released: bool,
 }
@@ -98,6 +99,14 @@ impl Unsent {
 impl Sends {
     pub(super) fn waiting(&self) -> usize {
         self.queues.values().map(|queue| queue.calls.len()).sum()
+    }
+
+    /// The references that the waiting calls carry.
+    pub(super) fn unsent_refs(&self) -> impl Iterator<Item = &Local> {
+        self.queues
+            .values()
+            .flat_map(|queue| &queue.calls)
+            .flat_map(|call| call.body.refs())
     }
 
     pub(super) fn stalled(&self) -> usize {
@@ -243,6 +252,7 @@ impl References {
                     to,
                     cost,
                     can_abandon,
+                    is_one_way: call.options.is_one_way,
                     is_released: false,
                 },
             );
@@ -376,6 +386,9 @@ impl References {
             self.sends.to_target.remove(call.to.target, call.cost);
             self.sends.may_advance = true;
             self.unreported.remove(&promise);
+            if call.is_one_way {
+                self.log_failure("a one-way call failed", call.to.peer, &outcome);
+            }
             if call.is_released {
                 self.release(promise.into(), 1, now_ms);
             }

@@ -51,6 +51,8 @@ impl References {
         }
         let now_ms = self.at(now);
         self.phase = Phase::Closed;
+        self.count_previous_end();
+        self.end_repeats(None, false);
         for ask in self.sends.clear() {
             self.hold(Effect::Answer(ask, Err(ReferenceError::Closed)));
         }

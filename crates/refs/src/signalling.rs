@@ -26,6 +26,7 @@ impl References {
         if let Some(remote) = self.remotes.get_mut(link) {
             (remote.greeting, remote.has_idle_route) = (Greeting::default(), false);
         }
+        self.owners.note_reached(link, now_ms);
         let step = self.tables.handle_connected(link, now_ms);
         self.follow(step, now_ms);
         self.unreported.extend(self.sends.abandoned(link));

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use overlane_core::Did;
 use overlane_relay::refs::table::{LinkView, Local, ObjectState};
 
-use super::{ACK_DEADLINE_MS, Now, RefState, References, Source, Token};
+use super::{ACK_DEADLINE_MS, FatalCall, Now, RefState, References, Source, Token};
 
 /// Reference event counts since the node started.
 #[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize)]
@@ -86,7 +86,7 @@ pub struct FarView {
 pub struct PeerView {
     /// The peer.
     pub did: Did,
-    /// How long it has been unreachable, in milliseconds; `None` while it is reachable.
+    /// How long it has been unreachable, in milliseconds; `None` while it is reachable or only idle.
     pub absent_ms: Option<u64>,
     /// The number of this node's objects that it holds.
     pub exports: usize,
@@ -118,6 +118,15 @@ pub struct ReferenceLoad {
     pub evicted_peers: u64,
     /// Whether the latest new peer was refused, because none could be evicted.
     pub refuses_peers: bool,
+    /// The number of clients that the absence limit has released since the start.
+    pub released_clients: u64,
+    /// The number of owners that calls wait for, and that have been unreachable for a minute.
+    pub offline_owners: usize,
+    /// The number of failed calls since the start that were one-way, did not match their object, had lost their caller
+    /// or could not be forwarded.
+    pub failed_calls: u64,
+    /// The calls that keep ending the program.
+    pub fatal_calls: Vec<FatalCall>,
 }
 
 impl References {
@@ -128,7 +137,7 @@ impl References {
             let view = self.tables.link(link)?;
             Some(PeerView {
                 did: remote.did,
-                absent_ms: (!remote.is_reachable())
+                absent_ms: (!self.seems_online(remote))
                     .then(|| now_ms.saturating_sub(self.seen_ms(link, remote))),
                 // The bootstrap objects do not count.
                 exports: view.exports.saturating_sub(1),
@@ -157,7 +166,16 @@ impl References {
             silent_peers: self.peers(now).filter(|peer| peer.is_silent).count(),
             evicted_peers: self.room.evicted,
             refuses_peers: self.room.is_full,
+            released_clients: self.absence.released,
+            offline_owners: self.offline_owners(self.base_ms.saturating_add(now.steady_ms)),
+            failed_calls: self.failures.total,
+            fatal_calls: self.fatal_calls(now),
         }
+    }
+
+    /// The stored reference that a ticket's secret gives.
+    pub fn token_of(&self, secret: &[u8; 32]) -> Option<Token> {
+        self.tickets.get(&super::ticket_digest(secret)).copied()
     }
 
     /// Counts since the start.

@@ -46,6 +46,7 @@ pub struct NodeBuilder {
     pub(crate) store: Option<Box<dyn RecordStore>>,
     pub(crate) refs_store: Option<Box<dyn AnyStore>>,
     pub(crate) restore_shares: bool,
+    pub(crate) absence_limit: Option<Duration>,
     pub(crate) share_indexes: Option<std::path::PathBuf>,
     pub(crate) home_stores: runtime::HomeStores,
     pub(crate) daily_keys: Option<overlane_home::internal::DailyKeyFile>,
@@ -99,6 +100,7 @@ impl NodeBuilder {
             store: None,
             refs_store: None,
             restore_shares: false,
+            absence_limit: None,
             share_indexes: None,
             home_stores: Default::default(),
             daily_keys: None,
@@ -382,6 +384,7 @@ impl NodeBuilder {
         if let Some((path, address)) = self.last_port.take().zip(self.listen) {
             self.listener = crate::home::bind_last_port(path, address).await;
         }
+        let absence_limit = self.absence_limit;
         let (restore_shares, share_indexes) = (self.restore_shares, self.share_indexes.clone());
         #[cfg(feature = "postgres")]
         let (lease, sql) = (self.lease.clone(), self.sql.clone());
@@ -400,6 +403,10 @@ impl NodeBuilder {
         }
         if let Some(dir) = share_indexes {
             node.parts().refs.share_indexes.get_or_init(|| dir);
+        }
+        if absence_limit.is_some() {
+            // A node without a reference store has no clients.
+            let _ = node.objects().set_absence_limit(absence_limit).await;
         }
         if restore_shares && let Err(error) = crate::share::restore(&node).await {
             tracing::error!(%error, "cannot resume sharing files");

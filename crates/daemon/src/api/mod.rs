@@ -37,6 +37,7 @@
 //! | `GET /v1/events` | an [`EventLine`] per line, or as server-sent events where those are accepted |
 //! | `GET /v1/watch` | the same, and with it the right to take messages while it is read |
 //! | `GET /v1/refs` | [`ReferencesReport`] |
+//! | `GET /v1/refs/fatal-calls` | [`FatalCallsReport`] |
 //! | `GET /v1/refs/peers` | [`ReferencePeersReport`] |
 //! | `POST /v1/refs/release` with [`ReleasePeerRequest`] | [`ReferencePeerReport`] before the release |
 //! | `POST /v1/refs/ticket` with [`TicketRequest`] | [`TicketReport`] |
@@ -89,6 +90,7 @@ mod duration;
 mod embedded;
 mod error;
 mod extract;
+mod fatal_calls;
 mod format;
 mod gate;
 mod group_status;
@@ -144,6 +146,7 @@ pub use dashboard::routes::DashboardReport;
 pub use diagnosis::{ClockOffsetReport, DiagnosisReport, DuplicateReport};
 pub use embedded::ServeApi;
 pub use error::ApiError;
+pub use fatal_calls::{FatalCallReport, FatalCallsReport};
 pub use gate::{Gate, GateError, token_of};
 pub use group_status::{FullGroupReport, FullGroupsReport, GroupFetchReport, PostGapReport};
 pub use groups::invite::{GroupInvitationReport, GroupInvitationRequest, LeftOutReport};

@@ -103,7 +103,7 @@ pub(super) async fn release(
 }
 
 /// The numbers that the status has beside the references' counters.
-pub(super) fn numbers(load: &ReferenceLoad) -> [(String, u64); 7] {
+pub(super) fn numbers(load: &ReferenceLoad) -> [(String, u64); 11] {
     [
         ("unattached", load.unattached.len() as u64),
         ("unattached_calls", load.unattached_calls as u64),
@@ -111,6 +111,10 @@ pub(super) fn numbers(load: &ReferenceLoad) -> [(String, u64); 7] {
         ("stalled", load.stalled as u64),
         ("nodes_silent", load.silent_peers as u64),
         ("nodes_evicted", load.evicted_peers),
+        ("nodes_released", load.released_clients),
+        ("owners_offline", load.offline_owners as u64),
+        ("failed_calls", load.failed_calls),
+        ("fatal_calls", load.fatal_calls.len() as u64),
         ("nodes_full", load.refuses_peers.into()),
     ]
     .map(|(name, number)| (name.to_owned(), number))
@@ -135,8 +139,10 @@ pub(super) fn health_remarks(full: &FullStatusReport) -> String {
                 counted(calls, "call")
             )
         }),
+        number("fatal_calls").map(|_| "a call has ended its program repeatedly".to_owned()),
         number("stalled")
             .or(number("nodes_silent"))
+            .or(number("owners_offline"))
             .map(|_| "calls to references are stuck".to_owned()),
     ];
     remarks

@@ -29,6 +29,7 @@ use super::caller::Caller;
 use super::confine::Confiner;
 use super::error::{ApiError, Refused};
 use super::extract::REQUEST_MAX_BYTES;
+use super::fatal_calls;
 use super::gate::{self, Gate, Guard, by_address};
 use super::json::Json;
 use super::openapi::{ApiDoc, complete};
@@ -270,6 +271,7 @@ fn routes() -> OpenApiRouter<Arc<Daemon>> {
         .routes(routes!(dashboard::routes::history))
         .routes(routes!(dashboard::routes::invite))
         .routes(routes!(references::list, references::drop))
+        .routes(routes!(fatal_calls::list))
         .routes(routes!(reference_peers::list))
         .routes(routes!(reference_peers::release))
         .routes(routes!(references::revoke))

@@ -30,6 +30,8 @@ pub struct ExtendedConfig {
     pub inbox_lifetime_ms: u64,
     /// How many mails a server keeps for one offline member. Zero selects the default.
     pub inbox_copies: u64,
+    /// How long a client of remote objects may be unreachable, in milliseconds; 0 for no limit.
+    pub absence_limit_ms: u64,
     /// Whose messages the node accepts.
     pub accept: Accept,
     /// Whether a confined node hides the posts of the accounts whose messages it refuses for that reason.
@@ -68,6 +70,7 @@ impl Default for ExtendedConfig {
             queues: QueueLimits::default(),
             inbox_lifetime_ms: MAIL_LIFE_DEFAULT_MS,
             inbox_copies: 0,
+            absence_limit_ms: 0,
             accept: Accept::default(),
             confines_posts: true,
             overlay_owner: None,

@@ -100,6 +100,7 @@ pub(super) enum Key {
     GroupsKeepPosts,
     GroupsKeepBytes,
     GroupsConfined,
+    ObjectsAbsenceLimit,
     PostgresUrl,
     PostgresNamespaces,
     IceServers,
@@ -690,6 +691,14 @@ pub const KEYS: &[KeySpec] = &[
         what: "Whether a node that joined with `invite --confined` hides the posts of all but the \
                overlay's owner and administrators. With \"off\", it reads the posts of every member \
                of its groups, and still refuses their messages.",
+    },
+    KeySpec {
+        key: Key::ObjectsAbsenceLimit,
+        name: "objects.absence_limit_ms",
+        kind: Kind::Number(0, KEEP_MAX_MS),
+        unit: "milliseconds",
+        what: "How long a client of this node's remote objects may be unreachable before its references are \
+               released. 0 means no limit, and any other value counts as at least 5 seconds.",
     },
     KeySpec {
         key: Key::PostgresUrl,

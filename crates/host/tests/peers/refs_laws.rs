@@ -1,5 +1,7 @@
 //! The invariants of a node's references, on virtual time.
 
+mod departures;
+mod fatal_calls;
 mod fixture;
 mod flow;
 mod older_peers;

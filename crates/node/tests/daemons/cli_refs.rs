@@ -354,3 +354,41 @@ fn cli_list_and_doctor_name_an_unattached_reference() {
     let doctor = ann.overlane(["doctor"]);
     assert!(doctor.out.contains("unattached: reference 1"), "{doctor:?}");
 }
+
+#[test]
+fn cli_doctor_names_a_call_that_keeps_ending_its_program() {
+    let place = Place::with_node();
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let node = overlane_node::Node::open(place.home()).await.unwrap();
+        let objects = node.objects();
+        for run in 0..4 {
+            let ticket = objects
+                .publish("reports", |_: overlane_node::refs::Call| {
+                    std::future::pending::<overlane_node::refs::Answer>()
+                })
+                .await
+                .unwrap();
+            if run == 0 {
+                objects
+                    .redeem_without_dialling(&ticket)
+                    .await
+                    .unwrap()
+                    .notify("build", ())
+                    .await
+                    .unwrap();
+            }
+            objects.detach("reports", true).await.unwrap();
+        }
+        node.shutdown().await;
+    });
+    let stopped = place.overlane(["doctor"]);
+    let _daemon = place.daemon();
+    for doctor in [stopped, place.overlane(["doctor"])] {
+        assert!(
+            doctor
+                .out
+                .contains(r#"a call to method "build" of "reports""#),
+            "{doctor:?}"
+        );
+    }
+}

@@ -1,5 +1,8 @@
 //! Remote objects between embedded nodes.
 
+mod lifetimes;
+mod order;
+
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -84,6 +87,16 @@ async fn a_wrong_call_fails_alone_and_names_its_method() {
     );
     assert!(serde_json::to_string(&adder).is_err());
     assert_eq!(adder.call("add", (1, 2)).await, Ok(3));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_float_may_arrive_as_an_integer() {
+    let objects = Node::in_memory().await.unwrap().objects();
+    let half = Object::new(()).method("half", async |(), (number, _): (f64, Remote)| {
+        Ok(number / 2.0)
+    });
+    let half = objects.export(half).await.unwrap();
+    assert_eq!(half.call("half", (5, &half)).await, Ok(2.5));
 }
 
 #[tokio::test(flavor = "multi_thread")]

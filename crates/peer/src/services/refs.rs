@@ -28,6 +28,9 @@ use crate::refs::{
 };
 use crate::{Effect, Peer, SendId};
 
+/// Pings that test a peer's presence wait while this many pings are in flight.
+const PRESENCE_PINGS_MAX: usize = 64;
+
 /// The peer's state for references.
 #[derive(Debug, Default)]
 pub(super) struct ReferenceService {
@@ -116,6 +119,13 @@ impl Peer {
         self.services.references.machine.as_mut()?.poll_abandoned()
     }
 
+    /// The references, for polling the outputs that are not effects. Inputs go through
+    /// [`update_references`](Self::update_references).
+    #[doc(hidden)]
+    pub fn references_mut(&mut self) -> Option<&mut References> {
+        self.services.references.machine.as_mut()
+    }
+
     /// Releases handles of a reference.
     pub fn let_go_of(&mut self, local: Local, handles: u32, now: Now) {
         if let Some(references) = &mut self.services.references.machine {
@@ -142,7 +152,15 @@ impl Peer {
 
     /// Replaces references whose store had failed. Handles of the old ones must not be used again.
     /// `seed` is as for [`carry`](Self::carry).
-    pub fn handle_references_reopened(&mut self, references: References, seed: [u8; 32], now: Now) {
+    pub fn handle_references_reopened(
+        &mut self,
+        mut references: References,
+        seed: [u8; 32],
+        now: Now,
+    ) {
+        if let Some(failed) = self.references() {
+            references.take_over_from(failed, now);
+        }
         self.carry(references, seed);
         for remote in self.linked_peers() {
             ReferenceService::link_up(&mut Context::new(self, now), remote);
@@ -161,9 +179,19 @@ impl Peer {
             return false;
         };
         if answered && let Some(references) = &mut self.services.references.machine {
-            references.handle_reachable(remote, now);
+            references.handle_pong(remote, now);
         }
         true
+    }
+}
+
+impl ReferenceService {
+    fn next_ping(&mut self, now: Now) -> Option<Did> {
+        let references = self.machine.as_mut()?;
+        match references.poll_ping() {
+            None if self.pings.len() < PRESENCE_PINGS_MAX => references.poll_presence_ping(now),
+            urgent => urgent,
+        }
     }
 }
 
@@ -175,7 +203,7 @@ fn send_pings(cx: &mut Context<'_, ReferenceService>) -> bool {
     };
     references.enable_relaying(now);
     let mut any = false;
-    while let Some(remote) = cx.state().machine.as_mut().and_then(References::poll_ping) {
+    while let Some(remote) = cx.state().next_ping(now) {
         // A ping that the ring refuses is retried like a lost one.
         if let Some(request) = cx.ping(remote) {
             cx.state().pings.insert(request, remote);

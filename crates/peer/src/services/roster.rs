@@ -77,6 +77,7 @@ impl Peer {
                 linked.push((remote, self.is_leaf_link(remote)));
             }
         }
+        self.share_policy_with_references();
         let gossip = &mut self.services.roster.gossip;
         gossip.handle_change(self.policies.gate(), &linked, now.steady_ms);
         self.settle(now);

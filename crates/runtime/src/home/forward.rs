@@ -83,6 +83,7 @@ forward! {
     fn restore_review() -> Option<RestoreReview>;
     fn seal_account(account: &Account, key_lock: &KeyLock) -> Result<(), HomeError>;
     fn served_references() -> Option<Vec<u64>>;
+    fn fatal_calls() -> Option<Vec<crate::refs::FatalCall>>;
     fn set_config(name: &str, text: &str) -> Result<bool, HomeError>;
     fn settings(sources: &Sources) -> Result<Settings, HomeError>;
     fn shares_path() -> PathBuf;

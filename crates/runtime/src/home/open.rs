@@ -192,7 +192,9 @@ fn configured(config: &Config) -> Result<NodeBuilder, NodeError> {
 }
 
 impl Configurable for NodeBuilder {
-    fn configure(self, config: &ExtendedConfig) -> Self {
+    fn configure(mut self, config: &ExtendedConfig) -> Self {
+        self.absence_limit = Some(std::time::Duration::from_millis(config.absence_limit_ms))
+            .filter(|limit| !limit.is_zero());
         if config.postgres_url.is_none()
             && config
                 .postgres_namespaces

@@ -5,7 +5,7 @@ use std::time::Duration;
 use overlane_core::{Coded, Fault};
 use overlane_peer::refs::typed::Rejection;
 
-use crate::refs::{CallError, ReferenceError};
+use crate::refs::{CallError, Reason, ReferenceError, STALE_HANDLE, TakenBack};
 
 /// An error of a remote object.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -57,10 +57,22 @@ pub enum ObjectError {
     },
     /// This node refused the request. A call was not sent.
     #[error(transparent)]
-    Reference(#[from] ReferenceError),
+    Reference(ReferenceError),
     /// The object is revoked or lost, its method panicked, or a limit was reached on the way.
     #[error(transparent)]
     Call(CallError),
+}
+
+impl From<ReferenceError> for ObjectError {
+    fn from(error: ReferenceError) -> Self {
+        match error {
+            // The store works again, and only the handle is lost.
+            ReferenceError::StoreFailed { cause } if cause == STALE_HANDLE => Self::Call(
+                CallError::Broken(TakenBack::new(Reason::DISCONNECTED, cause.as_bytes())),
+            ),
+            error => Self::Reference(error),
+        }
+    }
 }
 
 impl From<CallError> for ObjectError {

@@ -23,7 +23,10 @@ mod object;
 mod remote;
 mod value;
 
+use std::time::Duration;
+
 use overlane_core::Did;
+use overlane_peer::refs::References;
 use overlane_peer::refs::typed::Published;
 
 pub use crate::refs::{CallContext, Ticket};
@@ -33,9 +36,13 @@ pub use remote::{MethodCall, Remote};
 
 use crate::Node;
 use crate::refs::{
-    CallError, KeptView, PeerView, RedeemError, RefState, ReferenceError, ReferenceLoad, Service,
+    CallError, KeptView, PeerView, Reason, RedeemError, RefState, ReferenceError, ReferenceLoad,
+    Service, TakenBack,
 };
 use crate::runtime::Operation;
+
+/// How long [`Objects::peers`] waits for the answers to its pings.
+const PROBE_MAX: Duration = Duration::from_secs(3);
 
 impl Node {
     /// Publishes, exports and redeems [remote objects](crate::objects).
@@ -110,6 +117,30 @@ impl Objects {
         Ok(self.0.forget(kept.id).await?)
     }
 
+    /// Stops serving a published object, as if its process had ended. Its running methods are cancelled, and their calls
+    /// are repeated at the next [`publish`](Self::publish). A call fails if `has_crashed` is set during several of its runs.
+    ///
+    /// # Errors
+    /// The name is not published, or the store has failed.
+    pub async fn detach(&self, name: &str, has_crashed: bool) -> Result<(), ObjectError> {
+        let refs = &self.0.parts().refs;
+        let _publishing = refs.publishing.lock().await;
+        // Unlike `find`, this works while the store has failed, and the service must stop even then.
+        let wanted = name.to_owned();
+        let token = refs.update(move |references, _| {
+            references
+                .kept()
+                .find(|kept| published_name(&kept.note) == Some(wanted.as_str()))
+                .map(|kept| kept.id)
+        });
+        let token = token.await?.ok_or_else(|| ObjectError::NotPublished {
+            name: name.to_owned(),
+        })?;
+        refs.submit(Operation::Detach { token, has_crashed }, None, Vec::new())
+            .await?;
+        Ok(())
+    }
+
     /// Serves `object` until nobody holds it, it is revoked, or this process ends.
     ///
     /// # Errors
@@ -126,11 +157,57 @@ impl Objects {
         crowd::redeem(&self.0, ticket).await.map(Remote::from)
     }
 
-    /// Lists the peers that this node shares references with.
+    /// Like [`redeem`](Self::redeem), but uses only existing links and relays, and also takes this node's own tickets.
+    ///
+    /// # Errors
+    /// Those of [`Node::redeem`].
+    pub async fn redeem_without_dialling(&self, ticket: &Ticket) -> Result<Remote, RedeemError> {
+        let (node, secret) = (&self.0, ticket.secret());
+        if ticket.peer != node.did() {
+            let reference = node.redeem_once(ticket, false).await?;
+            node.note_owner(ticket.peer, None).await?;
+            return Ok(reference.into());
+        }
+        let token = node
+            .update_references(move |references, _| references.token_of(&secret))
+            .await?;
+        let token =
+            token.ok_or_else(|| CallError::Broken(TakenBack::new(Reason::UNKNOWN_TICKET, &[])))?;
+        let reference = node.restore(token).await?;
+        match reference.state() {
+            RefState::Live => Ok(reference.into_holder().into()),
+            RefState::Revoked(cause) | RefState::Broken(cause) => {
+                Err(CallError::Broken(cause).into())
+            }
+        }
+    }
+
+    /// Releases each client that this node cannot reach for `limit`, which is at least five seconds. All references that
+    /// are shared with it break, and its accepted calls still run. An idle client that answers pings is not absent.
+    ///
+    /// The default is `objects.absence_limit_ms` in the home's configuration, or else no limit.
+    ///
+    /// # Errors
+    /// The node has no reference store, or has shut down.
+    pub async fn set_absence_limit(
+        &self,
+        limit: impl Into<Option<Duration>>,
+    ) -> Result<(), ReferenceError> {
+        let limit_ms = limit
+            .into()
+            .map(|limit| u64::try_from(limit.as_millis()).unwrap_or(u64::MAX));
+        self.0
+            .update_references(move |references, now| references.set_absence_limit(limit_ms, now))
+            .await
+    }
+
+    /// Lists the peers that this node shares references with. It first pings those without a link, for up to 3 s.
     ///
     /// # Errors
     /// The node has no reference store, or has shut down.
     pub async fn peers(&self) -> Result<Vec<PeerView>, ReferenceError> {
+        self.0.update_references(References::probe_peers).await?;
+        let _ = tokio::time::timeout(PROBE_MAX, self.0.until(References::has_probed)).await;
         self.0
             .update_references(|references, now| references.peers(now).collect())
             .await

@@ -44,7 +44,7 @@ impl Remote {
         }
     }
 
-    /// Makes a one-way call, and returns once it is on this node's disk. Its result or error is discarded.
+    /// Makes a one-way call, and returns once it is on this node's disk. Its result is discarded, and its error is logged.
     ///
     /// # Errors
     /// The object is known to be revoked or lost, or as for [`Ref::send`]. Nothing was sent then.
@@ -90,16 +90,34 @@ impl Remote {
     }
 
     /// Revokes an object of this node and frees it. Running calls finish, and all others fail with `reason`.
+    /// For a [pipelined](Self::pipeline) object, it first waits until that is [resolved](Self::resolved).
     ///
     /// # Errors
     /// Another node owns it, or it is already revoked.
     pub async fn revoke(&self, reason: &str) -> Result<(), ObjectError> {
+        self.0.settled().await;
         Ok(self.0.revoke_soft(Reason::FIRST_FREE, reason).await?)
     }
 
     /// Waits until the object is revoked or lost.
     pub async fn lost(&self) -> RefState {
         self.0.lost().await
+    }
+
+    /// Waits until the last holder of an [exported](super::Objects::export) object has dropped it, has shut down or is
+    /// [released](super::Objects::set_absence_limit), or until the object is revoked.
+    ///
+    /// The `Remote` from `export` and its clones are not holders, so an owner can keep one for revoking. An object that
+    /// is never handed out is never released.
+    pub async fn released(&self) {
+        self.0.released().await;
+    }
+
+    /// Waits until the method of a [pipelined](Self::pipeline) object has returned or failed. From then on, the object
+    /// equals the one that was returned. Any other object is resolved from the start.
+    pub async fn resolved(&self) -> &Self {
+        self.0.settled().await;
+        self
     }
 
     /// The underlying reference, for example to [store](Ref::token) it.

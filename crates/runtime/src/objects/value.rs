@@ -50,7 +50,23 @@ pub(super) fn encode(value: &impl Serialize) -> Result<Encoded, String> {
     })
 }
 
-pub(super) fn decode<T: DeserializeOwned>(mut bytes: &[u8], slots: Slots) -> Result<T, String> {
+/// Serde buffers the content of an untagged enum, and then accepts an integer for a float, and an address as text.
+/// JavaScript cannot tell 20 from 20.0.
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum Lenient<T> {
+    Value(T),
+}
+
+pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8], slots: Slots) -> Result<T, String> {
+    decode_exactly(bytes, slots.clone()).or_else(|error| {
+        decode_exactly(bytes, slots)
+            .map(|Lenient::Value(value)| value)
+            .map_err(|_| error)
+    })
+}
+
+fn decode_exactly<T: DeserializeOwned>(mut bytes: &[u8], slots: Slots) -> Result<T, String> {
     use ciborium::de::{Error, from_reader_with_recursion_limit};
     match SLOTS.sync_scope(RefCell::new(slots), || {
         from_reader_with_recursion_limit(&mut bytes, DEPTH_MAX)
@@ -69,7 +85,10 @@ impl Serialize for Remote {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let index = SLOTS.try_with(|slots| {
             let mut slots = slots.borrow_mut();
-            slots.push(Ok(self.reference().clone()));
+            slots.push(Ok(self
+                .reference()
+                .object()
+                .unwrap_or_else(|| self.reference().clone())));
             slots.len() - 1
         });
         Slot {

@@ -7,30 +7,45 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 use bytes::Bytes;
-use overlane_peer::refs::{Ask, AskOptions, Handle, TakenBack};
+use overlane_peer::Now;
+use overlane_peer::refs::{Ask, AskOptions, Handle, References, TakenBack};
 use overlane_relay::refs::table::{Local, LocalObject, LocalPromise};
 use overlane_relay::refs::wire::{Hardness, Outcome, Reason};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
+use super::holders::{Holders, LocalHolder};
 use super::{ASKS_MAX, CallContext, Pending, RefState, ReferenceError, Service, Token};
-use crate::runtime::{Command, Operation, ReferenceReply};
+use crate::runtime::{Command, Operation, ReferenceReply, Request};
 
 /// A reference to a local or remote service. Clones share it, and it is released when the last
-/// clone is dropped.
+/// clone is dropped. A promise that has resolved to an object equals that object.
 #[derive(Clone)]
 pub struct Ref {
     inner: Arc<Inner>,
+    _holder: Option<Arc<LocalHolder>>,
 }
 
-/// The last clone of a reference was dropped.
-pub(crate) struct Dropped {
-    pub(crate) local: Local,
-    pub(crate) handles: u32,
-    pub(crate) generation: u64,
+/// Identifies an object or an unresolved promise among the references of one node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct RefId {
+    generation: u64,
+    local: Local,
+}
+
+/// What handles send to the driver. Sending never waits, so requests keep the order of their first polls.
+pub(crate) enum HandleInput {
+    Request(Box<Request>),
+    /// The last clone of a reference was dropped.
+    Dropped {
+        local: Local,
+        handles: u32,
+        generation: u64,
+    },
 }
 
 /// Why a handle from before the store was reopened is refused.
-pub(crate) const STALE_HANDLE: &str = "the store was reopened; restore this reference by its token";
+pub(crate) const STALE_HANDLE: &str =
+    "the store was reopened; restore this reference by its token, or redeem its ticket again";
 
 pub(crate) struct Inner {
     local: Local,
@@ -38,6 +53,8 @@ pub(crate) struct Inner {
     /// The number of handles in the reference tables that this one represents.
     handles: AtomicU32,
     state: watch::Sender<RefState>,
+    /// It is created on first use, because promises need none.
+    holders: OnceLock<watch::Sender<Holders>>,
     /// For a promise, the object that it has resolved to.
     resolved: OnceLock<Ref>,
     shared: Arc<Shared>,
@@ -48,7 +65,7 @@ pub(crate) struct Shared {
     refs: Mutex<BTreeMap<Local, Weak<Inner>>>,
     /// How often the store was reopened. Local names mean nothing across that.
     generation: AtomicU64,
-    dropped: mpsc::UnboundedSender<Dropped>,
+    inputs: mpsc::UnboundedSender<HandleInput>,
     /// Handles do not keep a node running.
     commands: mpsc::WeakSender<Command>,
     asks: Semaphore,
@@ -82,7 +99,8 @@ impl Ref {
             .await
     }
 
-    pub(crate) async fn send_with(
+    #[doc(hidden)]
+    pub async fn send_with(
         &self,
         bytes: Vec<u8>,
         mut refs: Vec<Ref>,
@@ -91,7 +109,7 @@ impl Ref {
         if !self.inner.shared.owns(&refs) {
             return Err(ReferenceError::Foreign);
         }
-        options.is_nested = CallContext::current().is_some();
+        options.is_nested |= CallContext::current().is_some();
         let ask = Ask::Send {
             target: self.inner.local,
             bytes,
@@ -126,7 +144,7 @@ impl Ref {
     /// Waits until the reference is revoked or lost, and returns that state.
     pub async fn lost(&self) -> RefState {
         let mut next = Some(self);
-        while let Some(Self { inner }) = next {
+        while let Some(Self { inner, .. }) = next {
             let is_over =
                 |state: &RefState| *state != RefState::Live || inner.resolved.get().is_some();
             // This handle owns the sender, so the channel cannot close.
@@ -176,7 +194,7 @@ impl Ref {
         reason: Reason,
         text: &str,
     ) -> Result<(), ReferenceError> {
-        let Local::Object(object) = self.inner.local else {
+        let Local::Object(object) = self.id().local else {
             return Err(ReferenceError::NotOwn);
         };
         let ask = Ask::Revoke {
@@ -187,6 +205,56 @@ impl Ref {
         };
         let asked = self.inner.shared.ask(ask, None, vec![self.clone()]);
         asked.await.map(drop)
+    }
+
+    /// Waits until a promise has resolved to an object, or is broken.
+    pub(crate) async fn settled(&self) {
+        let is_settled = |state: &RefState| {
+            *state != RefState::Live || matches!(self.id().local, Local::Object(_))
+        };
+        let _ = self.inner.state.subscribe().wait_for(is_settled).await;
+    }
+
+    #[doc(hidden)]
+    pub fn id(&self) -> RefId {
+        RefId {
+            generation: self.generation(),
+            local: self.inner.resolved.get().unwrap_or(self).local(),
+        }
+    }
+
+    /// Makes this handle and its clones count as a holder of the object.
+    pub(crate) fn into_holder(self) -> Self {
+        Self {
+            _holder: Some(Arc::new(LocalHolder::new(self.holders()))),
+            inner: self.inner,
+        }
+    }
+
+    /// Records whether the object has yet to be handed out, and wakes the callers of [`released`](Self::released).
+    pub(crate) fn set_new(&self, is_new: bool) {
+        self.holders()
+            .send_modify(|holders| holders.is_new = is_new);
+    }
+
+    pub(super) fn holders(&self) -> &watch::Sender<Holders> {
+        self.inner.holders.get_or_init(|| {
+            watch::Sender::new(Holders {
+                is_new: false,
+                local: 0,
+            })
+        })
+    }
+
+    fn new(inner: Arc<Inner>) -> Self {
+        Self {
+            inner,
+            _holder: None,
+        }
+    }
+
+    pub(super) fn shared(&self) -> &Shared {
+        &self.inner.shared
     }
 
     /// The object, unless this is a promise that has not resolved to one.
@@ -208,9 +276,8 @@ impl Ref {
 
 impl PartialEq for Ref {
     fn eq(&self, other: &Self) -> bool {
-        self.inner.local == other.inner.local
-            && self.generation() == other.generation()
-            && Arc::ptr_eq(&self.inner.shared, &other.inner.shared)
+        Arc::ptr_eq(&self.inner, &other.inner)
+            || self.id() == other.id() && Arc::ptr_eq(&self.inner.shared, &other.inner.shared)
     }
 }
 
@@ -236,7 +303,7 @@ impl Drop for Inner {
         }
         drop(refs);
         // A stopped node has already released everything.
-        let _ = self.shared.dropped.send(Dropped {
+        let _ = self.shared.inputs.send(HandleInput::Dropped {
             local: self.local,
             handles: *self.handles.get_mut(),
             generation: self.generation,
@@ -246,13 +313,13 @@ impl Drop for Inner {
 
 impl Shared {
     pub(crate) fn new(
-        dropped: mpsc::UnboundedSender<Dropped>,
+        inputs: mpsc::UnboundedSender<HandleInput>,
         commands: mpsc::WeakSender<Command>,
     ) -> Arc<Self> {
         Arc::new(Self {
             refs: Mutex::default(),
             generation: AtomicU64::new(0),
-            dropped,
+            inputs,
             blocks: Arc::new(super::Blocks::new(commands.clone())),
             share_indexes: OnceLock::new(),
             commands,
@@ -284,18 +351,19 @@ impl Shared {
             if matches!(local, Local::Object(_)) {
                 inner.state.send_replace(state);
             }
-            return Ref { inner };
+            return Ref::new(inner);
         }
         let inner = Arc::new(Inner {
             local,
             generation: self.generation(),
             handles: AtomicU32::new(1),
             state: watch::Sender::new(state),
+            holders: OnceLock::new(),
             resolved: OnceLock::new(),
             shared: Arc::clone(self),
         });
         refs.insert(local, Arc::downgrade(&inner));
-        Ref { inner }
+        Ref::new(inner)
     }
 
     /// Publishes a new state to the object's handles.
@@ -303,6 +371,14 @@ impl Shared {
         let known = self.lock().get(&object.into()).and_then(Weak::upgrade);
         if let Some(inner) = known {
             inner.state.send_replace(state);
+        }
+    }
+
+    /// An object may have lost its last holder.
+    pub(crate) fn note_released(&self, object: LocalObject) {
+        let known = self.lock().get(&object.into()).and_then(Weak::upgrade);
+        if let Some(inner) = known {
+            Ref::new(inner).set_new(false);
         }
     }
 
@@ -331,7 +407,7 @@ impl Shared {
         service: Option<Arc<dyn Service>>,
         holds: Vec<Ref>,
     ) -> Result<ReferenceReply, ReferenceError> {
-        let place = self.asks.acquire().await;
+        let place = tokio::task::unconstrained(self.asks.acquire()).await;
         let _place = place.map_err(|_| ReferenceError::Closed)?;
         let mut options = AskOptions::default();
         // An export ends with the process, so it need not wait for the disk.
@@ -348,17 +424,37 @@ impl Shared {
         holds: Vec<Ref>,
     ) -> Result<ReferenceReply, ReferenceError> {
         let (reply, answer) = oneshot::channel();
-        let commands = self.commands.upgrade().ok_or(ReferenceError::Closed)?;
-        let command = Command::References(Box::new(crate::runtime::Request {
+        let request = Box::new(Request {
             operation,
             service,
             holds,
             reply,
-        }));
-        let sent = commands.send(command).await;
-        drop(commands);
-        sent.map_err(|_| ReferenceError::Closed)?;
+        });
+        self.inputs
+            .send(HandleInput::Request(request))
+            .map_err(|_| ReferenceError::Closed)?;
         answer.await.map_err(|_| ReferenceError::Closed)?
+    }
+
+    /// Runs `update` on the driver's task.
+    pub(crate) async fn update<T: Send + 'static>(
+        &self,
+        update: impl FnOnce(&mut References, Now) -> T + Send + 'static,
+    ) -> Result<T, ReferenceError> {
+        let (reply, answer) = oneshot::channel();
+        let command = Command::host(move |host, now| {
+            drop(reply.send(host.update_references(now, |references| update(references, now))));
+        });
+        let commands = self.commands.upgrade().ok_or(ReferenceError::Closed)?;
+        commands
+            .send(command)
+            .await
+            .map_err(|_| ReferenceError::Closed)?;
+        drop(commands);
+        answer
+            .await
+            .map_err(|_| ReferenceError::Closed)?
+            .ok_or(ReferenceError::NoStore)
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Local, Weak<Inner>>> {

@@ -13,6 +13,7 @@ mod blocks;
 mod call;
 mod context;
 mod handle;
+mod holders;
 mod of_node;
 mod reach;
 mod service;
@@ -21,20 +22,22 @@ mod shutdown;
 pub use call::{Answer, Call, Pending, Reply};
 pub use context::CallContext;
 pub use handle::Ref;
+#[doc(hidden)]
+pub use handle::RefId;
 pub use of_node::{RedeemError, ReferenceStatus};
 pub use service::Service;
 
 pub use overlane_peer::refs::{
-    BODY_MAX_BYTES, BadTicket, CALLS_MAX, CallError, EXPORTS_MAX, FARS_MAX, FarView, KEPT_MAX,
-    KeptView, NOTE_MAX_BYTES, PeerView, RefState, ReferenceCounters, ReferenceError, ReferenceLoad,
-    TICKET_MAX_CHARS, TICKET_URL_MAX_BYTES, TICKETS_MAX, TakenBack, Ticket, Token, UNANSWERED_MAX,
-    UNANSWERED_MAX_BYTES,
+    BODY_MAX_BYTES, BadTicket, CALLS_MAX, CallError, EXPORTS_MAX, FARS_MAX, FarView, FatalCall,
+    KEPT_MAX, KeptView, NOTE_MAX_BYTES, PeerView, RefState, ReferenceCounters, ReferenceError,
+    ReferenceLoad, TICKET_MAX_CHARS, TICKET_URL_MAX_BYTES, TICKETS_MAX, TakenBack, Ticket, Token,
+    UNANSWERED_MAX, UNANSWERED_MAX_BYTES,
 };
 pub use overlane_relay::refs::wire::{FRAME_MAX_BYTES, REFS_PER_BODY_MAX, Reason};
 
 pub(crate) use blocks::{Blocks, SendBlocks};
 pub(crate) use call::split_body;
-pub(crate) use handle::{Dropped, STALE_HANDLE, Shared};
+pub(crate) use handle::{HandleInput, STALE_HANDLE, Shared};
 pub(crate) use service::serve;
 
 /// The maximum number of pending reference requests other than calls. Further callers wait.

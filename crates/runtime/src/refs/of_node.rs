@@ -5,7 +5,6 @@ use std::sync::Arc;
 use overlane_core::{Coded, Fault};
 use overlane_peer::Now;
 use overlane_peer::refs::{Ask, References, ticket_digest};
-use tokio::sync::oneshot;
 
 use super::{
     CallError, FarView, KeptView, Pending, Reason, Ref, ReferenceCounters, ReferenceError, Service,
@@ -13,7 +12,7 @@ use super::{
 };
 use crate::error::NodeError;
 use crate::node::Node;
-use crate::runtime::{Command, ReferenceReply};
+use crate::runtime::ReferenceReply;
 
 /// Attempts to redeem a ticket if the link to its node is lost during the request.
 const REACH_TRIES: u32 = 3;
@@ -151,16 +150,38 @@ impl Node {
     /// Exchanges a ticket for its reference. The issuing node is reached by a direct link if
     /// possible, and otherwise through relays with end-to-end encryption.
     ///
+    /// The ticket's address is stored, and is dialled again while calls or references need an unreachable owner.
+    ///
     /// # Errors
     /// [`RedeemError`]
     pub async fn redeem(&self, ticket: &Ticket) -> Result<Ref, RedeemError> {
+        let reference = self.redeem_once(ticket, true).await?;
+        self.note_owner(ticket.peer, ticket.url.clone()).await?;
+        Ok(reference)
+    }
+
+    pub(crate) async fn note_owner(
+        &self,
+        owner: overlane_core::Did,
+        url: Option<String>,
+    ) -> Result<(), ReferenceError> {
+        self.update_references(move |references, _| references.note_owner(owner, url.as_deref()))
+            .await
+    }
+
+    /// Like [`redeem`](Self::redeem), but the owner is not dialled again later.
+    pub(crate) async fn redeem_once(
+        &self,
+        ticket: &Ticket,
+        may_dial: bool,
+    ) -> Result<Ref, RedeemError> {
         if ticket.peer == self.did() {
             return Err(ReferenceError::ToItself { did: ticket.peer }.into());
         }
-        let mut reply = match self.request_redeem(ticket).await?.await {
+        let mut reply = match self.request_redeem(ticket, may_dial).await?.await {
             // The owner had ended the epoch while this node was offline. The next request begins another.
             Err(CallError::Broken(cause)) if cause.reason == Reason::DISCONNECTED => {
-                self.request_redeem(ticket).await?.await?
+                self.request_redeem(ticket, may_dial).await?.await?
             }
             reply => reply?,
         };
@@ -206,10 +227,18 @@ impl Node {
     }
 
     /// Sends the redeem request to the ticket's node. Retries if the link was replaced meanwhile.
-    async fn request_redeem(&self, ticket: &Ticket) -> Result<Pending, RedeemError> {
+    async fn request_redeem(
+        &self,
+        ticket: &Ticket,
+        may_dial: bool,
+    ) -> Result<Pending, RedeemError> {
         let mut tries = 1;
         loop {
-            self.reach(ticket.peer, ticket.url.as_deref()).await?;
+            if may_dial {
+                self.reach(ticket.peer, ticket.url.as_deref()).await?;
+            } else if !self.has_link_to(ticket.peer) && self.ping(ticket.peer).await.is_err() {
+                return Err(ReferenceError::Unreachable { peer: ticket.peer }.into());
+            }
             let ask = Ask::Redeem(ticket.peer, ticket.secret());
             match self.parts().refs.ask(ask, None, Vec::new()).await {
                 Ok(ReferenceReply::Pending(pending)) => return Ok(pending),
@@ -236,19 +265,7 @@ impl Node {
         &self,
         update: impl FnOnce(&mut References, Now) -> T + Send + 'static,
     ) -> Result<T, ReferenceError> {
-        let (reply, answer) = oneshot::channel();
-        let command = Command::host(move |host, now| {
-            drop(reply.send(host.update_references(now, |references| update(references, now))));
-        });
-        self.parts()
-            .commands
-            .send(command)
-            .await
-            .map_err(|_| ReferenceError::Closed)?;
-        answer
-            .await
-            .map_err(|_| ReferenceError::Closed)?
-            .ok_or(ReferenceError::NoStore)
+        self.parts().refs.update(update).await
     }
 
     pub(super) async fn look<T: Send + 'static>(

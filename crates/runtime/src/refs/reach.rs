@@ -19,7 +19,7 @@ const OFFLINE_RETRY: Duration = Duration::from_secs(1);
 const UPGRADE_RETRY: Duration = Duration::from_secs(30);
 
 impl Node {
-    fn has_link_to(&self, owner: Did) -> bool {
+    pub(super) fn has_link_to(&self, owner: Did) -> bool {
         self.parts().up.borrow().values().any(|did| *did == owner)
     }
 

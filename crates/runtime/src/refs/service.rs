@@ -1,7 +1,8 @@
 //! Services, which handle calls to references.
 
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::panic::AssertUnwindSafe;
+use std::pin::pin;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -53,9 +54,21 @@ pub(crate) async fn serve(service: Arc<dyn Service>, mut calls: Calls, shared: A
     while open.next().await.is_some() {}
 }
 
+/// Exempts a handler's first poll from Tokio's cooperative budget. The calls of a service share one budget, and those
+/// that found it spent would be woken in reverse.
+async fn start_at_once(handler: impl Future<Output = Answer>) -> Answer {
+    let mut handler = pin!(handler);
+    let mut has_started = false;
+    poll_fn(|context| match std::mem::replace(&mut has_started, true) {
+        true => handler.as_mut().poll(context),
+        false => tokio::task::unconstrained(handler.as_mut()).poll_unpin(context),
+    })
+    .await
+}
+
 async fn answer(service: &dyn Service, context: CallContext, call: Call, shared: &Shared) {
     let id = context.id();
-    let called = context.scope(async { service.call(call).await });
+    let called = context.scope(start_at_once(async { service.call(call).await }));
     let answer = AssertUnwindSafe(called).catch_unwind().await;
     let answer = answer.unwrap_or_else(|_| {
         tracing::error!("a service panicked; the call is rejected");

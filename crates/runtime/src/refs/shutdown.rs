@@ -44,7 +44,7 @@ impl Node {
         }
     }
 
-    async fn until(&self, holds: fn(&References) -> bool) {
+    pub(crate) async fn until(&self, holds: fn(&References) -> bool) {
         while self.look(holds).await == Ok(Some(false)) {
             sleep(POLL_INTERVAL).await;
         }

@@ -35,7 +35,7 @@ use super::groups::GroupInput;
 use super::identity::Identity;
 use super::mailroom::{MailWaiters, TakeReply};
 use super::neighbours::{Neighbour, Neighbours};
-use super::references::{ReferenceWaiters, Request};
+use super::references::ReferenceWaiters;
 use super::stores::Stores;
 use super::supervisor::LinksUp;
 use super::verify::{CryptoPool, INLINE_MAX};
@@ -45,7 +45,7 @@ use crate::error::NodeError;
 use crate::membership::Registrar;
 use crate::messages::{Messages, SlotOutcome, SlotRelease};
 use crate::permits::SendPermit;
-use crate::refs::{Dropped, SendBlocks};
+use crate::refs::{HandleInput, SendBlocks};
 use crate::store_times::StoreWatch;
 use crate::watch::WatchPublisher;
 use closing::{Closing, links_down};
@@ -110,7 +110,6 @@ pub(crate) enum Command {
     Dial(Did, DialReply),
     /// Calls the host on the driver's task.
     Host(HostCall),
-    References(Box<Request>),
     /// Sends blocks of a shared file.
     Blocks(SendBlocks),
     /// Takes this mail from custody, or else the oldest.
@@ -143,7 +142,7 @@ pub(crate) struct Inbox {
     pub(crate) worked: mpsc::UnboundedReceiver<JobResult>,
     pub(crate) stored: mpsc::UnboundedReceiver<Output>,
     pub(crate) taken: mpsc::UnboundedReceiver<SlotRelease>,
-    pub(crate) dropped: mpsc::UnboundedReceiver<Dropped>,
+    pub(crate) handles: mpsc::UnboundedReceiver<HandleInput>,
 }
 
 /// The inputs that a channel holds now. Later ones wait, so that a busy channel starves no other.
@@ -224,7 +223,7 @@ impl Driver {
                     self.handle_stored(output);
                 }
                 Some(worked) = inbox.worked.recv() => self.handle_worked(worked, self.clock.now()),
-                Some(dropped) = inbox.dropped.recv() => self.handle_dropped(dropped),
+                Some(input) = inbox.handles.recv() => self.handle_reference(input, closing.is_none()),
                 Some(taken) = inbox.taken.recv() => self.handle_taken(&taken),
                 Some(posted) = inbox.posted.recv(), if closing.is_none() => {
                     self.handle_posted(posted);
@@ -272,7 +271,7 @@ impl Driver {
         let now = self.clock.now();
         ready(&mut inbox.worked).for_each(|worked| self.handle_worked(worked, now));
         ready(&mut inbox.stored).for_each(|output| self.handle_stored(output));
-        ready(&mut inbox.dropped).for_each(|dropped| self.handle_dropped(dropped));
+        ready(&mut inbox.handles).for_each(|input| self.handle_reference(input, takes_sends));
         if takes_sends {
             ready(&mut inbox.posted).for_each(|posted| self.handle_posted(posted));
         }
@@ -295,6 +294,7 @@ impl Driver {
         while let Ok(output) = inbox.stored.try_recv() {
             self.handle_stored(output);
         }
+        ready(&mut inbox.handles).for_each(|input| self.handle_reference(input, true));
         let closing = match command {
             Some(Command::Shutdown(reply)) => Closing::begin(Some(reply)),
             Some(command) => {
@@ -343,11 +343,21 @@ impl Driver {
         }
     }
 
-    fn handle_dropped(&mut self, dropped: Dropped) {
-        if self.refs.is_current(dropped.generation) {
-            self.refs.dropped(dropped.local);
-            self.host
-                .let_go_of(dropped.local, dropped.handles, self.clock.now());
+    fn handle_reference(&mut self, input: HandleInput, takes_requests: bool) {
+        let now = self.clock.now();
+        match input {
+            HandleInput::Request(request) if takes_requests => {
+                self.refs.submit(&mut self.host, *request, now)
+            }
+            HandleInput::Dropped {
+                local,
+                handles,
+                generation,
+            } if self.refs.is_current(generation) => {
+                self.refs.dropped(local);
+                self.host.let_go_of(local, handles, now);
+            }
+            HandleInput::Request(_) | HandleInput::Dropped { .. } => {}
         }
     }
 
@@ -461,7 +471,6 @@ impl Driver {
             }
             Command::Dial(peer, reply) => self.courier.dial(peer, Some(reply)),
             Command::Host(call) => call(&mut self.host, now),
-            Command::References(request) => self.refs.submit(&mut self.host, *request, now),
             Command::Blocks(request) => self.refs.send_blocks(&mut self.host, request, now),
             Command::TakeMail(digest, reply) => {
                 let id = self.mail.note_take(reply);
@@ -597,7 +606,7 @@ impl Driver {
     }
 
     fn end_turn(&mut self) {
-        self.refs.notify_abandoned(&mut self.host);
+        self.refs.end_turn(&mut self.host, &self.links);
         while let Some(((link, class), frames)) = self.taken.pop_first() {
             if let Some(handle) = self.handles.get(&link) {
                 handle.taken(class, frames);

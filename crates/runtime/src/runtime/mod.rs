@@ -284,8 +284,8 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         spares.list.clone(),
         observer.clone(),
     );
-    let (dropped_out, dropped) = mpsc::unbounded_channel();
-    let refs = Shared::new(dropped_out, commands.downgrade());
+    let (handles_out, handles) = mpsc::unbounded_channel();
+    let refs = Shared::new(handles_out, commands.downgrade());
     let groups = stores.groups.clone();
     let (publisher, watches) = WatchPublisher::new(&host);
     let mut driver = Driver {
@@ -329,7 +329,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         worked,
         stored,
         taken,
-        dropped,
+        handles,
     };
     tokio::spawn(supervise_driver(
         tokio::spawn(driver.run(inbox)),

@@ -4,22 +4,31 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use overlane_core::Did;
+use overlane_link::Links;
 use overlane_peer::refs::{
     Ask, AskId, AskOptions, Block, Call as TableCall, CallId, Effect, Handle, ReferenceError,
     References, Reply, Token,
 };
 use overlane_peer::{BlockEvent, Now, Peer, SendId};
 use overlane_relay::refs::table::{Local, LocalObject, LocalPromise};
-use overlane_relay::refs::wire::{Body, Outcome, Slot};
+use overlane_relay::refs::wire::{Body, Outcome, Reason, Slot};
 use tokio::sync::{mpsc, oneshot};
+use tokio::task::AbortHandle;
 
 use crate::refs::{
     Call, CallContext, Pending, Ref, STALE_HANDLE, SendBlocks, Service, Shared, serve,
 };
 
+const CALLER_STORE_FAILED: &str =
+    "this node's reference store failed during the call, which may still run";
+
+const OWNER_STORE_FAILED: &str =
+    "the call ran, but its owner's store failed and lost the references in its result";
+
 pub(crate) enum Operation {
     Ask(Ask, AskOptions),
     ReleasePeer(Did),
+    Detach { token: Token, has_crashed: bool },
 }
 
 pub(crate) struct Request {
@@ -42,8 +51,38 @@ pub(crate) enum ReferenceReply {
 
 /// A request that awaits its answer.
 struct PendingRequest {
+    purpose: Purpose,
     service: Option<Arc<dyn Service>>,
     reply: oneshot::Sender<Result<ReferenceReply, ReferenceError>>,
+}
+
+/// What the driver must know about a request when its answer comes.
+#[derive(Clone, Copy)]
+enum Purpose {
+    Export,
+    Answer(CallId),
+    Detach(LocalObject),
+    Other,
+}
+
+/// A call from its start until its answer is durable. It outlasts a failure of the store, and so runs only once.
+struct Running {
+    target: LocalObject,
+    context: CallContext,
+    /// The answer for a reopened store, once the handler has returned.
+    answer: Option<Outcome<Local>>,
+}
+
+struct ServiceTask {
+    calls: mpsc::UnboundedSender<(CallContext, Call)>,
+    task: AbortHandle,
+}
+
+/// A call that starts at the end of the turn, when the promises in it have got the outcomes that are known.
+struct Starting {
+    calls: mpsc::UnboundedSender<(CallContext, Call)>,
+    context: CallContext,
+    call: Call,
 }
 
 pub(crate) struct ReferenceWaiters {
@@ -51,8 +90,9 @@ pub(crate) struct ReferenceWaiters {
     asked: BTreeMap<AskId, PendingRequest>,
     next_ask: u64,
     awaited: BTreeMap<LocalPromise, oneshot::Sender<Outcome<Ref>>>,
-    services: BTreeMap<LocalObject, mpsc::UnboundedSender<(CallContext, Call)>>,
-    running: BTreeMap<CallId, CallContext>,
+    services: BTreeMap<LocalObject, ServiceTask>,
+    starting: Vec<Starting>,
+    running: BTreeMap<CallId, Running>,
     /// The service of each object. Unlike its task, it outlasts a failure of the store.
     attached: BTreeMap<LocalObject, Arc<dyn Service>>,
     resumes_shares: bool,
@@ -68,6 +108,7 @@ impl ReferenceWaiters {
             next_ask: 0,
             awaited: BTreeMap::new(),
             services: BTreeMap::new(),
+            starting: Vec::new(),
             running: BTreeMap::new(),
             attached: BTreeMap::new(),
             resumes_shares: false,
@@ -83,17 +124,30 @@ impl ReferenceWaiters {
         }
     }
 
-    /// Breaks the handles of the failed references. Returns the requests that attach the services of
-    /// kept objects to the `reopened` ones.
+    /// Breaks the handles of the failed references. Returns the requests that give the `reopened` ones the answers
+    /// that were not stored, and the services of kept objects.
     pub(crate) fn reopen(&mut self, reopened: &References) -> Vec<(AskId, Ask)> {
         self.shared.invalidate();
         let mut attached = std::mem::take(&mut self.attached);
         let mut asks = Vec::new();
+        for (call, running) in std::mem::take(&mut self.running) {
+            if !reopened.is_unanswered(call) {
+                running.context.abandon();
+                continue;
+            }
+            if let Some(outcome) = running.answer.clone() {
+                asks.push((
+                    self.note(Purpose::Answer(call), None, oneshot::channel().0),
+                    Ask::Answer { call, outcome },
+                ));
+            }
+            self.running.insert(call, running);
+        }
         let (shared, resumes_shares) = (Arc::clone(&self.shared), self.resumes_shares);
         for (token, object, note) in reopened.offered() {
             let share = || crate::share::service_of(note, &shared).filter(|_| resumes_shares);
             if let Some(service) = attached.remove(&object).or_else(share) {
-                let id = self.note(Some(service), oneshot::channel().0);
+                let id = self.note(Purpose::Other, Some(service), oneshot::channel().0);
                 asks.push((id, Ask::Attach(token)));
             }
         }
@@ -108,49 +162,99 @@ impl ReferenceWaiters {
     /// Passes a request to the peer.
     pub(crate) fn submit(&mut self, peer: &mut Peer, request: Request, now: Now) {
         let Request {
-            operation,
+            mut operation,
             service,
             holds,
             reply,
         } = request;
-        if holds
+        let is_stale = holds
             .iter()
-            .any(|handle| !self.is_current(handle.generation()))
-        {
-            let cause = STALE_HANDLE.to_owned();
-            return drop(reply.send(Err(ReferenceError::StoreFailed { cause })));
-        }
-        if let Operation::Ask(Ask::Answer { call, .. }, _) = &operation {
-            self.running.remove(call);
-        }
-        let id = self.note(service, reply);
+            .any(|handle| !self.is_current(handle.generation()));
+        let purpose = match &mut operation {
+            Operation::Ask(Ask::Answer { call, outcome }, _) => {
+                let lasting = if holds.is_empty() {
+                    outcome.clone()
+                } else {
+                    disconnected(OWNER_STORE_FAILED)
+                };
+                if is_stale {
+                    outcome.clone_from(&lasting);
+                }
+                if let Some(running) = self.running.get_mut(call) {
+                    running.answer = Some(lasting);
+                }
+                Purpose::Answer(*call)
+            }
+            _ if is_stale => {
+                let cause = STALE_HANDLE.to_owned();
+                return drop(reply.send(Err(ReferenceError::StoreFailed { cause })));
+            }
+            Operation::Ask(Ask::Export, _) => Purpose::Export,
+            Operation::Detach { token, .. } => {
+                let mut offered = peer.references().into_iter().flat_map(References::offered);
+                offered
+                    .find(|(offered, ..)| offered == token)
+                    .map_or(Purpose::Other, |(_, object, _)| Purpose::Detach(object))
+            }
+            _ => Purpose::Other,
+        };
+        let id = self.note(purpose, service, reply);
         let submitted = peer.update_references(now, |references| match operation {
             Operation::Ask(ask, options) => references.ask_with(id, ask, options, now),
             Operation::ReleasePeer(did) => references.release_peer(id, did, now),
+            Operation::Detach { token, has_crashed } => {
+                references.detach_service(id, token, has_crashed, now)
+            }
         });
         if submitted.is_none() {
             self.answer(id, Err(ReferenceError::NoStore));
         }
     }
 
-    /// Notifies the handlers whose callers have given up.
-    pub(crate) fn notify_abandoned(&mut self, peer: &mut Peer) {
-        while let Some(call) = peer.poll_abandoned_call() {
-            if let Some(context) = self.running.remove(&call) {
-                context.abandon();
+    /// Starts calls, and carries out the outputs that are not effects.
+    pub(crate) fn end_turn(&mut self, peer: &mut Peer, links: &Links) {
+        for Starting {
+            calls,
+            context,
+            call,
+        } in self.starting.drain(..)
+        {
+            // A detached service's calls stay stored.
+            let _ = calls.send((context, call));
+        }
+        let Some(references) = peer.references_mut() else {
+            return;
+        };
+        while let Some(call) = references.poll_abandoned() {
+            if let Some(running) = self.running.get(&call) {
+                running.context.abandon();
             }
+        }
+        while let Some(object) = references.poll_released() {
+            self.shared.note_released(object);
+        }
+        while let Some((owner, url)) = references.poll_dial() {
+            tokio::spawn(redial(links.clone(), Arc::clone(&self.shared), owner, url));
         }
     }
 
     /// Registers a request's caller, and returns the request's id.
     fn note(
         &mut self,
+        purpose: Purpose,
         service: Option<Arc<dyn Service>>,
         reply: oneshot::Sender<Result<ReferenceReply, ReferenceError>>,
     ) -> AskId {
         let id = AskId(self.next_ask);
         self.next_ask += 1;
-        self.asked.insert(id, PendingRequest { service, reply });
+        self.asked.insert(
+            id,
+            PendingRequest {
+                purpose,
+                service,
+                reply,
+            },
+        );
         id
     }
 
@@ -204,8 +308,9 @@ impl ReferenceWaiters {
             Effect::Failed { cause } => {
                 tracing::error!(cause, "the reference store failed");
                 self.services.clear();
-                self.running.clear();
-                self.awaited.clear();
+                for awaited in std::mem::take(&mut self.awaited).into_values() {
+                    let _ = awaited.send(disconnected(CALLER_STORE_FAILED));
+                }
             }
             // The peer does these itself.
             Effect::Say { .. } | Effect::Taken => {}
@@ -213,9 +318,21 @@ impl ReferenceWaiters {
     }
 
     fn answer(&mut self, id: AskId, answer: Result<Reply, ReferenceError>) {
-        let Some(PendingRequest { service, reply }) = self.asked.remove(&id) else {
+        let Some(PendingRequest {
+            purpose,
+            service,
+            reply,
+        }) = self.asked.remove(&id)
+        else {
             return;
         };
+        match purpose {
+            Purpose::Answer(call) if !matches!(answer, Err(ReferenceError::StoreFailed { .. })) => {
+                self.running.remove(&call);
+            }
+            Purpose::Detach(object) => self.stop(object),
+            _ => {}
+        }
         let given = answer.map(|answer| match answer {
             Reply::Done => ReferenceReply::Done,
             Reply::Kept(token) => ReferenceReply::Token(token),
@@ -223,7 +340,11 @@ impl ReferenceWaiters {
                 if let (Local::Object(object), Some(service)) = (handle.local, service) {
                     self.attach(object, service);
                 }
-                ReferenceReply::Ref(self.shared.hand(handle))
+                let reference = self.shared.hand(handle);
+                if matches!(purpose, Purpose::Export) {
+                    reference.set_new(true);
+                }
+                ReferenceReply::Ref(reference)
             }
             Reply::Promise(promise) => {
                 let (tell, answer) = oneshot::channel();
@@ -242,8 +363,18 @@ impl ReferenceWaiters {
     fn attach(&mut self, object: LocalObject, service: Arc<dyn Service>) {
         self.attached.insert(object, Arc::clone(&service));
         let (calls, inbox) = mpsc::unbounded_channel();
-        tokio::spawn(serve(service, inbox, Arc::clone(&self.shared)));
-        self.services.insert(object, calls);
+        let task = tokio::spawn(serve(service, inbox, Arc::clone(&self.shared))).abort_handle();
+        self.services.insert(object, ServiceTask { calls, task });
+    }
+
+    /// Drops a service together with its running calls.
+    fn stop(&mut self, object: LocalObject) {
+        self.attached.remove(&object);
+        self.running
+            .retain(|_, running| running.target != object || running.answer.is_some());
+        if let Some(service) = self.services.remove(&object) {
+            service.task.abort();
+        }
     }
 
     fn call(&mut self, call: TableCall) {
@@ -254,7 +385,11 @@ impl ReferenceWaiters {
             body,
             again,
         } = call;
-        let (bytes, refs) = crate::refs::split_body(self.body(body));
+        let (bytes, refs) = crate::refs::split_body(self.body(body, from.is_none()));
+        if again && self.running.contains_key(&id) {
+            // The store was reopened during its first run, which will answer it.
+            return;
+        }
         let call = Call {
             from,
             bytes,
@@ -263,25 +398,36 @@ impl ReferenceWaiters {
             key: id.to_string(),
         };
         let context = CallContext::new(id, from, again);
-        self.running.insert(id, context.clone());
+        self.running.insert(
+            id,
+            Running {
+                target,
+                context: context.clone(),
+                answer: None,
+            },
+        );
         match self.services.get(&target) {
-            // The task lives as long as it is listed here.
-            Some(service) => drop(service.send((context, call))),
+            Some(service) => self.starting.push(Starting {
+                calls: service.calls.clone(),
+                context,
+                call,
+            }),
             None => tracing::error!(?target, "received a call to an object that has no service"),
         }
     }
 
     fn outcome(&self, outcome: Outcome<Handle>) -> Outcome<Ref> {
         match outcome {
-            Outcome::Reference(of) => Outcome::Reference(self.shared.hand(of)),
-            Outcome::Data(body) => Outcome::Data(self.body(body)),
-            Outcome::Rejected(body) => Outcome::Rejected(self.body(body)),
+            Outcome::Reference(of) => Outcome::Reference(self.shared.hand(of).into_holder()),
+            Outcome::Data(body) => Outcome::Data(self.body(body, true)),
+            Outcome::Rejected(body) => Outcome::Rejected(self.body(body, true)),
             Outcome::Broken { reason, error } => Outcome::Broken { reason, error },
         }
     }
 
-    fn body(&self, body: Body<Handle>) -> Body<Ref> {
+    fn body(&self, body: Body<Handle>, makes_holders: bool) -> Body<Ref> {
         let slots = body.slots.into_iter().map(|slot| match slot {
+            Slot::Ref(of) if makes_holders => Slot::Ref(self.shared.hand(of).into_holder()),
             Slot::Ref(of) => Slot::Ref(self.shared.hand(of)),
             Slot::Broken(reason) => Slot::Broken(reason),
         });
@@ -290,4 +436,22 @@ impl ReferenceWaiters {
             bytes: body.bytes,
         }
     }
+}
+
+fn disconnected<R>(cause: &str) -> Outcome<R> {
+    Outcome::Broken {
+        reason: Reason::DISCONNECTED,
+        error: cause.as_bytes().into(),
+    }
+}
+
+async fn redial(links: Links, shared: Arc<Shared>, owner: Did, url: String) {
+    let dialled = links.dial(&crate::input::complete_url(&url)).await;
+    let found = dialled
+        .inspect_err(|error| tracing::debug!(%owner, %error, "cannot redial an owner"))
+        .ok()
+        .map(|dialled| dialled.peer);
+    let _ = shared
+        .update(move |references, now| references.handle_dialled(owner, found, now))
+        .await;
 }

@@ -123,7 +123,7 @@ async fn redeem(
     ticket: &Ticket,
     digest: [u8; 32],
 ) -> Result<(Ref, Token, About), ShareError> {
-    let file = node.redeem(ticket).await?;
+    let file = node.redeem_once(ticket, true).await?;
     let Reply { bytes, .. } = match file.send(to_vec(&Wanted::About), &[]).await?.await {
         Err(CallError::Refused(why)) if why == IS_FOLDER => {
             file.send(to_vec(&Wanted::Folder), &[]).await?.await?

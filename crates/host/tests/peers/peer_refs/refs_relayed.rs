@@ -180,6 +180,40 @@ fn an_idle_route_is_silent_and_reopens_for_a_call() {
     net.assert_echoed(promise, &SECRET);
 }
 
+/// Whether the owner lists the holder as absent, after pinging it.
+fn is_absent(mesh: &mut Mesh) -> bool {
+    let now = mesh.now(OWNER);
+    mesh.peer(OWNER)
+        .update_references(now, |references| references.probe_peers(now));
+    mesh.drain(OWNER);
+    mesh.run_for(3_000);
+    assert!(mesh.references(OWNER).has_probed());
+    mesh.references(OWNER)
+        .peers(mesh.now(OWNER))
+        .next()
+        .unwrap()
+        .absent_ms
+        .is_some()
+}
+
+#[test]
+fn law_an_idle_client_behind_a_relay_is_not_absent() {
+    let Relayed { mut mesh, .. } = Relayed::new(Mesh::new(3, 3));
+    mesh.run_for(3 * ROUTE_IDLE_MS);
+    assert!(!is_absent(&mut mesh));
+    let (now, commits) = (mesh.now(OWNER), mesh.references(OWNER).counters().commits);
+    mesh.peer(OWNER).update_references(now, |references| {
+        references.set_absence_limit(Some(20_000), now)
+    });
+    mesh.run_for(60_000);
+    assert_eq!(mesh.references(OWNER).counters().commits, commits);
+    mesh.crash(HOLDER, true);
+    mesh.run_for(2_000);
+    assert!(is_absent(&mut mesh));
+    mesh.run_for(20_000);
+    assert_eq!(mesh.references(OWNER).peers(mesh.now(OWNER)).count(), 0);
+}
+
 #[test]
 fn a_message_that_does_not_open_is_dropped_and_frees_its_slot() {
     let mut net = Relayed::new(Mesh::new(3, 4));

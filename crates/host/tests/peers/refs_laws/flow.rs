@@ -28,7 +28,7 @@ fn burst(net: &mut Net, target: Local, calls: usize) -> Vec<AskId> {
         .collect()
 }
 
-fn update<T>(
+pub(super) fn update<T>(
     net: &mut Net,
     at: usize,
     change: impl FnOnce(&mut References, overlane_peer::Now) -> T,
@@ -42,7 +42,7 @@ fn update<T>(
     result.unwrap()
 }
 
-fn load(net: &Net, at: usize) -> refs::ReferenceLoad {
+pub(super) fn load(net: &Net, at: usize) -> refs::ReferenceLoad {
     net.references(at).current_load(net.now(at))
 }
 

@@ -256,6 +256,9 @@ fn whole(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
             if !damaged.iter().any(|step| step.step == "queues") {
                 steps.extend(delivery::of_stopped(home, output));
             }
+            if !damaged.iter().any(|step| step.step == "references") {
+                steps.extend(references::of_stopped(home));
+            }
             steps.extend(damaged);
         }
     }

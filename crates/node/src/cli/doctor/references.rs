@@ -1,6 +1,8 @@
-//! Checks the references of a running node.
+//! Checks the references of a node.
 
-use overlane_node::api::{ReferencesReport, StatusReport, counted};
+use overlane_node::api::{
+    FatalCallReport, FatalCallsReport, ReferencesReport, StatusReport, counted, instant,
+};
 use overlane_node::home::Home;
 
 use super::{Finding, Step};
@@ -14,8 +16,6 @@ const NAMED_MAX: usize = 10;
 /// Empty if there is nothing to report.
 pub(super) fn steps(home: &Home, status: &StatusReport, output: &Output) -> Vec<Step> {
     let number = |name: &str| status.references.get(name).copied().unwrap_or_default();
-    let step =
-        |found: String| Step::good("references", "check the references and their calls", found);
     let (overlane, mut steps) = (&output.overlane, Vec::new());
     if number("unattached") > 0
         && let Some(numbers) = unattached(home)
@@ -47,7 +47,52 @@ pub(super) fn steps(home: &Home, status: &StatusReport, output: &Output) -> Vec<
             format!("find the owner with `{overlane} ref peers`, and run `overlane doctor` there");
         steps.push(step(found).but(Finding::Warning, "their calls are not answered", next));
     }
+    if number("owners_offline") > 0 {
+        let found = counted(number("owners_offline"), "unreachable owner");
+        let next = format!(
+            "find it with `{overlane} ref peers`, and start it; if it has moved, redeem its new ticket"
+        );
+        steps.push(step(found).but(Finding::Warning, "calls wait until it can be dialled", next));
+    }
+    if number("fatal_calls") > 0
+        && let Ok(FatalCallsReport { calls, .. }) = request::get(home, "/v1/refs/fatal-calls")
+    {
+        steps.extend(calls.into_iter().map(fatal_call));
+    }
     steps
+}
+
+pub(super) fn of_stopped(home: &Home) -> Vec<Step> {
+    home.fatal_calls()
+        .into_iter()
+        .flatten()
+        .map(|call| fatal_call(call.into()))
+        .collect()
+}
+
+fn step(found: String) -> Step {
+    Step::good("references", "check the references and their calls", found)
+}
+
+fn fatal_call(call: FatalCallReport) -> Step {
+    let method = match call.method.as_str() {
+        "" => String::new(),
+        method => format!("method {method:?} of "),
+    };
+    let caller = call.caller.as_deref().unwrap_or("this node");
+    let found = format!(
+        "the program ended repeatedly during a call to {method}{:?} from {caller}",
+        call.object
+    );
+    let meaning = match call.failed_ms {
+        Some(failed_ms) => format!(
+            "the node failed that call at {}, and reports it for a week",
+            instant(failed_ms)
+        ),
+        None => "the node fails that call if it keeps ending the program".to_owned(),
+    };
+    let next = "check whether the method can abort or exhaust the memory, and make it refuse such arguments";
+    step(found).but(Finding::Warning, meaning, next.to_owned())
 }
 
 fn unattached(home: &Home) -> Option<String> {

@@ -2,9 +2,11 @@
 
 use std::fs;
 
-use overlane_node::Node;
+use overlane_node::objects::{Object, Remote};
 use overlane_node::refs::{Answer, Call, RefState, ReferenceError};
+use overlane_node::{Coded, Node};
 use tempfile::TempDir;
+use tokio::sync::{mpsc, oneshot};
 
 use super::Disk;
 use crate::damaged_stores::{fetches, init, run, share_from, until};
@@ -148,6 +150,56 @@ async fn a_reopened_store_keeps_only_durable_references() {
     let pending = restored.send("hello", &[]).await.expect("sent");
     assert_eq!(pending.await.expect("an answer").bytes, "hello");
     node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn law_a_full_disk_repeats_no_method_and_loses_no_answer() {
+    let Some(disk) = Disk::small() else { return };
+    let place = place_on(&disk);
+    let (server, client) = (
+        Node::open(place.home()).await.unwrap(),
+        Node::in_memory().await.unwrap(),
+    );
+    let (started, mut starts) = mpsc::unbounded_channel();
+    let device = Object::new(started).method("flash", async |started, ()| {
+        let (finish, finished) = oneshot::channel::<u8>();
+        started.send(finish)?;
+        Ok(finished.await?)
+    });
+    let ticket = server.objects().publish("device", device).await.unwrap();
+    let remote = client.objects().redeem(&ticket).await.unwrap();
+    let local = server
+        .objects()
+        .redeem_without_dialling(&ticket)
+        .await
+        .unwrap();
+    let mut flash = async |device: &Remote| {
+        (
+            tokio::spawn(device.call::<u8>("flash", ()).into_future()),
+            starts.recv().await.unwrap(),
+        )
+    };
+    let (short, finish_short) = flash(&remote).await;
+    let (long, finish_long) = flash(&remote).await;
+    let (own, _finish_own) = flash(&local).await;
+
+    let ballast = disk.fill();
+    while local.reference().token(&[7; 4_000]).await.is_ok() {}
+    assert_eq!(own.await.unwrap().unwrap_err().code(), "refs/disconnected");
+    finish_short.send(1).unwrap();
+    fs::remove_file(ballast).expect("removed");
+    assert_eq!(short.await.unwrap(), Ok(1));
+    // A repeat would start before this call.
+    let (later, finish_later) = flash(&remote).await;
+    finish_long.send(2).unwrap();
+    finish_later.send(3).unwrap();
+    assert_eq!((long.await.unwrap(), later.await.unwrap()), (Ok(2), Ok(3)));
+    assert!(starts.is_empty());
+    assert_eq!(
+        local.call::<u8>("flash", ()).await.unwrap_err().code(),
+        "refs/disconnected"
+    );
 }
 
 #[cfg(target_os = "linux")]

@@ -62,8 +62,8 @@ impl TestDriver {
         let (taken_out, taken) = mpsc::unbounded_channel();
         let (commands_out, commands) = mpsc::channel(1);
         let (_posted_out, posted) = mpsc::unbounded_channel();
-        let (dropped_out, dropped) = mpsc::unbounded_channel();
-        let refs = Shared::new(dropped_out, commands_out.downgrade());
+        let (handles_out, handles) = mpsc::unbounded_channel();
+        let refs = Shared::new(handles_out, commands_out.downgrade());
         let (links_out, link_events) = mpsc::channel(2 * VERIFY_OUTSTANDING_MAX);
         for event in waiting {
             assert!(links_out.try_send(event).is_ok());
@@ -107,7 +107,7 @@ impl TestDriver {
             worked,
             stored,
             taken,
-            dropped,
+            handles,
         }));
         Self {
             links: links_out,
