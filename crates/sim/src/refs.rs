@@ -2,6 +2,7 @@
 //! `runtime::references` and `runtime::reference_store`.
 
 mod departures;
+mod fatal;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -89,6 +90,10 @@ pub(super) struct RefsWorker {
     delayed: Vec<Ask>,
     /// The peers as of the latest commit.
     peers: BTreeSet<Did>,
+    /// Those that had an epoch then, each with the latest time at which it is known to have been present.
+    present_ms: BTreeMap<Did, u64>,
+    /// How many clients the absence limit had released then.
+    released_clients: u64,
 }
 
 impl RefsWorker {
@@ -133,6 +138,7 @@ impl World<'_> {
         let references = References::open(node.did, limits, &rows, now);
         let mut references = references.map_err(|error| error.to_string())?;
         references.set_peers_max(self.nodes.len());
+        references.set_absence_limit(departures::absence_limit_ms(number), now);
         Ok(Some((store, references)))
     }
 
@@ -152,8 +158,14 @@ impl World<'_> {
             given: BTreeSet::new(),
             delayed: Vec::new(),
             peers: BTreeSet::new(),
+            present_ms: BTreeMap::new(),
+            released_clients: 0,
         });
+        self.checks
+            .references
+            .started(number, self.counts.references.calls);
         self.note_evictions(number);
+        self.check_absences(number);
         let Some(node) = self.nodes.get_mut(number) else {
             return;
         };
@@ -255,6 +267,7 @@ impl World<'_> {
                 format!("node {node} makes a burst of calls")
             });
         }
+        self.maybe_make_fatal(calls);
         (0..calls).for_each(|_| self.call_object(node, of, local));
     }
 
@@ -351,6 +364,7 @@ impl World<'_> {
 
     /// Starts a commit to the node's reference store.
     pub(super) fn commit_references(&mut self, node: usize, commit: Commit) {
+        self.check_absences(node);
         self.note_evictions(node);
         let slow = self.permille(20);
         let wait_ms = self.idle_ms(node) + self.rng.below(if slow { 200 } else { 4 });
@@ -574,6 +588,9 @@ impl World<'_> {
         if let Err((law, words)) = judged {
             self.record_violation(law, format!("node {node}: {words}"));
         }
+        if self.ends_process(node, &bytes) {
+            return;
+        }
         let outcome = Outcome::Data(Body::data(&bytes));
         let answer = Ask::Answer {
             call: call.id,
@@ -668,6 +685,7 @@ impl World<'_> {
                     format!("call {number} was dropped at a limit"),
                 );
             }
+            (Purpose::Call(of, number), Outcome::Rejected(_)) => self.check_failed_call(of, number),
             (_, Outcome::Broken { reason, .. }) => {
                 *self.counts.references.broken.entry(reason.0).or_default() += 1;
             }

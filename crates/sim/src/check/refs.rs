@@ -9,6 +9,8 @@
 
 use std::collections::BTreeSet;
 
+use overlane_peer::refs::CRASHES_MAX;
+
 use super::Map;
 
 /// An object that an application shares.
@@ -42,6 +44,11 @@ pub(crate) struct ReferenceChecker {
     reverted: BTreeSet<usize>,
     /// Each node with a peer that it has released or evicted.
     released: BTreeSet<(usize, usize)>,
+    /// The call that ends its owner's process, and how often it has run.
+    pub(crate) fatal: Option<u64>,
+    fatal_runs: u64,
+    /// Each start of a node, with the number of the newest call at that time.
+    starts: Vec<(usize, u64)>,
 }
 
 impl ReferenceChecker {
@@ -49,6 +56,30 @@ impl ReferenceChecker {
     pub(crate) fn revoked(&mut self, of: Shared) {
         self.revoked.insert(of);
         self.revived.remove(&of);
+    }
+
+    pub(crate) fn started(&mut self, node: usize, newest_call: u64) {
+        self.starts.push((node, newest_call));
+    }
+
+    /// How often a node has started since a call was made.
+    pub(crate) fn restarts_since(&self, node: usize, call: u64) -> usize {
+        self.starts
+            .iter()
+            .filter(|(started, newest_call)| *started == node && *newest_call >= call)
+            .count()
+    }
+
+    /// Counts a run of the fatal call. A store that goes back in time forgets the earlier runs.
+    pub(crate) fn ran_fatal(&mut self, owner: usize) -> Result<(), Failure> {
+        self.fatal_runs += 1;
+        if self.fatal_runs > u64::from(CRASHES_MAX) + 1 && !self.reverted.contains(&owner) {
+            return Err((
+                "no call runs for ever",
+                format!("a call has ended node {owner} {} times", self.fatal_runs),
+            ));
+        }
+        Ok(())
     }
 
     pub(crate) fn is_revived(&self, of: Shared) -> bool {

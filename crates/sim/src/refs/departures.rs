@@ -1,6 +1,6 @@
 //! Clients that never return, the eviction and release of peers, and the epochs that may end because of those.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use overlane_core::Did;
 use overlane_core::wire::cbor::Writer;
@@ -9,7 +9,46 @@ use overlane_relay::refs::wire::{Body, Epoch, Frame, Kind, Numbered, Op, Seq, Si
 
 use super::{Purpose, World, seed_of};
 
+/// Every other node has an absence limit. It is shorter than the longest downtime.
+pub(super) fn absence_limit_ms(node: usize) -> Option<u64> {
+    (node % 2 == 1).then_some(30_000)
+}
+
 impl World<'_> {
+    /// Checks that each client which the absence limit has released since the last commit has had no link for that long.
+    pub(super) fn check_absences(&mut self, node: usize) -> Option<()> {
+        let (limit_ms, now, linked) = (
+            absence_limit_ms(node)?,
+            self.now_at(node),
+            self.nodes.get(node)?.linked(),
+        );
+        let running = self.running(node)?;
+        let (references, worker) = (running.host.references()?, running.refs.as_mut()?);
+        let mut ended = std::mem::take(&mut worker.present_ms);
+        worker.present_ms = BTreeMap::from_iter(references.peers(now).map(|peer| {
+            let earlier_ms = ended
+                .remove(&peer.did)
+                .filter(|_| !linked.contains(&peer.did));
+            (peer.did, earlier_ms.unwrap_or(now.steady_ms))
+        }));
+        let total = references.current_load(now).released_clients;
+        let released = total - std::mem::replace(&mut worker.released_clients, total);
+        // A commit may show a new peer a little late.
+        ended.retain(|_, present_ms| {
+            released > 0 && now.steady_ms - *present_ms >= limit_ms * 9 / 10
+        });
+        if released > ended.len() as u64 {
+            self.record_violation(
+                "only absent clients are released",
+                format!("node {node} released one too early"),
+            );
+        }
+        ended
+            .into_keys()
+            .for_each(|peer| self.note_release(node, peer, "times out"));
+        Some(())
+    }
+
     /// Clients redeem a ticket and vanish. They are not simulated nodes, so their messages bypass admission.
     pub(super) fn visit(&mut self, node: usize) -> Option<()> {
         let now = self.now_at(node);

@@ -181,6 +181,26 @@ fn sim_epochs_outlast_bursts_slow_services_and_absent_clients() {
     });
 }
 
+#[test]
+#[ignore = "slow"]
+fn sim_a_fatal_call_fails_and_an_absent_client_is_released() {
+    find_seed("a fatal call and an absent client", 1, |seed| {
+        let mut missing = vec![
+            "a call ends node",
+            "has failed a call",
+            "times out a holder",
+        ];
+        let config = SimConfig {
+            mails_per_minute: 0,
+            references_per_minute: 40,
+            ..ring(4, 5, seed)
+        };
+        let tracer = |line: &str| missing.retain(|text| !line.contains(text));
+        assert_kept(&Sim::traced(config, tracer).unwrap().run(|_| ()));
+        missing.is_empty()
+    });
+}
+
 /// Restores and rollbacks take the group and reference stores back too.
 #[test]
 #[ignore = "slow"]
