@@ -51,6 +51,7 @@ mod refused;
 mod regained;
 mod repair;
 mod requests;
+mod restored;
 mod retention;
 mod returns;
 mod room;
@@ -114,6 +115,8 @@ pub use partial::FetchFrom;
 pub use quiet::{QUIET_SYNC_MS, REMINDERS_MAX};
 pub use refused::{REFUSED_KEPT_MS, REFUSED_MAX, RefusedPost};
 pub use repair::repair;
+#[doc(hidden)]
+pub use restored::mark_restored;
 pub use retention::GroupRetention;
 pub use signatures::{Task, Workers};
 pub use status::GroupStatus;
@@ -245,8 +248,7 @@ pub struct Groups<S: LogStore> {
     /// How long a primary host may be silent before failover.
     host_gone_ms: u64,
     leaf: bool,
-    /// When the store was restored from a backup, in Unix milliseconds.
-    restored_ms: Option<u64>,
+    restored: Option<restored::Restored>,
     /// Identifies this copy of the store.
     copy: Option<u64>,
     /// Whether new posts carry their place in this node's order.

@@ -17,7 +17,8 @@ use super::keys::Keyring;
 use super::leaving::Leaving;
 use super::rows::{
     COMPLETE_ROWS, GROUP_ROWS, GroupRow, HISTORY_ROWS, HOME_ROWS, HOST_LATEST_ROWS, LEAVING_ROWS,
-    LEFT_ROWS, MEMBER_ROWS, ORDER_ROWS, PART_ROWS, REMOVED_ROWS, RETENTION_ROWS, of_key,
+    LEFT_ROWS, MEMBER_ROWS, ORDER_ROWS, PART_ROWS, REMOVED_ROWS, RESTORED_ROW, RETENTION_ROWS,
+    of_key,
 };
 use super::state::Group;
 use super::{GONE_MS, GroupCounters, Groups};
@@ -110,7 +111,7 @@ impl<S: LogStore> Groups<S> {
             room_due_ms: None,
             host_gone_ms: GONE_MS,
             leaf: false,
-            restored_ms: None,
+            restored: None,
             copy: None,
             marks_posts: true,
             awaits_keys: true,
@@ -123,6 +124,9 @@ impl<S: LogStore> Groups<S> {
             failure: None,
             counters: GroupCounters::default(),
         };
+        for (key, value) in rows(this.logs.store(), RESTORED_ROW)? {
+            this.restored = Some(from_slice(&value).map_err(|_| corrupt(&key))?);
+        }
         for (key, value) in rows(this.logs.store(), PART_ROWS)? {
             let read = of_key(&key).zip(from_slice(&value).ok());
             let ((log, _), part) = read.ok_or_else(|| corrupt(&key))?;

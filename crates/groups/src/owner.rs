@@ -23,13 +23,6 @@ use super::{Groups, GroupsError};
 use crate::Now;
 
 impl<S: LogStore> Groups<S> {
-    /// Declares that the store was restored from a backup at this Unix time. Until an owner has seen
-    /// every account's roster, it can then remove accounts that it does not list, and starts epochs
-    /// above any that it may have lost.
-    pub fn set_restored_ms(&mut self, restored_ms: u64) {
-        self.restored_ms = Some(restored_ms);
-    }
-
     /// Keeps these accounts out of the groups that this node owns. It replaces the previous set.
     pub fn exclude(&mut self, accounts: BTreeSet<Did>, now: Now) {
         self.note(now);
@@ -86,7 +79,7 @@ impl<S: LogStore> Groups<S> {
             group.row.owner == self.did
                 && group.has(&member)
                 && !group.compared.contains(&member)
-                && (self.restored_ms.is_some() || group.hosts().len() == 1)
+                && (self.restored_ms(&log).is_some() || group.hosts().len() == 1)
         });
         if is_unsure {
             self.ask_for_roster(log, member);
@@ -347,7 +340,7 @@ impl<S: LogStore> Groups<S> {
         let group = self.groups.get(&log)?;
         let mut listed = roles(group.roster.as_ref()?.subject());
         let is_unsure = listed.any(|(it, _)| it != self.did && !group.compared.contains(&it));
-        Some(self.restored_ms.filter(|_| is_unsure)? / 1_000)
+        Some(self.restored_ms(&log).filter(|_| is_unsure)? / 1_000)
     }
 }
 

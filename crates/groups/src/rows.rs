@@ -29,6 +29,7 @@
 //! | `b1`, log | `[1, …]`: this node's retention for the group |
 //! | `b2`, log | `1`, then for how many milliseconds a member's host keeps the last posts |
 //! | `b3`, log, post | `1`: an own post that was evicted, and that the hosts have yet to be asked about |
+//! | `b4` | `[1, restored_ms, [log, …]]`: the last restore, and the groups that it covered |
 
 use overlane_core::Did;
 use overlane_core::group::GROUP_HOSTS_MAX;
@@ -62,6 +63,7 @@ pub(super) const PART_ROWS: u8 = 0xb0;
 pub(super) const RETENTION_ROWS: u8 = 0xb1;
 pub(super) const HOST_LATEST_ROWS: u8 = 0xb2;
 pub(super) const AUDIT_ROWS: u8 = 0xb3;
+pub(super) const RESTORED_ROW: u8 = 0xb4;
 
 /// One group.
 #[derive(Debug, Clone, PartialEq, Eq)]

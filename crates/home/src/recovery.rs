@@ -10,11 +10,11 @@ use std::path::PathBuf;
 use overlane_core::replay::Fence;
 use overlane_core::replay::marker::Marker;
 use overlane_core::store::{RecordName, StoreError};
-use overlane_delivery::mark_restored;
+use overlane_peer::restore::{RestoredStores, mark_restored};
 pub use overlane_storage_native::fence::read_fence;
 use overlane_storage_native::fence::{fence_record, fence_store};
 use overlane_storage_native::vfs::RealVfs;
-use overlane_storage_native::{Cleared, StoreAdmin, kind_of};
+use overlane_storage_native::{Cleared, LogsStore, StoreAdmin, kind_of};
 use serde::Serialize;
 
 use super::{BackupError, HomeDir, HomeError, StoreName, files, store};
@@ -63,7 +63,6 @@ pub fn recover_locked(
     revoke_invitations: &dyn Fn() -> Result<(), HomeError>,
 ) -> Result<Recovered, BackupError> {
     if matches!(loss, Loss::WholeHome) {
-        revoke_invitations()?;
         home.start_review(home.read_served_references())?;
     }
     let path = home.store_path();
@@ -87,12 +86,20 @@ pub fn recover_locked(
     };
     let require = |fence: &Fence| home.marker().replace(Marker::requiring(fence));
     let (fence, cleared) = fence_store(store.as_mut(), scan, now_ms, require)?;
-    // Opening an emptied directory would hide the loss.
-    let has_queues = home.check_present(StoreName::Queues).is_ok();
-    if loss == Loss::WholeHome && has_queues && files::exists(&home.queues_path())? {
-        mark_restored(&mut home.open_queues()?)?;
+    if loss == Loss::WholeHome {
+        let mut queues = has_store(home, StoreName::Queues)?
+            .then(|| home.open_queues())
+            .transpose()?;
+        let stores = RestoredStores {
+            replay: store.as_mut(),
+            queues: queues.as_mut().map(|queues| queues as _),
+            groups: intact_groups(home)?,
+        };
+        let close_invitations = || revoke_invitations().map_err(BackupError::from);
+        mark_restored(stores, close_invitations, &fence, now_ms)?;
+    } else {
+        store.write(&[fence.to_change()])?;
     }
-    store.write(&[fence.to_change()])?;
     store.seal()?;
     // Guarding the store records all of it in the marker.
     home.marker().guard(store)?;
@@ -101,6 +108,19 @@ pub fn recover_locked(
         cleared,
         kept,
     })
+}
+
+/// Whether a store exists. Opening an emptied directory would hide its loss.
+fn has_store(home: &HomeDir, store: StoreName) -> Result<bool, HomeError> {
+    Ok(home.check_present(store).is_ok() && files::exists(&store.path(home))?)
+}
+
+/// Opens the group store, if there is one. A damaged one does not stop a recovery, because its repair marks it.
+pub(super) fn intact_groups(home: &HomeDir) -> Result<Option<LogsStore>, BackupError> {
+    match has_store(home, StoreName::Groups)?.then(|| home.open_groups()) {
+        Some(Err(StoreError::Damaged { .. })) => Ok(None),
+        opened => Ok(opened.transpose()?),
+    }
 }
 
 /// Moves one record aside after fencing its stream. Other streams are unaffected, unless it is the

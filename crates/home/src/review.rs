@@ -1,7 +1,7 @@
 //! Reminds the operator that a restore may have brought back access that was revoked after the backup.
 //!
 //! A home cannot know what was revoked later, so `restore-review.json` stays until the operator
-//! confirms the current state.
+//! confirms the current state. It decides nothing: the stores carry their own marks.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -24,6 +24,9 @@ const VERSION: u32 = 1;
 #[non_exhaustive]
 pub struct RestoreReview {
     version: u32,
+    /// False if a release before 0.8.0 wrote it, and left no mark in the group store.
+    #[serde(default)]
+    has_marked_groups: bool,
     /// When the home was restored, in Unix milliseconds; `None` if the record is unreadable.
     pub restored_ms: Option<u64>,
     /// The numbers of the shares and other references that the node served then; `None` if unknown.
@@ -45,6 +48,14 @@ impl HomeDir {
         )
     }
 
+    /// The time of a restore by an earlier release, of which the group store may not know yet.
+    #[doc(hidden)]
+    pub fn unmarked_restore_ms(&self) -> Option<u64> {
+        self.restore_review()
+            .filter(|review| !review.has_marked_groups)?
+            .restored_ms
+    }
+
     /// Accepts the access that the restored home grants. Returns whether a review was open. The node
     /// may be running.
     ///
@@ -52,6 +63,17 @@ impl HomeDir {
     /// The home has no account, or cannot be written.
     pub fn confirm_restore(&self) -> Result<bool, HomeError> {
         self.require_account()?;
+        // A running node has taken the mark over at its start.
+        if let Some(restored_ms) = self.unmarked_restore_ms()
+            && self.require_embedded("marking groups").is_ok()
+            && let Ok(_lock) = self.lock()
+            && let Ok(Some(mut groups)) = super::recovery::intact_groups(self)
+        {
+            let marked = overlane_peer::groups::mark_restored(&mut groups, restored_ms);
+            marked
+                .map_err(std::io::Error::other)
+                .map_err(HomeError::io("write", &self.groups_path()))?;
+        }
         let was_open = files::exists(&self.review_path())?;
         save_locally(&self.review_path(), None)?;
         Ok(was_open)
@@ -88,6 +110,7 @@ impl HomeDir {
     pub fn start_review(&self, references: Option<Vec<u64>>) -> Result<(), HomeError> {
         let review = RestoreReview {
             version: VERSION,
+            has_marked_groups: true,
             restored_ms: Some(wall_ms()),
             references,
         };

@@ -37,6 +37,8 @@ mod queues;
 mod quota;
 mod receipts;
 mod recovery;
+#[doc(hidden)]
+pub mod restore;
 mod ring;
 mod seal;
 mod services;

@@ -302,9 +302,6 @@ impl World<'_> {
         };
         let mut groups = Groups::open(store, own, now).map_err(|error| error.to_string())?;
         groups.set_retention(retention);
-        if let Some(restored_ms) = node.group_disk.restored_ms {
-            groups.set_restored_ms(restored_ms);
-        }
         if forgets {
             groups.logs().rules().forget_evictions();
         }

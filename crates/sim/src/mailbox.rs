@@ -37,8 +37,6 @@ pub(super) struct LogsDisk {
     flushes: u64,
     /// The last process ended without a write in flight.
     pub(super) ended_at_rest: bool,
-    /// When it was last restored from a backup, by its node's clock.
-    pub(super) restored_ms: Option<u64>,
     /// The space that other programs leave free, if they fill the volume.
     free_bytes: Option<u64>,
 }
@@ -188,15 +186,14 @@ impl LogsDisk {
         self.disk.image()
     }
 
-    /// Replaces the store of a stopped node with a backup.
-    pub(super) fn restore(&mut self, backup: &Image, now_ms: u64) {
-        self.revert(backup, Some(now_ms));
+    /// Replaces the store of a stopped node with a copy.
+    pub(super) fn revert(&mut self, copy: &Image) {
+        self.disk = Disk::from_image(copy);
     }
 
-    /// Replaces the store of a stopped node with a copy. Without `restored_ms`, the node is not told.
-    pub(super) fn revert(&mut self, copy: &Image, restored_ms: Option<u64>) {
-        self.restored_ms = restored_ms.or(self.restored_ms);
-        self.disk = Disk::from_image(copy);
+    /// Opens a store that has just been reverted, before other programs fill its volume again.
+    pub(super) fn open_reverted(&self) -> Result<LogsStore, overlane_core::store::StoreError> {
+        LogsStore::open_on(self.disk.vfs(), Path::new(FOLDER))
     }
 
     /// Shuts down gracefully.

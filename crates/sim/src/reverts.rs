@@ -49,7 +49,15 @@ impl World<'_> {
         }
     }
 
-    /// Reverts the stores of a stopped node. In a restore the node is told, and its readers keep
+    /// The access scenario covers an owner that forgets a removal.
+    pub(super) fn can_revert_groups(&self, node: usize, copies: &StoreCopies) -> bool {
+        copies
+            .groups
+            .as_ref()
+            .is_some_and(|copy| copy.removals == self.removals_by(node))
+    }
+
+    /// Reverts the stores of a stopped node. In a restore its readers keep
     /// their positions. Otherwise they go back with the home.
     pub(super) fn revert_stores(
         &mut self,
@@ -57,17 +65,13 @@ impl World<'_> {
         copies: StoreCopies,
         is_restore: bool,
     ) -> Option<()> {
-        let restored_ms = is_restore.then(|| self.now_at(node).wall_ms);
-        // The access scenario covers an owner that forgets a removal.
-        if let Some(copy) = copies
-            .groups
-            .filter(|copy| copy.removals == self.removals_by(node))
-        {
+        let has_groups = self.can_revert_groups(node, &copies);
+        if let Some(copy) = copies.groups.filter(|_| has_groups) {
             self.note_fault("groups", || {
                 format!("the groups of node {node} go back in time")
             });
             let state = self.nodes.get_mut(node)?;
-            state.group_disk.revert(&copy.image, restored_ms);
+            state.group_disk.revert(&copy.image);
             self.reader_checker
                 .revert(state.did, copy.readers, is_restore);
             self.group_checker
@@ -81,7 +85,7 @@ impl World<'_> {
             format!("the references of node {node} go back in time")
         });
         let state = self.nodes.get_mut(node)?;
-        state.refs_disk.revert(&copy.image, restored_ms);
+        state.refs_disk.revert(&copy.image);
         state.offered = copy.offered;
         self.checks.references.revert(node, copy.revoked);
         Some(())

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use overlane_core::replay::Batch;
+use overlane_core::replay::{Batch, Fence};
 use overlane_core::store::{RecordStore, Scan, StoreError};
 use overlane_storage_native::disk::{Disk, FaultKind, FaultPlan, Image, Seeded};
 use overlane_storage_native::fence::{fence_store, read_fence};
@@ -87,17 +87,22 @@ impl SimStore {
         self.disk.image()
     }
 
-    /// Replaces the store of a stopped node with a backup, and fences it.
+    /// Replaces the store of a stopped node with a backup. `mark` gets the store and the fence to write.
     ///
     /// # Errors
     /// The backup does not open, or cannot be written.
-    pub(super) fn restore(&mut self, backup: &Image, now_ms: u64) -> Result<(), StoreError> {
+    pub(super) fn restore(
+        &mut self,
+        backup: &Image,
+        now_ms: u64,
+        mark: impl FnOnce(&mut dyn RecordStore, &Fence) -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
         self.journal = None;
         self.disk = Disk::from_image(backup);
         let scan = self.open()?;
         self.journal.take().map_or(Ok(()), |mut journal| {
             let (fence, _) = fence_store(&mut journal, scan, now_ms, |_| Ok(()))?;
-            journal.write(&[fence.to_change()])?;
+            mark(&mut journal, &fence)?;
             journal.seal()
         })
     }

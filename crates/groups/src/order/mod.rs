@@ -107,7 +107,7 @@ pub(super) struct Order {
     /// Identifies the copy of the store that wrote this state, or is zero.
     copy: u64,
     /// The last restore that this state knows of, or zero.
-    restored_ms: u64,
+    pub(super) restored_ms: u64,
     /// Whether the store went back in time, so that readers may be past its next number.
     was_reverted: bool,
 
@@ -368,7 +368,10 @@ impl<S: LogStore> Groups<S> {
                 .term
                 .get_or_insert_with(|| new_term(&self.seed, self.drawn, now.wall_ms)),
         };
-        order.note_store(self.copy, self.restored_ms);
+        order.note_store(
+            self.copy,
+            self.restored.as_ref().map(|restored| restored.at_ms),
+        );
         let outcome = Pass::new(order, self.logs.store(), context).run(staged)?;
         let is_syncing = group
             .syncs

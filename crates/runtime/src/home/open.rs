@@ -116,7 +116,7 @@ impl Home {
         });
         builder.addresses.home = Some(overlane_home::HomeDir::at(self.dir()));
         builder.restore_shares = true;
-        builder.group_settings.restored_ms = self.restore_review().and_then(|it| it.restored_ms);
+        builder.group_settings.restored_ms = self.unmarked_restore_ms();
         builder.share_indexes = Some(self.dir().join("share-indexes"));
         builder.last_port = Some(self.dir().join("last-port"));
         builder.contacts = self.contacts(settings.extended.accept)?;

@@ -189,6 +189,8 @@ impl Databases {
                 let mut groups = LogsStore::open(path)?;
                 let logs = groups.logs()?;
                 let orphans = overlane_peer::groups::repair(&mut groups, &logs)?;
+                // The lost rows may include the latest roster, or the mark of a restore.
+                overlane_peer::groups::mark_restored(&mut groups, now.wall_ms)?;
                 notes.push(
                     "Lost posts are fetched from the group's other hosts; a sole host gets back those \
                      that their authors still have. Join again any group that `group list` lacks."

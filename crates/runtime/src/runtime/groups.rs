@@ -84,7 +84,7 @@ pub(crate) struct GroupSettings {
     pub(crate) host_gone: Duration,
     pub(crate) retention: Retention,
     pub(crate) leaf: bool,
-    /// When the home was restored, until its operator confirms that.
+    /// When an earlier release restored the home without marking the group store.
     pub(crate) restored_ms: Option<u64>,
 }
 

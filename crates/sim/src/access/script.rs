@@ -213,13 +213,14 @@ impl World<'_> {
     /// Restores every store and file of a home, as `overlane restore` does.
     fn restore_home(&mut self, number: usize) -> Option<()> {
         let backup = self.access.as_mut()?.backups.remove(&number)?;
+        let mut membership = backup.membership.clone();
         self.replace_stores(
             number,
             [&backup.replay, &backup.mail, &backup.groups],
             backup.queues.clone(),
+            || membership.close_invitations(),
         );
-        let (home, mut membership) = (self.home(number)?, backup.membership.clone());
-        membership.close_invitations();
+        let home = self.home(number)?;
         home.gate.publish(membership);
         home.contacts.blocked().clone_from(&backup.blocked);
         let is_known = !self.breaks_access(BrokenAccess::LostWrites);
@@ -233,23 +234,24 @@ impl World<'_> {
     }
 
     /// Kills a node, gives it these disks, fences its replay store and starts it again.
-    fn replace_stores(&mut self, number: usize, [replay, mail, groups]: [&Image; 3], queues: Rows) {
+    fn replace_stores(
+        &mut self,
+        number: usize,
+        [replay, mail, groups]: [&Image; 3],
+        queues: Rows,
+        close_invitations: impl FnOnce(),
+    ) {
         self.kill(number);
         self.restore_queues(number, queues);
         // The same backup may be restored again.
         self.begin_undo_log(number);
         self.check_clock_for_restore(number);
-        let now_ms = self.now_at(number).wall_ms;
         let Some(node) = self.nodes.get_mut(number) else {
             return;
         };
-        node.restored = true;
-        self.checks.sequences.forget(node.did);
-        node.mail.restore(mail, now_ms);
-        node.group_disk.restore(groups, now_ms);
-        if let Err(error) = node.store.restore(replay, now_ms) {
-            self.record_violation("a backup restores", format!("node {number}: {error}"));
-        }
+        node.mail.revert(mail);
+        node.group_disk.revert(groups);
+        self.finish_restore(number, replay, true, close_invitations);
         self.after(500, Event::Start(number));
     }
 
@@ -265,7 +267,7 @@ impl World<'_> {
 
     /// The delegated node starts on an empty disk, with a new key and a newer delegation.
     pub(super) fn replace_delegated(&mut self) -> Option<()> {
-        self.replace_stores(DELEGATED, [&Image::default(); 3], Rows::new());
+        self.replace_stores(DELEGATED, [&Image::default(); 3], Rows::new(), || ());
         let is_newer = !self.breaks_access(BrokenAccess::StaleDelegation);
         let issued_ms = is_newer.then(|| self.true_ms());
         let node = self.nodes.get_mut(DELEGATED)?;

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use overlane_core::identity::CLOCK_SKEW_MS;
-use overlane_delivery::mark_restored;
+use overlane_core::store::queue::QueueStore;
+use overlane_peer::restore::{RestoredStores, mark_restored};
 use overlane_storage_native::disk::Image;
 
 use super::disk::Rows;
@@ -50,13 +51,46 @@ impl World<'_> {
         self.check_clock_for_restore(node);
         self.count_condition(Condition::Restores, &format!("node {node} is restored"));
         self.restore_queues(node, backup.queues);
+        let has_groups = self.can_revert_groups(node, &backup.others);
         self.revert_stores(node, backup.others, true);
-        let now_ms = self.now_at(node).wall_ms;
+        self.finish_restore(node, &backup.replay, has_groups, || ());
+    }
+
+    /// Restores the replay store of a node whose other stores are reverted, and marks them all as a daemon does.
+    pub(crate) fn finish_restore(
+        &mut self,
+        node: usize,
+        replay: &Image,
+        has_groups: bool,
+        close_invitations: impl FnOnce(),
+    ) {
+        let (now_ms, mut queues) = (self.now_at(node).wall_ms, self.disk_of(node));
+        let marks_queues = !self.delivery.is_broken(BrokenDelivery::UnmarkedRestore);
         let fenced = self.nodes.get_mut(node).map_or(Ok(()), |state| {
             state.restored = true;
             self.checks.sequences.forget(state.did);
-            state.store.restore(&backup.replay, now_ms)
+            let groups = has_groups
+                .then(|| state.group_disk.open_reverted())
+                .transpose()?;
+            state.store.restore(replay, now_ms, |replay, fence| {
+                let queues = marks_queues.then_some(&mut queues as &mut dyn QueueStore);
+                let close = || {
+                    close_invitations();
+                    Ok(())
+                };
+                mark_restored(
+                    RestoredStores {
+                        replay,
+                        queues,
+                        groups,
+                    },
+                    close,
+                    fence,
+                    now_ms,
+                )
+            })
         });
+        queues.lock().sync();
         if let Err(error) = fenced {
             self.record_violation("a backup restores", format!("node {node}: {error}"));
         }
@@ -104,14 +138,7 @@ impl World<'_> {
 
     /// Restores the queues of a stopped node. A backup has no daily keys.
     pub(crate) fn restore_queues(&mut self, node: usize, rows: Rows) {
-        let mut disk = self.disk_of(node);
-        disk.lock().replace(rows);
-        if !self.delivery.is_broken(BrokenDelivery::UnmarkedRestore)
-            && let Err(error) = mark_restored(&mut disk)
-        {
-            self.record_violation("a backup restores", format!("node {node}: {error}"));
-        }
-        disk.lock().sync();
+        self.disk_of(node).lock().replace(rows);
         self.replace_key_file(node, None);
         self.undo_queues(node);
     }

@@ -366,10 +366,12 @@ impl World<'_> {
         restored_ms: Option<u64>,
     ) -> Option<()> {
         self.kill(node);
-        self.nodes
-            .get_mut(node)?
-            .group_disk
-            .revert(image, restored_ms);
+        let disk = &mut self.nodes.get_mut(node)?.group_disk;
+        disk.revert(image);
+        let mark = |at_ms| overlane_peer::groups::mark_restored(&mut disk.open_reverted()?, at_ms);
+        if let Some(Err(error)) = restored_ms.map(mark) {
+            self.record_violation("a backup restores", format!("node {node}: {error}"));
+        }
         let scenario = self.turnover.as_mut()?;
         scenario.checker.replaced(node);
         for other in scenario.nodes.values_mut() {

@@ -333,3 +333,42 @@ fn prop_group_diverged_rosters_converge_without_removed_accounts() {
         assert_converged(&mut net, group, &listed);
     }
 }
+
+#[test]
+fn law_group_the_mark_of_a_restore_outlasts_restarts_and_an_upgrade() {
+    for is_of_older_release in [false, true] {
+        let mut net = Net::linked(3, 5);
+        let group = group_with(&mut net, &[1], false);
+        let mut backup = net.copied(0);
+        admit(&mut net, group, 2);
+        overlane_peer::groups::mark_restored(&mut backup, net.now().wall_ms).unwrap();
+        restore_alone(&mut net, backup);
+        let mut store = net.copied(0);
+        if is_of_older_release {
+            store
+                .commit(vec![Change::Row {
+                    key: vec![0xb4],
+                    value: None,
+                }])
+                .unwrap();
+        }
+        restore_alone(&mut net, store);
+        remove(&mut net, group, 2).unwrap();
+        heal(&mut net);
+        assert_eq!(members(&mut net, 1), [0, 1]);
+    }
+}
+
+#[test]
+fn group_a_restore_does_not_concern_a_later_group() {
+    let mut net = Net::linked(3, 5);
+    let now_ms = net.now().wall_ms;
+    net.groups(0).set_restored_ms(now_ms);
+    let group = group_with(&mut net, &[1], false);
+    let store = net.copied(0);
+    restore_alone(&mut net, store);
+    assert_eq!(
+        remove(&mut net, group, 2).unwrap_err().code(),
+        "group/not_in"
+    );
+}

@@ -150,6 +150,18 @@ fn cli_doctor_names_members_whose_tags_a_restore_lost() {
 
 #[test]
 #[ignore = "slow"]
+fn cli_a_confirmed_restore_still_removes_a_member_that_the_backup_lacks() {
+    let [mut owner, mut ann, _ben] = team();
+    owner.ok(&["backup", "copy"]);
+    ann.stop();
+    restore(&mut owner);
+    owner.ok(&["restore", "--confirm"]);
+    owner.start(&[]);
+    owner.ok(&["group", "remove", "team", &Host::init(&[]).did]);
+}
+
+#[test]
+#[ignore = "slow"]
 fn cli_a_restored_owner_undoes_no_group_removal() {
     let [mut owner, mut ann, ben] = team();
     owner.ok(&["backup", "copy"]);

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use overlane_core::store::RecordStore;
-use overlane_delivery::mark_restored;
+use overlane_peer::restore::{RestoredStores, mark_restored};
 use overlane_storage_native::fence::fence_store;
+use overlane_storage_postgres::LogsKind;
 
 use super::{PostgresHome, ReplayStore, Tenure};
 use crate::NodeError;
@@ -34,14 +35,23 @@ impl PostgresHome {
         tenure: &Arc<Tenure>,
         now_ms: impl FnOnce() -> u64,
     ) -> Result<Recovered, NodeError> {
-        tenure.home.revoke_invitations()?;
         tenure.home.start_review(None)?;
         let mut store = ReplayStore::open(tenure)?;
         let scan = store.scan()?;
         // The clock is read under the lease, after the last admission of any node.
-        let (fence, cleared) = fence_store(&mut store, scan, now_ms(), |_| Ok(()))?;
-        mark_restored(&mut tenure.lease.queues()?)?;
-        store.write(&[fence.to_change()])?;
+        let now_ms = now_ms();
+        let (fence, cleared) = fence_store(&mut store, scan, now_ms, |_| Ok(()))?;
+        let close_invitations = || tenure.home.revoke_invitations().map_err(NodeError::from);
+        mark_restored(
+            RestoredStores {
+                replay: &mut store,
+                queues: Some(&mut tenure.lease.queues()?),
+                groups: Some(tenure.lease.logs(LogsKind::Groups)?),
+            },
+            close_invitations,
+            &fence,
+            now_ms,
+        )?;
         tenure.lease.finish_recovery(Clock::wall_ms())?;
         tenure.lease.vouch()?;
         self.save_marker(true)?;

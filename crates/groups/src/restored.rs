@@ -1,0 +1,87 @@
+//! The mark that a restore leaves in the group store.
+//!
+//! Invariant: the mark lasts until the next restore replaces it, and covers only the groups that the store had then.
+
+use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, to_vec};
+use overlane_relay::log::{Change, LogId, LogStore};
+
+use super::rows::{GROUP_ROWS, RESTORED_ROW, of_key};
+use super::{GROUPS_MAX, Groups};
+
+const ROW_VERSION: u8 = 1;
+
+/// `[1, restored_ms, [log, …]]`.
+#[derive(Debug)]
+pub(super) struct Restored {
+    /// In Unix milliseconds.
+    pub(super) at_ms: u64,
+    logs: Vec<[u8; 32]>,
+}
+
+/// Like [`Groups::set_restored_ms`], for the store of a stopped node.
+///
+/// # Errors
+/// The store fails.
+#[doc(hidden)]
+pub fn mark_restored<S: LogStore>(store: &mut S, at_ms: u64) -> Result<(), S::Error> {
+    let rows = store.rows(&[GROUP_ROWS])?;
+    let logs = rows
+        .iter()
+        .filter_map(|(key, _)| of_key(key))
+        .map(|(log, _)| log.0)
+        .collect();
+    let (key, value) = (vec![RESTORED_ROW], Some(to_vec(&Restored { at_ms, logs })));
+    store.commit(vec![Change::Row { key, value }])
+}
+
+impl<S: LogStore> Groups<S> {
+    /// Records that the store was restored from a backup at this Unix time, unless it knows of that restore or a later
+    /// one. Until an owner has seen every account's roster, it can then remove accounts that it does not list, and
+    /// starts epochs above any that it may have lost.
+    pub fn set_restored_ms(&mut self, restored_ms: u64) {
+        if self
+            .restored
+            .as_ref()
+            .is_none_or(|known| known.at_ms < restored_ms)
+        {
+            let logs = self.groups.keys().map(|log| log.0).collect();
+            self.restored = Some(Restored {
+                at_ms: restored_ms,
+                logs,
+            });
+            self.logs
+                .put_row(vec![RESTORED_ROW], self.restored.as_ref().map(to_vec));
+        }
+    }
+
+    /// When a group was last restored. Releases before 0.8.0 recorded that only in its reading order.
+    pub(super) fn restored_ms(&self, log: &LogId) -> Option<u64> {
+        match &self.restored {
+            Some(restored) => restored.logs.contains(&log.0).then_some(restored.at_ms),
+            None => Some(self.groups.get(log)?.order.restored_ms).filter(|at_ms| *at_ms > 0),
+        }
+    }
+}
+
+impl Encode for Restored {
+    fn encode(&self, writer: &mut Writer) {
+        writer
+            .array(3)
+            .value(&ROW_VERSION)
+            .uint(self.at_ms)
+            .list(&self.logs);
+    }
+}
+
+impl<'a> Decode<'a> for Restored {
+    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
+        let at = reader.at();
+        match (reader.array()?, reader.u8()?) {
+            (3, ROW_VERSION) => Ok(Self {
+                at_ms: reader.uint()?,
+                logs: reader.list(GROUPS_MAX)?,
+            }),
+            _ => Err(Reader::invalid(at, "restore mark version")),
+        }
+    }
+}
