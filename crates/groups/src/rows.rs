@@ -30,6 +30,7 @@
 //! | `b2`, log | `1`, then for how many milliseconds a member's host keeps the last posts |
 //! | `b3`, log, post | `1`: an own post that was evicted, and that the hosts have yet to be asked about |
 //! | `b4` | `[1, restored_ms, [log, …]]`: the last restore, and the groups that it covered |
+//! | `b5`, log | `[1, [[from, to], …]]`: the latest jumps of the reading numbers |
 
 use overlane_core::Did;
 use overlane_core::group::GROUP_HOSTS_MAX;
@@ -64,6 +65,7 @@ pub(super) const RETENTION_ROWS: u8 = 0xb1;
 pub(super) const HOST_LATEST_ROWS: u8 = 0xb2;
 pub(super) const AUDIT_ROWS: u8 = 0xb3;
 pub(super) const RESTORED_ROW: u8 = 0xb4;
+pub(super) const JUMP_ROWS: u8 = 0xb5;
 
 /// One group.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -23,6 +23,25 @@ pub(super) struct Term {
     pub(super) first: u64,
 }
 
+/// The most jumps that a log remembers.
+pub(super) const JUMPS_MAX: usize = 32;
+
+/// The numbers `from..to`, which were skipped after a restore and stand for no post.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Jump {
+    pub(super) from: u64,
+    pub(super) to: u64,
+}
+
+/// How many posts the unused numbers `from..to` stand for. That is unknown beside a jump that is not on record.
+pub(super) fn missed_between(jumps: &[Jump], from: u64, to: u64) -> u64 {
+    let jumped = jumps
+        .iter()
+        .map(|jump| jump.to.min(to).saturating_sub(jump.from.max(from)));
+    let posts = jumped.fold(to.saturating_sub(from), u64::saturating_sub);
+    if posts < JUMP_MIN / 2 { posts } else { 0 }
+}
+
 /// `len` posts whose numbers start at `number`, and which the log stores from `seq` on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Run {
@@ -71,6 +90,8 @@ pub(super) struct Numbers {
     pub(super) is_shifted: bool,
     /// Oldest first.
     pub(super) terms: Vec<Term>,
+    /// Oldest first. They have a row of their own.
+    pub(super) jumps: Vec<Jump>,
 }
 
 impl Default for Numbers {
@@ -81,6 +102,7 @@ impl Default for Numbers {
             sealed_to: 0,
             is_shifted: false,
             terms: Vec::new(),
+            jumps: Vec::new(),
         }
     }
 }
@@ -134,6 +156,14 @@ impl Numbers {
     /// Skips every number that a lost future of this store can have given.
     pub(super) fn jump(&mut self, wall_ms: u64) {
         let by_clock = wall_ms.saturating_mul(NUMBERS_PER_MS);
-        self.next = self.next.saturating_add(JUMP_MIN).max(by_clock);
+        let to = self.next.saturating_add(JUMP_MIN).max(by_clock);
+        if self.jumps.len() >= JUMPS_MAX {
+            self.jumps.remove(0);
+        }
+        // A log that is numbered again has terms but no runs. Its posts follow, so their old numbers are no loss.
+        let is_restarted = self.open.is_empty() && !self.terms.is_empty();
+        let from = if is_restarted { 0 } else { self.next };
+        self.jumps.push(Jump { from, to });
+        self.next = to;
     }
 }

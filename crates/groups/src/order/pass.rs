@@ -9,7 +9,7 @@ use overlane_core::ordered::OrderedMap;
 use overlane_relay::log::{Entry, EnvelopeId, LogId, LogStore, LogsError};
 
 use super::mark::{Mark, Place};
-use super::rows::{HeldPost, RowChange, held_prefix, runs_row};
+use super::rows::{HeldPost, RowChange, held_prefix, jumps_row, runs_row};
 use super::{BRANCH_DEPTH_MAX, Order};
 
 /// The most stored posts that a pass examines, and the most held posts that it numbers.
@@ -210,6 +210,9 @@ impl<'a, S: LogStore> Pass<'a, S> {
         if order.was_reverted && seq >= order.inherited_below {
             order.was_reverted = false;
             order.numbers.jump(self.context.wall_ms);
+            self.outcome
+                .rows
+                .push(jumps_row(&self.context.log, &order.numbers.jumps));
         }
         if order.numbers.next >= order.inherited_below {
             order.numbers.enter_term(self.context.term);

@@ -7,7 +7,7 @@ use overlane_recon::Storage;
 use overlane_relay::log::{LogId, LogStore, LogsError};
 
 use super::cursor::UNRESOLVED;
-use super::numbers::JUMP_MIN;
+use super::numbers::{JUMP_MIN, missed_between};
 use super::start::{Kind, Start};
 use super::{AuthorStart, CursorPage, GroupCursor, Run};
 use crate::read::StoredPage;
@@ -117,11 +117,8 @@ impl<S: LogStore> Groups<S> {
     pub fn backlog(&mut self, group: GroupId, from: u64, now: Now) -> Result<Backlog, GroupsError> {
         self.note(now);
         let log = LogId::group(group);
-        let end = self.number_up_to(group, u64::MAX, now)?.order.end();
-        // A jump of the numbers passes no post.
-        let between = |from: u64, to: u64| {
-            Some(to.saturating_sub(from)).filter(|posts| *posts < JUMP_MIN / 2)
-        };
+        let order = &self.number_up_to(group, u64::MAX, now)?.order;
+        let (end, jumps) = (order.end(), order.numbers.jumps.clone());
         let (mut next, mut posts, mut missed) = (from, 0, 0);
         while let runs = self.runs_from(&log, next)?
             && !runs.is_empty()
@@ -129,12 +126,12 @@ impl<S: LogStore> Groups<S> {
             let stored = count_stored(self.logs.store(), &log, &runs);
             let stored = self.check(stored.map_err(LogsError::Store))?;
             for run in runs {
-                missed += between(next, run.number).unwrap_or(0) + run.len;
+                missed += missed_between(&jumps, next, run.number) + run.len;
                 next = run.end();
             }
             (posts, missed) = (posts + stored, missed - stored);
         }
-        missed += between(next, end).unwrap_or(0);
+        missed += missed_between(&jumps, next, end);
         let missed = if from == 0 { 0 } else { missed };
         Ok(Backlog { end, posts, missed })
     }

@@ -6,10 +6,10 @@ use overlane_relay::log::{LogId, LogStore, LogsError, Row};
 
 use super::author::{Author, Latest, STREAMS_MAX};
 use super::mark::{Mark, Marker, Place};
-use super::numbers::{Numbers, RUNS_PER_ROW, Run, TERMS_MAX, Term};
+use super::numbers::{JUMPS_MAX, Jump, Numbers, RUNS_PER_ROW, Run, TERMS_MAX, Term};
 use super::pass::Passed;
 use super::{BRANCH_DEPTH_MAX, GAPS_MAX, Gap, Order};
-use crate::rows::{AUTHOR_ORDER_ROWS, HELD_ROWS, ORDER_ROWS, RUN_ROWS, key, of_key};
+use crate::rows::{AUTHOR_ORDER_ROWS, HELD_ROWS, JUMP_ROWS, ORDER_ROWS, RUN_ROWS, key, of_key};
 
 const ROW_VERSION: u8 = 1;
 
@@ -21,7 +21,13 @@ const START_ROW_VERSION: u8 = 3;
 const HEAD_VERSION: u8 = 2;
 
 /// The kinds of rows that a log's reading order has.
-pub(crate) const KINDS: [u8; 4] = [ORDER_ROWS, AUTHOR_ORDER_ROWS, RUN_ROWS, HELD_ROWS];
+pub(crate) const KINDS: [u8; 5] = [
+    ORDER_ROWS,
+    AUTHOR_ORDER_ROWS,
+    RUN_ROWS,
+    HELD_ROWS,
+    JUMP_ROWS,
+];
 
 /// A row's key, and its new value or `None` to delete it.
 pub(super) type RowChange = (Vec<u8>, Option<Vec<u8>>);
@@ -85,6 +91,12 @@ pub(super) fn runs_row(log: &LogId, runs: &[Run]) -> RowChange {
     )
 }
 
+pub(super) fn jumps_row(log: &LogId, jumps: &[Jump]) -> RowChange {
+    let mut writer = Writer::new();
+    writer.array(2).value(&ROW_VERSION).list(jumps);
+    (key(JUMP_ROWS, log, &[]), Some(writer.into_bytes()))
+}
+
 /// The first row of runs that ends after `number`.
 pub(super) fn runs_after<S: LogStore>(
     store: &mut S,
@@ -119,6 +131,11 @@ impl Order {
             let did = of_key(&key).and_then(|(_, did)| did.try_into().ok());
             let (did, author) = did.zip(from_slice(&value).ok()).ok_or_else(corrupt)?;
             order.authors.insert(Did(did), author);
+        }
+        for (_, value) in rows(JUMP_ROWS)? {
+            let mut reader = Reader::new(&value);
+            let jumps = expect_row(&mut reader, 1).and_then(|()| reader.list(JUMPS_MAX));
+            order.numbers.jumps = jumps.map_err(|_| corrupt())?;
         }
         Ok(Some(order))
     }
@@ -198,6 +215,7 @@ impl<'a> Decode<'a> for Order {
                 sealed_to: reader.uint()?,
                 is_shifted: reader.boolean()?,
                 terms: reader.list(TERMS_MAX)?,
+                jumps: Vec::new(),
             },
             scanned: reader.uint()?,
             inherited_below: reader.uint()?,
@@ -339,6 +357,22 @@ impl<'a> Decode<'a> for Term {
         Ok(Self {
             id: reader.uint()?,
             first: reader.uint()?,
+        })
+    }
+}
+
+impl Encode for Jump {
+    fn encode(&self, writer: &mut Writer) {
+        writer.array(2).uint(self.from).uint(self.to);
+    }
+}
+
+impl<'a> Decode<'a> for Jump {
+    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
+        reader.expect_array(2)?;
+        Ok(Self {
+            from: reader.uint()?,
+            to: reader.uint()?,
         })
     }
 }

@@ -328,3 +328,32 @@ fn law_a_host_that_is_far_behind_catches_up_oldest_first() {
         assert_eq!((pushed(&mut net, ANN), pushed(&mut net, CEM)), (4_400, 0));
     }
 }
+
+#[test]
+fn law_group_a_gap_right_after_a_restore_counts_as_missed() {
+    let mut net = Net::linked(2, 3);
+    let group = net.create(ANN, &[]);
+    join_from(&mut net, group, FetchFrom::Nothing);
+    let mut cursor = GroupCursor::default();
+    for first in [0, 20] {
+        post(&mut net, BEN, group, first..first + 1);
+        assert_eq!(drain(&mut net, ANN, group, &mut cursor), (vec![first], 0));
+        let mut backup = net.copied(ANN);
+        post(&mut net, BEN, group, first + 1..first + 11);
+        let mut ahead = cursor.clone();
+        drain(&mut net, ANN, group, &mut ahead);
+        overlane_peer::groups::mark_restored(&mut backup, net.now().wall_ms).unwrap();
+        net.put_back(ANN, backup);
+        post(&mut net, BEN, group, first + 11..first + 12);
+        net.run_for(5 * EVERY_MS);
+        net.reopen_groups(ANN);
+        assert_eq!(
+            drain(&mut net, ANN, group, &mut cursor),
+            (vec![first + 11], 10)
+        );
+        assert_eq!(
+            drain(&mut net, ANN, group, &mut ahead),
+            (vec![first + 11], 0)
+        );
+    }
+}
