@@ -138,6 +138,9 @@ pub const SPARE_MAX_BYTES: u64 = 128 << 20;
 /// Milliseconds after which a peer should send an envelope again that this node had no room for.
 pub const NO_ROOM_RETRY_MS: u64 = 10_000;
 
+/// A search by time steps back until this many envelopes in a row precede the range. Late ones can stand in between.
+pub(super) const LOCATE_BACK_ENTRIES: usize = 4_096;
+
 /// The most entries that one search for the start of a peer's range reads.
 pub const LOCATE_ENTRIES_MAX: usize = 32_768;
 

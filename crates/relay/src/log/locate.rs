@@ -3,12 +3,15 @@
 use std::ops::Range;
 
 use overlane_core::Did;
+use overlane_core::identity::CLOCK_SKEW_MS;
 use overlane_core::ordered::OrderedMap;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 use overlane_recon::Storage;
 use overlane_recon::bounds::TOP;
 
-use super::bounds::{FRAME_WORK_BYTES, LOCATE_BYTES_MAX, LOCATE_ENTRIES_MAX, NUMBER_MAX};
+use super::bounds::{
+    FRAME_WORK_BYTES, LOCATE_BACK_ENTRIES, LOCATE_BYTES_MAX, LOCATE_ENTRIES_MAX, NUMBER_MAX,
+};
 use super::id::{EnvelopeId, LogId};
 use super::late::{Rank, late_key};
 use super::logs::{Closing, Logs};
@@ -162,17 +165,22 @@ impl<S: LogStore, R: Rules> Search<'_, S, R> {
                 {
                     Some(seq) => seq + 1,
                     None => {
+                        let date_ms = wall_ms.saturating_sub(age_ms);
                         let arrived = self.stored_from(stamp_ms.saturating_sub(age_ms))?;
-                        self.written_from(arrived.max(from), wall_ms.saturating_sub(age_ms))?
+                        let start = match (after, from) {
+                            // Such a peer compares the whole log afterwards.
+                            (Some(_), _) => arrived.max(from),
+                            (None, 0) => self.step_back(
+                                arrived,
+                                date_ms..wall_ms.saturating_add(CLOCK_SKEW_MS),
+                            )?,
+                            (None, _) => from,
+                        };
+                        self.written_from(start, date_ms)?
                     }
                 }
             }
-            Wanted::After(bookmark)
-                if self.bookmark(bookmark.seq)?.stored_ms <= bookmark.stored_ms =>
-            {
-                bookmark.seq
-            }
-            Wanted::After(bookmark) => self.stored_from(bookmark.stored_ms + 1)?.min(bookmark.seq),
+            Wanted::After(bookmark) => self.after(bookmark)?,
         };
         let seq = seq.min(self.end_seq);
         let first = self.store.entries(self.log, seq, 1)?.pop();
@@ -188,6 +196,24 @@ impl<S: LogStore, R: Rules> Search<'_, S, R> {
             first: first.map(|entry| entry.id),
             age_ms,
             is_final: self.is_final,
+        })
+    }
+
+    /// The number of a bookmark, or a lower one if another envelope than before precedes it.
+    fn after(&mut self, bookmark: Bookmark) -> Result<u64, S::Error> {
+        // The highest time marks a peer's estimate.
+        let last =
+            before(self.store, self.log, bookmark.seq)?.filter(|_| bookmark.stored_ms < u64::MAX);
+        Ok(match last {
+            Some(last) if last.stored_ms.max(1) > bookmark.stored_ms => {
+                self.stored_from(bookmark.stored_ms + 1)?.min(last.seq)
+            }
+            Some(last)
+                if last.stored_ms.max(1) < bookmark.stored_ms && last.seq + 1 == bookmark.seq =>
+            {
+                last.seq
+            }
+            _ => bookmark.seq,
         })
     }
 
@@ -281,6 +307,46 @@ impl<S: LogStore, R: Rules> Search<'_, S, R> {
             }
         }
         self.seq_at(open.start)
+    }
+
+    /// Moves a start back over the earlier envelopes that belong to the range, by the peer's history or else by their
+    /// dates. The times of arrival are only a hint, because the store may have taken a clock's correction for downtime.
+    fn step_back(&mut self, mut start: u64, dates_ms: Range<u64>) -> Result<u64, S::Error> {
+        let (mut end, mut passed) = (self.store.index(self.log)?.position(start)?, 0);
+        while end > 0 && passed < LOCATE_BACK_ENTRIES {
+            if self.is_spent() {
+                // While the range still grows, the peer gets more rather than too little.
+                return if passed < PAGE {
+                    self.seq_at(0)
+                } else {
+                    Ok(start)
+                };
+            }
+            let page_start = end.saturating_sub(PAGE);
+            let from = self.seq_at(page_start)?;
+            for entry in self.read(from, end - page_start)?.iter().rev() {
+                let envelope = self
+                    .store
+                    .envelope(self.log, entry.seq)?
+                    .unwrap_or_default();
+                let belongs = match self.history.zip(self.rules.rank(&envelope)) {
+                    Some((history, rank)) => history
+                        .get(&entry.author)
+                        .is_none_or(|last| last.position < rank.position),
+                    None => self
+                        .rules
+                        .written_ms(&envelope)
+                        .is_some_and(|written_ms| dates_ms.contains(&written_ms)),
+                };
+                (start, passed) = if belongs {
+                    (entry.seq, 0)
+                } else {
+                    (start, passed + 1)
+                };
+            }
+            end = page_start;
+        }
+        Ok(start)
     }
 
     /// Passes the envelopes that precede the peer's range, although they arrived within its time.

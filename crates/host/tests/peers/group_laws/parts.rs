@@ -357,3 +357,23 @@ fn law_group_a_gap_right_after_a_restore_counts_as_missed() {
         );
     }
 }
+
+#[test]
+fn law_group_a_past_clock_error_of_the_host_hides_no_post() {
+    for wrong_ms in [-240_000, 240_000] {
+        let mut net = Net::linked(2, 3);
+        let group = net.create(ANN, &[]);
+        post(&mut net, ANN, group, 0..3);
+        net.run_for(10 * EVERY_MS);
+        let since_ms = net.now().wall_ms - EVERY_MS;
+        post(&mut net, ANN, group, 3..8);
+        // The first of these posts has a wrong date.
+        for (ahead_ms, number) in [(wrong_ms, 8), (0, 9)] {
+            net.nodes[ANN].groups.ahead_ms = ahead_ms;
+            net.reopen_groups(ANN);
+            post(&mut net, ANN, group, number..number + 1);
+        }
+        join_from(&mut net, group, FetchFrom::Since(since_ms));
+        assert_eq!(read(&mut net, BEN, group), list(3..10));
+    }
+}
