@@ -1,10 +1,12 @@
 //! Finds this node's own posts that a host confirmed and then lost, and that this node has evicted.
 //!
 //! A sync returns a lost post only while some node still holds it. After a failover, a member therefore asks the hosts
-//! about each own post that it has evicted. Hosts remember their evictions, so they can tell whether they ever had it.
+//! about the own posts that it has evicted before its new host confirmed them. Hosts remember their evictions, so they
+//! can tell whether they ever had a post. They are trusted to say so.
 //!
 //! Invariant: a post is reported only if every host on the roster has denied it, and one of them was a host at its
-//! date. A silent host, such as one of a release before 0.7.0, denies nothing.
+//! date. A silent host, such as one of a release before 0.7.0, denies nothing. A report is withdrawn when a sync finds
+//! the post at a host, as after another member has returned it.
 
 use overlane_core::Did;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
@@ -13,7 +15,7 @@ use overlane_relay::log::group::POST_AGE_MAX_MS;
 use overlane_relay::log::{Access, EnvelopeId, LogId, LogStore, LogsError};
 
 use super::order::GAP_WAIT_MS;
-use super::rows::{AUDIT_ROWS, key};
+use super::rows::{AUDIT_ROWS, REFUSED_ROWS, key, of_key};
 use super::wire::WireMessage;
 use super::{Groups, GroupsError, Now, REFUSED_MAX};
 
@@ -47,11 +49,20 @@ pub(super) struct Audit {
     /// How often one was due since the last that ended.
     attempts: u32,
     running: Option<Round>,
+    /// Whether the primary host has confirmed the posts in the log, so that their eviction raises no question.
+    pub(super) is_log_confirmed: bool,
+    /// Whether the list has changed since it was last read.
+    has_questions: bool,
     /// The host that has left a request unanswered for `AUDIT_EVERY_MS`.
     pub(super) silent_host: Option<Did>,
 }
 
 impl Audit {
+    /// Whether the first attempt waits only for a sync.
+    pub(super) fn awaits_sync(&self, now: Now) -> bool {
+        self.has_questions && self.attempts == 0 && self.due_ms <= now.steady_ms
+    }
+
     /// Counts an audit that is due, and returns whether to begin it. A silent host is asked ever more rarely.
     fn attempt(&mut self, now: Now) -> bool {
         let is_overdue =
@@ -80,10 +91,58 @@ struct Round {
 }
 
 impl<S: LogStore> Groups<S> {
-    /// Puts an evicted post on the list for the next audit.
+    /// Puts an evicted post on the list for the next audit, unless the present host has confirmed it.
     pub(super) fn audit_later(&mut self, log: &LogId, id: &EnvelopeId) {
-        self.logs
-            .put_row(key(AUDIT_ROWS, log, &id.0), Some(vec![ROW_VERSION]));
+        if let Some(group) = self
+            .groups
+            .get_mut(log)
+            .filter(|group| !group.audit.is_log_confirmed)
+        {
+            group.audit.has_questions = true;
+            self.logs
+                .put_row(key(AUDIT_ROWS, log, &id.0), Some(vec![ROW_VERSION]));
+        }
+    }
+
+    /// A sync begins. Notes the posts that are listed or reported, because it may find them at the host.
+    pub(super) fn note_doubted(&mut self, log: LogId, host: Did) -> Option<()> {
+        let mut doubted = Vec::new();
+        if !self.follows(&log, &host) {
+            for kind in [AUDIT_ROWS, REFUSED_ROWS] {
+                let rows = self.logs.store().rows(&key(kind, &log, &[]));
+                let rows = self.check(rows.map_err(LogsError::Store)).ok()?;
+                let ids = rows
+                    .iter()
+                    .filter_map(|(row, _)| of_key(row)?.1.try_into().ok());
+                doubted.extend(ids.map(overlane_recon::Id));
+            }
+        }
+        self.sync(&log, &host)?.doubted = doubted;
+        Some(())
+    }
+
+    /// A sync has settled. Withdraws the questions and reports about the posts that it has found at the host.
+    /// `listed` are those that the host has named to a partial member.
+    pub(super) fn withdraw_found(
+        &mut self,
+        log: LogId,
+        host: Did,
+        listed: &OrderedMap<EnvelopeId, u64>,
+    ) -> Option<()> {
+        let sync = self.sync(&log, &host)?;
+        let has_compared_all = !sync.search.is_partial();
+        for id in std::mem::take(&mut sync.doubted) {
+            if listed.contains_key(&id) || has_compared_all && self.logs.is_only_at(&log, &host, id)
+            {
+                self.logs.put_row(key(AUDIT_ROWS, &log, &id.0), None);
+                self.logs.put_row(key(REFUSED_ROWS, &log, &id.0), None);
+                // Its answers are outdated, and the next round must read the list after these deletions.
+                let audit = &mut self.groups.get_mut(&log)?.audit;
+                (audit.running, audit.attempts, audit.has_questions) = (None, 0, true);
+                audit.due_ms = audit.due_ms.max(self.last.steady_ms.saturating_add(1));
+            }
+        }
+        Some(())
     }
 
     /// At a failover, lists the posts that were evicted on the former host's word.
@@ -92,17 +151,17 @@ impl<S: LogStore> Groups<S> {
         log: &LogId,
         now: Now,
     ) -> Result<(), GroupsError> {
-        let reported: OrderedSet<_> = self.read_refused(log)?.iter().map(|post| post.id).collect();
-        for post in self.auditable_posts(log, now)? {
-            if !reported.contains(&post.id) {
-                self.audit_later(log, &post.id);
-            }
-        }
         if let Some(group) = self.groups.get_mut(log) {
             group.audit = Audit {
                 due_ms: now.steady_ms.saturating_add(AUDIT_EVERY_MS),
                 ..Audit::default()
             };
+        }
+        let reported: OrderedSet<_> = self.read_refused(log)?.iter().map(|post| post.id).collect();
+        for post in self.auditable_posts(log, now)? {
+            if !reported.contains(&post.id) {
+                self.audit_later(log, &post.id);
+            }
         }
         Ok(())
     }
@@ -160,8 +219,12 @@ impl<S: LogStore> Groups<S> {
         let revision = group.revision();
         let running = group.audit.running.as_ref();
         if unanswered.is_empty() || running.is_some_and(|round| round.revision != revision) {
-            group.audit = Audit::default();
+            group.audit = Audit {
+                is_log_confirmed: group.audit.is_log_confirmed,
+                ..Audit::default()
+            };
         }
+        group.audit.has_questions = false;
         group.audit.due_ms = now.steady_ms.saturating_add(AUDIT_EVERY_MS);
         if unanswered.is_empty() || !group.audit.attempt(now) {
             return None;

@@ -38,8 +38,8 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "group/evicted_unconfirmed",
         "This node evicted one of its own posts before a host confirmed it, so the post may not have arrived.",
-        "post it again if the group lacks it, and raise `groups.keep_posts`, `groups.keep_max_bytes` \
-         or `groups.keep_ms` on this node",
+        "look for its id in a host's `overlane group log GROUP --json`; to prevent this, raise `groups.keep_posts`, \
+         `groups.keep_max_bytes` or `groups.keep_ms` on this node",
     ),
     entry(
         "group/excluded",
@@ -70,7 +70,8 @@ pub const ENTRIES: &[Entry] = &[
         "group/lost_by_host",
         "A host confirmed one of this node's posts, but no current host has a record of it, as after a restore or \
          the removal of a host. This node has evicted its own copy.",
-        "post it again if the group still needs it",
+        "another member may still return it: run `overlane group sync GROUP` on every member and then on this node, \
+         which takes returned posts off the list; only those that remain are lost",
     ),
     entry(
         "group/member_key_unknown",

@@ -2,7 +2,7 @@
 
 use overlane_core::Did;
 use overlane_core::wire::cbor::Reader;
-use overlane_relay::log::{Access, LogId, LogStore, LogsError, Peer, Rules};
+use overlane_relay::log::{Access, Event, LogId, LogStore, LogsError, Peer, Rules};
 
 use super::keys::AskedPost;
 use super::state::Follower;
@@ -120,6 +120,7 @@ impl<S: LogStore> Groups<S> {
             slot: 0,
         };
         self.verify_ahead(&from, frames, now);
+        let mut forwarded_to = None;
         for FrameBytes(frame) in frames {
             let Some(log) = log_of(frame) else {
                 self.counters.malformed += 1;
@@ -143,6 +144,13 @@ impl<S: LogStore> Groups<S> {
             let events = self.logs.staged().len();
             match self.logs.handle_frame(peer, frame, now.wall_ms) {
                 Ok(()) => {
+                    let is_forwarded = |event: &Event| matches!(event, Event::Kept { entry, .. } if entry.author != from);
+                    // The post's author is notified too, because it may take the post for lost.
+                    if self.logs.staged().iter().skip(events).any(is_forwarded)
+                        && forwarded_to.replace(log) != Some(log)
+                    {
+                        self.notify_followers(log, &from, now);
+                    }
                     self.note_regained(frame, events, now);
                     self.redate_refused(now);
                 }

@@ -44,6 +44,10 @@ enum First {
 }
 
 impl Search {
+    pub(super) fn is_partial(&self) -> bool {
+        matches!(self.first, First::Part(_))
+    }
+
     pub(super) fn catches_up(&self) -> bool {
         matches!(self.first, First::CatchUp(_))
     }
@@ -239,7 +243,7 @@ impl<S: LogStore> Groups<S> {
             .map(|located| located.end)
             .unwrap_or_default();
         search.covered_below = end.seq;
-        if matches!(search.first, First::Part(_)) {
+        if search.is_partial() {
             if let Some(listed_below) = self.note_returns(log, host, end, at_host, report) {
                 self.advance_part(log, host, end, listed_below);
             }

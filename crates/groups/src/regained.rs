@@ -11,7 +11,7 @@ use overlane_core::group::StoredPost;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
 use overlane_relay::log::{EnvelopeId, Event, Frame, LogId, LogStore, LogsError};
 
-use super::rows::{REGAINED_ROWS, key};
+use super::rows::{REFUSED_ROWS, REGAINED_ROWS, key};
 use super::{Groups, GroupsError, Now, POST_KEY_KEPT_MS};
 
 /// The last bytes of a nonce, which carry no order.
@@ -56,7 +56,10 @@ impl<S: LogStore> Groups<S> {
                 written_ms: post.written_ms(),
                 post: entry.id,
             };
+            let refusal = key(REFUSED_ROWS, log, &entry.id.0);
             let key = key(REGAINED_ROWS, log, tail);
+            // This node may have given the post up because only its acknowledgement was lost.
+            self.logs.put_row(refusal, None);
             if row.is_current(now) {
                 self.logs.put_row(key, Some(to_vec(&row)));
             }

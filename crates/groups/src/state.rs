@@ -5,6 +5,7 @@ use overlane_core::group::{GroupKey, Roster};
 use overlane_core::identity::Verified;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::seal::SealingKey;
+use overlane_relay::log::EnvelopeId;
 
 use super::AskId;
 use super::audit::Audit;
@@ -82,6 +83,8 @@ pub(super) struct HostSync {
     pub(super) search: Search,
     pub(super) progress: ProgressSync,
     pub(super) returns: Returns,
+    /// The own posts that awaited an audit, or were reported as lost, when the sync began.
+    pub(super) doubted: Vec<EnvelopeId>,
     /// How long the host says that it keeps the last posts, until its greeting is handled.
     pub(super) latest_ms: Option<u64>,
     /// Whether the last sync ended because the disk has no room for posts.

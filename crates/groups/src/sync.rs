@@ -126,6 +126,7 @@ impl<S: LogStore> Groups<S> {
                 if !is_requested {
                     self.logs.skip_settled(log, host);
                 }
+                self.note_doubted(log, host);
                 let is_part = self.apply_start(log, host, plans);
                 let own = self.did;
                 if !gives_back
@@ -271,6 +272,7 @@ impl<S: LogStore> Groups<S> {
         if lacks_room {
             self.pause_for_room(log, with, now);
         } else if end == End::Settled && !behind {
+            self.withdraw_found(log, with, &at_host);
             self.note_covered(log, with, &at_host, &report);
             if !anew {
                 self.confirm_progress(log, with, now);
@@ -317,11 +319,15 @@ impl<S: LogStore> Groups<S> {
                 sync.settled_ms = Some(now.wall_ms);
             }
             sync.go_idle(now, pause_ms);
+            let has_delivered = !retries && !sync.returns.is_due();
             self.counters.settled += u64::from(!lacks_room && !is_busy);
             if anew {
                 self.fail_over(log, with, now);
             } else if end == End::Settled && !behind {
                 self.complete(log, with);
+                if let Some(group) = self.groups.get_mut(&log) {
+                    group.audit.is_log_confirmed = has_delivered;
+                }
                 self.begin_audit(log, with, now);
             }
         } else {
@@ -415,6 +421,10 @@ impl<S: LogStore> Groups<S> {
         sync.progress.interrupt();
         let requests = std::mem::take(&mut sync.requests);
         self.counters.failed += 1;
+        if let Some(group) = self.groups.get_mut(&log) {
+            // The host may return from a backup.
+            group.audit.is_log_confirmed = false;
+        }
         for want in requests {
             let code = code.to_owned();
             let refused = match code.as_str() {

@@ -33,6 +33,7 @@ mod internet;
 mod lifecycle;
 mod link;
 mod load;
+mod loss_reports;
 mod mail;
 mod mailbox;
 mod names;

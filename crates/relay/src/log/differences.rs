@@ -170,6 +170,14 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         difference.map(|it| it.settled_below)
     }
 
+    /// After a settled comparison in the shared space: whether the peer holds an envelope that was evicted here
+    /// before the comparison began.
+    #[doc(hidden)]
+    pub fn is_only_at(&self, log: &LogId, with: &Did, id: EnvelopeId) -> bool {
+        let (difference, seq) = (self.differences.get(&(*log, *with)), shared_place(&id));
+        difference.is_some_and(|difference| difference.only_there.contains(&Item { seq, id }))
+    }
+
     /// The number of IDs that the last reconciliation with `with` loaded and hashed, as a measure of its cost.
     pub fn last_compared(&self, log: &LogId, with: &Did) -> usize {
         self.differences

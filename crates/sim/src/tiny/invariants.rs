@@ -119,10 +119,11 @@ impl World<'_> {
         true
     }
 
-    /// A post that a node of the group should have had, or that a reader has missed.
+    /// A post that a node of the group should have had, that a reader has missed, or that is wrongly called lost.
     fn unconverged(&mut self, number: usize) -> Option<Violation> {
         let group = self.groups.get(number)?;
-        let log = LogId::group(group.ticket.as_ref()?.group);
+        let group_id = group.ticket.as_ref()?.group;
+        let log = LogId::group(group_id);
         let is_in = |node: &usize| self.is_in_group(*node, number);
         let hosts = [*group.members.first()?, group.host];
         let hosts: Vec<_> = hosts.into_iter().filter(is_in).collect();
@@ -159,7 +160,7 @@ impl World<'_> {
                 }
             }
         }
-        None
+        self.false_loss(group_id, &members, &hosts)
     }
 
     /// True if the node holds the post, false if it has a tombstone for it.

@@ -154,7 +154,11 @@ impl World<'_> {
                 return Some(verdict);
             }
         }
-        Some(Ok(()))
+        let scenario = self.turnover.as_ref()?;
+        let [members, hosts] =
+            [members, &scenario.hosts].map(|nodes| Vec::from_iter(nodes.iter().copied()));
+        let group = scenario.ticket.as_ref()?.group;
+        Some(self.false_loss(group, &members, &hosts).map_or(Ok(()), Err))
     }
 
     /// Reads a node's whole log. `None` if one of its readers stops before the end.

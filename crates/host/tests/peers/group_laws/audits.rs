@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use overlane_core::group::GroupId;
 use overlane_core::wire::cbor::Writer;
-use overlane_peer::groups::{Ask, EVERY_MS, Reply};
+use overlane_peer::groups::{Ask, EVERY_MS, FetchFrom, Reply};
 use overlane_relay::log::{EnvelopeId, LogStore, Retention};
 
 use crate::group_laws::fixture::Net;
-use crate::group_laws::parts::status;
+use crate::group_laws::parts::{join_from, status};
 use crate::group_laws::scenes::{say, two_hosts};
 
 const LAST_POST: Retention = Retention {
@@ -141,5 +141,53 @@ fn law_group_a_reply_to_another_audit_reports_nothing() {
     say(&mut net, 1, 2, &reply.into_bytes());
     net.run_for(EVERY_MS);
     assert_eq!(lost(&mut net, 2, group), [].into());
+    assert_eq!(listed(&mut net, 2), 3);
+}
+
+#[test]
+fn law_group_a_loss_is_withdrawn_when_another_member_returns_the_post() {
+    for (from, is_offline) in [FetchFrom::All, FetchFrom::Now]
+        .into_iter()
+        .flat_map(|from| [(from, false), (from, true)])
+    {
+        let mut net = Net::linked(3, 1);
+        let group = net.create(0, &[]);
+        let ticket = net.invite(0, group, 2);
+        net.join(2, ticket);
+        post(&mut net, 0, group, 1);
+        join_from(&mut net, group, from);
+        let backup = net.copied(0);
+        let evicted = post_and_evict(&mut net, 1, group, 3);
+        net.crash(2);
+        net.put_back(0, backup);
+        post(&mut net, 0, group, 1);
+        net.run_for(AUDITED_MS);
+        assert_eq!(lost(&mut net, 1, group), evicted, "{from:?}");
+        net.groups(1).set_leaf(true);
+        net.run_for(2 * AUDITED_MS);
+        assert_eq!(lost(&mut net, 1, group), evicted, "a true report stays");
+        if is_offline {
+            net.crash(1);
+        }
+        net.start(2);
+        net.run_for(AUDITED_MS);
+        if is_offline {
+            net.start(1);
+            net.run_for(1_000);
+        }
+        assert_eq!(
+            lost(&mut net, 1, group),
+            [].into(),
+            "{from:?}, {is_offline}"
+        );
+    }
+}
+
+#[test]
+fn law_group_the_audit_leaves_out_posts_that_the_new_host_has_confirmed() {
+    let (mut net, group, _) = stranded();
+    post(&mut net, 2, group, 1);
+    net.post(2, group, &["evicts the last"]);
+    net.flush_groups(2);
     assert_eq!(listed(&mut net, 2), 3);
 }

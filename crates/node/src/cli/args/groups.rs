@@ -131,7 +131,7 @@ pub(in crate::cli) enum Groups {
     /// List your posts that were refused or lost; exit code 1 if there are any
     ///
     /// A post is refused if it waited more than 31 days for a host, or if newer posts have displaced it.
-    /// It stays on this list for 90 days.
+    /// It stays on this list for 90 days, or until a sync finds it at a host.
     #[command(after_help = "Example: overlane group refused team")]
     Refused {
         /// The group's local name or ID

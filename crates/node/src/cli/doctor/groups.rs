@@ -50,8 +50,8 @@ fn step(problem: &GroupProblem, overlane: &str) -> Option<Step> {
             Some(format!("if they stay, `{overlane} group sync {name}` shows why")),
         ),
         GroupProblemKind::Refused => (
-            "no other member will get them",
-            Some(format!("`{overlane} group refused {name}`, and post them again")),
+            "the group may lack them; a post leaves the list if it reaches a host after all",
+            Some(format!("`{overlane} group refused {name}` gives each a code, and `{overlane} explain CODE` its remedy")),
         ),
         GroupProblemKind::Held => (
             "readers wait for an earlier post of the same author, and skip it if it does not arrive",
