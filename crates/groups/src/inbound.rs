@@ -138,6 +138,7 @@ impl<S: LogStore> Groups<S> {
                 return;
             }
             self.rearm_follower(log, from);
+            self.remind_at_once(log, from);
             if self.handle_offer_answer(log, from, frame, now) {
                 continue;
             }
@@ -153,6 +154,7 @@ impl<S: LogStore> Groups<S> {
                     }
                     self.note_regained(frame, events, now);
                     self.redate_refused(now);
+                    self.handle_direct_answer(log, from, frame, now);
                 }
                 Err(LogsError::Peer(_)) => self.counters.malformed += 1,
                 Err(error) => return self.fail(&error),

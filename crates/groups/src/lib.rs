@@ -28,6 +28,7 @@ mod audit;
 mod clock;
 #[doc(hidden)]
 pub mod codes;
+mod direct;
 mod effect;
 mod error;
 mod exchange;

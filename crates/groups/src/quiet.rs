@@ -2,7 +2,7 @@
 //!
 //! A host repeats its notification of a change until the follower greets it. It stores nothing for
 //! this: after a start, it assumes that every account has missed a change. A leaf whose host has
-//! confirmed this behaviour syncs only when it is notified, posts, or gets a new link, and once in
+//! confirmed this behaviour syncs only when it is notified or gets a new link, and once in
 //! [`QUIET_SYNC_MS`]. It keeps polling a host of an older release, which confirms nothing.
 //!
 //! A host that has new posts while another is offline also notifies the members that do not follow
@@ -74,6 +74,13 @@ struct Watch {
     polls: u32,
 }
 
+impl Quiet {
+    /// Whether the host has confirmed that it repeats its notifications.
+    pub(super) fn is_notified_by(&self, host: &Did) -> bool {
+        self.hosts.get(host).is_some_and(|watch| watch.is_confirmed)
+    }
+}
+
 impl Account {
     fn remind_after(&mut self, delay_ms: u64, now: Now) -> &mut Reminder {
         self.reminder.get_or_insert(Reminder {
@@ -88,8 +95,7 @@ impl Group {
     /// Brings forward the syncs that do not poll to `pause_ms` after their last end.
     fn wake(&mut self, pause_ms: u64) {
         for (host, sync) in &mut self.syncs {
-            let watch = self.quiet.hosts.get(host);
-            if watch.is_some_and(|watch| watch.is_confirmed) && sync.stage == Stage::Idle {
+            if self.quiet.is_notified_by(host) && sync.stage == Stage::Idle {
                 sync.due_ms = sync.due_ms.min(sync.ended_ms.saturating_add(pause_ms));
             }
         }
@@ -169,6 +175,19 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
+    /// A member posts without having greeted this host since its start or its last roster, and must not go on so.
+    pub(super) fn remind_at_once(&mut self, log: LogId, member: Did) -> Option<()> {
+        let group = self
+            .groups
+            .get_mut(&log)
+            .filter(|group| !group.is_host(&member))?;
+        let reminder = group.quiet.accounts.get_mut(&member)?.reminder.as_mut()?;
+        if !std::mem::replace(&mut reminder.is_notified, true) {
+            self.send(member, &WireMessage::News(log));
+        }
+        Some(())
+    }
+
     /// Repeats the notifications that are overdue.
     pub(super) fn send_reminders(&mut self, log: LogId, now: Now) {
         let Some(group) = self.groups.get_mut(&log) else {
@@ -240,10 +259,10 @@ impl<S: LogStore> Groups<S> {
     }
 
     fn postpone_poll(&mut self, log: LogId, host: Did) {
-        let is_confirmed = self.groups.get(&log).is_some_and(|group| {
-            let watch = group.quiet.hosts.get(&host);
-            watch.is_some_and(|watch| watch.is_confirmed)
-        });
+        let is_confirmed = self
+            .groups
+            .get(&log)
+            .is_some_and(|group| group.quiet.is_notified_by(&host));
         if !is_confirmed || !self.is_settled(&log) {
             return;
         }

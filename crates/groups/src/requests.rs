@@ -221,7 +221,10 @@ impl<S: LogStore> Groups<S> {
             if self.logs.is_full() {
                 self.commit(now);
             }
-            let id = self.post_with_room(log, envelope, now)?;
+            // The posts before a refused one are stored, and no later post may overtake them.
+            let id = self
+                .post_with_room(log, envelope, now)
+                .inspect_err(|_| self.sync_soon(&log, now))?;
             self.wrote(&log, mark);
             record(self, id);
             posted.push(match own {
@@ -229,7 +232,7 @@ impl<S: LogStore> Groups<S> {
                 false => Posted { id, seq: None },
             });
         }
-        if !hosts {
+        if !hosts && self.send_direct(log, &posted, now).is_none() {
             self.sync_soon(&log, now);
         }
         Ok(posted)

@@ -9,6 +9,7 @@ use overlane_relay::log::EnvelopeId;
 
 use super::AskId;
 use super::audit::Audit;
+use super::direct::Direct;
 use super::exchange::Histories;
 use super::give_back::GiveBack;
 use super::keys::{Keyring, RosterFetch};
@@ -79,6 +80,7 @@ pub(super) struct HostSync {
     /// When the last sync completed, on the wall clock.
     pub(super) settled_ms: Option<u64>,
     pub(super) requests: Vec<HostRequest>,
+    pub(super) direct: Direct,
     pub(super) give_back: GiveBack,
     pub(super) search: Search,
     pub(super) progress: ProgressSync,

@@ -29,7 +29,7 @@ impl Group {
             return Some(0);
         }
         let syncs = self.syncs.values().filter_map(|sync| match sync.stage {
-            Stage::Idle => Some(sync.due_ms),
+            Stage::Idle => Some(sync.due_ms.min(sync.direct.due_ms())),
             Stage::Greeting(since_ms) => Some(since_ms.saturating_add(GREETING_MS)),
             // A ready sync starts when another ends, not on a timer.
             Stage::Ready | Stage::Planning | Stage::Syncing => None,
@@ -71,7 +71,9 @@ impl<S: LogStore> Groups<S> {
         for (log, group) in &self.groups {
             for (host, sync) in &group.syncs {
                 match sync.stage {
-                    Stage::Idle if sync.due_ms <= now.steady_ms => due.push((*log, *host)),
+                    Stage::Idle if sync.due_ms.min(sync.direct.due_ms()) <= now.steady_ms => {
+                        due.push((*log, *host))
+                    }
                     Stage::Ready => ready.push((*log, *host)),
                     _ => {}
                 }
@@ -106,6 +108,9 @@ impl<S: LogStore> Groups<S> {
         if let Some(sync) = self.sync(&log, &host) {
             sync.stage = Stage::Greeting(now.steady_ms);
             sync.again = false;
+            if sync.direct.stop() {
+                sync.resumes_ms = None;
+            }
         }
         if !said {
             self.failed(log, host, "group/no_answer", now);
@@ -320,6 +325,9 @@ impl<S: LogStore> Groups<S> {
             }
             sync.go_idle(now, pause_ms);
             let has_delivered = !retries && !sync.returns.is_due();
+            if end == End::Settled && has_delivered && !anew && pause_ms >= EVERY_MS {
+                sync.direct.allow();
+            }
             self.counters.settled += u64::from(!lacks_room && !is_busy);
             if anew {
                 self.fail_over(log, with, now);
@@ -376,6 +384,15 @@ impl<S: LogStore> Groups<S> {
             queue.clear();
         }
         self.logs.handle_disconnected(&node);
+        for sync in self
+            .groups
+            .values_mut()
+            .filter_map(|group| group.syncs.get_mut(&node))
+        {
+            if sync.direct.stop() {
+                sync.due_ms = now.steady_ms;
+            }
+        }
         let greeting = |it: &Group| {
             let sync = it.syncs.get(&node);
             let driven = |it: Stage| matches!(it, Stage::Idle | Stage::Planning | Stage::Syncing);

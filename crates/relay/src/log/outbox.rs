@@ -318,6 +318,22 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(posting)
     }
 
+    /// Sends own envelopes that were just posted to a host once they are durable, without a reconciliation.
+    ///
+    /// # Errors
+    /// The store fails.
+    #[doc(hidden)]
+    pub fn send_posted(&mut self, log: LogId, host: Did, ids: &[EnvelopeId]) -> Closing<(), S> {
+        // A follower's outbox sends to any host that has a queue.
+        self.welcome(&host);
+        if self.meta(&log)?.numbering == Numbering::Own {
+            self.stage
+                .owed
+                .extend(ids.iter().map(|id| (host, QueuedFrame::Send(log, *id))));
+        }
+        Ok(())
+    }
+
     /// Queues the next envelopes of each outbox for its host. It must follow a commit.
     pub(super) fn send_outboxes(&mut self, now_ms: u64) -> Closing<(), S> {
         for log in self.used_outboxes.iter().copied().collect::<Vec<_>>() {

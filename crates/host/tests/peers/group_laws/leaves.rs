@@ -1,9 +1,11 @@
 //! A leaf does not poll a quiet group, and still learns of every change.
 
 use overlane_core::group::GroupId;
-use overlane_peer::groups::{Ask, EVERY_MS, FOLLOW_MS, REMINDERS_MAX};
+use overlane_peer::groups::{Ask, EVERY_MS, FOLLOW_MS, FetchFrom, REMINDERS_MAX};
+use overlane_relay::log::Retention;
 
 use crate::group_laws::fixture::Net;
+use crate::group_laws::parts::{ANN, BEN, CEM, add_host, join_from, list, post, read, status};
 use crate::group_laws::scenes::{two_hosts, view};
 
 const HOUR_MS: u64 = 3_600_000;
@@ -112,4 +114,77 @@ fn law_a_leaf_that_owns_a_group_is_not_polled_by_its_other_host() {
         net.reopen_groups(1);
         net.run_for(2 * FOLLOW_MS);
     }
+}
+
+/// Ben is a resting leaf that has posted 1, after Ann's 0. Returns his host too.
+fn posting_leaf(from: FetchFrom, fails_over: bool) -> (Net, GroupId, usize) {
+    let mut net = Net::linked(3, 19);
+    let group = net.create(ANN, &[]);
+    post(&mut net, ANN, group, 0..1);
+    join_from(&mut net, group, from);
+    if fails_over {
+        add_host(&mut net, group);
+        net.run_for(2 * EVERY_MS);
+        net.crash(ANN);
+    }
+    post(&mut net, BEN, group, 1..2);
+    rest(&mut net, BEN);
+    (net, group, if fails_over { CEM } else { ANN })
+}
+
+#[test]
+fn law_a_post_costs_a_leaf_one_message_each_way() {
+    for from in [FetchFrom::All, FetchFrom::Now] {
+        for fails_over in [false, true] {
+            let (mut net, group, host) = posting_leaf(from, fails_over);
+            net.groups(BEN).set_retention(Retention {
+                entries: 4,
+                ..Retention::GROUP
+            });
+            for number in 2..10 {
+                net.post(BEN, group, &[&number.to_string()]);
+                assert_eq!(
+                    traffic(&mut net, BEN, 3 * EVERY_MS),
+                    2,
+                    "{from:?}, {fails_over}, {number}"
+                );
+                assert_eq!(status(&mut net, BEN, group).unsent, 0);
+                assert_eq!(read(&mut net, BEN, group).last(), Some(&number));
+            }
+            assert_eq!(read(&mut net, host, group), list(0..10));
+            assert_eq!(status(&mut net, BEN, group).refused, 0);
+        }
+    }
+}
+
+#[test]
+fn law_a_leaf_syncs_after_a_lost_post_or_an_unnoticed_restore() {
+    for fails_over in [false, true] {
+        let (mut net, group, host) = posting_leaf(FetchFrom::All, fails_over);
+        let backup = net.copied(host);
+        net.group_loss_permille = 1_000;
+        post(&mut net, BEN, group, 2..3);
+        net.group_loss_permille = 0;
+        assert_eq!(status(&mut net, BEN, group).unsent, 1);
+        net.run_for(5_000);
+        assert_eq!(read(&mut net, host, group), list(0..3));
+
+        *net.groups(host).logs().store() = backup;
+        net.reopen_groups(host);
+        post(&mut net, BEN, group, 3..4);
+        net.run_for(2 * EVERY_MS);
+        assert_eq!(read(&mut net, host, group), list(0..4));
+    }
+}
+
+#[test]
+fn law_a_leaf_syncs_after_its_limit_of_direct_posts() {
+    let (mut net, group) = resting_member();
+    let settled = net.counters(BEN).settled;
+    for first in (0..256).step_by(64) {
+        post(&mut net, BEN, group, first..first + 64);
+    }
+    assert_eq!(net.counters(BEN).settled, settled);
+    post(&mut net, BEN, group, 256..257);
+    assert_eq!(net.counters(BEN).settled, settled + 1);
 }
