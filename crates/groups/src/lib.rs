@@ -256,8 +256,8 @@ pub struct Groups<S: LogStore> {
     marks_posts: bool,
     /// Whether readers wait for the search for a key.
     awaits_keys: bool,
-    /// Whether starts are kept in the authors' order. Only a broken variant turns it off.
-    keeps_starts: bool,
+    /// Set by a broken variant, which releases lack.
+    forgets_starts: bool,
     /// The posts stored since the last flush whose number is not their place in the log.
     shifted: OrderedMap<EnvelopeId, Option<u64>>,
     /// The logs from which the next commit removes an own post.

@@ -115,7 +115,7 @@ impl<S: LogStore> Groups<S> {
             copy: None,
             marks_posts: true,
             awaits_keys: true,
-            keeps_starts: true,
+            forgets_starts: false,
             shifted: OrderedMap::new(),
             losing: OrderedSet::new(),
             excluded: BTreeSet::new(),

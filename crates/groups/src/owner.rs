@@ -323,7 +323,7 @@ impl<S: LogStore> Groups<S> {
             let mut members = roster.subject().members().iter();
             let returns =
                 |account: Did| history.removed_ms(&account) > 0 && !roster.subject().has(&account);
-            if self.keeps_starts && history.accounts(Role::Member).any(returns)
+            if self.keeps_starts() && history.accounts(Role::Member).any(returns)
                 || !members.all(|it| history.has(&it.member, Role::Member))
                 || latest.is_some_and(|it| *it.to_secret() != *key.to_secret())
             {

@@ -71,7 +71,7 @@ impl<S: LogStore> Groups<S> {
             lacked.extend(
                 entries
                     .into_iter()
-                    .filter(|entry| self.keeps_starts && !is_listed(entry)),
+                    .filter(|entry| self.keeps_starts() && !is_listed(entry)),
             );
         }
         lacked.retain(|entry| !is_listed(entry));

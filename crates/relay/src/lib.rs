@@ -5,6 +5,6 @@ pub mod codes;
 pub mod inbox;
 pub mod log;
 pub mod manifest;
-#[cfg(feature = "testkit")]
-mod mutants;
+#[doc(hidden)]
+pub mod mutants;
 pub mod refs;

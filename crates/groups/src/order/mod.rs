@@ -348,6 +348,7 @@ impl<S: LogStore> Groups<S> {
 
     fn advance_order(&mut self, log: LogId, staged: &[Arrival], now: Now) -> pass::Passed<(), S> {
         self.restart_if_emptied(&log)?;
+        let counts_gaps = self.keeps_starts();
         let (follows, limit) = self.scan_limit(&log)?;
         let Some(group) = self.groups.get_mut(&log) else {
             return Ok(());
@@ -360,7 +361,7 @@ impl<S: LogStore> Groups<S> {
             own: self.did,
             follows,
             is_partial: group.part.skips() && !order.has_start,
-            counts_gaps: self.keeps_starts,
+            counts_gaps,
             limit,
             now_ms: self.logs.stamp_ms(now.wall_ms),
             wall_ms: now.wall_ms,

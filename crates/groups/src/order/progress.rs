@@ -176,10 +176,14 @@ impl Order {
 
 impl<S: LogStore> Groups<S> {
     /// Makes readers, partial members and invitations follow the rules of release 0.6.0. For the simulator's broken
-    /// variants.
+    /// variants, and without effect in a build that has none.
     #[doc(hidden)]
     pub fn forget_starts(&mut self) {
-        self.keeps_starts = false;
+        self.forgets_starts = true;
+    }
+
+    pub(crate) fn keeps_starts(&self) -> bool {
+        !(overlane_relay::mutants::COMPILED && self.forgets_starts)
     }
 
     /// Each author's last post that this node knows of, whether or not it has had it. Current members come first.
@@ -231,7 +235,7 @@ impl<S: LogStore> Groups<S> {
         let group = self
             .groups
             .get(log)
-            .filter(|group| self.keeps_starts && !group.part.only_publishes());
+            .filter(|group| self.keeps_starts() && !group.part.only_publishes());
         group.is_some_and(|group| {
             let (order, state) = (
                 &group.order,

@@ -167,7 +167,7 @@ impl<S: LogStore> Groups<S> {
         if cursor.start.is_none() && (1..UNRESOLVED).contains(&cursor.latest_below) {
             cursor.start = Some(self.start_at_last(group, &cursor, now)?);
         }
-        cursor.start.take_if(|_| !self.keeps_starts);
+        cursor.start.take_if(|_| !self.keeps_starts());
         Ok(CursorPage {
             posts: Vec::new(),
             cursor,

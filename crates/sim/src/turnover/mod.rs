@@ -57,7 +57,7 @@ impl Turnover {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "--turnover needs a ring of at least {TURNOVER_NODES_MIN} nodes with groups, and without hostile \
-     nodes, deliveries, tiny limits or --access"
+     nodes, deliveries, tiny limits or --access; numbered-starts and reused-key need a debug build"
 )]
 #[non_exhaustive]
 pub struct TurnoverError;
@@ -109,7 +109,12 @@ impl Sim<'_> {
     /// The scenario cannot be run on this network.
     pub fn with_turnover(mut self, turnover: Turnover) -> Result<Self, TurnoverError> {
         let world = &mut self.world;
-        let fits = world.config.topology == Topology::Ring
+        let needs_mutants = matches!(
+            turnover.broken,
+            Some(BrokenTurnover::NumberedStarts | BrokenTurnover::ReusedKey)
+        );
+        let fits = (overlane_relay::mutants::COMPILED || !needs_mutants)
+            && world.config.topology == Topology::Ring
             && world.nodes.len() >= TURNOVER_NODES_MIN
             && world.config.has_groups()
             && world.config.hostile == Acts::none()
