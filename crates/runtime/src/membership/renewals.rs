@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use overlane_core::Did;
 use overlane_core::overlay::{Certificate, Credential, InvitationId};
+use overlane_peer::membership::Records as _;
 use tokio::sync::{Notify, mpsc};
 
 use super::registrar::lock;
@@ -140,8 +141,23 @@ impl Registrar {
         if !can_deliver || contacts.is_unverified(did) {
             return Ok(None);
         }
-        let tags = ticket.map(|ticket| contacts.ticket_tags(ticket, did, &membership));
-        let changes = contacts.changes_to_certify(did, tags.unwrap_or_default(), &membership);
+        let tags = ticket
+            .map(|ticket| contacts.ticket_tags(ticket, did, &membership))
+            .unwrap_or_default();
+        let mut changes = contacts.changes_to_certify(did, tags.clone(), &membership);
+        let knows_tags = ticket.is_some_and(|ticket| {
+            contacts.has_adopted(ticket)
+                || membership
+                    .invitations()
+                    .iter()
+                    .any(|issued| issued.id() == ticket)
+        });
+        if knows_tags && !shown.takes_renewals {
+            // A withdrawal costs an older release its ticket, which can bring back only its own tags.
+            changes
+                .withdrawn
+                .retain(|withdrawn| tags.contains(&withdrawn.tag));
+        }
         let is_disputed = contacts.is_disputed(did);
         // The member keeps the evidence until the operator decides, unless it must carry a withdrawal.
         if is_disputed
