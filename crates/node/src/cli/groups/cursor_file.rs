@@ -5,7 +5,6 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use overlane_core::Fault;
-use overlane_node::groups::GroupCursor;
 
 use crate::cli::files;
 use crate::cli::output::Failure;
@@ -13,8 +12,8 @@ use crate::cli::output::Failure;
 /// More than the text of any cursor.
 const FILE_MAX_BYTES: usize = 32 << 10;
 
-/// `None` if the file is missing or empty.
-pub(super) fn load(path: &Path) -> Result<Option<GroupCursor>, Failure> {
+/// `None` if the file is missing or empty. Only the node decodes the text, because it may be of a later release.
+pub(super) fn load(path: &Path) -> Result<Option<String>, Failure> {
     let invalid = || {
         let message = format!(
             "{} is not a cursor file: name one that this command wrote, or a new file",
@@ -30,7 +29,13 @@ pub(super) fn load(path: &Path) -> Result<Option<GroupCursor>, Failure> {
             let bytes = files::read_limited(path, FILE_MAX_BYTES)?;
             match String::from_utf8_lossy(&bytes).trim() {
                 "" => Ok(None),
-                text => text.parse().map(Some).map_err(|_| invalid()),
+                // Every version is a short CBOR array in hexadecimal.
+                text if text.starts_with(['8', '9'])
+                    && text.bytes().all(|byte| byte.is_ascii_hexdigit()) =>
+                {
+                    Ok(Some(text.to_owned()))
+                }
+                _ => Err(invalid()),
             }
         }
     }

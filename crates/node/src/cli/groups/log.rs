@@ -69,7 +69,7 @@ fn print_after_cursor(
     let save = |cursor: &str| path.map_or(Ok(()), |path| cursor_file::save(path, cursor));
     let saved = path.map(cursor_file::load).transpose()?.flatten();
     let mut cursor = match (saved, args.from) {
-        (Some(saved), _) => saved.to_string(),
+        (Some(saved), _) => saved,
         (None, _) if args.last.is_some() => {
             GroupCursor::newest(args.last.unwrap_or_default()).to_string()
         }
@@ -79,7 +79,7 @@ fn print_after_cursor(
         (None, LogStart::Last) => "last".to_owned(),
     };
     // Nothing is printed unless the position can be kept. An empty file has no position yet.
-    let is_position = cursor.parse::<GroupCursor>().is_ok();
+    let is_position = !matches!(cursor.as_str(), "now" | "last");
     save(if is_position { &cursor } else { "" })?;
     let (mut connection, mut left) = (client.connection(), args.count.unwrap_or(u64::MAX));
     let wait = args.follow.then_some(Duration::from_secs(1));
