@@ -75,6 +75,23 @@ impl Audit {
     }
 }
 
+/// The own posts that one host may turn out to have.
+#[derive(Debug, Default)]
+pub(super) struct Doubts {
+    /// Those that were listed or reported when the running sync began.
+    posts: Vec<EnvelopeId>,
+    /// The reported ones that it was last asked about.
+    asked: Vec<EnvelopeId>,
+    /// When it may be asked again, on the monotonic clock.
+    asks_again_ms: u64,
+}
+
+/// Identifies a request by its posts, so that even a late reply is about the right ones.
+fn request_about(posts: &[EnvelopeId]) -> u64 {
+    let prefixes = posts.iter().filter_map(|id| id.0.first_chunk().copied());
+    prefixes.map(u64::from_be_bytes).fold(0, u64::wrapping_add)
+}
+
 /// Asks one host after another about the posts that all before it have denied.
 #[derive(Debug)]
 struct Round {
@@ -104,21 +121,56 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    /// A sync begins. Notes the posts that are listed or reported, because it may find them at the host.
-    pub(super) fn note_doubted(&mut self, log: LogId, host: Did) -> Option<()> {
-        let mut doubted = Vec::new();
-        if !self.follows(&log, &host) {
-            for kind in [AUDIT_ROWS, REFUSED_ROWS] {
-                let rows = self.logs.store().rows(&key(kind, &log, &[]));
-                let rows = self.check(rows.map_err(LogsError::Store)).ok()?;
-                let ids = rows
+    /// A sync begins. Notes the posts that are listed or reported, because it may find them at the host. It cannot find
+    /// those that the host has evicted since, so a sync that the user has requested also asks about the reported ones.
+    pub(super) fn note_doubted(
+        &mut self,
+        log: LogId,
+        host: Did,
+        is_requested: bool,
+        now: Now,
+    ) -> Option<()> {
+        if self.follows(&log, &host) && !is_requested {
+            return None;
+        }
+        let (listed, reported) = (
+            self.posts_in(AUDIT_ROWS, &log)?,
+            self.posts_in(REFUSED_ROWS, &log)?,
+        );
+        let doubts = &mut self.sync(&log, &host)?.doubts;
+        doubts.posts = [listed, reported.clone()].concat();
+        if is_requested && !reported.is_empty() && doubts.asks_again_ms <= now.steady_ms {
+            doubts.asks_again_ms = now.steady_ms.saturating_add(AUDIT_EVERY_MS);
+            doubts.asked.clone_from(&reported);
+            for ids in reported.chunks(AUDIT_POSTS_MAX) {
+                // No floor covers this date, so the host denies every post of which it has no record.
+                let posts = ids
                     .iter()
-                    .filter_map(|(row, _)| of_key(row)?.1.try_into().ok());
-                doubted.extend(ids.map(overlane_recon::Id));
+                    .map(|&id| EvictedPost {
+                        id,
+                        written_ms: u64::MAX,
+                    })
+                    .collect();
+                self.send(
+                    host,
+                    &WireMessage::Audit {
+                        log,
+                        request: request_about(ids),
+                        posts,
+                    },
+                );
             }
         }
-        self.sync(&log, &host)?.doubted = doubted;
         Some(())
+    }
+
+    fn posts_in(&mut self, kind: u8, log: &LogId) -> Option<Vec<EnvelopeId>> {
+        let rows = self.logs.store().rows(&key(kind, log, &[]));
+        let rows = self.check(rows.map_err(LogsError::Store)).ok()?;
+        let ids = rows
+            .iter()
+            .filter_map(|(row, _)| of_key(row)?.1.try_into().ok());
+        Some(ids.map(overlane_recon::Id).collect())
     }
 
     /// A sync has settled. Withdraws the questions and reports about the posts that it has found at the host.
@@ -131,7 +183,7 @@ impl<S: LogStore> Groups<S> {
     ) -> Option<()> {
         let sync = self.sync(&log, &host)?;
         let has_compared_all = !sync.search.is_partial();
-        for id in std::mem::take(&mut sync.doubted) {
+        for id in std::mem::take(&mut sync.doubts.posts) {
             if listed.contains_key(&id) || has_compared_all && self.logs.is_only_at(&log, &host, id)
             {
                 self.logs.put_row(key(AUDIT_ROWS, &log, &id.0), None);
@@ -300,6 +352,17 @@ impl<S: LogStore> Groups<S> {
         now: Now,
     ) -> Option<()> {
         let group = self.groups.get_mut(&log)?;
+        let mut asked = group
+            .syncs
+            .get(&from)
+            .into_iter()
+            .flat_map(|sync| sync.doubts.asked.chunks(AUDIT_POSTS_MAX));
+        if let Some(reported) = asked.find(|posts| request_about(posts) == request) {
+            for id in reported.iter().filter(|id| !denied.contains(&id.0)) {
+                self.logs.put_row(key(REFUSED_ROWS, &log, &id.0), None);
+            }
+            return Some(());
+        }
         let revision = group.revision();
         let round = group.audit.running.as_mut()?;
         if round.hosts.last() != Some(&from)

@@ -38,8 +38,8 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "group/evicted_unconfirmed",
         "This node evicted one of its own posts before a host confirmed it, so the post may not have arrived.",
-        "look for its id in a host's `overlane group log GROUP --json`; to prevent this, raise `groups.keep_posts`, \
-         `groups.keep_max_bytes` or `groups.keep_ms` on this node",
+        "run `overlane group sync GROUP`, which takes it off the list if the host has had it; to prevent this, raise \
+         `groups.keep_posts`, `groups.keep_max_bytes` or `groups.keep_ms` on this node",
     ),
     entry(
         "group/excluded",

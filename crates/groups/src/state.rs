@@ -5,10 +5,9 @@ use overlane_core::group::{GroupKey, Roster};
 use overlane_core::identity::Verified;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::seal::SealingKey;
-use overlane_relay::log::EnvelopeId;
 
 use super::AskId;
-use super::audit::Audit;
+use super::audit::{Audit, Doubts};
 use super::direct::Direct;
 use super::exchange::Histories;
 use super::give_back::GiveBack;
@@ -85,8 +84,7 @@ pub(super) struct HostSync {
     pub(super) search: Search,
     pub(super) progress: ProgressSync,
     pub(super) returns: Returns,
-    /// The own posts that awaited an audit, or were reported as lost, when the sync began.
-    pub(super) doubted: Vec<EnvelopeId>,
+    pub(super) doubts: Doubts,
     /// How long the host says that it keeps the last posts, until its greeting is handled.
     pub(super) latest_ms: Option<u64>,
     /// Whether the last sync ended because the disk has no room for posts.

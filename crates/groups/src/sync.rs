@@ -131,7 +131,7 @@ impl<S: LogStore> Groups<S> {
                 if !is_requested {
                     self.logs.skip_settled(log, host);
                 }
-                self.note_doubted(log, host);
+                self.note_doubted(log, host, is_requested && !plans, now);
                 let is_part = self.apply_start(log, host, plans);
                 let own = self.did;
                 if !gives_back

@@ -54,6 +54,7 @@ pub(super) enum GroupRequest {
     List,
     Read(usize, Option<Did>),
     Follow(usize),
+    Sync,
     /// Any request of the access scenario.
     Access,
     /// Any request of the turnover scenario, with the texts that it posts.

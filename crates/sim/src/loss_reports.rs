@@ -1,12 +1,13 @@
 //! Checks the authors' reports of refused and lost posts against the hosts' stores.
 //!
-//! Invariant: after healing, no member lists a post that the group's hosts hold.
+//! Invariant: after healing, no member lists a post that the group's hosts have had. If they have evicted it, the
+//! member first runs `group sync`, as the report advises.
 
 use overlane_core::group::GroupId;
-use overlane_peer::groups::Groups;
-use overlane_relay::log::{LogId, LogStore};
-use overlane_storage_native::LogsStore;
+use overlane_peer::groups::Ask;
+use overlane_relay::log::LogId;
 
+use crate::groups::GroupRequest;
 use crate::world::World;
 
 const TRUE_LOSS: &str = "a report of loss is true";
@@ -21,26 +22,81 @@ impl World<'_> {
     ) -> Option<(&'static str, String)> {
         let log = LogId::group(group);
         members.iter().find_map(|&author| {
-            let reports = self.group_machine(author)?.refused_posts(group).ok()?;
+            let reports = self
+                .running(author)?
+                .groups
+                .as_mut()?
+                .groups
+                .refused_posts(group)
+                .ok()?;
             let post = reports.into_iter().find(|post| {
-                let mut number_at = |host| {
-                    self.group_machine(host)?
-                        .logs()
-                        .store()
-                        .seq_of(&log, &post.id)
-                        .ok()?
-                };
-                !hosts.is_empty() && hosts.iter().all(|&host| number_at(host).is_some())
+                !hosts.is_empty()
+                    && hosts
+                        .iter()
+                        .all(|&host| self.has_had(host, &log, &post.id).is_some())
             })?;
+            if hosts
+                .iter()
+                .any(|&host| self.has_had(host, &log, &post.id) == Some(false))
+            {
+                self.ask_groups(author, Ask::Sync { group, with: None }, GroupRequest::Sync);
+            }
             let text = format!(
-                "node {author} lists post {} as {}, but its hosts hold it",
+                "node {author} lists post {} as {}, but its hosts have had it",
                 post.id, post.code
             );
             Some((TRUE_LOSS, text))
         })
     }
+}
 
-    fn group_machine(&mut self, node: usize) -> Option<&mut Groups<LogsStore>> {
-        Some(&mut self.running(node)?.groups.as_mut()?.groups)
+#[cfg(test)]
+mod tests {
+    use overlane_relay::log::{Change, LogStore};
+
+    use super::*;
+    use crate::{Faults, Sim, SimConfig};
+
+    #[test]
+    #[ignore = "slow"]
+    fn sim_a_false_report_of_loss_is_caught() {
+        let config = SimConfig {
+            nodes: 4,
+            minutes: 1,
+            groups: 1,
+            faults: Faults::none(),
+            ..SimConfig::default()
+        };
+        let mut world = Sim::new(config).unwrap().world;
+        world.run(&mut |_| (), &[]);
+        let known = &world.groups[0];
+        let (group, member, host) = (
+            known.ticket.as_ref().unwrap().group,
+            known.members[1],
+            known.host,
+        );
+        let held = world.group_checker.due(0, world.true_ms())[0];
+        for (id, violated) in [([0; 32], None), (held.0, Some(TRUE_LOSS))] {
+            let key = [&[0x99][..], &group.0, &id].concat();
+            let value = Some(b"\x83\x01\x00\x72group/lost_by_host".to_vec());
+            let groups = &mut world
+                .running(member)
+                .unwrap()
+                .groups
+                .as_mut()
+                .unwrap()
+                .groups;
+            groups
+                .logs()
+                .store()
+                .commit(vec![Change::Row { key, value }])
+                .unwrap();
+            assert_eq!(
+                world
+                    .false_loss(group, &[member], &[host])
+                    .map(|(law, _)| law),
+                violated
+            );
+        }
     }
 }

@@ -164,7 +164,7 @@ impl World<'_> {
     }
 
     /// True if the node holds the post, false if it has a tombstone for it.
-    fn has_had(&mut self, node: usize, log: &LogId, id: &EnvelopeId) -> Option<bool> {
+    pub(crate) fn has_had(&mut self, node: usize, log: &LogId, id: &EnvelopeId) -> Option<bool> {
         let store = self.running(node)?.groups.as_mut()?.groups.logs().store();
         if store.seq_of(log, id).ok()?.is_some() {
             return Some(true);

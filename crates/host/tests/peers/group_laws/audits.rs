@@ -191,3 +191,26 @@ fn law_group_the_audit_leaves_out_posts_that_the_new_host_has_confirmed() {
     net.flush_groups(2);
     assert_eq!(listed(&mut net, 2), 3);
 }
+
+#[test]
+fn law_group_a_requested_sync_withdraws_a_loss_that_the_host_has_regained_and_evicted() {
+    let mut net = Net::linked(3, 1);
+    let group = net.team();
+    let backup = net.copied(0);
+    post_and_evict(&mut net, 1, group, 3);
+    net.crash(2);
+    let gone = post_and_evict(&mut net, 1, group, 2);
+    net.put_back(0, backup);
+    post(&mut net, 0, group, 1);
+    net.run_for(AUDITED_MS);
+    net.crash(1);
+    net.start(2);
+    net.run_for(AUDITED_MS);
+    net.groups(0).set_retention(LAST_POST);
+    net.run_for(AUDITED_MS);
+    net.start(1);
+    net.run_for(EVERY_MS);
+    assert_eq!(lost(&mut net, 1, group).len(), 6);
+    net.asked(1, Ask::Sync { group, with: None }).unwrap();
+    assert_eq!(lost(&mut net, 1, group), gone);
+}
