@@ -1,5 +1,8 @@
 //! Members that fetch a part of a log, readers that start with the last posts, and the limits of one group.
 
+use std::io::{Read, Write};
+use std::os::unix::net::UnixStream;
+
 use serde_json::{Value, json};
 
 use super::posts::{import, lines, recv, subscription};
@@ -146,5 +149,31 @@ fn cli_starts_have_one_grammar_and_warn_of_likely_mistakes() {
             ran.code == 0 && ran.err.contains(warning),
             "{command}: {ran:?}"
         );
+    }
+}
+
+#[test]
+fn cli_an_older_command_line_gets_a_cursor_of_a_version_that_it_reads() {
+    let (host, _up, _) = group_of(0);
+    import(&host, &lines(0..3), "");
+    let read_as_older = |cursor: &str| {
+        let mut socket = UnixStream::connect(host.home().join("overlane.sock")).expect("a daemon");
+        let head = "host: overlane\r\ncontent-type: application/json\r\ncontent-length: 16";
+        let (body, mut answer) = (r#"{"group":"team"}"#, String::new());
+        write!(
+            socket,
+            "POST /v1/groups/read?cursor={cursor} HTTP/1.0\r\n{head}\r\n\r\n{body}"
+        )
+        .expect("sent");
+        socket.read_to_string(&mut answer).expect("an answer");
+        let page: Value =
+            serde_json::from_str(answer.lines().last().expect("a body")).expect("a page");
+        text(&page["cursor"]).to_owned()
+    };
+    for (start, version) in [("now", "8401"), ("last", "8602")] {
+        assert!(read_as_older(&read_as_older(start)).starts_with(version));
+        texts(&host, &format!("--from {start} --cursor-file {start}"));
+        let current = std::fs::read_to_string(host.dir.path().join(start)).expect("a cursor");
+        assert!(read_as_older(current.trim()).starts_with("8703"));
     }
 }
