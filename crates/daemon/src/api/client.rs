@@ -189,6 +189,10 @@ impl Client {
     ) -> Result<Incoming, ClientError> {
         let request = request
             .header(header::HOST, "overlane")
+            .header(
+                header::USER_AGENT,
+                concat!("overlane/", env!("CARGO_PKG_VERSION")),
+            )
             .body(body.into())
             .map_err(|cause| self.broken(&cause))?;
         let answer = sender
