@@ -1,7 +1,11 @@
-//! Mail that this node holds for its own outbox, which may withdraw it.
+//! Lets the outbox withdraw mail that this node holds itself, and learn whether another node may have it.
 //!
-//! Invariant: while a mail has a row here, no mail of its inbox has gone to another node since its
-//! deposit. The row outlives the mail, and is deleted durably before any is given out.
+//! A node without other holders stores its outgoing mail in its own mail store. If such a message is cancelled or
+//! expires, the outbox may report it as never transmitted only if no node has fetched or replicated that mail. The
+//! store therefore writes an **unshared marker** for each of these deposits.
+//!
+//! Invariant: while a mail has a marker, no mail of its inbox has been sent to another node since its deposit. All
+//! markers of an inbox are deleted durably before any of its mail is sent. Deleting a mail keeps its marker.
 
 use overlane_core::ordered::OrderedMap;
 use overlane_core::wire::cbor::{CborError, Reader, Writer};
@@ -11,31 +15,30 @@ use overlane_relay::log::{EnvelopeId, Frame as LogFrame, LogId, LogStore, LogsEr
 
 use crate::{Fatal, Keeper, Told};
 
-/// The key prefix of these rows, with their version. An inbox and a digest follow, and the value is
+/// The key prefix of the markers, with their version. The inbox's log ID and the mail's digest follow. The value is
 /// the time of the deposit.
 const UNSHARED_ROWS: [u8; 2] = [0x85, 1];
 
-/// Rows at once. Further mail counts as given out.
+/// The most markers. Further mail gets none, so the outbox assumes that another node may have it.
 const UNSHARED_MAX: usize = 65_536;
 
-/// A row outlasts the longest time to live of a message.
+/// How long a marker is kept. This exceeds the longest time to live of a message.
 const UNSHARED_KEPT_MS: u64 = 38 * 24 * 3_600_000;
 
-/// No inbox frame has this kind.
+/// The frame kind of a [`Recall`]. It differs from the kinds of all inbox frames.
 const KIND: u64 = 64;
 
-/// A frame between a peer and its own mail store, which no other node sees. The store deletes the
-/// mail and returns the frame.
+/// A peer's request to its own mail store to delete mail, and also the store's response. It never leaves the node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[doc(hidden)]
 pub struct Recall {
     /// The mail's destination.
     pub owner: Did,
-    /// Identifies the answer.
+    /// Matches the response to its request.
     pub token: u64,
-    /// The mail to delete.
+    /// The mails to delete. Empty in the response.
     pub mails: Vec<TransactionDigest>,
-    /// The answer keeps those since whose deposit the inbox has given nothing out.
+    /// In the request, the mails whose markers to check. In the response, those of them that still have one.
     pub unshared: Vec<TransactionDigest>,
 }
 
@@ -55,7 +58,7 @@ impl Recall {
     /// Decodes the frame.
     ///
     /// # Errors
-    /// It is another frame.
+    /// The bytes are not a recall.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, CborError> {
         let mut reader = Reader::new(bytes);
         if (reader.array()?, reader.uint()?) != (5, KIND) {
@@ -70,13 +73,14 @@ impl Recall {
     }
 }
 
-/// The times of the deposits, by the keys of their rows.
+/// The markers in memory: each one's key, and the time of its deposit.
 pub(crate) type Unshared = OrderedMap<Vec<u8>, u64>;
 
-fn row(inbox: LogId, digest: [u8; 32]) -> Vec<u8> {
+fn marker_key(inbox: LogId, digest: [u8; 32]) -> Vec<u8> {
     [&UNSHARED_ROWS[..], &inbox.0, &digest].concat()
 }
 
+/// Loads the stored markers. One with a malformed time counts as expired.
 pub(crate) fn read_unshared<S: LogStore>(
     inboxes: &mut Inboxes<S>,
 ) -> Result<Unshared, InboxesError<S::Error>> {
@@ -88,10 +92,10 @@ pub(crate) fn read_unshared<S: LogStore>(
 }
 
 impl<S: LogStore> Keeper<S> {
-    /// Notes a deposit by this node that it is the only holder of.
+    /// Writes the marker for a mail that this node has sent, and that no other node was asked to hold.
     pub(crate) fn note_unshared(&mut self, owner: Did, digest: TransactionDigest, now_ms: u64) {
         if self.unshared.len() < UNSHARED_MAX {
-            let key = row(LogId::inbox(&owner), digest.0);
+            let key = marker_key(LogId::inbox(&owner), digest.0);
             self.unshared.insert(key.clone(), now_ms);
             self.inboxes
                 .logs()
@@ -99,17 +103,18 @@ impl<S: LogStore> Keeper<S> {
         }
     }
 
-    /// Must precede the release of a frame of an inbox's log.
+    /// If an outgoing log frame carries mail, deletes all markers of its inbox and commits. Call it before the frame
+    /// is sent.
     pub(crate) fn note_shared(&mut self, frame: &[u8], now_ms: u64) -> Fatal<S::Error> {
         let Ok(LogFrame::Send { log, .. } | LogFrame::Push { log, .. }) =
             LogFrame::from_bytes(frame)
         else {
             return Ok(());
         };
-        let rows = self
+        let markers = self
             .unshared
-            .range(row(log, [0; 32])..=row(log, [u8::MAX; 32]));
-        let keys: Vec<_> = rows.map(|(key, _)| key.clone()).collect();
+            .range(marker_key(log, [0; 32])..=marker_key(log, [u8::MAX; 32]));
+        let keys: Vec<_> = markers.map(|(key, _)| key.clone()).collect();
         if keys.is_empty() {
             return Ok(());
         }
@@ -121,16 +126,18 @@ impl<S: LogStore> Keeper<S> {
         Ok(())
     }
 
+    /// Deletes the markers that are older than [`UNSHARED_KEPT_MS`].
     pub(crate) fn expire_unshared(&mut self, now_ms: u64) {
         self.unshared.retain(|key, deposited_ms| {
-            let stays = now_ms.saturating_sub(*deposited_ms) <= UNSHARED_KEPT_MS;
-            if !stays {
+            let has_expired = now_ms.saturating_sub(*deposited_ms) > UNSHARED_KEPT_MS;
+            if has_expired {
                 self.inboxes.logs().put_row(key.clone(), None);
             }
-            stays
+            !has_expired
         });
     }
 
+    /// Deletes the requested mails, and records them in the ledger as evicted. The response follows the next commit.
     pub(crate) fn recall(&mut self, mut recall: Recall, now_ms: u64) -> Fatal<S::Error> {
         let inbox = LogId::inbox(&recall.owner);
         for digest in std::mem::take(&mut recall.mails) {
@@ -143,14 +150,15 @@ impl<S: LogStore> Keeper<S> {
                 kind: OutcomeKind::Evicted,
                 at_ms: now_ms,
             };
-            if self.inboxes.logs().remove(&inbox, &EnvelopeId(digest.0))?
-                && let Ok(Some(changed)) = self.ledger.end(self.own, &outcome)
-            {
+            let was_held = self.inboxes.logs().remove(&inbox, &EnvelopeId(digest.0))?;
+            if was_held && let Ok(Some(changed)) = self.ledger.end(self.own, &outcome) {
                 self.write(changed);
             }
         }
         self.touched.insert(recall.owner);
-        (recall.unshared).retain(|digest| self.unshared.contains_key(&row(inbox, digest.0)));
+        recall
+            .unshared
+            .retain(|digest| self.unshared.contains_key(&marker_key(inbox, digest.0)));
         self.told.push(Told::Say(self.own, recall.to_bytes()));
         Ok(())
     }

@@ -1,4 +1,8 @@
-//! Takes mail in the epoch that has its history, so that it arrives while its sender is offline.
+//! Stores mailed bundles, including those from a sender whose home was reverted.
+//!
+//! A reverted sender reuses offsets, so its bundles conflict with the stored history. A sender that is online learns
+//! that from the acknowledgement, and sends them again in a new epoch. The sender of mail may be offline, so the
+//! receive queue derives that epoch itself and stores the bundle there.
 
 use super::ReceiveQueue;
 use crate::lineage::{BRANCHES_MAX, Lineage};
@@ -8,41 +12,49 @@ use crate::wire::{Bundle, Record};
 use crate::{Arrival, Hint};
 
 impl ReceiveQueue {
-    /// Reports the latest bundle if it was mail that no epoch has taken.
+    /// Counts and logs the latest bundle if it came as mail and could not be stored in any epoch.
     pub(crate) fn report_unplaced(&mut self, cx: &mut Context) {
         self.intake.unplaced.conclude(cx);
     }
 
-    /// Like [`take_bundle`](Self::take_bundle). Each epoch that the mail passes through
-    /// acknowledges it, so its sender makes the same moves.
+    /// Stores a mailed bundle with [`take_bundle`](Self::take_bundle), and returns the replies in it.
+    ///
+    /// If the bundle conflicts with its epoch's history, this moves it to the epoch that its sender would choose, and
+    /// tries again. Every epoch that was tried sends an acknowledgement, from which the sender derives the same moves.
     pub(crate) fn take_mail(
         &mut self,
         cx: &mut Context,
         arrival: &Arrival,
-        mut mail: (Bundle, Lineage),
+        (mut bundle, mut lineage): (Bundle, Lineage),
     ) -> Stored<Vec<Record>> {
         let mut replies = Vec::new();
         for _ in 0..=BRANCHES_MAX {
-            let (bundle, lineage) = &mail;
-            let key = (arrival.source.from, bundle.epoch);
+            let conversation = (arrival.source.from, bundle.epoch);
+            // Only the last attempt decides whether the mail is reported as discarded.
             self.intake.unplaced.current = None;
             replies.extend(self.take_bundle(
                 cx,
                 arrival,
                 bundle.clone(),
-                Some(lineage),
+                Some(&lineage),
                 Hint::default(),
             )?);
-            // Its sender may have reported refused messages as rejected.
-            let refused =
-                self.intake.refusals.last(key) >= bundle.records.first().map(Record::start);
-            if refused || !self.intake.gaps.contains(&key) {
+
+            // A refused message must not arrive in another epoch, because its sender may have reported it as rejected.
+            let first_offset = bundle.records.first().map(Record::start);
+            let was_refused = self.intake.refusals.last(conversation) >= first_offset;
+            let is_out_of_order = self.intake.gaps.contains(&conversation);
+            if was_refused || !is_out_of_order {
                 break;
             }
-            match self.intake.histories.move_mail(cx, key, mail)? {
-                Some(moved) => mail = moved,
-                None => break,
-            }
+            let Some(moved) =
+                self.intake
+                    .histories
+                    .move_mail(cx, conversation, (bundle, lineage))?
+            else {
+                break;
+            };
+            (bundle, lineage) = moved;
         }
         Ok(replies)
     }
