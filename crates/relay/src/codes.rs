@@ -7,6 +7,11 @@ use overlane_core::catalogue::{
 
 pub const ENTRIES: &[Entry] = &[
     entry(
+        "inbox/copies_full",
+        "A server had no room for its copy of a mail. The message stays in its sender's outbox.",
+        "raise `inbox.copies` on the server, free space on its disk, or bring the recipient online.",
+    ),
+    entry(
         "inbox/inboxes_full",
         "A holder has reached its limit of inboxes and cannot create another.",
         MAY_ARRIVE,

@@ -855,6 +855,22 @@ mod tests {
         );
     }
 
+    #[test]
+    fn law_a_deposit_waits_while_its_holder_confirms_earlier_ones() {
+        let holder = Did([1; 20]);
+        let (mut peer, mut now) = (given(&[holder]), NOW);
+        for _ in 0..10 {
+            now.steady_ms += HELD_WITHIN_MS - 1;
+            peer.mail_service(now).sender_timeout();
+            peer.mail_service(now).note_receipt_from(holder);
+        }
+        assert_eq!(arrived(&mut peer), None);
+        now.steady_ms += HELD_WITHIN_MS;
+        peer.mail_service(now).note_receipt_from(Did([2; 20]));
+        peer.mail_service(now).sender_timeout();
+        assert!(arrived(&mut peer).is_some_and(|result| result.is_err()));
+    }
+
     /// A single holder may lie. The mail counts as delivered only if all have answered and none
     /// holds it.
     #[test]

@@ -41,6 +41,7 @@ impl Service for MailState {
 
     fn link_down(cx: &mut MailContext<'_>, remote: Did) {
         cx.submit_mail_job(Job::Unlinked(remote), false);
+        cx.state().copies.servers.early_offers.remove(&remote);
         cx.server_is_silent(remote);
     }
 

@@ -77,18 +77,44 @@ impl Team {
     fn policies(&self, node: usize) -> Policies {
         let (owner, own) = (&self.mesh.nodes[self.servers[0]], &self.mesh.nodes[node]);
         let mut roster = Roster::default();
-        for member in self.mesh.nodes.iter().filter(|member| member.did != owner.did) {
-            roster.set(member.did, Standing { since_ms: 1, removed: false });
+        for member in self
+            .mesh
+            .nodes
+            .iter()
+            .filter(|member| member.did != owner.did)
+        {
+            roster.set(
+                member.did,
+                Standing {
+                    since_ms: 1,
+                    removed: false,
+                },
+            );
         }
-        let mut membership = Membership::new(OverlayId { network: NETWORK, owner: owner.did }, own.did);
-        membership.handle_roster(roster.sign(&owner.signer).unwrap().into_inner(), &own.signer).unwrap();
+        let mut membership = Membership::new(
+            OverlayId {
+                network: NETWORK,
+                owner: owner.did,
+            },
+            own.did,
+        );
+        membership
+            .handle_roster(
+                roster.sign(&owner.signer).unwrap().into_inner(),
+                &own.signer,
+            )
+            .unwrap();
         let gate = Gate::default();
         gate.publish(membership);
         Policies::default().in_overlay(gate)
     }
 
     fn start(&mut self, node: usize) {
-        let (policies, is_leaf, mesh) = (self.policies(node), self.leaves.contains(&node), &mut self.mesh);
+        let (policies, is_leaf, mesh) = (
+            self.policies(node),
+            self.leaves.contains(&node),
+            &mut self.mesh,
+        );
         mesh.start(node, true);
         mesh.peer(node).ask_policy(policies.clone());
         mesh.peer(node).discard_rejected_mail();
@@ -109,7 +135,12 @@ impl Team {
         let mut options = RoutingOptions::default();
         options.is_listening = self.servers.contains(&node);
         mesh.peer(node).adapt_routing(options);
-        let mut up = Vec::from_iter(self.servers.iter().copied().filter(|server| !self.down.contains(server)));
+        let mut up = Vec::from_iter(
+            self.servers
+                .iter()
+                .copied()
+                .filter(|server| !self.down.contains(server)),
+        );
         up.truncate(if is_leaf { 1 } else { usize::MAX });
         for server in up {
             self.dial(node, server);
@@ -125,7 +156,12 @@ impl Team {
         };
         for (end, far, origin) in [(from, to, LinkOrigin::Configured), (to, from, accepted)] {
             let (did, now) = (self.mesh.nodes[far].did, self.mesh.now(end));
-            self.mesh.peer(end).note_link_origin(did, origin, Some(SocketAddr::from((host(far), 7_420))), now);
+            self.mesh.peer(end).note_link_origin(
+                did,
+                origin,
+                Some(SocketAddr::from((host(far), 7_420))),
+                now,
+            );
         }
         self.mesh.link(from, to);
     }
@@ -145,19 +181,36 @@ impl Team {
     fn morning(&mut self) -> Vec<Vec<u8>> {
         self.start(BEN);
         self.run(25_000);
-        self.mesh.opened(BEN)
+        self.mesh.nodes[BEN]
+            .mail
+            .queued
+            .iter()
+            .map(|(_, body)| body.clone())
+            .collect()
     }
 
     fn copies_at(&mut self, server: usize) -> u64 {
         let ben = self.mesh.nodes[BEN].did;
-        self.mesh.nodes[self.servers[server]].mail.keeper().inboxes().copies_held(&ben).unwrap()
+        self.mesh.nodes[self.servers[server]]
+            .mail
+            .keeper()
+            .inboxes()
+            .copies_held(&ben)
+            .unwrap()
     }
 
     /// The bytes on a node's links during `action`.
     fn traffic(&mut self, node: usize, action: impl FnOnce(&mut Self)) -> usize {
         self.mesh.overheard = Some((node, Vec::new()));
         action(self);
-        self.mesh.overheard.take().unwrap().1.iter().map(Vec::len).sum()
+        self.mesh
+            .overheard
+            .take()
+            .unwrap()
+            .1
+            .iter()
+            .map(Vec::len)
+            .sum()
     }
 }
 
@@ -190,11 +243,17 @@ fn law_a_restarted_server_delivers_the_mail_of_sleeping_holders() {
 #[ignore = "slow"]
 fn law_either_server_delivers_alone_also_between_leaves() {
     for (lost, has_leaves) in [(0, false), (1, false), (0, true)] {
-        let mut team = Team::new(3, 2, |team| team.leaves.extend([team.ann, BEN].into_iter().filter(|_| has_leaves)));
+        let mut team = Team::new(3, 2, |team| {
+            team.leaves
+                .extend([team.ann, BEN].into_iter().filter(|_| has_leaves))
+        });
         team.send(&file(70));
         team.sleep();
         team.stop(&[team.servers[lost]]);
-        assert!(team.morning() == file(70), "without server {lost}, with leaves: {has_leaves}");
+        assert!(
+            team.morning() == file(70),
+            "without server {lost}, with leaves: {has_leaves}"
+        );
         team.start(team.servers[lost]);
         team.run(MINUTE_MS);
         assert_eq!([team.copies_at(0), team.copies_at(1)], [0, 0]);
@@ -225,7 +284,10 @@ fn law_a_large_message_crosses_each_line_once() {
             team.stop(&[team.ann]);
         }
         let received = team.traffic(BEN, |team| assert!(team.morning() == file));
-        assert!(sent.max(received) < file[0].len() / 10 * 12, "{sent} and {received} bytes");
+        assert!(
+            sent.max(received) < file[0].len() / 10 * 12,
+            "{sent} and {received} bytes"
+        );
         assert_eq!([team.copies_at(0), team.copies_at(1)], [0, 0]);
     }
 }
@@ -250,8 +312,18 @@ fn law_copies_stay_within_their_limit_and_displace_no_mail() {
     let mut team = Team::new(0, 1, |team| team.copies = 2);
     let ids = letters(&mut team.mesh, team.ann, BEN, 5);
     team.run(10_000);
-    assert!(ids.iter().all(|id| arrived(&team.mesh, team.ann, *id) == "held"));
-    assert_eq!((team.copies_at(0), team.mesh.held(team.servers[0], BEN)), (2, 5));
+    assert!(
+        ids.iter()
+            .all(|id| arrived(&team.mesh, team.ann, *id) == "held")
+    );
+    assert_eq!(
+        (team.copies_at(0), team.mesh.held(team.servers[0], BEN)),
+        (2, 5)
+    );
+    assert_eq!(
+        team.mesh.mail_of(team.servers[0]).counters.turned_away["inbox/copies_full"],
+        3
+    );
     team.sleep();
     assert_eq!(team.morning(), notes(5));
 }
@@ -298,9 +370,17 @@ fn a_copy_goes_when_it_expires_or_is_rejected() {
 #[ignore = "slow"]
 fn the_ring_alone_holds_the_mail_if_any_party_is_older() {
     for party in 0..3 {
-        let mut team = Team::new(3, 1, |team| team.older = Some([team.ann, team.servers[0], BEN][party]));
+        let mut team = Team::new(3, 1, |team| {
+            team.older = Some([team.ann, team.servers[0], BEN][party])
+        });
         team.send(&[notes(1), file(70)].concat());
-        assert_eq!((team.copies_at(0), team.mesh.held(team.laptops[0], BEN) as u64), (0, INBOX_MAILS));
+        assert_eq!(
+            (
+                team.copies_at(0),
+                team.mesh.held(team.laptops[0], BEN) as u64
+            ),
+            (0, INBOX_MAILS)
+        );
         team.stop(&[team.ann]);
         assert_eq!(team.morning(), notes(1));
     }

@@ -56,6 +56,7 @@ pub(super) fn steps(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> 
         custody(&report, output),
     ];
     steps.extend(lost(home, output));
+    steps.extend(declined(home, output));
     let tried = !report.holders.is_empty() && report.has_store && report.failed.is_none();
     // With custody full, a probe would fail whatever the state of the holders.
     if tried && report.custody < report.custody_max && !is_full(&report) {
@@ -71,7 +72,11 @@ pub(super) fn in_short(home: &Home, output: &Output) -> Result<Vec<Step>, Failur
     let report = report.filter(|it| it.has_store && it.failed.is_none());
     Ok(report.map_or_else(Vec::new, |report| {
         let steps = [holders(&report, &client), custody(&report, output)];
-        steps.into_iter().chain(lost(home, output)).collect()
+        steps
+            .into_iter()
+            .chain(lost(home, output))
+            .chain(declined(home, output))
+            .collect()
     }))
 }
 
@@ -89,6 +94,23 @@ fn lost(home: &Home, output: &Output) -> Option<Step> {
         output.overlane
     );
     Some(Step::good("lost", "count unusable mail", found).but(Finding::Warning, meaning, next))
+}
+
+/// Warns on a server that has run out of room for copies, until its mail is collected.
+fn declined(home: &Home, output: &Output) -> Option<Step> {
+    let status = super::running_status(home).ok()??;
+    let positive = |name: &str| status.mail.get(name).copied().filter(|number| *number > 0);
+    let mails = positive("mails_here").and(positive("copies_declined"))?;
+    let found = format!("had no room for {} since the start", counted(mails, "mail"));
+    let meaning = "such mail arrives only while its sender or another holder is online";
+    let next = crate::cli::explain::to_do("inbox/copies_full", &output.overlane);
+    Some(
+        Step::good("copies", "check the room for members' mail", found).but(
+            Finding::Warning,
+            meaning,
+            next,
+        ),
+    )
 }
 
 fn store(report: &InboxReport, output: &Output) -> Step {

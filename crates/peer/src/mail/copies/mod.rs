@@ -177,7 +177,7 @@ impl MailContext<'_> {
                     || (mail.len() > SMALL_MAIL_BYTES && !self.is_linked(to))
             }
             Ok(CopyFrame::Declined { is_full: true, .. }) => {
-                count(&mut self.state().counters.turned_away, "log/share_full");
+                count(&mut self.state().counters.turned_away, "inbox/copies_full");
                 false
             }
             _ => false,

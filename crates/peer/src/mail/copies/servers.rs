@@ -3,7 +3,7 @@
 //! Invariant: a server that has no copies for this node costs no traffic while its link lasts.
 
 use overlane_core::lane::bounds::BACKLOG_WAIT_MAX_MS;
-use overlane_core::ordered::OrderedMap;
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::{Backoff, Did, TransactionDigest};
 use overlane_delivery::Input;
 use overlane_mailstore::CopyNote;
@@ -35,6 +35,8 @@ pub(in crate::mail) struct Servers {
     all: OrderedMap<Did, Server>,
     /// The same servers, the preferred one first.
     order: Vec<Did>,
+    /// The linked nodes whose offer came before routing named them, as on a leaf that is still attaching.
+    pub(in crate::mail) early_offers: OrderedSet<Did>,
     /// Whether routing may name other servers now, and when it may do so next.
     is_outdated: bool,
     review_ms: Option<u64>,
@@ -174,8 +176,12 @@ impl MailContext<'_> {
         // Each server learns the others from a request. A metered leaf waits for an offer instead.
         let lists = order.iter().any(|node| !before.contains(node)) && !self.is_metered();
         for &node in &order {
-            let server = self.state().copies.servers.all.entry(node).or_default();
-            server.is_stale |= lists && server.status != Status::Unsupported;
+            let servers = &mut self.state().copies.servers;
+            let (has_offered, server) = (
+                servers.early_offers.remove(&node),
+                servers.all.entry(node).or_default(),
+            );
+            server.is_stale |= (lists || has_offered) && server.status != Status::Unsupported;
         }
         self.notify_store(&CopyNote::Servers(order));
         self.request_listings();
@@ -242,6 +248,8 @@ impl MailContext<'_> {
         // The answer to a first request follows this offer, so it is current.
         if let Some(server) = self.server(from) {
             server.is_stale |= server.listing.is_none() || server.status != Status::Unknown;
+        } else if self.is_linked(from) {
+            self.state().copies.servers.early_offers.insert(from);
         }
     }
 

@@ -110,6 +110,7 @@ impl MailContext<'_> {
 
     /// Gives a mail only to a server, if the ring has no room for it. Returns whether it did.
     pub(super) fn copy_without_ring(&mut self, digest: TransactionDigest) -> bool {
+        self.review_servers();
         let is_sole = self
             .view()
             .sender
