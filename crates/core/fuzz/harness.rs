@@ -175,6 +175,10 @@ fn overlay(bytes: &[u8]) {
             .map(|it| it.verify(overlay, owner).is_some());
         let _ = credential.pass.map(|it| overlay.verify(it));
     }
+    if let Some(RosterMessage::Names(page)) = one_form(bytes) {
+        let owner = page.signer();
+        let _ = OverlayId { network, owner }.verify(*page);
+    }
     if let Some(RosterMessage::Roster(roster) | RosterMessage::Amendment(roster)) = one_form(bytes)
     {
         let owner = roster.signer();

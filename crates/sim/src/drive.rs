@@ -54,6 +54,7 @@ impl World<'_> {
                     Output::Store(StoreInput::Groups(heard)) => self.queue_group_input(node, heard),
                     Output::Store(StoreInput::Queues(input)) => self.feed_queues(node, input),
                     Output::DailyKeys(keys) => self.save_daily_keys(node, keys),
+                    Output::Names(page) => _ = self.receive_names(node, *page),
                     Output::Notice(notice) => self.notify(node, notice),
                     _ => self.unexpected(node),
                 }

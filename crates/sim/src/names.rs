@@ -291,6 +291,10 @@ named! {
         IgnoredBlock = "ignored-block",
         /// A replaced node keeps the delegation of its lost disk.
         StaleDelegation = "stale-delegation",
+        /// A restored owner publishes its old contacts as new choices.
+        RedatedNames = "redated-names",
+        /// Nodes follow a name that has moved, without asking.
+        SilentMoves = "silent-moves",
     }
 }
 

@@ -13,6 +13,7 @@ mod certificate;
 mod charter;
 mod credential;
 mod invitation;
+mod names;
 mod roster;
 
 pub use certificate::{Certificate, CertificateSubject, ContactChanges, WithdrawnTag};
@@ -22,6 +23,10 @@ pub use charter::{
 };
 pub use credential::{Credential, Pass, PassSubject};
 pub use invitation::{Claim, Invitation, InvitationId};
+pub use names::{
+    NAME_PAGE_ENTRIES_MAX, NAME_PAGES_MAX, NameEntry, NamePage, NamePageId, NamePageList,
+    SignedNames,
+};
 pub use roster::{
     MEMBERS_MAX, ROSTER_ENTRIES_MAX, ROSTER_MARKER, Roster, RosterMessage, SignedRoster, Standing,
 };

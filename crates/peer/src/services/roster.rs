@@ -1,4 +1,4 @@
-//! Spreads the roster between linked members, and closes links to accounts that it excludes.
+//! Spreads the roster and the names between linked members, and closes links to accounts that it excludes.
 //!
 //! [`Gossip`] decides what to send. All of it travels in the control class, which no slow
 //! application can block.
@@ -7,10 +7,12 @@ use std::collections::VecDeque;
 
 use overlane_core::Did;
 use overlane_core::ordered::OrderedMap;
-use overlane_core::overlay::{Certificate, Charter, ROSTER_MARKER, RosterMessage, SignedRoster};
+use overlane_core::overlay::{
+    Certificate, Charter, NAME_PAGES_MAX, ROSTER_MARKER, RosterMessage, SignedNames, SignedRoster,
+};
 use overlane_core::transaction::{Data, Message};
 use overlane_core::wire::cbor::{from_slice, to_vec};
-use overlane_policy::membership::{Gate, Gossip, SIGNERS_MAX};
+use overlane_policy::membership::{Gate, Gossip, NameGossip, SIGNERS_MAX};
 
 use super::context::{Context, Service};
 use super::{Inbound, Services, Stage};
@@ -28,6 +30,9 @@ pub(super) struct RosterService {
     renewals: OrderedMap<Did, Box<Certificate>>,
     /// Each neighbour's latest unverified roster of up to [`SIGNERS_MAX`] signers, oldest first.
     received: OrderedMap<Did, VecDeque<SignedRoster>>,
+    names: NameGossip,
+    /// Up to [`NAME_PAGES_MAX`] unverified pages of names. One that is dropped is offered again.
+    pages: VecDeque<SignedNames>,
 }
 
 impl Peer {
@@ -60,12 +65,17 @@ impl Peer {
         Some((from, roster?))
     }
 
+    /// A neighbour's page of names, for [`Membership::handle_names`](crate::membership::Membership::handle_names).
+    pub fn poll_names(&mut self) -> Option<SignedNames> {
+        self.services.roster.pages.pop_front()
+    }
+
     /// The [`Gate`] has a new membership: closes the links of non-members, and sends a
     /// changed roster on the others.
     pub fn handle_membership_changed(&mut self, now: Now) {
-        if self.policies.gate().current().is_none() {
+        let Some(membership) = self.policies.gate().current() else {
             return;
-        }
+        };
         let mut linked = Vec::new();
         for (link, remote) in Vec::from_iter(self.links.iter()) {
             if let Err(denied) = self.policies.gate().check_link(remote) {
@@ -80,6 +90,11 @@ impl Peer {
         self.share_policy_with_references();
         let gossip = &mut self.services.roster.gossip;
         gossip.handle_change(self.policies.gate(), &linked, now.steady_ms);
+        let (names, linked) = (
+            &mut self.services.roster.names,
+            linked.iter().map(|(remote, _)| *remote),
+        );
+        names.handle_change(&membership, linked, now.steady_ms);
         self.settle(now);
     }
 }
@@ -119,6 +134,15 @@ fn handle_message(cx: &mut Context<'_, RosterService>, from: Did, message: Roste
                 queue.push_back(*roster);
             }
         }
+        RosterMessage::NameOffer(offer) => send(cx, from, &NameGossip::answer(&membership, offer)),
+        RosterMessage::NameRequest(request) => {
+            state
+                .names
+                .handle_request(&membership, from, &request, now_ms)
+        }
+        RosterMessage::Names(page) if state.pages.len() < NAME_PAGES_MAX => {
+            state.pages.push_back(*page)
+        }
         _ => {}
     }
 }
@@ -153,15 +177,24 @@ impl Service for RosterService {
     fn link_up(cx: &mut Context<'_, Self>, remote: Did) {
         let (gate, now_ms) = (cx.gate().clone(), cx.now().steady_ms);
         cx.state().gossip.link_up(&gate, remote, now_ms);
+        if let Some(membership) = gate.current() {
+            cx.state().names.link_up(&membership, remote, now_ms);
+        }
     }
 
     fn link_down(cx: &mut Context<'_, Self>, remote: Did) {
         cx.state().gossip.link_down(remote);
+        cx.state().names.link_down(remote);
     }
 
     fn due_ms(&self) -> Option<u64> {
         match self.renewals.is_empty() {
-            true => self.gossip.due_ms(),
+            true => self
+                .gossip
+                .due_ms()
+                .into_iter()
+                .chain(self.names.due_ms())
+                .min(),
             false => Some(0),
         }
     }
@@ -176,7 +209,12 @@ impl Service for RosterService {
             return true;
         }
         let gate = cx.gate().clone();
-        let Some((to, messages)) = cx.state().gossip.poll(&gate, now_ms) else {
+        let state = cx.state();
+        let next = state.gossip.poll(&gate, now_ms).or_else(|| {
+            let (to, message) = state.names.poll(&*gate.current()?, now_ms)?;
+            Some((to, vec![message]))
+        });
+        let Some((to, messages)) = next else {
             return false;
         };
         for message in messages {

@@ -5,7 +5,7 @@
 use overlane_core::overlay::{Charter, MEMBERS_MAX, OverlayId, Pass, PassSubject, SignedRoster};
 use overlane_core::wire::cbor::{CborError, Reader, Writer};
 
-use super::{INVITATIONS_MAX, Invitations, Membership, MembershipError};
+use super::{INVITATIONS_MAX, Invitations, Membership, MembershipError, PublishedNames};
 
 /// The number of fields and the version.
 const HEAD_1: (usize, u64) = (9, 1);
@@ -19,6 +19,9 @@ const HEAD_3: (usize, u64) = (12, 3);
 /// Adds the certificate, and restored invitations.
 const HEAD_4: (usize, u64) = (13, 4);
 
+/// Adds published names.
+const HEAD_5: (usize, u64) = (15, 5);
+
 impl Membership {
     /// The bytes to save. They hold no secret.
     pub fn to_bytes(&self) -> Vec<u8> {
@@ -31,6 +34,7 @@ impl Membership {
             .iter()
             .any(|issued| issued.sole_ms.is_some());
         let head = match self.charter().is_empty() && !has_shared {
+            _ if !self.names.is_empty() => HEAD_5,
             _ if is_restored || self.certificate.is_some() => HEAD_4,
             _ if confines || self.is_confined => HEAD_3,
             true => HEAD_1,
@@ -55,6 +59,9 @@ impl Membership {
         if head >= HEAD_4 {
             writer.value(&self.certificate);
         }
+        if head >= HEAD_5 {
+            self.names.encode(&mut writer);
+        }
         let mut bytes = writer.into_bytes();
         bytes.extend(*blake3::hash(&bytes).as_bytes());
         bytes
@@ -77,7 +84,7 @@ impl Membership {
 fn decode(body: &[u8]) -> Result<Membership, CborError> {
     let mut reader = Reader::new(body);
     let head = (reader.array()?, reader.uint()?);
-    if ![HEAD_1, HEAD_2, HEAD_3, HEAD_4].contains(&head) {
+    if ![HEAD_1, HEAD_2, HEAD_3, HEAD_4, HEAD_5].contains(&head) {
         return Err(Reader::invalid(0, "version: upgrade this program"));
     }
     let overlay = OverlayId {
@@ -98,6 +105,9 @@ fn decode(body: &[u8]) -> Result<Membership, CborError> {
     it.is_confined = head >= HEAD_3 && reader.boolean()?;
     if head >= HEAD_4 {
         it.certificate = reader.value()?;
+    }
+    if head >= HEAD_5 {
+        it.names = PublishedNames::decode(&mut reader)?.into();
     }
     reader.finish()?;
 

@@ -186,9 +186,10 @@ impl Membership {
         let next = self.authority.with(|it| {
             (it.succession, it.appointments) = (Some(succession), Some(list));
         });
+        let names = self.names.entries().cloned().collect();
         self.rosters.insert(roster);
         self.set_authority(next);
-        Ok(())
+        self.inherit_names(names, since_ms - 1, signer)
     }
 
     /// At the owner, signs the changes of others too. They then survive a dismissal, and reach

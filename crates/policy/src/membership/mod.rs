@@ -20,11 +20,14 @@ mod gate;
 mod gossip;
 mod governance;
 mod invitations;
+mod names;
 mod removals;
 mod rosters;
 mod shared;
 #[cfg(test)]
 mod tests;
+
+use std::sync::Arc;
 
 use overlane_core::identity::{Signer, Verified};
 use overlane_core::ordered::OrderedMap;
@@ -44,6 +47,9 @@ pub use gate::{Gate, Mismatch};
 pub use gossip::Gossip;
 use invitations::Invitations;
 pub use invitations::{INVITATION_LIFETIME_MAX_MS, INVITATIONS_MAX, IssuedInvitation};
+pub use names::{NAME_PINS_MAX, PublishedName, PublishedNames};
+#[doc(hidden)]
+pub use names::{NameGossip, folded_name, is_publishable};
 pub use removals::Removals;
 use rosters::Rosters;
 pub use rosters::SIGNERS_MAX;
@@ -77,6 +83,8 @@ pub struct Membership {
     invitations: Invitations,
     /// Whether this node has ever taken a confining invitation to this overlay.
     is_confined: bool,
+    /// Shared, because every handshake copies this value.
+    names: Arc<PublishedNames>,
 }
 
 impl Membership {
@@ -128,6 +136,7 @@ impl Membership {
             vouched: OrderedMap::new(),
             invitations: Invitations::default(),
             is_confined: false,
+            names: Arc::default(),
         }
     }
 
@@ -165,6 +174,7 @@ impl Membership {
         }
         next.claim = Some(invitation.claim(account));
         next.is_confined |= invitation.is_confining();
+        next.refresh_names();
         Ok(next)
     }
 
@@ -192,6 +202,7 @@ impl Membership {
     /// Confines this node, as a [confining](Invitation::confining) invitation does.
     pub fn confine(&mut self) {
         self.is_confined = true;
+        self.refresh_names();
     }
 
     /// Whether this node was admitted. A removed node finds out only through refusals.
@@ -601,6 +612,7 @@ impl Membership {
         let listed = &self.roster;
         self.vouched
             .retain(|&account, &mut since_ms| admitted(since_ms) > listed.standing(account));
+        self.refresh_names();
     }
 
     /// A time after every known change, even if the clock was set back.

@@ -1,6 +1,7 @@
 mod entitlement;
 mod gossip;
 mod governance;
+mod names;
 mod shared;
 
 use overlane_core::Coded;

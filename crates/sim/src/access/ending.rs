@@ -90,7 +90,7 @@ impl World<'_> {
             ),
             Stage::Read => (self.have_read()?, Stage::Cache),
             Stage::Cache if for_ms < QUIET_MS => return Some(stage),
-            Stage::Cache => (Ok(()), Stage::Rejoin),
+            Stage::Cache => (self.names_agree()?, Stage::Rejoin),
             Stage::Rejoin if for_ms < QUIET_MS => return Some(stage),
             Stage::Rejoin => {
                 let missing = self.missing().pop();

@@ -5,6 +5,7 @@
 
 mod ending;
 mod group;
+mod names;
 mod overlay;
 mod script;
 

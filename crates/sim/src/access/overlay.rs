@@ -25,6 +25,7 @@ use crate::world::World;
 pub(super) struct Home {
     pub(super) gate: Gate,
     pub(super) contacts: Contacts,
+    pub(super) names: super::names::Names,
 }
 
 /// The accounts that a node blocks. Clones share them.
@@ -165,7 +166,7 @@ impl World<'_> {
     }
 
     /// Replaces a node's membership. `None` if it is unchanged, or the node is down.
-    fn publish(&mut self, node: usize, membership: Membership) -> Option<()> {
+    pub(super) fn publish(&mut self, node: usize, membership: Membership) -> Option<()> {
         if self.membership(node)? == membership {
             return None;
         }
@@ -175,6 +176,7 @@ impl World<'_> {
             entry.is_some_and(|it| it.removed) && *it != node
         };
         let removed: BTreeSet<_> = self.outcasts().filter(is_removed).collect();
+        self.check_names(node, &membership);
         self.home(node)?.gate.publish(membership);
         let checker = &mut self.access.as_mut()?.checker;
         let verdict = checker.overlay_roster(node, &removed, self.now_ms);

@@ -15,12 +15,17 @@ use crate::{BrokenAccess, Phase};
 /// An action that fails this often is skipped. A restored owner may be unable to change its group.
 const ATTEMPTS_MAX: u32 = 30;
 
+/// The number of a name that no node starts with.
+const NEW_NAME: usize = 1_000_000;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Action {
     FoundGroup,
     Invite(usize),
     RemoveFromGroup(usize),
     Appoint,
+    /// The owner gives a node the name with this number.
+    Rename(usize, usize),
     /// The first node removes the second.
     RemoveFromOverlay(usize, usize),
     /// The first node blocks the second, which then sends to it.
@@ -46,6 +51,7 @@ pub(super) struct Backup {
     membership: Membership,
     blocked: BTreeSet<Did>,
     knowledge: Knowledge,
+    names: super::names::Names,
 }
 
 impl World<'_> {
@@ -78,6 +84,9 @@ impl World<'_> {
         script.extend(self.shuffled(vec![
             RemoveFromOverlay(removers.0, first),
             RemoveFromGroup(FOUNDERS.end - 1),
+            Rename(MEMBER, NEW_NAME),
+            Rename(MEMBER + 1, MEMBER),
+            Rename(HOST, first),
             Invite(NEWCOMERS.start),
         ]));
         script.extend([Mail(first, OWNER), Wait(self.between(0, 20_000))]);
@@ -91,6 +100,8 @@ impl World<'_> {
         let mut later = vec![
             RemoveFromOverlay(removers.1, second),
             Invite(NEWCOMERS.end - 1),
+            // The restored owner may not know that this name is in use.
+            Rename(DELEGATED, NEW_NAME),
         ];
         for action in [
             Invite(NEWCOMERS.start),
@@ -128,6 +139,7 @@ impl World<'_> {
         };
         self.after(wait_ms, Event::Access);
         self.join_group();
+        self.publish_names();
         if self.phase != Phase::Faults {
             return None;
         }
@@ -163,6 +175,7 @@ impl World<'_> {
             Action::RemoveFromGroup(node) => {
                 owner_can_sign.and_then(|()| self.remove_from_group(node))?;
             }
+            Action::Rename(node, name) => self.rename(node, name)?,
             Action::Appoint => owner_can_sign.and_then(|()| self.appoint_admin())?,
             Action::RemoveFromOverlay(remover, node) => {
                 let can_sign = self.is_dated_right(remover).then_some(());
@@ -205,6 +218,7 @@ impl World<'_> {
             blocked,
             knowledge: self.access.as_ref()?.checker.knowledge(number),
             queues: self.back_up_queues(number)?,
+            names: self.names_of(number)?.clone(),
         };
         self.access.as_mut()?.backups.insert(number, backup);
         Some(())
@@ -223,6 +237,7 @@ impl World<'_> {
         let home = self.home(number)?;
         home.gate.publish(membership);
         home.contacts.blocked().clone_from(&backup.blocked);
+        *self.names_of(number)? = backup.names.clone();
         let is_known = !self.breaks_access(BrokenAccess::LostWrites);
         let scenario = self.access.as_mut()?;
         if is_known {

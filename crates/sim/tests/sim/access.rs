@@ -44,7 +44,7 @@ fn sim_access_never_widens_by_going_back_in_time() {
 #[test]
 #[ignore = "slow"]
 fn sim_removals_by_an_administrator_and_a_restored_owner_merge() {
-    assert_access_holds(6, &["RemoveFromOverlay(1, ", "RemoveFromOverlay(0, "]);
+    assert_access_holds(10, &["RemoveFromOverlay(1, ", "RemoveFromOverlay(0, "]);
 }
 
 #[test]
@@ -58,6 +58,8 @@ fn sim_each_access_checker_finds_its_broken_variant() {
             BrokenAccess::ServingHolder => (&["holders refuse a removed member's mail"], 1),
             BrokenAccess::IgnoredBlock => (&["a blocked sender is refused"], 2),
             BrokenAccess::StaleDelegation => (&["a newer delegation displaces a cached key"], 1),
+            BrokenAccess::RedatedNames => (&["no rename is undone"], 1),
+            BrokenAccess::SilentMoves => (&["a name leads to one account"], 1),
             _ => panic!("{broken} has no test"),
         };
         let mut access = Access::default();

@@ -1,0 +1,179 @@
+//! Spreads pages of names between neighbours.
+//!
+//! A node offers the ids of its pages on a new link and after a change. The neighbour requests those that it lacks.
+//! The offer is repeated until the request is empty, which repairs a lost message.
+//!
+//! Invariant: neighbours that agree exchange nothing, and neither do the nodes of an overlay without names.
+
+use overlane_core::Did;
+use overlane_core::ordered::{OrderedMap, OrderedSet};
+use overlane_core::overlay::{NamePageId, NamePageList, RosterMessage};
+
+use crate::membership::Membership;
+
+/// The delay before an offer is repeated. It doubles each time.
+const RETRY_MS: u64 = 4_000;
+
+/// The most offers of the same pages on one link. Releases without names never answer.
+const OFFERS_MAX: u32 = 9;
+
+/// The rate for all neighbours together. A new name reaches 200 of them in about a second.
+const BYTES_PER_MS: u64 = 1_000;
+
+/// How far the messages may run ahead of that rate.
+const BURST_MS: u64 = 250;
+
+/// Estimates of sizes on the wire.
+const ENTRY_BYTES: u64 = 100;
+const ENVELOPE_BYTES: u64 = 800;
+
+/// The name gossip of one node. Each collection has at most one entry for each neighbour.
+#[derive(Debug, Default)]
+#[doc(hidden)]
+pub struct NameGossip {
+    /// The pages that every neighbour has been queued for.
+    announced: Vec<NamePageId>,
+    /// The neighbours that have not confirmed them.
+    neighbours: OrderedMap<Did, Neighbour>,
+    due: OrderedSet<(u64, Did)>,
+    rounds: u64,
+    /// When the rate will have paid for everything sent.
+    paid_ms: u64,
+}
+
+#[derive(Debug, Default)]
+struct Neighbour {
+    due_ms: u64,
+    offers: u32,
+    /// The number in the unanswered offers. One request is served for it, which limits amplification.
+    round: Option<u64>,
+    /// Oldest first. The newest is sent first, so that a newcomer pins no name which has moved since.
+    requested: Vec<NamePageId>,
+}
+
+impl NameGossip {
+    /// A link opened.
+    pub fn link_up(&mut self, membership: &Membership, remote: Did, now_ms: u64) {
+        let due_ms = self
+            .take(remote)
+            .map_or(now_ms, |neighbour| neighbour.due_ms.min(now_ms));
+        if membership.names.pages.ids().next().is_some() && !has_confined(membership, remote) {
+            self.schedule(remote, Neighbour::default(), due_ms);
+        }
+    }
+
+    /// The last link to `remote` closed.
+    pub fn link_down(&mut self, remote: Did) {
+        self.take(remote);
+    }
+
+    /// The membership has changed.
+    pub fn handle_change(
+        &mut self,
+        membership: &Membership,
+        linked: impl Iterator<Item = Did>,
+        now_ms: u64,
+    ) {
+        let ids = Vec::from_iter(membership.names.pages.ids());
+        if ids != self.announced {
+            self.announced = ids;
+            linked.for_each(|remote| self.link_up(membership, remote, now_ms));
+        }
+    }
+
+    /// The answer to a neighbour's offer.
+    pub fn answer(membership: &Membership, mut offer: NamePageList) -> RosterMessage {
+        offer
+            .ids
+            .retain(|id| !membership.is_confined() && membership.names.pages.get(*id).is_none());
+        RosterMessage::NameRequest(offer)
+    }
+
+    /// A neighbour has answered an offer.
+    pub fn handle_request(
+        &mut self,
+        membership: &Membership,
+        from: Did,
+        request: &NamePageList,
+        now_ms: u64,
+    ) {
+        if self
+            .neighbours
+            .get(&from)
+            .is_some_and(|neighbour| neighbour.round == Some(request.round))
+            && let Some(mut neighbour) = self.take(from)
+            && !request.ids.is_empty()
+        {
+            neighbour.round = None;
+            neighbour.requested = membership
+                .names
+                .pages
+                .ids()
+                .filter(|id| request.ids.contains(id))
+                .collect();
+            self.schedule(from, neighbour, now_ms);
+        }
+    }
+
+    /// When [`poll`](Self::poll) has work.
+    pub fn due_ms(&self) -> Option<u64> {
+        let &(due_ms, _) = self.due.first()?;
+        Some(due_ms.max(self.paid_ms.saturating_sub(BURST_MS)))
+    }
+
+    /// The next message and its destination.
+    pub fn poll(&mut self, membership: &Membership, now_ms: u64) -> Option<(Did, RosterMessage)> {
+        let pages = &membership.names.pages;
+        while self.due_ms()? <= now_ms {
+            let (_, to) = self.due.pop_first()?;
+            let mut neighbour = self.neighbours.remove(&to)?;
+            let page = neighbour.requested.pop().and_then(|id| pages.get(id));
+            let message = match page {
+                Some(page) => RosterMessage::Names(Box::new(page.clone())),
+                None if neighbour.offers >= OFFERS_MAX => continue,
+                None => {
+                    self.rounds += 1;
+                    neighbour.offers += 1;
+                    let round = *neighbour.round.get_or_insert(self.rounds);
+                    RosterMessage::NameOffer(NamePageList::new(round, pages.ids().collect()))
+                }
+            };
+            let entries = page.map_or(0, |page| page.subject().entries.len() as u64);
+            self.paid_ms = self.paid_ms.max(now_ms)
+                + (ENVELOPE_BYTES + entries * ENTRY_BYTES).div_ceil(BYTES_PER_MS);
+            let wait_ms = match neighbour.requested.is_empty() {
+                true => RETRY_MS << neighbour.offers.saturating_sub(1),
+                false => 0,
+            };
+            self.schedule(to, neighbour, now_ms.saturating_add(wait_ms));
+            return Some((to, message));
+        }
+        None
+    }
+
+    fn take(&mut self, remote: Did) -> Option<Neighbour> {
+        let neighbour = self.neighbours.remove(&remote)?;
+        self.due.remove(&(neighbour.due_ms, remote));
+        Some(neighbour)
+    }
+
+    fn schedule(&mut self, remote: Did, neighbour: Neighbour, due_ms: u64) {
+        self.due.insert((due_ms, remote));
+        self.neighbours.insert(
+            remote,
+            Neighbour {
+                due_ms,
+                ..neighbour
+            },
+        );
+    }
+}
+
+/// Whether this node admitted the account with a confining ticket.
+fn has_confined(membership: &Membership, account: Did) -> bool {
+    let ticket = membership
+        .invitations()
+        .iter()
+        .rfind(|issued| issued.admitted.contains(&account));
+    ticket.is_some_and(|issued| issued.is_confining) && !membership.authority.governs(account)
+}
