@@ -9,6 +9,11 @@ pub const ENTRIES: &[Entry] = &[
         NOTHING,
     ),
     entry(
+        "group/ambiguous_name",
+        "Several members have invited this node to a group of this name.",
+        "choose one with `{overlane} group join NAME --owner MEMBER`",
+    ),
+    entry(
         "group/asks_full",
         "Too many group requests are waiting for replies from other nodes.",
         "retry when some have finished",
@@ -124,6 +129,11 @@ pub const ENTRIES: &[Entry] = &[
         "group/not_in",
         "The account is not in the group.",
         "list the members with `{overlane} group list --json`",
+    ),
+    entry(
+        "group/not_invited",
+        "No member that answered hosts a group of this name to which this node is invited.",
+        "ask the group's owner to run `group invite`, and try again while a host is online",
     ),
     entry(
         "group/not_known",

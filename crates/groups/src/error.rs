@@ -162,6 +162,27 @@ pub enum GroupsError {
         /// The account.
         account: Did,
     },
+    /// No node that answered hosts a group of this name to which this node is invited.
+    #[error(
+        "this node is not invited to a group called {name:?}{}",
+        crate::discovery::details(others, silent)
+    )]
+    NotInvited {
+        /// The name.
+        name: String,
+        /// Some groups to which it is invited.
+        others: Vec<String>,
+        /// How many nodes did not answer.
+        silent: usize,
+    },
+    /// This node is invited to several groups of this name.
+    #[error("several members own a group called {name:?}: {}", Vec::from_iter(owners.iter().map(Did::to_string)).join(", "))]
+    AmbiguousName {
+        /// The name.
+        name: String,
+        /// Their owners.
+        owners: Vec<Did>,
+    },
 }
 
 impl Coded for GroupsError {
@@ -175,6 +196,8 @@ impl Coded for GroupsError {
             Self::KnownAlready { .. } => "group/known_already",
             Self::Full => "group/full",
             Self::BadName => "group/bad_name",
+            Self::NotInvited { .. } => "group/not_invited",
+            Self::AmbiguousName { .. } => "group/ambiguous_name",
             Self::NameTaken { .. } => "group/name_taken",
             Self::NotOwner { .. } => "group/not_owner",
             Self::NoRoster => "group/no_roster",

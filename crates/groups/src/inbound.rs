@@ -34,6 +34,10 @@ impl<S: LogStore> Groups<S> {
                 self.handle_news(from, log, now);
                 self.handle_other_news(from, log);
             }
+            Ok(WireMessage::AskTickets(name)) => self.serve_tickets(from, name),
+            Ok(WireMessage::Tickets(name, tickets)) => {
+                self.searches.handle_tickets(from, name, tickets)
+            }
             Ok(WireMessage::Keys(bytes)) => self.handle_shared_keys(from, bytes),
             Ok(WireMessage::Watch(log)) => self.handle_watch(from, log),
             Ok(WireMessage::Watching(log)) => self.handle_watching(from, log),

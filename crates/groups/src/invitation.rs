@@ -119,7 +119,7 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    fn ticket(&self, group: GroupId) -> Result<GroupTicket, GroupsError> {
+    pub(super) fn ticket(&self, group: GroupId) -> Result<GroupTicket, GroupsError> {
         let known = self.groups.get(&LogId::group(group));
         let known = known.ok_or(GroupsError::NotKnown { group })?;
         Ok(GroupTicket {

@@ -29,6 +29,7 @@ mod clock;
 #[doc(hidden)]
 pub mod codes;
 mod direct;
+mod discovery;
 mod effect;
 mod error;
 mod exchange;
@@ -83,6 +84,7 @@ use overlane_relay::log::group::GroupRules;
 use overlane_relay::log::{EnvelopeId, Event, LogId, LogStore, Logs, LogsError, Peer, Retention};
 use zeroize::Zeroizing;
 
+pub use discovery::TicketSearch;
 pub use effect::{
     Ask, AskId, CourseView, Effect, GroupEvent, GroupView, Page, PlanView, PostView, Posted, Reply,
 };
@@ -237,6 +239,7 @@ pub struct Groups<S: LogStore> {
     has_filled: bool,
     lines: OrderedMap<Did, SendQueue>,
     strays: usize,
+    searches: discovery::Searches,
     /// Requests that wait for other nodes.
     waiting: usize,
     /// Effects that wait for the next commit.

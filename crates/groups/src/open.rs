@@ -103,6 +103,7 @@ impl<S: LogStore> Groups<S> {
             has_filled: false,
             lines: OrderedMap::new(),
             strays: 0,
+            searches: Default::default(),
             waiting: 0,
             held: Vec::new(),
             out: VecDeque::new(),

@@ -45,10 +45,15 @@ impl<S: LogStore> Groups<S> {
     /// Replies `NotHere` to a node that is on no roster here, without keeping state for it.
     pub(super) fn reject_stranger(&mut self, stranger: Did, log: LogId) {
         self.counters.turned_away += 1;
+        self.answer_stranger(stranger, &WireMessage::NotHere(log));
+    }
+
+    /// Sends a reply without keeping state for its destination.
+    pub(super) fn answer_stranger(&mut self, stranger: Did, reply: &WireMessage<'_>) {
         if self.strays >= STRAYS_MAX {
             return;
         }
-        if let Ok(data) = WireMessage::NotHere(log).to_data() {
+        if let Ok(data) = reply.to_data() {
             self.strays += 1;
             let to = stranger;
             self.held.push(Effect::Say { to, data });

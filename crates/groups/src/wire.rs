@@ -62,6 +62,10 @@ pub enum WireMessage<'a> {
     Roster(&'a [u8]),
     /// `[4, log]`: there are new posts since your last sync.
     News(LogId),
+    /// `[90, name]`: to which of the groups that you host am I invited?
+    AskTickets(&'a str),
+    /// `[91, name, tickets]`: to these, starting with the one of that name.
+    Tickets(&'a str, Vec<super::GroupTicket>),
     /// `[5, log]`: remove me from the roster.
     Leave(LogId),
     /// `[6, log]`: the group is unknown here, or its roster does not list you.
@@ -228,6 +232,8 @@ impl Encode for WireMessage<'_> {
                 writer.uint(*revision).uint(*entries).uint(*bytes)
             }
             Self::Roster(roster) => writer.array(2).uint(3).bytes(roster),
+            Self::AskTickets(name) => writer.array(2).uint(90).text(name),
+            Self::Tickets(name, tickets) => writer.array(3).uint(91).text(name).list(tickets),
             Self::News(log) => writer.array(2).uint(4).value(&log.0),
             Self::Keys(bundle) => writer.array(2).uint(50).bytes(bundle),
             Self::Watch(log) => writer.array(2).uint(51).value(&log.0),
@@ -330,6 +336,8 @@ impl<'a> Decode<'a> for WireMessage<'a> {
             },
             (3, 2) => Self::Roster(reader.bytes()?),
             (4, 2) => Self::News(log(reader)?),
+            (90, 2) => Self::AskTickets(reader.text()?),
+            (91, 3) => Self::Tickets(reader.text()?, reader.list(super::discovery::TICKETS_MAX)?),
             (5, 2) => Self::Leave(log(reader)?),
             (6, 2) => Self::NotHere(log(reader)?),
             (7, 4) => Self::AskEarlier {

@@ -2,7 +2,9 @@
 
 use overlane_core::group::{GROUP_MEMBERS_MAX, GroupId};
 use overlane_core::{Coded, Did};
-use overlane_peer::groups::{Admissions, Ask, AskId, EVERY_MS, GroupTicket, GroupsError, Reply};
+use overlane_peer::groups::{
+    Admissions, Ask, AskId, EVERY_MS, GroupTicket, GroupsError, Reply, TicketSearch,
+};
 
 use crate::group_laws::fixture::{Net, sealing_key};
 use crate::group_laws::scenes::{two_hosts, view};
@@ -117,4 +119,57 @@ fn law_several_accounts_are_invited_together_or_not_at_all() {
         assert_eq!(invite(&mut net, group, &[1, 2], false).revision, 2);
         assert_eq!(view(&mut net, 0).members.len(), 3);
     }
+}
+
+fn search(
+    net: &mut Net,
+    node: usize,
+    name: &str,
+    owner: Option<Did>,
+) -> Result<GroupTicket, GroupsError> {
+    let mut search = TicketSearch::new(
+        name,
+        owner,
+        [4, 0, 1].map(|host| net.nodes[host].did).into(),
+    )
+    .unwrap();
+    loop {
+        let now = net.now();
+        net.groups(node).search(&mut search, now);
+        net.flush_groups(node);
+        match search.result() {
+            Some(result) => return result,
+            None => net.run_for(TicketSearch::POLL_MS),
+        }
+    }
+}
+
+#[test]
+fn law_only_an_invited_account_finds_a_group_by_name() {
+    let mut net = Net::linked(5, 1);
+    let [first, second] = [0, 1].map(|owner| net.create(owner, &[]));
+    let ticket = net.invite(0, first, 2);
+    let name = ticket.name.clone();
+    assert_eq!(search(&mut net, 2, &name, None), Ok(ticket.clone()));
+    let stranger = search(&mut net, 3, &name, None);
+    assert!(matches!(stranger, Err(GroupsError::NotInvited { others, .. }) if others.is_empty()));
+    // More names than a node keeps answers for.
+    for number in 0..20 {
+        let mistyped = search(&mut net, 2, &format!("other {number}"), None);
+        assert!(
+            matches!(mistyped, Err(GroupsError::NotInvited { others, silent: 0, .. }) if others == [name.as_str()])
+        );
+    }
+    let rival = net.invite(1, second, 2);
+    assert_eq!(
+        search(&mut net, 2, &name, None).unwrap_err().code(),
+        "group/ambiguous_name"
+    );
+    assert_eq!(search(&mut net, 2, &name, Some(rival.owner)), Ok(rival));
+    let preferred = net.create(4, &[]);
+    let preferred = net.invite(4, preferred, 2);
+    assert_eq!(search(&mut net, 2, &name, None), Ok(preferred));
+    net.crash(4);
+    net.crash(1);
+    assert_eq!(search(&mut net, 2, &name, None), Ok(ticket));
 }
