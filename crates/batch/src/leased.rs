@@ -18,6 +18,12 @@ const FIELDS: usize = 10;
 /// Looks up the name of a sender that is a contact.
 pub type NameOf<'a> = &'a dyn Fn(Did) -> Option<String>;
 
+#[derive(Clone, Copy)]
+struct Names<'a> {
+    contact: NameOf<'a>,
+    published: NameOf<'a>,
+}
+
 /// An ordinary message. Only JSON has its body in `text` or `hex`.
 #[derive(Serialize)]
 struct Leased<'a> {
@@ -25,6 +31,8 @@ struct Leased<'a> {
     from: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     from_name: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    from_published_name: Option<&'a str>,
     namespace: &'a str,
     attempt: u32,
     lease: &'a str,
@@ -58,19 +66,31 @@ pub fn encode(
     name_of: NameOf<'_>,
     bytes: usize,
 ) -> Option<Vec<u8>> {
+    encode_published(messages, encoding, name_of, &|_| None, bytes)
+}
+
+/// Like [`encode`], with the senders' published names too.
+pub fn encode_published(
+    messages: &[QueuedMessage],
+    encoding: Encoding,
+    contact: NameOf<'_>,
+    published: NameOf<'_>,
+    bytes: usize,
+) -> Option<Vec<u8>> {
+    let names = Names { contact, published };
     if !messages.iter().all(is_ordinary) {
         return None;
     }
     let out = Vec::with_capacity(bytes);
     match encoding {
-        Encoding::Json => as_json(messages, name_of, out),
-        Encoding::Cbor => as_cbor(messages, name_of, out),
+        Encoding::Json => as_json(messages, names, out),
+        Encoding::Cbor => as_cbor(messages, names, out),
     }
 }
 
-fn as_json(messages: &[QueuedMessage], name_of: NameOf<'_>, mut out: Vec<u8>) -> Option<Vec<u8>> {
+fn as_json(messages: &[QueuedMessage], names: Names<'_>, mut out: Vec<u8>) -> Option<Vec<u8>> {
     out.extend_from_slice(br#"{"messages":["#);
-    describe(messages, name_of, |mut leased, message| {
+    describe(messages, names, |mut leased, message| {
         leased.text = message.text();
         leased.hex = leased
             .text
@@ -85,17 +105,24 @@ fn as_json(messages: &[QueuedMessage], name_of: NameOf<'_>, mut out: Vec<u8>) ->
     Some(out)
 }
 
-fn as_cbor(messages: &[QueuedMessage], name_of: NameOf<'_>, out: Vec<u8>) -> Option<Vec<u8>> {
+fn as_cbor(messages: &[QueuedMessage], names: Names<'_>, out: Vec<u8>) -> Option<Vec<u8>> {
     let mut out = Writer::append(out);
     out.map(1).text("messages").array(messages.len());
-    describe(messages, name_of, |leased, message| {
-        out.map(FIELDS + usize::from(leased.from_name.is_some()));
+    describe(messages, names, |leased, message| {
+        out.map(
+            FIELDS
+                + usize::from(leased.from_name.is_some())
+                + usize::from(leased.from_published_name.is_some()),
+        );
         out.text("id")
             .text(leased.id)
             .text("from")
             .text(leased.from);
         if let Some(name) = leased.from_name {
             out.text("from_name").text(name);
+        }
+        if let Some(name) = leased.from_published_name {
+            out.text("from_published_name").text(name);
         }
         out.text("namespace").text(leased.namespace);
         out.text("attempt").uint(leased.attempt.into());
@@ -112,19 +139,21 @@ fn as_cbor(messages: &[QueuedMessage], name_of: NameOf<'_>, out: Vec<u8>) -> Opt
 /// Passes each message to `write`, with its fields apart from the body.
 fn describe(
     messages: &[QueuedMessage],
-    name_of: NameOf<'_>,
+    names: Names<'_>,
     mut write: impl for<'a> FnMut(Leased<'a>, &'a QueuedMessage) -> Option<()>,
 ) -> Option<()> {
     let mut buffer = String::new();
     for run in messages.chunk_by(|one, next| one.from == next.from) {
         let sender = run.first()?.from;
-        let (from, from_name) = (sender.to_string(), name_of(sender));
+        let (from, from_name) = (sender.to_string(), (names.contact)(sender));
+        let published = (names.published)(sender);
         for message in run {
             let lease = text_of(message.lease, &mut buffer);
             let leased = Leased {
                 id: lease.rsplit_once('.').map_or(lease, |(id, _)| id),
                 from: &from,
                 from_name: from_name.as_deref(),
+                from_published_name: published.as_deref(),
                 namespace: message.namespace(),
                 attempt: message.attempt,
                 lease,

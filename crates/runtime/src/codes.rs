@@ -11,8 +11,8 @@ pub use overlane_delivery::codes::ENTRIES as DELIVERY;
 pub const ENTRIES: &[Entry] = &[
     entry(
         "api/bad_destination",
-        "The text is not a contact name, a DID or a unique prefix of one, a did:key or a peer ID.",
-        "use a name from `{overlane} contact list`, or an identifier that `overlane id` prints on the other node",
+        "The text is not a contact name, a published name, a DID or a unique prefix of one, a did:key or a peer ID.",
+        "use a name from `{overlane} contact list` or `member list`, or an identifier that `overlane id` prints on the other node",
     ),
     entry(
         "backup/clock_behind",
@@ -94,9 +94,29 @@ pub const ENTRIES: &[Entry] = &[
         "remove or unblock some entries; `accept = \"contacts\"` refuses all strangers without listing them",
     ),
     entry(
+        "contact/name_in_use",
+        "A member of the team has this name, or one that looks like it.",
+        "choose another name, or first free it with `{overlane} member rename` or `member remove`",
+    ),
+    entry(
+        "contact/name_moved",
+        "The owner has given this published name to another account than the one that this node knew by it.",
+        "if that is expected, as for a replaced laptop, run `{overlane} member accept NAME`",
+    ),
+    entry(
         "contact/name_taken",
         "Another account has this name. Names ignore case.",
         "choose another name, or free this one with `{overlane} contact remove NAME`",
+    ),
+    entry(
+        "contact/names_off",
+        "The owner does not publish its members' names.",
+        "run `{overlane} config set overlay.names true` and restart the node; `contact add` gives a local name",
+    ),
+    entry(
+        "contact/only_published",
+        "Access is granted only to a contact or an address, because the owner chooses published names.",
+        "make it a contact with `{overlane} contact add NAME NAME`, or give its DID",
     ),
     entry(
         "contact/own",
@@ -107,6 +127,11 @@ pub const ENTRIES: &[Entry] = &[
         "contact/too_many_tags",
         "A contact or an invitation has at most 16 tags.",
         "use fewer tags, or remove some with `{overlane} contact untag PEER TAG`",
+    ),
+    entry(
+        "contact/unpublishable",
+        "A published name cannot be `self`, or four or more hexadecimal digits.",
+        "choose another name, or add a surname",
     ),
     entry(
         "contact/unreadable",

@@ -186,7 +186,11 @@ pub(super) async fn add_app(
         };
     }
     let apps = daemon.node.apps();
-    Ok(Json(request.apply(&apps, |it| daemon.resolve(it)).await?))
+    let resolve = |peer: &str| {
+        daemon.node.contacts().list().refuse_published(peer)?;
+        daemon.resolve(peer)
+    };
+    Ok(Json(request.apply(&apps, resolve).await?))
 }
 
 /// Removes an application and its token. Its messages stay in both queues.

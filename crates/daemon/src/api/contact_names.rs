@@ -60,7 +60,8 @@ const SKIPPED: &[&str] = &[
 const ANNOTATED_MAX_BYTES: usize = 8 << 20;
 
 /// Adds `FIELD_name` beside each contact's DID, a map `FIELD_names` beside each list with one, and
-/// `"hidden": true` to each post of a refused author. Returns the contacts that it named.
+/// `"hidden": true` to each post of a refused author. Published names go into `FIELD_published_name` and
+/// `FIELD_published_names`. Returns the accounts that it named.
 #[doc(hidden)]
 pub fn annotate(value: &mut Value, contacts: &ContactList) -> Vec<Did> {
     let mut named = Vec::new();
@@ -79,22 +80,27 @@ fn visit(value: &mut Value, contacts: &ContactList, named: &mut Vec<Did>) {
         visit(value, contacts, named);
     }
     let did_in = |value: &Value| value.as_str()?.parse::<Did>().ok();
-    let mut name = |value: &Value| {
-        let did = did_in(value)?;
-        let name = contacts.name(did)?;
-        named.push(did);
-        Some((did.to_string(), Value::from(name)))
-    };
     for field in FIELDS {
-        let added = match object.get(*field) {
-            Some(Value::Array(items)) => {
-                let names: Map<_, _> = items.iter().filter_map(&mut name).collect();
-                (!names.is_empty()).then(|| (format!("{field}_names"), names.into()))
-            }
-            Some(value) => name(value).map(|(_, name)| (format!("{field}_name"), name)),
-            None => None,
-        };
-        object.extend(added);
+        for (kind, is_published) in [("name", false), ("published_name", true)] {
+            let mut name = |value: &Value| {
+                let did = did_in(value)?;
+                let name = match is_published {
+                    true => contacts.published_name(did)?,
+                    false => contacts.name(did)?.to_owned(),
+                };
+                named.push(did);
+                Some((did.to_string(), Value::from(name)))
+            };
+            let added = match object.get(*field) {
+                Some(Value::Array(items)) => {
+                    let names: Map<_, _> = items.iter().filter_map(&mut name).collect();
+                    (!names.is_empty()).then(|| (format!("{field}_{kind}s"), names.into()))
+                }
+                Some(value) => name(value).map(|(_, name)| (format!("{field}_{kind}"), name)),
+                None => None,
+            };
+            object.extend(added);
+        }
     }
     let author = object.get("author").and_then(did_in);
     if author.is_some_and(|did| !contacts.accepts(did)) && object.get("body") == Some(&Value::Null)
@@ -106,7 +112,7 @@ fn visit(value: &mut Value, contacts: &ContactList, named: &mut Vec<Did>) {
 /// Whether [`annotate`] can change anything.
 #[doc(hidden)]
 pub fn annotates(contacts: &ContactList) -> bool {
-    !contacts.is_empty() || contacts.accept() != Accept::Anyone
+    !contacts.is_empty() || contacts.has_published_names() || contacts.accept() != Accept::Anyone
 }
 
 /// Annotates one JSON value, and keeps the text around it: the framing of a line or of an event.

@@ -1,5 +1,7 @@
 //! The contact routes.
 
+use std::collections::BTreeMap;
+
 use axum::extract::State;
 use overlane_core::overlay::Invitation;
 use overlane_core::ring::Ticket;
@@ -28,6 +30,9 @@ pub struct ContactsReport {
     pub accept: String,
     /// Named and blocked accounts, ordered by name.
     pub contacts: Vec<ContactReport>,
+    /// The usable names that the overlay's owner has published, by DID. Their accounts are not contacts.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub published: BTreeMap<String, String>,
 }
 
 /// One account in the contact list.
@@ -189,6 +194,11 @@ impl From<&ContactList> for ContactsReport {
         });
         Self {
             accept: list.accept().name().to_owned(),
+            published: list
+                .published_names()
+                .into_iter()
+                .map(|(did, name)| (did.to_string(), name))
+                .collect(),
             contacts,
         }
     }
@@ -206,7 +216,7 @@ impl Daemon {
 ///
 /// Every route accepts a contact's name in place of a DID. In responses, a field that holds a
 /// contact's DID gets a sibling with the suffix `_name`, and a list of DIDs gets a map with the
-/// suffix `_names`.
+/// suffix `_names`. Published names work too, and have the suffixes `_published_name` and `_published_names`.
 #[utoipa::path(get, path = "/v1/contacts", operation_id = "list_contacts",
     responses((status = 200, description = "the contact list", body = ContactsReport), Refused))]
 pub(super) async fn list(State(daemon): Shared) -> Answer<ContactsReport> {

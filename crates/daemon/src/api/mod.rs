@@ -98,6 +98,7 @@ mod groups;
 mod handlers;
 mod inbox;
 mod json;
+mod member_names;
 mod metrics;
 mod mode;
 mod name_doubts;

@@ -212,7 +212,15 @@ fn add_name_fields(object: &mut Object) {
             _ => continue,
         };
         let entry = object.properties.entry(format!("{field}_{suffix}"));
-        entry.or_insert(added.description(Some(text)).into());
+        let mut added = added.description(Some(text)).build();
+        entry.or_insert(added.clone().into());
+        added.description = Some(format!(
+            "The {suffix} that the overlay's owner has published for `{field}`."
+        ));
+        let entry = object
+            .properties
+            .entry(format!("{field}_published_{suffix}"));
+        entry.or_insert(added.into());
     }
 }
 

@@ -54,6 +54,9 @@ pub struct OverlayReport {
     /// The nodes whose latest attempt to link this node refused. Only `GET /v1/overlay` lists them.
     #[serde(default)]
     pub refused: Vec<RefusedNodeReport>,
+    /// Whether this node publishes its members' names; null unless it runs.
+    #[serde(default)]
+    pub publishes_names: Option<bool>,
 }
 
 /// A node whose latest attempt to link was refused.
@@ -104,6 +107,18 @@ pub struct MemberReport {
     /// Its contact name.
     #[serde(default)]
     pub name: Option<String>,
+    /// The name that the owner has published for it, unless that has moved or is another contact's.
+    #[serde(default)]
+    pub published_name: Option<String>,
+    /// The published name that has moved to it from another account, until this node accepts that.
+    #[serde(default)]
+    pub moved_name: Option<String>,
+    /// Whether it is this node.
+    #[serde(default)]
+    pub own: bool,
+    /// With `ping`: whether it is linked or has answered, also through a relay. It is null if it was not checked.
+    #[serde(default)]
+    pub answers: Option<bool>,
     /// The name that it gave itself when it last dialled this node.
     #[serde(default)]
     pub claimed_name: Option<String>,
@@ -138,6 +153,10 @@ impl From<MemberStatus> for MemberReport {
             state: state_of(member.is_removed),
             since_ms: member.since_ms,
             name: member.name,
+            published_name: member.published_name,
+            moved_name: member.moved_name,
+            own: member.is_own,
+            answers: member.answers,
             claimed_name: member.claimed_name,
             name_doubt: member.name_doubt.map(str::to_owned),
             ticket: member.ticket.map(|id| id.to_string()),
@@ -285,6 +304,7 @@ impl OverlayReport {
             owner_status: None,
             confined: membership.is_some_and(Membership::is_confined),
             refused: Vec::new(),
+            publishes_names: None,
         }
     }
 
@@ -326,6 +346,7 @@ impl OverlayReport {
         });
         Json(Self {
             mismatches: mismatches.collect(),
+            publishes_names: Some(daemon.node.members().publishes_names()),
             refusal: refusal.map(|(error, message)| Cause { error, message }),
             ..report.detailed(members, &daemon.node.contacts().list())
         })
@@ -365,6 +386,9 @@ pub(super) struct OverlayParams {
     /// Leave out each member's `backlog`, so as not to wait for the outbox.
     #[param(nullable = false)]
     brief: Option<bool>,
+    /// Ping up to 256 members that have no link to this node, and fill in `answers`. It takes up to 20 seconds.
+    #[param(nullable = false)]
+    ping: Option<bool>,
 }
 
 /// List the members and invitations of this node's private overlay.
@@ -374,14 +398,18 @@ pub(super) async fn show_overlay(
     State(daemon): Shared,
     params: Params<OverlayParams>,
 ) -> Answer<OverlayReport> {
-    let Query(OverlayParams { brief }) = params?;
+    let Query(OverlayParams { brief, ping }) = params?;
     let members = daemon.node.members();
     let listed = match brief.unwrap_or_default() {
         true => members.list_without_backlog(),
         false => members.list().await,
     };
     // An open network has no members.
-    let Json(mut report) = OverlayReport::with_members(&daemon, listed.unwrap_or_default());
+    let mut listed = listed.unwrap_or_default();
+    if ping.unwrap_or_default() {
+        members.ping(&mut listed).await;
+    }
+    let Json(mut report) = OverlayReport::with_members(&daemon, listed);
     let refused = members.refused().await.unwrap_or_default();
     report.refused = refused.into_iter().map(Into::into).collect();
     Ok(Json(report))

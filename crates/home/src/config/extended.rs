@@ -38,6 +38,8 @@ pub struct ExtendedConfig {
     pub confines_posts: bool,
     /// The owner of the node's private overlay.
     pub overlay_owner: Option<Did>,
+    /// Whether the node, as the owner, publishes its members' names.
+    pub publishes_names: bool,
     /// How much the node forwards for others.
     pub relaying: Relaying,
     /// Whether the node holds mail for others.
@@ -74,6 +76,7 @@ impl Default for ExtendedConfig {
             accept: Accept::default(),
             confines_posts: true,
             overlay_owner: None,
+            publishes_names: false,
             relaying: Relaying::default(),
             holds_mail: true,
             postgres_url: None,

@@ -90,6 +90,7 @@ pub(super) enum Key {
     RelayMessages,
     RelayBytes,
     OverlayOwner,
+    OverlayNames,
     QuotaDirectMessages,
     QuotaDirectBytes,
     QuotaRelayedMessages,
@@ -607,6 +608,14 @@ pub const KEYS: &[KeySpec] = &[
         what: "The founder of this node's private overlay; the node then links only to its members. \
                `overlane init --private` and `overlane join` set this key, and `overlane member \
                leave` removes it.",
+    },
+    KeySpec {
+        key: Key::OverlayNames,
+        name: "overlay.names",
+        kind: BOOLEAN,
+        unit: "",
+        what: "Whether the owner of a private overlay publishes its contact names for the members, so that they \
+               know each other by name. `overlane start --team` sets it. Turning it off withdraws no name.",
     },
     KeySpec {
         key: Key::QuotaDirectMessages,

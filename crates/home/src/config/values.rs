@@ -173,6 +173,7 @@ pub(super) fn set(
             extended.relaying.quota.bytes_per_s = quota::read_rate(value, spec.unit)?
         }
         Key::OverlayOwner => extended.overlay_owner = optional(value)?,
+        Key::OverlayNames => extended.publishes_names = boolean(value)?,
         Key::QuotaPeers => extended.quotas.peers = quota::read_peers(value)?,
         Key::GroupsHostGone => config.groups.host_gone_ms = number(spec, value)?,
         Key::GroupsConfined => extended.confines_posts = switch(value)?,
@@ -285,6 +286,7 @@ pub(super) fn written(config: &Config, extended: &ExtendedConfig, key: Key) -> O
         Key::RelayMessages => quota::write_rate(extended.relaying.quota.messages_per_s),
         Key::RelayBytes => quota::write_rate(extended.relaying.quota.bytes_per_s),
         Key::OverlayOwner => extended.overlay_owner?.to_string().into(),
+        Key::OverlayNames => extended.publishes_names.into(),
         Key::QuotaPeers => quota::write_peers(&extended.quotas.peers),
         Key::GroupsHostGone => number(groups.host_gone_ms),
         Key::GroupsConfined => if extended.confines_posts { "on" } else { "off" }.into(),

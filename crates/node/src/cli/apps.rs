@@ -33,6 +33,7 @@ pub(super) fn app(home: &Home, args: App, output: &Output) -> Result<Done, Failu
                 let contacts = names::load(home)?.list();
                 let known: Vec<_> = home.neighbours().iter().map(|it| it.did).collect();
                 let resolve = |peer: &str| {
+                    contacts.refuse_published(peer)?;
                     let found = contacts.resolve(peer, known.iter().copied());
                     found.map(|it| it.did).map_err(ApiError::from)
                 };

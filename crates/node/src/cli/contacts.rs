@@ -150,6 +150,12 @@ fn list(home: &Home, output: &Output) -> Result<Done, Failure> {
                 "no contacts; add one: {overlane} contact add NAME DID-OR-TICKET"
             ));
         }
+        if !report.published.is_empty() {
+            lines.push(format!(
+                "the members have published names too: {} member list",
+                output.overlane
+            ));
+        }
         if report.accept == "contacts" {
             lines.push("this node accepts messages only from contacts".to_owned());
         }

@@ -20,14 +20,33 @@ pub(super) const REMOVED: &str = "overlay/removed";
 /// Runs a `member` command.
 pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<Done, Failure> {
     match command {
-        Member::List => {
-            let report = load(home, true)?;
+        Member::List { ping } => {
+            let report = match ping {
+                true => request::wait_for(Client::of(home).get("/v1/overlay?ping=true"))?,
+                false => load(home, true)?,
+            };
             if report.owner.is_none() {
                 return Err(MembershipError::NotPrivate.into());
             }
             output.answer(&report, describe)?;
         }
+        Member::Rename { member, name } => {
+            let report: OverlayReport = request::post(
+                home,
+                "/v1/overlay/rename",
+                &json!({"member": member, "name": name}),
+            )?;
+            output.answer(&report, |_| {
+                format!("published the name {}", name.trim().to_lowercase())
+            })?;
+        }
+        Member::Accept { name } => {
+            let report: OverlayReport =
+                request::post(home, "/v1/overlay/accept-name", &json!({"name": name}))?;
+            output.answer(&report, |_| format!("accepted the name {}", name.trim()))?;
+        }
         Member::Remove { did, keep_ticket } => {
+            let before = self::report(home).ok();
             // An older daemon rejects the second field.
             let body = match keep_ticket {
                 true => json!({"member": did, "keep_invitation": true}),
@@ -35,6 +54,9 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
             };
             let report: OverlayReport = request::post(home, "/v1/overlay/remove", &body)?;
             output.answer(&report, |_| format!("removed {}", did.trim()))?;
+            if let Some(before) = &before {
+                warn_of_tickets(before, &report, &output.overlane);
+            }
             if *keep_ticket && !report.admins.is_empty() {
                 notice(
                     "note: a ticket that another node issued stays valid only if it is --shared",
@@ -158,6 +180,43 @@ pub(super) fn cancel_or_readmit(overlane: &str) -> String {
     format!("`{overlane} outbox cancel --to PEER` drops them; a readmission would deliver them")
 }
 
+/// A removed member can make a new account, and join with any open ticket that it has.
+fn warn_of_tickets(before: &OverlayReport, after: &OverlayReport, overlane: &str) {
+    let is_removed = |member: &&MemberReport| member.state == "removed";
+    let was_removed = |did: &str| {
+        before
+            .members
+            .iter()
+            .filter(is_removed)
+            .any(|member| member.did == did)
+    };
+    let mut removed = Vec::from_iter(after.members.iter().filter(is_removed));
+    // A repeated command removes nobody, and warns of all earlier removals.
+    let is_repeat = removed.iter().all(|member| was_removed(&member.did));
+    removed.retain(|member| is_repeat || !was_removed(&member.did));
+    let is_theirs = |issued: &InvitationReport| {
+        removed.iter().any(|member| {
+            issued.admitted.contains(&member.did) || member.ticket.as_ref() == Some(&issued.id)
+        })
+    };
+    for InvitationReport { id, .. } in after
+        .invitations
+        .iter()
+        .filter(|issued| issued.state == "open" && is_theirs(issued))
+    {
+        notice(format_args!(
+            "warning: the removed member's ticket is still open, so it can join again with a new account; \
+             to prevent that: {overlane} member revoke {id}"
+        ));
+    }
+    if !is_repeat && !after.admins.is_empty() && !before.invitations.iter().any(is_theirs) {
+        notice(
+            "note: if another node admitted it with a --shared ticket, it can join again with a new account \
+             until `member revoke` runs there",
+        );
+    }
+}
+
 fn warn_of_backlogs(home: &Home, output: &Output) {
     let report = depths::of_running(home).ok().flatten();
     let mut waiting = report.unwrap_or_default().destinations;
@@ -196,6 +255,7 @@ fn details(member: &MemberReport, report: &OverlayReport) -> String {
     let seen = match (member.online, member.last_seen_ms) {
         _ if is_refused && member.state != "removed" => "refused".to_owned(),
         (true, _) => "online".to_owned(),
+        _ if member.answers == Some(true) => "answers via a relay".to_owned(),
         (false, Some(at_ms)) => format!("last seen {}", instant(at_ms)),
         (false, None) => "not seen".to_owned(),
     };
@@ -203,10 +263,25 @@ fn details(member: &MemberReport, report: &OverlayReport) -> String {
     let version = member.version.as_deref().unwrap_or("-");
     let backlog = member.backlog.map_or("-".to_owned(), |it| it.to_string());
     let tags = tags_column(&member.tags);
-    let claim =
-        claim_column((member.claimed_name.as_ref()).filter(|_| member.claimed_name != member.name));
+    let is_other = |claimed: &&String| {
+        Some(*claimed) != member.name.as_ref()
+            && Some(claimed.to_lowercase()) != member.published_name
+    };
+    let claim = claim_column(member.claimed_name.as_ref().filter(is_other));
+    let moved = member
+        .moved_name
+        .as_ref()
+        .map(|name| format!("  name {name} has moved here; see `member accept`"))
+        .unwrap_or_default();
+    let note = match member.answers {
+        _ if member.own && member.published_name.is_some() => "  this node",
+        Some(false) => "  no answer",
+        _ => "",
+    };
     let is_unknown = |id: &&String| {
-        member.name.is_none() && report.invitations.iter().all(|issued| issued.id != **id)
+        member.name.is_none()
+            && member.published_name.is_none()
+            && report.invitations.iter().all(|issued| issued.id != **id)
     };
     let ticket = member
         .ticket
@@ -219,7 +294,9 @@ fn details(member: &MemberReport, report: &OverlayReport) -> String {
         .as_ref()
         .map(|doubt| format!("  name {doubt}"))
         .unwrap_or_default();
-    format!("  {seen:width$}  version {version:6}  backlog {backlog}{tags}{claim}{ticket}{doubt}")
+    format!(
+        "  {seen:width$}  version {version:6}  backlog {backlog}{tags}{claim}{ticket}{doubt}{moved}{note}"
+    )
 }
 
 fn claim_column(name: Option<&String>) -> String {

@@ -124,11 +124,19 @@ fn check_guest_name(home: &Home, name: &str, is_private: bool, output: &Output) 
         notice(format_args!(
             "warning: only a private overlay learns who uses a ticket; name that node later: {overlane} contact add {name} DID"
         ));
-    } else if names::load(home).is_ok_and(|it| it.list().resolve(name, []).is_ok()) {
+    } else if names::load(home).is_ok_and(|contacts| contacts.list().resolve(name, []).is_ok())
+        && !publishes_names(home)
+    {
         notice(format_args!(
             "warning: {name} is already a contact, and no other account gets that name; to free it: {overlane} contact remove {name}"
         ));
     }
+}
+
+/// Such an owner refuses a name that is in use, and takes one back from a removed member.
+fn publishes_names(home: &Home) -> bool {
+    let saved = home.read_membership().ok().flatten();
+    saved.is_some_and(|membership| membership.is_owner() && !membership.names().is_empty())
 }
 
 /// Has the daemon issue an invitation to its private overlay.

@@ -2,6 +2,7 @@
 
 mod members;
 mod runbook;
+mod team;
 
 use std::fs;
 use std::thread::sleep;

@@ -118,6 +118,17 @@ impl ContactList {
             || self.claims.get(&key) != other.claims.get(&key)
     }
 
+    /// When the operator last changed a member's name; 0 if it has the one that it joined with.
+    pub(crate) fn named_ms(&self, did: Did) -> u64 {
+        self.changed(did).named_ms
+    }
+
+    /// Dates a member's present name, which ends a dispute about it.
+    pub(super) fn date_name(&mut self, did: Did, named_ms: u64) {
+        let changed = self.changes.entry(did.to_string()).or_default();
+        (changed.named_ms, changed.dispute) = (named_ms, None);
+    }
+
     pub(crate) fn is_disputed(&self, did: Did) -> bool {
         self.changed(did).dispute.is_some()
     }
@@ -216,7 +227,7 @@ impl ContactList {
             .tags
             .values()
             .map(|change| change.at_ms)
-            .fold(changed.named_ms, u64::max);
+            .fold(changed.named_ms.max(self.published_ms(did)), u64::max);
         let at_ms = now_ms
             .max(latest_ms.saturating_add(1))
             .max(self.admitted_ms(did));

@@ -211,8 +211,9 @@ impl ContactList {
                 self.release_claimed(&name)?;
             }
             let mut reserved = self.guests.values().chain(&self.own_name);
-            let is_reserved =
-                reserved.any(|reserved| reserved.to_lowercase() == name.to_lowercase());
+            let is_reserved = reserved
+                .any(|reserved| reserved.to_lowercase() == name.to_lowercase())
+                || self.imitates(&name, did);
             if !is_reserved && !self.is_taken(&name, did, members.to_vec()) {
                 self.add(&name, did.into())?;
             } else if self.named(&name).is_some() {

@@ -54,6 +54,40 @@ pub enum ContactError {
         /// The account that has it.
         did: Did,
     },
+    /// A member has this published name, or one that looks like it.
+    #[error("the name {name:?} is not available, because a member is called {used:?}")]
+    NameInUse {
+        /// The name.
+        name: String,
+        /// The member's name.
+        used: String,
+    },
+    /// A published name has passed to another account. It is unusable until that is
+    /// [accepted](crate::membership::Members::accept_name).
+    #[error("the name {name:?} has moved from {from} to {to}")]
+    NameMoved {
+        /// The name.
+        name: String,
+        /// The account that this node knew by it.
+        from: Did,
+        /// The account that has it now.
+        to: Did,
+    },
+    /// A published name was given where access is granted.
+    #[error("{name:?} is only a published name, which grants nothing")]
+    OnlyPublished {
+        /// The name.
+        name: String,
+    },
+    /// The name would hide another identifier.
+    #[error("{name:?} cannot be published, because it reads as `self` or as the start of a DID")]
+    Unpublishable {
+        /// The name.
+        name: String,
+    },
+    /// This node publishes no names.
+    #[error("this node does not publish names")]
+    NamesOff,
     /// The account is this node's own.
     #[error("this identifier is the node's own, so it cannot be added or blocked")]
     Own,
@@ -91,6 +125,11 @@ impl Coded for ContactError {
             Self::BadTag { .. } => "contact/bad_tag",
             Self::TooManyTags => "contact/too_many_tags",
             Self::NameTaken { .. } => "contact/name_taken",
+            Self::NameInUse { .. } => "contact/name_in_use",
+            Self::NameMoved { .. } => "contact/name_moved",
+            Self::OnlyPublished { .. } => "contact/only_published",
+            Self::Unpublishable { .. } => "contact/unpublishable",
+            Self::NamesOff => "contact/names_off",
             Self::Own => "contact/own",
             Self::Blocked { .. } => "contact/blocked",
             Self::Full => "contact/full",

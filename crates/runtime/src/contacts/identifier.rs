@@ -44,11 +44,11 @@ impl From<AccountKey> for Identifier {
 }
 
 impl ContactList {
-    /// Resolves a contact's name, a DID, a `did:key`, a peer ID, or a prefix of the DID of exactly
+    /// Resolves a contact's name, a published name, a DID, a `did:key`, a peer ID, or a prefix of the DID of exactly
     /// one contact or `known` peer. Surrounding whitespace is ignored. A name wins over a prefix.
     ///
     /// # Errors
-    /// [`ContactError::Unknown`] or [`ContactError::Ambiguous`].
+    /// [`ContactError::Unknown`], [`ContactError::NameMoved`] or [`ContactError::Ambiguous`].
     pub fn resolve(
         &self,
         text: &str,
@@ -64,6 +64,9 @@ impl ContactList {
         }
         if let Some(did) = text.parse().ok().or_else(|| self.named(text)) {
             return Ok(self.identify(did));
+        }
+        if let Some(resolved) = self.resolve_published(text) {
+            return resolved;
         }
         if text.starts_with("did:key:") {
             let key = text.parse::<AccountKey>();
@@ -91,6 +94,7 @@ impl ContactList {
 
     pub(super) fn identify(&self, did: Did) -> Identifier {
         let key = self.get(did).and_then(|contact| contact.key.clone());
+        let key = key.or_else(|| self.published_key(did));
         Identifier { did, key }
     }
 
@@ -119,12 +123,15 @@ impl ContactList {
 
     /// A similar name is suggested and never chosen, because it could be another person's.
     fn suggestion(&self, text: &str) -> String {
+        if let Some(hint) = self.published_hint(text) {
+            return hint;
+        }
         let text = text.to_lowercase();
         let names = self.iter().filter_map(|contact| contact.name.as_deref());
         let scored = names.map(|name| (strsim::jaro_winkler(&text, &name.to_lowercase()), name));
         match scored.max_by(|a, b| a.0.total_cmp(&b.0)) {
             Some((0.8.., name)) => format!("did you mean the contact {name:?}?"),
-            _ => EXPECTED.to_owned(),
+            _ => format!("{EXPECTED}{}", self.source_of_names()),
         }
     }
 }

@@ -84,6 +84,11 @@ impl ContactList {
         self.get(did)?.name.as_deref()
     }
 
+    /// Whether an account is the node's own.
+    pub fn is_own(&self, did: Did) -> bool {
+        self.own == Some(did)
+    }
+
     /// The node's setting.
     pub fn accept(&self) -> Accept {
         self.accept

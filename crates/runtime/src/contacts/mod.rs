@@ -19,6 +19,7 @@ mod file;
 mod guests;
 mod identifier;
 mod list;
+mod published;
 mod succession;
 mod tags;
 mod tickets;
@@ -39,6 +40,7 @@ pub use error::ContactError;
 pub(crate) use guests::save_guests;
 pub use identifier::{Identifier, PREFIX_MAX_DIGITS, PREFIX_MIN_DIGITS};
 pub use list::{Accept, CONTACTS_MAX, Contact, ContactList, NAME_MAX_CHARS, valid_name};
+pub(crate) use published::name_entry;
 pub(crate) use succession::release_owner_name;
 pub(crate) use tags::valid_tags;
 pub use tags::{TAGS_MAX, valid_tag};
@@ -63,6 +65,8 @@ struct Shared {
     editing: Mutex<bool>,
     /// Signals each durable edit to the task that renews certificates.
     edited: tokio::sync::Notify,
+    /// Wakes the task that publishes names.
+    names_due: tokio::sync::Notify,
     /// The names in doubt that were logged.
     logged_doubts: Mutex<std::collections::BTreeSet<Did>>,
 }
@@ -81,6 +85,7 @@ impl Contacts {
         let (name, peer) = (name.to_owned(), peer.into());
         let did = peer.did;
         self.edit_dated(did, move |list| {
+            list.check_member_name(&name, did)?;
             list.add(&name, peer).map(|()| list.confirm_name(did))
         })
         .await
@@ -133,6 +138,7 @@ impl Contacts {
             }
             contacts.replace(list);
             contacts.0.edited.notify_one();
+            contacts.0.names_due.notify_one();
             *is_unsaved = false;
             Ok(true)
         });
@@ -142,6 +148,10 @@ impl Contacts {
     /// Waits for an edit since the last call.
     pub(crate) async fn edited(&self) {
         self.0.edited.notified().await;
+    }
+
+    pub(crate) fn names_due(&self) -> &tokio::sync::Notify {
+        &self.0.names_due
     }
 
     fn lock_editing(&self) -> MutexGuard<'_, bool> {
@@ -254,7 +264,7 @@ impl Node {
         linked.chain(configured).collect()
     }
 
-    /// An account's public key, if this node has it: from a contact, or from recent traffic.
+    /// An account's public key, if this node has it: from a contact, the published names or recent traffic.
     ///
     /// # Errors
     /// [`NodeError::Closed`].

@@ -40,7 +40,7 @@ pub(crate) fn valid_tags(
 
 impl Contacts {
     /// Adds tags to an account. One without a name becomes a contact, named after the first tag and
-    /// its DID, such as `sensor-3fa85f64`.
+    /// its DID, such as `sensor-3fa85f64`, unless it has a published name.
     ///
     /// # Errors
     /// A tag is invalid, there would be more than [`TAGS_MAX`], or as for [`add`](Self::add).
@@ -50,8 +50,16 @@ impl Contacts {
         tags: impl IntoIterator<Item = impl AsRef<str>>,
     ) -> Result<bool, ContactError> {
         let (peer, tags) = (peer.into(), valid_tags(tags)?);
-        self.edit_dated(peer.did, move |list| list.tag(peer, &tags))
-            .await
+        self.edit_dated(peer.did, move |list| {
+            if let Some(name) = list
+                .display_name(peer.did)
+                .filter(|_| list.name(peer.did).is_none() && !tags.is_empty())
+            {
+                list.add(&name, peer.clone())?;
+            }
+            list.tag(peer, &tags)
+        })
+        .await
     }
 
     /// Removes tags from an account. It stays a contact.

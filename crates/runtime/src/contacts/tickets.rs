@@ -68,9 +68,12 @@ impl ContactList {
     /// A name wins over `self` and over a DID prefix, so it could divert their messages too.
     pub(super) fn is_taken(&self, name: &str, did: Did, known: Vec<Did>) -> bool {
         name.eq_ignore_ascii_case("self")
+            || self.check_unpublished(name, Some(did)).is_err()
             || self
                 .resolve(name, known)
                 .is_ok_and(|other| other.did != did)
+// The published name of a removed member is free.
+&& self.refuse_published(name).is_ok()
     }
 }
 

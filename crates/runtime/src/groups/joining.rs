@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use overlane_core::Did;
 use overlane_link::LinkStatus;
-use overlane_peer::groups::Reply;
-use tokio::time::{Duration, timeout};
+use overlane_peer::groups::{Reply, TicketSearch};
+use tokio::time::{Duration, sleep, timeout};
 
 use super::{FetchFrom, Group, GroupTicket, GroupsError};
+use crate::membership::Members;
 use crate::node::Node;
-use crate::runtime::GroupCommand;
+use crate::runtime::{GroupCommand, GroupQuery};
 
 /// How long joining a group waits for a link that is already being opened.
 const LINK_WITHIN: Duration = Duration::from_secs(2);
@@ -49,6 +51,42 @@ impl TicketDials {
         let mut locks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         locks.retain(|_, lock| Arc::strong_count(lock) > 1);
         Arc::clone(locks.entry(url.to_owned()).or_default())
+    }
+}
+
+impl Members {
+    /// Asks the members for the ticket of the group `name`, to which this node is invited. One of its hosts must be
+    /// online. `owner` chooses among several groups of that name; without it, one that the overlay's owner hosts wins.
+    ///
+    /// ```no_run
+    /// # async fn example(node: overlane_runtime::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// let ticket = node.members().group_ticket("lunch", None).await?;
+    /// let group = node.join_group(&ticket, None).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`GroupsError::NotInvited`] within 8 seconds, [`GroupsError::AmbiguousName`] or [`GroupsError::BadName`].
+    pub async fn group_ticket(
+        &self,
+        name: &str,
+        owner: Option<Did>,
+    ) -> Result<GroupTicket, GroupsError> {
+        let (parts, mut asked) = (self.0.parts(), self.accounts().unwrap_or_default());
+        asked.retain(|&member| parts.registrar.gate().accepts(member));
+        let overlay_owner = self.0.membership().map(|membership| membership.owner());
+        asked.sort_by_key(|&member| Some(member) != overlay_owner);
+        let mut search = TicketSearch::new(name, owner, asked).ok_or(GroupsError::BadName)?;
+        loop {
+            search = parts
+                .groups
+                .query(|reply| GroupQuery::Search(search, reply))
+                .await?;
+            match search.result() {
+                Some(result) => return result,
+                None => sleep(Duration::from_millis(TicketSearch::POLL_MS)).await,
+            }
+        }
     }
 }
 

@@ -29,7 +29,7 @@ const LEAF_REFUSAL_LIFE: Duration = Duration::from_secs(3_600);
 /// # Ok(()) }
 /// ```
 #[derive(Debug, Clone)]
-pub struct Members(pub(super) Node);
+pub struct Members(pub(crate) Node);
 
 /// The owner, a member or a removed member.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
@@ -43,6 +43,14 @@ pub struct MemberStatus {
     pub since_ms: u64,
     /// Its contact name.
     pub name: Option<String>,
+    /// Its [published name](ContactList::published_name).
+    pub published_name: Option<String>,
+    /// The published name that has moved to it from another account, until that is [accepted](Members::accept_name).
+    pub moved_name: Option<String>,
+    /// Whether it is this node.
+    pub is_own: bool,
+    /// Whether it is linked or has answered a ping; `None` unless [`Members::ping`] has checked it.
+    pub answers: Option<bool>,
     /// The name that it gave itself when it last dialled this node.
     pub claimed_name: Option<String>,
     /// Why its contact name is [in doubt](crate::contacts::NameDoubt): `claimed`, `contested` or `disputed`.
@@ -188,6 +196,13 @@ fn statuses(
             is_removed,
             since_ms: standing.map_or(0, |it| it.since_ms),
             name: contacts.name(did).map(str::to_owned),
+            published_name: contacts.published_name(did),
+            moved_name: membership
+                .names()
+                .held_by(did)
+                .and_then(|held| held.moved_from.map(|_| held.name.clone())),
+            is_own: did == membership.account(),
+            answers: None,
             claimed_name: seen.as_ref().and_then(|seen| seen.claimed_name.clone()),
             name_doubt: doubts.get(&did).map(|doubt| doubt.name()),
             ticket: seen

@@ -19,6 +19,8 @@ mod administration;
 mod guests;
 mod join;
 mod members;
+mod names;
+mod presence;
 mod refusals;
 mod registrar;
 mod renewals;
@@ -40,7 +42,7 @@ pub use overlane_core::overlay::{
 };
 pub use overlane_peer::membership::{
     Denied, INVITATION_LIFETIME_MAX_MS, INVITATIONS_MAX, IssuedInvitation, Membership,
-    MembershipError, Mismatch,
+    MembershipError, Mismatch, NAME_PINS_MAX, PublishedName, PublishedNames,
 };
 pub use refusals::{REFUSALS_MAX, RefusedNode};
 pub(crate) use registrar::Registrar;
@@ -163,6 +165,7 @@ pub(crate) struct OverlaySettings {
     store: Option<Box<dyn MembershipStore>>,
     owner: Option<Did>,
     is_own: bool,
+    publishes_names: bool,
 }
 
 impl NodeBuilder {
@@ -219,11 +222,17 @@ impl Node {
     ///
     /// # Errors
     /// [`NodeError::Membership`]: this node may not invite, or the options are invalid.
-    /// [`NodeError::Contacts`]: the name or a tag is invalid, or cannot be saved.
+    /// [`NodeError::Contacts`]: the name or a tag is invalid or cannot be saved, or the name cannot be published.
     pub async fn invite(&self, options: InviteOptions) -> Result<Invitation, NodeError> {
         let name = options.name.as_deref().map(valid_name).transpose()?;
         let tags = valid_tags(&options.tags)?;
         let ticket = self.ticket_at(options.urls)?;
+        if let Some(name) = name
+            .as_ref()
+            .filter(|_| self.parts().registrar.is_publishing())
+        {
+            self.contacts().make_available(name, None).await?;
+        }
         let now_ms = Clock::wall_ms();
         let lifetime_ms = u64::try_from(options.lifetime.as_millis()).unwrap_or(u64::MAX);
         let seed = Zeroizing::new(self.parts().identity.nonce());

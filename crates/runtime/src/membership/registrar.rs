@@ -14,7 +14,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use overlane_core::identity::Signer;
 use overlane_core::overlay::{
-    Certificate, Charter, Credential, Invitation, InvitationId, SignedRoster,
+    Certificate, Charter, Credential, Invitation, InvitationId, SignedNames, SignedRoster,
 };
 use overlane_core::{Coded, Did};
 use overlane_link::Admission;
@@ -52,6 +52,8 @@ struct Shared {
     publishing: Mutex<()>,
     /// Whether the published membership is ahead of the saved one.
     is_unsaved: AtomicBool,
+    /// Whether the node publishes names while it is the owner.
+    publishes_names: AtomicBool,
     refusal: Mutex<Option<(String, String)>>,
     refused_nodes: Mutex<Refusals>,
     /// Wakes [`Registrar::run`].
@@ -108,6 +110,7 @@ impl Registrar {
             disk: Mutex::new(disk),
             publishing: Mutex::default(),
             is_unsaved: AtomicBool::new(false),
+            publishes_names: AtomicBool::new(false),
             refusal: Mutex::default(),
             refused_nodes: Mutex::default(),
             wake: Notify::new(),
@@ -123,6 +126,9 @@ impl Registrar {
         let node = (identity.network(), identity.did());
         let owner = settings.is_own.then_some(node.1).or(settings.owner);
         let this = Self::new(settings.store, identity, contacts);
+        this.0
+            .publishes_names
+            .store(settings.publishes_names, Ordering::SeqCst);
         let load = move |shared: &Shared, disk: &mut Disk| {
             let saved = disk.store.as_mut().map_or(Ok(None), |it| it.load())?;
             if let Some(mut membership) = at_start(saved.clone(), owner, node)? {
@@ -163,6 +169,18 @@ impl Registrar {
 
     pub(super) fn renewals(&self) -> &Renewals {
         &self.0.renewals
+    }
+
+    pub(super) fn publishes_names(&self) -> bool {
+        self.0.publishes_names.load(Ordering::SeqCst)
+    }
+
+    /// Merges a neighbour's page of names.
+    pub(crate) fn receive_names(&self, page: SignedNames) {
+        let _ = self.0.apply(|membership, _| {
+            membership.handle_names(page);
+            Ok(())
+        });
     }
 
     /// Keeps the certificate that a neighbour has renewed.
@@ -207,6 +225,7 @@ impl Registrar {
             Event::LinkUp { link, peer } => {
                 sightings.link(*link, *peer, true, is_private());
                 self.renewals().note_linked(*peer);
+                self.contacts().names_due().notify_one();
             }
             Event::LinkDown { link, peer, .. } => sightings.link(*link, *peer, false, is_private()),
             Event::Admitted { stream, .. } if is_private() => sightings.traffic(stream.origin),
@@ -256,6 +275,7 @@ impl Registrar {
     pub(crate) async fn run(self, driver: mpsc::WeakSender<Command>, on_change: impl Fn() + Send) {
         tokio::select! {
             () = self.renew_on_links(driver.clone()) => {}
+            () = self.keep_names_published(driver.clone()) => {}
             () = self.follow_changes(driver, on_change) => {}
             () = self.save_records() => {}
             () = super::tickets::log_warnings(self.gate()) => {}
@@ -285,6 +305,7 @@ impl Registrar {
                 false => woken.await,
             }
             on_change();
+            self.contacts().names_due().notify_one();
             let Some(driver) = driver.upgrade() else {
                 return;
             };
@@ -482,6 +503,7 @@ impl Shared {
     fn enrol(&self, membership: &Membership) {
         if self.contacts.enrol(membership) {
             self.sightings.save_within(SAVE_NEWS);
+            self.contacts.names_due().notify_one();
         }
     }
 

@@ -10,7 +10,7 @@ use overlane_host::{Report, feed_groups};
 use overlane_peer::groups::{
     ASKS_WAITING_MAX, Admissions, Ask, AskId, Backlog, CursorPage, Effect, FetchFrom, GONE_MS,
     GroupCursor, GroupRetention, GroupStatus, GroupTicket, GroupView, Groups, GroupsError, Own,
-    RefusedPost, Reply, Workers,
+    RefusedPost, Reply, TicketSearch, Workers,
 };
 use overlane_peer::membership::{Gate, Removals};
 use overlane_peer::{Heard, Now};
@@ -47,6 +47,8 @@ pub(crate) enum GroupQuery {
     /// The group with this local name or id.
     Find(String, Answer<Option<GroupId>>),
     View(GroupId, Answer<GroupView>),
+    /// The next step of a search.
+    Search(TicketSearch, Answer<TicketSearch>),
     Status(GroupId, Answer<GroupStatus>),
     Statuses(Answer<Vec<GroupStatus>>),
     /// The count of the posts from a number on.
@@ -237,6 +239,7 @@ impl GroupQuery {
         match self {
             Self::Find(_, reply) => refuse(reply, cause),
             Self::View(_, reply) => refuse(reply, cause),
+            Self::Search(_, reply) => refuse(reply, cause),
             Self::Status(_, reply) => refuse(reply, cause),
             Self::Statuses(reply) => refuse(reply, cause),
             Self::Backlog(.., reply) | Self::BacklogAfter(.., reply) => refuse(reply, cause),
@@ -294,6 +297,10 @@ impl<S: LogStore> GroupMachine<S> {
                 let id = hex::FromHex::from_hex(&text).ok().map(GroupId);
                 let known = id.filter(|id| groups.view_of(*id).is_ok());
                 let _ = reply.send(Ok(known.or_else(|| groups.find(&text))));
+            }
+            GroupQuery::Search(mut search, reply) => {
+                groups.search(&mut search, now);
+                let _ = reply.send(Ok(search));
             }
             GroupQuery::View(group, reply) => drop(reply.send(groups.view_of(group))),
             GroupQuery::Status(group, reply) => drop(reply.send(groups.status_of(group, now))),

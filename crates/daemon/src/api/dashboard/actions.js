@@ -3,12 +3,14 @@ import { call } from "./ask.js";
 import { choose, copy, failure, prompt, showTicket, valuesOf } from "./controls.js";
 import { listMoreParked, retry, retryAll } from "./delivery.js";
 import { byId, code, el } from "./dom.js";
-import { describeMember } from "./members.js";
+import { describeMember, noteAnswers } from "./members.js";
 import { describe } from "./overview.js";
 import { readPosts } from "./posts.js";
 import { count, did } from "./words.js";
 
 /** @typedef {import("./overview.js").Sent} Sent */
+/** @typedef {import("./members.js").Overlay} Overlay */
+/** @typedef {import("./overview.js").Group} Group */
 /** @typedef {{ ticket: string }} Ticket */
 
 const PEER = { name: "account", label: "Contact name or DID", list: "contact-names" };
@@ -71,8 +73,18 @@ const ACTIONS = {
     }
     return prompt({ title: "Remove this member?", verb: "Remove",
       text: ["No member will link to ", did(member), " or accept its messages. The invitation that admitted it is revoked, unless it is shared."] },
-    () => call("POST", "/v1/overlay/remove", { member }).then(() => `Removed ${title}.`));
+    () => call("POST", "/v1/overlay/remove", { member }).then((/** @type {Overlay} */ { invitations }) => {
+      const open = invitations.find(({ state, admitted }) => state === "open" && admitted.includes(member));
+      const warning = open && ` It can join again with a new account until you revoke invitation ${open.id}.`;
+      return [`Removed ${title}.`, warning];
+    }));
   },
+
+  pingMembers: async () => noteAnswers(await call("GET", "/v1/overlay?brief=true&ping=true")),
+
+  acceptName: (name) => prompt({ title: "Accept this name?", verb: "Accept",
+    text: `This node knew another account as ${name}. Messages to that name will go to the new one.` },
+  () => call("POST", "/v1/overlay/accept-name", { name }).then(() => "Accepted.")),
 
   revokeInvitation: (id) => prompt({ title: "Revoke this invitation?", text: "The accounts that it admitted stay members.", verb: "Revoke" },
     () => call("POST", "/v1/overlay/revoke", { id }).then(() => "Revoked.")),
@@ -109,8 +121,19 @@ const ACTIONS = {
   createGroup: () => prompt({ title: "Create group", verb: "Create", fields: [{ name: "name", label: "Group name" }] },
     (values) => call("POST", "/v1/groups", values).then(() => "Created.")),
 
-  joinGroup: () => prompt({ title: "Join group", verb: "Join", fields: [{ name: "ticket", label: "Group ticket" }] },
-    (values) => call("POST", "/v1/groups/join", values).then(() => "Joined.")),
+  joinGroup: () => prompt({ title: "Join group", verb: "Join", fields: [{ name: "ticket", label: "Group ticket or name" }] },
+    (values) => call("POST", "/v1/groups/join", values).then((/** @type {Group} */ { member, courses }) => (
+      !member && courses.some(({ error }) => error === "group/not_here")
+        ? "This node is not invited. It joins once the owner invites it." : "Joined."
+    ))),
+
+  inviteAll: (group) => prompt({ title: "Invite all members?", text: "They join by the group's name.", verb: "Invite" },
+    async () => {
+      /** @type {{ invited: string[], left_out: unknown[] }} */
+      const { invited, left_out: leftOut } = await call("POST", "/v1/groups/invite", { group, all: true });
+      return [`Invited ${count(invited.length, "member", "members")}.`,
+        leftOut.length > 0 && ` Left out ${leftOut.length} without a usable key.`];
+    }),
 
   post: (group) => prompt({ title: "Post to the group", verb: "Post", fields: [{ name: "text", label: "Text" }] },
     ({ text }) => call("POST", "/v1/groups/post", { group, bodies: [hex(text)] }).then(() => "Posted.")),
@@ -152,7 +175,7 @@ export function handleActions(changed) {
     const result = source.closest("section")?.querySelector(".result");
     if (running.has(source)) return;
     running.add(source);
-    result?.replaceChildren(action === "send" ? "Sending…" : "");
+    result?.replaceChildren({ send: "Sending…", pingMembers: "Checking…" }[action] ?? "");
     const text = await ACTIONS[action](argument, values).catch(failure);
     result?.replaceChildren(...el("span", {}, text).childNodes);
     running.delete(source);

@@ -72,14 +72,14 @@ function live() {
 async function refresh(token, signal) {
   const get = (...paths) => Promise.all(paths.map((path) => ask(`/v1/${path}`, token, signal)));
   const [status, contacts] = await get("status", "contacts");
-  setNames(contacts.contacts, status.did);
+  setNames(contacts, status.did);
   if (!byId("overview").hidden) await refreshOverview(status, contacts, token, signal);
   else if (!byId("members").hidden) showMembers(await ask("/v1/overlay", token, signal), status.did);
   else if (!byId("delivery").hidden) await refreshDelivery(status.delivery, token, signal);
   else showDiagnostics(status, await get("bounds", "inbox", "admissions"));
   latest = status;
   seen = Date.now();
-  show("short", short(status.did));
+  show("short", contacts.published?.[status.did] ?? short(status.did));
 }
 
 function showDiagnostics(status, [{ bounds }, inbox, admissions]) {

@@ -9,6 +9,9 @@ import { clock, count, duration, number, short } from "./words.js";
  * @property {string} state
  * @property {number} since_ms
  * @property {string | null} name
+ * @property {string | null} published_name
+ * @property {string | null} moved_name
+ * @property {boolean | null} answers
  * @property {string[]} tags
  * @property {boolean} online
  * @property {number | null} last_seen_ms
@@ -20,6 +23,7 @@ import { clock, count, duration, number, short } from "./words.js";
 
 const PAGE_ROWS = 25;
 const INVITATIONS_SHOWN = 20;
+const ANSWER_SHOWN_MS = 300_000;
 
 // A shorter prefix of a DID would match named members by chance.
 const DID_PREFIX_MIN = 6;
@@ -32,6 +36,32 @@ let ownDid = "";
 let order = { column: "status", direction: 1 };
 let page = 0;
 
+/**
+ * The result of the latest check, by DID.
+ * @type {Map<string, boolean | null>}
+ */
+let answers = new Map();
+let checkedMs = 0;
+
+/**
+ * Keeps the result of a check, and returns it as text.
+ * @param {Overlay} checked
+ */
+export function noteAnswers(checked) {
+  const members = othersIn(checked, ownDid).filter((member) => member.state !== "removed");
+  const relayed = members.filter((member) => !member.online);
+  [answers, checkedMs] = [new Map(relayed.map((member) => [member.did, member.answers])), Date.now()];
+  const [yes, unchecked] = [true, null].map((value) => members.filter((member) => member.answers === value).length);
+  const rest = unchecked > 0 ? `; ${number(unchecked)} not checked` : "";
+  return `${number(yes)} of ${count(members.length, "member", "members")} answered${rest}.`;
+}
+
+/** @param {Member} member */
+const answerOf = ({ did }) => (Date.now() - checkedMs < ANSWER_SHOWN_MS ? answers.get(did) : undefined);
+
+/** @param {Member} member */
+const seenMs = (member) => (answerOf(member) ? checkedMs : member.last_seen_ms ?? 0);
+
 /** @param {string} id */
 const valueOf = (id) => /** @type {HTMLInputElement} */ (byId(id)).value;
 
@@ -39,10 +69,11 @@ const valueOf = (id) => /** @type {HTMLInputElement} */ (byId(id)).value;
 const statusOf = ({ state, online }) => (state === "removed" ? "removed" : online ? "online" : "offline");
 
 /**
- * The overlay's accounts other than `own`.
+ * The overlay's accounts other than `own`, each with the name to show.
  * @type {(overlay: Overlay, own: string) => Member[]}
  */
-export const othersIn = ({ owner_status, members }, own) => [...(owner_status ? [owner_status] : []), ...members].filter((it) => it.did !== own);
+export const othersIn = ({ owner_status, members }, own) => [...(owner_status ? [owner_status] : []), ...members]
+  .filter((member) => member.did !== own).map((member) => ({ ...member, name: member.name ?? member.published_name }));
 
 /** @param {Member[]} members */
 export function tally(members) {
@@ -58,7 +89,7 @@ export function tally(members) {
 const KEYS = {
   name: (it) => it.name,
   tags: (it) => it.tags.join(" ") || null,
-  status: (it) => ({ online: -Number.MAX_VALUE, offline: -(it.last_seen_ms ?? 0), removed: null })[statusOf(it)],
+  status: (it) => ({ online: -Number.MAX_VALUE, offline: -seenMs(it), removed: null })[statusOf(it)],
   version: (it) => it.version,
   backlog: (it) => it.backlog,
 };
@@ -88,12 +119,18 @@ function statusCell(member) {
   const { since_ms, last_seen_ms } = member;
   const status = statusOf(member);
   const refusal = overlay.refused?.find(({ did }) => did === member.did);
+  const seen = last_seen_ms === null ? "not seen yet" : `seen ${ago(last_seen_ms)}`;
+  const answer = answerOf(member);
+  const unlinked = answer ? ["Answers", `via a relay, ${ago(checkedMs)}`]
+    : answer === false ? ["Offline", `no answer; ${seen}`]
+      // Only the owner has a link to every member that runs.
+      : [overlay.role === "owner" ? "Offline" : "Not linked", seen];
   const [word, note] = {
     online: ["Online", ""],
-    offline: refusal ? ["Refused", refusal.error] : ["Offline", last_seen_ms === null ? "not seen yet" : `seen ${ago(last_seen_ms)}`],
+    offline: refusal ? ["Refused", refusal.error] : unlinked,
     removed: ["Removed", ago(since_ms)],
   }[status];
-  return [el("span", { class: `presence ${status}` }, word), " ", el("span", { class: "detail" }, note)];
+  return [el("span", { class: `presence ${word === "Answers" ? "online" : status}` }, word), " ", el("span", { class: "detail" }, note)];
 }
 
 /** @param {string[]} tags */
@@ -104,11 +141,13 @@ const roleOf = (did) => (did === overlay.owner ? "owner" : overlay.admins.includ
 
 /** @param {Member} member */
 function row(member) {
-  const { did, name, tags, version, backlog } = member;
+  const { did, name, tags, version, backlog, moved_name: moved } = member;
+  const move = moved && [" ", el("span", { class: "warning" }, "now called ", peerText(moved)), " ",
+    button("Accept", `the name ${moved}`, "acceptName", moved)];
   const opener = el("button", { type: "button", class: "link", "aria-haspopup": "dialog", "data-action": "member", "data-argument": did },
     name === null ? code(short(did)) : peerText(name));
   return el("tr", { "data-key": did, class: statusOf(member) },
-    el("th", { scope: "row" }, opener, " ", el("span", { class: "detail" }, roleOf(did)), el("div", { class: "narrow-only" }, chips(tags))),
+    el("th", { scope: "row" }, opener, " ", el("span", { class: "detail" }, roleOf(did)), move, el("div", { class: "narrow-only" }, chips(tags))),
     el("td", { class: "wide-only" }, chips(tags)),
     el("td", {}, statusCell(member)),
     el("td", {}, version === null ? "–" : peerText(version)),
@@ -152,9 +191,10 @@ export function showMembers(latest, own) {
   [overlay, ownDid] = [latest, own];
   const isOpen = overlay.role === "open";
   const { online, offline, removed } = tally(othersIn(overlay, own));
+  const unlinked = overlay.role === "owner" ? "offline" : "not linked";
   show("member-summary", isOpen
     ? ["This node is in an open network, which has no member list. ", code("overlane start --private"), " creates a private overlay."]
-    : `${count(online + offline, "member", "members")} besides this node: ${number(online)} online, ${number(offline)} offline. ${number(removed)} removed.`);
+    : `${count(online + offline, "member", "members")} besides this node: ${number(online)} online, ${number(offline)} ${unlinked}. ${number(removed)} removed.`);
   byId("member-list").hidden = isOpen;
   byId("invitations-section").hidden = !mayInvite();
   drawTable();

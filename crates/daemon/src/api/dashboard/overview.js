@@ -3,7 +3,7 @@ import { ask } from "./ask.js";
 import { button, detail, item, list, messageBody, orFailure, peerText } from "./controls.js";
 import { byId, code, el, show } from "./dom.js";
 import { othersIn, tally } from "./members.js";
-import { bytes, clock, count, did, isOwn, label, nameOf, number, short } from "./words.js";
+import { allNames, bytes, clock, count, did, isContact, isOwn, label, nameOf, number, short } from "./words.js";
 
 /**
  * @typedef {{ did: string, name: string | null, tags: string[], blocked: boolean }} Contact
@@ -77,7 +77,7 @@ function unread(message) {
     messageBody(message),
   ], [
     !isOwn(from) && button("Reply", `to ${label(from)}`, "compose", nameOf(from) ?? from),
-    !isOwn(from) && !nameOf(from) && [button("Add contact", label(from), "addContact", from), button("Block", label(from), "block", from)],
+    !isOwn(from) && !isContact(from) && [button("Add contact", label(from), "addContact", from), button("Block", label(from), "block", from)],
     button("Delete", subject, "acknowledge", id),
   ]);
 }
@@ -109,8 +109,8 @@ const progress = ({ name, lag, missed, skipped, problem }) => detail("Subscripti
   skipped > 0 && [", ", el("strong", { class: "warning" }, `${number(skipped)} unreadable`)],
   problem && [", stuck: ", code(problem)]);
 
-/** @type {(group: Group, status: Status) => HTMLElement} */
-function group({ group: id, name, owned, member, members, posts, waiting, no_room: noRoom, courses }, { did: own, subscriptions = [] }) {
+/** @type {(group: Group, status: Status, isPrivate: boolean) => HTMLElement} */
+function group({ group: id, name, owned, member, members, posts, waiting, no_room: noRoom, courses }, { did: own, subscriptions = [] }, isPrivate) {
   const others = members.filter((it) => it !== own);
   const error = courses.find((it) => it.error)?.error;
   return item([
@@ -125,6 +125,7 @@ function group({ group: id, name, owned, member, members, posts, waiting, no_roo
     posts > 0 && button("Read", `the posts of ${name}`, "readPosts", id),
     member && button("Post", `to ${name}`, "post", id),
     owned && button("Invite", `to ${name}`, "inviteMember", id),
+    owned && isPrivate && button("Invite all", `members to ${name}`, "inviteAll", id),
     owned && others.length > 0 && button("Remove member", `from ${name}`, "removeMember", id),
   ]);
 }
@@ -187,7 +188,7 @@ export async function refreshOverview(status, { accept, contacts }, token, signa
     figure("contacts-title", contacts.length === 1 ? "contact" : "contacts", number(contacts.length)), figure("unread-title", "unread", number(received - parked)),
     figure("pending-title", "pending", number(outbox)), figure("parked-title", "parked", number(parked), parked > 0));
   show("own", button("Copy my DID", "to the clipboard", "copy", status.did));
-  show("contact-names", contacts.map((it) => it.name !== null && el("option", { value: it.name })));
+  show("contact-names", allNames().map((value) => el("option", { value })));
   show("contacts", accept === "contacts" && el("p", { class: "help" }, "This node accepts messages only from contacts."),
     contactList(contacts, linked, removed));
   show("unread-title", "Unread messages", received > parked && ` (${number(received - parked)})`);
@@ -209,7 +210,7 @@ export async function refreshOverview(status, { accept, contacts }, token, signa
     section("groups", async () => {
       /** @type {{ groups: Group[] }} */
       const { groups } = await get("/v1/groups");
-      return list(groups.map((it) => group(it, status)), "No groups.");
+      return list(groups.map((it) => group(it, status, overlay.role !== "open")), "No groups.");
     }),
     section("shares", async () => {
       /** @type {{ references: Share[] }} */

@@ -8,20 +8,27 @@ export const number = (value) => plain.format(value);
 export const count = (value, one, many) => `${number(value)} ${value === 1 ? one : many}`;
 
 let names = new Map();
+let contactNames = new Map();
 let own = "";
 
 export const isOwn = (text) => text === own;
 
-export function setNames(contacts, ownDid) {
+export function setNames({ contacts, published = {} }, ownDid) {
   own = ownDid;
-  names = new Map(contacts.filter((it) => it.name !== null).map((it) => [it.did, it.name]));
+  contactNames = new Map(contacts.filter((it) => it.name !== null).map((it) => [it.did, it.name]));
+  names = new Map([...Object.entries(published), ...contactNames]);
+  names.delete(own);
 }
+
+export const isContact = (text) => contactNames.has(text);
+
+export const allNames = () => [...names.values()];
 
 export const nameOf = (text) => names.get(text);
 
 export const label = (text) => (isOwn(text) ? "this node" : names.get(text) ?? short(text));
 
-// A contact's name, or the first digits of a DID. The tooltip has the whole DID.
+// A contact's name, a published name, or the first digits of a DID. The tooltip has the whole DID.
 export const did = (text) => (names.has(text) || isOwn(text) ? el("bdi", { class: "name", title: text }, label(text))
   : el("code", { class: "did", title: text }, short(text)));
 

@@ -9,7 +9,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use data_encoding::HEXLOWER;
-use overlane_batch::leased::encode;
+use overlane_batch::leased::encode_published;
 use overlane_runtime::delivery::{Disposition, Outlook, QueuedMessage, Receiver};
 use percent_encoding::utf8_percent_encode;
 use serde::Deserialize;
@@ -171,7 +171,13 @@ pub(super) async fn receive(
     let (encoding, kind) = format.encoding();
     if outlook.is_none()
         && params.transaction != Some(true)
-        && let Some(body) = encode(&leased, encoding, &|did| daemon.name_of(did), bytes)
+        && let Some(body) = encode_published(
+            &leased,
+            encoding,
+            &|did| daemon.name_of(did),
+            &|did| daemon.published_name(did),
+            bytes,
+        )
     {
         return Ok(([(CONTENT_TYPE, kind)], body).into_response());
     }
@@ -249,6 +255,9 @@ fn describe(daemon: &Daemon, messages: &[QueuedMessage]) -> Vec<ReceivedMessage>
     for run in messages.chunk_by(|a, b| a.from == b.from) {
         let mut from = None;
         let from_name = run.first().and_then(|it| daemon.name_of(it.from));
+        let published = run
+            .first()
+            .and_then(|message| daemon.published_name(message.from));
         described.extend(run.iter().map(|message| {
             ReceivedMessage {
                 id: id_text(message.id),
@@ -256,6 +265,7 @@ fn describe(daemon: &Daemon, messages: &[QueuedMessage]) -> Vec<ReceivedMessage>
                     .get_or_insert_with(|| HEXLOWER.encode(&message.from.0))
                     .clone(),
                 from_name: from_name.clone(),
+                from_published_name: published.clone(),
                 namespace: message.namespace().to_owned(),
                 file_name: message.file_name().map(str::to_owned),
                 headers: message.headers(),

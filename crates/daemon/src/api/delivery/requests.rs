@@ -88,6 +88,7 @@ pub(super) async fn send_request(
         id: reply.id.to_string(),
         from: to.to_string(),
         from_name: daemon.name_of(to),
+        from_published_name: daemon.published_name(to),
         headers: reply.headers,
         bytes: bytes as u64,
         text,

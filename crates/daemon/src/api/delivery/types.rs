@@ -22,6 +22,9 @@ pub struct MessageStatus {
     /// The destination's name, if it is a contact.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to_name: Option<String>,
+    /// The name that the overlay's owner has published for `to`. It grants nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub to_published_name: Option<String>,
     /// `queued`, `held`, `delivered`, `cancelled`, `expired`, `rejected`, `cancelled_unconfirmed`,
     /// `expired_unconfirmed` or `unconfirmed`.
     pub state: String,
@@ -77,6 +80,9 @@ pub struct RecipientStatus {
     /// Its name, if it is a contact.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to_name: Option<String>,
+    /// The name that the overlay's owner has published for `to`. It grants nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub to_published_name: Option<String>,
     /// The state, as of any message.
     pub state: String,
     /// Why the message waits or was rejected, as an error code.
@@ -179,6 +185,9 @@ pub struct ReceivedMessage {
     /// The sender's name, if it is a contact.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from_name: Option<String>,
+    /// The name that the overlay's owner has published for `from`. It grants nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from_published_name: Option<String>,
     /// The namespace. Empty outside the application class.
     pub namespace: String,
     /// The file name that the sender gave it, if any: one path component.
@@ -258,6 +267,9 @@ pub struct ReplyMessage {
     /// Its name, if it is a contact.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from_name: Option<String>,
+    /// The name that the overlay's owner has published for `from`. It grants nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from_published_name: Option<String>,
     /// Its headers, if it has any.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub headers: BTreeMap<String, String>,

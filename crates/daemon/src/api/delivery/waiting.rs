@@ -206,6 +206,7 @@ impl Daemon {
             id: id_text(status.id),
             to: HEXLOWER.encode(&status.to.0),
             to_name: self.name_of(status.to),
+            to_published_name: self.published_name(status.to),
             state: status.state.name().to_owned(),
             duplicate: status.duplicate,
             problem,

@@ -1,4 +1,4 @@
-//! Invites an account, or all contacts with a tag, to a group.
+//! Invites an account, all contacts with a tag, or all members to a group.
 
 use axum::extract::State;
 use futures_util::stream::{StreamExt, iter};
@@ -21,7 +21,7 @@ use crate::api::state::{Daemon, Shared};
 /// The accounts that are asked for their public keys at once.
 const KEY_LOOKUPS_MAX: usize = 32;
 
-/// A request to add accounts to a group. It has either `account` or `tag`.
+/// A request to add accounts to a group. It has one of `account`, `tag` and `all`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -34,6 +34,9 @@ pub struct GroupInvitationRequest {
     /// Invites every contact that has this tag now.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tag: Option<String>,
+    /// Invites every present member of the private overlay, except blocked ones.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub all: bool,
     /// Whether the accounts become members, who can read and post. By default they do.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub member: Option<bool>,
@@ -49,7 +52,7 @@ pub struct GroupInvitationRequest {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct GroupInvitationReport {
-    /// The ticket, which serves all the accounts. With a tag, `account` is `tag:TAG`.
+    /// The ticket, which serves all the accounts. With a tag, `account` is `tag:TAG`; with `all`, it is `all`.
     #[serde(flatten)]
     pub invitation: InvitedReport,
     /// The accounts that got a new role.
@@ -78,7 +81,7 @@ pub struct LeftOutReport {
     pub message: String,
 }
 
-/// Adds an account, or all contacts with a tag, to a group and returns the ticket.
+/// Adds an account, all contacts with a tag, or all members to a group and returns the ticket.
 #[utoipa::path(post, path = "/v1/groups/invite", request_body = GroupInvitationRequest,
     responses((status = 200, description = "success", body = GroupInvitationReport), Refused))]
 pub(in crate::api) async fn invite(
@@ -136,7 +139,7 @@ pub(in crate::api) async fn invite(
     let mut readmitted = group.status().await?.former_members;
     readmitted.retain(|account| invited.contains(account));
     let ticket = group.invite_all(invitation).await?;
-    if let (&[account], None, false) = (already.as_slice(), &asked.tag, asked.history) {
+    if let (&[account], Some(_), false) = (already.as_slice(), &asked.account, asked.history) {
         return Err(GroupsError::InAlready { account }.into());
     }
     let left_out = left_out.iter().map(|(account, error)| LeftOutReport {
@@ -163,6 +166,11 @@ async fn accounts_of(
     asked: &GroupInvitationRequest,
 ) -> Result<(String, Vec<Did>), ApiError> {
     match (&asked.account, &asked.tag) {
+        (None, None) if asked.all => {
+            let audience = daemon.node.members().everyone()?;
+            Ok((audience.name, audience.recipients))
+        }
+        _ if asked.all => Err(bad_request("give only one of account, tag and all")),
         (Some(account), None) => {
             let did = daemon.destination(account).await?;
             let contacts = daemon.node.contacts().list();

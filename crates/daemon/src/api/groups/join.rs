@@ -1,7 +1,7 @@
 //! Joins a group, with its whole log or a part of it.
 
 use axum::extract::State;
-use overlane_runtime::groups::{FetchFrom, GroupTicket, JoinOptions};
+use overlane_runtime::groups::{FetchFrom, GroupTicket, GroupsError, JoinOptions};
 use serde::Deserialize;
 use utoipa::ToSchema;
 
@@ -27,8 +27,10 @@ enum JoinStart {
 #[serde(deny_unknown_fields)]
 #[schema(as = JoinGroupRequest)]
 pub(in crate::api) struct Join {
-    /// The ticket.
+    /// The ticket. In a private overlay, it may be the name of a group to which this node is invited.
     ticket: String,
+    /// With a name: the group's owner, if several groups have that name.
+    owner: Option<String>,
     /// A local name for the group. The default is the owner's name for it.
     name: Option<String>,
     /// From where to fetch the log. The default is the beginning.
@@ -59,7 +61,7 @@ impl Join {
     }
 }
 
-/// Joins a group with a ticket.
+/// Joins a group with a ticket, or by its name.
 #[utoipa::path(post, path = "/v1/groups/join", request_body = Join,
     responses((status = 200, description = "success", body = GroupReport), Refused))]
 pub(in crate::api) async fn join(
@@ -69,7 +71,32 @@ pub(in crate::api) async fn join(
     let Json(Object(asked)) = asked?;
     let mut options = JoinOptions::default().fetch(asked.fetch()?);
     options.name = asked.name;
-    let ticket: GroupTicket = asked.ticket.parse().map_err(ApiError::GroupTicket)?;
+    let ticket = match asked.ticket.parse::<GroupTicket>() {
+        Err(malformed) if daemon.node.membership().is_some() => {
+            let owner = asked
+                .owner
+                .map(|owner| daemon.resolve(&owner))
+                .transpose()?;
+            // A repeat needs no network.
+            if let Some(group) = daemon.node.find_group(asked.ticket.trim()).await?
+                && options.name.is_none()
+                && let view = group.view().await?
+                && owner.is_none_or(|owner| owner == view.owner)
+            {
+                return Ok(Json(report(&view)));
+            }
+            match daemon
+                .node
+                .members()
+                .group_ticket(&asked.ticket, owner)
+                .await
+            {
+                Err(GroupsError::BadName) => return Err(ApiError::GroupTicket(malformed)),
+                found => found?,
+            }
+        }
+        parsed => parsed.map_err(ApiError::GroupTicket)?,
+    };
     let (wanted, found) = (daemon.node.network(), ticket.network);
     if wanted != found {
         return Err(ApiError::GroupOfOtherNetwork { wanted, found });

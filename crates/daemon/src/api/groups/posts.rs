@@ -235,6 +235,8 @@ pub struct NamedPost<B = String> {
     pub body: Option<B>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub author_name: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub author_published_name: Option<String>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hidden: bool,
 }
@@ -262,6 +264,7 @@ fn named_posts<B>(
             epoch: post.epoch,
             text: text.flatten(),
             author_name: contacts.name(post.author).map(str::to_owned),
+            author_published_name: contacts.published_name(post.author),
             hidden: body.is_none() && !contacts.shows_posts(post.author),
             body,
         }

@@ -140,6 +140,10 @@ impl Daemon {
         self.node.contacts().list().name(did).map(str::to_owned)
     }
 
+    pub(super) fn published_name(&self, did: Did) -> Option<String> {
+        self.node.contacts().list().published_name(did)
+    }
+
     /// The URL of the PostgreSQL database, if the stores are in one.
     pub(super) fn database(&self) -> Option<&str> {
         (self.store.kind == OpenedStore::POSTGRES).then_some(&self.store.path)
@@ -170,7 +174,7 @@ impl Daemon {
 
     /// Resolves a request's destination. If the text contains a public key, the node learns it.
     pub(super) async fn destination(&self, text: &str) -> Result<Did, ApiError> {
-        let peer = self.node.resolve(text)?;
+        let peer = super::member_names::resolve_patiently(&self.node, text).await?;
         super::name_doubts::note(self.node.contacts().list().doubt_about(text));
         // An unknown account may be a new member whose admission has yet to arrive.
         if let Some(membership) = self.node.membership()

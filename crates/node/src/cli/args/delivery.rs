@@ -62,7 +62,8 @@ pub(in crate::cli) struct Recv {
     pub(in crate::cli) unordered: bool,
     /// Run this shell command with each body on its standard input, and acknowledge on exit code 0
     ///
-    /// The command gets OVERLANE_MESSAGE_ID, OVERLANE_LEASE, OVERLANE_FROM, OVERLANE_FROM_NAME, OVERLANE_NAMESPACE, OVERLANE_FILE_NAME and
+    /// The command gets OVERLANE_MESSAGE_ID, OVERLANE_LEASE, OVERLANE_FROM, OVERLANE_FROM_NAME,
+    /// OVERLANE_FROM_PUBLISHED_NAME, OVERLANE_NAMESPACE, OVERLANE_FILE_NAME and
     /// OVERLANE_ATTEMPT. Headers are in OVERLANE_HEADERS as JSON, and one by one as in OVERLANE_HEADER_CONTENT_TYPE.
     /// A failed message is retried with backoff, and parked if it keeps failing.
     #[arg(long, value_name = "CMD", conflicts_with_all = ["no_ack", "lease", "prefetch", "save"], value_parser = shell_command)]

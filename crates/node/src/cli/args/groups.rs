@@ -26,10 +26,10 @@ pub(in crate::cli) enum Groups {
     /// Add members to a group that you own, and print a ticket for them
     ///
     /// The ticket is not a secret: only accounts that you added can join. Without --history, a new
-    /// member can read only the posts made since the last removal. With --tag, the exit code is 1 if a
-    /// contact was left out.
+    /// member can read only the posts made since the last removal. With --tag or --all, the exit code is 1 if an
+    /// account was left out.
     #[command(
-        after_help = "Example: overlane group invite team did:key:z6MkpTHR8VNsBxYAAWHut2Geadd9jSwuBV8xRoAnwWsdvktH\n         overlane group invite team --tag sensor --history"
+        after_help = "Example: overlane group invite team did:key:z6MkpTHR8VNsBxYAAWHut2Geadd9jSwuBV8xRoAnwWsdvktH\n         overlane group invite team --tag sensor --history\n         overlane group invite team --all"
     )]
     Invite(GroupInvite),
     /// Print a group's ticket again
@@ -52,12 +52,12 @@ pub(in crate::cli) enum Groups {
         /// The account: a contact name, a DID or its prefix, a did:key or a PeerId
         account: String,
     },
-    /// Join a group with a ticket, as a member or host
+    /// Join a group with a ticket or by its name, as a member or host
     ///
     /// A member fetches the whole log, unless --from, --last or --publish-only limits it. A host always
     /// fetches all of it.
     #[command(
-        after_help = "Example: overlane group join TICKET\n         overlane group join TICKET --from now"
+        after_help = "Example: overlane group join TICKET\n         overlane group join TICKET --from now\n         overlane group join team"
     )]
     Join(GroupJoin),
     /// Post to a group
@@ -157,11 +157,14 @@ pub(in crate::cli) struct GroupInvite {
     /// The group's local name or ID
     pub(in crate::cli) group: String,
     /// The account: a contact name, or any identifier from `overlane id`
-    #[arg(required_unless_present = "tag")]
+    #[arg(required_unless_present_any = ["tag", "all"])]
     pub(in crate::cli) account: Option<String>,
     /// Invite every contact that has this tag now; one ticket serves them all
     #[arg(long, conflicts_with = "account")]
     pub(in crate::cli) tag: Option<String>,
+    /// Invite every present member of the private overlay; repeat it for later ones
+    #[arg(long, conflicts_with_all = ["account", "tag"])]
+    pub(in crate::cli) all: bool,
     /// Let it read all earlier posts too; this also works for an existing member
     #[arg(long, conflicts_with = "host_only")]
     pub(in crate::cli) history: bool,
@@ -175,8 +178,11 @@ pub(in crate::cli) struct GroupInvite {
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct GroupJoin {
-    /// The ticket from `overlane group invite`
+    /// The ticket from `overlane group invite`; in a private overlay, the group's name is enough
     pub(in crate::cli) ticket: String,
+    /// The group's owner, if several members have invited this node to a group of that name
+    #[arg(long, value_name = "MEMBER")]
+    pub(in crate::cli) owner: Option<String>,
     /// A local name for the group [default: the owner's name for it]
     #[arg(long)]
     pub(in crate::cli) name: Option<String>,

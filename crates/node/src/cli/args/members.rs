@@ -40,8 +40,30 @@ pub(in crate::cli) enum Member {
     ///
     /// Each member has its name, when it was last seen, its version, the messages that wait for it in
     /// the outbox, and its tags. Nodes that this one refuses are listed with the reason.
-    #[command(after_help = "Example: overlane member list --json")]
-    List,
+    #[command(
+        after_help = "Example: overlane member list --json\n         overlane member list --ping"
+    )]
+    List {
+        /// Also show who answers through a relay; it pings up to 256 members, for 20 seconds at most
+        #[arg(long)]
+        ping: bool,
+    },
+    /// Change the name that a team's owner publishes for a member
+    #[command(after_help = "Example: overlane member rename ben ben-desktop")]
+    Rename {
+        /// The member's name or DID, or self
+        member: String,
+        /// 1 to 32 letters, digits or the characters - _ . @
+        name: String,
+    },
+    /// Accept that a published name has moved to another account
+    ///
+    /// Until then, this node refuses to use the name.
+    #[command(after_help = "Example: overlane member accept ben")]
+    Accept {
+        /// The name
+        name: String,
+    },
     /// Remove a member, and revoke the invitation that admitted it
     ///
     /// Run this on the owner's or an administrator's node. Online members close their links to the
@@ -50,7 +72,7 @@ pub(in crate::cli) enum Member {
         after_help = "Example: overlane member remove 0f1e2d3c4b5a69788796a5b4c3d2e1f00f1e2d3c"
     )]
     Remove {
-        /// The member's DID
+        /// The member's DID or name
         did: String,
         /// Keep that invitation valid for other accounts, if this node issued it
         #[arg(long)]

@@ -57,6 +57,9 @@ pub(in crate::cli) struct Enrol {
     /// With --enrol: own a private overlay
     #[arg(long, requires = "enrol")]
     pub(in crate::cli) private: bool,
+    /// With --enrol: own a private overlay with the settings of `start --team`
+    #[arg(long, requires = "enrol")]
+    pub(in crate::cli) team: bool,
     /// With --enrol: refuse to run as an open node, as after a mistake in the environment
     #[arg(long, requires = "enrol")]
     pub(in crate::cli) require_private: bool,

@@ -9,7 +9,7 @@ use overlane_node::input::parse_listen_address;
 use super::values::seconds;
 
 pub(super) const START_HELP: &str = "\
-Example: overlane start --private --listen 0.0.0.0:7420 --name ben
+Example: overlane start --team --listen 0.0.0.0:7420 --name ben
          overlane start TICKET            join with a ticket from `overlane invite`
          overlane start --leaf TICKET     join as a device or laptop
          overlane start                   start again, as after a reboot";
@@ -22,6 +22,11 @@ pub(in crate::cli) struct Start {
     /// Own a private overlay: a network that only accounts invited by this node can use
     #[arg(long, conflicts_with = "ticket")]
     pub(in crate::cli) private: bool,
+    /// Own a private overlay whose members know each other by name, and hold their mail for a week
+    ///
+    /// This is --private with the settings overlay.names, inbox.lifetime_ms and inbox.copies.
+    #[arg(long, conflicts_with = "ticket")]
+    pub(in crate::cli) team: bool,
     /// Run as a leaf from now on: outside the ring, as for a device or a laptop
     #[arg(long)]
     pub(in crate::cli) leaf: bool,

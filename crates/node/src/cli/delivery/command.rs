@@ -63,6 +63,10 @@ pub(super) async fn run(
             )
             .env("OVERLANE_FROM", &message.from)
             .env(
+                "OVERLANE_FROM_PUBLISHED_NAME",
+                message.from_published_name.as_deref().unwrap_or_default(),
+            )
+            .env(
                 "OVERLANE_FROM_NAME",
                 message.from_name.as_deref().unwrap_or_default(),
             )

@@ -39,6 +39,7 @@ pub(super) fn steps(home: &Home, output: &Output) -> Vec<Step> {
                 .filter_map(|issued| ticket(issued, overlane)),
         )
         .chain(doubtful_names(home, overlane))
+        .chain(super::team::steps(home, &report, overlane))
         .collect()
 }
 

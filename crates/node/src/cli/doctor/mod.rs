@@ -22,6 +22,7 @@ mod running;
 mod socket;
 mod stopped;
 mod storage;
+mod team;
 mod way;
 
 use std::time::{Duration, Instant};

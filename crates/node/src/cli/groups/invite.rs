@@ -15,6 +15,7 @@ pub(super) fn invite(home: &Home, args: GroupInvite, output: &Output) -> Result<
     asked.member = Some(!args.host_only);
     asked.host = args.host || args.host_only;
     asked.history = args.history;
+    asked.all = args.all;
     let report = request::post::<GroupInvitationReport>(home, "/v1/groups/invite", &asked);
     let report = report.map_err(|failure| match failure.code() {
         "group/in_already" => failure.with_remedy(format!(
@@ -25,17 +26,27 @@ pub(super) fn invite(home: &Home, args: GroupInvite, output: &Output) -> Result<
         _ => failure,
     })?;
     output.answer(&report, |report| report.invitation.ticket.clone())?;
-    for account in report.readmitted.iter().filter(|_| asked.tag.is_some()) {
+    let (noun, remedy) = match asked.all {
+        true => ("member", "remove it again"),
+        false => ("contact", "remove and untag it"),
+    };
+    for account in report.readmitted.iter().filter(|_| asked.account.is_none()) {
         notice(names::in_message(&format!(
-            "warning: readmitted {account}, which had been removed or had left; to keep it out, remove and untag it"
+            "warning: readmitted {account}, which had been removed or had left; to keep it out, {remedy}"
         )));
     }
-    if asked.tag.is_some() && !output.json {
+    if asked.account.is_none() && !output.json {
         notice(format!(
             "invited {}; {} already in the group",
-            counted(report.invited.len(), "contact"),
+            counted(report.invited.len(), noun),
             report.already.len()
         ));
+        if asked.all {
+            notice(format!(
+                "they need no ticket: overlane group join {}",
+                shell_word(&asked.group)
+            ));
+        }
         for contact in &report.left_out {
             let line = format!("left out {}: {}", contact.account, contact.message);
             notice(names::in_message(&line));

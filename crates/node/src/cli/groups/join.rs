@@ -22,7 +22,8 @@ pub(super) fn join(home: &Home, args: &GroupJoin, output: &Output) -> Result<Don
         ("ticket", args.ticket.clone().into()),
         ("name", args.name.clone().into()),
     ];
-    let fields = fields.into_iter().chain(part);
+    let owner = args.owner.clone().map(|owner| ("owner", owner.into()));
+    let fields = fields.into_iter().chain(part).chain(owner);
     let asked: Map<_, _> = fields
         .map(|(name, value)| (name.to_owned(), value))
         .collect();
@@ -46,15 +47,21 @@ pub(super) fn join(home: &Home, args: &GroupJoin, output: &Output) -> Result<Don
     if is_partial && joined.host {
         notice("warning: this node is a host of the group, so it fetches the whole log");
     }
+    let is_uninvited = joined
+        .courses
+        .iter()
+        .any(|sync| sync.error.as_deref() == Some("group/not_here"));
     output.answer(&joined, |joined| {
         let mut text = Text::new(match joined.revision {
+0 if is_uninvited => format!("joining {}, but a host says that this node is not invited; it keeps trying until {} invites it", joined.name, joined.owner),
             0 => format!(
                 "joining {}; no host has answered yet, and the node keeps trying",
                 joined.name
             ),
             _ => format!("joined {}", joined.name),
         });
-        text.append(super::fields(joined));
+        if !args.ticket.starts_with("group:") { text.field("owner", &joined.owner); }
+text.append(super::fields(joined));
         text
     })?;
     Ok(Done::Yes)

@@ -188,7 +188,10 @@ fn stored_line(post: &NamedPost) -> String {
     format!(
         "{:>6}  {}  {body}",
         post.seq,
-        post.author_name.as_ref().unwrap_or(&post.author)
+        post.author_name
+            .as_ref()
+            .or(post.author_published_name.as_ref())
+            .unwrap_or(&post.author)
     )
 }
 

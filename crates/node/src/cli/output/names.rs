@@ -1,4 +1,4 @@
-//! Puts contact names into the output of every command.
+//! Puts contact names and published names into the output of every command.
 //!
 //! JSON gains fields beside each DID. Text shows the name instead of the DID, so a suggested
 //! command stays valid.
@@ -73,7 +73,12 @@ pub(super) fn in_text(result: &impl Serialize, text: String) -> String {
         let mut dids = BTreeSet::from_iter(annotate(&mut value, &list));
         let quoted = peer_text(&value);
         dids.retain(|did| !quoted.contains(&did.to_string()));
-        let name = |did| list.name(did).filter(|_| dids.contains(&did));
+        // `id` and `status` must print the node's own address. Only among the others does it go by its name.
+        let is_among_others = ["author", "members"]
+            .iter()
+            .any(|field| value.get(field).is_some());
+        dids.retain(|did| is_among_others || !list.is_own(*did));
+        let name = |did| list.display_name(did).filter(|_| dids.contains(&did));
         Some(replace(&text, name))
     };
     current().and_then(named).unwrap_or(text)
@@ -85,7 +90,7 @@ pub(in crate::cli) fn in_message(message: &str) -> String {
         return message.to_owned();
     };
     replace(message, |did| {
-        let name = list.name(did)?;
+        let name = list.display_name(did).filter(|_| !list.is_own(did))?;
         (!message.contains(&format!("{did} ({name})"))).then_some(name)
     })
 }
@@ -108,15 +113,15 @@ fn peer_text(value: &Value) -> String {
 }
 
 /// Replaces the DIDs that stand alone. Names in a column are padded to the longest of them.
-fn replace<'a>(text: &str, name: impl Fn(Did) -> Option<&'a str>) -> String {
+fn replace<N: AsRef<str>>(text: &str, name: impl Fn(Did) -> Option<N>) -> String {
     let (_, longest) = replace_padded(text, &name, 0);
     replace_padded(text, &name, longest).0
 }
 
 /// Also returns the length of the longest name in a column.
-fn replace_padded<'a>(
+fn replace_padded<N: AsRef<str>>(
     text: &str,
-    name: impl Fn(Did) -> Option<&'a str>,
+    name: impl Fn(Did) -> Option<N>,
     width: usize,
 ) -> (String, usize) {
     let (mut replaced, mut rest) = (String::with_capacity(text.len()), text);
@@ -130,6 +135,7 @@ fn replace_padded<'a>(
             && after.chars().next().is_none_or(|it| " \n,;:)".contains(it))
             && let Some(name) = word.parse().ok().and_then(&name)
         {
+            let name = name.as_ref();
             if after.starts_with("  ") {
                 longest = longest.max(name.chars().count());
                 replaced += &format!("{name:width$}");

@@ -33,6 +33,14 @@ pub(in crate::cli) fn serve(home: &Home, mut args: Run, output: &Output) -> Resu
         ));
         args.name = args.name.and(Some(short));
     }
+    if args.enrol.team {
+        let settings = super::team_settings(home, &args.sources());
+        args.set.set.extend(
+            settings
+                .into_iter()
+                .map(|(key, value)| (key.to_owned(), value)),
+        );
+    }
     // Looked at first, because the secret may appear just after the attempt to read it.
     let lacked_secret = lacks_secret(home, &args);
     let ended = prepare(home, &args, output).and_then(|()| run::run(home, args, output));
@@ -156,7 +164,7 @@ fn refuse_open(home: &Home, args: &Run) -> Result<(), Failure> {
 }
 
 fn enrol(home: &Home, args: &Run, output: &Output) -> Result<(), Failure> {
-    let owns = args.enrol.private || is_private_by_environment()?;
+    let owns = args.enrol.private || args.enrol.team || is_private_by_environment()?;
     let source = TicketSource::of(args, owns)?;
     if !owns && source.is_none() {
         return Ok(());

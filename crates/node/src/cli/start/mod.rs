@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use overlane_core::Fault;
 use overlane_node::api::{Client, ModeName, StatusReport};
 use overlane_node::contacts::valid_name;
-use overlane_node::home::{Config, Home, Sources};
+use overlane_node::home::{Config, Home, Origin, Sources};
 use overlane_node::link::http::NodeUrl;
 use serde::Serialize;
 
@@ -31,6 +31,9 @@ const READY_WITHIN: Duration = Duration::from_secs(120);
 const BUSY_WITHIN: Duration = Duration::from_secs(15);
 
 const BUSY_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// A week of mail, with room for a message of the largest size.
+const TEAM_MAIL: [(&str, &str); 2] = [("inbox.lifetime_ms", "604800000"), ("inbox.copies", "4096")];
 
 #[derive(Serialize)]
 struct Started {
@@ -70,12 +73,16 @@ pub(super) fn start(home: &Home, args: &Start, output: &Output) -> Result<Done, 
         ("role", args.leaf.then(|| "leaf".to_owned())),
         ("profile", args.profile.clone()),
     ];
+    let team = args
+        .team
+        .then(|| team_settings(home, &Sources::of_process()));
     let steps = Steps {
         home,
         args,
         ticket: ticket.as_ref(),
         chosen: (chosen.into_iter())
             .filter_map(|(key, value)| Some((key, value?)))
+            .chain(team.into_iter().flatten())
             .collect(),
         output,
     };
@@ -93,6 +100,24 @@ pub(super) fn start(home: &Home, args: &Start, output: &Output) -> Result<Done, 
     }
     output.answer(&started, |started| describe(started, output))?;
     Ok(started.joined.as_ref().map_or(Done::Yes, Joined::done))
+}
+
+/// The keys that `--team` sets. A mail setting that the operator has changed stays.
+fn team_settings(home: &Home, sources: &Sources) -> Vec<(&'static str, String)> {
+    let settings = home.settings(sources).ok();
+    let is_chosen = |key: &str| {
+        settings
+            .iter()
+            .flat_map(|settings| settings.all())
+            .any(|setting| {
+                setting.name == key
+                    && !matches!(setting.origin, Origin::Default | Origin::Profile { .. })
+            })
+    };
+    let mail = TEAM_MAIL.into_iter().filter(|(key, _)| !is_chosen(key));
+    mail.chain([("overlay.names", "true")])
+        .map(|(key, value)| (key, value.to_owned()))
+        .collect()
 }
 
 /// Whether another process is creating, starting or stopping this node.
@@ -134,7 +159,7 @@ impl Steps<'_> {
         if created {
             self.create()?;
         }
-        if self.args.private {
+        if self.args.private || self.args.team {
             self.make_private(was_running)?;
         }
         self.configure(was_running)?;
@@ -211,7 +236,7 @@ impl Steps<'_> {
             _ => {
                 let message = "this node is a member of another account's private overlay";
                 let failure = Failure::new("overlay/already_joined", Fault::Usage, message);
-                Err(failure.with_remedy("leave out --private, or choose another home"))
+                Err(failure.with_remedy("leave out --private and --team, or choose another home"))
             }
         }
     }

@@ -1,0 +1,69 @@
+// A member of a team sees its colleagues by name, checks who answers, and joins a room.
+//
+//   node team.mjs FOLDER     # saves screenshots in FOLDER
+import { mkdirSync } from "node:fs";
+import { join } from "node:path";
+import { Browser, tests } from "../../../../scripts/checks/browser.mjs";
+import { Daemon } from "./nodes.mjs";
+
+const shots = process.argv[2];
+mkdirSync(shots, { recursive: true });
+const { test, end } = tests("team");
+
+const server = await new Daemon("server").init();
+await server.run("--enrol", "--team", "--name", "server");
+
+/** @param {string} name */
+async function colleague(name) {
+  const node = await new Daemon(name).init();
+  await node.run("--leaf");
+  await node.overlane("join", (await server.overlane("invite", name))[0].ticket);
+  return node;
+}
+
+const [ann, ben, cleo] = [await colleague("ann"), await colleague("ben"), await colleague("cleo")];
+await cleo.overlane("send", "ann", "I am off for today.");
+await cleo.process.stop();
+
+const browser = await new Browser(["--hide-scrollbars"]).start();
+const page = await browser.context.newPage();
+await page.setViewportSize({ width: 1200, height: 700 });
+await page.goto(await ann.dashboard());
+
+/** @param {string} name */
+const press = (name) => page.getByRole("button", { name, exact: true }).click();
+
+/** @type {(selector: string, hasText: RegExp) => Promise<void>} */
+const shows = (selector, hasText) => page.locator(selector, { hasText }).first().waitFor();
+
+await test("messages and groups show published names", async () => {
+  await shows("#unread", /^cleo.*off for today.*Add contact/);
+  await server.overlane("group", "create", "lunch");
+  await server.overlane("group", "invite", "lunch", "--all");
+  await press("Join group");
+  await page.getByLabel("Group ticket or name").fill("lunch");
+  await press("Join");
+  await shows("#groups", /lunch.*Members: you.*ben/);
+  await page.screenshot({ path: join(shots, "team-overview.png"), fullPage: true });
+});
+
+await test("a check finds the members that answer through the server", async () => {
+  await press("Members");
+  await press("Check who answers");
+  await shows("#member-rows tr", /^ben.*Answers/);
+  await shows("#member-rows tr", /^cleo.*Offline no answer/);
+});
+
+await test("a name that has moved is shown as such until it is accepted", async () => {
+  await server.overlane("member", "rename", "ben", "benjamin");
+  await server.overlane("member", "rename", "cleo", "ben");
+  await shows("#member-rows tr", /now called ben/);
+  await page.screenshot({ path: join(shots, "team-members.png"), fullPage: true });
+  await press("Accept the name ben");
+  await press("Accept");
+  await shows("#member-rows tr", /^ben .*Offline/);
+});
+
+await browser.end();
+for (const node of [server, ann, ben]) await node.process.kill();
+end();
