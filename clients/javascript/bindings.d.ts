@@ -1,7 +1,7 @@
 // The interface of bindings.js, which wasm-bindgen generates from the overlane-web crate.
 import type {
   GroupInfo, MessageInfo, NackOptions, NodeEvent, NodeOptions, Page, Post, ReceiveOptions, RefusedPost, Reply,
-  Selection, SendOptions, SendStatus, Status, TicketInfo, UnsentPost, Usage,
+  PublishedName, Selection, SendOptions, SendStatus, Status, TicketInfo, UnsentPost, Usage,
 } from "./records.js";
 
 type Bytes = Uint8Array<ArrayBuffer>;
@@ -39,6 +39,8 @@ export interface WebNode {
   join(ticket: string, signal?: AbortSignal): Promise<{ did: string; url: string }>;
   leave(url: string): Promise<boolean>;
   connect(peer: string, signal?: AbortSignal): Promise<void>;
+  names(): Promise<PublishedName[]>;
+  acceptName(name: string): Promise<void>;
   status(): Status;
   stats(): Promise<Usage>;
   exportIdentity(passphrase: string): Promise<Bytes>;
@@ -78,7 +80,9 @@ export interface WebNode {
   listQueue(options: Selection & { parked?: boolean; limit?: number; bodies?: boolean }): Promise<Listed[]>;
   groups(): Promise<GroupInfo[]>;
   joinGroup(
-    ticket: string, options: { name?: string; from?: "now"; sinceMs?: number; last?: number; publishOnly?: true }, signal?: AbortSignal,
+    ticket: string,
+    options: { name?: string; owner?: string; from?: "now"; sinceMs?: number; last?: number; publishOnly?: true },
+    signal?: AbortSignal,
   ): Promise<GroupInfo>;
   postGroup(group: string, bodies: (string | Uint8Array)[], key?: string): Promise<{ id: string; seq?: number }[]>;
   readGroup(

@@ -32,6 +32,7 @@ export { OverlaneError, OverlaneNode };
  * @typedef {import("./records.js").ReadAfterOptions} ReadAfterOptions
  * @typedef {import("./records.js").ReadOptions} ReadOptions
  * @typedef {import("./records.js").ReceiveOptions} ReceiveOptions
+ * @typedef {import("./records.js").PublishedName} PublishedName
  * @typedef {import("./records.js").RefusedPost} RefusedPost
  * @typedef {import("./records.js").Reply} Reply
  * @typedef {import("./records.js").RequestOptions} RequestOptions

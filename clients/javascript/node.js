@@ -328,12 +328,12 @@ export class OverlaneNode {
 
   /**
    * Joins a group whose owner has invited this node's `didKey`. A repeat needs no network, and changes nothing.
-   * @param {string} ticket The output of `overlane group invite`.
+   * @param {string} ticket The output of `overlane group invite`, or in a private overlay the group's name.
    * @param {JoinGroupOptions} [options]
    */
-  async joinGroup(ticket, { name, from, last, publishOnly, signal, ...unknown } = {}) {
+  async joinGroup(ticket, { name, owner, from, last, publishOnly, signal, ...unknown } = {}) {
     warnOfUnknown("joinGroup", unknown);
-    const options = { name, ...joinStart({ from, last, publishOnly }) };
+    const options = { name, owner, ...joinStart({ from, last, publishOnly }) };
     return new Group(this.#node, this.#bodies, await call(() => this.#node.joinGroup(ticket, options, signal)));
   }
 
@@ -369,6 +369,19 @@ export class OverlaneNode {
    */
   exportIdentity(passphrase) {
     return call(() => this.#node.exportIdentity(passphrase));
+  }
+
+  /** Lists the names that the overlay's owner has published. */
+  names() {
+    return call(() => this.#node.names());
+  }
+
+  /**
+   * Accepts that a published name has moved to another account.
+   * @param {string} name
+   */
+  acceptName(name) {
+    return call(() => this.#node.acceptName(name));
   }
 
   /** Returns the links, the saved peers and any failure. */

@@ -163,6 +163,8 @@ export interface MessageInfo {
   id: string;
   /** The sender's DID, which the node has verified. */
   from: string;
+  /** The name that the overlay's owner has published for the sender. It grants nothing. */
+  fromPublishedName?: string;
   /** The size of the body. */
   bytes: number;
   namespace: string;
@@ -226,6 +228,8 @@ export interface Post {
   seq: number;
   id: string;
   author: string;
+  /** The name that the overlay's owner has published for the author. */
+  authorPublishedName?: string;
   writtenMs: number;
   /** Absent if this node cannot decrypt the post. */
   body?: Uint8Array<ArrayBuffer>;
@@ -245,7 +249,17 @@ export interface RefusedPost {
 }
 
 /** At most one of `from`, `last` and `publishOnly` may be given. They apply only to the first join. */
+/** A name that the overlay's owner has published. It works wherever a DID does. */
+export interface PublishedName {
+  name: string;
+  did: string;
+  /** This node knew another account by the name, and refuses it until `acceptName`. */
+  moved: boolean;
+}
+
 export interface JoinGroupOptions extends Abortable {
+  /** In a join by name: the group's owner, if several groups have that name. */
+  owner?: string | undefined;
   /** The group's name on this node, instead of the owner's name for it. */
   name?: string | undefined;
   /** Fetch only the posts from this point on. The default is "beginning". */

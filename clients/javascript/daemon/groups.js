@@ -41,8 +41,11 @@ export const needs = (feature, release, refusal = /unknown field/) => (error) =>
  * @param {any} report
  * @returns {StoredPost}
  */
-const storedPost = ({ seq, id, author, written_ms: writtenMs, body: hex }) => (
-  present({ seq, id, author, writtenMs, body: hex == null ? undefined : new Uint8Array(Buffer.from(hex, "hex")) })
+const storedPost = ({ seq, id, author, author_published_name: name, written_ms: writtenMs, body: hex }) => (
+  present({
+    seq, id, author, authorPublishedName: name, writtenMs,
+    body: hex == null ? undefined : new Uint8Array(Buffer.from(hex, "hex")),
+  })
 );
 
 /** What all handles of one client share. */
@@ -204,7 +207,26 @@ export class Group extends GroupReader {
    */
   async inviteTag(tag, { history, ...unknown } = {}) {
     warnOfUnknown("inviteTag", unknown);
-    const report = await this.#invite({ tag, member: true, host: false }, history);
+    return this.#inviteMany({ tag }, history);
+  }
+
+  /**
+   * Like `invite`, for every present member of the private overlay. They can join by the group's name.
+   * @param {Pick<GroupInviteOptions, "history">} [options]
+   * @returns {Promise<Invitation>}
+   */
+  async inviteAll({ history, ...unknown } = {}) {
+    warnOfUnknown("inviteAll", unknown);
+    return this.#inviteMany({ all: true }, history);
+  }
+
+  /**
+   * @param {object} audience
+   * @param {boolean | undefined} history
+   * @returns {Promise<Invitation>}
+   */
+  async #inviteMany(audience, history) {
+    const report = await this.#invite({ ...audience, member: true, host: false }, history);
     const { ticket, invited = [], already = [], left_out: leftOut = [] } = report;
     const reasons = leftOut.map((/** @type {any} */ { account, message }) => [account, message]);
     return { ticket, invited, already, leftOut: Object.fromEntries(reasons) };
@@ -216,6 +238,7 @@ export class Group extends GroupReader {
    */
   #invite(fields, history) {
     const json = { group: this.id, ...fields, history: history || undefined };
+    if ("all" in fields) return this.#call("invite", json).catch(needs("invitations of all members", "0.8.0"));
     return this.#groups.callNew("invitations with history or by tag", "POST", "/v1/groups/invite", json);
   }
 

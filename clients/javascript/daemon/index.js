@@ -20,6 +20,7 @@ export { OverlaneError, OverlaneNode };
  * @typedef {import("../records.js").Post} Post
  * @typedef {import("../records.js").ReadAfterOptions} ReadAfterOptions
  * @typedef {import("../records.js").ReadOptions} ReadOptions
+ * @typedef {import("../records.js").PublishedName} PublishedName
  * @typedef {import("../records.js").RefusedPost} RefusedPost
  * @typedef {import("../records.js").Reply} Reply
  * @typedef {import("../records.js").Selection} Selection

@@ -16,6 +16,7 @@ import { Sends } from "./sends.js";
 import { DaemonWorker } from "./worker.js";
 
 /** @import { Abortable, Body, CodedError, ConsumeOptions, JoinGroupOptions, Reply, Selection, SendStatus, Usage } from "../records.js" */
+/** @import { PublishedName } from "../records.js" */
 /** @import { Call } from "./api.js" */
 /** @import { BatchMessage, Contact, Handler, InviteOptions, Message, MessageInfo, ReceiveOptions, RequestOptions, SendOptions } from "./records.js" */
 /** @import { Fetched, Share, ShareStatus } from "./records.js" */
@@ -134,6 +135,28 @@ export class OverlaneNode {
    */
   async contacts() {
     return (await this.#api.call("GET", "/v1/contacts")).contacts.map(reports.contact);
+  }
+
+  /**
+   * Lists the names that the overlay's owner has published.
+   * @returns {Promise<PublishedName[]>}
+   */
+  async names() {
+    const { published = {} } = await this.#api.call("GET", "/v1/contacts");
+    const { owner_status: owner, members } = await this.#api.call("GET", "/v1/overlay", { query: { brief: true } });
+    const moved = [owner, ...members].filter((member) => member?.moved_name);
+    return [
+      ...Object.entries(published).map(([did, name]) => ({ name, did, moved: false })),
+      ...moved.map(({ did, moved_name: name }) => ({ name, did, moved: true })),
+    ].sort((one, other) => (one.name < other.name ? -1 : 1));
+  }
+
+  /**
+   * Accepts that a published name has moved to another account.
+   * @param {string} name
+   */
+  async acceptName(name) {
+    await this.#api.call("POST", "/v1/overlay/accept-name", { json: { name } }).catch(needs("names", "0.8.0"));
   }
 
   /**
@@ -487,19 +510,21 @@ export class OverlaneNode {
 
   /**
    * Joins a group whose owner has invited this node. A repeat is harmless.
-   * @param {string} ticket
+   * @param {string} ticket In a private overlay, the group's name is enough.
    * @param {JoinGroupOptions} [options]
    * @returns {Promise<Group>}
    */
-  async joinGroup(ticket, { name, from, last, publishOnly, signal, ...unknown } = {}) {
+  async joinGroup(ticket, { name, owner, from, last, publishOnly, signal, ...unknown } = {}) {
     warnOfUnknown("joinGroup", unknown);
     const start = joinStart({ from, last, publishOnly });
-    const json = { ticket, name, from: start.from, since_ms: start.sinceMs, last: start.last, publish_only: start.publishOnly };
+    const json = { ticket, name, owner, from: start.from, since_ms: start.sinceMs, last: start.last, publish_only: start.publishOnly };
     const joining = this.#api.call("POST", "/v1/groups/join", { json, signal }).catch(needs("joins from a later point", "0.6.0"));
     return new Group(this.#groups, await joining.catch(async (error) => {
       if (!hasCode(error, "group/known_already")) throw error;
       // A ticket contains its group's id.
-      const joined = (await this.#groups.list()).find((report) => ticket.toLowerCase().includes(report.group));
+      const joined = (await this.#groups.list()).find((report) => (
+        ticket.toLowerCase().includes(report.group) || (report.name === name && error.message.includes(`"${name}"`))
+      ));
       return joined && (name ?? joined.name) === joined.name ? joined : Promise.reject(error);
     }));
   }

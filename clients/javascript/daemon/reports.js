@@ -47,6 +47,7 @@ export const message = (report) => present({
   id: report.id,
   from: report.from,
   fromName: report.from_name,
+  fromPublishedName: report.from_published_name,
   bytes: report.bytes,
   namespace: report.namespace,
   fileName: report.file_name,

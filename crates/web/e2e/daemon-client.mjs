@@ -321,3 +321,30 @@ test("a refused batch is sent singly, unless it may have arrived", async () => {
   assert.deepEqual(await attempt(new OverlaneError("api/bad_request", "usage", "unknown query parameter `statuses`")), ["batch,a,b,c,d", "abcd"]);
   assert.deepEqual(await attempt(new OverlaneError("api/broken", "unreachable", "")), ["batch", "!!!!"]);
 });
+
+test("members of a team know each other by name", LIMIT, async (context) => {
+  const hub = await open(join(root, "team-hub"), { private: true, settings: { "overlay.names": "true" } });
+  const [ann, ben] = [await open(join(root, "team-ann")), await open(join(root, "team-ben"))];
+  context.after(() => Promise.all([hub, ann, ben].map((node) => node.close())));
+  await ann.join(await hub.invite({ name: "ann" }));
+  await ben.join(await hub.invite({ name: "ben" }));
+  for (const node of [ann, ben]) while ((await node.names()).length < 2) await sleep(50);
+  await ann.send("ben", "hello");
+  const message = await ben.receive();
+  assert.deepEqual([message.fromName, message.fromPublishedName], [undefined, "ann"]);
+  await message.ack();
+
+  const lunch = await ann.createGroup("lunch");
+  assert.equal((await lunch.inviteAll()).invited.length, 2);
+  await lunch.post("noon?");
+  await ben.joinGroup("lunch", { name: "food", owner: "ann" });
+  const { posts } = await (await ben.joinGroup("lunch", { name: "food" })).readAfter(undefined, { waitMs: 60_000 });
+  assert.equal(posts[0].authorPublishedName, "ann");
+
+  await hub.addContact("anna", ann.did);
+  await hub.addContact("ann", ben.did);
+  while (!(await ann.names()).some(({ moved }) => moved)) await sleep(50);
+  await assert.rejects(ann.send("ann", "hello"), { code: "contact/name_moved" });
+  await ann.acceptName("ann");
+  assert.equal((await ann.send("ann", "hello")).to, ben.did);
+});

@@ -8,6 +8,7 @@ import guide from "./guide.test.mjs";
 import identity from "./identity.test.mjs";
 import links from "./links.test.mjs";
 import messages from "./messages.test.mjs";
+import names from "./names.test.mjs";
 import packaging from "./package.test.mjs";
 import pages from "./pages.test.mjs";
 import quota from "./quota.test.mjs";
@@ -21,7 +22,7 @@ import { World } from "./world.mjs";
 
 const filters = process.argv.slice(2);
 const all = [
-  messages, links, services, stores, faults, shared, starts, quota, groups, guide, identity, pages, packaging, released,
+  messages, links, services, stores, faults, shared, starts, quota, groups, names, guide, identity, pages, packaging, released,
   example,
 ].flat();
 const selected = all.filter(({ name, core }) => (filters.length > 0 ? filters.some((it) => name.includes(it)) : core || !FIREFOX));

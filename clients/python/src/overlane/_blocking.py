@@ -45,7 +45,7 @@ class Node:
     """Attaches to a home's daemon, or starts one that runs until its last client has closed or exited.
 
     Any thread may use it. A forked process makes its own connections at its first call, and inherits no consumer.
-    A peer is a contact's name, a DID or `self`. Durations are seconds.
+    A peer is a contact's name, a published name, a DID or `self`. Durations are seconds.
     """
 
     def __init__(self, home: str | os.PathLike[str] | None = None, **options: Unpack[NodeOptions]) -> None:
@@ -147,13 +147,16 @@ class Node:
         start: JoinStart = "beginning",
         last: int | None = None,
         publish_only: bool = False,
+        owner: str | None = None,
     ) -> "Group":
         """Joins a group whose owner has invited this node. `name` replaces the owner's name. A repeat is harmless.
 
         The node fetches the log from `start` on, or else its `last` posts and all later ones, or with `publish_only`,
-        nothing.
+        nothing. In a private overlay, `ticket` may be the group's name, and `owner` chooses among several such groups.
         """
-        joining = self._node.join_group(ticket, name=name, start=start, last=last, publish_only=publish_only)
+        joining = self._node.join_group(
+            ticket, name=name, start=start, last=last, publish_only=publish_only, owner=owner
+        )
         return Group(self, self._run(joining))
 
     def group(self, name: str) -> "Group":
@@ -193,6 +196,7 @@ class Node:
     tag = _blocking(AsyncNode.tag)
     untag = _blocking(AsyncNode.untag)
     members = _blocking(AsyncNode.members)
+    accept_name = _blocking(AsyncNode.accept_name)
     invite = _blocking(AsyncNode.invite)
     join = _blocking(AsyncNode.join)
     share = _blocking(AsyncNode.share)
@@ -217,6 +221,7 @@ class Group:
 
     info = _blocking_handle(AsyncGroup.info)
     invite = _blocking_handle(AsyncGroup.invite)
+    invite_all = _blocking_handle(AsyncGroup.invite_all)
     invite_tag = _blocking_handle(AsyncGroup.invite_tag)
     remove = _blocking_handle(AsyncGroup.remove)
     post = _blocking_handle(AsyncGroup.post)

@@ -73,6 +73,8 @@ class Post:
     """The Unix time by the author's clock."""
     body: bytes | None
     """None if this node lacks the key, as for a post from before an invitation without `history`."""
+    author_published_name: str | None = None
+    """The name that the overlay's owner has published for the author."""
 
     @property
     def text(self) -> str:
@@ -161,14 +163,19 @@ def _parse_post(post: dict[str, Any]) -> Post:
     return parse(Post, {**post, "body": bytes.fromhex(body) if isinstance(body, str) else body})
 
 
+def _parse_invitation(report: Any) -> Invitation:
+    left_out = {entry["account"]: entry["message"] for entry in report.get("left_out", [])}
+    return Invitation(report["ticket"], report.get("invited", []), report.get("already", []), left_out)
+
+
 async def request_join(
-    node: "AsyncNode", ticket: str, name: str | None, start: JoinStart, last: int | None, publish_only: bool
+    node: "AsyncNode", group: Mapping[str, object], start: JoinStart, last: int | None, publish_only: bool
 ) -> Any:
     if not isinstance(start, datetime) and start not in ("beginning", "now"):
         raise ValueError(f"start must be 'beginning', 'now' or a datetime, not {start!r}")
     part = {} if start == "beginning" else _position(start)
     part |= ({} if last is None else {"last": last}) | ({"publish_only": True} if publish_only else {})
-    body = {"ticket": ticket, "name": name, **part}
+    body = {**group, **part}
     return await _call_new(node, "joins with a part of the log", "POST", "/v1/groups/join", body, release="0.6.0")
 
 
@@ -212,9 +219,13 @@ class AsyncGroup:
 
     async def invite_tag(self, tag: str, *, history: bool = False) -> Invitation:
         """Like `invite`, for the contacts that have `tag` now."""
-        report = await self._invite({"tag": tag, "member": True, "host": False}, history)
-        left_out = {entry["account"]: entry["message"] for entry in report.get("left_out", [])}
-        return Invitation(report["ticket"], report.get("invited", []), report.get("already", []), left_out)
+        return _parse_invitation(await self._invite({"tag": tag, "member": True, "host": False}, history))
+
+    async def invite_all(self, *, history: bool = False) -> Invitation:
+        """Like `invite`, for every present member of the private overlay. They can join by the group's name."""
+        feature, body = "invitations of all members", {"group": self.id, "all": True, "history": history}
+        report = await _call_new(self._node, feature, "POST", "/v1/groups/invite", body, release="0.8.0")
+        return _parse_invitation(report)
 
     async def _invite(self, fields: Mapping[str, object], history: bool) -> Any:
         body = {"group": self.id, **fields} | ({"history": True} if history else {})

@@ -357,10 +357,17 @@ class AsyncNode:
     async def _change_contact(self, method: str, path: str, body: Mapping[str, object]) -> Contact:
         return parse(Contact, (await self._api.call(method, f"/v1/contacts{path}", None, body))["contact"])
 
-    async def members(self) -> list[Member]:
-        """The private overlay's members and removed members, after its owner unless that is this node."""
-        overlay = await self._api.call("GET", "/v1/overlay")
+    async def members(self, *, ping: bool = False) -> list[Member]:
+        """The private overlay's members and removed members, after its owner unless that is this node.
+
+        `ping` also finds out who answers through a relay, which takes up to 20 seconds.
+        """
+        overlay = await self._api.call("GET", "/v1/overlay", {"ping": "true"} if ping else None)
         return [parse(Member, it) for it in [overlay.get("owner_status"), *overlay["members"]] if it]
+
+    async def accept_name(self, name: str) -> None:
+        """Accepts that a published name has moved to another account, which ends the error `contact/name_moved`."""
+        await self._api.call("POST", "/v1/overlay/accept-name", None, {"name": name})
 
     async def invite(
         self,
@@ -408,18 +415,21 @@ class AsyncNode:
         start: JoinStart = "beginning",
         last: int | None = None,
         publish_only: bool = False,
+        owner: str | None = None,
     ) -> AsyncGroup:
         """Joins a group whose owner has invited this node. `name` replaces the owner's name. A repeat is harmless.
 
         The node fetches the log from `start` on, or else its `last` posts and all later ones, or with `publish_only`,
-        nothing.
+        nothing. In a private overlay, `ticket` may be the group's name, and `owner` chooses among several such groups.
         """
         try:
-            report = await request_join(self, ticket, name, start, last, publish_only)
+            wanted = {"ticket": ticket, "name": name} | ({} if owner is None else {"owner": owner})
+            report = await request_join(self, wanted, start, last, publish_only)
         except OverlaneError as error:
             for group in await self.groups() if error.code == "group/known_already" else []:
                 # A ticket contains its group's id.
-                if group.id in ticket.lower() and name in (None, group.name):
+                is_same = group.id in ticket.lower() or f'"{group.name}"' in error.message
+                if is_same and name in (None, group.name):
                     return group
             raise
         return AsyncGroup(self, report)

@@ -59,6 +59,7 @@ class Recipient:
     to_name: str | None = None
     problem: str | None = None
     headers_dropped: bool = False
+    to_published_name: str | None = None
 
 
 @dataclass(slots=True)
@@ -117,6 +118,12 @@ class Member:
     version: str | None = None
     backlog: int | None = None
     """The messages that wait for it in this node's outbox."""
+    published_name: str | None = None
+    """The name that the owner has published for it."""
+    moved_name: str | None = None
+    """The published name that has moved to it from another account, until `accept_name`."""
+    answers: bool | None = None
+    """With `ping`: whether it is linked, or answers through a relay."""
 
 
 @dataclass(slots=True)
@@ -158,6 +165,8 @@ class Message:
     """Whether its sender waits for a reply."""
     timeout: float | None
     """How much longer a request's sender would wait when it was leased."""
+    sender_published_name: str | None = None
+    """The name that the overlay's owner has published for the sender. It grants nothing."""
 
     @property
     def text(self) -> str:
@@ -185,6 +194,8 @@ class QueuedMessage:
     parked: bool
     retry_in: float | None
     """The time until its retry, if it waits for one."""
+    sender_published_name: str | None = None
+    """The name that the overlay's owner has published for the sender. It grants nothing."""
 
 
 @dataclass(slots=True)
@@ -204,6 +215,7 @@ def parse_queued(report: Any) -> QueuedMessage:
         size=report["bytes"],
         sender=report["from"],
         sender_name=report.get("from_name"),
+        sender_published_name=report.get("from_published_name"),
         namespace=report["namespace"],
         headers=report.get("headers", {}),
         file_name=report.get("file_name"),
@@ -230,6 +242,7 @@ def parse_messages(response: Any) -> list[Message]:
             it.get("reason"),
             it.get("request", False),
             it["timeout_ms"] / 1000 if "timeout_ms" in it else None,
+            it.get("from_published_name"),
         )
         for it in response["messages"]
     ]

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-use js_sys::{Array, Object, Reflect, Symbol, Uint8Array};
+use js_sys::{Array, JsString, Object, Reflect, Symbol, Uint8Array};
 use overlane_core::Did;
 use overlane_core::group::GroupId;
 use overlane_core::identity::AccountKey;
@@ -11,6 +11,7 @@ use wasm_bindgen::prelude::*;
 
 use super::values::key;
 use crate::error::{Error, Result};
+use crate::node::Node;
 use crate::stores::CallId;
 
 /// The largest whole number that JavaScript represents exactly.
@@ -108,8 +109,18 @@ impl Arg {
         })
     }
 
-    /// An account, and its public key if the text contains it.
-    pub(super) fn peer(&self) -> Result<(Did, Option<AccountKey>)> {
+    /// Text in the composed form that names have.
+    pub(super) fn name(&self) -> Result<String> {
+        Ok(JsString::from(self.text()?).normalize("NFC").into())
+    }
+
+    /// An account by its address or its published name, and its public key if that comes with it.
+    pub(super) fn peer(&self, node: &Node) -> Result<(Did, Option<AccountKey>)> {
+        self.address()
+            .or_else(|unknown| node.resolve_name(&self.name()?, unknown))
+    }
+
+    fn address(&self) -> Result<(Did, Option<AccountKey>)> {
         let text = self.text()?;
         let text = text.trim();
         if let Ok(did) = text.parse() {
@@ -123,8 +134,8 @@ impl Arg {
         })
     }
 
-    pub(super) fn did(&self) -> Result<Did> {
-        Ok(self.peer()?.0)
+    pub(super) fn did(&self, node: &Node) -> Result<Did> {
+        Ok(self.peer(node)?.0)
     }
 
     pub(super) fn call_id(&self) -> Result<CallId> {

@@ -12,6 +12,7 @@ use super::abort::abortable;
 use super::args::Arg;
 use super::{WebNode, values};
 use crate::error::{Error, Result};
+use crate::node::Node;
 
 /// The default number of messages in a batch or a listing.
 const LIMIT_DEFAULT: usize = 256;
@@ -61,7 +62,7 @@ impl WebNode {
     #[wasm_bindgen(js_name = sendOnce)]
     pub fn send_once(&self, call: JsValue, to: JsValue, messages: JsValue) -> Promise {
         let request = || {
-            let (to, key) = Arg("to", to).peer()?;
+            let (to, key) = Arg("to", to).peer(&self.node)?;
             key.into_iter().for_each(|key| self.node.learn(key));
             Ok(Request::Send(
                 to,
@@ -74,7 +75,7 @@ impl WebNode {
     /// Sends a request, whose `ttlMs` is its timeout, and resolves to the reply.
     pub fn ask(&self, to: JsValue, message: JsValue, signal: JsValue) -> Promise {
         let request = || {
-            let (to, key) = Arg("to", to).peer()?;
+            let (to, key) = Arg("to", to).peer(&self.node)?;
             key.into_iter().for_each(|key| self.node.learn(key));
             let mut message = new_message(&Arg("options", message))?;
             message.reports_unsent = true;
@@ -128,7 +129,7 @@ impl WebNode {
     /// Cancels every pending message to a destination.
     #[wasm_bindgen(js_name = cancelAll)]
     pub fn cancel_all(&self, to: JsValue) -> Promise {
-        let request = Arg("to", to).did().map(Request::CancelAll);
+        let request = Arg("to", to).did(&self.node).map(Request::CancelAll);
         self.request(request, JsValue::UNDEFINED)
     }
 
@@ -144,7 +145,7 @@ impl WebNode {
         let request = || {
             let unconfirmed = Arg("options", options).get("unconfirmed");
             Ok(Request::RetryAll {
-                to: Arg("to", to).did()?,
+                to: Arg("to", to).did(&self.node)?,
                 unconfirmed: unconfirmed.optional(Arg::flag)? == Some(true),
             })
         };
@@ -156,7 +157,7 @@ impl WebNode {
         let options = Arg("options", options);
         let request = || {
             Ok(Request::ListOutbox {
-                to: options.get("to").optional(Arg::did)?,
+                to: options.get("to").optional(|to| to.did(&self.node))?,
                 failed: options.get("failed").optional(Arg::flag)? == Some(true),
                 after: options.get("after").optional(Arg::parsed)?,
                 limit: limit(&options, BATCH_MAX)?,
@@ -178,7 +179,7 @@ impl WebNode {
         let request = || {
             Ok(Request::Receive {
                 consumer: ConsumerId(options.get("consumer").number()?),
-                filter: filter(&options)?,
+                filter: filter(&self.node, &options)?,
                 limit: limit(&options, RECEIVE_MAX)?,
                 lease_ms: options.get("leaseMs").optional(positive)?,
                 wait: options.get("wait").optional(Arg::flag)? != Some(false),
@@ -270,7 +271,7 @@ impl WebNode {
     /// The time until the next retry that these options select, if there is one.
     #[wasm_bindgen(js_name = nextRetry)]
     pub fn next_retry(&self, options: JsValue) -> Promise {
-        let filter = filter(&Arg("options", options));
+        let filter = filter(&self.node, &Arg("options", options));
         let request = filter.map(|filter| Request::Outlook(ConsumerId(0), filter));
         self.request(request, JsValue::UNDEFINED)
     }
@@ -280,7 +281,7 @@ impl WebNode {
     pub fn list_queue(&self, options: JsValue) -> Promise {
         let options = Arg("options", options);
         let request = || {
-            let (filter, limit) = (filter(&options)?, limit(&options, BATCH_MAX)?);
+            let (filter, limit) = (filter(&self.node, &options)?, limit(&options, BATCH_MAX)?);
             let parked = options.get("parked").optional(Arg::flag)? == Some(true);
             Ok(match options.get("bodies").optional(Arg::flag)? {
                 Some(true) if parked => Request::PeekParked(filter, limit),
@@ -314,9 +315,9 @@ fn new_message(arg: &Arg) -> Result<NewMessage> {
     Ok(message)
 }
 
-fn filter(options: &Arg) -> Result<Filter> {
+fn filter(node: &Node, options: &Arg) -> Result<Filter> {
     let mut filter = Filter::default();
-    filter.from = options.get("from").optional(Arg::did)?;
+    filter.from = options.get("from").optional(|from| from.did(node))?;
     filter.namespace = options.get("namespace").optional(Arg::text)?;
     filter.unordered = options.get("unordered").optional(Arg::flag)? == Some(true);
     filter.max_unacked = options.get("prefetch").optional(positive)?;

@@ -3,12 +3,13 @@
 use js_sys::Promise;
 use overlane_core::group::GroupId;
 use overlane_peer::Now;
-use overlane_peer::groups::{Ask, FetchFrom, GroupCursor, Groups, GroupsError, PAGE_MAX};
+use overlane_peer::groups::{
+    Ask, FetchFrom, GroupCursor, GroupTicket, Groups, GroupsError, PAGE_MAX, Reply,
+};
 use overlane_relay::log::LogImage;
 use wasm_bindgen::prelude::*;
 
 use super::args::Arg;
-use super::open::group_ticket;
 use super::{WebNode, values};
 use crate::error::{Error, Result};
 
@@ -75,16 +76,30 @@ impl WebNode {
         self.ask_groups(Ok(Ask::List))
     }
 
-    /// Joins a group whose owner has invited this node's `didKey`.
+    /// Joins a group whose owner has invited this node, by its ticket or its name.
     #[wasm_bindgen(js_name = joinGroup)]
     pub fn join_group(&self, ticket: JsValue, options: JsValue, signal: JsValue) -> Promise {
         let options = Arg("options", options);
         let args = || {
-            let ticket = group_ticket(&Arg("ticket", ticket))?;
+            let ticket = Arg("ticket", ticket).text()?;
+            let owner = options
+                .get("owner")
+                .optional(|owner| owner.did(&self.node))?;
             let name = options.get("name").optional(Arg::text)?;
-            Ok((ticket, name, fetch_from(&options)?))
+            Ok((ticket, owner, name, fetch_from(&options)?))
         };
-        self.promise((args(), signal), async |node, (ticket, name, from)| {
+        self.promise((args(), signal), async |node, (text, owner, name, from)| {
+            let ticket = match text.parse::<GroupTicket>() {
+                Ok(ticket) => ticket,
+                Err(_) => match node
+                    .joined_group(&text, owner)
+                    .await?
+                    .filter(|_| name.is_none())
+                {
+                    Some(view) => return Ok(values::group_reply(Reply::Group(Box::new(view)))),
+                    None => node.find_group_ticket(&text, owner).await?,
+                },
+            };
             node.join_group(ticket, name, from)
                 .await
                 .map(values::group_reply)
@@ -150,7 +165,7 @@ impl WebNode {
         self.promise((args(), JsValue::UNDEFINED), async |node, (group, from)| {
             node.read_page(group, (from, PAGE_MAX), false)
                 .await
-                .map(values::page)
+                .map(|page| values::page(node, page))
         })
     }
 
@@ -192,7 +207,7 @@ impl WebNode {
             async |node, (group, cursor, limit, wait)| {
                 let cursor = cursor.unwrap_or_else(GroupCursor::now);
                 let page = node.read_after(group, cursor, limit, wait).await?;
-                Ok(values::cursor_page(page))
+                Ok(values::cursor_page(node, page))
             },
         )
     }
@@ -209,7 +224,9 @@ impl WebNode {
             Ok((Arg("group", group).group()?, range, wait))
         };
         self.promise((args(), signal), async |node, (group, range, wait)| {
-            node.read_group(group, range, wait).await.map(values::page)
+            node.read_group(group, range, wait)
+                .await
+                .map(|page| values::page(node, page))
         })
     }
 

@@ -95,9 +95,29 @@ impl WebNode {
 
     /// Opens a direct link through overlay signalling.
     pub fn connect(&self, peer: JsValue, signal: JsValue) -> Promise {
-        self.promise((Arg("peer", peer).did(), signal), async |node, peer| {
-            node.links.link_to(peer).await.map_err(Error::from)?;
-            Ok(JsValue::UNDEFINED)
+        self.promise(
+            (Arg("peer", peer).did(&self.node), signal),
+            async |node, peer| {
+                node.links.link_to(peer).await.map_err(Error::from)?;
+                Ok(JsValue::UNDEFINED)
+            },
+        )
+    }
+
+    /// The published names of the overlay's members.
+    pub fn names(&self) -> Promise {
+        self.promise((Ok(()), JsValue::UNDEFINED), async |node, ()| {
+Ok(values::list(node.published_names(), |held| {
+object! {"did": text(held.account), "moved": held.moved_from.is_some(), "name": held.name}
+})) })
+    }
+
+    /// Accepts that a published name has moved to another account.
+    #[wasm_bindgen(js_name = acceptName)]
+    pub fn accept_name(&self, name: JsValue) -> Promise {
+        let name = Arg("name", name).name();
+        self.promise((name, JsValue::UNDEFINED), async |node, name| {
+            node.accept_name(&name).map(|()| JsValue::UNDEFINED)
         })
     }
 

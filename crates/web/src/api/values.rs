@@ -267,6 +267,7 @@ async fn messages(node: &Node, messages: Vec<QueuedMessage>, is_leased: bool) ->
             "reason": message.reason.as_deref(),
             "retryInMs": message.retry_in_ms.map(number),
             "from": did(message.from),
+            "fromPublishedName": node.published_name(message.from),
             "body": body,
             "bytes": number(message.bytes),
             "namespace": recent(&NAMESPACE, message.namespace()),
@@ -332,23 +333,24 @@ fn group(view: GroupView) -> JsValue {
     }
 }
 
-fn post(post: PostView) -> JsValue {
+fn post(node: &Node, post: PostView) -> JsValue {
     object! {
         "seq": number(post.seq),
         "id": text(post.id),
         "author": text(post.author),
+        "authorPublishedName": node.published_name(post.author),
         "writtenMs": number(post.written_ms),
         "body": post.body.as_deref().map(bytes),
     }
 }
 
-pub(super) fn page(page: Page) -> JsValue {
-    object! {"posts": list(page.posts, post), "next": page.next.map(number)}
+pub(super) fn page(node: &Node, page: Page) -> JsValue {
+    object! {"posts": list(page.posts, |view| post(node, view)), "next": page.next.map(number)}
 }
 
-pub(super) fn cursor_page(page: CursorPage) -> JsValue {
+pub(super) fn cursor_page(node: &Node, page: CursorPage) -> JsValue {
     object! {
-        "posts": list(page.posts, post),
+        "posts": list(page.posts, |view| post(node, view)),
         "cursor": text(page.cursor),
         "missed": number(page.missed),
         "more": page.has_more,

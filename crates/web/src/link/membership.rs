@@ -9,7 +9,9 @@ use std::convert::Infallible;
 
 use futures_util::lock::Mutex;
 use overlane_core::Did;
-use overlane_core::overlay::{Certificate, Charter, Credential, Invitation, SignedRoster};
+use overlane_core::overlay::{
+    Certificate, Charter, Credential, Invitation, SignedNames, SignedRoster,
+};
 use overlane_peer::driver::link::credential::extract;
 use overlane_peer::membership::{Gate, Membership, MembershipError};
 use overlane_peer::policy::PolicyRefusal;
@@ -102,6 +104,21 @@ impl Links {
     pub(crate) fn adopt_certificate(&self, from: Did, certificate: &Certificate) {
         let Ok(_) = self.update(|membership| {
             membership.take_certificate(from, certificate);
+            Ok::<_, Infallible>(())
+        });
+    }
+
+    pub(crate) fn adopt_names(&self, page: SignedNames) {
+        let Ok(_) = self.update(|membership| {
+            membership.handle_names(page);
+            Ok::<_, Infallible>(())
+        });
+    }
+
+    /// If the save is lost, the name is only refused again.
+    pub(crate) fn accept_name(&self, account: Did) {
+        let Ok(_) = self.update(|membership| {
+            membership.accept_name(account);
             Ok::<_, Infallible>(())
         });
     }

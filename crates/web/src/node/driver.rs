@@ -278,6 +278,7 @@ impl Driver {
                     self.stores
                         .push(Input::Setting(DAILY_KEYS_SAVE, name, keys));
                 }
+                host::Output::Names(page) => node.links.adopt_names(*page),
                 host::Output::Certificate(from, certificate) => {
                     node.links.adopt_certificate(from, &certificate);
                 }

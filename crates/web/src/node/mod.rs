@@ -10,6 +10,7 @@ mod delivery;
 mod driver;
 mod fetch;
 mod groups;
+mod names;
 mod open;
 mod peers;
 mod references;
