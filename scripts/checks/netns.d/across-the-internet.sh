@@ -17,18 +17,17 @@ ln -s "$OVERLANE" "$W/bin/overlane"
 awk -v to="$W/block" '/^```sh/ { file = to (100 + ++blocks) ".sh"; next } /^```text/ { sub(/sh$/, "txt", last); file = last; next }
   /^```/ { last = file; file = "" } file { print >file }' docs/tutorial/internet.md
 
-ticket='' address=''
+ticket=''
 for block in "$W"/block*.sh; do
   machine=$(sed -E '1!d; s/^# On (the )?([A-Za-z]+).*/\L\2/' "$block")
   at "$machine" env -i -C "$W/$machine" HOME="$W/$machine" PATH="$W/bin:$PATH" \
-    timeout 60 bash -ec "$(sed "s/TICKET/$ticket/; s/ADDRESS/$address/" "$block")" >"$W/block.log" || fail "on $machine: $(cat "$block")"
+    timeout 60 bash -ec "$(sed "s/TICKET/$ticket/" "$block")" >"$W/block.log" || fail "on $machine: $(cat "$block")"
   # A ticket is the last thing that these commands print.
   if grep -qE 'overlane (invite|share)' "$block"; then ticket=$(tail -n 1 "$W/block.log"); fi
-  if grep -q 'overlane id' "$block"; then address=$(grep -o 'did:key:[[:alnum:]]*' "$W/block.log" | tail -n 1); fi
   [ -f "${block%sh}txt" ] || continue
   expected=$(<"${block%sh}txt")
   # shellcheck disable=SC2053 # the right side is a pattern
   [[ $(<"$W/block.log") == ${expected//…/*} ]] || fail "on $machine, expected: $expected"
 done
 cmp "$W/ann/report.txt" "$W/ben/report.txt"
-echo "two laptops behind routers exchange messages, mail and a file"
+echo "two laptops behind routers exchange messages, posts, mail and a file"
