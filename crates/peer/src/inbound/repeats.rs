@@ -11,6 +11,7 @@ use overlane_core::overlay::{ROSTER_MARKER, RosterMessage};
 use overlane_core::ring::{LeafMessage, RenewalMessage, RingMessage, RoutingMessage};
 use overlane_core::transaction::Message;
 use overlane_core::wire::cbor::from_slice;
+use overlane_signal::spares::SpareMessage;
 
 use crate::Peer;
 use crate::mail::Said;
@@ -68,7 +69,8 @@ fn ring(message: RingMessage) -> bool {
     }
 }
 
-/// These requests read, or set state of their origin's own route, which expires or ends with the link.
+/// These requests read, or set state of their origin's own route, which expires or ends with the link. A list
+/// of spares only replaces the one from the same peer.
 fn routing(request: &[u8]) -> bool {
     matches!(
         LeafMessage::from_bytes(request),
@@ -85,5 +87,5 @@ fn routing(request: &[u8]) -> bool {
             | RoutingMessage::FormerHolder
             | RoutingMessage::ReplyVia(_)
             | RoutingMessage::IsServer)
-    )
+    ) || SpareMessage::from_bytes(request).is_ok()
 }

@@ -446,7 +446,10 @@ impl Driver {
         let url = dialled_url
             .and_then(|url| NodeUrl::parse(url).ok())
             .filter(|url| !url.is_local());
-        let address = handle.listens_at().or_else(|| url?.address());
+        let address = handle.listens_at().or_else(|| url.as_ref()?.address());
+        if let Some(url) = url {
+            self.host.spares_mut().note_dialled(peer, url);
+        }
         self.host.spares_mut().note_address(peer, address);
         if dialled_url.is_some() && address.is_none_or(|address| !address.ip().is_loopback()) {
             let is_translated = self.links.ice_servers().network().can_cross_nat();

@@ -23,7 +23,7 @@ const PORT: u16 = 7_420;
 /// unless it has failed several times.
 const SETTLED_MS: u64 = 30_000;
 
-/// This server's requests come from its private address, so it states its URL. Those of the others are guessed.
+/// This server's requests come from its private address, so it must state its URL.
 const STATING: usize = 2;
 
 #[derive(Debug, Default)]
@@ -86,9 +86,12 @@ impl World<'_> {
             .filter(|sites| !sites.settings.has_plain_chord && !sites.settings.trusts_claims)?;
         let (now, mut claim) = (self.now_at(node), Claim::default());
         if !host.is_leaf() && self.is_listening(node) {
+            // An inviter has given its URL to `invite --url`. That of any other node is guessed.
+            let is_inviter = node == 0 || self.is_server(node) && !sites.has_one_inviter;
             claim.port = Some(PORT);
             claim.urls.extend(
-                (node == STATING).then(|| SocketAddr::from((self.public_host(node), PORT)).into()),
+                (is_inviter || node == STATING)
+                    .then(|| SocketAddr::from((self.public_host(node), PORT)).into()),
             );
         }
         let spares = host.spares_mut();
@@ -125,6 +128,13 @@ impl World<'_> {
             false => LinkOrigin::Accepted(Source::V4(source.octets())),
         };
         let (peer, now) = (self.nodes.get(far)?.did, self.now_at(node));
+        if has_dialled {
+            let url = SocketAddr::from((self.public_host(far), PORT)).into();
+            self.running(node)?
+                .host
+                .spares_mut()
+                .note_dialled(peer, url);
+        }
         self.running(node)?
             .host
             .note_link_origin(peer, origin, Some((host, PORT).into()), now);

@@ -115,7 +115,12 @@ fn law_only_tested_urls_are_introduced_and_only_by_a_configured_peer() {
 
     probe(&mut mesh, &["https://spare.example"]);
     for node in [container, leaf] {
-        assert_eq!(known(&mut mesh, node), ["https://spare.example"]);
+        assert_eq!(
+            known(&mut mesh, node),
+            ["https://spare.example"],
+            "{node}: {:?}",
+            [HUB, node].map(|end| format!("{:?}", mesh.peer(end).spares()))
+        );
     }
     assert!(known(&mut mesh, spare).is_empty() && known(&mut mesh, visitor).is_empty());
     assert_eq!(
@@ -216,6 +221,9 @@ fn law_the_ring_takes_over_from_a_server_that_has_no_route() {
         mesh.strangers.insert([node, HUB]);
         mesh.unlink(node, HUB);
     }
+    // The first reply is lost on its way to the hub.
+    mesh.ask(from, Ask::Ping(mesh.nodes[to].did));
+    mesh.run_for(6_000);
     let id = mesh.ask(from, Ask::Ping(mesh.nodes[to].did));
     mesh.run_for(100);
     assert!(matches!(

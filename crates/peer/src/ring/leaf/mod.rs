@@ -292,6 +292,13 @@ impl Peer {
         carrier: Did,
         now: Now,
     ) {
+        if from == carrier
+            && let Some(reply) = self.take_spare_request(from, bytes, now)
+            && let Some(ring) = &mut self.ring.ring
+        {
+            // Through a waypoint, it could arrive after a newer introduction.
+            return ring.answer(from, None, id, Ok(reply));
+        }
         let reply = match (LeafMessage::from_bytes(bytes), self.is_leaf()) {
             // It describes a link, so it counts only on that link.
             (Ok(LeafMessage::Attach { .. }), _)
@@ -315,10 +322,7 @@ impl Peer {
             (_, Ok(request)) => self
                 .take_routing_request(from, carrier, &request, now)
                 .ok_or(LeafRefusal::Unsupported),
-            _ => reply.map(|message| message.to_bytes()).or_else(|refusal| {
-                let reply = (from == carrier).then(|| self.take_spare_request(from, bytes, now));
-                reply.flatten().ok_or(refusal)
-            }),
+            _ => reply.map(|message| message.to_bytes()),
         };
         if let Err(refusal) = reply {
             crate::counters::count(&mut self.counters.offers_declined, refusal.code());

@@ -13,6 +13,7 @@ use overlane_core::ordered::OrderedMap;
 use overlane_core::ring::{RoutingMessage, ServerAddress};
 use overlane_core::signal::Source;
 use overlane_core::{Backoff, Did};
+use overlane_signal::address::{self, is_public};
 
 use crate::{Effect, Now, Peer};
 
@@ -85,7 +86,7 @@ struct Caller {
 
 /// Whether an address can mean the same machine to another node.
 fn is_portable(address: &SocketAddr) -> bool {
-    overlane_signal::address::is_portable(address.ip())
+    address::is_portable(address.ip())
 }
 
 /// The first [`INTRODUCED_MAX`] different servers other than `except`.
@@ -391,7 +392,7 @@ impl Peer {
         let state = &mut self.ring.routing.servers;
         let (
             Some(RoutingMessage::Introduced {
-                servers,
+                mut servers,
                 housemates,
             }),
             Some(dialled),
@@ -399,6 +400,13 @@ impl Peer {
         else {
             return;
         };
+        // A private address in a distant network would mean another machine in this one.
+        if dialled
+            .address
+            .is_some_and(|address| is_public(address.ip()))
+        {
+            servers.retain(|server| is_public(server.address.ip()));
+        }
         dialled.housemates.clone_from(&housemates);
         state.known = select(
             servers.into_iter().chain(state.known.iter().copied()),

@@ -22,8 +22,8 @@ impl Contact {
         }
     }
 
-    /// The claimed URLs, followed by the claimed port at each address at which the node is seen. Within one cloud network,
-    /// the link takes the private address, while the request to a public URL comes from the public one.
+    /// The claimed URLs, the dialled one, and the claimed port at each address at which the node is seen. Within one
+    /// cloud network, the link takes the private address, while a request to a public URL comes from the public one.
     fn candidate(&self, did: Did, claim: &Claim) -> Option<Candidate> {
         let hosts = [
             self.address.map(|address| address.ip().to_canonical()),
@@ -34,9 +34,15 @@ impl Contact {
             .flatten()
             .filter(|&host| is_portable(host));
         let mut urls = claim.urls.clone();
-        for url in hosts
+        let guessed = hosts
             .clone()
-            .filter_map(|host| Some(NodeUrl::from(SocketAddr::new(host, claim.port?))))
+            .filter_map(|host| Some(NodeUrl::from(SocketAddr::new(host, claim.port?))));
+        for url in self
+            .dialled
+            .clone()
+            .filter(|_| !claim.is_empty())
+            .into_iter()
+            .chain(guessed)
         {
             if !urls.contains(&url) {
                 urls.push(url);

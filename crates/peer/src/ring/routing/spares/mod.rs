@@ -54,6 +54,8 @@ struct Contact {
     address: Option<SocketAddr>,
     /// The address from which it has dialled this node's URL.
     source: Option<Source>,
+    /// The URL at which this node has dialled it.
+    dialled: Option<NodeUrl>,
     claim: Option<Claim>,
     /// Whether it is a configured peer that has yet to get this node's claim.
     needs_claim: bool,
@@ -97,6 +99,13 @@ impl Spares {
     pub fn note_address(&mut self, peer: Did, address: Option<SocketAddr>) {
         if self.is_on {
             self.contacts.entry(peer).or_default().address = address;
+        }
+    }
+
+    /// Reports the URL that was dialled for a new link.
+    pub fn note_dialled(&mut self, peer: Did, url: NodeUrl) {
+        if self.is_on {
+            self.contacts.entry(peer).or_default().dialled = Some(url);
         }
     }
 
