@@ -232,7 +232,7 @@ impl References {
             return Err(ReferenceError::NoteTooLong { bytes });
         }
         if self.kept.len() >= KEPT_MAX {
-            self.evict_download(None, now_ms);
+            self.evict_finished(now_ms);
         }
         if self.kept.len() >= KEPT_MAX {
             return Err(ReferenceError::KeptFull);

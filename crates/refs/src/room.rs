@@ -114,11 +114,26 @@ impl References {
         }
     }
 
-    /// Releases the oldest finished download, from any owner or from the one on `link`.
-    pub(super) fn evict_download(&mut self, link: Option<LinkId>, now_ms: u64) {
-        let oldest = self.finished_downloads(link).next();
-        if let Some(token) = oldest {
-            // Only forgetting this node's own objects can fail.
+    /// The oldest finished download, or else the oldest revoked share, whose ticket then stays refused without its
+    /// reason. The row of any other revoked object stays, because it keeps its program from publishing it again.
+    pub(super) fn oldest_finished(&self) -> Option<Token> {
+        let is_revoked_share = |row: &KeptRow| {
+            row.revoked.is_some() && matches!(Note::read(&row.note), Some(Note::Shared { .. }))
+        };
+        let revoked = self.kept.iter().filter(|(_, row)| is_revoked_share(row));
+        self.finished_downloads(None)
+            .chain(revoked.map(|(token, _)| *token))
+            .next()
+    }
+
+    /// Makes room for one stored reference, if any is finished.
+    pub(super) fn evict_finished(&mut self, now_ms: u64) {
+        self.evict_kept(self.oldest_finished(), now_ms);
+    }
+
+    fn evict_kept(&mut self, token: Option<Token>, now_ms: u64) {
+        if let Some(token) = token {
+            // Only forgetting this node's own live objects can fail.
             let _ = self.forget(token, now_ms);
         }
     }
@@ -129,7 +144,8 @@ impl References {
         let nearly_full = (limit - limit / SPARE_IMPORTS_DIVISOR) as usize;
         let view = self.tables.link(link);
         if view.is_some_and(|view| view.imports >= nearly_full) {
-            self.evict_download(Some(link), now_ms);
+            let oldest = self.finished_downloads(Some(link)).next();
+            self.evict_kept(oldest, now_ms);
         }
     }
 

@@ -127,6 +127,8 @@ pub struct ReferenceLoad {
     pub failed_calls: u64,
     /// The calls that keep ending the program.
     pub fatal_calls: Vec<FatalCall>,
+    /// Whether no further reference can be stored, because none can be evicted.
+    pub is_store_full: bool,
 }
 
 impl References {
@@ -170,6 +172,7 @@ impl References {
             offline_owners: self.offline_owners(self.base_ms.saturating_add(now.steady_ms)),
             failed_calls: self.failures.total,
             fatal_calls: self.fatal_calls(now),
+            is_store_full: self.kept.len() >= super::KEPT_MAX && self.oldest_finished().is_none(),
         }
     }
 

@@ -316,3 +316,52 @@ fn law_removed_holders_and_offline_holders_of_files_make_room() {
         assert_eq!(refs.counters().refused_begins, u64::from(stays));
     }
 }
+
+#[test]
+fn law_revoked_shares_make_room_but_other_revoked_objects_stay() {
+    use overlane_relay::refs::wire::{Hardness, Reason};
+
+    let share = Note::Shared {
+        path: "notes.txt".into(),
+        modified_ns: 9,
+        about: about(),
+    }
+    .to_bytes();
+    let refs = &mut alone(0);
+    let [published, older, newer] =
+        [b"published".to_vec(), share.clone(), share.clone()].map(|note| {
+            let local = handle(asked(refs, Ask::Export));
+            let Ok(Reply::Kept(token)) = asked(refs, Ask::Keep { local, note }) else {
+                panic!("it is kept");
+            };
+            let (object, text) = (super::fixture::object(local), "done".to_owned());
+            asked(
+                refs,
+                Ask::Revoke {
+                    object,
+                    hardness: Hardness::Soft,
+                    reason: Reason::FIRST_FREE,
+                    text,
+                },
+            )
+            .unwrap();
+            token
+        });
+    let local = handle(asked(refs, Ask::Export));
+    let keep = || Ask::Keep {
+        local,
+        note: share.clone(),
+    };
+    for _ in 3..KEPT_MAX {
+        asked(refs, keep()).unwrap();
+    }
+    for evicted in [older, newer] {
+        assert!(
+            !refs.current_load(NOW).is_store_full && asked(refs, Ask::Restore(evicted)).is_ok()
+        );
+        asked(refs, keep()).unwrap();
+        assert!(asked(refs, Ask::Restore(evicted)).is_err());
+    }
+    assert_eq!(asked(refs, keep()), Err(ReferenceError::KeptFull));
+    assert!(refs.current_load(NOW).is_store_full && asked(refs, Ask::Restore(published)).is_ok());
+}

@@ -37,6 +37,11 @@ pub(super) fn steps(home: &Home, status: &StatusReport, output: &Output) -> Vec<
         let meaning = "other nodes cannot redeem tickets or fetch files";
         steps.push(step(found).but(Finding::Bad, meaning, to_do("refs/peers_full", overlane)));
     }
+    if number("kept_full") > 0 {
+        let found = "the stored references are at their limit, and none is finished".to_owned();
+        let meaning = "this node cannot share or fetch anything more";
+        steps.push(step(found).but(Finding::Bad, meaning, to_do("refs/kept_full", overlane)));
+    }
     if number("stalled") + number("nodes_silent") > 0 {
         let found = format!(
             "{}, {}",
