@@ -89,7 +89,7 @@ impl References {
         let remote = link.and_then(|link| self.remotes.get(link));
         match (link, remote.map(|remote| remote.bootstrap.is_some())) {
             (Some(link), Some(true)) => {
-                let step = self.tables.handle_frame(link, frame, now_ms);
+                let step = self.step_for_frame(link, frame, now_ms);
                 self.follow(step, now_ms);
             }
             (Some(link), _) if self.is_refusal(link, frame) => self.handle_refusal(link),
@@ -258,6 +258,7 @@ impl References {
         let waiting = self.remotes.get_mut(link).and_then(|remote| {
             (remote.floor, remote.pace, remote.greeting) =
                 (epoch, Default::default(), Default::default());
+            remote.flight = Default::default();
             remote.bootstrap = Some(theirs);
             remote.asked.take().map(|asked| asked.waiting)
         });

@@ -34,6 +34,7 @@ mod failures;
 #[doc(hidden)]
 pub mod files;
 mod holders;
+mod loss;
 mod notice;
 mod open;
 mod owners;
@@ -295,6 +296,7 @@ impl References {
             && let Some(remote) = self.remotes.get_mut(link)
         {
             (remote.linked, remote.relayed) = (true, false);
+            remote.flight.change_path();
             self.routes.forget(link);
             let shared = remote.bootstrap.is_some();
             if shared && self.failure.is_none() {
@@ -367,6 +369,7 @@ impl References {
             self.follow(step, now_ms);
         }
         self.retry_epochs(now_ms);
+        self.check_for_losses(now_ms);
         self.retry_reports(now_ms);
         self.postponed
             .take_if(|postponed| postponed.until_ms <= now_ms);
@@ -609,7 +612,14 @@ impl References {
         for transmit in step.transmits {
             let queued = Queued::frame(transmit.seq, transmit.bytes);
             self.enqueue(transmit.link, queued);
-            if transmit.seq.is_some() {
+            if let Some(seq) = transmit.seq {
+                if let Some(remote) = self
+                    .remotes
+                    .get_mut(transmit.link)
+                    .filter(|remote| remote.is_reachable())
+                {
+                    remote.flight.note_sent(seq);
+                }
                 self.seek_route(transmit.link, now_ms);
             }
         }

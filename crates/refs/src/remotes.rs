@@ -16,6 +16,7 @@ use overlane_relay::refs::table::{LinkId, LocalObject};
 use overlane_relay::refs::wire::{Epoch, Resume, Seq};
 
 use super::absence::Presence;
+use super::loss::Flight;
 use super::pace::Pace;
 use super::signalling::Greeting;
 use super::{AskId, IN_HAND_MAX};
@@ -43,6 +44,7 @@ pub(super) struct Remote {
     pub(super) commits_needed: u64,
     pub(super) greeting: Greeting,
     pub(super) pace: Pace,
+    pub(super) flight: Flight,
     /// Whether every queued message waits for the pace.
     is_paced: bool,
     /// This node's request for an epoch, until the epoch begins.
@@ -178,6 +180,7 @@ impl Remote {
             commits_needed: 0,
             greeting: Greeting::default(),
             pace: Pace::default(),
+            flight: Flight::default(),
             is_paced: false,
             asked: None,
             began_ms: None,
@@ -198,6 +201,7 @@ impl Remote {
         (self.seen_ms, self.is_paced) = (now_ms, false);
         self.presence = Presence::since(now_ms);
         self.pace.confirm(acked, now_ms);
+        self.flight.note_processed(acked);
     }
 
     pub(super) fn resume_pace(&mut self, now_ms: u64) {
@@ -276,6 +280,8 @@ pub(super) struct Remotes {
     /// Includes every node that is reachable or is asked for an epoch, so that the others cost no time.
     active: OrderedSet<LinkId>,
     next_link: u32,
+    /// Whether every Resume causes a retransmission. Only the simulator sets it.
+    pub(super) retransmits_eagerly: bool,
 }
 
 impl Remotes {
@@ -345,7 +351,7 @@ impl Remotes {
         next
     }
 
-    /// When the next request for an epoch must be retried or abandoned, or a paced frame may leave.
+    /// When the next request for an epoch must be retried or abandoned, or a paced frame or a check may leave.
     pub(super) fn due_ms(&self) -> Option<u64> {
         let due_ms = |remote: &Remote| match &remote.asked {
             Some(asked) => Some(asked.again_ms.min(asked.until_ms)),
@@ -353,7 +359,9 @@ impl Remotes {
         };
         self.active
             .iter()
-            .filter_map(|link| due_ms(self.fars.get(link)?))
+            .filter_map(|link| self.fars.get(link))
+            .flat_map(|remote| [due_ms(remote), remote.flight.due_ms()])
+            .flatten()
             .min()
     }
 }

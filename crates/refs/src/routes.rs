@@ -223,6 +223,7 @@ impl References {
         if let Some(remote) = self.remotes.get_mut(link) {
             if remote.linked {
                 remote.seen_ms = now_ms;
+                remote.flight.change_path();
             }
             (remote.linked, remote.relayed) = (false, false);
             remote.presence = Presence::since(now_ms);

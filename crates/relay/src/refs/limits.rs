@@ -30,7 +30,7 @@ pub struct Limits {
     pub soft_violations: u32,
     /// How long an acknowledgement waits to be piggybacked on a frame, in milliseconds.
     pub ack_delay_ms: u64,
-    /// How long a frame stays unacknowledged before the peer is probed, in milliseconds.
+    /// How long unacknowledged frames wait without progress before the first probe, in milliseconds.
     pub probe_ms: u64,
     /// How long a frame may stay unacknowledged while connected, in milliseconds.
     pub ack_deadline_ms: u64,

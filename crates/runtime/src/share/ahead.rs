@@ -1,4 +1,4 @@
-//! How many parts a fetch requests ahead on a direct link.
+//! How many parts a fetch requests ahead.
 //!
 //! Too few leave the path idle. Too many wait in the owner's lane, in front of its other messages.
 //! So a fetch requests as many as have recently arrived in [`ROUND_TRIPS`] and [`STORE_ALLOWANCE`].
@@ -19,6 +19,12 @@ const RANGES_AHEAD: usize = 4;
 
 const PARTS_AHEAD_MAX: usize = RANGES_AHEAD * RANGE_PARTS_MAX as usize;
 
+/// The round trip through relays is unknown, so a fetch requests what has arrived in this time.
+const RELAYED_HORIZON: Duration = Duration::from_secs(3);
+
+/// One part travels while the next is requested.
+const SINGLE_PARTS_MIN: usize = 2;
+
 #[derive(Debug, Default)]
 pub(super) struct Ahead {
     /// When each of the latest parts arrived, newest first.
@@ -29,6 +35,14 @@ impl Ahead {
     pub(super) fn arrived(&mut self, now: Instant) {
         self.arrivals.truncate(PARTS_AHEAD_MAX - 1);
         self.arrivals.push_front(now);
+    }
+
+    /// The parts to request ahead if each is a call of its own.
+    pub(super) fn single_parts(&self, now: Instant) -> usize {
+        let recent = self
+            .arrivals
+            .partition_point(|at| now - *at <= RELAYED_HORIZON);
+        recent.clamp(SINGLE_PARTS_MIN, PARTS_AHEAD)
     }
 
     /// The parts to request ahead, and the parts in one call.
@@ -45,6 +59,18 @@ impl Ahead {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_relayed_fetch_queues_only_seconds_of_a_slow_line() {
+        for (part_ms, wanted) in [(30_000, 2), (2_000, 2), (550, 6), (10, PARTS_AHEAD)] {
+            let (mut ahead, mut now) = (Ahead::default(), Instant::now());
+            for _ in 0..20 {
+                now += Duration::from_millis(part_ms);
+                ahead.arrived(now);
+            }
+            assert_eq!(ahead.single_parts(now), wanted);
+        }
+    }
 
     #[test]
     fn the_parts_ahead_follow_the_rate_within_their_bounds() {

@@ -83,7 +83,7 @@ impl Requests {
     fn request(&mut self) {
         let (ahead, range) = match self.remote.round_trip_for_ranges() {
             Some(round_trip) => self.ahead.parts(round_trip, Instant::now()),
-            None => (PARTS_AHEAD, 1),
+            None => (self.ahead.single_parts(Instant::now()), 1),
         };
         while self.at < self.remote.size && self.pending_parts + range <= ahead {
             let (remote, at) = (Arc::clone(&self.remote), self.at);

@@ -1,5 +1,7 @@
 //! A node beside bare tables, which enforce the rate limits and keep no budget, as releases before 0.7.0 do.
 
+mod slow_paths;
+
 use overlane_core::replay::Now;
 use overlane_core::wire::cbor::{Reader, Writer};
 use overlane_peer::refs::{

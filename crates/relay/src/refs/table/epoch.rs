@@ -9,6 +9,7 @@
 //!   whose store was rolled back.
 //! - Frames are retransmitted at most once per `RESUME_PAUSE_MS` on a connection, however often the
 //!   peer reports them missing.
+//! - A peer is probed only once progress has stopped, because a probe also asks it to retransmit.
 
 use super::Tables;
 use super::link::{Direction, Entry, LinkTable};
@@ -33,6 +34,9 @@ const DOOR: u64 = 0;
 /// The minimum interval, within one connection, between retransmissions and between requests for
 /// them.
 const RESUME_PAUSE_MS: u64 = 1_000;
+
+/// The interval between unanswered probes doubles, up to this multiple of [`Limits::probe_ms`].
+const PROBE_BACKOFF_MAX: u64 = 4;
 
 impl Tables {
     /// Begins an epoch. `door` is the application's bootstrap object, which the peer holds from the
@@ -93,7 +97,9 @@ impl Tables {
                 // Clamp stored timers, which may come from a process whose clock was ahead.
                 let within = |ms| move |due_ms: u64| due_ms.min(now_ms.saturating_add(ms));
                 head.ack_due_ms = head.ack_due_ms.map(within(limits.ack_delay_ms));
-                head.probe_due_ms = head.probe_due_ms.map(within(limits.probe_ms));
+                head.probe_due_ms = head
+                    .probe_due_ms
+                    .and(Some(now_ms.saturating_add(limits.probe_ms)));
                 (head.asked_ms, head.resent_ms) = (None, None);
                 tx.send_resume(link);
             }
@@ -140,6 +146,16 @@ impl Tables {
         step
     }
 
+    /// Sends an acknowledgement now. It states how many frames precede it, so a peer that lacks one reports that.
+    pub fn acknowledge(&mut self, link: LinkId, now_ms: u64) -> Step {
+        self.infallible(now_ms, |tx| {
+            if let Some(table) = tx.link_mut(link) {
+                table.head.change().ack_due_ms = Some(now_ms);
+                tx.send_due(link);
+            }
+        })
+    }
+
     /// The unacknowledged frames, oldest first, exactly as they were sent.
     pub fn outbox(&self, link: LinkId) -> impl Iterator<Item = (Seq, &Arc<[u8]>)> {
         let rows = self.links.get(&link).into_iter();
@@ -172,6 +188,18 @@ impl LinkTable {
             .map(|(_, at_ms)| at_ms);
         let times = [head.ack_due_ms, head.probe_due_ms, deadline];
         times.into_iter().flatten().min()
+    }
+
+    /// The delay of the next probe. Adding the silence so far doubles it each time.
+    fn probe_backoff_ms(&self, now_ms: u64) -> u64 {
+        let (head, probe_ms) = (self.head.get(), self.limits.probe_ms);
+        let sent_ms = self.outbox.first().map_or(now_ms, |(_, sent)| sent.at_ms);
+        let active_ms = sent_ms
+            .max(head.frames_since_ms)
+            .max(head.connected_since_ms.unwrap_or(now_ms));
+        probe_ms
+            .saturating_add(now_ms.saturating_sub(active_ms))
+            .min(probe_ms.saturating_mul(PROBE_BACKOFF_MAX))
     }
 
     /// The oldest unacknowledged frame, and its deadline.
@@ -213,8 +241,20 @@ impl Tx<'_> {
         });
     }
 
-    fn send_due(&mut self, link: LinkId) {
+    /// Restarts the probe's timer after progress.
+    pub(super) fn postpone_probe(&mut self, link: LinkId) {
         let now_ms = self.now_ms;
+        if !self.tables.has_fixed_probes
+            && let Some(table) = self.link_mut(link)
+        {
+            let due_ms =
+                (!table.outbox.is_empty()).then_some(now_ms.saturating_add(table.limits.probe_ms));
+            table.head.change().probe_due_ms = due_ms;
+        }
+    }
+
+    fn send_due(&mut self, link: LinkId) {
+        let (now_ms, is_fixed) = (self.now_ms, self.tables.has_fixed_probes);
         let Some(table) = self.link_mut(link) else {
             return;
         };
@@ -236,7 +276,12 @@ impl Tx<'_> {
             && let Some(table) = self.link_mut(link)
         {
             let waits = !table.outbox.is_empty();
-            let next_ms = now_ms.saturating_add(table.limits.probe_ms);
+            let delay_ms = if is_fixed {
+                table.limits.probe_ms
+            } else {
+                table.probe_backoff_ms(now_ms)
+            };
+            let next_ms = now_ms.saturating_add(delay_ms);
             table.head.change().probe_due_ms = waits.then_some(next_ms);
             if waits {
                 self.send_resume(link);

@@ -68,6 +68,8 @@ pub struct Tables {
     coalesces: bool,
     /// See [`Tables::without_time_limits`].
     has_time_limits: bool,
+    /// See [`Tables::fix_probe_interval`].
+    has_fixed_probes: bool,
     #[cfg(feature = "testkit")]
     mutants: Mutants,
 }
@@ -92,6 +94,7 @@ impl Tables {
             unsaved: None,
             coalesces: false,
             has_time_limits: true,
+            has_fixed_probes: false,
             #[cfg(feature = "testkit")]
             mutants: Mutants::default(),
         }
@@ -119,6 +122,12 @@ impl Tables {
             has_time_limits: false,
             ..self
         }
+    }
+
+    /// Probes at a fixed interval even during progress, as releases before 0.8.0 do. For the simulator.
+    #[doc(hidden)]
+    pub fn fix_probe_interval(&mut self) {
+        self.has_fixed_probes = true;
     }
 
     /// Injects deliberate faults, for the model checker to find.

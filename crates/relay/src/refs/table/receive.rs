@@ -138,6 +138,10 @@ impl Tx<'_> {
                 let due_ms = now_ms.saturating_add(delay);
                 head.ack_due_ms.get_or_insert(due_ms);
             }
+            if urgent || !quiet {
+                // That acknowledgement reveals a lost frame of ours, as a probe would.
+                self.postpone_probe(link);
+            }
         }
         self.step.cause = Some((link, seq));
         for op in frame.ops {
@@ -208,6 +212,7 @@ impl Tx<'_> {
             table.pending.remove(&row);
             settled.push((row.0, pending));
         }
+        self.postpone_probe(link);
         for (seq, row) in settled {
             match row {
                 Pending::RetirePromise(id) => self.forget_promise(link, id),
