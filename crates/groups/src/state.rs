@@ -71,6 +71,8 @@ pub(super) struct HostSync {
     /// that reflects its cost.
     pub(super) news: bool,
     pub(super) failures: u32,
+    /// The greetings that were answered after their timeout, since one was answered promptly.
+    pub(super) late_answers: u32,
     pub(super) error: Option<String>,
     /// Since when the host has not answered, on the monotonic clock.
     pub(super) failing_since_ms: Option<u64>,

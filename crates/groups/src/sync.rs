@@ -22,6 +22,9 @@ const COMPARED_PER_MS: u64 = 1_500;
 /// The longest pause that a host can ask for when it refuses posts for now, in milliseconds.
 const RETRY_PAUSE_MAX_MS: u64 = overlane_relay::log::bounds::NO_ROOM_RETRY_MS;
 
+/// The wait for the answer to a greeting doubles after each late answer, at most this often.
+const GREETING_DOUBLINGS_MAX: u32 = 3;
+
 impl Group {
     /// When this group next has work, on the monotonic clock.
     pub(super) fn due_ms(&self) -> Option<u64> {
@@ -30,7 +33,7 @@ impl Group {
         }
         let syncs = self.syncs.values().filter_map(|sync| match sync.stage {
             Stage::Idle => Some(sync.due_ms.min(sync.direct.due_ms())),
-            Stage::Greeting(since_ms) => Some(since_ms.saturating_add(GREETING_MS)),
+            Stage::Greeting(since_ms) => Some(since_ms.saturating_add(sync.greeting_ms())),
             // A ready sync starts when another ends, not on a timer.
             Stage::Ready | Stage::Planning | Stage::Syncing => None,
         });
@@ -170,8 +173,11 @@ impl<S: LogStore> Groups<S> {
         let Some(sync) = self.sync(&log, &from) else {
             return;
         };
-        if !matches!(sync.stage, Stage::Greeting(_)) {
-            return;
+        let Stage::Greeting(since_ms) = sync.stage else {
+            return sync.note_late_answer();
+        };
+        if sync.failures == 0 && now.steady_ms < since_ms.saturating_add(GREETING_MS) {
+            sync.late_answers = 0;
         }
         let Some(group) = self.groups.get_mut(&log) else {
             return;
@@ -410,7 +416,7 @@ impl<S: LogStore> Groups<S> {
         for (log, group) in &self.groups {
             for (host, sync) in &group.syncs {
                 if let Stage::Greeting(since_ms) = sync.stage
-                    && since_ms.saturating_add(GREETING_MS) <= now.steady_ms
+                    && since_ms.saturating_add(sync.greeting_ms()) <= now.steady_ms
                 {
                     late.push((*log, *host));
                 }
@@ -527,6 +533,21 @@ impl<S: LogStore> Groups<S> {
 }
 
 impl HostSync {
+    /// How long the host may take to answer a greeting.
+    fn greeting_ms(&self) -> u64 {
+        GREETING_MS << self.late_answers
+    }
+
+    /// An answer after its timeout has waited in a queue. The host is not gone, and needs more time.
+    fn note_late_answer(&mut self) {
+        if self.error.as_deref() == Some("group/no_answer")
+            && self.late_answers < GREETING_DOUBLINGS_MAX
+        {
+            self.late_answers += 1;
+            self.failing_since_ms = None;
+        }
+    }
+
     /// Whether a request for a plan is waiting.
     fn plans(&self) -> bool {
         self.requests

@@ -59,6 +59,8 @@ pub(super) struct Exchange {
     /// The first of this node's envelopes that the peer gave an invalid number, and the error code.
     anew: Option<(EnvelopeId, &'static str)>,
     since_ms: u64,
+    /// When the peer last pushed for an earlier request about another log, which this exchange waits behind.
+    queued_ms: u64,
     pub(super) progress: Progress,
 }
 
@@ -97,6 +99,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             plan: None,
             anew: None,
             since_ms: now_ms,
+            queued_ms: 0,
             progress: Progress::default(),
         };
         self.exchanges.insert((log, with), exchange);
@@ -148,14 +151,15 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
 
     /// When to call [`Self::handle_timeout`] next, in the caller's milliseconds.
     pub fn poll_timeout(&self) -> Option<u64> {
+        let idle_after = |at_ms: u64| at_ms.saturating_add(Patience::default().idle_ms);
         let due = |exchange: &Exchange| match &exchange.opened {
             Some(_) if !exchange.progress.vanished.is_empty() => Some(0),
-            Some((initiator, _)) => initiator.poll_timeout(),
-            None => Some(
-                exchange
-                    .since_ms
-                    .saturating_add(Patience::default().idle_ms),
+            Some((initiator, _)) => Some(
+                initiator
+                    .poll_timeout()?
+                    .max(idle_after(exchange.queued_ms)),
             ),
+            None => Some(idle_after(exchange.since_ms.max(exchange.queued_ms))),
         };
         self.exchanges.values().filter_map(due).min()
     }
@@ -169,6 +173,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                 continue;
             };
             match &mut exchange.opened {
+                _ if now_ms.abs_diff(exchange.queued_ms) < Patience::default().idle_ms => {}
                 Some((initiator, _)) => initiator.handle_timeout(now_ms),
                 None if now_ms.abs_diff(exchange.since_ms) >= Patience::default().idle_ms => {
                     self.end_unopened(log, with, Bound::Idle);
@@ -256,6 +261,15 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                 }
                 initiator.handle_push_refused(id, refusal.code().into());
                 self.counters.refused += 1;
+            }
+        }
+        // The peer serves all logs through one queue, so a new envelope is also progress for later requests.
+        if initiator.poll_timeout() == Some(now_ms.saturating_add(Patience::default().idle_ms)) {
+            let asked_ms = exchange.since_ms;
+            for (&(other_log, peer), other) in &mut self.exchanges {
+                if peer == with && other_log != log && other.since_ms >= asked_ms {
+                    other.queued_ms = now_ms;
+                }
             }
         }
         self.end_if_ended(log, with);

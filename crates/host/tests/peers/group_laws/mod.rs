@@ -23,4 +23,5 @@ mod restores;
 mod retention;
 mod room;
 mod scenes;
+mod slow_paths;
 mod starts;
