@@ -331,6 +331,7 @@ impl World<'_> {
                     || self.tiny_continues()
                     || self.access_continues()
                     || self.turnover_continues()
+                    || self.slow_relays_continue()
                 {
                     return;
                 }

@@ -68,6 +68,7 @@ pub use names::{
     UnknownBrokenAccess, UnknownBrokenDelivery, UnknownBrokenRetention, UnknownBrokenTurnover,
     UnknownCondition, UnknownFault, UnknownTopology,
 };
+pub use refs::slow_relays::SlowRelays;
 pub use report::{Counts, GroupCounts, MailCounts, Minute, Phase, ReferenceCounts, Report};
 pub use tiny::TinyLimits;
 pub use turnover::{TURNOVER_NODES_MIN, Turnover, TurnoverError};

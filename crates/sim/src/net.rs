@@ -38,6 +38,7 @@ pub(super) struct Net {
 struct Line {
     bytes_per_second: u64,
     busy_until_ms: u64,
+    carried_bytes: u64,
     /// When the last message arrives that took longer than [`BACKLOG_MS`].
     backlog_until_ms: Option<u64>,
 }
@@ -87,6 +88,7 @@ impl Net {
             let line = self.lines.entry(direction).or_insert(Line {
                 bytes_per_second,
                 busy_until_ms: 0,
+                carried_bytes: 0,
                 backlog_until_ms: None,
             });
             line.bytes_per_second = bytes_per_second;
@@ -102,9 +104,15 @@ impl Net {
         self.lines.keys().copied().collect()
     }
 
+    /// The bytes that the current slow lines have taken, in both directions.
+    pub(super) fn slow_bytes(&self) -> u64 {
+        self.lines.values().map(|line| line.carried_bytes).sum()
+    }
+
     /// How long a message that is sent now waits for its line and occupies it.
     pub(super) fn occupy(&mut self, from: usize, to: usize, bytes: usize, now_ms: u64) -> u64 {
         self.lines.get_mut(&(from, to)).map_or(0, |line| {
+            line.carried_bytes += bytes as u64;
             let takes_ms = (bytes as u64 * 1_000).div_ceil(line.bytes_per_second);
             line.busy_until_ms = line.busy_until_ms.max(now_ms) + takes_ms;
             if line.busy_until_ms > now_ms + BACKLOG_MS {

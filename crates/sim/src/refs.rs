@@ -3,6 +3,7 @@
 
 mod departures;
 mod fatal;
+pub(crate) mod slow_relays;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -201,7 +202,7 @@ impl World<'_> {
             return;
         };
         match self.rng.below(11) {
-            0..2 => self.share(node),
+            0..2 => _ = self.share(node, SHARED_MAX),
             2..5 if held < HELD_MAX => self.fetch(node),
             8 => self.release_one(node),
             9 => self.revoke_one(node),
@@ -211,18 +212,17 @@ impl World<'_> {
         }
     }
 
-    fn share(&mut self, node: usize) {
+    /// Shares a new object, unless the node has `shared_max` unrevoked ones.
+    fn share(&mut self, node: usize, shared_max: usize) -> Option<Shared> {
         let secret = *seed_of(&mut self.rng);
         let number = Shared {
             node,
             number: self.counts.references.shared,
         };
-        let Some(state) = self.nodes.get_mut(node) else {
-            return;
-        };
+        let state = self.nodes.get_mut(node)?;
         let shares = state.offered.iter().filter(|it| !it.is_revoked);
-        if shares.count() >= SHARED_MAX {
-            return;
+        if shares.count() >= shared_max {
+            return None;
         }
         state.offered.push(SharedObject {
             number,
@@ -233,6 +233,7 @@ impl World<'_> {
         });
         self.counts.references.shared += 1;
         self.ask_references(node, Purpose::Export(number), Ask::Export);
+        Some(number)
     }
 
     /// Fetches an object from a linked peer, with a secret obtained out of band.
@@ -591,7 +592,7 @@ impl World<'_> {
         if self.ends_process(node, &bytes) {
             return;
         }
-        let outcome = Outcome::Data(Body::data(&bytes));
+        let outcome = Outcome::Data(Body::data(&self.pad_part(of, bytes)));
         let answer = Ask::Answer {
             call: call.id,
             outcome,
@@ -668,7 +669,8 @@ impl World<'_> {
             }
             (Purpose::Call(of, number), Outcome::Data(body)) => {
                 self.counts.references.heard_back += 1;
-                let judged = self.checks.references.answered(number, of, &body.bytes);
+                let echo = self.take_part(node, of, &body.bytes).unwrap_or(&body.bytes);
+                let judged = self.checks.references.answered(number, of, echo);
                 if let Err((law, words)) = judged {
                     self.record_violation(law, format!("node {node}: {words}"));
                 }

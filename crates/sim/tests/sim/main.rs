@@ -15,6 +15,7 @@ mod delivery;
 mod internet;
 mod pins;
 mod services;
+mod slow_relays;
 mod tiny;
 mod turnover;
 
