@@ -168,16 +168,19 @@ pub(super) enum Command {
     /// The node serves it from its current path, also after a restart, until you run
     /// `overlane ref revoke`. Anyone with the ticket can fetch it. Only the ticket goes to standard
     /// output. Symbolic links inside a folder are skipped. A node that cannot read the path, such as
-    /// the system service, gets a copy.
+    /// the system service, gets a copy, as it does with --copy.
     #[command(
-        after_help = "Example: overlane share notes.txt\n         TICKET=$(overlane share photos)"
+        after_help = "Example: overlane share notes.txt\n         TICKET=$(overlane share --copy photos)"
     )]
     Share(Share),
     /// Download a shared file or folder
     ///
-    /// The download gets its final name once its hash is verified, and never overwrites. It pauses
-    /// while either node is offline. Run the command again to resume an interrupted download.
-    #[command(after_help = "Example: overlane fetch TICKET -o notes.txt")]
+    /// The download gets its final name once its hash is verified, and never overwrites. Once begun, it pauses
+    /// while the owner is offline. Exit code 5 if the owner is offline before that, unless --wait is given.
+    /// Run the command again to resume an interrupted download.
+    #[command(
+        after_help = "Example: overlane fetch TICKET -o notes.txt\n         overlane fetch TICKET --wait 8h"
+    )]
     Fetch(Fetch),
     /// Create, join, read and post to encrypted groups
     #[command(
@@ -441,6 +444,9 @@ pub(super) struct Sim {
     /// Make three nodes servers, and put the others behind routers that may randomise ports or block UDP
     #[arg(long)]
     pub(super) internet: bool,
+    /// With --internet: end with relayed fetches over slow lines, which must carry little more than the payload
+    #[arg(long, requires = "internet", conflicts_with = "access")]
+    pub(super) slow_relays: bool,
     /// End with a power cut of all nodes, which must form one ring again while the first stays down
     #[arg(long, conflicts_with = "access")]
     pub(super) blackout: bool,
@@ -522,15 +528,21 @@ pub(super) struct Share {
     /// The file or folder
     #[arg(value_name = "PATH")]
     pub(super) file: PathBuf,
+    /// Serve a snapshot from the node's home, so that later edits do not affect the ticket
+    #[arg(long)]
+    pub(super) copy: bool,
 }
 
 #[derive(Debug, Args)]
 pub(super) struct Fetch {
     /// The ticket from `overlane share`, or - for standard input
     pub(super) ticket: String,
-    /// The file or folder to create, or - for standard output [default: its original name]
+    /// The file or folder to create, DIR/ to save it there, or - for standard output [default: its original name]
     #[arg(long, short, value_name = "PATH")]
     pub(super) output: Option<PathBuf>,
+    /// Wait for an offline owner, at most this long at a time; without a value, until it returns
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    pub(super) wait: Option<Option<Duration>>,
     /// Release the reference after the download
     #[arg(long)]
     pub(super) drop: bool,

@@ -1,10 +1,12 @@
 //! `share` and `fetch`.
 
 mod offer;
+mod owner;
+mod target;
 
 use std::borrow::Cow;
 use std::io::{self, IsTerminal, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use axum::http::Method;
 use overlane_core::Fault;
@@ -20,6 +22,7 @@ use super::args::{Fetch, Share};
 use super::ask;
 use super::output::{Done, Failure, Output, Text, notice, size};
 use super::progress::Progress;
+use owner::Owner;
 
 /// Prints the ticket alone on standard output, and everything else on standard error.
 pub(super) fn share(home: &Home, share: &Share, output: &Output) -> Result<Done, Failure> {
@@ -31,7 +34,7 @@ pub(super) fn share(home: &Home, share: &Share, output: &Output) -> Result<Done,
         std::path::absolute(&share.file).map_err(|_| unusable("its absolute path is unknown"))?;
     let path = path.into_os_string().into_string();
     let path = path.map_err(|_| unusable("its path is not valid UTF-8"))?;
-    let content = ask(offer::offer(home, path, output))?;
+    let content = ask(offer::offer(home, path, share.copy, output))?;
     let (shared, overlane) = (&content.shared, &output.overlane);
     output.answer(&content, |_| Text::new(&shared.ticket))?;
     if !output.json {
@@ -41,7 +44,11 @@ pub(super) fn share(home: &Home, share: &Share, output: &Output) -> Result<Done,
         notice(format_args!(
             "Shared {name} ({files}{bytes}) as reference {number}. Anyone with the ticket can fetch it."
         ));
-        if content.copied == Some(true) {
+        if share.copy {
+            notice(
+                "  The node serves a copy until you stop sharing. Later edits do not affect it.",
+            );
+        } else if content.copied == Some(true) {
             notice(
                 "  The node cannot read the original, so it serves a copy until you stop sharing.",
             );
@@ -85,13 +92,15 @@ pub(super) fn fetch(home: &Home, fetch: &Fetch, output: &Output) -> Result<Done,
     }
     let client = Client::of(home);
     let fetched = ask(async {
-        let (_, number, from, file) = begin(&client, &fetch.ticket, None).await?;
+        let owner = Owner::of(&client, fetch);
+        let (_, number, from, file) = owner.reach(|| begin(&client, &fetch.ticket, None)).await?;
         let about = about(file)?;
-        let target = fetch
-            .output
-            .clone()
-            .unwrap_or_else(|| default_target(&about));
+        let target = match to_stdout {
+            true => "-".into(),
+            false => target::choose(fetch.output.as_deref(), &about)?,
+        };
         let transfer = Transfer {
+            owner: &owner,
             client: &client,
             ticket: &fetch.ticket,
             about: &about,
@@ -143,6 +152,7 @@ fn describe(fetched: &Fetched) -> Text {
 }
 
 struct Transfer<'a> {
+    owner: &'a Owner<'a>,
     client: &'a Client,
     ticket: &'a str,
     about: &'a About,
@@ -152,7 +162,12 @@ struct Transfer<'a> {
 impl Transfer<'_> {
     /// Returns the offset at which it resumed.
     async fn save(&self, target: &Path) -> Result<u64, Failure> {
-        let mut download = Download::open(target, self.about)?;
+        let mut download =
+            Download::open(target, self.about).map_err(|error| match target.is_dir() {
+                true => Failure::from(error)
+                    .with_remedy("choose another path with -o; `-o DIR/` saves inside a directory"),
+                false => error.into(),
+            })?;
         let resumed_at = download.position();
         self.receive(resumed_at, |bytes| Ok(download.write(bytes)?))
             .await?;
@@ -187,7 +202,7 @@ impl Transfer<'_> {
     ) -> Result<(), Failure> {
         let (mut lines, ..) = begin(self.client, self.ticket, Some(position)).await?;
         let progress = Progress::new(Some(self.about.size), position, self.output);
-        while let Some((at, bytes)) = next_part(&mut lines).await? {
+        while let Some((at, bytes)) = self.owner.watch(next_part(&mut lines)).await? {
             if at != position {
                 return Err(interrupted());
             }
@@ -267,34 +282,4 @@ fn interrupted() -> Failure {
 
 fn usage(message: &str) -> Failure {
     Failure::new("cli/usage", Fault::Usage, message)
-}
-
-/// The owner chooses the name, so only a plain, visible one is used.
-fn default_target(about: &About) -> PathBuf {
-    let name = about.name.strip_suffix('/').unwrap_or(&about.name);
-    let odd = |letter: char| letter == '/' || letter == '\\' || letter.is_control();
-    match name.is_empty() || name.starts_with(['.', '-']) || name.contains(odd) {
-        true => "fetched".into(),
-        false if cfg!(windows) => overlane_os::windows_name(name).into(),
-        false => name.into(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_owner_chooses_no_path() {
-        let target = |name: &str| {
-            let (name, size, hash) = (name.to_owned(), 0, [0; 32]);
-            default_target(&About { name, size, hash })
-        };
-        for name in [
-            "", "/", "../", "../x", "/etc/x", "a/b/", ".profile", "-rf", "a\nb",
-        ] {
-            assert_eq!(target(name), Path::new("fetched"), "{name:?}");
-        }
-        assert_eq!(target("my photos/").as_os_str(), "my photos");
-    }
 }

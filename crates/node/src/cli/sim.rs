@@ -8,7 +8,7 @@ use overlane_node::api::counted;
 use overlane_node::sim::{
     Access, Broken, BrokenAccess, BrokenDelivery, BrokenRetention, BrokenTurnover, Conditions,
     Deliveries, DeliveryCounts, Faults, GroupCounts, Internet, MailCounts, Minute, ReferenceCounts,
-    Report, Sim, SimConfig, TinyLimits, Turnover,
+    Report, Sim, SimConfig, SlowRelays, TinyLimits, Turnover,
 };
 use serde_json::{Value, json};
 
@@ -27,6 +27,7 @@ pub(super) enum Defect {
     Retention(BrokenRetention),
     Access(BrokenAccess),
     Turnover(BrokenTurnover),
+    EagerRetransmission,
 }
 
 impl std::str::FromStr for Defect {
@@ -48,6 +49,9 @@ impl std::str::FromStr for Defect {
         if let Ok(broken) = name.parse() {
             return Ok(Self::Turnover(broken));
         }
+        if name == "eager-retransmission" {
+            return Ok(Self::EagerRetransmission);
+        }
         name.parse().map(Self::Network).map_err(|unknown| {
             let names: Vec<_> = BrokenDelivery::ALL.iter().map(|it| it.name()).collect();
             let tiny: Vec<_> = BrokenRetention::ALL.iter().map(|it| it.name()).collect();
@@ -59,7 +63,8 @@ impl std::str::FromStr for Defect {
                 .collect();
             let turnover = turnover.join(", ");
             format!(
-                "{unknown}; with --deliveries also {names}; with --tiny-limits also {tiny}; \
+                "{unknown}; with --slow-relays also eager-retransmission; \
+                 with --deliveries also {names}; with --tiny-limits also {tiny}; \
                  with --access also {access}; with --turnover also {turnover}; with --internet also plain-chord"
             )
         })
@@ -137,6 +142,13 @@ fn run(config: SimConfig, asked: &args::Sim, output: &Output) -> Result<Report, 
         };
         access.as_mut().ok_or_else(off)?.broken = Some(broken);
     }
+    let mut slow_relays = asked.slow_relays.then(SlowRelays::default);
+    if let Some(Defect::EagerRetransmission) = asked.broken {
+        let off = || {
+            cannot("eager-retransmission only shows on slow lines: add --slow-relays".to_owned())
+        };
+        slow_relays.as_mut().ok_or_else(off)?.is_eager = true;
+    }
     let mut turnover = asked.turnover.then(Turnover::default);
     if let Some(turnover) = &mut turnover {
         turnover.starts = asked.starts;
@@ -157,6 +169,7 @@ fn run(config: SimConfig, asked: &args::Sim, output: &Output) -> Result<Report, 
     let command = deliveries.command(&config)
         + internet.map_or("", Internet::flags)
         + (if asked.blackout { " --blackout" } else { "" })
+        + slow_relays.map_or("", SlowRelays::flags)
         + &tiny.map(|it| it.flags()).unwrap_or_default()
         + &access.map(|it| it.flags()).unwrap_or_default()
         + &turnover
@@ -177,6 +190,7 @@ fn run(config: SimConfig, asked: &args::Sim, output: &Output) -> Result<Report, 
         None => sim,
     };
     let sim = internet.into_iter().fold(sim, Sim::with_internet);
+    let sim = slow_relays.into_iter().fold(sim, Sim::with_slow_relays);
     let sim = if asked.blackout {
         sim.with_blackout()
     } else {

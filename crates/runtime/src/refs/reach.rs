@@ -1,6 +1,6 @@
 //! Finds a path to the owner of a reference: a direct link if possible, otherwise relays.
 
-use overlane_core::Did;
+use overlane_core::{Coded, Did};
 use tokio::time::{Duration, sleep, timeout};
 
 use super::{RedeemError, ReferenceError};
@@ -90,6 +90,10 @@ impl Node {
                     wanted: owner,
                     found,
                 },
+                // A laptop's ticket has a loopback or private address, which this node may have too.
+                Err(error) if error.code() == "link/itself" => {
+                    ReferenceError::Unreachable { peer: owner }.into()
+                }
                 Err(error) => error.into(),
             },
             None => ReferenceError::Unreachable { peer: owner }.into(),

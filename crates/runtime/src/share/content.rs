@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use super::folder::Listing;
 use super::index::Indexes;
 use super::source::Source;
-use super::{About, Note, ShareError};
+use super::{About, FolderSummary, Note, ShareError};
 
 /// A digest of the inodes behind `path`. Two processes get the same one only if the path leads both
 /// to the same files. Reads no content, but blocks.
@@ -29,12 +29,13 @@ pub struct Content {
     path: PathBuf,
     about: About,
     source: Source,
+    summary: Option<FolderSummary>,
 }
 
 impl Content {
     pub fn open(path: &Path) -> Result<Self, ShareError> {
         let changed = || ShareError::no_file(path, "it is being written");
-        let (note, _) = Source::inspect(path)?;
+        let (note, folder) = Source::inspect(path)?;
         let Note::Shared {
             path,
             modified_ns,
@@ -49,11 +50,17 @@ impl Content {
             path,
             about,
             source,
+            summary: folder.map(|folder| folder.summary),
         })
     }
 
     pub fn about(&self) -> &About {
         &self.about
+    }
+
+    /// What a folder contains, and what the stream leaves out.
+    pub fn summary(&self) -> Option<FolderSummary> {
+        self.summary
     }
 
     /// Reads up to `bytes` from offset `at`. Fails if the content has changed.

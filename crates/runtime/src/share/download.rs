@@ -129,6 +129,13 @@ impl Download {
             let expected = self.about.hash;
             return Err(ShareError::WrongHash { expected });
         }
+        match &self.sink {
+            Sink::File(_) => {
+                let size = fs::symlink_metadata(&self.partial).map(|metadata| metadata.len());
+                check_size(&self.partial, size, self.about.size)?;
+            }
+            Sink::Folder(unpacker) => unpacker.check_sizes()?,
+        }
         let moved = match self.sink {
             Sink::File(file) => move_file(&file, &self.partial, &self.target),
             Sink::Folder(unpacker) => unpacker.move_to(&self.target),
@@ -141,6 +148,21 @@ impl Download {
             result => result.map_err(ShareError::unwritable(&self.target)),
         }
     }
+}
+
+/// The hash covers the bytes as they were written, so it says nothing about a file that has changed since.
+pub(super) fn check_size(
+    path: &Path,
+    found: io::Result<u64>,
+    written: u64,
+) -> Result<(), ShareError> {
+    let checked = found.and_then(|found| match found == written {
+        true => Ok(()),
+        false => Err(io::Error::other(
+            "another program changed it during the download; fetch it again",
+        )),
+    });
+    checked.map_err(ShareError::unwritable(path))
 }
 
 fn partial_path(target: &Path, about: &About) -> PathBuf {

@@ -2,19 +2,23 @@
 
 use bytes::Bytes;
 use futures_util::stream::{self, Stream, StreamExt};
-use overlane_core::Did;
 use overlane_core::wire::cbor::{from_slice, to_vec};
+use overlane_core::{Coded, Did};
+use overlane_peer::membership::{Denied, MembershipError};
 use overlane_peer::refs::files::{About, IS_FOLDER, Note, Wanted};
-use tokio::time::{Duration, timeout};
+use tokio::time::{Duration, sleep, timeout};
 
 use super::ShareError;
 use super::parts::parts;
 use crate::node::Node;
-use crate::refs::{CallError, Reason, Ref, RefState, Reply, Ticket, Token};
+use crate::refs::{CallError, Reason, RedeemError, Ref, RefState, Reply, Ticket, Token};
 
 /// How long a file of at least [`DIRECT_MIN_BYTES`] waits for a link through NATs, before it takes the relays.
 const DIRECT_WAIT: Duration = Duration::from_secs(3);
 const DIRECT_MIN_BYTES: u64 = 1 << 20;
+
+/// How often a download checks that the overlay has removed neither node.
+const REMOVAL_CHECK: Duration = Duration::from_secs(2);
 
 /// A download. Its reference is stored, so that it can be resumed and a revocation is noticed.
 #[derive(Debug)]
@@ -36,7 +40,9 @@ impl Fetch {
         let digest = overlane_peer::refs::ticket_digest(&ticket.secret());
         let (file, token, about) = match kept(node, digest).await? {
             Some(kept) => kept,
-            None => redeem(node, ticket, digest).await?,
+            None => redeem(node, ticket, digest)
+                .await
+                .map_err(|error| explain(node, ticket.peer, error))?,
         };
         if about.size >= DIRECT_MIN_BYTES {
             try_direct_link(node, ticket.peer).await;
@@ -75,7 +81,7 @@ impl Fetch {
         let file = (self.from, self.file);
         let parts = parts(self.node.clone(), file, at, self.about.size);
         let linked = stay_linked(self.node.clone(), self.from, self.url.clone());
-        // The second stream only redials. It yields nothing, and ends with the first.
+        // The second stream only redials. It yields only a removal, and ends with the first.
         stream::select(
             parts.map(Some).chain(stream::once(async { None })),
             stream::once(linked),
@@ -142,12 +148,47 @@ async fn redeem(
     Ok((file, token, about))
 }
 
-/// Dials a node whenever it is not linked.
+/// Replaces the error of a ticket's address where that hides why the owner was not reached.
+fn explain(node: &Node, peer: Did, error: ShareError) -> ShareError {
+    match error.code() {
+        "link/unreachable" | "refs/unreachable" | "refs/other_node" => {
+            removal(node, peer).unwrap_or(error)
+        }
+        _ => error,
+    }
+}
+
+/// The removal of either node from their overlay, after which waiting is futile.
+fn removal(node: &Node, owner: Did) -> Option<ShareError> {
+    let own = Denied::Removed(node.did());
+    let is_refused = node
+        .overlay_refusal()
+        .is_some_and(|(code, _)| code == own.code());
+    let denied = match node.membership()?.check(owner) {
+        Err(denied @ Denied::Removed(_)) => denied,
+        // A refusal is not authenticated, so it counts only while no member accepts this node.
+        _ if is_refused && node.parts().up.borrow().is_empty() => own,
+        _ => return None,
+    };
+    Some(RedeemError::Node(MembershipError::from(denied).into()).into())
+}
+
+/// Dials a node whenever it is not linked, until either is removed.
 async fn stay_linked(
     node: Node,
     peer: Did,
     url: Option<String>,
 ) -> Option<Result<(u64, Bytes), ShareError>> {
-    node.keep_dialling(peer, url.as_deref()).await;
-    std::future::pending().await
+    let removed = async {
+        loop {
+            sleep(REMOVAL_CHECK).await;
+            if let Some(error) = removal(&node, peer) {
+                return error;
+            }
+        }
+    };
+    tokio::select! {
+        error = removed => Some(Err(error)),
+        () = node.keep_dialling(peer, url.as_deref()) => std::future::pending().await,
+    }
 }

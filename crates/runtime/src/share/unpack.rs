@@ -5,6 +5,8 @@
 //!
 //! The staging directory holds the stream's head in `manifest` and the folder in `content`. Files
 //! are written in order, so their sizes say where to resume.
+//!
+//! Every entry is created before any is filled, so a name that the disk refuses or merges with another is found first.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Write};
@@ -14,10 +16,16 @@ use overlane_os::{self as os, Dir};
 use overlane_relay::manifest::{Entry, EntryKind, LENGTH_BYTES, MANIFEST_MAX_BYTES, Manifest};
 
 use super::ShareError;
-use super::download::lock;
+use super::download::{check_size, lock};
 
 const MANIFEST: &[u8] = b"manifest";
 const CONTENT: &str = "content";
+
+/// An empty file that says that the names were tried. Releases before 0.8.0 did not try them.
+const NAMES_TRIED: &str = "names-tried-1";
+
+/// Where the names of such a release's partial folder are tried.
+const TRIAL: &str = "trial";
 
 /// A larger folder is flushed with its whole file system, which is then faster.
 const FLUSHED_SINGLY_MAX: usize = 256;
@@ -31,7 +39,7 @@ pub(super) struct Unpacker {
     /// The head of the stream, until it is complete.
     head: Vec<u8>,
     manifest: Option<Manifest>,
-    /// The first entry that is not created yet.
+    /// The first entry that is not begun yet.
     next: usize,
     /// The file being written, and how many bytes it lacks.
     current: Option<(File, u64)>,
@@ -55,36 +63,71 @@ impl Unpacker {
             next: 0,
             current: None,
         };
+        let head = unpacker
+            .stored_head()
+            .map_err(ShareError::unwritable(path))?;
+        let Ok(manifest) = unpacker.parse(&head) else {
+            unpacker.clear(CONTENT)?;
+            return Ok(unpacker);
+        };
+        if !path.join(NAMES_TRIED).exists() {
+            unpacker.clear(TRIAL)?;
+            let tried = unpacker.create_all(TRIAL, &manifest);
+            tried.and(unpacker.clear(TRIAL))?;
+        }
+        hasher.update(&head);
         unpacker
-            .resume(hasher)
+            .resume(manifest, hasher)
             .map_err(ShareError::unwritable(path))?;
         unpacker.advance()?;
         Ok(unpacker)
     }
 
-    fn resume(&mut self, hasher: &mut blake3::Hasher) -> io::Result<()> {
+    fn stored_head(&self) -> io::Result<Vec<u8>> {
         let mut head = Vec::new();
         let stored = self.staging.open_own_file(MANIFEST, 0o600)?;
         stored
             .take((LENGTH_BYTES + MANIFEST_MAX_BYTES) as u64)
             .read_to_end(&mut head)?;
-        let Ok(manifest) = self.parse(&head) else {
-            return match fs::remove_dir_all(self.path.join(CONTENT)) {
-                Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
-                _ => Ok(()),
-            };
-        };
-        hasher.update(&head);
+        Ok(head)
+    }
+
+    fn clear(&self, root: &str) -> Result<(), ShareError> {
+        match fs::remove_dir_all(self.path.join(root)) {
+            Err(error) if error.kind() != ErrorKind::NotFound => {
+                Err(ShareError::unwritable(&self.path)(error))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Creates every entry below `root`, empty. None may exist, or the disk takes two names for one.
+    fn create_all(&self, root: &str, manifest: &Manifest) -> Result<(), ShareError> {
+        for entry in manifest.entries() {
+            let created =
+                self.parent_in(root, entry)
+                    .and_then(|(parent, name)| match file_mode(entry) {
+                        Some(mode) => parent.create_file(name, mode).map(drop),
+                        None if parent.child(name).is_ok() => Err(ErrorKind::AlreadyExists.into()),
+                        None => parent.make_child(name).map(drop),
+                    });
+            created.map_err(|error| refusal(entry, &error))?;
+        }
+        let marker = self.staging.open_own_file(NAMES_TRIED.as_bytes(), 0o600);
+        marker.map(drop).map_err(ShareError::unwritable(&self.path))
+    }
+
+    fn resume(&mut self, manifest: Manifest, hasher: &mut blake3::Hasher) -> io::Result<()> {
         for entry in manifest.entries() {
             if self.current.is_some() {
-                // Only a power cut leaves files after an incomplete one.
+                // Only a power cut leaves data after an incomplete file.
                 if let Ok((parent, name)) = self.parent_of(entry) {
                     let _ = parent.remove_file(name);
                 }
                 continue;
             }
             self.next += 1;
-            if let Some(file) = self.create(entry, true)? {
+            if let Some(file) = self.open_entry(entry)? {
                 let present = io::copy(&mut (&file).take(entry.size), hasher)?;
                 file.set_len(present)?;
                 self.current = (present < entry.size).then_some((file, entry.size - present));
@@ -106,7 +149,7 @@ impl Unpacker {
     pub(super) fn write(&mut self, mut bytes: &[u8]) -> Result<(), ShareError> {
         if self.manifest.is_none() {
             bytes = self.write_head(bytes).inspect_err(|_| {
-                // Nothing is in it yet.
+                // It holds no data yet.
                 let _ = fs::remove_dir_all(&self.path);
             })?;
             self.advance()?;
@@ -135,6 +178,7 @@ impl Unpacker {
             return Ok(&[]);
         };
         let manifest = self.parse(head)?;
+        self.create_all(CONTENT, &manifest)?;
         let stored = self
             .staging
             .open_own_file(MANIFEST, 0o600)
@@ -150,7 +194,7 @@ impl Unpacker {
         Ok(rest)
     }
 
-    /// Creates entries up to the next file that needs data.
+    /// Opens the entries up to the next file that needs data.
     fn advance(&mut self) -> Result<(), ShareError> {
         while self.current.is_none()
             && let Some(entry) = self.entries().get(self.next)
@@ -160,7 +204,7 @@ impl Unpacker {
                 .join(CONTENT)
                 .join(os::path_from_bytes(&entry.path));
             let file = self
-                .create(entry, false)
+                .open_entry(entry)
                 .map_err(ShareError::unwritable(&path))?;
             self.current = file
                 .filter(|_| entry.size > 0)
@@ -174,30 +218,40 @@ impl Unpacker {
         self.manifest.as_ref().map_or(&[], Manifest::entries)
     }
 
-    /// Returns the open file, or `None` for a directory. A new file must not exist: on a file
-    /// system that ignores case, two entries could name the same one.
-    fn create(&self, entry: &Entry, resuming: bool) -> io::Result<Option<File>> {
+    /// Returns the open file, or `None` for a directory. Creates either if it is missing.
+    fn open_entry(&self, entry: &Entry) -> io::Result<Option<File>> {
         let (parent, name) = self.parent_of(entry)?;
-        let mode = match entry.kind {
-            EntryKind::Directory => return parent.make_child(name).map(|_| None),
-            EntryKind::Executable => 0o777,
-            _ => 0o666,
-        };
-        match resuming {
-            true => parent.open_own_file(name, mode).map(Some),
-            false => parent.create_file(name, mode).map(Some),
+        match file_mode(entry) {
+            Some(mode) => parent.open_own_file(name, mode).map(Some),
+            None => parent.make_child(name).map(|_| None),
         }
     }
 
     fn parent_of<'e>(&self, entry: &'e Entry) -> io::Result<(Dir, &'e [u8])> {
+        self.parent_in(CONTENT, entry)
+    }
+
+    fn parent_in<'e>(&self, root: &str, entry: &'e Entry) -> io::Result<(Dir, &'e [u8])> {
         let mut names = entry.path.split(|byte| *byte == b'/');
         let name = names.next_back().unwrap_or_default();
-        let content = self.staging.make_child(CONTENT.as_bytes())?;
+        let content = self.staging.make_child(root.as_bytes())?;
         Ok((names.try_fold(content, |dir, name| dir.child(name))?, name))
     }
 
     pub(super) fn is_complete(&self) -> bool {
         self.manifest.is_some() && self.current.is_none() && self.next == self.entries().len()
+    }
+
+    /// Checks that no other program has removed or resized a file since it was hashed.
+    pub(super) fn check_sizes(&self) -> Result<(), ShareError> {
+        for entry in self.entries() {
+            let size = self.open_entry(entry).and_then(|file| match file {
+                Some(file) => file.metadata().map(|metadata| metadata.len()),
+                None => Ok(entry.size),
+            });
+            check_size(&os::path_from_bytes(&entry.path), size, entry.size)?;
+        }
+        Ok(())
     }
 
     /// Flushes the folder, moves it to `target` and removes the staging directory.
@@ -226,6 +280,33 @@ impl Unpacker {
             parent.flush(name)?;
         }
         self.staging.flush(CONTENT.as_bytes())
+    }
+}
+
+/// `None` for a directory.
+fn file_mode(entry: &Entry) -> Option<u16> {
+    match entry.kind {
+        EntryKind::Directory => None,
+        EntryKind::Executable => Some(0o777),
+        _ => Some(0o666),
+    }
+}
+
+/// File systems refuse a name with many different errors.
+fn refusal(entry: &Entry, error: &io::Error) -> ShareError {
+    const REMEDY: &str = "fetch the folder to another disk, or ask its owner to rename that entry";
+    let cause = match error.kind() {
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded | ErrorKind::ReadOnlyFilesystem => {
+            error.to_string()
+        }
+        ErrorKind::AlreadyExists | ErrorKind::NotADirectory => {
+            format!("this disk does not tell its name from another one in the folder; {REMEDY}")
+        }
+        _ => format!("this disk refuses its name: {error}; {REMEDY}"),
+    };
+    ShareError::Unwritable {
+        path: os::path_from_bytes(&entry.path),
+        cause,
     }
 }
 

@@ -34,7 +34,7 @@ pub(super) use outbox::outbox;
 pub(super) use queue::{ack, nack, queue};
 pub(super) use recv::{recv, require_printable};
 pub(super) use request::request;
-pub(super) use save::{SaveDir, sync_parent};
+pub(super) use save::{SaveDir, create_durably, spellings, sync_parent};
 pub(super) use send::send_durably;
 pub(super) use stdin::InputLines;
 

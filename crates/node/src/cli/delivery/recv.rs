@@ -181,7 +181,18 @@ impl Printer {
             }
             match (saved, &message.text) {
                 (Some(path), _) => line.extend(escape_line(&path).bytes()),
-                _ if !self.terminal && !self.with_id => line.extend_from_slice(&body(message)?),
+                _ if !self.terminal && !self.with_id => {
+                    line.extend_from_slice(&body(message)?);
+                    if let Some(name) = message
+                        .file_name
+                        .as_ref()
+                        .filter(|_| !line.ends_with(b"\n"))
+                    {
+                        super::notice(format_args!(
+                            "warning: a line feed was added to the file {name:?}; `recv --save DIR` keeps files exact"
+                        ));
+                    }
+                }
                 (None, Some(text)) => line.extend_from_slice(escape(text, self.with_id).as_bytes()),
                 (None, None) => {
                     require_printable(&message.id, message.bytes)?;

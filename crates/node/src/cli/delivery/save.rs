@@ -125,7 +125,7 @@ pub(super) fn safe_name(name: &str) -> String {
 }
 
 /// The names to try for a file: its own, then ones that ever more file systems accept.
-fn spellings(name: &str, id: &str) -> [String; 4] {
+pub(in crate::cli) fn spellings(name: &str, id: &str) -> [String; 4] {
     let name = safe_name(name);
     let windows = windows_name(&name);
     let (stem, extension) = split_extension(&windows);
@@ -178,7 +178,7 @@ fn holds(path: &Path, body: &[u8]) -> bool {
         && overlane_os::flush(path).is_ok()
 }
 
-fn create_durably(dir: &Path) -> io::Result<()> {
+pub(in crate::cli) fn create_durably(dir: &Path) -> io::Result<()> {
     let dir = std::path::absolute(dir)?;
     let missing: Vec<_> = dir.ancestors().take_while(|it| !it.exists()).collect();
     if missing.is_empty() && !dir.is_dir() {

@@ -26,19 +26,30 @@ const OLDER_REMEDY: &str = "restart the node with this version, or move the cont
 pub(super) async fn offer(
     home: &Home,
     path: String,
+    copies: bool,
     output: &Output,
 ) -> Result<SharedContent, Failure> {
     let (client, asked) = (Client::of(home), ShareRequest { path });
     let path = Path::new(&asked.path);
+    if copies {
+        // Hashing can take long, so a stopped node is reported first.
+        let _: serde::de::IgnoredAny = client
+            .get("/v1/status")
+            .await
+            .map_err(|error| Failure::of_daemon(&error))?;
+        let original = path.to_owned();
+        let content = hashing(
+            path,
+            tokio::task::spawn_blocking(move || Content::open(&original)),
+        )
+        .await;
+        let content = content
+            .map_err(|cause| Failure::new("share/unreadable", Fault::Usage, cause.to_string()))?;
+        return upload(home, &client, content?, output).await;
+    }
     let call = Call::post("/v1/share").param("identity", share::identity(path)?);
-    let mut answer = std::pin::pin!(client.call(Method::POST, call.target(), &asked));
-    let answer: Result<SharedContent, _> = match tokio::time::timeout(QUICK, &mut answer).await {
-        Ok(answer) => answer,
-        Err(_) => {
-            notice(format_args!("Hashing {} ...", asked.path));
-            answer.await
-        }
-    };
+    let answer: Result<SharedContent, _> =
+        hashing(path, client.call(Method::POST, call.target(), &asked)).await;
     match answer {
         Ok(shared) if shared.copied.is_some() => Ok(shared),
         Err(error) if error.code() == "api/private_path" => {
@@ -53,13 +64,23 @@ pub(super) async fn offer(
     }
 }
 
+/// Announces the hashing of `path`, unless it is quick.
+async fn hashing<T>(path: &Path, work: impl Future<Output = T>) -> T {
+    let mut work = std::pin::pin!(work);
+    if let Ok(result) = tokio::time::timeout(QUICK, &mut work).await {
+        return result;
+    }
+    notice(format_args!("Hashing {} ...", path.display()));
+    work.await
+}
+
 async fn upload(
     home: &Home,
     client: &Client,
     content: Content,
     output: &Output,
 ) -> Result<SharedContent, Failure> {
-    let about = content.about().clone();
+    let (about, summary) = (content.about().clone(), content.summary());
     share::check_room(home, about.size)?;
     let call = Call::post("/v1/share/copy")
         .param("name", &about.name)
@@ -76,10 +97,13 @@ async fn upload(
     });
     let body = Body::from_stream(futures_util::stream::iter(parts));
     let shared = client.post_stream(call.target(), body).await;
-    shared.map_err(|error| match unreadable.get() {
+    let mut shared: SharedContent = shared.map_err(|error| match unreadable.get() {
         Some(error) => error.clone().into(),
         None => Failure::of_daemon(&error),
-    })
+    })?;
+    // The node has seen only the copy.
+    shared.skipped = summary.map(|summary| summary.skipped);
+    Ok(shared)
 }
 
 /// Withdraws a share that differs from what is at `path`, before anyone has its ticket.

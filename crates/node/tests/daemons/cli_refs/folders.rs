@@ -207,3 +207,58 @@ fn cli_a_sent_file_is_saved_under_its_name() {
     }
     assert_eq!(fs::read_to_string(saved.join("my & é.txt")).unwrap(), "one");
 }
+
+#[test]
+#[ignore = "slow"]
+fn cli_a_copy_outlasts_edits_and_a_fetch_waits_for_its_owner() {
+    let (ann, ben) = (Place::with_fixed_port(), Place::with_fixed_port());
+    let (mut at_ann, _at_ben) = (ann.daemon(), ben.daemon());
+    let from = ann.dir.path().join("site");
+    fs::create_dir(&from).unwrap();
+    fs::write(from.join("page"), "first").unwrap();
+    symlink("page", from.join("link")).unwrap();
+    let shared = ann.overlane(["share", "--copy", "site", "--json"]).json();
+    assert_eq!(
+        (&shared["copied"], &shared["skipped"]),
+        (&true.into(), &1.into())
+    );
+    let ticket = shared["ticket"].as_str().unwrap();
+    fs::write(from.join("page"), "edited").unwrap();
+    assert_eq!(at_ann.running.terminate(), Some(0));
+
+    let refused = ben.overlane(["fetch", ticket]);
+    assert!(
+        refused.code == 5 && refused.err.contains("owner is offline"),
+        "{refused:?}"
+    );
+    let mut waiting = ben.start(["fetch", ticket, "-o", "./", "--json", "--wait"]);
+    let bounded = ["fetch", ticket, "-o", "late", "--json", "--wait", "5s"];
+    ben.overlane(bounded).is_refused(5, "refs/unreachable");
+    let mut at_ann = ann.daemon();
+    assert_eq!(waiting.line()["path"], "./site");
+    assert_eq!(
+        fs::read_to_string(ben.dir.path().join("site/page")).unwrap(),
+        "first"
+    );
+
+    // The limit also holds for a ticket that the node knows.
+    assert_eq!(at_ann.running.terminate(), Some(0));
+    ben.overlane(bounded).is_refused(5, "refs/unreachable");
+}
+
+#[test]
+#[ignore = "slow"]
+fn cli_recv_warns_when_it_adds_a_line_feed_to_a_file() {
+    let place = Place::with_node();
+    let daemon = place.daemon();
+    for (content, warns) in [("%PDF", true), ("text\n", false)] {
+        fs::write(place.dir.path().join("report"), content).unwrap();
+        out(&place, &["send", daemon.did(), "--file", "report"]);
+        let received = place.overlane(["recv", "--count", "1"]);
+        assert_eq!(
+            received.err.contains("a line feed was added"),
+            warns,
+            "{received:?}"
+        );
+    }
+}

@@ -214,3 +214,49 @@ fn a_link_that_replaces_a_shared_directory_is_not_followed() {
     symlink(&other, &inside).unwrap();
     assert!(source.read(0, 1_000).is_err());
 }
+
+#[test]
+fn a_taken_name_is_found_before_any_data_and_leaves_nothing() {
+    let (dir, about, source) = shared();
+    let target = dir.path().join("to");
+    let partial = partial_path(&target, &about);
+    // An entry that exists already is what a disk that ignores case shows for the second of two twins.
+    for name in ["a", "a.sh"] {
+        let mut download = Download::open(&target, &about).unwrap();
+        fs::create_dir_all(partial.join("content").join(name)).unwrap();
+        let head = source
+            .read(0, usize::try_from(about.size).unwrap() - 10)
+            .unwrap();
+        let error = download.write(&head).unwrap_err().to_string();
+        assert!(
+            error.starts_with(&format!("cannot write {name}: this disk does not tell")),
+            "{error}"
+        );
+        assert!(!partial.exists());
+    }
+}
+
+#[test]
+fn a_partial_folder_of_an_older_release_resumes() {
+    let (dir, about, source) = shared();
+    let target = dir.path().join("to");
+    interrupt(&target, &about, &source, about.size - 8);
+    let partial = partial_path(&target, &about);
+    fs::remove_file(partial.join("names-tried-1")).unwrap();
+    fs::remove_file(partial.join("content/a.sh")).unwrap();
+    fs::remove_dir_all(partial.join("content/a")).unwrap();
+    assert_eq!(complete(&target, &about, &source).unwrap(), about.size - 8);
+    assert_eq!(tree(&target), tree(&dir.path().join("from")));
+}
+
+#[test]
+fn a_file_that_is_removed_during_the_download_is_fetched_again() {
+    let (dir, about, source) = shared();
+    let target = dir.path().join("to");
+    let mut download = Download::open(&target, &about).unwrap();
+    download.write(&source.read(0, 1_000).unwrap()).unwrap();
+    fs::remove_file(partial_path(&target, &about).join("content/a/one")).unwrap();
+    assert_eq!(download.finish().unwrap_err().code(), "share/io");
+    complete(&target, &about, &source).unwrap();
+    assert_eq!(tree(&target), tree(&dir.path().join("from")));
+}

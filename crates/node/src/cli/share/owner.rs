@@ -1,0 +1,137 @@
+//! Reports that the owner of a share is offline, and waits for it.
+
+use std::cell::Cell;
+use std::time::{Duration, Instant};
+
+use axum::http::Method;
+use overlane_core::Fault;
+use overlane_node::api::{Client, DestinationRequest, PingReport};
+use overlane_node::refs::Ticket;
+use tokio::time::sleep;
+
+use crate::cli::args::Fetch;
+use crate::cli::output::{Failure, notice};
+
+/// The errors that an offline owner causes. Another node may have its address, as every laptop has 127.0.0.1.
+const OFFLINE_CODES: [&str; 3] = ["refs/unreachable", "link/unreachable", "refs/other_node"];
+
+/// The errors of an owner that is falling asleep, stopping or starting.
+const PASSING_CODES: [&str; 5] = [
+    "refs/no_answer",
+    "link/not_opened",
+    "link/handshake_timeout",
+    "link/transport_ended",
+    "link/shutting_down",
+];
+
+const OFFLINE: &str = "the share's owner is offline or cannot be reached";
+
+/// The delay between two attempts to open the share.
+const RETRY: Duration = Duration::from_secs(2);
+
+/// An owner that has sent nothing for this long is pinged.
+const SILENCE: Duration = Duration::from_secs(10);
+
+pub(super) struct Owner<'a> {
+    client: &'a Client,
+    fetch: &'a Fetch,
+    /// When it last answered, or the command began.
+    seen: Cell<Instant>,
+    is_reported: Cell<bool>,
+}
+
+impl<'a> Owner<'a> {
+    pub(super) fn of(client: &'a Client, fetch: &'a Fetch) -> Self {
+        Self {
+            client,
+            fetch,
+            seen: Cell::new(Instant::now()),
+            is_reported: Cell::new(false),
+        }
+    }
+
+    /// Makes the opening request. With `--wait`, repeats it while the owner is offline.
+    pub(super) async fn reach<T, F>(&self, open: impl Fn() -> F) -> Result<T, Failure>
+    where
+        F: Future<Output = Result<T, Failure>>,
+    {
+        loop {
+            let failure = match self.watch(open()).await {
+                Ok(opened) => return Ok(opened),
+                Err(failure) => failure,
+            };
+            let (code, waits) = (failure.code(), self.fetch.wait.is_some());
+            let is_offline = OFFLINE_CODES.contains(&code);
+            if waits && (is_offline || PASSING_CODES.contains(&code)) {
+                self.note_offline()?;
+                sleep(RETRY).await;
+            } else if is_offline {
+                let message = format!("{OFFLINE} ({})", failure.message());
+                let remedy = "fetch it again when the owner is online, or add --wait";
+                return Err(
+                    Failure::reported(code, Fault::Unreachable, message).with_remedy(remedy)
+                );
+            } else {
+                return Err(failure);
+            }
+        }
+    }
+
+    /// Awaits an answer that the node waits for without a limit.
+    pub(super) async fn watch<T>(
+        &self,
+        answer: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<T, Failure> {
+        let absence = async {
+            loop {
+                sleep(SILENCE).await;
+                if !self.ignores_ping().await {
+                    self.note_online();
+                } else if let Err(failure) = self.note_offline() {
+                    return failure;
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            answer = answer => answer.inspect(|_| self.note_online()),
+            failure = absence => Err(failure),
+        }
+    }
+
+    async fn ignores_ping(&self) -> bool {
+        let Ok(ticket) = self.fetch.ticket.parse::<Ticket>() else {
+            return false;
+        };
+        let request = DestinationRequest {
+            destination: ticket.peer.to_string(),
+        };
+        let pong: Result<PingReport, _> =
+            self.client.call(Method::POST, "/v1/ping", &request).await;
+        pong.is_err_and(|error| error.fault() == Fault::Unreachable)
+    }
+
+    fn note_online(&self) {
+        self.seen.set(Instant::now());
+        self.is_reported.set(false);
+    }
+
+    /// Fails once the wait is over.
+    fn note_offline(&self) -> Result<(), Failure> {
+        if self
+            .fetch
+            .wait
+            .flatten()
+            .is_some_and(|wait| self.seen.get().elapsed() >= wait)
+        {
+            let remedy = "fetch it again when the owner is online; the download then resumes";
+            return Err(
+                Failure::new("refs/unreachable", Fault::Unreachable, OFFLINE).with_remedy(remedy),
+            );
+        }
+        if !self.is_reported.replace(true) {
+            notice(format_args!("Waiting, because {OFFLINE} ..."));
+        }
+        Ok(())
+    }
+}
