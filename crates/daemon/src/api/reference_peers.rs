@@ -103,7 +103,7 @@ pub(super) async fn release(
 }
 
 /// The numbers that the status has beside the references' counters.
-pub(super) fn numbers(load: &ReferenceLoad) -> [(String, u64); 11] {
+pub(super) fn numbers(load: &ReferenceLoad) -> [(String, u64); 12] {
     [
         ("unattached", load.unattached.len() as u64),
         ("unattached_calls", load.unattached_calls as u64),
@@ -116,6 +116,7 @@ pub(super) fn numbers(load: &ReferenceLoad) -> [(String, u64); 11] {
         ("failed_calls", load.failed_calls),
         ("fatal_calls", load.fatal_calls.len() as u64),
         ("nodes_full", load.refuses_peers.into()),
+        ("kept_full", load.is_store_full.into()),
     ]
     .map(|(name, number)| (name.to_owned(), number))
 }
@@ -130,6 +131,8 @@ pub(super) fn health_remarks(full: &FullStatusReport) -> String {
             .filter(|number| *number > 0)
     };
     let remarks = [
+        number("kept_full")
+            .map(|_| "nothing more can be shared or fetched (refs/kept_full)".to_owned()),
         number("nodes_full").map(|_| "new peers get no references (refs/peers_full)".to_owned()),
         full.replay_table_full
             .then(|| "new senders are refused (replay/stream_share_full)".to_owned()),
