@@ -91,7 +91,9 @@ pub(super) struct RefsWorker {
     delayed: Vec<Ask>,
     /// The peers as of the latest commit.
     peers: BTreeSet<Did>,
-    /// Those that had an epoch then, each with the latest time at which it is known to have been present.
+    /// The number of epoch changes and commits at the latest check of absences.
+    checked_changes: Option<u64>,
+    /// The peers that had an epoch then, each with the latest time at which it is known to have been present.
     present_ms: BTreeMap<Did, u64>,
     /// How many clients the absence limit had released then.
     released_clients: u64,
@@ -161,12 +163,12 @@ impl World<'_> {
             peers: BTreeSet::new(),
             present_ms: BTreeMap::new(),
             released_clients: 0,
+            checked_changes: None,
         });
         self.checks
             .references
             .started(number, self.counts.references.calls);
         self.note_evictions(number);
-        self.check_absences(number);
         let Some(node) = self.nodes.get_mut(number) else {
             return;
         };
@@ -365,7 +367,6 @@ impl World<'_> {
 
     /// Starts a commit to the node's reference store.
     pub(super) fn commit_references(&mut self, node: usize, commit: Commit) {
-        self.check_absences(node);
         self.note_evictions(node);
         let slow = self.permille(20);
         let wait_ms = self.idle_ms(node) + self.rng.below(if slow { 200 } else { 4 });

@@ -15,13 +15,15 @@ pub(super) fn absence_limit_ms(node: usize) -> Option<u64> {
 }
 
 impl World<'_> {
-    /// Checks that each client which the absence limit has released since the last commit has had no link for that long.
-    pub(super) fn check_absences(&mut self, node: usize) -> Option<()> {
-        let (limit_ms, now, linked) = (
-            absence_limit_ms(node)?,
-            self.now_at(node),
-            self.nodes.get(node)?.linked(),
-        );
+    /// Checks that each client which the absence limit has just released has had no link for that long.
+    pub(crate) fn check_absences(&mut self, node: usize) -> Option<()> {
+        let (limit_ms, running) = (absence_limit_ms(node)?, self.running(node)?);
+        let counters = running.host.references()?.counters();
+        let changes = counters.commits + counters.begins + counters.ends.values().sum::<u64>();
+        if running.refs.as_mut()?.checked_changes.replace(changes) == Some(changes) {
+            return None;
+        }
+        let (now, linked) = (self.now_at(node), self.nodes.get(node)?.linked());
         let running = self.running(node)?;
         let (references, worker) = (running.host.references()?, running.refs.as_mut()?);
         let mut ended = std::mem::take(&mut worker.present_ms);
@@ -33,10 +35,7 @@ impl World<'_> {
         }));
         let total = references.current_load(now).released_clients;
         let released = total - std::mem::replace(&mut worker.released_clients, total);
-        // A commit may show a new peer a little late.
-        ended.retain(|_, present_ms| {
-            released > 0 && now.steady_ms - *present_ms >= limit_ms * 9 / 10
-        });
+        ended.retain(|_, present_ms| released > 0 && now.steady_ms - *present_ms >= limit_ms);
         if released > ended.len() as u64 {
             self.record_violation(
                 "only absent clients are released",
