@@ -2,7 +2,7 @@
 
 use overlane_relay::refs::table::{Local, LocalObject, Source};
 
-use super::{Deferred, References};
+use super::{Deferred, Handle, References};
 
 impl References {
     /// The next object for which [`is_held`](Self::is_held) may have become false. Poll this after the effects.
@@ -31,6 +31,12 @@ impl References {
             || self.calls.waiting_for(object) > 0
             // Each of those messages has a handle of its own.
             || self.tables.handles(local) > 1 && carried.any(|carried| *carried == local)
+    }
+
+    /// A new handle of one of this node's objects, unless it has been freed.
+    pub fn reacquire(&mut self, object: LocalObject) -> Option<Handle> {
+        (self.check_open().is_ok() && self.tables.reacquire(object))
+            .then(|| self.handle(object.into()))
     }
 
     pub(super) fn note_released(&mut self, object: LocalObject) {

@@ -28,8 +28,8 @@ pub struct Ref {
 /// Identifies an object or an unresolved promise among the references of one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RefId {
-    generation: u64,
-    local: Local,
+    pub(super) generation: u64,
+    pub(super) local: Local,
 }
 
 /// What handles send to the driver. Sending never waits, so requests keep the order of their first polls.

@@ -10,6 +10,7 @@
 //! Dropping the last clone of a [`Ref`] only queues its release; the destructor does no other work.
 
 mod blocks;
+mod bridging;
 mod call;
 mod context;
 mod handle;

@@ -148,6 +148,15 @@ impl Tables {
         retained.map(|((), _)| ())
     }
 
+    /// Gives the application a handle of its own object, even if it has none. Returns `false` if that is freed.
+    pub fn reacquire(&mut self, object: LocalObject) -> bool {
+        let exists = self.is_own(object);
+        if exists {
+            let Ok(_) = self.transact(0, |tx| Ok::<_, Infallible>(tx.add_app_ref(object.into())));
+        }
+        exists
+    }
+
     /// Reports the outcome of a promise again, with new handles. Returns `None` if it was not reported yet.
     pub fn repeat_outcome(&mut self, promise: LocalPromise) -> Option<Step> {
         self.promises.get(&promise).filter(|row| row.told)?;
