@@ -9,6 +9,11 @@ pub const ENTRIES: &[Entry] = &[
         "use the digest from the JSON output of `send`, or run `{overlane} explain DID SEQUENCE`",
     ),
     entry(
+        "api/bad_frame",
+        "A program sent an oversized or malformed frame in its object session, which has ended.",
+        "use the Python or Node.js client, or compare the frame with the manual's page on object sessions",
+    ),
+    entry(
         "api/bad_log_filter",
         "The log filter is invalid.",
         "use a level, or levels per target, as in `{overlane} log warn,overlane_node::link=debug`",
@@ -185,5 +190,10 @@ pub const ENTRIES: &[Entry] = &[
         "refs/bad_ticket",
         "The text is not a complete file or reference ticket.",
         "copy the whole ticket, starting with \"ref:\"",
+    ),
+    entry(
+        "refs/name_in_use",
+        "A running program already publishes an object under that name.",
+        "stop that program first, or choose another name; `{overlane} ref list` shows the names",
     ),
 ];

@@ -67,8 +67,11 @@ fn spawn_connection(stream: Box<dyn Stream>, handler: Handler, mut closing: watc
         handler(request.map(Body::new)).map(Ok::<_, Infallible>)
     });
     tokio::spawn(async move {
-        let mut connection =
-            pin!(http1::Builder::new().serve_connection(TokioIo::new(stream), service));
+        let mut connection = pin!(
+            http1::Builder::new()
+                .serve_connection(TokioIo::new(stream), service)
+                .with_upgrades()
+        );
         let ended = tokio::select! {
             biased;
             ended = &mut connection => ended,

@@ -1,7 +1,7 @@
 //! Confines the requests that carry an application's token.
 //!
-//! Invariant: such a request reaches only the routes that are listed here, and only the groups of its
-//! declaration. The routes run on state of the application's own, whose node checks every request to
+//! Invariant: such a request reaches only the routes that are listed here or a confined object session, and only the
+//! groups of its declaration. The routes run on state of the application's own, whose node checks every request to
 //! the queues.
 
 use std::collections::{BTreeSet, HashMap};
@@ -16,11 +16,13 @@ use axum::http::Uri;
 use axum::response::Response;
 use axum::routing::{MethodRouter, any_service};
 use futures_util::StreamExt;
+use hyper::upgrade::OnUpgrade;
 use overlane_core::group::GroupId;
 use overlane_runtime::Node;
 use overlane_runtime::delivery::{App, DeliveryError, Grant, MessageId};
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
+use super::bridge::{self, Confinement};
 use super::caller::Caller;
 use super::error::ApiError;
 use super::extract::bad_request;
@@ -187,7 +189,8 @@ impl Confiner {
             Err(error) => return Err(error.into()),
         };
         let (node, grant) = handle.into_parts();
-        if !is_allowed(&app, request.method().as_str(), request.uri().path()) {
+        let opens_session = app.can_send() && bridge::is_requested(&request);
+        if !opens_session && !is_allowed(&app, request.method().as_str(), request.uri().path()) {
             return Err(ApiError::Delivery(DeliveryError::Forbidden {
                 app: grant.app.clone(),
                 action: format!("use {} {}", request.method(), request.uri().path()),
@@ -196,7 +199,16 @@ impl Confiner {
         *request.uri_mut() = with_namespace(request.uri(), &grant.app)?;
         // The request is routed again, which would add its path parameters twice.
         let caller = request.extensions_mut().remove::<ConnectInfo<Caller>>();
+        let upgrade = request.extensions_mut().remove::<OnUpgrade>();
         request.extensions_mut().clear();
+        if let Some(upgrade) = upgrade.filter(|_| opens_session) {
+            request.extensions_mut().insert(upgrade);
+            request.extensions_mut().insert(Confinement {
+                node: self.daemon.node.clone(),
+                token: token.to_owned(),
+                app: app.clone(),
+            });
+        }
         if let Some(caller) = caller {
             request.extensions_mut().insert(caller);
         }

@@ -36,6 +36,7 @@
 //! | `GET /metrics` | the node's metrics as OpenMetrics text; also on TCP, if enabled |
 //! | `GET /v1/events` | an [`EventLine`] per line, or as server-sent events where those are accepted |
 //! | `GET /v1/watch` | the same, and with it the right to take messages while it is read |
+//! | `GET /v1/objects` | an upgrade to the session of a program with remote objects |
 //! | `GET /v1/refs` | [`ReferencesReport`] |
 //! | `GET /v1/refs/fatal-calls` | [`FatalCallsReport`] |
 //! | `GET /v1/refs/peers` | [`ReferencePeersReport`] |
@@ -77,6 +78,7 @@ mod apps;
 mod attach;
 mod backup;
 mod body;
+mod bridge;
 mod caller;
 mod client;
 mod compatibility;
@@ -103,6 +105,7 @@ mod metrics;
 mod mode;
 mod name_doubts;
 mod names;
+mod objects;
 mod openapi;
 mod overlay;
 mod probes;

@@ -101,6 +101,7 @@ impl LocalApi {
             consumers: Default::default(),
             attachments: Default::default(),
             capacity: Capacity::new(),
+            objects: Arc::default(),
             uploads: Default::default(),
             recent_keys: Default::default(),
             dashboard: Default::default(),
@@ -277,6 +278,7 @@ fn routes() -> OpenApiRouter<Arc<Daemon>> {
         .routes(routes!(reference_peers::list))
         .routes(routes!(reference_peers::release))
         .routes(routes!(references::revoke))
+        .routes(routes!(super::objects::open_object_session))
         .routes(routes!(references::share))
         .routes(routes!(share_copies::share_copy))
         .routes(routes!(references::share_ticket))

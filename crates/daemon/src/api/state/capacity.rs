@@ -95,6 +95,11 @@ impl Capacity {
             .map(Pool::refusal)
     }
 
+    /// Admits a stream that outlasts its response.
+    pub(in crate::api) fn admit_stream(&self) -> Result<Permit, ApiError> {
+        self.streams.acquire()
+    }
+
     /// `None` for a call that does not wait.
     pub(in crate::api) fn admit(&self, uri: &Uri) -> Result<Option<Permit>, ApiError> {
         let pairs = uri.query().unwrap_or_default().split('&');

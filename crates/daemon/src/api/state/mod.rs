@@ -31,6 +31,7 @@ use self::dashboard::Dashboard;
 use self::keys::RecentKeys;
 use self::uploads::Uploads;
 use self::watching::Watching;
+use super::bridge::Sessions;
 use super::error::ApiError;
 use super::gate::{Gate, RefusalCounts};
 use super::report;
@@ -75,6 +76,7 @@ pub(super) struct Daemon {
     pub(super) consumers: Consumers,
     pub(super) attachments: Attachments,
     pub(super) capacity: Capacity,
+    pub(super) objects: Arc<Sessions>,
     pub(super) uploads: Uploads,
     pub(super) recent_keys: RecentKeys,
     pub(super) dashboard: Dashboard,
@@ -111,6 +113,7 @@ impl Daemon {
             consumers: self.consumers.for_another_caller(),
             attachments: Attachments::default(),
             capacity: self.capacity.for_app(),
+            objects: Arc::clone(&self.objects),
             uploads: Uploads::default(),
             recent_keys: RecentKeys::default(),
             dashboard: Dashboard::default(),

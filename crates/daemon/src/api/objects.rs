@@ -1,0 +1,63 @@
+//! The route that upgrades a connection to an object session.
+
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
+use axum::http::StatusCode;
+use axum::http::header::{CONNECTION, ORIGIN, UPGRADE};
+use axum::response::{IntoResponse, Response};
+use hyper_util::rt::TokioIo;
+
+use super::bridge::{Confinement, PROTOCOL, Session, is_requested};
+use super::error::{ApiError, Refused};
+use super::extract::bad_request;
+use super::state::{Shared, stopped};
+
+/// Opens a session in which a program publishes and calls remote objects.
+///
+/// It needs the headers `Connection: upgrade` and `Upgrade: overlane-objects/1`, and no `Origin`.
+#[utoipa::path(get, path = "/v1/objects",
+    responses((status = 101, description = "the connection now carries the session's frames"), Refused))]
+pub(super) async fn open_object_session(
+    State(daemon): Shared,
+    mut request: Request,
+) -> Result<Response, ApiError> {
+    // This also refuses the pages that `api.origins` allows.
+    if request.headers().contains_key(ORIGIN) {
+        daemon.refusals.count(&ApiError::OriginNotAllowed);
+        return Err(ApiError::OriginNotAllowed);
+    }
+    if !is_requested(&request) {
+        return Err(bad_request(format!(
+            "this route needs the headers `Connection: upgrade` and `Upgrade: {PROTOCOL}`"
+        )));
+    }
+    if *daemon.stopping.borrow() {
+        return Err(ApiError::Stopping);
+    }
+    let confinement = request.extensions_mut().remove::<Confinement>();
+    if daemon.node.grant().is_some() != confinement.is_some() {
+        return Err(ApiError::NoToken);
+    }
+    let permit = daemon.capacity.admit_stream()?;
+    let session = Session::new(
+        daemon.node.clone(),
+        Arc::clone(&daemon.objects),
+        confinement,
+    );
+    let (upgrade, stopping) = (
+        hyper::upgrade::on(&mut request),
+        stopped(daemon.stopping.clone()),
+    );
+    tokio::spawn(async move {
+        if let Ok(connection) = upgrade.await {
+            session.run(TokioIo::new(connection), stopping).await;
+        }
+        drop(permit);
+    });
+    Ok((
+        StatusCode::SWITCHING_PROTOCOLS,
+        [(CONNECTION, "upgrade"), (UPGRADE, PROTOCOL)],
+    )
+        .into_response())
+}
