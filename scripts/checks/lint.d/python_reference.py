@@ -2,14 +2,16 @@
 
 import ast
 import itertools
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
 SOURCES = Path(__file__).parents[3] / "clients/python/src/overlane"
 FIRST = ["Node", "AsyncNode", "NodeOptions", "ConsumeOptions", "Consumer", "AsyncConsumer", "Message"]
 FIRST += ["Group", "AsyncGroup", "Subscription", "AsyncSubscription"]
+FIRST += ["Object", "Call", "Objects", "AsyncObjects", "Remote", "AsyncRemote", "Method", "AsyncMethod"]
 # Only the client creates these.
-HANDLES = ("Consumer", "Group", "Subscription")
+HANDLES = ("Consumer", "Group", "Subscription", "Objects", "Remote", "Method")
 LINE_MAX_CHARS = 100
 INTRODUCTION = """# Python reference
 
@@ -37,10 +39,11 @@ def code(source: str) -> str:
 def signature(name: str, function: Function) -> str:
     result = f" -> {ast.unparse(function.returns)}" if function.returns and function.name != "__init__" else ""
     result = result.replace("'", "")
-    if function.decorator_list:
+    if "property" in map(ast.unparse, function.decorator_list):
         return code(name + result.replace(" ->", ":"))
     parameters: list[str] = []
-    for part in ast.unparse(function.args).replace("=", " = ").split(", ")[1:]:
+    arguments = re.sub(r": '(\w+)'", r": \1", ast.unparse(function.args)).replace("self, /", "self")
+    for part in arguments.replace("=", " = ").split(", ")[1:]:
         if parameters and parameters[-1].count("[") > parameters[-1].count("]"):
             parameters[-1] += f", {part}"
         else:
@@ -55,7 +58,7 @@ def describe(definition: ast.ClassDef) -> Iterator[str]:
     yield ast.get_docstring(definition) or ""
     rows = ["| Field | Type | Meaning |", "|---|---|---|"]
     for field, text in documented(definition.body):
-        if isinstance(field, ast.AnnAssign):
+        if isinstance(field, ast.AnnAssign) and not ast.unparse(field.target).startswith("_"):
             annotation = ast.unparse(field.annotation).replace("|", r"\|")
             rows.append(f"| `{ast.unparse(field.target)}` | `{annotation}` | {text} |")
     if rows[2:]:

@@ -17,7 +17,9 @@ from ._groups import (
     SubscriptionStatus,
 )
 from ._handlers import TimeLimitExceeded
+from ._methods import Call, Object
 from ._node import AsyncNode
+from ._objects import AsyncMethod, AsyncObjects, AsyncRemote, Method, Objects, Remote
 from ._records import (
     Batch,
     Body,
@@ -38,10 +40,14 @@ from ._records import (
 __all__ = [
     "AsyncConsumer",
     "AsyncGroup",
+    "AsyncMethod",
     "AsyncNode",
+    "AsyncObjects",
+    "AsyncRemote",
     "AsyncSubscription",
     "Batch",
     "Body",
+    "Call",
     "Consumer",
     "Contact",
     "ErrorReply",
@@ -53,7 +59,10 @@ __all__ = [
     "JoinStart",
     "Member",
     "Message",
+    "Method",
     "Node",
+    "Object",
+    "Objects",
     "Outgoing",
     "OverlaneError",
     "Page",
@@ -61,6 +70,7 @@ __all__ = [
     "QueuedMessage",
     "Recipient",
     "RefusedPost",
+    "Remote",
     "Reply",
     "Retention",
     "Retry",

@@ -198,10 +198,7 @@ class Api:
         except TimeoutError as error:
             raise self.unanswered(limit) from error
         except aiohttp.ClientConnectorError as error:
-            if isinstance(error.os_error, PermissionError):
-                raise OverlaneError("api/not_ours", "usage", f"the node on {name} runs as another user") from error
-            message = f"no node is running on {name}; start it with `overlane start`"
-            raise OverlaneError("api/not_running", "unreachable", message) from error
+            raise unreachable(name, error.os_error) from error
         except aiohttp.ClientError as error:
             if self._session.closed:
                 raise closed() from error
@@ -230,6 +227,13 @@ async def first_line(response: aiohttp.ClientResponse) -> bytes:
     if line := await response.content.readline():
         return line
     raise OverlaneError("api/stopping", "unreachable", "the node is stopping")
+
+
+def unreachable(name: str, cause: OSError) -> OverlaneError:
+    if isinstance(cause, PermissionError):
+        return OverlaneError("api/not_ours", "usage", f"the node on {name} runs as another user")
+    message = f"no node is running on {name}; start it with `overlane start`"
+    return OverlaneError("api/not_running", "unreachable", message)
 
 
 def closed() -> OverlaneError:

@@ -14,6 +14,7 @@ from ._consumer import AsyncConsumer, ConsumeOptions, running
 from ._groups import AsyncGroup, AsyncSubscription, JoinStart, Start
 from ._handlers import Handler
 from ._node import AsyncNode
+from ._objects import Objects
 from ._session import NodeOptions
 from ._threads import outside_loop, require_threads, run_on_thread
 
@@ -48,8 +49,12 @@ class Node:
     A peer is a contact's name, a published name, a DID or `self`. Durations are seconds.
     """
 
+    objects: Objects
+    """Publishes and calls remote objects."""
+
     def __init__(self, home: str | os.PathLike[str] | None = None, **options: Unpack[NodeOptions]) -> None:
         self._node = AsyncNode(home, **options)
+        self.objects = Objects(self._node.objects, self._run)
         self._closed = False
         self._start_loop()
         try:
@@ -78,7 +83,7 @@ class Node:
             self._served.result()
         self._loop = loop.result()
 
-    def _run(self, work: Coroutine[Any, Any, T]) -> T:
+    def _run(self, work: Coroutine[Any, Any, T], before_wait: Callable[[], object] = bool) -> T:
         with _fork.lock:
             if self._closed:
                 work.close()
@@ -88,10 +93,13 @@ class Node:
                 self._start_loop()
             result = asyncio.run_coroutine_threadsafe(work, self._loop)
         try:
+            before_wait()
             return result.result()
         finally:
             # After a KeyboardInterrupt, the call must not go on.
             result.cancel()
+            # The future's exception refers to this frame, and that cycle would delay the release of remote objects.
+            del result
 
     def close(self) -> None:
         """Stops the consumers. A daemon that a client started stops too, unless another client keeps it running."""

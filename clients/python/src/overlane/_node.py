@@ -13,6 +13,7 @@ from ._files import Fetched, Share, ShareStatus
 from ._groups import AsyncGroup, JoinStart, find_group, request_join
 from ._handlers import Handler
 from ._home import Home
+from ._objects import AsyncObjects
 from ._records import (
     BATCH_MAX,
     Batch,
@@ -47,6 +48,9 @@ class AsyncNode:
     Durations are seconds.
     """
 
+    objects: AsyncObjects
+    """Publishes and calls remote objects."""
+
     def __init__(self, home: str | os.PathLike[str] | None = None, **options: Unpack[NodeOptions]) -> None:
         if unknown := options.keys() - NodeOptions.__optional_keys__:
             raise TypeError(f"a node has no option {', '.join(unknown)}")
@@ -56,6 +60,7 @@ class AsyncNode:
         self._opened: Session | None = None
         self._did: str | OverlaneError = closed()
         self._consumers: set[AsyncConsumer] = set()
+        self.objects = AsyncObjects(lambda: self._session)
 
     async def open(self) -> Self:
         """Connects to the daemon, after starting it if need be."""
@@ -74,6 +79,7 @@ class AsyncNode:
             return
         try:
             await asyncio.gather(*(consumer.stop() for consumer in self._consumers), return_exceptions=True)
+            await self.objects._close()
         finally:
             self._opened = None
             await session.close()

@@ -1,0 +1,172 @@
+"""Starts the methods of objects in order: on the event loop for `AsyncNode`, and on threads for `Node`."""
+
+import asyncio
+import contextvars
+import inspect
+import threading
+from collections import deque
+from collections.abc import Awaitable, Callable, Hashable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+from ._methods import Call, current_call
+
+TICK_SECONDS = 0.01
+# A method that has run for this many ticks no longer delays the next. A suspended process counts no ticks.
+BLOCKED_AFTER_TICKS = 3
+# Further threads start only while no call makes progress, one for each tick.
+THREADS_AT_ONCE = 32
+THREADS_MAX = 2048
+THREAD_IDLE_SECONDS = 10
+
+
+class Job(NamedTuple):
+    call: Call | None
+    method: Callable[[], object]
+    finish: Callable[[object, BaseException | None], Callable[[], None]]
+    """Encodes the outcome before another call can change it, and returns the step that must run on the loop."""
+
+
+async def _wait(result: Awaitable[object]) -> object:
+    return await result
+
+
+class LoopRunner:
+    def __init__(self) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    def submit(self, lane: Hashable, job: Job) -> None:
+        task = self._loop.create_task(self._run(job), context=contextvars.Context())
+        self._tasks.add(task)
+
+    async def _run(self, job: Job) -> None:
+        task = asyncio.current_task()
+        if job.call:
+            current_call.set(job.call)
+        try:
+            result = job.method()
+            outcome = await result if inspect.isawaitable(result) else result
+        except (GeneratorExit, KeyboardInterrupt):
+            raise
+        except BaseException as error:
+            # A program that is ending leaves its calls unanswered, so that they are repeated.
+            if isinstance(error, asyncio.CancelledError) and task and task.cancelling():
+                raise
+            job.finish(None, error)()
+        else:
+            job.finish(outcome, None)()
+        finally:
+            self._tasks.discard(task)
+
+    def close(self) -> None:
+        for task in self._tasks - {asyncio.current_task()}:
+            task.cancel()
+
+
+@dataclass(slots=True)
+class _Lane:
+    """The calls of one caller to one object. The next starts when `running` returns or blocks."""
+
+    key: Hashable
+    jobs: deque[Job] = field(default_factory=deque)
+    running: Job | None = None
+    ticks: int = 0
+
+
+_thread = threading.local()
+
+
+def let_next_call_start() -> None:
+    """A method calls this before it waits for an answer, which may depend on the next call."""
+    if advance := getattr(_thread, "advance", None):
+        advance()
+
+
+class ThreadRunner:
+    def __init__(self) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._changed = threading.Condition()
+        self._lanes: dict[Hashable, _Lane] = {}
+        self._ready: deque[_Lane] = deque()
+        self._threads = self._busy = 0
+        self._closed = self._is_ticking = self._has_finished_one = False
+
+    def submit(self, lane: Hashable, job: Job) -> None:
+        with self._changed:
+            if lane not in self._lanes:
+                self._lanes[lane] = _Lane(lane)
+                self._ready.append(self._lanes[lane])
+                self._wake(THREADS_AT_ONCE)
+            self._lanes[lane].jobs.append(job)
+        if not self._is_ticking:
+            self._tick()
+
+    def _wake(self, threads_max: int) -> None:
+        self._changed.notify()
+        if self._threads < min(self._busy + len(self._ready), threads_max):
+            # At the system's limit of threads, the next tick tries again.
+            with suppress(RuntimeError):
+                threading.Thread(target=self._work, name="overlane-method", daemon=True).start()
+                self._threads += 1
+
+    def _tick(self) -> None:
+        with self._changed:
+            for lane in [lane for lane in self._lanes.values() if lane.running]:
+                lane.ticks += 1
+                if lane.ticks >= BLOCKED_AFTER_TICKS:
+                    self._unblock(lane, lane.running)
+            if self._ready and not self._has_finished_one:
+                self._wake(THREADS_MAX)
+            self._is_ticking, self._has_finished_one = bool(self._lanes) and not self._closed, False
+        if self._is_ticking:
+            self._loop.call_later(TICK_SECONDS, self._tick)
+
+    def _advance(self, lane: _Lane, job: Job | None) -> None:
+        if lane.running is job:
+            lane.running, lane.ticks = None, 0
+            if lane.jobs:
+                self._ready.append(lane)
+            else:
+                del self._lanes[lane.key]
+
+    def _unblock(self, lane: _Lane, job: Job | None) -> None:
+        with self._changed:
+            self._advance(lane, job)
+            if self._ready:
+                self._wake(THREADS_AT_ONCE)
+
+    def _work(self) -> None:
+        while contextvars.Context().run(self._run_next):
+            pass
+
+    def _run_next(self) -> bool:
+        with self._changed:
+            if not self._changed.wait_for(lambda: self._ready or self._closed, THREAD_IDLE_SECONDS) or self._closed:
+                self._threads -= 1
+                return False
+            lane = self._ready.popleft()
+            job = lane.running = lane.jobs.popleft()
+            self._busy += 1
+        _thread.advance = lambda: self._unblock(lane, job)
+        if job.call:
+            current_call.set(job.call)
+        try:
+            result: Any = job.method()
+            last_step = job.finish(asyncio.run(_wait(result)) if inspect.isawaitable(result) else result, None)
+        except BaseException as error:
+            last_step = job.finish(None, error)
+        _thread.advance = None
+        with self._changed:
+            self._busy, self._has_finished_one = self._busy - 1, True
+            self._advance(lane, job)
+        # A method may outlast the loop.
+        with suppress(RuntimeError):
+            self._loop.call_soon_threadsafe(last_step)
+        return True
+
+    def close(self) -> None:
+        with self._changed:
+            self._closed = True
+            self._changed.notify_all()
