@@ -14,6 +14,7 @@ import { TIMER_MAX_MS } from "../worker.js";
  * @property {object} [json]
  * @property {string} [key]
  * @property {Record<string, string>} [headers] A message's headers.
+ * @property {string} [upgrade] The protocol to switch to.
  * @property {AbortSignal} [signal]
  * @property {number} [waitMs] How long the daemon may wait.
  * @property {number} [limitMs] Replaces the time limit that follows from `waitMs`.
@@ -26,7 +27,7 @@ export const RECONNECT_MS = 200;
 /** How long the daemon may take beyond a call's own wait. */
 export const GRACE_MS = 5000;
 /** How long it may take for a call that has no wait. */
-const RESPONSE_MS = 30_000;
+export const RESPONSE_MS = 30_000;
 /** A large body gets the time that a slow disk needs to store it. */
 const SLOW_DISK_BYTES_PER_MS = 1000;
 /** The longest URL that the daemon takes. It also bounds the idempotency key. */
@@ -132,6 +133,16 @@ export class Api {
   }
 
   /**
+   * Resolves to a socket that speaks `protocol`, in which the client sends first. The caller must close it.
+   * @param {string} path
+   * @param {string} protocol
+   * @returns {Promise<unknown>}
+   */
+  upgrade(path, protocol) {
+    return this.#exchange("GET", path, { upgrade: protocol }, async (response) => response.socket);
+  }
+
+  /**
    * Sends a request and reads its response, within the call's time limit.
    * @template T
    * @param {string} method
@@ -139,7 +150,7 @@ export class Api {
    * @param {Call} call
    * @param {(response: import("node:http").IncomingMessage) => Promise<T>} read
    */
-  async #exchange(method, path, { query = {}, body = "", json: document, key, headers = {}, signal, waitMs, limitMs, after }, read) {
+  async #exchange(method, path, { query = {}, body = "", json: document, key, headers = {}, signal, waitMs, limitMs, after, upgrade }, read) {
     signal?.throwIfAborted();
     const url = new URL(path, this.#address.url ?? "http://overlane");
     for (const [name, value] of Object.entries({ ...query, wait: duration(waitMs) })) if (value !== undefined) url.searchParams.set(name, String(value));
@@ -156,6 +167,7 @@ export class Api {
     const http = {
       "content-length": Buffer.byteLength(content),
       ...(document && { "content-type": "application/json" }),
+      ...(upgrade && { connection: "upgrade", upgrade }),
       ...(this.#token && { authorization: `Bearer ${this.#token}` }),
       ...(key !== undefined && { "idempotency-key": `%"${encodeURIComponent(key)}"` }),
     };
@@ -197,14 +209,16 @@ export class Api {
     this.#requests.add(outgoing);
     outgoing.on("close", () => this.#requests.delete(outgoing));
     /** @type {import("node:http").IncomingMessage} */
-    const response = await new Promise((resolve, reject) => outgoing.on("response", resolve).on("error", reject).end(content));
+    const response = await new Promise((resolve, reject) => {
+      outgoing.on("response", resolve).on("upgrade", resolve).on("error", reject).end(content);
+    });
     const doubt = response.headers["overlane-name-doubt"];
     if (typeof doubt === "string" && !this.#doubts.has(doubt)) {
       this.#doubts.add(doubt);
       const warning = `a recipient's name is in doubt (${doubt}); \`overlane doctor\` has the remedy`;
       process.emitWarning(warning, { type: "OverlaneWarning", code: "OVERLANE_NAME_IN_DOUBT" });
     }
-    if (response.statusCode === 200) return response;
+    if (response.statusCode === (outgoing.hasHeader("upgrade") ? 101 : 200)) return response;
     const { error, fault, message } = /** @type {{ error?: string, fault: Fault, message: string }} */ (await json(response));
     throw error ? new OverlaneError(error, fault, message) : new Error(`HTTP status ${response.statusCode}`);
   }

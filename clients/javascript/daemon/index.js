@@ -6,6 +6,8 @@ import { Session } from "./session.js";
 
 export { ErrorReply, Retry } from "../worker.js";
 export { Group, Subscription } from "./groups.js";
+export { RemoteObject, currentCall, released } from "./methods.js";
+export { Objects } from "./objects.js";
 export { OverlaneError, OverlaneNode };
 
 /**
@@ -28,6 +30,7 @@ export { OverlaneError, OverlaneNode };
  * @typedef {import("../records.js").SendStatus} SendStatus
  * @typedef {import("../records.js").Usage} Usage
  * @typedef {import("./records.js").BatchMessage} BatchMessage
+ * @typedef {import("./records.js").CallOptions} CallOptions
  * @typedef {import("./records.js").Contact} Contact
  * @typedef {import("./records.js").Fetched} Fetched
  * @typedef {import("./records.js").GroupInfo} GroupInfo
@@ -40,6 +43,7 @@ export { OverlaneError, OverlaneNode };
  * @typedef {import("./records.js").OpenOptions} OpenOptions
  * @typedef {import("./records.js").PostOptions} PostOptions
  * @typedef {import("./records.js").ReceiveOptions} ReceiveOptions
+ * @typedef {import("./records.js").RemoteCall} RemoteCall
  * @typedef {import("./records.js").RequestOptions} RequestOptions
  * @typedef {import("./records.js").Retention} Retention
  * @typedef {import("./records.js").RetentionOptions} RetentionOptions
@@ -47,6 +51,17 @@ export { OverlaneError, OverlaneNode };
  * @typedef {import("./records.js").Share} Share
  * @typedef {import("./records.js").ShareStatus} ShareStatus
  * @typedef {import("./records.js").SubscriptionStatus} SubscriptionStatus
+ */
+
+/**
+ * @template [T=Record<string, (...values: any[]) => any>]
+ * @typedef {import("./records.js").Remote<T>} Remote
+ */
+
+/**
+ * @template {unknown[]} [A=any[]]
+ * @template [R=any]
+ * @typedef {import("./records.js").RemoteMethod<A, R>} RemoteMethod
  */
 
 /**

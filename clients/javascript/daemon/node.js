@@ -8,9 +8,11 @@ import { keyOf, warnOfUnknown } from "../options.js";
 import { joinStart } from "../posts.js";
 import { retryParked } from "../worker.js";
 import { RECONNECT_MS, duration, hasCode, isGone, isUnanswered } from "./api.js";
+import { Bridge } from "./bridge.js";
 import { Consumer } from "./consumer.js";
 import { Group, Groups, needs } from "./groups.js";
 import { leasedMessage } from "./message.js";
+import { Objects, makeProxy } from "./objects.js";
 import * as reports from "./reports.js";
 import { Sends } from "./sends.js";
 import { DaemonWorker } from "./worker.js";
@@ -52,6 +54,7 @@ export class OverlaneNode {
   #bodies = new BodyReader();
   #sends;
   #groups;
+  #bridge;
   /** @type {Set<AbortController>} Each ends a command that may wait without end. */
   #transfers = new Set();
   /** @type {Set<Consumer>} */
@@ -75,6 +78,9 @@ export class OverlaneNode {
     this.#sends = new Sends(api);
     this.#groups = new Groups(api, (handler, options) => this.consume(handler, options), (operation, signal) => this.#persist(operation, signal));
     this.#home = home;
+    this.#bridge = new Bridge(session, makeProxy);
+    /** @readonly Publishes and calls remote objects. */
+    this.objects = new Objects(this.#bridge);
     /** @readonly This node's address. It is empty with an application's token, which cannot read it. */
     this.did = identity.did;
     /** @readonly The address with its public key. */
@@ -644,6 +650,7 @@ export class OverlaneNode {
     const workers = [...this.#workers];
     this.#closing ??= (async () => {
       await Promise.allSettled(workers.flatMap((worker) => [worker.stop(), worker.done]));
+      await this.#bridge.close();
       await this.#bodies.drained();
       await Promise.all([this.#sends.settled, this.#groups.settled(), ...[...this.#consumers].map((it) => it.close())]);
       for (const transfer of this.#transfers) transfer.abort(new OverlaneError("node/closed", "usage", "this client is closed"));

@@ -1,6 +1,7 @@
 // The plain objects that only a daemon's client takes and returns.
 import type * as Tab from "../records.js";
 import type { Body } from "../records.js";
+import type { RemoteObject } from "./methods.js";
 
 export interface OpenOptions {
   /** Whether to start a daemon if the home has none, which is the default. */
@@ -174,3 +175,46 @@ export interface Fetched extends Pick<Share, "size" | "hash"> {
   /** The DID of the node that shares it. */
   owner: string;
 }
+
+export interface CallOptions {
+  /** Gives up with `refs/timeout` after this time. The method may still run. */
+  timeoutMs?: number;
+  /** Gives up when it aborts. */
+  signal?: AbortSignal;
+}
+
+/** The remote call that a method is answering. */
+export interface RemoteCall {
+  /** The DID of the node that sent or forwarded it, or undefined for a program on this node. */
+  readonly caller: string | undefined;
+  /** It is unique, and the same each time that this call runs. */
+  readonly key: string;
+  /** Whether the call may already have run before a restart. */
+  readonly isRepeat: boolean;
+  /** Aborts once nobody waits for the answer. */
+  readonly signal: AbortSignal;
+}
+
+/** A function that calls a remote method. Without a timeout, it waits for as long as the owner is offline. */
+export interface RemoteMethod<A extends unknown[] = any[], R = any> {
+  (...values: A): Promise<R>;
+  /** The same method with a timeout or a signal. */
+  withOptions(options: CallOptions): RemoteMethod<A, R>;
+  /** Makes a one-way call, and resolves once it is on this node's disk. */
+  notify(...values: A): Promise<void>;
+  /** Makes a one-way call without waiting for room. Resolves to false if the object is gone or too far behind. */
+  tryNotify(...values: A): Promise<boolean>;
+}
+
+/** A method gets the caller's object as a `Remote`, and a handle of its owner's object as that object. */
+type Sent<A> = {
+  [K in keyof A]: A[K] extends Record<string, RemoteMethod<any>> ? A[K] | RemoteObject : Received<A[K]>;
+};
+
+type Received<R> = R extends RemoteObject ? Remote<R> : R;
+
+/** Another program's object, with the methods of the class or interface `T`. */
+export type Remote<T = Record<string, (...values: any[]) => any>> = {
+  readonly [K in keyof T as T[K] extends Function ? Exclude<K, symbol | `_${string}`> : never]:
+    T[K] extends (...values: infer A) => infer R ? RemoteMethod<Sent<A>, Received<Awaited<R>>> : never;
+};

@@ -11,6 +11,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { Sends } from "../../../clients/javascript/daemon/sends.js";
 import { OverlaneError } from "../../../clients/javascript/errors.js";
+import { testObjects } from "./daemon-objects.mjs";
 
 /** @import { Message, OverlaneNode } from "../../../clients/javascript/daemon/index.js" */
 /** @import { OverlaneNode as TabNode } from "../../../clients/javascript/index.js" */
@@ -80,6 +81,8 @@ test("the manual's example runs, and the declarations check it", LIMIT, async ()
     (await node.receive()).txt();`);
   await run("tsc", "--noEmit", "--strict", "--skipDefaultLibCheck", "--target", "es2022", "--module", "nodenext", "example.mts");
 });
+
+test("remote objects", LIMIT, (context) => testObjects(context, root, run, daemon));
 
 test("two nodes exchange messages and requests", LIMIT, async (t) => {
   // The second path is too long for a socket address.

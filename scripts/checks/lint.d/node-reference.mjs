@@ -8,7 +8,7 @@ const ts = createRequire(import.meta.url)("typescript");
 const ENTRY = "clients/javascript/daemon/index.js";
 const FIRST = ["open", "OpenOptions", "OverlaneNode", "ConsumeOptions", "Handler", "Consumer", "Message", "Group", "Subscription"];
 /** Only the client creates these. */
-const HANDLES = ["OverlaneNode", "Group", "Subscription"];
+const HANDLES = ["OverlaneNode", "Group", "Subscription", "Objects", "RemoteObject"];
 const INTRODUCTION = `# Node.js reference
 
 \`scripts/checks/lint references\` generates this page from the module \`overlane/node\`. The [Node.js guide](../guides/node.md) shows
@@ -42,7 +42,9 @@ function declare(name, symbol, optional) {
 function call(name, signature) {
   const parameters = signature.parameters.map((parameter) => {
     const declaration = /** @type {import("typescript").ParameterDeclaration} */ (parameter.valueDeclaration);
-    return declare(ts.isIdentifier(declaration.name) ? parameter.name : "options", parameter, checker.isOptionalParameter(declaration)).join(": ");
+    const label = ts.isIdentifier(declaration.name) ? parameter.name : "options";
+    const rest = declaration.dotDotDotToken ? "..." : "";
+    return declare(rest + label, parameter, checker.isOptionalParameter(declaration)).join(": ");
   });
   return code(`${name}(${parameters.join(", ")}): ${print(signature.getReturnType())}`);
 }
@@ -51,12 +53,16 @@ function call(name, signature) {
 function describe(exported) {
   const { name } = exported, symbol = exported.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(exported) : exported;
   if (symbol.flags & ts.SymbolFlags.Function) return [call(name, checker.getTypeOfSymbol(symbol).getCallSignatures()[0]), comment(symbol)];
-  const type = checker.getDeclaredTypeOfSymbol(symbol);
+  if (symbol.flags & ts.SymbolFlags.Variable) return [code(`const ${name}: symbol`), comment(symbol)];
+  const declared = checker.getDeclaredTypeOfSymbol(symbol);
+  // The alias of a generic interface refers to an instance of it.
+  const { target } = /** @type {import("typescript").TypeReference} */ (declared);
+  const type = /** @type {Type} */ (target?.isClassOrInterface() ? target : declared);
   if (!type.isClassOrInterface()) return [code(`type ${name} = ${print(type, ts.TypeFormatFlags.InTypeAlias)}`), comment(type.aliasSymbol)];
   const constructors = HANDLES.includes(name) ? [] : checker.getTypeOfSymbol(symbol).getConstructSignatures();
   const rows = [], methods = [];
   for (const member of type.getProperties()) {
-    if (member.name.startsWith("#") || member.declarations?.some((node) => program.isSourceFileDefaultLibrary(node.getSourceFile()))) continue;
+    if (/^(#|__@)/.test(member.name) || member.declarations?.some((node) => program.isSourceFileDefaultLibrary(node.getSourceFile()))) continue;
     const [signature] = checker.getTypeOfSymbol(member).getCallSignatures();
     const [field, fieldType] = declare(member.name, member, Boolean(member.flags & ts.SymbolFlags.Optional));
     if (signature) methods.push(`### ${name}.${member.name}`, call(member.name, signature), comment(member));

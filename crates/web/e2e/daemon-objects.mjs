@@ -1,0 +1,104 @@
+// Remote objects in the packed entry `overlane/node`. daemon-client.mjs runs this.
+import assert from "node:assert/strict";
+import { EventEmitter, once } from "node:events";
+import { readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+
+/** @import { Remote } from "../../../clients/javascript/daemon/index.js" */
+
+/**
+ * @param {import("node:test").TestContext} context
+ * @param {string} root The directory in which the package is installed.
+ * @param {(program: string, ...args: string[]) => Promise<string>} run
+ * @param {(home: string) => Promise<(signal: NodeJS.Signals) => Promise<unknown>>} daemon
+ */
+export async function testObjects(context, root, run, daemon) {
+  /** @type {typeof import("../../../clients/javascript/daemon/index.js")} */
+  const { ErrorReply, RemoteObject, currentCall, open, released } = await import(join(root, "entry.mjs"));
+  const events = new EventEmitter();
+  /** @type {unknown[]} */
+  const seen = [];
+
+  class Token extends RemoteObject {
+    async wait() {
+      const { signal } = currentCall() ?? assert.fail();
+      if (!signal.aborted) await once(signal, "abort");
+      events.emit("abandoned");
+    }
+    [released]() { events.emit("released"); }
+  }
+
+  class Service extends RemoteObject {
+    token = new Token();
+    field = () => assert.fail();
+    get getter() { return assert.fail(); }
+    _private() { assert.fail(); }
+    echo(/** @type {any} */ value) { return value; }
+    add(/** @type {number} */ left, /** @type {number} */ right) { return left + right; }
+    refuse() { throw new ErrorReply("not today"); }
+    lend() { return this.token; }
+    note(/** @type {unknown} */ value) { seen.push(value); }
+  }
+
+  const home = join(root, "objects");
+  let signal = await daemon(home);
+  const owner = await open(home, { start: false }), guest = await open(home, { start: false }), { objects } = guest;
+  context.after(() => Promise.all([owner.close(), guest.close()]).then(() => signal("SIGKILL")));
+  const service = new Service(), ticket = await owner.objects.publish("service", service);
+  const untyped = await objects.redeem(ticket), remote = /** @type {Remote<Service>} */ (untyped);
+
+  await context.test("values and errors", async () => {
+    const value = [null, -(2n ** 63n), 0.5, Uint8Array.of(0, 255), JSON.parse('{"b":1,"__proto__":{"$ref":"#"}}')];
+    assert.deepEqual(await remote.echo(value), value);
+    assert.deepEqual(Object.keys(await remote.echo({ second: 1, a: 2, absent: undefined })), ["second", "a"]);
+    // @ts-expect-error The types know the method's parameters.
+    await assert.rejects(remote.add(1), { code: "refs/bad_arguments" });
+    await assert.rejects(remote.refuse(), { code: "refs/refused", message: /not today/ });
+    await assert.rejects(remote.echo(new Uint8Array(70_000)), { code: "refs/too_large" });
+    value.push(value);
+    for (const bad of [{ $ref: 0 }, new Date(), () => {}, value]) await assert.rejects(remote.echo(bad), /send|nested/);
+    await assert.rejects(objects.publish("service", new Service()), { code: "refs/name_in_use" });
+  });
+
+  await context.test("only declared public methods can be called", async () => {
+    for (const name of ["constructor", "toString", "__proto__", "_private", "field", "getter", "token"]) {
+      await assert.rejects(untyped[name](), { code: "refs/unknown_method" });
+    }
+  });
+
+  await context.test("identity, timeouts, release and revocation", async () => {
+    const own = new RemoteObject(), first = await remote.lend(), second = await remote.lend();
+    assert.ok(await remote.echo(own) === own && objects.same(first, second) && !objects.same(first, remote));
+    objects.release(first);
+    await assert.rejects(first.wait(), { code: "refs/reference_not_held" });
+    const timedOut = assert.rejects(second.wait.withOptions({ timeoutMs: 50 })(), { code: "refs/timeout" });
+    await Promise.all([timedOut, once(events, "abandoned")]);
+    await Promise.all([objects.lost(second), once(events, "released"), objects.release(second)]);
+    const third = await remote.lend();
+    await owner.objects.revoke(service.token, "expired");
+    assert.match((await objects.lost(third)).message, /expired/);
+    assert.equal(await third.wait.tryNotify(), false);
+  });
+
+  await context.test("a burst after the daemon's restart starts in order", async () => {
+    await Promise.all([objects.lost(remote), signal("SIGTERM")]);
+    await assert.rejects(remote.add(1, 2), { code: "api/not_running" });
+    signal = await daemon(home);
+    const numbers = Array.from({ length: 1500 }, (_, number) => number);
+    await Promise.all(numbers.map((number) => remote.note(number)));
+    assert.deepEqual(seen, numbers);
+  });
+
+  await context.test("the guide's guest works", async () => {
+    class Room extends RemoteObject {
+      join(/** @type {string} */ name, /** @type {Remote} */ listener) {
+        return new (class extends RemoteObject {
+          say(/** @type {string} */ text) { return listener.heard(name, text); }
+        })();
+      }
+    }
+    const [, example] = /```js\n(.*?)```/s.exec(readFileSync("docs/guides/objects.md", "utf8")) ?? assert.fail();
+    writeFileSync(join(root, "guest.mjs"), example);
+    assert.equal(await run("node", "guest.mjs", await owner.objects.publish("room", new Room())), "cat: hello\n");
+  });
+}
