@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from group_scenarios import GROUPS_AND_FILES
+from room_scenarios import OTHER_GUESTS, ROOM
 from scenarios import DAEMON_LIBRARIES, EVERY_CLIENT, IN_A_TAB, Scenario
 from stage import Site, Stage
 from surroundings import BLOCKING_PYTHON, SURROUNDINGS
@@ -19,6 +20,7 @@ TABLES = [
     ("Every client", EVERY_CLIENT, CLIENTS),
     ("Libraries that call a daemon", DAEMON_LIBRARIES, LIBRARIES),
     ("Groups and files", GROUPS_AND_FILES, LIBRARIES),
+    ("Remote objects, by owner", ROOM, ["Rust", *LIBRARIES]),
     ("Services, pipes and proxies", SURROUNDINGS, LIBRARIES),
     ("Blocking handlers", BLOCKING_PYTHON, ["Python"]),
     ("Tabs that share a node", IN_A_TAB, ["tab"]),
@@ -45,11 +47,12 @@ def main() -> int:
     parser.add_argument("scenario", nargs="*")
     parser.add_argument("--client", action="append", choices=[*CLIENTS, "tab"])
     parser.add_argument("--rust-worker", type=os.path.abspath)
+    parser.add_argument("--old-guest", type=os.path.abspath)
     options = parser.parse_intermixed_args()
+    if options.old_guest:
+        OTHER_GUESTS["old-Rust"] = options.old_guest
     clients, parts = options.client or CLIENTS, [part.replace(" ", "_") for part in options.scenario] or [""]
     rust_worker = options.rust_worker or str(Path(options.program).parent / "examples/conformance_worker")
-    if "Rust" in clients and not os.access(rust_worker, os.X_OK):
-        parser.error(f"{rust_worker} is missing; build it with `cargo build --workspace --examples`")
     os.environ.update(OVERLANE_LINKS_PORTS="any", OVERLANE_LINKS_BIND="127.0.0.1")
     results: dict[tuple[Scenario, str], bool] = {}
 
@@ -69,6 +72,8 @@ def main() -> int:
             tables.append((title, rows, columns))
     if not tables:
         parser.error("no scenario matches")
+    if any("Rust" in columns or rows[0] in ROOM for _, rows, columns in tables) and not os.access(rust_worker, os.X_OK):
+        parser.error(f"{rust_worker} is missing; build it with `cargo build --workspace --examples`")
     with ThreadPoolExecutor(len(CLIENTS) + len(LIBRARIES)) as pool:
         for column in [pool.submit(run, client, rows) for _, rows, columns in tables for client in columns]:
             column.result()

@@ -1,19 +1,19 @@
 //! The Rust worker of the conformance suite. The first word of a body says how its handler behaves.
 
-use std::error::Error;
-use std::io::{self, Write};
+mod room_guest;
+mod room_owner;
+
+use std::io;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use bytes::Bytes;
 use overlane_node::delivery::{HandlerError, Outbox, QueuedMessage, Worker};
+use overlane_node::objects::MethodResult;
 use overlane_node::{Coded, Node};
 
-/// One write, so that the lines of concurrent handlers do not mix.
-fn report(line: &str) -> io::Result<()> {
-    io::stderr().write_all(format!("{line}\n").as_bytes())
-}
+use crate::room_guest::report;
 
 async fn released() {
     while !Path::new("release").exists() {
@@ -55,8 +55,16 @@ async fn handle(outbox: Outbox, message: QueuedMessage) -> Result<Bytes, Handler
     Ok(message.body)
 }
 
+fn main() -> MethodResult<()> {
+    match std::env::args().nth(1).as_deref() {
+        Some("room-owner") => room_owner::main(),
+        Some("room-guest") => room_guest::main(),
+        _ => consume(),
+    }
+}
+
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn Error>> {
+async fn consume() -> MethodResult<()> {
     let args: Vec<_> = std::env::args().skip(1).collect();
     let [home, namespace, concurrency, limit_ms] = args.as_slice() else {
         return Err(
