@@ -123,6 +123,9 @@ impl World<'_> {
             left.extend(heard.then_some(bytes));
         }
         let from = payload.origin();
+        if matches!(attack, Attack::Keeps) && !answers.is_empty() {
+            self.group_checker.confirmed_falsely(from);
+        }
         self.send_group_frames(node, from, &answers);
         Some((from, to_vec(&WireMessage::Frames(left))))
     }

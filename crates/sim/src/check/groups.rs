@@ -145,6 +145,8 @@ pub(crate) struct GroupChecker {
     groups: BTreeMap<usize, Group>,
     /// Counts the posts written and stored, so that a revert can take back the later ones.
     events: u64,
+    /// When a hostile host last told each author that it has its posts, counted in events.
+    deceived: BTreeMap<Did, u64>,
     /// The ids under which each author has transmitted each ciphertext, oldest first.
     signings: BTreeMap<(Did, [u8; 32]), Vec<EnvelopeId>>,
 }
@@ -197,6 +199,22 @@ impl GroupChecker {
     /// Marks the group's host as hostile during the fault phase.
     pub(crate) fn set_hostile_host(&mut self, group: usize) {
         self.groups.entry(group).or_default().liar = true;
+    }
+
+    /// Records that a host has forged an acknowledgement or a settled comparison.
+    pub(crate) fn confirmed_falsely(&mut self, author: Did) {
+        self.deceived.insert(author, self.events);
+    }
+
+    /// The author of a post that such a forgery may have covered.
+    pub(crate) fn deceived_author(&self, group: usize, id: &EnvelopeId) -> Option<Did> {
+        let post = self
+            .groups
+            .get(&group)
+            .filter(|group| group.liar)?
+            .posted
+            .get(id)?;
+        (post.event? <= *self.deceived.get(&post.by)?).then_some(post.by)
     }
 
     /// Records submitted posts.

@@ -133,7 +133,12 @@ impl World<'_> {
                 .iter()
                 .map(|&it| self.has_had(it, &log, &id))
                 .collect();
-            if states.iter().all(Option::is_none) {
+            // A host that lies can lose a post unnoticed, but only once its author has evicted it.
+            let deceived = self.group_checker.deceived_author(number, &id);
+            let deceived = deceived.and_then(|author| self.by_did.get(&author).copied());
+            let is_beyond_help =
+                deceived.is_some_and(|author| self.has_had(author, &log, &id) == Some(false));
+            if states.iter().all(Option::is_none) && !is_beyond_help {
                 return Some((
                     ACCEPTED,
                     format!("post {id} reached no host, and was not refused"),
