@@ -196,6 +196,7 @@ fn law_group_the_audit_leaves_out_posts_that_the_new_host_has_confirmed() {
 fn law_group_a_requested_sync_withdraws_a_loss_that_the_host_has_regained_and_evicted() {
     let mut net = Net::linked(3, 1);
     let group = net.team();
+    net.run_for(EVERY_MS);
     let backup = net.copied(0);
     post_and_evict(&mut net, 1, group, 3);
     net.crash(2);
@@ -203,6 +204,7 @@ fn law_group_a_requested_sync_withdraws_a_loss_that_the_host_has_regained_and_ev
     net.put_back(0, backup);
     post(&mut net, 0, group, 1);
     net.run_for(AUDITED_MS);
+    assert_eq!(lost(&mut net, 1, group).len(), 6);
     net.crash(1);
     net.start(2);
     net.run_for(AUDITED_MS);
