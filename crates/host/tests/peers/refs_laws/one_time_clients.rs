@@ -13,14 +13,12 @@ use crate::mesh::Mesh;
 const SERVER: usize = 0;
 const DAY_MS: u64 = 86_400_000;
 
-/// A server that has once revoked another object, and unlinked clients. Every second client is a leaf.
+/// A server and unlinked clients. Every second client is a leaf.
 fn unlinked(clients: usize) -> Net {
     let mut net = Net::new(1 + clients, 0);
     for one in 0..=clients {
         (0..one).for_each(|other| net.unlink(one, other));
     }
-    let (old, _) = net.share(SERVER, [1; 32]);
-    revoke(&mut net, old);
     net.share(SERVER, SECRET);
     net.join_one(SERVER);
     net
@@ -50,6 +48,9 @@ fn call_and_leave(net: &mut Net, client: usize) {
 #[test]
 fn law_a_one_time_client_takes_one_stream_for_two_hours() {
     let (mut net, newcomer) = (unlinked(5), 5);
+    // This makes each client a witness.
+    let (old, _) = net.share(SERVER, [1; 32]);
+    revoke(&mut net, old);
     // Leaves have room of their own.
     net.peer(SERVER).limit_streams(2);
     for (served, client) in (1..).zip([2, 4, 1, 3]) {
