@@ -31,7 +31,8 @@ export const toCbor = (value) => cborg.encode(value, { mapSorter: undefined });
  */
 export function fromCbor(bytes) {
   const options = { useMaps: true, allowBigInt: true };
-  if (!Buffer.prototype.includes.call(bytes, BYTE_ORDER_MARK)) return cborg.decode(bytes, options);
+  const hasMark = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).includes(BYTE_ORDER_MARK);
+  if (!hasMark) return cborg.decode(bytes, options);
   // The library would strip this character from the start of a string.
   const tokens = new cborg.Tokenizer(new Uint8Array(bytes), { ...options, retainStringBytes: true });
   const next = () => {
