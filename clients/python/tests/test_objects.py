@@ -1,6 +1,7 @@
 """Remote objects in the installed wheel, and the guards of the daemon's session."""
 
 import asyncio
+import gc
 import os
 import queue
 import re
@@ -176,6 +177,8 @@ def test_an_object_keeps_its_identity_until_its_last_release(site: Site, is_loca
         assert [service.events.get(), service.events.get()] == ["waiting", "abandoned"]
         assert service.seen == [service.token] and service.events.empty()
         del second
+        # pytest keeps the failed call's traceback in a cycle.
+        gc.collect()
         assert service.events.get() == "released"
         # Each release can cross the next mention.
         for _ in range(50):
@@ -301,7 +304,7 @@ def test_a_token_reaches_only_its_names_and_dials_nothing(site: Site, tmp_path: 
         linked = shop.objects.redeem(site.guest.objects.publish("linked", Service()))
         with pytest.raises(OverlaneError, match="refs/(unreachable|timeout)"):
             shop.objects.redeem(stranger.objects.publish("far", Service()), timeout=1)
-        assert cli(tmp_path, "links")["links"] == []
+        assert not stranger.status()["links"]
         with fails("refs/kept_full"):
             for number in range(64):
                 shop.objects.publish(f"shop.{number}", Object())
