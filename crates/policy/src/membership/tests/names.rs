@@ -114,6 +114,7 @@ fn law_a_name_leads_to_another_account_only_once_that_is_accepted() {
         late.learn_names(&owner);
         assert_eq!((ann.calls(&old), late.calls(&old)), (Some("bob"), None));
         owner.name(&new, successor, 0);
+        late.learn_names(&owner);
         owner
             .state
             .readmit(old.did(), &owner.signer, NOW_MS)
