@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from group_scenarios import GROUPS_AND_FILES
-from room_scenarios import OTHER_GUESTS, ROOM
+from room_scenarios import OLD_GUESTS, ROOM
 from scenarios import DAEMON_LIBRARIES, EVERY_CLIENT, IN_A_TAB, Scenario
 from stage import Site, Stage
 from surroundings import BLOCKING_PYTHON, SURROUNDINGS
@@ -50,7 +50,7 @@ def main() -> int:
     parser.add_argument("--old-guest", type=os.path.abspath)
     options = parser.parse_intermixed_args()
     if options.old_guest:
-        OTHER_GUESTS["old-Rust"] = options.old_guest
+        OLD_GUESTS["old-Rust"] = options.old_guest
     clients, parts = options.client or CLIENTS, [part.replace(" ", "_") for part in options.scenario] or [""]
     rust_worker = options.rust_worker or str(Path(options.program).parent / "examples/conformance_worker")
     os.environ.update(OVERLANE_LINKS_PORTS="any", OVERLANE_LINKS_BIND="127.0.0.1")
