@@ -9,6 +9,7 @@
 //! | `POST /v1/sign` with [`SendRequest`] | [`SendReceipt`] of a transaction that is signed and not sent |
 //! | `POST /v1/offer_again` with [`OfferAgainRequest`] | [`SendReceipt`] of the bytes offered |
 //! | `POST /v1/attach`, `POST /v1/detach` | see [`LocalApi::unused`] |
+//! | `GET /v1/servers` | [`ServersReport`] |
 //! | `GET /v1/urls` | [`UrlsReport`] |
 //! | `GET /v1/apps` | [`AppsReport`] |
 //! | `GET /v1/apps/history` | each application's depths and counts over the last hour |
@@ -118,6 +119,7 @@ mod server;
 mod share_copies;
 #[cfg_attr(windows, path = "pipe.rs")]
 mod socket;
+mod spares;
 mod sql_status;
 mod standby;
 mod state;
@@ -193,6 +195,7 @@ pub use report::verdict_word;
 pub use role::{FullPeersReport, LeafReport, RoleName, RoleReport};
 pub use server::{LocalApi, openapi};
 pub use socket::{LocalListener, bind};
+pub use spares::{ServersReport, SpareReport};
 pub use sql_status::SqlReport;
 pub use standby::StandbyApi;
 pub use state::admissions::{ADMISSION_SPAN, ADMISSION_SPANS_MAX, AdmissionSpan, AdmissionsReport};

@@ -240,6 +240,7 @@ fn routes() -> OpenApiRouter<Arc<Daemon>> {
         .routes(routes!(handlers::ping))
         .routes(routes!(handlers::route))
         .routes(routes!(super::advertised::advertise))
+        .routes(routes!(super::spares::servers))
         .routes(routes!(story::explain))
         .routes(routes!(super::diagnosis::diagnosis))
         .routes(routes!(

@@ -3,6 +3,7 @@
 use overlane_core::Did;
 use overlane_core::mail::MAIL_LIFE_DEFAULT_MS;
 use overlane_delivery::QueueLimits;
+use overlane_link::http::NodeUrl;
 use overlane_link::network::Host;
 use overlane_peer::{Quotas, Relaying};
 
@@ -16,6 +17,8 @@ use crate::contacts::Accept;
 pub struct ExtendedConfig {
     /// Hosts that are offered to peers as addresses of this node.
     pub advertised: Vec<Host>,
+    /// The URLs at which other machines reach this node.
+    pub public_urls: Vec<NodeUrl>,
     /// Whether the node discovers direct paths, with STUN among other means.
     pub links_discover: bool,
     /// HTTP signalling and WebSocket links.
@@ -65,6 +68,7 @@ impl Default for ExtendedConfig {
     fn default() -> Self {
         Self {
             advertised: Vec::new(),
+            public_urls: Vec::new(),
             links_discover: true,
             http: HttpConfig::default(),
             metrics_public: false,

@@ -43,6 +43,7 @@ pub(super) enum Key {
     Profile,
     Network,
     Listen,
+    PublicUrl,
     Metrics,
     MetricsPublic,
     ApiListen,
@@ -211,6 +212,15 @@ pub const KEYS: &[KeySpec] = &[
         what: "The TCP address on which the node accepts links from other nodes. A loopback address \
              accepts only programs on this machine, and the web pages in http.allowed_origins. Port \
              0 picks a free port, and the same one at later starts if it is still free.",
+    },
+    KeySpec {
+        key: Key::PublicUrl,
+        name: "public_url",
+        kind: Kind::Text("a URL", "http://203.0.113.8:7420"),
+        unit: "",
+        what: "The URL at which other machines reach this node, or up to four with commas between them. Tickets \
+             name it, and its host is advertised. The configured peers test it, and then introduce this node to \
+             their members as a spare server.",
     },
     KeySpec {
         key: Key::Metrics,

@@ -29,3 +29,17 @@ pub fn peer_url(text: &str) -> Result<String, String> {
     }
     Ok(canonical.join(URL_SEPARATOR))
 }
+
+/// Parses the value of `public_url`, which may be empty.
+pub(super) fn public_urls(text: &str) -> Result<Vec<NodeUrl>, String> {
+    if text.trim().is_empty() {
+        return Ok(Vec::new());
+    }
+    let urls = NodeUrl::parse_list(&peer_url(text)?).map_err(|error| error.to_string())?;
+    match urls.iter().find(|url| url.is_local()) {
+        Some(url) => Err(format!(
+            "other machines cannot reach {url}: give this machine's public address or name"
+        )),
+        None => Ok(urls),
+    }
+}

@@ -95,6 +95,10 @@ pub(super) fn set(
         Key::Listen => {
             config.listen = parse_listen_address(text(value)?).map_err(|it| wrong(value, it))?
         }
+        Key::PublicUrl => {
+            extended.public_urls =
+                super::url::public_urls(text(value)?).map_err(|cause| wrong(value, cause))?
+        }
         Key::Metrics => config.metrics = local_address(value)?,
         Key::MetricsPublic => extended.metrics_public = boolean(value)?,
         Key::LogsFormat => config.logs.json = word(value, "text", "json")?,
@@ -212,6 +216,10 @@ pub(super) fn written(config: &Config, extended: &ExtendedConfig, key: Key) -> O
         Key::Profile => profile.name().into(),
         Key::Network => number(network.0.into()),
         Key::Listen => listen.to_string().into(),
+        Key::PublicUrl if extended.public_urls.is_empty() => return None,
+        Key::PublicUrl => Vec::from_iter(extended.public_urls.iter().map(ToString::to_string))
+            .join(",")
+            .into(),
         Key::MetricsPublic => extended.metrics_public.into(),
         Key::Metrics => (*metrics)?.to_string().into(),
         Key::LogsFormat => if logs.json { "json" } else { "text" }.into(),

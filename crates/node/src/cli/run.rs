@@ -378,6 +378,7 @@ impl Run {
         let mut sources = sources_with(&self.set);
         let Self {
             listen,
+            url,
             metrics,
             log,
             leaf,
@@ -395,6 +396,7 @@ impl Run {
             }
         };
         flag("--listen", "listen", listen.map(|it| it.to_string()));
+        flag("--url", "public_url", url.clone());
         flag("--metrics", "metrics", metrics.map(|it| it.to_string()));
         flag("--name", "name", name.clone());
         flag("--profile", "profile", profile.clone());

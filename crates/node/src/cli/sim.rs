@@ -23,6 +23,7 @@ const VIOLATIONS_SHOWN: usize = 5;
 pub(super) enum Defect {
     Network(Broken),
     PlainChord,
+    UntestedServers,
     Delivery(BrokenDelivery),
     Retention(BrokenRetention),
     Access(BrokenAccess),
@@ -34,6 +35,9 @@ impl std::str::FromStr for Defect {
     type Err = String;
 
     fn from_str(name: &str) -> Result<Self, String> {
+        if name == "untested-servers" {
+            return Ok(Self::UntestedServers);
+        }
         if name == "plain-chord" {
             return Ok(Self::PlainChord);
         }
@@ -65,7 +69,8 @@ impl std::str::FromStr for Defect {
             format!(
                 "{unknown}; with --slow-relays also eager-retransmission; \
                  with --deliveries also {names}; with --tiny-limits also {tiny}; \
-                 with --access also {access}; with --turnover also {turnover}; with --internet also plain-chord"
+                 with --access also {access}; with --turnover also {turnover}; \
+                 with --internet also plain-chord, untested-servers"
             )
         })
     }
@@ -162,6 +167,11 @@ fn run(config: SimConfig, asked: &args::Sim, output: &Output) -> Result<Report, 
         turnover.as_mut().ok_or_else(off)?.broken = Some(broken);
     }
     let mut internet = asked.internet.then(Internet::default);
+    if let Some(Defect::UntestedServers) = asked.broken {
+        let off =
+            || cannot("untested-servers only shows behind routers: add --internet".to_owned());
+        internet.as_mut().ok_or_else(off)?.trusts_claims = true;
+    }
     if let Some(Defect::PlainChord) = asked.broken {
         let off = || cannot("plain-chord only shows behind routers: add --internet".to_owned());
         internet.as_mut().ok_or_else(off)?.has_plain_chord = true;

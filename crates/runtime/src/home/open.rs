@@ -208,6 +208,11 @@ impl Configurable for NodeBuilder {
         let advertised = config.advertised.iter().cloned();
         let builder = advertised.fold(self, NodeBuilder::advertise);
         let builder = config
+            .public_urls
+            .iter()
+            .cloned()
+            .fold(builder, NodeBuilder::public_url);
+        let builder = config
             .leaves_max
             .into_iter()
             .fold(builder, NodeBuilder::leaves_max);

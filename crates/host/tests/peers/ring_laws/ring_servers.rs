@@ -118,8 +118,7 @@ fn law_only_tested_urls_are_introduced_and_only_by_a_configured_peer() {
         assert_eq!(
             known(&mut mesh, node),
             ["https://spare.example"],
-            "{node}: {:?}",
-            [HUB, node].map(|end| format!("{:?}", mesh.peer(end).spares()))
+            "node {node}"
         );
     }
     assert!(known(&mut mesh, spare).is_empty() && known(&mut mesh, visitor).is_empty());

@@ -11,6 +11,9 @@ pub(in crate::cli) struct Run {
     /// Override the configured listen address
     #[arg(long, value_name = "HOST:PORT", value_parser = parse_listen_address)]
     pub(in crate::cli) listen: Option<SocketAddr>,
+    /// The URL at which other machines reach this server, for tickets and for use as a spare (the key public_url)
+    #[arg(long, value_name = "URL", value_parser = overlane_node::home::peer_url)]
+    pub(in crate::cli) url: Option<String>,
     /// Serve GET /metrics on this address: on loopback, unless the key metrics_public is set
     #[arg(long, value_name = "HOST:PORT", value_parser = parse_local_address)]
     pub(in crate::cli) metrics: Option<SocketAddr>,

@@ -11,6 +11,8 @@ use super::values::seconds;
 pub(super) const START_HELP: &str = "\
 Example: overlane start --team --listen 0.0.0.0:7420 --name ben
          overlane start TICKET            join with a ticket from `overlane invite`
+         overlane start --listen 0.0.0.0:7420 --url http://203.0.113.8:7420 TICKET
+                                          join as a spare server
          overlane start --leaf TICKET     join as a device or laptop
          overlane start                   start again, as after a reboot";
 
@@ -36,6 +38,9 @@ pub(in crate::cli) struct Start {
     /// The address on which other nodes connect; 0.0.0.0 for other machines [default: a free port on 127.0.0.1, from 7420]
     #[arg(long, value_name = "HOST:PORT", value_parser = listen_address)]
     pub(in crate::cli) listen: Option<SocketAddr>,
+    /// The URL at which other machines reach this server, for tickets and for use as a spare (the key public_url)
+    #[arg(long, value_name = "URL", value_parser = overlane_node::home::peer_url)]
+    pub(in crate::cli) url: Option<String>,
     /// This node's name, for the nodes that it invites and for the one that admits it
     #[arg(long, value_name = "NAME")]
     pub(in crate::cli) name: Option<String>,

@@ -19,6 +19,7 @@ mod postgres;
 mod problems;
 mod references;
 mod running;
+mod servers;
 mod socket;
 mod stopped;
 mod storage;
@@ -40,6 +41,7 @@ use super::explain::to_do;
 use super::output::{Done, Failure, Output, Text, hide_passwords, names, span};
 use super::{ask, only_if_running};
 pub(super) use problems::problem_check;
+pub(super) use servers::advise_server;
 
 /// The result of a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -233,6 +235,7 @@ fn whole(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
             steps.extend(overlay::own(home, has_links, output));
             steps.extend(running::steps(&status, &diagnosis(home), output));
             steps.extend(socket::port(home, output)?);
+            steps.extend(servers::steps(home, &status, output));
             leaf::adapt(&mut steps, home, output);
             steps.extend(mail::in_short(home, output)?);
             steps.extend(delivery::of_running(home, output)?);

@@ -15,10 +15,21 @@ pub(super) fn steps(home: &Home, status: &StatusReport, output: &Output) -> Vec<
         return Vec::new();
     };
     let mut steps = Vec::from_iter(own(&report, status.url.as_deref(), output));
-    steps.extend(report.spares.chunk_by(|one, other| one.did == other.did).filter_map(spare));
-    let is_remote = |urls: &str| NodeUrl::parse_list(urls).is_ok_and(|urls| !urls.iter().all(NodeUrl::is_local));
+    steps.extend(
+        report
+            .spares
+            .chunk_by(|one, other| one.did == other.did)
+            .filter_map(spare),
+    );
+    let is_remote = |urls: &str| {
+        NodeUrl::parse_list(urls).is_ok_and(|urls| !urls.iter().all(NodeUrl::is_local))
+    };
     if steps.is_empty() && matches!(status.peers.as_slice(), [only] if is_remote(&only.url)) {
-        steps.push(Step::good("spare", TEST_SPARE, "this node knows of no tested spare server"));
+        steps.push(Step::good(
+            "spare",
+            TEST_SPARE,
+            "this node knows of no tested spare server",
+        ));
     }
     steps
 }
@@ -28,7 +39,11 @@ pub(in crate::cli) fn advise_server(home: &Home, url: Option<&str>, output: &Out
     if let Some(step) = report(home).and_then(|report| own(&report, url, output))
         && let Some(next) = &step.next
     {
-        let kind = if step.finding == Finding::Good { "note" } else { "warning" };
+        let kind = if step.finding == Finding::Good {
+            "note"
+        } else {
+            "warning"
+        };
         notice(format_args!("{kind}: {}; {next}", step.found));
     }
 }
@@ -40,17 +55,43 @@ fn report(home: &Home) -> Option<ServersReport> {
 }
 
 fn own(report: &ServersReport, listens_at: Option<&str>, output: &Output) -> Option<Step> {
-    let step = |found: String| Step::good("server", "ask the configured peers whether this node answers", found);
+    let step = |found: String| {
+        Step::good(
+            "server",
+            "ask the configured peers whether this node answers",
+            found,
+        )
+    };
     let listens_at = NodeUrl::parse(listens_at?).ok()?;
     let (overlane, port) = (&output.overlane, listens_at.port());
-    let set_url = format!("run `{overlane} config set public_url http://PUBLIC_HOST:{port}` and restart the node");
-    let (url, stated) = (report.url.as_deref().unwrap_or_default(), report.stated_urls.join(", "));
+    let set_url = format!(
+        "run `{overlane} config set public_url http://PUBLIC_HOST:{port}` and restart the node"
+    );
+    let (url, stated) = (
+        report.url.as_deref().unwrap_or_default(),
+        report.stated_urls.join(", "),
+    );
     let found = match report.reachability.as_str() {
-        "reachable" => return Some(step(format!("members learn of this node as a spare server at {url}"))),
-        "testing" => return Some(step("a configured peer is still testing this node's address".to_owned())),
+        "reachable" => {
+            return Some(step(format!(
+                "members learn of this node as a spare server at {url}"
+            )));
+        }
+        "testing" => {
+            return Some(step(
+                "a configured peer is still testing this node's address".to_owned(),
+            ));
+        }
         "untested" if stated.is_empty() && listens_at.is_private() => {
-            let next = Some(format!("for members on other networks, pass --url to `invite`, or {set_url}"));
-            return Some(Step { next, ..step(format!("this node knows only its private address {listens_at}")) });
+            let next = Some(format!(
+                "for members on other networks, pass --url to `invite`, or {set_url}"
+            ));
+            return Some(Step {
+                next,
+                ..step(format!(
+                    "this node knows only its private address {listens_at}"
+                ))
+            });
         }
         "private_only" => format!("this node answers its server only at the private address {url}"),
         "unreachable" => "this node listens, but its server cannot reach it".to_owned(),
@@ -58,17 +99,26 @@ fn own(report: &ServersReport, listens_at: Option<&str>, output: &Output) -> Opt
     };
     let next = match stated.is_empty() {
         true => format!("if it is meant to be a server, open TCP port {port}, {set_url}"),
-        false => format!("open the port of {stated}, which is tested again within five minutes, or {set_url}"),
+        false => format!(
+            "open the port of {stated}, which is tested again within five minutes, or {set_url}"
+        ),
     };
-    let meaning = "it works as a member, but members on other networks cannot use it as a spare server";
+    let meaning =
+        "it works as a member, but members on other networks cannot use it as a spare server";
     Some(step(found).but(Finding::Warning, meaning, next))
 }
 
 /// One step for all URLs of one spare.
 fn spare(urls: &[SpareReport]) -> Option<Step> {
-    let SpareReport { did, url, error, .. } = urls.iter().min_by_key(|report| report.error.is_some())?;
+    let SpareReport {
+        did, url, error, ..
+    } = urls.iter().min_by_key(|report| report.error.is_some())?;
     let Some(cause) = error else {
-        return Some(Step::good("spare", TEST_SPARE, format!("the spare server {did} answers at {url}")));
+        return Some(Step::good(
+            "spare",
+            TEST_SPARE,
+            format!("the spare server {did} answers at {url}"),
+        ));
     };
     let found = format!("the spare server {did} does not answer: {}", cause.message);
     let next = "start that node, and run `overlane doctor` there; one that stays away is forgotten after a week";

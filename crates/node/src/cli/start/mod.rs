@@ -69,6 +69,7 @@ pub(super) fn start(home: &Home, args: &Start, output: &Output) -> Result<Done, 
     let listen = args.listen.map(|it| it.to_string());
     let chosen = [
         ("listen", listen),
+        ("public_url", args.url.clone()),
         ("name", name),
         ("role", args.leaf.then(|| "leaf".to_owned())),
         ("profile", args.profile.clone()),
@@ -99,6 +100,13 @@ pub(super) fn start(home: &Home, args: &Start, output: &Output) -> Result<Done, 
         joined.await_link(home, args.wait, output)?;
     }
     output.answer(&started, |started| describe(started, output))?;
+    let is_server = args.url.is_some()
+        || args
+            .listen
+            .is_some_and(|address| !address.ip().is_loopback());
+    if is_server && args.wait > 0 && !started.was_running {
+        super::doctor::advise_server(home, started.url.as_deref(), output);
+    }
     Ok(started.joined.as_ref().map_or(Done::Yes, Joined::done))
 }
 

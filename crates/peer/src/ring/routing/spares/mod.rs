@@ -150,6 +150,10 @@ impl Spares {
         if self.is_on {
             self.contacts.entry(peer).or_default().needs_claim = self.member.is_introducer(peer);
             self.review_soon(now);
+            // The claim must precede Introduce, on which the peer would begin to test a guess.
+            if self.member.is_introducer(peer) {
+                self.review_ms = Some(now.steady_ms);
+            }
         }
     }
 
