@@ -38,7 +38,7 @@ impl World<'_> {
             self.dirty_ends.extend(ends);
         }
         self.check_neighbours(node);
-        self.check_absences(node);
+        self.check_departures(node);
         self.schedule_node(node);
     }
 

@@ -89,9 +89,9 @@ pub(super) struct RefsWorker {
     given: BTreeSet<CallId>,
     /// The answers that slow services have yet to give.
     delayed: Vec<Ask>,
-    /// The peers as of the latest commit.
+    /// The peers as of the latest check.
     peers: BTreeSet<Did>,
-    /// The number of epoch changes and commits at the latest check of absences.
+    /// The number of epoch changes and commits at the latest check of departures.
     checked_changes: Option<u64>,
     /// The peers that had an epoch then, each with the latest time at which it is known to have been present.
     present_ms: BTreeMap<Did, u64>,
@@ -507,6 +507,7 @@ impl World<'_> {
                 }
             }
             (Purpose::Attach(of), Reply::Handle(handle)) => {
+                self.trace_failed_calls(node);
                 let live = handle.state == RefState::Live;
                 if let Err((law, words)) = self.checks.references.attached(of, live) {
                     self.record_violation(law, words);

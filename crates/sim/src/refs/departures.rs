@@ -15,14 +15,20 @@ pub(super) fn absence_limit_ms(node: usize) -> Option<u64> {
 }
 
 impl World<'_> {
-    /// Checks that each client which the absence limit has just released has had no link for that long.
-    pub(crate) fn check_absences(&mut self, node: usize) -> Option<()> {
-        let (limit_ms, running) = (absence_limit_ms(node)?, self.running(node)?);
+    /// Looks at the node's peers after each change. A peer can leave and return between two commits.
+    pub(crate) fn check_departures(&mut self, node: usize) -> Option<()> {
+        let running = self.running(node)?;
         let counters = running.host.references()?.counters();
         let changes = counters.commits + counters.begins + counters.ends.values().sum::<u64>();
         if running.refs.as_mut()?.checked_changes.replace(changes) == Some(changes) {
             return None;
         }
+        self.note_evictions(node);
+        self.check_absences(node, absence_limit_ms(node)?)
+    }
+
+    /// Checks that each client which the absence limit has just released has had no link for that long.
+    fn check_absences(&mut self, node: usize, limit_ms: u64) -> Option<()> {
         let (now, linked) = (self.now_at(node), self.nodes.get(node)?.linked());
         let running = self.running(node)?;
         let (references, worker) = (running.host.references()?, running.refs.as_mut()?);
@@ -91,7 +97,7 @@ impl World<'_> {
             .update_references(now, |references| references.release_peer(id, peer, now))
     }
 
-    /// Records the peers that have been evicted since the last commit. A crash can lose the node's own report.
+    /// Records the peers that have been evicted since the last check. A crash can lose the node's own report.
     pub(super) fn note_evictions(&mut self, node: usize) -> Option<()> {
         let running = self.running(node)?;
         let peers: BTreeSet<_> = running

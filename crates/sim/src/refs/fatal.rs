@@ -40,11 +40,22 @@ impl World<'_> {
         true
     }
 
+    pub(super) fn trace_failed_calls(&mut self, node: usize) -> Option<()> {
+        let now = self.now_at(node);
+        self.running(node)?
+            .host
+            .references()?
+            .fatal_calls(now)
+            .first()?
+            .failed_ms?;
+        self.trace.note(self.now_ms, &[b"failed call"], || {
+            format!("node {node} has failed a call after crashes")
+        });
+        Some(())
+    }
+
     /// The services reject nothing, so the owner has failed this call because of its crashes.
     pub(super) fn check_failed_call(&mut self, of: Shared, number: u64) {
-        self.trace.note(self.now_ms, &[b"failed call"], || {
-            format!("node {} has failed a call after crashes", of.node)
-        });
         let restarts = self.checks.references.restarts_since(of.node, number);
         if restarts < usize::from(STRIKES_MAX) + 2 {
             self.record_violation(
