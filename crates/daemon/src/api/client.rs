@@ -30,6 +30,7 @@ const LINE_MAX_BYTES: usize = 1 << 20;
 
 /// The longest URL that the HTTP library takes. It also bounds the idempotency key, which travels in a header.
 const HEAD_MAX_BYTES: usize = 65_534;
+const TOO_LONG: &str = "api/options_too_long";
 
 /// Refuses a request that could not reach the node, whose failure would otherwise look like a lost response.
 fn check_head(bytes: usize) -> Result<(), ClientError> {
@@ -37,7 +38,7 @@ fn check_head(bytes: usize) -> Result<(), ClientError> {
         return Ok(());
     }
     Err(ClientError::Refused(Refusal {
-        error: "api/options_too_long".to_owned(),
+        error: TOO_LONG.to_owned(),
         message: format!(
             "the names, headers and id take {bytes} bytes, and at most {HEAD_MAX_BYTES} can be sent"
         ),

@@ -82,6 +82,7 @@ fn in_sources() -> BTreeSet<String> {
     }
     // The codes of retention, and those that `doctor` takes from older nodes, are constants.
     for file in [
+        "daemon/src/api/client.rs",
         "daemon/src/api/groups/problems.rs",
         "groups/src/audit.rs",
         "groups/src/refused.rs",
