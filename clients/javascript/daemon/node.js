@@ -554,17 +554,21 @@ export class OverlaneNode {
 
   /**
    * Offers a file or folder until `revoke`. The node serves it from this path, or from a copy if it must.
+   * With `copy` it always serves a snapshot, so later edits do not affect the ticket.
    * @param {string | URL} path
+   * @param {{ copy?: boolean }} [options]
    * @returns {Promise<Share>}
    */
-  async share(path) {
+  async share(path, { copy = false, ...unknown } = {}) {
+    warnOfUnknown("share", unknown);
     const json = { path: absolute(path) };
     // Hashing takes as long as the content needs.
-    const report = await this.#api.call("POST", "/v1/share", { json, limitMs: Infinity }).catch((error) => {
+    const inPlace = () => this.#api.call("POST", "/v1/share", { json, limitMs: Infinity }).catch((error) => {
       // A daemon in a sandbox, or of another user, gets a copy from the program instead.
       const isHidden = hasCode(error, "api/private_path", "share/unreadable") && existsSync(json.path);
       return isHidden && this.#home ? this.#transfer(["share", json.path]) : Promise.reject(error);
     });
+    const report = await (copy ? this.#transfer(["share", "--copy", json.path]) : inPlace());
     const { number, ticket, name, size, hash, skipped = 0 } = report;
     return { number, ticket, name, size, hash, skipped };
   }
@@ -589,19 +593,21 @@ export class OverlaneNode {
   }
 
   /**
-   * Downloads a shared file or folder to `path`, or under its own name to the working directory. It never overwrites,
-   * and pauses while the owner is offline. A repeat resumes an interrupted download.
+   * Downloads a shared file or folder to `path`, or under its own name to the working directory. It never overwrites.
+   * Once begun, it pauses while the owner is offline. With `wait` it also waits to begin.
+   * A repeat resumes an interrupted download.
    * @param {string} ticket
-   * @param {{ path?: string | URL } & Abortable} [options]
+   * @param {{ path?: string | URL, wait?: boolean } & Abortable} [options]
    * @returns {Promise<Fetched>}
    */
   async fetch(ticket, options = {}) {
     if (typeof options === "string" || options instanceof URL) throw new TypeError("pass the target as { path }");
-    const { path, signal, ...unknown } = options;
+    const { path, wait, signal, ...unknown } = options;
     warnOfUnknown("fetch", unknown);
-    const target = path === undefined ? [] : [`--output=${absolute(path)}`], directory = process.cwd();
+    const slash = typeof path === "string" && path.endsWith("/") ? "/" : "";
+    const target = path === undefined ? [] : [`--output=${absolute(path)}${slash}`], directory = process.cwd();
     // The program resumes a download, checks its hash and unpacks a folder safely.
-    const report = await this.#transfer(["fetch", ...target, "-"], { input: ticket, signal });
+    const report = await this.#transfer(["fetch", ...target, "-", ...(wait ? ["--wait"] : [])], { input: ticket, signal });
     const { name, size, hash, from: owner } = report;
     return { path: resolve(directory, report.path), name, size, hash, owner };
   }

@@ -156,6 +156,16 @@ def files_are_shared_and_revoked(stage: Stage) -> None:
 
 
 @scenario
+def copied_share_outlasts_edits(stage: Stage) -> None:
+    owner, holder = stage.caller(stage.site.peer()), stage.caller(stage.site)
+    (stage.directory / "draft").write_bytes(BINARY)
+    ticket = owner.call("node.share", "draft", copy=True)["ticket"]
+    (stage.directory / "draft").write_bytes(b"edited")
+    holder.call("node.fetch", ticket, path="downloads/", wait=True)
+    assert (stage.directory / "downloads/draft").read_bytes() == BINARY
+
+
+@scenario
 def download_waits_for_its_owner(stage: Stage) -> None:
     peer, holder = stage.site.peer(), stage.caller(stage.site)
     (stage.directory / "data").write_bytes(BINARY)

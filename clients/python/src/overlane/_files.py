@@ -65,8 +65,10 @@ class Fetched:
     """The DID of the node that shares it."""
 
 
-async def share(node: "AsyncNode", path: str | os.PathLike[str]) -> Share:
+async def share(node: "AsyncNode", path: str | os.PathLike[str], copy: bool) -> Share:
     absolute = _absolute(path)
+    if copy:
+        return parse(Share, await (await node._home_for("share")).transfer("share", "--copy", absolute))
     try:
         # Hashing takes as long as the content needs.
         report = await node._api.call("POST", "/v1/share", None, {"path": absolute}, limit=math.inf)
@@ -81,11 +83,16 @@ def parse_share_status(report: Any) -> ShareStatus:
     return parse(ShareStatus, report | report["file"] | {"reason": report["reason"] and report["reason"]["text"]})
 
 
-async def fetch(node: "AsyncNode", ticket: str, path: str | os.PathLike[str] | None, timeout: float | None) -> Fetched:
-    target, directory = [] if path is None else [f"--output={_absolute(path)}"], Path.cwd()
+async def fetch(
+    node: "AsyncNode", ticket: str, path: str | os.PathLike[str] | None, timeout: float | None, wait: bool
+) -> Fetched:
+    options, directory = ["--wait"] if wait or timeout is not None else [], Path.cwd()
+    if path is not None:
+        slash = os.sep if os.fspath(path).endswith(("/", os.sep)) else ""
+        options.append(f"--output={_absolute(path)}{slash}")
     try:
         async with asyncio.timeout(timeout):
-            report = await (await node._home_for("fetch")).transfer("fetch", *target, "-", stdin=ticket)
+            report = await (await node._home_for("fetch")).transfer("fetch", "-", *options, stdin=ticket)
     except TimeoutError:
         message = f"the download has not finished in {timeout:g} s; fetch it again to resume it"
         raise OverlaneError("share/cut_short", "unreachable", message) from None

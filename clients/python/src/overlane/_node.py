@@ -448,9 +448,12 @@ class AsyncNode:
         """Lists the groups of this node."""
         return [AsyncGroup(self, report) for report in (await self._api.call("GET", "/v1/groups"))["groups"]]
 
-    async def share(self, path: str | os.PathLike[str]) -> Share:
-        """Offers a file or folder until `revoke`. The node serves it from this path, or from a copy if it must."""
-        return await _files.share(self, path)
+    async def share(self, path: str | os.PathLike[str], *, copy: bool = False) -> Share:
+        """Offers a file or folder until `revoke`. The node serves it from this path, or from a copy if it must.
+
+        With `copy` it always serves a snapshot, so later edits do not affect the ticket.
+        """
+        return await _files.share(self, path, copy)
 
     async def shares(self) -> list[ShareStatus]:
         """Lists the files and folders that this node has shared."""
@@ -463,14 +466,19 @@ class AsyncNode:
         await self._api.call("POST", "/v1/refs/revoke", None, {"number": number, "reason": reason})
 
     async def fetch(
-        self, ticket: str, path: str | os.PathLike[str] | None = None, *, timeout: float | None = None
+        self,
+        ticket: str,
+        path: str | os.PathLike[str] | None = None,
+        *,
+        timeout: float | None = None,
+        wait: bool = False,
     ) -> Fetched:
         """Downloads a shared file or folder to `path`, or under its own name to the working directory.
 
-        It never overwrites, and pauses while the owner is offline. After `timeout` it raises `share/cut_short`.
-        A repeat resumes an interrupted download.
+        It never overwrites. Once begun, it pauses while the owner is offline. With `wait` or `timeout` it also waits
+        to begin. After `timeout` it raises `share/cut_short`. A repeat resumes an interrupted download.
         """
-        return await _files.fetch(self, ticket, path, timeout)
+        return await _files.fetch(self, ticket, path, timeout, wait)
 
     async def _command(self, *arguments: str, stdin: str = "") -> Any:
         return await asyncio.to_thread((await self._home_for(arguments[0])).run, *arguments, stdin=stdin)
