@@ -14,6 +14,7 @@ boot() { # node
   read -ra command < <(sed -n 's/^ExecStart=//p' $unit)
   ip netns exec "$1" env -i HOME="$user" "$(sed -n "s|%h|$user|g; s/^Environment=\"\(.*\)\"/\1/p" $unit)" \
     "${command[@]}" >>"$W/$1.log" 2>&1 &
+  # shellcheck disable=SC2034 # read by lib.sh
   PID[$1]=$!
   await "the start of $1" ask "$1" status
 }

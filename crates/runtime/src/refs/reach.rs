@@ -15,8 +15,11 @@ const AFTER_DIALS: Duration = Duration::from_secs(4);
 /// The delay between attempts to reach an owner that is offline.
 const OFFLINE_RETRY: Duration = Duration::from_secs(1);
 
-/// The delay between attempts to replace relays by a direct link.
-const UPGRADE_RETRY: Duration = Duration::from_secs(30);
+/// The delay between pings of an owner that answers through relays.
+const RELAYED_CHECK: Duration = Duration::from_secs(30);
+
+/// The pings between attempts to replace relays by a direct link. Each attempt costs a slow line about a second.
+const CHECKS_PER_UPGRADE: u32 = 4;
 
 impl Node {
     pub(super) fn has_link_to(&self, owner: Did) -> bool {
@@ -66,13 +69,13 @@ impl Node {
                 Err(RedeemError::OtherNode { .. }) => url = None,
                 Err(_) => {}
             }
-            let relayed = self.ping(owner).await.is_ok();
-            sleep(if relayed {
-                UPGRADE_RETRY
-            } else {
-                OFFLINE_RETRY
-            })
-            .await;
+            for _ in 0..CHECKS_PER_UPGRADE {
+                if self.ping(owner).await.is_err() {
+                    sleep(OFFLINE_RETRY).await;
+                    break;
+                }
+                sleep(RELAYED_CHECK).await;
+            }
         }
     }
 

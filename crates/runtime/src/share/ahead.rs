@@ -19,8 +19,8 @@ const RANGES_AHEAD: usize = 4;
 
 const PARTS_AHEAD_MAX: usize = RANGES_AHEAD * RANGE_PARTS_MAX as usize;
 
-/// The round trip through relays is unknown, so a fetch requests what has arrived in this time.
-const RELAYED_HORIZON: Duration = Duration::from_secs(3);
+/// The round trip through relays is unknown, so a fetch requests what has arrived in this time, and one part more.
+const RELAYED_HORIZON: Duration = Duration::from_secs(5);
 
 /// One part travels while the next is requested.
 const SINGLE_PARTS_MIN: usize = 2;
@@ -42,7 +42,7 @@ impl Ahead {
         let recent = self
             .arrivals
             .partition_point(|at| now - *at <= RELAYED_HORIZON);
-        recent.clamp(SINGLE_PARTS_MIN, PARTS_AHEAD)
+        (recent + 1).clamp(SINGLE_PARTS_MIN, PARTS_AHEAD)
     }
 
     /// The parts to request ahead, and the parts in one call.
@@ -62,7 +62,12 @@ mod tests {
 
     #[test]
     fn a_relayed_fetch_queues_only_seconds_of_a_slow_line() {
-        for (part_ms, wanted) in [(30_000, 2), (2_000, 2), (550, 6), (10, PARTS_AHEAD)] {
+        for (part_ms, wanted) in [
+            (30_000, 2),
+            (2_000, 4),
+            (550, PARTS_AHEAD),
+            (10, PARTS_AHEAD),
+        ] {
             let (mut ahead, mut now) = (Ahead::default(), Instant::now());
             for _ in 0..20 {
                 now += Duration::from_millis(part_ms);

@@ -17,6 +17,9 @@ use crate::refs::{CallError, Reason, RedeemError, Ref, RefState, Reply, Ticket, 
 const DIRECT_WAIT: Duration = Duration::from_secs(3);
 const DIRECT_MIN_BYTES: u64 = 1 << 20;
 
+/// The same for a known ticket. The command opens each download twice, and must not wait twice.
+const DIRECT_WAIT_AGAIN: Duration = Duration::from_millis(200);
+
 /// How often a download checks that the overlay has removed neither node.
 const REMOVAL_CHECK: Duration = Duration::from_secs(2);
 
@@ -38,14 +41,16 @@ impl Fetch {
     /// [`ShareError`]
     pub async fn of(node: &Node, ticket: &Ticket) -> Result<Self, ShareError> {
         let digest = overlane_peer::refs::ticket_digest(&ticket.secret());
-        let (file, token, about) = match kept(node, digest).await? {
+        let known = kept(node, digest).await?;
+        let wait = known.as_ref().map_or(DIRECT_WAIT, |_| DIRECT_WAIT_AGAIN);
+        let (file, token, about) = match known {
             Some(kept) => kept,
             None => redeem(node, ticket, digest)
                 .await
                 .map_err(|error| explain(node, ticket.peer, error))?,
         };
         if about.size >= DIRECT_MIN_BYTES {
-            try_direct_link(node, ticket.peer).await;
+            try_direct_link(node, ticket.peer, wait).await;
         }
         Ok(Self {
             node: node.clone(),
@@ -92,11 +97,11 @@ impl Fetch {
 }
 
 /// Signals through the overlay, because the ticket's address may be a private one that never answers.
-async fn try_direct_link(node: &Node, peer: Did) {
+async fn try_direct_link(node: &Node, peer: Did, wait: Duration) {
     let is_linked = node.parts().up.borrow().values().any(|did| *did == peer);
     if !is_linked && node.interfaces().can_cross_nat() {
         // The dial continues after the timeout.
-        let _ = timeout(DIRECT_WAIT, node.link_to(peer)).await;
+        let _ = timeout(wait, node.link_to(peer)).await;
     }
 }
 

@@ -250,10 +250,10 @@ fn cli_a_copy_outlasts_edits_and_a_fetch_waits_for_its_owner() {
 #[ignore = "slow"]
 fn cli_recv_warns_when_it_adds_a_line_feed_to_a_file() {
     let place = Place::with_node();
-    let daemon = place.daemon();
+    let _daemon = place.daemon();
     for (content, warns) in [("%PDF", true), ("text\n", false)] {
         fs::write(place.dir.path().join("report"), content).unwrap();
-        out(&place, &["send", daemon.did(), "--file", "report"]);
+        out(&place, &["send", "self", "--file", "report"]);
         let received = place.overlane(["recv", "--count", "1"]);
         assert_eq!(
             received.err.contains("a line feed was added"),
