@@ -297,7 +297,7 @@ test("concurrent sends share calls, and each has its own result", LIMIT, async (
   assert.deepEqual((await node.queue({ limit: 400 })).map(({ id }) => id), sent.map(({ id }) => id));
 
   const options = { key: AWKWARD, namespace: "keyed", headers: { note: AWKWARD } };
-  const [first, repeat, , , last, elsewhere] = await Promise.all([
+  const [first, repeat, , , , last, elsewhere] = await Promise.all([
     node.send("self", BINARY, options),
     node.send("self", BINARY, options),
     assert.rejects(node.send("self", "other", options), { code: "delivery/key_reused" }),
