@@ -6,8 +6,8 @@
 //! A leaf is cut off until its gateway is back, and a thousand others may wait with it. Its pause
 //! therefore stops at 8 s, and jitter adds up to 100 %.
 //!
-//! A ring node may depend on its server just as much. It makes as many tries as a leaf, but with narrower jitter, so that
-//! it returns within 15 s.
+//! A ring node may depend on its server just as much. It makes as many tries as a leaf, but with narrower jitter, so
+//! that it returns within 15 s.
 //!
 //! A metered leaf pays for each try, so its pause grows with the length of the outage. A leaf that an
 //! overlay turns away doubles its pause, because each refusal takes a whole signed offer.

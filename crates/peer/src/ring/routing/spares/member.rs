@@ -13,7 +13,8 @@ use crate::Now;
 /// The most configured peers that are remembered. The one that was dialled longest ago is evicted.
 const CONFIGURED_MAX: usize = 128;
 
-/// How long a spare is kept after it was last named. It may only be down, and its introducer may fail before it returns.
+/// How long a spare is kept after it was last named. It may only be down, and its introducer may fail before it
+/// returns.
 const MISSING_KEPT_MS: u64 = 7 * 86_400_000;
 
 /// Whether other members can use this node as a spare server.
@@ -115,8 +116,8 @@ impl Spares {
         self.review_soon(now);
     }
 
-    /// Whether the driver should dial a spare although there may be links. A node that has not reached a configured peer
-    /// since its start cannot tell whether it is behind a NAT.
+    /// Whether the driver should dial a spare although there may be links. A node that has not reached a configured
+    /// peer since its start cannot tell whether it is behind a NAT.
     pub fn is_needed(&self) -> bool {
         !self.member.has_linked_server
             && (self.member.configured.is_empty() || self.is_behind_nat())

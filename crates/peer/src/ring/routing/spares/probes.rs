@@ -140,8 +140,8 @@ impl Probes {
         self.entries.get(&did).map_or(&[], |entry| &entry.passed)
     }
 
-    /// The best servers: public before private, then stated before guessed. There is one more than an introduction takes,
-    /// because that leaves out its receiver.
+    /// The best servers: public before private, then stated before guessed. There is one more than an introduction
+    /// takes, because that leaves out its receiver.
     pub(super) fn tested(&self) -> Vec<Spare> {
         let of_rank = |(is_private, is_stated)| {
             self.entries.values().filter(move |entry| {
