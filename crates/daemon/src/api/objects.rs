@@ -7,17 +7,28 @@ use axum::http::StatusCode;
 use axum::http::header::{CONNECTION, ORIGIN, UPGRADE};
 use axum::response::{IntoResponse, Response};
 use hyper_util::rt::TokioIo;
+use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::bridge::{Confinement, PROTOCOL, Session, is_requested};
 use super::error::{ApiError, Refused};
 use super::extract::bad_request;
+use super::json::Json;
 use super::state::{Shared, stopped};
+
+/// The kinds of object session that the daemon serves.
+#[derive(Serialize, ToSchema)]
+struct ObjectProtocols {
+    /// The values that the `Upgrade` header can have.
+    protocols: Vec<String>,
+}
 
 /// Opens a session in which a program publishes and calls remote objects.
 ///
 /// It needs the headers `Connection: upgrade` and `Upgrade: overlane-objects/1`, and no `Origin`.
 #[utoipa::path(get, path = "/v1/objects",
-    responses((status = 101, description = "the connection now carries the session's frames"), Refused))]
+    responses((status = 200, description = "the request asked for no upgrade", body = ObjectProtocols),
+        (status = 101, description = "the connection now carries the session's frames"), Refused))]
 pub(super) async fn open_object_session(
     State(daemon): Shared,
     mut request: Request,
@@ -26,6 +37,10 @@ pub(super) async fn open_object_session(
     if request.headers().contains_key(ORIGIN) {
         daemon.refusals.count(&ApiError::OriginNotAllowed);
         return Err(ApiError::OriginNotAllowed);
+    }
+    if !request.headers().contains_key(UPGRADE) {
+        let protocols = vec![PROTOCOL.to_owned()];
+        return Ok(Json(ObjectProtocols { protocols }).into_response());
     }
     if !is_requested(&request) {
         return Err(bad_request(format!(
