@@ -21,7 +21,7 @@ fn parse(text: &str) -> Result<Config, HomeError> {
 
 #[test]
 fn every_enumerated_key_takes_any_letter_case() {
-    for spec in &keys::KEYS[..] {
+    for spec in keys::KEYS {
         let keys::Kind::Word(words) = spec.kind else {
             continue;
         };

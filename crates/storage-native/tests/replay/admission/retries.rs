@@ -59,6 +59,7 @@ fn a_gap_of_a_restored_receiver_stays_behind_its_fence() {
 }
 
 /// Each paragraph is a file's path and length, and then the offset and hexadecimal bytes of each part that is not zero.
+#[allow(clippy::disallowed_methods, reason = "the fixture is real files")]
 fn unpack(listing: &str, folder: &Path) {
     for file in listing.split("\n\n") {
         let mut lines = file.lines().map(|line| line.split_once(' ').unwrap());
@@ -76,6 +77,7 @@ fn unpack(listing: &str, folder: &Path) {
 }
 
 /// Release 0.7.0 signed 42 requests, admitted the third one late, and refused the second as stale.
+#[allow(clippy::disallowed_methods, reason = "the fixture is real files")]
 #[test]
 fn golden_folders_of_0_7_0_admit_only_the_missing_request() {
     let (folder, options) = (
