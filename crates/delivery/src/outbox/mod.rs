@@ -423,8 +423,7 @@ impl Outbox {
                 to
             }
             Input::ServerReady { is_ample } => {
-                cx.peers.has_ample_server = is_ample;
-                self.wake();
+                self.handle_server_ready(cx, is_ample);
                 return Ok(());
             }
             Input::Copied { to, is_ample, .. } => {

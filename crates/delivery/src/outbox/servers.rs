@@ -6,6 +6,7 @@
 use bytes::Bytes;
 use overlane_core::{Did, TransactionDigest};
 
+use super::Outbox;
 use super::conversation::Conversation;
 use super::transmit::{Mode, SHARED_DEPOSITS};
 use crate::machine::Context;
@@ -19,6 +20,9 @@ const _: () = assert!(2 * BODY_MAX_BYTES.div_ceil(PART_BYTES) <= COPIED_DEPOSITS
 
 /// A destination that returns to a large backlog of mail is sent nothing live until its fetch has stalled this long.
 const FETCH_STALL_MS: u64 = 15_000;
+
+/// The time between the probes that follow its progress.
+const FETCH_PROBE_MS: u64 = 3_000;
 
 /// What a mailed frame asks of its holders.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,8 +66,16 @@ pub(super) struct ServerMail {
     is_declined: bool,
     /// Whether earlier mail has been deposited again for the servers.
     has_redeposited: bool,
-    /// Until when live bundles wait for the destination to fetch its mail.
-    pub(super) fetching_until_ms: Option<u64>,
+    pub(super) fetch: Fetch,
+}
+
+/// Whether live bundles wait for a destination that has returned to fetch its mail.
+#[derive(Clone, Copy, Default)]
+pub(super) enum Fetch {
+    #[default]
+    Unknown,
+    AwaitedUntil(u64),
+    NotAwaited,
 }
 
 impl ServerMail {
@@ -79,6 +91,22 @@ impl ServerMail {
     /// A server has become reachable, and may take what was declined.
     pub(super) fn renew(&mut self) {
         (self.is_declined, self.has_redeposited) = (false, false);
+    }
+}
+
+impl Outbox {
+    /// Resumes the deposits. A server with room to spare also gets the mail that was written without a link.
+    pub(super) fn handle_server_ready(&mut self, cx: &mut Context, is_ample: bool) {
+        cx.peers.has_ample_server = is_ample;
+        for conversation in self.conversations.values_mut() {
+            if is_ample
+                && conversation.progress().messages > 0
+                && !cx.linked.contains(&conversation.head.to)
+            {
+                conversation.deposit_elsewhere(cx.own);
+            }
+        }
+        self.wake();
     }
 }
 
@@ -106,22 +134,24 @@ impl Conversation {
     /// Returns `false` if sending should resume.
     pub(super) fn await_fetch(&mut self, cx: &Context, has_advanced: bool) -> bool {
         let (deposits, tx) = (&self.head.progress.deposits, &mut self.tx);
-        let until_ms = &mut tx.at_server.fetching_until_ms;
         let is_at_server = deposits
             .last()
             .is_some_and(|last| matches!(&last.holds[..], [hold] if hold.by != cx.own));
-        let is_large = deposits.len() > SHARED_DEPOSITS || until_ms.is_some();
-        if !(cx.peers.has_ample_server && is_at_server && is_large) || tx.mode == Mode::Open {
+        if !(cx.peers.has_ample_server && is_at_server) || tx.mode == Mode::Open {
             return false;
         }
-        if until_ms.is_none_or(|until_ms| has_advanced && until_ms > cx.now.steady_ms) {
-            *until_ms = Some(cx.after(FETCH_STALL_MS));
-        }
-        let waits = *until_ms > Some(cx.now.steady_ms);
-        if waits {
-            (tx.mode, tx.problem, tx.due_ms) = (Mode::Blocked, None, *until_ms);
-        }
-        waits
+        let until_ms = match tx.at_server.fetch {
+            Fetch::Unknown if deposits.len() > SHARED_DEPOSITS => cx.after(FETCH_STALL_MS),
+            Fetch::AwaitedUntil(_) if has_advanced => cx.after(FETCH_STALL_MS),
+            Fetch::AwaitedUntil(until_ms) if until_ms > cx.now.steady_ms => until_ms,
+            _ => {
+                tx.at_server.fetch = Fetch::NotAwaited;
+                return false;
+            }
+        };
+        tx.at_server.fetch = Fetch::AwaitedUntil(until_ms);
+        (tx.mode, tx.problem, tx.due_ms) = (Mode::Blocked, None, Some(cx.after(FETCH_PROBE_MS)));
+        true
     }
 
     /// How much of a pending message other nodes hold as mail, or the destination has stored.

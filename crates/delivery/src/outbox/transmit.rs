@@ -12,6 +12,7 @@ use super::confirm::Standing;
 use super::conversation::{Conversation, Deposit, Progress};
 use super::headers::MailForm;
 use super::pace::Window;
+use super::servers::{Fetch, ServerMail};
 use super::singles::Singles;
 use crate::lineage::{CHECKSUM_BIT, Proof};
 use crate::machine::{Context, UNTRACKED};
@@ -124,7 +125,7 @@ pub(super) struct Transmitter {
     pub(super) deposit_at_ms: Option<u64>,
     deposit_retries: u32,
     pub(super) singles: Singles,
-    pub(super) at_server: super::servers::ServerMail,
+    pub(super) at_server: ServerMail,
 }
 
 impl Transmitter {
@@ -212,7 +213,7 @@ impl Transmitter {
         self.problem = Some(problem);
         if self.mode != Mode::Offline {
             self.mode = Mode::Offline;
-            self.at_server.fetching_until_ms = None;
+            self.at_server.fetch = Fetch::Unknown;
             self.back_off(cx);
         }
     }
@@ -395,7 +396,7 @@ impl Conversation {
 
     /// Mails again what only this node holds. Holders take a handoff only from their neighbours, but a
     /// deposit from any node. A single transaction may have been handed off, so a bundle goes in its place.
-    fn deposit_elsewhere(&mut self, own: Did) {
+    pub(super) fn deposit_elsewhere(&mut self, own: Did) {
         let only_here = |deposit: &Deposit| deposit.holds.iter().all(|hold| hold.by == own);
         if !self.progress().capable {
             if self.stranger.bundle.as_ref().is_some_and(only_here) {

@@ -461,7 +461,15 @@ impl ReceiveQueue {
                 return self.send_refusal(cx, arrival, key, last);
             }
         }
-        intake.owed.entry(key).or_insert((via, None));
+        // The sender of a very large mailed message is probably offline, and a live answer to each part would seek a route.
+        let expects_more = arrival.source.mail.is_some()
+            && bundle
+                .records
+                .last()
+                .is_some_and(|last| last.is_bulk() && !last.is_last());
+        if !expects_more {
+            intake.owed.entry(key).or_insert((via, None));
+        }
         let has_siblings = intake.epochs(from) > 1;
         let mailed = arrival
             .source
@@ -473,7 +481,7 @@ impl ReceiveQueue {
             return Ok(());
         };
         if arrival.source.mail.is_some() {
-            self.mailed_acks.owe(cx, key, bundle.records.last());
+            self.mailed_acks.owe(cx, key, expects_more);
         }
         if bundle.from > incoming.next || !admitted {
             // The mail of a first contact often comes after the bundles that have replaced it.

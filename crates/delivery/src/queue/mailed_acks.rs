@@ -10,7 +10,6 @@ use crate::id::conversation_id;
 use crate::machine::Context;
 use crate::outbox::REDEPOSIT;
 use crate::rows::{Stored, Table};
-use crate::wire::Record;
 use crate::{Outcome, RequestId, Response, Route};
 
 /// Mails that are fetched together share one acknowledgement.
@@ -86,8 +85,7 @@ impl MailedAcks {
         Ok(acks)
     }
 
-    pub(super) fn owe(&mut self, cx: &mut Context, key: Key, last: Option<&Record>) {
-        let expects_more = last.is_some_and(|record| record.is_bulk() && !record.is_last());
+    pub(super) fn owe(&mut self, cx: &mut Context, key: Key, expects_more: bool) {
         let delay_ms = if expects_more {
             BULK_DELAY_MS
         } else {

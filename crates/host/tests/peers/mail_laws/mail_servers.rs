@@ -308,6 +308,20 @@ fn a_copy_brings_the_mail_that_was_sent_while_its_server_was_down() {
 }
 
 #[test]
+fn mail_that_was_written_without_a_link_gets_a_copy() {
+    let mut team = Team::new(0, 1, |_| ());
+    team.stop(&[team.servers[0]]);
+    team.run(10_000);
+    team.send(&notes(2));
+    team.start(team.servers[0]);
+    team.dial(team.ann, team.servers[0]);
+    team.run(20_000);
+    assert!(team.copies_at(0) > 0);
+    team.sleep();
+    assert_eq!(team.morning(), notes(2));
+}
+
+#[test]
 fn law_copies_stay_within_their_limit_and_displace_no_mail() {
     let mut team = Team::new(0, 1, |team| team.copies = 2);
     let ids = letters(&mut team.mesh, team.ann, BEN, 5);
