@@ -110,6 +110,13 @@ impl World<'_> {
         self.site(node).is_none()
     }
 
+    /// Lets the members of all sites link to each other.
+    pub(crate) fn use_ordinary_routers(&mut self) {
+        if let Some(sites) = &mut self.sites {
+            sites.routers.fill(Router::Ordinary);
+        }
+    }
+
     /// Whether a link opens whose offer the ring has carried.
     pub(crate) fn can_link(&self, one: usize, other: usize) -> bool {
         let router = |node| self.sites.as_ref()?.routers.get(self.site(node)?).copied();

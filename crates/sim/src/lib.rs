@@ -38,6 +38,7 @@ mod mail;
 mod mailbox;
 mod names;
 mod net;
+mod nights;
 mod node;
 mod queue;
 mod readers;
@@ -68,6 +69,7 @@ pub use names::{
     UnknownBrokenAccess, UnknownBrokenDelivery, UnknownBrokenRetention, UnknownBrokenTurnover,
     UnknownCondition, UnknownFault, UnknownTopology,
 };
+pub use nights::Nights;
 pub use refs::slow_relays::SlowRelays;
 pub use report::{Counts, GroupCounts, MailCounts, Minute, Phase, ReferenceCounts, Report};
 pub use tiny::TinyLimits;

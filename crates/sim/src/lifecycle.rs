@@ -186,6 +186,9 @@ impl World<'_> {
         self.start_spares(number, &mut host);
         self.forget_pings(number);
         host.discard_rejected_mail();
+        if self.night.settings.has_ring_mail_only {
+            host.disable_mail_copies();
+        }
         host.set_metered(self.leaf(number) != Some(Leaf::Default));
         self.nodes.get_mut(number)?.start(host, signer);
         self.running(number)

@@ -10,7 +10,7 @@ use overlane_peer::inbox::{
 };
 use overlane_peer::{Delivery, Outgoing, Receipt, SealSeed, SendId};
 use overlane_relay::inbox::OutcomeKind;
-use overlane_relay::log::{Frame as LogFrame, LogId};
+use overlane_relay::log::{Frame as LogFrame, LogId, SEPARATE_SLOT};
 use overlane_storage_native::LogsStore;
 
 use super::check::{Inspection, Observation, Signed, Start, StoreSnapshot};
@@ -180,6 +180,7 @@ impl World<'_> {
         let did = self.nodes.get(node).map(|it| it.did);
         if let (Some(did), Job::Chain { owner, chain, .. } | Job::Deposit { owner, chain, .. }) =
             (did, &work.job)
+            && !matches!(&work.job, Job::Deposit { by, .. } if by.slot == SEPARATE_SLOT)
         {
             if let Some(mails) = &mut self.checks.mail {
                 mails.chain(did, *owner, chain);
@@ -348,6 +349,7 @@ impl World<'_> {
             }
             Ok(Arrived::Held(_)) => {
                 self.counts.mail.held += 1;
+                self.night.note_held(digest);
                 "held"
             }
             Err(error) => {

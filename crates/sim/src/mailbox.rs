@@ -60,6 +60,11 @@ pub(super) struct MailWorker {
     in_doubt: bool,
 }
 
+/// An account's inbox, and a server's copies of it.
+fn logs_of(owner: Did) -> [LogId; 2] {
+    [LogId::inbox(&owner), LogId::copies(&owner)]
+}
+
 impl MailWorker {
     pub(super) fn new(keeper: Keeper<LogsStore>) -> Self {
         Self {
@@ -88,8 +93,9 @@ impl MailWorker {
             self.keeper.handle(work);
             let logs = self.keeper.inboxes().logs();
             if let Some((owner, digest)) = claimed
-                && let Ok(Some(entry)) =
-                    logs.entry_of(&LogId::inbox(&owner), &overlane_recon::Id(digest.0))
+                && let Some(entry) = logs_of(owner)
+                    .iter()
+                    .find_map(|log| logs.entry_of(log, &overlane_recon::Id(digest.0)).ok()?)
             {
                 let until_ms = entry.expires_ms;
                 self.deposited
@@ -112,9 +118,12 @@ impl MailWorker {
             return None;
         }
         let mut mails = BTreeMap::new();
-        for owner in inboxes.owners() {
+        let owners = [inboxes.owners(), inboxes.copy_owners()]
+            .concat()
+            .into_iter();
+        for (owner, log) in owners.flat_map(|owner| logs_of(owner).map(|log| (owner, log))) {
             let store = inboxes.logs().store();
-            let entries = store.entries(&LogId::inbox(&owner), 0, usize::MAX).ok()?;
+            let entries = store.entries(&log, 0, usize::MAX).ok()?;
             mails.extend(entries.into_iter().map(|it| {
                 let until_ms = it.expires_ms;
                 (TransactionDigest(it.id.0), StoredMail { owner, until_ms })

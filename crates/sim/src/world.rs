@@ -204,6 +204,7 @@ pub(super) struct World<'t> {
     pub(super) ring_checker: RingChecker,
     pub(super) blackout: crate::blackout::Blackout,
     pub(super) slow_relays: crate::refs::slow_relays::Scenario,
+    pub(super) night: crate::nights::Night,
     pub(super) trace: Trace<'t>,
     pub(super) applications: Applications<'t>,
     pub(super) counts: Counts,
@@ -267,6 +268,7 @@ impl<'t> World<'t> {
             turnover: None,
             ring_checker: RingChecker::default(),
             blackout: Default::default(),
+            night: Default::default(),
             slow_relays: Default::default(),
             trace,
             applications: Applications::default(),
@@ -461,6 +463,9 @@ impl<'t> World<'t> {
     }
 
     pub(super) fn check(&mut self, observation: &Observation<'_>) {
+        if let Observation::Dispatched { signed, .. } = *observation {
+            self.note_night_dispatched(signed);
+        }
         self.checks.check(self.now_ms, observation);
     }
 

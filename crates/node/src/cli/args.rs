@@ -450,6 +450,9 @@ pub(super) struct Sim {
     /// End with a power cut of all nodes, which must form one ring again while the first stays down
     #[arg(long, conflicts_with = "access")]
     pub(super) blackout: bool,
+    /// Run a private overlay, and end with a night in which one laptop must get its mail from one server
+    #[arg(long, requires = "internet", conflicts_with_all = ["access", "turnover", "tiny_limits"])]
+    pub(super) nights: bool,
     /// Run a private overlay whose members are removed, blocked, restored and replaced
     #[arg(long)]
     pub(super) access: bool,

@@ -7,8 +7,8 @@ use overlane_core::Fault as Whose;
 use overlane_node::api::counted;
 use overlane_node::sim::{
     Access, Broken, BrokenAccess, BrokenDelivery, BrokenRetention, BrokenTurnover, Conditions,
-    Deliveries, DeliveryCounts, Faults, GroupCounts, Internet, MailCounts, Minute, ReferenceCounts,
-    Report, Sim, SimConfig, SlowRelays, TinyLimits, Turnover,
+    Deliveries, DeliveryCounts, Faults, GroupCounts, Internet, MailCounts, Minute, Nights,
+    ReferenceCounts, Report, Sim, SimConfig, SlowRelays, TinyLimits, Turnover,
 };
 use serde_json::{Value, json};
 
@@ -23,6 +23,7 @@ const VIOLATIONS_SHOWN: usize = 5;
 pub(super) enum Defect {
     Network(Broken),
     PlainChord,
+    RingMailOnly,
     UntestedServers,
     Delivery(BrokenDelivery),
     Retention(BrokenRetention),
@@ -37,6 +38,9 @@ impl std::str::FromStr for Defect {
     fn from_str(name: &str) -> Result<Self, String> {
         if name == "untested-servers" {
             return Ok(Self::UntestedServers);
+        }
+        if name == "ring-mail-only" {
+            return Ok(Self::RingMailOnly);
         }
         if name == "plain-chord" {
             return Ok(Self::PlainChord);
@@ -70,6 +74,7 @@ impl std::str::FromStr for Defect {
                 "{unknown}; with --slow-relays also eager-retransmission; \
                  with --deliveries also {names}; with --tiny-limits also {tiny}; \
                  with --access also {access}; with --turnover also {turnover}; \
+                 with --nights also ring-mail-only; \
                  with --internet also plain-chord, untested-servers"
             )
         })
@@ -176,8 +181,20 @@ fn run(config: SimConfig, asked: &args::Sim, output: &Output) -> Result<Report, 
         let off = || cannot("plain-chord only shows behind routers: add --internet".to_owned());
         internet.as_mut().ok_or_else(off)?.has_plain_chord = true;
     }
+    let mut nights = asked.nights.then(Nights::default);
+    if asked.nights && (config.mails_per_minute == 0 || config.nodes < 4) {
+        return Err(cannot(
+            "--nights needs mail and at least four nodes".to_owned(),
+        ));
+    }
+    if let Some(Defect::RingMailOnly) = asked.broken {
+        let off =
+            || cannot("ring-mail-only only shows while laptops sleep: add --nights".to_owned());
+        nights.as_mut().ok_or_else(off)?.has_ring_mail_only = true;
+    }
     let command = deliveries.command(&config)
         + internet.map_or("", Internet::flags)
+        + nights.map_or("", Nights::flags)
         + (if asked.blackout { " --blackout" } else { "" })
         + slow_relays.map_or("", SlowRelays::flags)
         + &tiny.map(|it| it.flags()).unwrap_or_default()
@@ -200,6 +217,7 @@ fn run(config: SimConfig, asked: &args::Sim, output: &Output) -> Result<Report, 
         None => sim,
     };
     let sim = internet.into_iter().fold(sim, Sim::with_internet);
+    let sim = nights.into_iter().fold(sim, Sim::with_nights);
     let sim = slow_relays.into_iter().fold(sim, Sim::with_slow_relays);
     let sim = if asked.blackout {
         sim.with_blackout()

@@ -122,6 +122,7 @@ impl World<'_> {
     pub(crate) fn is_kept_offline(&self, node: usize) -> bool {
         self.offline_until_ms(node) > self.now_ms
             || self.blackout.keeps_down(node)
+            || self.night.keeps_down(node)
             || self
                 .turnover
                 .as_ref()

@@ -90,6 +90,9 @@ impl World<'_> {
     /// A node's membership and contacts. The defect `unguarded` omits the membership.
     pub(crate) fn policies_of(&self, node: usize, unguarded: BrokenAccess) -> Policies {
         let mut policies = Policies::default();
+        if let Some(gate) = self.night.gates.get(node).filter(|_| self.access.is_none()) {
+            return policies.in_overlay(gate.clone());
+        }
         let Some(home) = self.home(node) else {
             return policies;
         };

@@ -13,6 +13,7 @@ mod access;
 mod blackout;
 mod delivery;
 mod internet;
+mod nights;
 mod pins;
 mod services;
 mod slow_relays;

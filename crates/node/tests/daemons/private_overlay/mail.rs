@@ -1,0 +1,42 @@
+//! A team's server holds a large file for a member that is off.
+
+use super::{Host, until};
+
+const TEAM: &[&str] = &["--enrol", "--team", "--name", "hub"];
+
+#[test]
+#[ignore = "slow"]
+fn cli_a_file_beyond_a_ring_inbox_outlasts_its_sender_and_a_restart_of_the_server() {
+    let mut hub = Host::init(&[]);
+    hub.start(TEAM);
+    let [mut ben, mut ann] = [(); 2].map(|()| Host::member_of(&hub));
+    ann.tells(&ben, "hello");
+    ben.stop();
+
+    let (folder, body) = (
+        tempfile::tempdir().expect("a folder"),
+        "a line of a report\n".repeat(150_000),
+    );
+    let file = folder.path().join("report.txt").display().to_string();
+    std::fs::write(&file, &body).expect("a file");
+    let sent = ann.ok(&["send", &ben.did, "--file", &file, "--wait", "60s"]);
+    assert_eq!(sent["state"], "held", "{sent}");
+    assert_eq!(sent["pending"]["held_bytes"], body.len());
+    assert_eq!(sent["held_by"][0]["did"], *hub.did);
+    ann.stop();
+    hub.kill();
+
+    hub.start(&[]);
+    ben.start(&[]);
+    assert!(
+        ben.place
+            .overlane(&["recv", "--count", "1", "--timeout", "60"])
+            .out
+            .starts_with(&body)
+    );
+    until("the copies are deleted", || {
+        !hub.ok(&["inbox", "list"])["inboxes"]
+            .to_string()
+            .contains(&ben.did)
+    });
+}
