@@ -389,7 +389,10 @@ impl World<'_> {
         }
         match event {
             // The receive queue has taken it already.
-            MailEvent::Waits { .. } if has_queues(node) => {
+            MailEvent::Waits { digest, .. } if has_queues(node) => {
+                if let Some(&signed) = self.mails.get(&digest) {
+                    self.note_night_arrival(signed);
+                }
                 self.counts.mail.waited += 1;
                 self.counts.mail.taken += 1;
             }

@@ -205,7 +205,8 @@ impl World<'_> {
         Some(())
     }
 
-    pub(crate) fn note_night_dispatched(&mut self, signed: Signed) {
+    /// A receive queue has stored a mail.
+    pub(crate) fn note_night_arrival(&mut self, signed: Signed) {
         let is_earlier =
             |mail: &Signed| mail.stream == signed.stream && mail.sequence < signed.sequence;
         if self.night.due.remove(&signed.digest)

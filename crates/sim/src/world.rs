@@ -463,9 +463,6 @@ impl<'t> World<'t> {
     }
 
     pub(super) fn check(&mut self, observation: &Observation<'_>) {
-        if let Observation::Dispatched { signed, .. } = *observation {
-            self.note_night_dispatched(signed);
-        }
         self.checks.check(self.now_ms, observation);
     }
 
