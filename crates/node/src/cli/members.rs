@@ -44,6 +44,7 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
             let report: OverlayReport =
                 request::post(home, "/v1/overlay/accept-name", &json!({"name": name}))?;
             output.answer(&report, |_| format!("accepted the name {}", name.trim()))?;
+            warn_of_contact(home, name.trim(), &output.overlane);
         }
         Member::Remove { did, keep_ticket } => {
             let before = self::report(home).ok();
@@ -178,6 +179,21 @@ pub(super) fn load(home: &Home, is_detailed: bool) -> Result<OverlayReport, Fail
 /// What to do with the pending messages to a removed member.
 pub(super) fn cancel_or_readmit(overlane: &str) -> String {
     format!("`{overlane} outbox cancel --to PEER` drops them; a readmission would deliver them")
+}
+
+/// A contact wins, so an accepted name can still lead to its former account.
+fn warn_of_contact(home: &Home, name: &str, overlane: &str) {
+    if let Ok(contacts) = names::load(home)
+        && let Ok(resolved) = contacts.list().resolve(name, [])
+        && let Ok(Some(membership)) = home.read_membership()
+        && let Some(held) = membership.names().find(name)
+        && held.account != resolved.did
+    {
+        notice(format_args!(
+            "warning: {name} still leads to your contact of that name, which is another account; \
+             to use the published name: {overlane} contact remove {name}"
+        ));
+    }
 }
 
 /// A removed member can make a new account, and join with any open ticket that it has.

@@ -120,23 +120,28 @@ pub(super) fn invite(home: &Home, asked: &Invite, output: &Output) -> Result<Don
 /// Warns if the account that uses the ticket will not get this name.
 fn check_guest_name(home: &Home, name: &str, is_private: bool, output: &Output) {
     let overlane = &output.overlane;
+    let saved = home.read_membership().ok().flatten();
+    let team = saved.filter(|membership| !membership.names().is_empty());
+    // A team's owner refuses a published name that is in use, and takes one back from a removed member.
+    let is_managed = team
+        .as_ref()
+        .is_some_and(|team| team.is_owner() && team.names().find(name).is_some());
     if !is_private {
         notice(format_args!(
             "warning: only a private overlay learns who uses a ticket; name that node later: {overlane} contact add {name} DID"
         ));
     } else if names::load(home).is_ok_and(|contacts| contacts.list().resolve(name, []).is_ok())
-        && !publishes_names(home)
+        && !is_managed
     {
         notice(format_args!(
             "warning: {name} is already a contact, and no other account gets that name; to free it: {overlane} contact remove {name}"
         ));
+    } else if team.is_some_and(|team| team.is_admin() && !team.is_owner()) {
+        notice(format_args!(
+            "note: only the owner publishes names; once {name} has joined, run this on the owner's node: \
+             overlane member rename DID {name}"
+        ));
     }
-}
-
-/// Such an owner refuses a name that is in use, and takes one back from a removed member.
-fn publishes_names(home: &Home) -> bool {
-    let saved = home.read_membership().ok().flatten();
-    saved.is_some_and(|membership| membership.is_owner() && !membership.names().is_empty())
 }
 
 /// Has the daemon issue an invitation to its private overlay.

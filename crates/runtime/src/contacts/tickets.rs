@@ -32,7 +32,7 @@ pub fn named_ticket(mut ticket: Ticket, name: Option<&str>) -> Ticket {
 
 impl Contacts {
     /// Names a ticket's node as the ticket suggests. Nothing changes if the node is already listed,
-    /// or if the name identifies a contact or one of the `known` peers.
+    /// if the name identifies a contact or one of the `known` peers, or if it was published for another account.
     ///
     /// # Errors
     /// The name is invalid, the list is full, or it cannot be saved.
@@ -40,8 +40,14 @@ impl Contacts {
         let (Some(name), did) = (ticket_name(ticket), ticket.did) else {
             return Ok(false);
         };
-        self.edit(move |list| list.suggest(&name, did, known).map(drop))
-            .await
+        self.edit(move |list| {
+            // A contact wins over a published name, so it would move that name without consent.
+            if list.imitates(&valid_name(&name)?, did) {
+                return Ok(());
+            }
+            list.suggest(&name, did, known).map(drop)
+        })
+        .await
     }
 }
 
@@ -67,13 +73,14 @@ impl ContactList {
 
     /// A name wins over `self` and over a DID prefix, so it could divert their messages too.
     pub(super) fn is_taken(&self, name: &str, did: Did, known: Vec<Did>) -> bool {
+        // The published name of a removed member is free, although it still resolves.
+        let is_local = self.refuse_published(name).is_ok();
+        let is_another = self
+            .resolve(name, known)
+            .is_ok_and(|other| other.did != did);
         name.eq_ignore_ascii_case("self")
             || self.check_unpublished(name, Some(did)).is_err()
-            || self
-                .resolve(name, known)
-                .is_ok_and(|other| other.did != did)
-// The published name of a removed member is free.
-&& self.refuse_published(name).is_ok()
+            || (is_local && is_another)
     }
 }
 

@@ -53,15 +53,21 @@ pub(super) fn join(home: &Home, args: &GroupJoin, output: &Output) -> Result<Don
         .any(|sync| sync.error.as_deref() == Some("group/not_here"));
     output.answer(&joined, |joined| {
         let mut text = Text::new(match joined.revision {
-0 if is_uninvited => format!("joining {}, but a host says that this node is not invited; it keeps trying until {} invites it", joined.name, joined.owner),
+            0 if is_uninvited => format!(
+                "joining {}, but a host says that this node is not invited; \
+                 it keeps trying until {} invites it",
+                joined.name, joined.owner
+            ),
             0 => format!(
                 "joining {}; no host has answered yet, and the node keeps trying",
                 joined.name
             ),
             _ => format!("joined {}", joined.name),
         });
-        if !args.ticket.starts_with("group:") { text.field("owner", &joined.owner); }
-text.append(super::fields(joined));
+        if !args.ticket.starts_with("group:") {
+            text.field("owner", &joined.owner);
+        }
+        text.append(super::fields(joined));
         text
     })?;
     Ok(Done::Yes)

@@ -126,11 +126,37 @@ fn cli_a_published_name_grants_nothing_and_never_moves_silently() {
     assert_eq!(ann.row(&other, &[])["published_name"], "ben");
     // A contact wins, and nobody else is shown under its name.
     ann.ok(&["contact", "add", "ben", "pump"]);
+    ann.prints(&["member", "accept", "ben"], "contact remove ben");
     assert_eq!(
         ann.ok(&["contact", "block", "ben"])["contact"]["did"],
         *device.did
     );
     assert_eq!(ann.row(&other, &[])["published_name"], Value::Null);
+}
+
+#[test]
+#[ignore = "slow"]
+fn cli_the_name_in_a_ticket_moves_no_published_name() {
+    let hub = Host::team();
+    let [ann, ben] = ["ann", "ben"].map(|name| Host::colleague(&hub.invite(&[name]), &[]));
+    ann.lists(&ben, "published_name", "ben");
+    hub.ok(&["member", "remove", "ben"]);
+    let mut admin = Host::init(&[]);
+    admin.start(&["--name", "ben"]);
+    admin.ok(&["join", &hub.invite(&["ben"])]);
+    ann.lists(&admin, "moved_name", "ben");
+    hub.ok(&["member", "appoint", &admin.did]);
+    admin.prints(&["invite"], "keep the ticket secret");
+    admin.prints(&["invite", "carl"], "member rename DID carl");
+
+    ann.prints(
+        &["join", &admin.invite(&[])],
+        "already identifies another node",
+    );
+    ann.fails(&["send", "ben", "hello"], 2, "contact/name_moved");
+
+    hub.ok(&["contact", "add", "supplier", &"ab".repeat(20)]);
+    hub.prints(&["invite", "supplier"], "supplier is already a contact");
 }
 
 #[test]
