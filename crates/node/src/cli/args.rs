@@ -118,8 +118,8 @@ pub(super) enum Command {
     /// Print a ticket that lets another node join this network
     ///
     /// In an open network the ticket holds this node's DID, its URLs and the network number, and grants
-    /// no rights. In a private overlay only the owner can invite; the ticket is a secret that admits one
-    /// account within 7 days, unless --uses or --expires says otherwise.
+    /// no rights. In a private overlay only the owner and the administrators can invite; the ticket is a
+    /// secret that admits one account within 7 days, unless --uses or --expires says otherwise.
     #[command(
         after_help = "Example: overlane invite ann\n         overlane invite --url http://192.0.2.1:7420\n         overlane invite --expires 1h --uses 5"
     )]

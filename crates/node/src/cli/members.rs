@@ -1,5 +1,6 @@
 //! `member`: the members and administrators of a private overlay.
 
+use overlane_core::Fault;
 use overlane_node::api::{
     Client, ClientError, InvitationReport, MemberReport, OverlayReport, counted, instant,
 };
@@ -35,7 +36,8 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
                 home,
                 "/v1/overlay/rename",
                 &json!({"member": member, "name": name}),
-            )?;
+            )
+            .map_err(explain_refused_rename)?;
             output.answer(&report, |_| {
                 format!("published the name {}", name.trim().to_lowercase())
             })?;
@@ -181,6 +183,17 @@ pub(super) fn cancel_or_readmit(overlane: &str) -> String {
     format!("`{overlane} outbox cancel --to PEER` drops them; a readmission would deliver them")
 }
 
+/// The node's own message is about the other changes that only the owner can make.
+fn explain_refused_rename(failure: Failure) -> Failure {
+    if failure.code() != "overlay/not_owner" {
+        return failure;
+    }
+    let message = "only the overlay's owner can rename a member";
+    Failure::new("overlay/not_owner", Fault::Usage, message).with_remedy(
+        "run the command on the owner's node, or give the member a local name with `contact add`",
+    )
+}
+
 /// A contact wins, so an accepted name can still lead to its former account.
 fn warn_of_contact(home: &Home, name: &str, overlane: &str) {
     if let Ok(contacts) = names::load(home)
@@ -224,6 +237,16 @@ fn warn_of_tickets(before: &OverlayReport, after: &OverlayReport, overlane: &str
             "warning: the removed member's ticket is still open, so it can join again with a new account; \
              to prevent that: {overlane} member revoke {id}"
         ));
+    }
+    for issued in &before.invitations {
+        let is_revoked = after.invitations.iter().all(|kept| kept.id != issued.id);
+        if issued.state == "open" && is_revoked {
+            notice(format_args!(
+                "note: this also revoked its ticket {}, which had uses left; other members stay, \
+                 but newcomers need a new ticket: {overlane} invite",
+                issued.id
+            ));
+        }
     }
     if !is_repeat && !after.admins.is_empty() && !before.invitations.iter().any(is_theirs) {
         notice(

@@ -58,18 +58,23 @@ pub(super) fn send(home: &Home, send: Send, output: &Output) -> Result<Done, Fai
     check_output_files(&send)?;
     super::name_doubts::warn(send.did.as_deref(), send.tag.as_deref(), output);
     // A single message in the outbox reports this in its own status.
-    if (send.lines || !send.uses_outbox())
-        && let Some(cause) = ask(async { Ok(exclusion(home).await) })?
-    {
-        notice(format_args!(
-            "warning: the private overlay refuses this node: {} ({})",
-            cause.message, cause.error
-        ));
+    if send.lines || !send.uses_outbox() {
+        warn_of_exclusion(home);
     }
     dispatch(home, send, output).map_err(|failure| match failure.code() {
         "overlay/removed" => failure.into_rejection(),
         _ => failure,
     })
+}
+
+/// Warns if nothing leaves this node, because its private overlay refuses it.
+pub(super) fn warn_of_exclusion(home: &Home) {
+    if let Ok(Some(cause)) = ask(async { Ok(exclusion(home).await) }) {
+        notice(format_args!(
+            "warning: the private overlay refuses this node: {} ({})",
+            cause.message, cause.error
+        ));
+    }
 }
 
 fn dispatch(home: &Home, send: Send, output: &Output) -> Result<Done, Failure> {
@@ -159,7 +164,7 @@ fn check_file_is_no_folder(send: &Send, output: &Output) -> Result<(), Failure> 
     let message = format!("{folder} is a folder, and --file takes one file");
     Err(
         Failure::new("cli/read", Fault::Usage, message).with_remedy(format!(
-            "run `{} share {}`, and send the ticket that it prints",
+            "run `{} share {}`, and send the ticket that it prints; with --copy, later edits do not affect it",
             output.overlane,
             shell_word(&folder)
         )),

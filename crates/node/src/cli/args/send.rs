@@ -84,6 +84,9 @@ pub(in crate::cli) struct Send {
     pub(in crate::cli) plain: bool,
     /// Wait this long for the first delivery attempt; a bare number is seconds
     ///
+    /// The wait restarts whenever the recipient confirms part of a large message. Storing one for an
+    /// offline recipient can take longer than the wait, and continues in the background.
+    ///
     /// With --lines: how long a full outbox may make no progress. Without the outbox: how long to
     /// wait for a link.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "10s")]

@@ -155,7 +155,7 @@ pub(in crate::cli) fn send_durably(
     Ok(if succeeded { Done::Yes } else { Done::No })
 }
 
-/// Updates the status until the first attempt is over. Progress of a large body restarts the wait.
+/// Updates the status until the first attempt is over. Only progress at the destination restarts the wait.
 async fn follow(
     connection: &mut Connection,
     status: &mut MessageStatus,
@@ -170,6 +170,7 @@ async fn follow(
         Ok(())
     };
     let (wait, mut advanced) = (args.wait.max(ATTEMPT_WAIT_MIN), Instant::now());
+    let mut acked_bytes = 0;
     while let Some(bar) = &bar
         && advanced.elapsed() < wait
     {
@@ -183,9 +184,9 @@ async fn follow(
         else {
             break;
         };
-        let sent_bytes = pending.acked_bytes.max(pending.held_bytes);
-        if sent_bytes != bar.position() {
-            bar.set_position(sent_bytes);
+        bar.set_position(pending.acked_bytes.max(pending.held_bytes));
+        if pending.acked_bytes > acked_bytes {
+            acked_bytes = pending.acked_bytes;
             advanced = Instant::now();
         }
     }

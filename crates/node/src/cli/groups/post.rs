@@ -71,6 +71,7 @@ pub(super) fn post(home: &Home, args: &Post, output: &Output) -> Result<Done, Fa
         let call = Call::post("/v1/groups/post").duration("wait", args.wait);
         ask(async { poster.post(call, &[&body]).await.map_err(Poster::failure) })?;
     }
+    crate::cli::send::warn_of_exclusion(home);
     output.answer(&poster.totals, |totals| {
         let posts = match totals.duplicates {
             0 => counted(totals.posts, "message"),

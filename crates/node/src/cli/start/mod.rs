@@ -100,6 +100,7 @@ pub(super) fn start(home: &Home, args: &Start, output: &Output) -> Result<Done, 
         joined.await_link(home, args.wait, output)?;
     }
     output.answer(&started, |started| describe(started, output))?;
+    note_published_name(home, &started);
     let is_server = args.url.is_some()
         || args
             .listen
@@ -108,6 +109,20 @@ pub(super) fn start(home: &Home, args: &Start, output: &Output) -> Result<Done, 
         super::doctor::advise_server(home, started.url.as_deref(), output);
     }
     Ok(started.joined.as_ref().map_or(Done::Yes, Joined::done))
+}
+
+/// The owner may have published another name than the configured one.
+fn note_published_name(home: &Home, started: &Started) {
+    if let Some(configured) = &started.name
+        && let Ok(did) = started.did.parse::<overlane_core::Did>()
+        && let Ok(Some(membership)) = home.read_membership()
+        && let Some(published) = membership.names().name(did)
+        && configured.to_lowercase() != published
+    {
+        notice(format_args!(
+            "note: the other members know this node as {published}, the name that the owner has published"
+        ));
+    }
 }
 
 /// The keys that `--team` sets. A mail setting that the operator has changed stays.

@@ -148,6 +148,10 @@ fn cli_the_name_in_a_ticket_moves_no_published_name() {
     hub.ok(&["member", "appoint", &admin.did]);
     admin.prints(&["invite"], "keep the ticket secret");
     admin.prints(&["invite", "carl"], "member rename DID carl");
+    admin.prints(
+        &["member", "rename", &ann.did, "anna"],
+        "can rename a member",
+    );
 
     ann.prints(
         &["join", &admin.invite(&[])],
