@@ -373,7 +373,12 @@ impl<S: LogStore> Groups<S> {
             self.copy,
             self.restored.as_ref().map(|restored| restored.at_ms),
         );
+        let gaps = order.gaps.clone();
         let outcome = Pass::new(order, self.logs.store(), context).run(staged)?;
+        if follows && order.gaps != gaps {
+            // A restored host may hold the missing posts under numbers that this log has passed.
+            self.logs.compare_skipped(&log);
+        }
         let is_syncing = group
             .syncs
             .values()

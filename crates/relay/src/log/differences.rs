@@ -76,8 +76,11 @@ pub(super) struct Progress {
     /// Whether it skips numbers that earlier reconciliations settled.
     is_partial: bool,
     opened_ms: u64,
-    /// The set's size at the start, and the number of items that the peer turned out to lack.
-    opened_with: usize,
+    /// Items from this number on may have arrived since the host was restored, so they vouch for no skipped number.
+    unsettled_from: Option<u64>,
+    /// The number of other items in the opening set, less those that the peer turned out to lack.
+    witnesses: usize,
+    /// The number of items that the peer turned out to lack.
     lacked: usize,
     /// Envelopes of other authors that the peer lacks and that a member may not send.
     foreign: usize,
@@ -136,6 +139,11 @@ impl Difference {
 }
 
 impl Progress {
+    /// Whether a host that holds this item has presumably kept the skipped numbers too.
+    fn is_witness(&self, item: &Item) -> bool {
+        self.unsettled_from.is_none_or(|from| item.seq < from)
+    }
+
     /// A host that lacks any of the compared envelopes may have lost skipped ones too.
     pub(super) fn needs_full_comparison(&self) -> bool {
         self.is_partial && self.lacked > 0
@@ -241,6 +249,14 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         }
     }
 
+    /// Makes a follower's next reconciliation compare the numbers that it usually skips.
+    #[doc(hidden)]
+    pub fn compare_skipped(&mut self, log: &LogId) {
+        for ((of, _), difference) in self.differences.iter_mut() {
+            difference.compares_all |= of == log && difference.space == Space::Numbered;
+        }
+    }
+
     /// Forgets how the copies of a log differ at the peers that `keep` rejects. Nothing is lost: the next reconciliation
     /// with such a peer transfers the difference once more.
     pub fn retain_differences(&mut self, mut keep: impl FnMut(&LogId, &Did) -> bool) {
@@ -266,6 +282,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             is_partial: start.is_some_and(|start| start.below.is_none()),
             opened_ms: now_ms,
             covered_below: meta.next_seq,
+            unsettled_from: evicted.then_some(meta.evictions.settled_below()),
             ..Progress::default()
         };
         if is_few(&self.rules.retention(&log)) && space == Space::Shared {
@@ -316,7 +333,9 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         {
             let _ = set.insert(item);
         }
-        progress.opened_with = set.len();
+        if progress.from > 0 {
+            progress.witnesses = set.iter().filter(|item| progress.is_witness(item)).count();
+        }
         self.differences.insert((log, with), difference);
         Ok(progress)
     }
@@ -358,6 +377,9 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             return entry.is_none();
         };
         progress.lacked += 1;
+        if progress.is_witness(item) {
+            progress.witnesses = progress.witnesses.saturating_sub(1);
+        }
         let Some(entry) = entry else {
             difference.only_there.remove(item);
             return true;
@@ -403,13 +425,16 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         };
         difference.settled_below = progress.covered_below;
         if !progress.is_partial {
-            difference.compares_all = progress.from > 0 && progress.lacked >= progress.opened_with;
+            difference.compares_all =
+                progress.from > 0 && (difference.compares_all || progress.witnesses == 0);
             difference.compared_ms = Some(progress.opened_ms);
         }
         difference.complete_below = progress
             .covered_below
             .min(progress.lowest_refused.unwrap_or(u64::MAX));
+        // Until the skipped numbers are compared, newer items must not become witnesses, even after a restart.
         if difference.space == Space::Numbered
+            && !difference.compares_all
             && let Some(meta) = self.metas.get_mut(&key.0)
             && meta.evictions.settle(difference.complete_below)
         {

@@ -122,6 +122,11 @@ impl Evictions {
         }
     }
 
+    /// A follower has seen every envelope that its host numbered below this.
+    pub(super) fn settled_below(&self) -> u64 {
+        self.summary.settled_below
+    }
+
     /// Records a settled reconciliation with the followed host. Returns whether a row changed.
     pub(super) fn settle(&mut self, below: u64) -> bool {
         let before = self.passed();
@@ -196,6 +201,23 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         match place {
             // An evicted envelope had this number, so the host has renumbered its log.
             NumberSource::At(seq) if self.was_used(log, seq)? => {
+                Err(Refusal::NumberTaken { log: *log, seq }.into())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Refuses an envelope that a follower has evicted under another number, because its host has renumbered the log.
+    pub(super) fn check_not_moved(
+        &mut self,
+        log: &LogId,
+        id: &EnvelopeId,
+        seq: u64,
+    ) -> Result<(), S> {
+        let rows = self.store.rows(&key(TOMBSTONE_ROWS, log, &id.0));
+        let row = rows.map_err(LogsError::Store)?.pop();
+        match row.and_then(|(_, value)| from_slice::<Tombstone>(&value).ok()) {
+            Some(tombstone) if tombstone.seq != seq && self.rules.keeps_numbers() => {
                 Err(Refusal::NumberTaken { log: *log, seq }.into())
             }
             _ => Ok(()),

@@ -216,7 +216,12 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         let (id, taken) = match judged {
             Err(refusal) => (self.rules.name(envelope), Err(refusal)),
             Ok(judged) => {
-                let taken = self.take_pushed(log, envelope, judged, place, now_ms);
+                let mut taken = self.take_pushed(log, envelope, judged, place, now_ms);
+                if space == Space::Numbered
+                    && matches!(&taken, Err(Failure::Refused(refusal)) if refusal.code() == EVICTED)
+                {
+                    taken = self.check_not_moved(&log, &judged.id, seq).and(taken);
+                }
                 match taken {
                     Ok(seq) => (judged.id, Ok(seq)),
                     Err(Failure::Refused(refusal)) => (judged.id, Err(refusal)),

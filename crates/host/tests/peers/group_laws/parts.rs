@@ -377,3 +377,57 @@ fn law_group_a_past_clock_error_of_the_host_hides_no_post() {
         assert_eq!(read(&mut net, BEN, group), list(3..10));
     }
 }
+
+/// Ben has evicted posts and is offline. Ann has lost them in a restore, and has given their first number to post 100.
+/// Cem is offline too, and can return the last `returned` of the ten.
+fn reuse_an_evicted_number(returned: u64) -> (Net, GroupId) {
+    let mut net = Net::linked(3, 3);
+    let group = net.team();
+    for (node, entries) in [(BEN, 4), (CEM, returned)] {
+        net.groups(node).set_retention(Retention {
+            entries,
+            ..Retention::GROUP
+        });
+    }
+    let backup = net.copied(ANN);
+    post(&mut net, CEM, group, 0..10);
+    net.run_for(2 * EVERY_MS);
+    assert_eq!(read(&mut net, BEN, group), list(6..10));
+    net.groups(BEN).set_retention(Retention::GROUP);
+    for (one, other) in [(ANN, BEN), (ANN, CEM), (BEN, CEM)] {
+        net.unlink(one, other);
+    }
+    net.put_back(ANN, backup);
+    post(&mut net, ANN, group, 100..101);
+    (net, group)
+}
+
+#[test]
+fn law_group_reused_numbers_show_although_the_member_posts_first() {
+    let (mut net, group) = reuse_an_evicted_number(10);
+    // Ann evicts the posts whose numbers Ben would compare.
+    net.groups(ANN).set_retention(Retention {
+        entries: 6,
+        ..Retention::GROUP
+    });
+    net.link(ANN, CEM);
+    post(&mut net, CEM, group, 10..40);
+    net.run_for(3 * EVERY_MS);
+    post(&mut net, BEN, group, 200..201);
+    net.link(ANN, BEN);
+    net.run_for(10 * EVERY_MS);
+    assert!(read(&mut net, BEN, group).contains(&100));
+}
+
+#[test]
+fn law_group_reused_numbers_show_although_the_host_regains_the_last_posts() {
+    // With nine, the regained posts get their former numbers.
+    for returned in [10, 9] {
+        let (mut net, group) = reuse_an_evicted_number(returned);
+        net.link(ANN, CEM);
+        net.run_for(5 * EVERY_MS);
+        net.link(ANN, BEN);
+        net.run_for(10 * EVERY_MS);
+        assert!(read(&mut net, BEN, group).contains(&100), "{returned}");
+    }
+}
