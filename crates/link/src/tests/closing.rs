@@ -80,8 +80,8 @@ async fn an_unused_link_is_closed_on_both_sides() {
 async fn impatient() -> (Pair, std::sync::Arc<FaultyWebRtc>) {
     let config = LinkConfig {
         connection: ConnectionConfig {
-            disconnected_ms: 2_000,
-            failed_ms: 2_000,
+            disconnected_ms: 400,
+            failed_ms: 400,
             keepalive_ms: 50,
             ..ConnectionConfig::default()
         },
