@@ -66,11 +66,16 @@ fn in_sources() -> BTreeSet<String> {
         let source = fs::read_to_string(file.expect("an entry").path()).expect("text");
         codes_in(&source, &mut codes);
     }
-    // So is the reason why a subscription is stuck.
-    let subscriptions = workspace().join("crates/delivery/src/subscriptions.rs");
-    let source = fs::read_to_string(subscriptions).expect("text");
-    for line in source.lines().filter(|line| line.contains("problem:")) {
-        codes_in(line, &mut codes);
+    // So are the reasons why a subscription is stuck, a copy is declined, or a frame is refused.
+    for (file, marker) in [
+        ("delivery/src/subscriptions.rs", "problem:"),
+        ("peer/src/mail/copies/mod.rs", "turned_away"),
+        ("daemon/src/api/bridge/error.rs", "usage("),
+    ] {
+        let source = fs::read_to_string(workspace().join("crates").join(file)).expect("text");
+        for line in source.lines().filter(|line| line.contains(marker)) {
+            codes_in(line, &mut codes);
+        }
     }
     // The SQL functions raise codes of their own.
     for file in fs::read_dir(workspace().join("crates/storage-postgres/src/sql")).expect("a folder")
