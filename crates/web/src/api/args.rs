@@ -120,7 +120,7 @@ impl Arg {
             .or_else(|unknown| node.resolve_name(&self.name()?, unknown))
     }
 
-    fn address(&self) -> Result<(Did, Option<AccountKey>)> {
+    pub(super) fn address(&self) -> Result<(Did, Option<AccountKey>)> {
         let text = self.text()?;
         let text = text.trim();
         if let Ok(did) = text.parse() {

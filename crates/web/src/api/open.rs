@@ -153,7 +153,9 @@ fn read_options(options: &Arg) -> Result<Options> {
     Ok(Options {
         name: read_name(&options.get("name"))?,
         network: options.get("network").optional(Arg::number)?.map(NetworkId),
-        resumes: options.get("resumes").optional(Arg::did)?,
+        resumes: options
+            .get("resumes")
+            .optional(|did| Ok(did.address()?.0))?,
         lock_wait_ms: lock_wait_ms.unwrap_or(LOCK_WAIT_MS),
         limits,
         links: read_link_options(options)?,
