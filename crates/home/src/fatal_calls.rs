@@ -10,12 +10,13 @@ use crate::clock::wall_ms;
 
 impl HomeDir {
     /// The calls to remote objects during which the program has ended repeatedly; `None` if the reference store is
-    /// missing, in use, damaged or in PostgreSQL.
+    /// missing, in use, damaged, in PostgreSQL or part of a backup.
     pub fn fatal_calls(&self) -> Option<Vec<FatalCall>> {
         self.require_embedded("reading references").ok()?;
-        files::exists(&self.references_path())
-            .ok()
-            .filter(|exists| *exists)?;
+        // Opening the store writes to it, after which a backup would no longer match its list.
+        if crate::backup::is_backup(self).ok()? || !files::exists(&self.references_path()).ok()? {
+            return None;
+        }
         let _lock = self.lock().ok()?;
         self.check_present(StoreName::References).ok()?;
         let rows = Store::rows(&mut self.open_references().ok()?).ok()?;
