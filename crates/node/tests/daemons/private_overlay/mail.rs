@@ -30,7 +30,7 @@ fn cli_a_file_beyond_a_ring_inbox_outlasts_its_sender_and_a_restart_of_the_serve
     ben.start(&[]);
     assert!(
         ben.place
-            .overlane(&["recv", "--count", "1", "--timeout", "60"])
+            .overlane(["recv", "--count", "1", "--timeout", "60"])
             .out
             .starts_with(&body)
     );
