@@ -395,6 +395,7 @@ impl Peer {
                 self.note_step(trace_key(admitted.item()), Step::Admitted { verdict }, now);
                 self.services.mail.note_online(admitted.item().origin());
                 self.note_key_owner_online(admitted.item().origin());
+                self.routing_heard_from(admitted.item().origin(), now);
                 self.announce_after_restart(admitted.item(), verdict, now);
                 let inbound = Inbound {
                     delivery: admitted,

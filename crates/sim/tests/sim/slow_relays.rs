@@ -1,6 +1,6 @@
 //! Relayed fetches over slow lines.
 
-use overlane_sim::{Faults, Internet, Sim, SimConfig, SlowRelays};
+use overlane_sim::{Faults, Internet, Nights, Sim, SimConfig, SlowRelays};
 
 use crate::catch;
 
@@ -33,4 +33,24 @@ fn sim_a_slow_line_carries_each_part_once_unless_every_probe_retransmits() {
         |seed| fetching(seed, true),
     );
     assert_eq!(fetching(seed, false).run(|_| ()).first, [], "seed {seed}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn sim_a_request_that_times_out_behind_a_transfer_keeps_its_route() {
+    let config = SimConfig {
+        nodes: 9,
+        minutes: 1,
+        seed: 930_036,
+        messages_per_minute: 2,
+        groups: 0,
+        references_per_minute: 2,
+        ..SimConfig::default()
+    };
+    let sim = Sim::new(config)
+        .unwrap()
+        .with_internet(Internet::default())
+        .with_nights(Nights::default())
+        .with_slow_relays(SlowRelays::default());
+    assert_eq!(sim.run(|_| ()).first, []);
 }

@@ -55,6 +55,9 @@ impl Peer {
     pub(crate) fn note_relayed(&mut self, stream: &StreamKey, bytes: u64, now: Now) {
         let (routing, destination) = (&mut self.ring.routing, stream.destination);
         routing.detours.note_used(destination, now);
+        if stream.class != Class::Control && routing.is_on() {
+            routing.backlogs.note_sent(destination, bytes, now);
+        }
         let has_room = routing.direct.relayed.len() < COUNTED_MAX
             || routing.direct.relayed.contains_key(&destination);
         if stream.class == Class::Control || !routing.links_directly() || !has_room {

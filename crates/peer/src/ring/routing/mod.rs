@@ -9,9 +9,11 @@
 //! - A server tests the URLs of other servers before it introduces them (`spares`).
 //! - A node behind a NAT sends through its server (`relay_server`).
 //! - A route that fails is tried again with a server as its waypoint (`detours`).
+//! - A request that times out behind a transfer changes no route (`backlogs`).
 //! - Sustained relayed traffic opens a direct link (`direct`).
 //! - A node that is short of link slots asks before it closes a link (`release`).
 
+mod backlogs;
 mod decision;
 mod detours;
 mod direct;
@@ -71,6 +73,7 @@ pub(super) struct Routing {
     spares: Spares,
     relay: relay_server::RelayServer,
     detours: detours::Detours,
+    backlogs: backlogs::Backlogs,
     direct: direct::DirectLinks,
     releases: release::Releases,
     /// The ring bounds their number.
@@ -157,6 +160,7 @@ impl Peer {
         }
         self.ring.routing.review_ms = now.steady_ms.saturating_add(REVIEW_RESTING_MS);
         self.ring.routing.detours.expire(now);
+        self.ring.routing.backlogs.expire(now);
         self.request_introductions(now);
         self.review_position(now);
         self.choose_relay_server(now);
@@ -221,6 +225,8 @@ impl Peer {
     ) -> bool {
         self.offer_answered(id, result, now);
         match (result, self.ring.routing.relay.take_request(id)) {
+            (Err(RingError::NoAnswer { to, .. }), _)
+                if self.ring.routing.backlogs.is_draining(*to, now) => {}
             (Err(RingError::NoAnswer { to, .. }), true) => self.relay_server_timed_out(*to, now),
             (Err(RingError::NoAnswer { to, .. }), false) => self.route_timed_out(*to, now),
             _ => {}
