@@ -125,8 +125,10 @@ pub enum MembershipError {
     /// The change is not durable, so it was not made.
     #[error("cannot save the overlay membership: {0}")]
     NotSaved(String),
-    /// The change concerns administrators or the recovery key, and this node is not the owner.
-    #[error("only the overlay's owner, {0}, can change its administrators and recovery key")]
+    /// The change concerns administrators, the recovery key or published names, and this node is not the owner.
+    #[error(
+        "only the overlay's owner, {0}, can change its administrators, recovery key and published names"
+    )]
     OwnerOnly(Did),
     /// The account to dismiss was never an administrator.
     #[error("{0} is not an administrator of this overlay")]
