@@ -57,16 +57,15 @@ select_steps() { # name…
 script=.ci/$(basename "$0")
 
 step() { # name, command…
-  local name=$1 start=$SECONDS
+  local name=$1 TIMEFORMAT="-- $1: %0R s, at %P %% of a core"
   shift
   [ ${#selected[@]} = 0 ] || [[ $(printf '|%s|' "${selected[@]}") == *"|$name|"* ]] || return 0
   echo "== $name"
-  if ! "$@"; then
+  if ! { time "$@"; } 2>&1; then
     echo "ci: FAILED at: $name"
     echo "$name" >>"$log/failed"
     [ -n "${KEEP_GOING:-}" ] || exit 1
   fi
-  echo "-- $name: $((SECONDS - start)) s"
 }
 
 # A lane runs steps at the lowest priority, on whatever the main steps leave idle.
