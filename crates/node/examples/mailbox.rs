@@ -23,6 +23,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     cem.connect(bens).await?;
     cem.connect(ann.url().ok_or("ann is not listening")?)
         .await?;
+    // The dialled node may see the link a moment after `connect` has returned.
+    ann.linked(cem.did()).await;
 
     // The first message is delivered directly, and ann learns cem's encryption key.
     let recipient = cem.did();

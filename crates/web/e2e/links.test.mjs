@@ -124,6 +124,7 @@ export default [
       await leaf.kill("SIGTERM");
       await leaf.start("--leaf", "--set", `listen=127.0.0.1:${leaf.port}`);
       await Promise.all([leaf.join(gateway), ben.join(gateway.url)]);
+      await until("the leaf is registered", async () => (await leaf.json("status")).leaf.registrars.length > 0);
       await ann.run((node, peer) => node.connect(peer), leaf.did);
       // A leaf offers a link to a leaf whose message it has admitted.
       assert.equal(await ben.deliver(leaf.did, "hello"), "delivered");

@@ -244,7 +244,9 @@ impl Pair {
     pub(crate) fn linked() -> Self {
         let pair = Self::of(Place::with_node(), Place::with_node());
         // A first message that races the link can travel twice, in different transactions.
-        eventually(|| run_json(&pair.here, &["status"])["links"][0]["up"] == true);
+        for place in [&pair.here, &pair.there] {
+            eventually(|| run_json(place, &["status"])["links"][0]["up"] == true);
+        }
         pair
     }
 

@@ -181,16 +181,17 @@ fn retired_ahead_of_time() -> MemoryStore {
     store
 }
 
-/// The refusal before a dial is checked on virtual time, by
-/// `law_two_clocks_a_fresh_link_confirms_a_clock_that_came_back`, because here a poll can confirm it first.
+/// On real time, either the dial or a later poll may confirm the clock. On virtual time,
+/// `law_two_clocks_a_fresh_link_confirms_a_clock_that_came_back` checks the dial alone, and the refusal before it.
 #[tokio::test(flavor = "multi_thread")]
-async fn law_two_clocks_a_dial_confirms_the_clock() {
+async fn law_two_clocks_a_dialled_peer_confirms_the_clock() {
     let here = builder(1, &retired_ahead_of_time()).spawn().await;
     let here = here.expect("a node");
     let asked = builder(2, &MemoryStore::new()).spawn().await;
     let asked = asked.expect("a node");
     let linked = here.connect(asked.url().expect("a URL")).await;
     linked.expect("a link");
+    assert!(asked.linked(here.did()).await);
     let sent = asked.send(here.did(), message(Class::E2e, b"it is not"));
     sent.await.expect("sent");
     let delivery = here.messages().next().await.expect("a message");

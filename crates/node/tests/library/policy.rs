@@ -148,9 +148,11 @@ async fn a_policy_refuses_to_hold_mail_and_others_hold_it() {
     cem.connect(ben.url().expect("listens"))
         .await
         .expect("a link");
-    ann.connect(cem.url().expect("listens"))
-        .await
-        .expect("a link");
+    // The ring may be linking these two already.
+    if let Err(error) = ann.connect(cem.url().expect("listens")).await {
+        assert_eq!(error.code(), "link/crossed", "{error}");
+    }
+    assert!(ann.linked(cem.did()).await);
     let whom = cem.did();
     cem.shutdown().await;
     // Retry until the ring has settled and names Ben as a holder.
