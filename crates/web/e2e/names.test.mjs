@@ -17,6 +17,11 @@ export default [
 
       await tab.run((node) => node.send("Ben", "hello"));
       assert.equal((await ben.receive(1))[0].from, tab.did);
+      await until("ben has the tab's name", async () => {
+        /** @type {{ members: { published_name?: string }[] }} */
+        const { members } = await ben.json("member", "list");
+        return members.some((member) => member.published_name === "ann");
+      });
       await ben.json("send", "ann", "welcome");
       const sender = await tab.run(async (node) => (await node.receive({ from: "ben" })).fromPublishedName);
       assert.equal(sender, "ben");

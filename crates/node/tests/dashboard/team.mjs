@@ -21,8 +21,23 @@ async function colleague(name) {
   return node;
 }
 
+/**
+ * @param {Daemon} node
+ * @param {string} name
+ */
+async function learnsName(node, name) {
+  const deadline = performance.now() + 90_000;
+  while (performance.now() < deadline) {
+    /** @type {{ published_name?: string }[]} */
+    const members = (await node.overlane("member", "list"))[0].members;
+    if (members.some((member) => member.published_name === name)) return;
+  }
+  throw new Error(`the name ${name} did not arrive`);
+}
+
 const [ann, ben, cleo] = [await colleague("ann"), await colleague("ben"), await colleague("cleo")];
-await cleo.overlane("send", "ann", "I am off for today.");
+await learnsName(cleo, "ann");
+await cleo.overlane("send", "ann", "I am off for today.", "--wait", "60s");
 await cleo.process.stop();
 
 const browser = await new Browser(["--hide-scrollbars"]).start();
