@@ -76,44 +76,45 @@ async fn an_unused_link_is_closed_on_both_sides() {
     assert_eq!(reason, DownReason::Session(CloseReason::Peer));
 }
 
-/// A link over faulty connections with short timeouts for a vanished peer.
-async fn impatient() -> (Pair, std::sync::Arc<FaultyWebRtc>) {
-    let config = LinkConfig {
+/// Timeouts below the defaults. They also limit the handshake, so they leave room for a busy machine.
+fn impatient() -> LinkConfig {
+    LinkConfig {
         connection: ConnectionConfig {
-            disconnected_ms: 400,
-            failed_ms: 400,
+            disconnected_ms: 2_000,
+            failed_ms: 2_000,
             keepalive_ms: 50,
             ..ConnectionConfig::default()
         },
         ..LinkConfig::default()
-    };
-    faulty(config, InjectedFault::Keep).await
+    }
 }
 
-async fn faulty(config: LinkConfig, trick: InjectedFault) -> (Pair, std::sync::Arc<FaultyWebRtc>) {
+/// A link whose dialler has faulty connections.
+async fn faulty(
+    dialler: LinkConfig,
+    dialled: LinkConfig,
+    trick: InjectedFault,
+) -> (Pair, std::sync::Arc<FaultyWebRtc>) {
     let held = Held::default();
-    let connector = FaultyWebRtc::new(config.connection.clone(), held.clone(), trick);
-    let a = Node::over(Identity::new(1), config.clone(), connector.clone(), held).await;
-    let b = Node::with(Identity::new(2), config).await;
+    let connector = FaultyWebRtc::new(dialler.connection.clone(), held.clone(), trick);
+    let a = Node::over(Identity::new(1), dialler, connector.clone(), held).await;
+    let b = Node::with(Identity::new(2), dialled).await;
     (Pair::of(a, b).await, connector)
 }
 
+/// Each link has only one impatient end. The first end to give up closes its connection, which the other end's probe
+/// would report as `Vanished`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_vanished_peer_ends_the_link_with_its_reason() {
-    let (
-        Pair {
-            mut a,
-            mut b,
-            at_a,
-            at_b,
-        },
-        cables,
-    ) = impatient().await;
-    cables.cut_all();
+    let (mut first, first_cables) =
+        faulty(impatient(), LinkConfig::default(), InjectedFault::Keep).await;
+    first_cables.cut_all();
+    let (mut second, second_cables) =
+        faulty(LinkConfig::default(), impatient(), InjectedFault::Keep).await;
+    second_cables.cut_all();
     // Each side finds out by itself: neither can say goodbye.
-    assert_eq!(b.down(at_b).await, DownReason::Transport(Ended::Lost));
-    assert_eq!(a.down(at_a).await, DownReason::Transport(Ended::Lost));
-    for node in [&a, &b] {
+    for (node, link) in [(&mut first.a, first.at_a), (&mut second.b, second.at_b)] {
+        assert_eq!(node.down(link).await, DownReason::Transport(Ended::Lost));
         must("the release", node.links.held().all_released()).await;
     }
 }
@@ -123,7 +124,7 @@ async fn a_channel_that_takes_nothing_ends_the_link_with_its_reason() {
     // With short connection timeouts, a busy machine could end the link for another reason first.
     let config = LinkConfig::default();
     // A HELLO and its answer pass, and some frames within the lane's window.
-    let (pair, _) = faulty(config, InjectedFault::StuckAfter(8)).await;
+    let (pair, _) = faulty(config.clone(), config, InjectedFault::StuckAfter(8)).await;
     let Pair { mut a, b, at_a, .. } = pair;
     for number in 0..16 {
         let sent = a.links.send(at_a, Class::Application, wide(number));
@@ -178,7 +179,7 @@ async fn dropping_the_event_receiver_closes_the_links() {
 /// Neither queued frames nor a peer that never acknowledges FIN delay a cut.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cut_link_reports_its_reason_and_goes_silent() {
-    let (pair, cables) = impatient().await;
+    let (pair, cables) = faulty(impatient(), LinkConfig::default(), InjectedFault::Keep).await;
     let Pair { mut a, b, at_a, .. } = pair;
     cables.cut_all();
     a.links.send(at_a, Class::E2e, frame(1)).unwrap();
