@@ -7,7 +7,7 @@ use overlane_node::delivery::{SendState, Until};
 #[ignore = "slow"]
 async fn linked_nodes_acknowledge_without_transactions() {
     const MESSAGES: u64 = 40;
-    let homes = tempfile::tempdir().unwrap();
+    let homes = crate::support::temp_dir().unwrap();
     let from = Node::open(homes.path().join("from")).await.unwrap();
     let to = Node::open(homes.path().join("to")).await.unwrap();
     from.connect(to.url().unwrap()).await.unwrap();

@@ -9,12 +9,22 @@ use overlane_node::{Event, Node, NodeBuilder};
 use overlane_storage_native::testkit::MemoryStore;
 use zeroize::Zeroizing;
 
+/// Under `cargo test` all tests share one process, which macOS gives 256 descriptors.
+const OPEN_FILES: u64 = 8_192;
+
+/// Returns a directory for homes, and raises the descriptor limit for their stores.
+pub(crate) fn temp_dir() -> std::io::Result<tempfile::TempDir> {
+    overlane_os::raise_open_files(OPEN_FILES)?;
+    tempfile::tempdir()
+}
+
 pub(crate) fn account(seed: u8) -> Account {
     Account::ed25519(Zeroizing::new([seed; 32])).expect("an account")
 }
 
 /// Returns a builder for account `number`, on a store that the test can keep and break.
 pub(crate) fn builder(number: u8, store: &MemoryStore) -> NodeBuilder {
+    overlane_os::raise_open_files(OPEN_FILES).expect("a limit within the hard one");
     Node::builder()
         .account(account(number))
         .store(Box::new(store.clone()))

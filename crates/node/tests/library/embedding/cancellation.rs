@@ -207,7 +207,7 @@ async fn a_cancelled_request_is_withdrawn_and_a_pinned_one_is_answered() -> Resu
 #[tokio::test]
 #[ignore = "slow"]
 async fn cancelled_opens_joins_and_shutdowns_can_be_repeated() -> Result<()> {
-    let dir = tempfile::tempdir()?;
+    let dir = crate::support::temp_dir()?;
     let hub = NodeBuilder::in_memory()?
         .private()
         .name("hub")

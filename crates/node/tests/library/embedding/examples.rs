@@ -56,7 +56,7 @@ async fn the_web_service_serves_logs_no_warning_and_stops_on_sigterm() -> Result
             .expect("a graceful end");
         return Ok(());
     }
-    let dir = tempfile::tempdir()?;
+    let dir = crate::support::temp_dir()?;
     let depot = NodeBuilder::in_memory()?.name("depot").spawn().await?;
     tokio::spawn(
         Worker::new(depot.receiver().namespace("prices")).run(|_| async { Ok(r#"{"cents":1}"#) }),

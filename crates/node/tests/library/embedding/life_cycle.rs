@@ -16,7 +16,7 @@ use super::PATIENCE;
 
 #[tokio::test]
 async fn a_shutdown_lets_running_handlers_acknowledge_and_answer() -> Result<()> {
-    let dir = tempfile::tempdir()?;
+    let dir = crate::support::temp_dir()?;
     let server = NodeBuilder::open(dir.path())
         .await?
         .shutdown_grace(PATIENCE)
@@ -63,7 +63,7 @@ async fn a_shutdown_lets_running_handlers_acknowledge_and_answer() -> Result<()>
 
 #[tokio::test]
 async fn a_handler_that_outlasts_the_grace_period_has_not_failed() -> Result<()> {
-    let dir = tempfile::tempdir()?;
+    let dir = crate::support::temp_dir()?;
     let node = NodeBuilder::open(dir.path())
         .await?
         .shutdown_grace(Duration::from_millis(10))
@@ -143,7 +143,7 @@ async fn a_worker_logs_that_its_node_was_dropped() -> Result<()> {
 
 #[tokio::test]
 async fn a_home_opens_again_right_after_its_node_is_dropped() -> Result<()> {
-    let dir = tempfile::tempdir()?;
+    let dir = crate::support::temp_dir()?;
     let node = Node::open(dir.path()).await?;
     assert_eq!(
         Node::open(dir.path()).await.expect_err("it runs").code(),
@@ -157,7 +157,7 @@ async fn a_home_opens_again_right_after_its_node_is_dropped() -> Result<()> {
 
 #[tokio::test]
 async fn a_home_moves_to_another_port_only_if_it_must() -> Result<()> {
-    let dir = tempfile::tempdir()?;
+    let dir = crate::support::temp_dir()?;
     let address = async || -> Result<String> {
         let node = Node::open(dir.path()).await?;
         node.shutdown().await;
@@ -177,7 +177,7 @@ async fn a_home_moves_to_another_port_only_if_it_must() -> Result<()> {
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_private_overlay_survives_restarts_in_any_order() -> Result<()> {
-    let dir = tempfile::tempdir()?;
+    let dir = crate::support::temp_dir()?;
     let open_hub = async || {
         NodeBuilder::open(dir.path().join("hub"))
             .await?

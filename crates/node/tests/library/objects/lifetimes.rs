@@ -124,7 +124,7 @@ async fn a_call_outlasts_its_service_until_it_has_crashed_four_times() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_restarted_leaf_finds_the_owner_of_its_stored_call() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = crate::support::temp_dir().unwrap();
     let start_leaf = async || {
         NodeBuilder::open(folder.path().join("leaf"))
             .await
@@ -172,7 +172,7 @@ async fn golden_a_published_object_and_its_unanswered_call_from_0_7_0() {
             value: Some(hex::decode(value).unwrap()),
         }
     });
-    let folder = tempfile::tempdir().unwrap();
+    let folder = crate::support::temp_dir().unwrap();
     let mut store = RefsStore::open(&folder.path().join("references")).unwrap();
     store.commit(rows.collect()).unwrap();
     let node = NodeBuilder::in_memory()
