@@ -118,6 +118,8 @@ impl std::io::Write for Log {
 async fn a_worker_logs_that_its_node_was_dropped() -> Result<()> {
     let log = Log::default();
     let writer = log.clone();
+    // With only one dispatcher, `tracing` disables a log statement that another test's thread reaches first.
+    let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::default());
     let _logging = tracing::subscriber::set_default(
         tracing_subscriber::fmt()
             .with_writer(move || writer.clone())
