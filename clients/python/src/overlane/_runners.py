@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Hashable
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from ._methods import Call, current_call
 
@@ -72,7 +72,20 @@ class _Lane:
     key: Hashable
     jobs: deque[Job] = field(default_factory=deque)
     running: Job | None = None
+    has_started: bool = False
+    """Ticks count only from the entry into the method, because its thread may first wait for the CPU."""
     ticks: int = 0
+
+
+def _enter(lane: _Lane, job: Job) -> object:
+    lane.has_started = True
+    result = job.method()
+    return asyncio.run(_wait(result)) if inspect.isawaitable(result) else result
+
+
+async def _enter_async(lane: _Lane, method: Callable[[], Awaitable[object]]) -> object:
+    lane.has_started = True
+    return await method()
 
 
 _thread = threading.local()
@@ -113,7 +126,7 @@ class ThreadRunner:
 
     def _tick(self) -> None:
         with self._changed:
-            for lane in [lane for lane in self._lanes.values() if lane.running]:
+            for lane in [lane for lane in self._lanes.values() if lane.has_started]:
                 lane.ticks += 1
                 if lane.ticks >= BLOCKED_AFTER_TICKS:
                     self._unblock(lane, lane.running)
@@ -125,7 +138,7 @@ class ThreadRunner:
 
     def _advance(self, lane: _Lane, job: Job | None) -> None:
         if lane.running is job:
-            lane.running, lane.ticks = None, 0
+            lane.running, lane.has_started, lane.ticks = None, False, 0
             if lane.jobs:
                 self._ready.append(lane)
             else:
@@ -153,8 +166,11 @@ class ThreadRunner:
         if job.call:
             current_call.set(job.call)
         try:
-            result: Any = job.method()
-            last_step = job.finish(asyncio.run(_wait(result)) if inspect.isawaitable(result) else result, None)
+            if inspect.iscoroutinefunction(job.method):
+                result = asyncio.run(_enter_async(lane, job.method))
+            else:
+                result = _enter(lane, job)
+            last_step = job.finish(result, None)
         except BaseException as error:
             last_step = job.finish(None, error)
         _thread.advance = None
