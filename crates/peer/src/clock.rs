@@ -82,7 +82,7 @@ impl Peer {
         if self.links.to(remote).is_none() {
             return;
         }
-        if let Some(ring) = &mut self.ring.ring {
+        if let Some(ring) = self.ring.chord_mut() {
             ring.handle_resumed(remote, now.steady_ms);
         }
         self.restart_registration(remote, now);

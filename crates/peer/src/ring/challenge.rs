@@ -84,7 +84,7 @@ impl Peer {
             && self.ring.challenges.sent.may_send(origin, now.steady_ms)
         {
             // The ring does not route to a node that is still joining it.
-            let reply_via = self.ring.ring.as_ref().and_then(|ring| ring.reply_via());
+            let reply_via = self.ring.role.chord().and_then(|ring| ring.reply_via());
             self.send_control(origin, (via, reply_via), &RingMessage::Ping { id }, now);
         }
     }

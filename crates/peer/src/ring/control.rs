@@ -78,11 +78,16 @@ impl Peer {
     /// Carries out the ring's next action. Returns whether there was one.
     pub(crate) fn pump_ring(&mut self, now: Now) -> bool {
         for (request, code) in std::mem::take(&mut self.ring.controls.failed) {
-            if let Some(ring) = &mut self.ring.ring {
+            if let Some(ring) = self.ring.role.chord_mut() {
                 ring.handle_not_sent(request, code, now.steady_ms);
             }
         }
-        let Some(action) = self.ring.ring.as_mut().and_then(|ring| ring.poll_action()) else {
+        let Some(action) = self
+            .ring
+            .role
+            .chord_mut()
+            .and_then(|ring| ring.poll_action())
+        else {
             return false;
         };
         match action {
@@ -189,7 +194,9 @@ impl Peer {
     /// Whether an admitted message is for the ring instead of the application.
     pub(crate) fn is_for_ring(&self, delivery: &Delivery) -> bool {
         match delivery.item().message() {
-            Message::Control(body) => self.ring.ring.is_some() && RingMessage::is_ring(body),
+            Message::Control(body) => {
+                self.ring.role.chord().is_some() && RingMessage::is_ring(body)
+            }
             _ => false,
         }
     }
@@ -263,7 +270,7 @@ impl Peer {
         let hops = HOP_BUDGET_MAX
             .saturating_sub(relay.hop_budget)
             .saturating_add(1);
-        let Some(ring) = &mut self.ring.ring else {
+        let Some(ring) = self.ring.role.chord_mut() else {
             return Ok(());
         };
         ring.handle_message(from, via, hops, message, now.steady_ms)

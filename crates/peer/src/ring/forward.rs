@@ -185,7 +185,7 @@ impl Peer {
 
     /// A node outside any ring knows no relays.
     fn may_reach(&self, destination: Did, next_hop: Did) -> bool {
-        self.ring.ring.is_some() || next_hop == destination
+        self.ring.role.chord().is_some() || next_hop == destination
     }
 
     fn next_hop(
@@ -201,7 +201,7 @@ impl Peer {
             return Some((self.links.to(uplink)?, relay));
         }
         let around = around.filter(|_| !self.ring.is_off_ring_link(relay.destination));
-        let routed = match self.ring.ring.as_ref().zip(around) {
+        let routed = match self.ring.role.chord().zip(around) {
             Some((ring, origin)) => ring.route_around(origin, relay.destination, relay.handed_off),
             None => self.ring.route(relay.destination, relay.handed_off),
         };

@@ -18,6 +18,7 @@ pub(crate) mod neighbour;
 pub(crate) mod relay_limit;
 mod reports;
 mod requests;
+mod role;
 pub(crate) mod routing;
 mod slots;
 
@@ -28,7 +29,7 @@ use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::ring::{RequestId, Ring, RingConfig, Route, route};
 
 use crate::driver::LinkBudget;
-use crate::{NeighbourStatus, Now, Peer, Role};
+use crate::{NeighbourStatus, Now, Peer};
 pub(crate) use challenge::RateLimit;
 
 pub use control::OWN_SENDS_MAX;
@@ -41,10 +42,11 @@ pub use slots::{LINKS_DEFAULT_MAX, RING_RESERVE};
 
 use challenge::Challenges;
 use control::Controls;
-use leaf::{Leaf, Serving};
+use leaf::Serving;
 use relay_limit::RelayLimit;
 use reports::Reports;
 use requests::Requests;
+use role::Role;
 
 /// The maximum number of peers whose last link failure is remembered.
 const FAILURES_MAX: usize = 64;
@@ -56,10 +58,7 @@ pub(crate) struct RingState {
     /// The next hops: linked peers that are not leaves. On a leaf, only its gateway.
     linked: BTreeSet<Did>,
     linked_high_water: usize,
-    /// `None` until the node joins.
-    pub(crate) ring: Option<Ring>,
-    /// Set if this node is a leaf, or is detached from the ring.
-    leaf: Option<Leaf>,
+    role: Role,
     serving: Serving,
     routing: routing::Routing,
     controls: Controls,
@@ -78,8 +77,7 @@ impl RingState {
             own,
             linked: BTreeSet::new(),
             linked_high_water: 0,
-            ring: None,
-            leaf: None,
+            role: Role::Unjoined,
             serving: Serving::default(),
             routing: routing::Routing::default(),
             controls: Controls::new([0; 32]),
@@ -91,6 +89,16 @@ impl RingState {
             pinned: OrderedSet::new(),
             failures: OrderedMap::new(),
         }
+    }
+
+    /// The Chord state machine, once the node has joined.
+    pub(crate) fn chord(&self) -> Option<&Ring> {
+        self.role.chord()
+    }
+
+    /// The same, for a protocol that makes or answers ring requests of its own.
+    pub(crate) fn chord_mut(&mut self) -> Option<&mut Ring> {
+        self.role.chord_mut()
     }
 
     fn note_failure(&mut self, peer: Did, code: &'static str) {
@@ -124,7 +132,7 @@ impl Peer {
 
     /// This node's part of the ring; `None` until it joins one.
     pub fn ring(&self) -> Option<&Ring> {
-        self.ring.ring.as_ref()
+        self.ring.role.chord()
     }
 
     /// The peers that the ring needs but could not link to, each with the code of the last failure.
@@ -135,18 +143,18 @@ impl Peer {
     /// The neighbours that this node's ring position needs, most important first, and how each is
     /// reached.
     pub fn neighbours(&self) -> Vec<NeighbourStatus> {
-        let Some(ring) = &self.ring.ring else {
+        let Some(ring) = self.ring.role.chord() else {
             return Vec::new();
         };
         let members = ring.members();
         let status = |did: Did| NeighbourStatus {
             did,
             role: if members.successors().contains(&did) {
-                Role::Successor
+                neighbour::Role::Successor
             } else if members.predecessor() == Some(did) {
-                Role::Predecessor
+                neighbour::Role::Predecessor
             } else {
-                Role::Finger
+                neighbour::Role::Finger
             },
             next_hop: self.route(did).next_hop(),
             error: self.ring.failures.get(&did).copied(),
@@ -175,12 +183,12 @@ impl Peer {
         for &peer in &self.ring.linked {
             ring.handle_linked(peer, now.steady_ms);
         }
-        self.start_ring(ring, seed);
+        self.ring.role.join(ring);
+        self.seed_ids(seed);
         self.settle(now);
     }
 
-    fn start_ring(&mut self, ring: Ring, seed: [u8; 32]) {
-        self.ring.ring = Some(ring);
+    fn seed_ids(&mut self, seed: [u8; 32]) {
         self.ring.controls = Controls::new(seed);
         self.ring.challenges = Challenges::new(&seed);
         self.seed_mail(&seed);
@@ -189,7 +197,7 @@ impl Peer {
     /// Leaves the ring: notifies the neighbours, and makes no more requests.
     pub fn leave_ring(&mut self, now: Now) {
         self.ring.routing.stop();
-        if let Some(ring) = &mut self.ring.ring {
+        if let Some(ring) = self.ring.role.chord_mut() {
             ring.leave();
         }
         self.settle(now);
@@ -208,7 +216,7 @@ impl Peer {
         self.ring.note_failure(peer, code);
         self.ring.dial_failed(peer, code, now);
         self.leaf_dial_failed(peer, now);
-        if let Some(ring) = &mut self.ring.ring {
+        if let Some(ring) = self.ring.role.chord_mut() {
             ring.handle_connect_failed(peer, now.steady_ms);
         }
         self.settle(now);
@@ -235,7 +243,7 @@ impl Peer {
             self.ring.serving.undecided.remove(&peer);
             self.ring.linked.remove(&peer)
         };
-        let Some(ring) = self.ring.ring.as_mut().filter(|_| changed) else {
+        let Some(ring) = self.ring.role.chord_mut().filter(|_| changed) else {
             return;
         };
         if carries {
@@ -250,7 +258,7 @@ impl Peer {
     }
 
     pub(crate) fn ring_timeout(&mut self, now: Now) {
-        if let Some(ring) = &mut self.ring.ring {
+        if let Some(ring) = self.ring.role.chord_mut() {
             ring.handle_timeout(now.steady_ms);
         }
         self.leaf_timeout(now);
@@ -258,14 +266,14 @@ impl Peer {
     }
 
     pub(crate) fn ring_backlog(&mut self, remote: Did, now: Now) {
-        if let Some(ring) = &mut self.ring.ring {
+        if let Some(ring) = self.ring.role.chord_mut() {
             ring.handle_backlog(remote, now.steady_ms);
         }
     }
 
     pub(crate) fn ring_due_ms(&self) -> Option<u64> {
         let due = [
-            self.ring.ring.as_ref()?.poll_timeout(),
+            self.ring.role.chord()?.poll_timeout(),
             self.leaf_due_ms(),
             self.ring.routing.due_ms(),
         ];

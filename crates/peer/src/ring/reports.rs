@@ -173,7 +173,7 @@ impl Peer {
             reply_via,
             is_reportable,
         } = *undelivered;
-        if !is_reportable || self.ring.ring.is_none() {
+        if !is_reportable || self.ring.role.chord().is_none() {
             return;
         }
         if origin == self.did {
@@ -227,14 +227,15 @@ impl Peer {
                 true => self.relay_server_failed(destination, now),
                 false => self.route_failed(destination, recent.detour, now),
             };
-        if let (true, Some(request), Some(ring)) = (has_detour, recent.request, &mut self.ring.ring)
+        if let (true, Some(request), Some(ring)) =
+            (has_detour, recent.request, self.ring.role.chord_mut())
         {
             ring.resend(request);
             return Ok(());
         }
         count(&mut self.counters.unreachable, why.code());
         let of_mail = recent.request.is_none() && self.mail_service(now).mail_unreachable(&digest);
-        match recent.request.zip(self.ring.ring.as_mut()) {
+        match recent.request.zip(self.ring.role.chord_mut()) {
             Some((request, ring)) => {
                 ring.handle_unreachable(request, reporter, why, now.steady_ms);
             }

@@ -75,7 +75,7 @@ impl Peer {
             .or_else(|| self.relay_server_to(to));
         let first_hop = waypoint.or_else(|| self.ring.leaf_first_hop(to));
         let is_offer = matches!(ask, Ask::Offer(..));
-        let asked = match &mut self.ring.ring {
+        let asked = match self.ring.role.chord_mut() {
             _ if to == self.did => Err(RingError::ToItself { did: to }),
             None => Err(RingError::NotJoined),
             Some(ring) => match ask {
@@ -112,7 +112,7 @@ impl Peer {
         let Some((to, via, id)) = self.ring.asks.offers.remove(&offer) else {
             return;
         };
-        if let Some(ring) = &mut self.ring.ring {
+        if let Some(ring) = self.ring.role.chord_mut() {
             ring.answer(to, via, id, answer.map_err(str::to_owned));
         }
         self.settle(now);
@@ -154,7 +154,7 @@ impl Peer {
         if let Some(declined) = declined {
             let code = declined.code();
             count(&mut self.counters.offers_declined, code);
-            if let Some(ring) = &mut self.ring.ring {
+            if let Some(ring) = self.ring.role.chord_mut() {
                 ring.answer(from, via, id, Err(code.to_owned()));
             }
             return;

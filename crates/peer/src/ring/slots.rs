@@ -122,7 +122,7 @@ impl Peer {
     }
 
     fn is_needed(&self, peer: Did) -> bool {
-        let ring = self.ring.ring.as_ref();
+        let ring = self.ring.role.chord();
         ring.is_some_and(|ring| ring.needs().contains(&peer))
     }
 
@@ -130,12 +130,12 @@ impl Peer {
     /// between them than a node keeps successors.
     fn is_shortly_before(&self, peer: Did) -> bool {
         let between = |of: &&Did| is_between(peer, **of, self.did);
-        self.ring.ring.is_some()
+        self.ring.role.chord().is_some()
             && self.ring.linked.iter().filter(between).count() < SUCCESSORS_KEPT
     }
 
     fn would_be_neighbour(&self, peer: Did) -> bool {
-        let Some(members) = self.ring.ring.as_ref().map(|ring| ring.members()) else {
+        let Some(members) = self.ring.role.chord().map(|ring| ring.members()) else {
             return false;
         };
         let nearer = |known: Option<Did>, between: &dyn Fn(Did) -> bool| known.is_none_or(between);

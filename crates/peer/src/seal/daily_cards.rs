@@ -144,7 +144,7 @@ impl Peer {
 
     /// Starts a check unless one is running. Returns `false` if no route leads to `of`.
     fn start_check(&mut self, of: Did, now: Now) -> bool {
-        let has_route = self.ring.ring.is_some() && self.route_own(of, (None, None)).is_some();
+        let has_route = self.ring.chord().is_some() && self.route_own(of, (None, None)).is_some();
         if has_route && let Err(error) = self.look_up((of, Wanted::Daily), now) {
             tracing::debug!(%of, %error, "cannot request a daily card");
         }
@@ -247,7 +247,7 @@ impl Peer {
     }
 
     fn send_daily_card(&mut self, to: Did, now: Now) {
-        if let (Some(card), Some(ring)) = (self.own_daily_card(now), &mut self.ring.ring) {
+        if let (Some(card), Some(ring)) = (self.own_daily_card(now), self.ring.chord_mut()) {
             ring.answer_key(to, None, UNASKED, (None, Some(card)));
         }
     }

@@ -93,7 +93,7 @@ impl Peer {
         if lookups.asked.iter().filter(|it| it.1 == wanted).count() >= ASKED_KEYS_MAX {
             return Err(SendError::KeysAsked);
         }
-        let Some(ring) = &mut self.ring.ring else {
+        let Some(ring) = self.ring.chord_mut() else {
             return Err(no_key(destination, &RingError::NotJoined));
         };
         let asked = ring.ask_key(destination, subject(lookup), now.steady_ms);
@@ -209,7 +209,7 @@ impl Peer {
 
     /// Looks up the account's successors, after the account itself supplied no key.
     fn look_up_successors(&mut self, lookup: Lookup, now: Now) -> Option<()> {
-        let ring = self.ring.ring.as_mut()?;
+        let ring = self.ring.chord_mut()?;
         let request = ring.chain(lookup.0, now.steady_ms).ok()?;
         let lookups = (lookup, Step::Chain);
         self.sealing.lookups.requests.insert(request, lookups);
@@ -217,7 +217,7 @@ impl Peer {
     }
 
     fn ask_for_key(&mut self, to: Did, (lookup, step): (Lookup, Step), now: Now) -> Option<()> {
-        let ring = self.ring.ring.as_mut()?;
+        let ring = self.ring.chord_mut()?;
         let request = ring.ask_key(to, subject(lookup), now.steady_ms).ok()?;
         self.sealing
             .lookups
@@ -281,7 +281,7 @@ impl Peer {
         } else {
             self.key_answer(of, now)
         };
-        if let Some(ring) = &mut self.ring.ring {
+        if let Some(ring) = self.ring.chord_mut() {
             ring.answer_key(from, via, id, answer);
         }
     }

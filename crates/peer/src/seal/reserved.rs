@@ -16,7 +16,7 @@ use crate::{Now, Peer};
 impl Peer {
     /// Whether this peer is in a ring and can open sealed messages.
     pub(crate) fn can_use_relays(&self) -> bool {
-        self.ring.ring.is_some() && self.sealing.secret.is_some()
+        self.ring.chord().is_some() && self.sealing.secret.is_some()
     }
 
     /// Seals `data` and wraps it in `namespace`. Returns `None` if that is not possible now; an

@@ -235,7 +235,7 @@ impl<'a, S: Service> Context<'a, S> {
 
     /// Pings a node over the ring. Returns `None` if there is no ring, or it refuses the request.
     pub(crate) fn ping(&mut self, remote: Did) -> Option<RequestId> {
-        let ring = self.peer.ring.ring.as_mut()?;
+        let ring = self.peer.ring.chord_mut()?;
         ring.ping(remote, self.now.steady_ms).ok()
     }
 }

@@ -131,7 +131,7 @@ impl Peer {
     /// The links of this leaf to `peer` may have changed.
     pub(in crate::ring) fn leaf_links_changed(&mut self, peer: Did, now: Now) {
         let link = self.links.to(peer);
-        let Some(links) = self.ring.leaf.as_mut().map(|leaf| &mut leaf.links) else {
+        let Some(links) = self.ring.role.leaf_mut().map(|leaf| &mut leaf.links) else {
             return;
         };
         if links.links.get(&peer).map(|it| it.link) == link {
@@ -158,7 +158,7 @@ impl Peer {
 
     /// Whether this leaf may link to one more node. Half of its slots stay free for gateways.
     pub(in crate::ring) fn leaf_has_slot_for(&self, peer: Did) -> bool {
-        self.ring.leaf.as_ref().is_some_and(|leaf| {
+        self.ring.role.leaf().is_some_and(|leaf| {
             leaf.links.contains(peer) || leaf.links.count() < self.ring.leaves_max()
         })
     }
@@ -167,8 +167,8 @@ impl Peer {
     pub(super) fn attach_again(&mut self, peer: Did, now: Now) {
         if let Some(state) = self
             .ring
-            .leaf
-            .as_mut()
+            .role
+            .leaf_mut()
             .and_then(|leaf| leaf.links.links.get_mut(&peer))
         {
             state.remote = Remote::Unknown { tries: 0 };
@@ -181,8 +181,9 @@ impl Peer {
     pub(in crate::ring) fn rank_gateways(&mut self, now: Now) {
         for (&peer, state) in self
             .ring
-            .leaf
-            .iter_mut()
+            .role
+            .leaf_mut()
+            .into_iter()
             .flat_map(|leaf| &mut leaf.links.links)
         {
             state.preference = self.ring.routing.servers.preference(peer);
@@ -194,8 +195,9 @@ impl Peer {
     pub(in crate::ring) fn close_spare_link(&mut self, now: Now) -> bool {
         let ring = &self.ring;
         let spare = ring
-            .leaf
-            .iter()
+            .role
+            .leaf()
+            .into_iter()
             .flat_map(|leaf| &leaf.links.links)
             .filter(|(peer, link)| {
                 link.preference == Preference::Other
@@ -210,7 +212,7 @@ impl Peer {
     }
 
     fn send_attach(&mut self, peer: Did, now: Now) {
-        let (Some(leaf), Some(ring)) = (&mut self.ring.leaf, &mut self.ring.ring) else {
+        let Some((leaf, ring)) = self.ring.role.leaf_and_chord_mut() else {
             return;
         };
         let standby = leaf.links.is_standby(peer);
@@ -240,7 +242,7 @@ impl Peer {
         result: &Result<RingAnswer, RingError>,
         now: Now,
     ) {
-        let Some(leaf) = &mut self.ring.leaf else {
+        let Some(leaf) = self.ring.role.leaf_mut() else {
             return;
         };
         let Some(state) = leaf.links.links.get_mut(&peer).filter(|it| it.link == link) else {
@@ -265,7 +267,7 @@ impl Peer {
         if refusal != LeafRefusal::NoAnswer && self.return_if_refused(peer, now) {
             return;
         }
-        if let Some(leaf) = &mut self.ring.leaf {
+        if let Some(leaf) = self.ring.role.leaf_mut() {
             let code = refusal.code();
             if leaf.links.gateway().is_none() {
                 tracing::warn!(%peer, code, "the node does not accept this leaf");
@@ -277,7 +279,7 @@ impl Peer {
 
     /// Updates the next hop, the registration and the waiting strays.
     fn leaf_roles_changed(&mut self, now: Now) {
-        let (Some(leaf), Some(ring)) = (&mut self.ring.leaf, &mut self.ring.ring) else {
+        let Some((leaf, ring)) = self.ring.role.leaf_and_chord_mut() else {
             return;
         };
         let uplink = leaf.links.uplink();
@@ -308,7 +310,7 @@ impl Peer {
         payload: Verified<Payload>,
         now: Now,
     ) {
-        let Some(links) = self.ring.leaf.as_mut().map(|leaf| &mut leaf.links) else {
+        let Some(links) = self.ring.role.leaf_mut().map(|leaf| &mut leaf.links) else {
             return;
         };
         let is_waypoint = payload.relay().destination == self.did;
@@ -338,7 +340,7 @@ impl Peer {
             && self.accepts(origin).is_ok()
             && !self.was_refused_by(origin, now);
         let links_max = self.ring.leaves_max();
-        let Some(leaf) = self.ring.leaf.as_mut().filter(|_| wanted) else {
+        let Some(leaf) = self.ring.role.leaf_mut().filter(|_| wanted) else {
             return;
         };
         let dialled = &mut leaf.links.dialled;
@@ -350,14 +352,14 @@ impl Peer {
     }
 
     pub(in crate::ring) fn leaf_dial_failed(&mut self, peer: Did, now: Now) {
-        let leaf = self.ring.leaf.as_mut();
+        let leaf = self.ring.role.leaf_mut();
         if let Some(at_ms) = leaf.and_then(|leaf| leaf.links.dialled.get_mut(&peer)) {
             *at_ms = now.steady_ms.saturating_add(DIAL_FAILED_MS);
         }
     }
 
     pub(in crate::ring) fn note_leaf_link_used(&mut self, peer: Did) {
-        if let Some(leaf) = &mut self.ring.leaf
+        if let Some(leaf) = self.ring.role.leaf_mut()
             && let Some(state) = leaf.links.links.get_mut(&peer)
             && let Remote::Leaf { used } = &mut state.remote
         {
@@ -367,7 +369,7 @@ impl Peer {
 
     /// Closes idle links to other leaves.
     pub(super) fn leaf_links_timeout(&mut self, now: Now) {
-        let Some(links) = self.ring.leaf.as_mut().map(|leaf| &mut leaf.links) else {
+        let Some(links) = self.ring.role.leaf_mut().map(|leaf| &mut leaf.links) else {
             return;
         };
         let due = links.idle_check_ms.take_if(|at_ms| *at_ms <= now.steady_ms);

@@ -22,7 +22,7 @@ use overlane_core::ring::{
 };
 use overlane_core::{Backoff, Coded, Did, Fault};
 
-use super::RingState;
+use super::{RingState, Role};
 use crate::{Effect, LinkId, Now, Peer};
 
 use links::LeafLinks;
@@ -119,6 +119,13 @@ pub(super) struct Leaf {
 }
 
 impl Leaf {
+    fn new(jitter: u64) -> Self {
+        Self {
+            jitter,
+            ..Self::default()
+        }
+    }
+
     fn note_refusal(&mut self, by: Did, refusal: LeafRefusal, now: Now) {
         if self.refusals.len() >= REFUSALS_MAX
             && let Some((&first, _)) = self.refusals.iter().min_by_key(|(_, it)| it.1)
@@ -153,7 +160,7 @@ pub(super) fn reply_of(result: &Result<RingAnswer, RingError>) -> Option<LeafMes
 impl RingState {
     /// Whether `peer` is linked and one end of that link is a leaf.
     pub(super) fn is_off_ring_link(&self, peer: Did) -> bool {
-        match &self.leaf {
+        match self.role.leaf() {
             Some(leaf) => leaf.links.contains(peer),
             None => self.serving.has_leaf(peer),
         }
@@ -161,7 +168,7 @@ impl RingState {
 
     /// The number of linked peers that count against the link limit.
     pub(super) fn link_count(&self) -> usize {
-        match &self.leaf {
+        match self.role.leaf() {
             Some(leaf) => leaf.links.count(),
             None if self.budget.is_shared() => self.linked.len() + self.serving.leaf_count(),
             // Guests are shown here for as long as they fit.
@@ -181,7 +188,7 @@ impl RingState {
 
     /// The first hop of a trace to `destination`, if the leaf role decides it.
     pub(super) fn leaf_first_hop(&self, destination: Did) -> Option<Did> {
-        if self.leaf.is_some() || self.is_off_ring_link(destination) {
+        if self.role.leaf().is_some() || self.is_off_ring_link(destination) {
             return self.route(destination, false).next_hop();
         }
         self.gateway_of(destination)
@@ -189,20 +196,20 @@ impl RingState {
 
     /// Whether this is a leaf whose gateway keeps it registered. Its registrars then announce its mail.
     pub(crate) fn is_maintained(&self) -> bool {
-        let leaf = self.leaf.as_ref();
+        let leaf = self.role.leaf();
         leaf.is_some_and(|leaf| leaf.registration.is_maintained())
     }
 
     pub(crate) fn is_metered(&self) -> bool {
-        self.leaf.as_ref().is_some_and(|leaf| leaf.is_metered)
+        self.role.leaf().is_some_and(|leaf| leaf.is_metered)
     }
 
     /// The ring nodes that hold this node's mail, nearest first, and possibly more.
     pub(crate) fn own_holders(&self) -> &[Did] {
-        match (&self.leaf, &self.ring) {
-            (Some(leaf), _) => leaf.registration.holders(),
-            (None, Some(ring)) => ring.members().successors(),
-            (None, None) => &[],
+        match &self.role {
+            Role::Leaf { leaf, .. } | Role::Detached { leaf, .. } => leaf.registration.holders(),
+            Role::Member { chord } => chord.members().successors(),
+            Role::Unjoined => &[],
         }
     }
 }
@@ -211,10 +218,11 @@ impl Peer {
     /// Joins the overlay as a leaf, in place of [`join_ring`](Self::join_ring). A leaf is reachable
     /// by its DID, but forwards nothing and holds no mail for others. `seed` must be random.
     pub fn join_as_leaf(&mut self, seed: [u8; 32], now: Now) {
-        self.ring.leaf.insert(Leaf::default()).jitter = super::config_of(seed).seed;
+        let leaf = Leaf::new(super::config_of(seed).seed);
         let linked = std::mem::take(&mut self.ring.linked);
         let ring = Ring::new_leaf(self.did, super::config_of(seed), now.steady_ms);
-        self.start_ring(ring, seed);
+        self.ring.role.join_as_leaf(ring, leaf);
+        self.seed_ids(seed);
         for peer in linked {
             self.ring_links_changed(peer, now);
         }
@@ -224,19 +232,19 @@ impl Peer {
     /// Keeps a leaf to one link: it opens no standby link and none to other leaves, and declines offers.
     /// Call it after [`join_as_leaf`](Self::join_as_leaf). It does nothing on a ring node.
     pub fn set_metered(&mut self, is_metered: bool) {
-        if let Some(leaf) = &mut self.ring.leaf {
+        if let Some(leaf) = self.ring.role.leaf_mut() {
             leaf.is_metered = is_metered;
         }
     }
 
     /// Whether this node is a leaf, or uses the leaf protocol because it [is detached](Self::is_detached).
     pub fn is_leaf(&self) -> bool {
-        self.ring.leaf.is_some()
+        self.ring.role.leaf().is_some()
     }
 
     /// This leaf's connection to the overlay; `None` on a ring node.
     pub fn leaf_status(&self) -> Option<LeafStatus> {
-        let leaf = self.ring.leaf.as_ref()?;
+        let leaf = self.ring.role.leaf()?;
         let refusals = leaf.refusals.iter();
         Some(LeafStatus {
             gateway: leaf.links.gateway(),
@@ -247,12 +255,12 @@ impl Peer {
 
     /// Until when, on the monotonic clock, a driver should not redial a node that refused this leaf.
     pub fn leaf_retry_ms(&self, node: Did) -> Option<u64> {
-        Some(self.ring.leaf.as_ref()?.refusals.get(&node)?.1)
+        Some(self.ring.role.leaf()?.refusals.get(&node)?.1)
     }
 
     /// Whether `peer` is a linked leaf.
     pub fn is_leaf_link(&self, peer: Did) -> bool {
-        match &self.ring.leaf {
+        match self.ring.role.leaf() {
             Some(leaf) => leaf.links.is_leaf(peer),
             None => self.ring.serving.has_leaf(peer),
         }
@@ -260,7 +268,7 @@ impl Peer {
 
     /// On a leaf, whether the link to `peer` still waits for its role to be accepted.
     pub fn is_attaching(&self, peer: Did) -> bool {
-        let leaf = self.ring.leaf.as_ref();
+        let leaf = self.ring.role.leaf();
         leaf.is_some_and(|leaf| leaf.links.is_attaching(peer))
     }
 
@@ -280,7 +288,7 @@ impl Peer {
 
     /// Whether this is a leaf that `node` has recently refused.
     pub(crate) fn was_refused_by(&self, node: Did, now: Now) -> bool {
-        let leaf = self.ring.leaf.as_ref();
+        let leaf = self.ring.role.leaf();
         leaf.is_some_and(|leaf| leaf.refusal(node, now).is_some())
     }
 
@@ -294,7 +302,7 @@ impl Peer {
     ) {
         if from == carrier
             && let Some(reply) = self.take_spare_request(from, bytes, now)
-            && let Some(ring) = &mut self.ring.ring
+            && let Some(ring) = self.ring.role.chord_mut()
         {
             // Through a waypoint, it could arrive after a newer introduction.
             return ring.answer(from, None, id, Ok(reply));
@@ -327,7 +335,7 @@ impl Peer {
         if let Err(refusal) = reply {
             crate::counters::count(&mut self.counters.offers_declined, refusal.code());
         }
-        if let Some(ring) = &mut self.ring.ring {
+        if let Some(ring) = self.ring.role.chord_mut() {
             ring.answer(from, via, id, reply.map_err(|it| it.code().to_owned()));
         }
     }
@@ -339,7 +347,7 @@ impl Peer {
         result: &Result<RingAnswer, RingError>,
         now: Now,
     ) -> bool {
-        let leaf = self.ring.leaf.as_mut();
+        let leaf = self.ring.role.leaf_mut();
         match leaf.and_then(|leaf| leaf.requests.remove(&id)) {
             Some(Request::Attach(peer, link)) => self.attach_answered(peer, link, result, now),
             Some(Request::Lookup) => self.lookup_answered(result, now),
@@ -351,7 +359,7 @@ impl Peer {
     }
 
     pub(super) fn leaf_due_ms(&self) -> Option<u64> {
-        match &self.ring.leaf {
+        match self.ring.role.leaf() {
             Some(leaf) => {
                 let due = [leaf.links.due_ms(), leaf.registration.due_ms()];
                 due.into_iter().flatten().min()

@@ -97,7 +97,7 @@ impl Registration {
 impl Peer {
     /// Registers again now if `remote` is this leaf's gateway.
     pub(crate) fn restart_registration(&mut self, remote: Did, now: Now) {
-        if let Some(leaf) = &mut self.ring.leaf
+        if let Some(leaf) = self.ring.role.leaf_mut()
             && leaf.registration.gateway == Some(remote)
         {
             leaf.registration.gateway = None;
@@ -107,7 +107,7 @@ impl Peer {
 
     /// Starts a round now if `remote` is the gateway, which no longer maintains the registrations.
     pub(super) fn resume_rounds(&mut self, remote: Did, now: Now) {
-        let leaf = self.ring.leaf.as_mut();
+        let leaf = self.ring.role.leaf_mut();
         let Some(leaf) = leaf.filter(|leaf| leaf.registration.gateway == Some(remote)) else {
             return;
         };
@@ -124,7 +124,7 @@ impl Peer {
 
     /// Starts quick rounds if `node`, which has left the ring, was a registrar.
     pub(in crate::ring) fn registrar_left(&mut self, node: Did, now: Now) {
-        if let Some(state) = self.ring.leaf.as_mut().map(|leaf| &mut leaf.registration)
+        if let Some(state) = self.ring.role.leaf_mut().map(|leaf| &mut leaf.registration)
             && state.registrars.remove(&node).is_some()
         {
             (state.is_maintained, state.quiet_rounds) = (false, 0);
@@ -136,7 +136,7 @@ impl Peer {
 
     /// Asks the gateway to take over, if a round has ended with a stable result.
     fn request_maintenance(&mut self, now: Now) {
-        let (Some(leaf), Some(ring)) = (&mut self.ring.leaf, &mut self.ring.ring) else {
+        let Some((leaf, ring)) = self.ring.role.leaf_and_chord_mut() else {
             return;
         };
         let state = &mut leaf.registration;
@@ -154,7 +154,7 @@ impl Peer {
     }
 
     pub(super) fn maintain_answered(&mut self, result: &Result<RingAnswer, RingError>) {
-        let Some(state) = self.ring.leaf.as_mut().map(|leaf| &mut leaf.registration) else {
+        let Some(state) = self.ring.role.leaf_mut().map(|leaf| &mut leaf.registration) else {
             return;
         };
         state.is_maintained = reply_of(result) == Some(LeafMessage::Accepted);
@@ -165,7 +165,7 @@ impl Peer {
 
     /// Starts a round if one is due or the gateway changed.
     pub(super) fn refresh_registration(&mut self, now: Now) {
-        let (Some(leaf), Some(ring)) = (&mut self.ring.leaf, &mut self.ring.ring) else {
+        let Some((leaf, ring)) = self.ring.role.leaf_and_chord_mut() else {
             return;
         };
         let gateway = leaf.links.gateway();
@@ -199,7 +199,7 @@ impl Peer {
     }
 
     pub(super) fn lookup_answered(&mut self, result: &Result<RingAnswer, RingError>, now: Now) {
-        let (Some(leaf), Some(ring)) = (&mut self.ring.leaf, &mut self.ring.ring) else {
+        let Some((leaf, ring)) = self.ring.role.leaf_and_chord_mut() else {
             return;
         };
         let Some(gateway) = leaf.registration.gateway else {
@@ -245,7 +245,7 @@ impl Peer {
         result: &Result<RingAnswer, RingError>,
         now: Now,
     ) {
-        let Some(leaf) = &mut self.ring.leaf else {
+        let Some(leaf) = self.ring.role.leaf_mut() else {
             return;
         };
         let state = &mut leaf.registration;
@@ -284,7 +284,7 @@ impl Peer {
             return;
         }
         let has_room = self.ring.link_count() < self.ring.leaves_max();
-        let Some(leaf) = &mut self.ring.leaf else {
+        let Some(leaf) = self.ring.role.leaf_mut() else {
             return;
         };
         let is_due = leaf.registration.standby_ms <= now.steady_ms;

@@ -161,7 +161,7 @@ impl Peer {
 
     fn send_renewals(&mut self, now: Now) {
         let renewals = &mut self.ring.serving.renewals;
-        while let Some(ring) = &mut self.ring.ring
+        while let Some(ring) = self.ring.role.chord_mut()
             && let Some((to, request)) = renewals.next_request()
         {
             match ring.offer(to, request.to_bytes(), now.steady_ms) {

@@ -157,7 +157,7 @@ impl RingState {
     /// The limit on linked leaves. On a leaf it is half of the link limit, and a metered leaf has
     /// only the slot for its gateway.
     pub(in crate::ring) fn leaves_max(&self) -> usize {
-        match &self.leaf {
+        match self.role.leaf() {
             Some(leaf) if leaf.is_metered => 1,
             Some(_) => self.budget.links_max / 2,
             None => self.budget.leaves_max(),
@@ -193,7 +193,7 @@ impl RingState {
 
     /// Whether `did` lies between this node and one of its neighbours, as far as it knows them.
     pub(super) fn is_next_to(&self, did: Did) -> bool {
-        let Some(members) = self.ring.as_ref().map(|ring| ring.members()) else {
+        let Some(members) = self.role.chord().map(|ring| ring.members()) else {
             return false;
         };
         let (before, after) = (members.predecessor(), members.first());
@@ -466,7 +466,7 @@ mod tests {
     fn registrations_are_bounded_and_a_full_table_still_renews() {
         let (own, gateway) = (Did([0; 20]), Did([255; 20]));
         let mut part = RingState::new(own, 0);
-        part.ring = Some(Ring::new(own, RingConfig::new(1), 0));
+        part.role.join(Ring::new(own, RingConfig::new(1), 0));
         for number in 0..LEAF_ROUTES_MAX {
             assert!(part.register_leaf(did(number), gateway, NOW).is_ok());
         }

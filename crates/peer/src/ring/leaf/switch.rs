@@ -3,21 +3,19 @@
 use overlane_core::Did;
 
 use super::Leaf;
+use crate::ring::routing::Detached;
 use crate::{Now, Peer};
 
 /// The most registered leaves that are told of a departure. Others notice it at their next renewal.
 const NOTIFIED_MAX: usize = 64;
 
 impl Peer {
-    pub(in crate::ring) fn become_leaf(&mut self, jitter: u64, now: Now) {
-        let Some(ring) = &mut self.ring.ring else {
+    pub(in crate::ring) fn become_leaf(&mut self, detached: Detached, jitter: u64, now: Now) {
+        let Some(ring) = self.ring.role.chord_mut() else {
             return;
         };
         ring.detach();
-        self.ring.leaf = Some(Leaf {
-            jitter,
-            ..Leaf::default()
-        });
+        self.ring.role.detach(Leaf::new(jitter), detached);
         self.ring.linked.clear();
         let registered = Vec::from_iter(self.ring.serving.registered().take(NOTIFIED_MAX));
         self.ring.serving.clear();
@@ -25,7 +23,7 @@ impl Peer {
         for peer in self.uplink().into_iter().chain(self.linked_peers()) {
             self.ring_links_changed(peer, now);
         }
-        if let Some(leaf) = &mut self.ring.leaf {
+        if let Some(leaf) = self.ring.role.leaf_mut() {
             leaf.links.keep_all();
         }
         for (leaf, gateway) in registered {
@@ -35,7 +33,8 @@ impl Peer {
 
     pub(in crate::ring) fn become_ring_node(&mut self, now: Now) {
         let leaves = self.leaves();
-        let (Some(leaf), Some(ring)) = (self.ring.leaf.take(), &mut self.ring.ring) else {
+        let (Some(leaf), Some(ring)) = (self.ring.role.finish_return(), self.ring.role.chord_mut())
+        else {
             return;
         };
         ring.rejoin(now.steady_ms);

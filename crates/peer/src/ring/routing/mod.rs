@@ -30,6 +30,7 @@ use overlane_core::ring::{LeafMessage, RequestId, RingAnswer, RingError, Routing
 use super::leaf::reply_of;
 use crate::{LinkId, Now, Peer};
 
+pub(super) use position::Detached;
 pub use release::Release;
 pub use servers::LinkOrigin;
 pub(super) use servers::Preference;
@@ -134,7 +135,7 @@ impl Peer {
         let routing = &mut self.ring.routing;
         routing.spares.linked(peer, now);
         if routing.is_on() {
-            routing.position.linked(peer);
+            routing.position.linked(&mut self.ring.role, peer);
             routing.servers.linked(peer, now);
             routing.detours.forget(peer);
             routing.releases.linked(peer);
@@ -170,7 +171,7 @@ impl Peer {
 
     /// Sends a request. Returns `false` if too many are outstanding.
     fn request_routing(&mut self, to: Did, message: RoutingMessage, now: Now) -> bool {
-        let (link, ring) = (self.links.to(to), self.ring.ring.as_mut());
+        let (link, ring) = (self.links.to(to), self.ring.role.chord_mut());
         let Some(Ok(id)) = ring.map(|ring| ring.offer(to, message.to_bytes(), now.steady_ms))
         else {
             return false;

@@ -11,7 +11,7 @@ use overlane_core::{Backoff, Did};
 
 use super::Preference;
 use super::decision::{Observations, UNLINKABLE_MIN, belongs_in_ring};
-use crate::ring::RingState;
+use crate::ring::{RingState, Role};
 use crate::{Effect, Now, Peer};
 
 /// The time from an answer until the dial counts as failed. The driver reports that only after its last attempt.
@@ -48,7 +48,6 @@ pub(super) struct Position {
     failures: OrderedMap<Did, Failure>,
     /// Whether any dial has failed since the start.
     has_failed: bool,
-    detached: Option<Detached>,
     departures: u32,
     stays_until_ms: u64,
     serverless_since_ms: Option<u64>,
@@ -79,8 +78,9 @@ struct Failure {
     until_ms: u64,
 }
 
+/// The state that decides when a detached node returns to the ring.
 #[derive(Debug, Default)]
-struct Detached {
+pub(in crate::ring) struct Detached {
     /// The unlinkable nodes that made it leave, in the order in which they are probed.
     causes: Vec<Did>,
     held_until_ms: u64,
@@ -90,31 +90,30 @@ struct Detached {
     holders: OrderedMap<Did, u64>,
 }
 
+impl Detached {
+    /// The node may be on another network now, so a probe is worth making soon.
+    pub(super) fn redialled(&mut self) {
+        (self.probe_ms, self.failed_probes) = (self.held_until_ms, 0);
+    }
+}
+
 impl Position {
-    pub(super) fn linked(&mut self, peer: Did) {
+    pub(super) fn linked(&mut self, role: &mut Role, peer: Did) {
         self.dials.remove(&peer);
         self.failures.remove(&peer);
-        if let Some(detached) = self
-            .detached
-            .as_mut()
+        if let Some(detached) = role
+            .detached_mut()
             .filter(|detached| detached.causes.contains(&peer))
         {
             detached.causes.clear();
         }
     }
 
-    /// The node may be on another network now, so a probe is worth making soon.
-    pub(super) fn redialled(&mut self) {
-        if let Some(detached) = &mut self.detached {
-            (detached.probe_ms, detached.failed_probes) = (detached.held_until_ms, 0);
-        }
-    }
-
-    fn dial_ended(&mut self, peer: Did, is_unlinkable: bool, now: Now) {
+    fn dial_ended(&mut self, role: &mut Role, peer: Did, is_unlinkable: bool, now: Now) {
         if self.dials.remove(&peer).is_none() {
             return;
         }
-        if let Some(detached) = &mut self.detached {
+        if let Some(detached) = role.detached_mut() {
             detached.probe_ms = now
                 .steady_ms
                 .saturating_add(PROBES.next_ms(&mut detached.failed_probes));
@@ -135,12 +134,12 @@ impl Position {
 
 impl RingState {
     pub(in crate::ring) fn is_detached(&self) -> bool {
-        self.routing.position.detached.is_some()
+        matches!(self.role, Role::Detached { .. })
     }
 
     /// The successors and the predecessor.
     pub(super) fn adjacent(&self) -> Vec<Did> {
-        let Some(members) = self.ring.as_ref().map(|ring| ring.members()) else {
+        let Some(members) = self.role.chord().map(|ring| ring.members()) else {
             return Vec::new();
         };
         let mut adjacent = members.successors().to_vec();
@@ -183,14 +182,19 @@ impl RingState {
             .dials
             .get(&peer)
             .is_some_and(|dial| dial.is_answered);
-        position.dial_ended(peer, is_answered && code == "link/not_opened", now);
+        position.dial_ended(
+            &mut self.role,
+            peer,
+            is_answered && code == "link/not_opened",
+            now,
+        );
     }
 
     /// Removes a linked leaf from the neighbours and fingers, where it may still be from its time in the ring.
     pub(in crate::ring) fn forget_position_of(&mut self, leaf: Did, now: Now) {
         if let Some(ring) = self
-            .ring
-            .as_mut()
+            .role
+            .chord_mut()
             .filter(|ring| ring.needs().contains(&leaf))
         {
             ring.forget(leaf, now.steady_ms);
@@ -207,7 +211,7 @@ impl Peer {
     /// The neighbours that answer offers, but to which no link opens. On a detached node, those that made it leave.
     pub fn unlinkable(&self) -> Vec<Did> {
         let position = &self.ring.routing.position;
-        if let Some(detached) = &position.detached {
+        if let Some(detached) = self.ring.role.detached() {
             return detached.causes.clone();
         }
         let mut adjacent = self.ring.adjacent();
@@ -264,7 +268,7 @@ impl Peer {
             Err(RingError::Declined { code, .. })
                 if code.starts_with("sdp/") || code.starts_with("transport/") =>
             {
-                position.dial_ended(peer, true, now);
+                position.dial_ended(&mut self.ring.role, peer, true, now);
             }
             Err(_) => {}
         }
@@ -281,7 +285,7 @@ impl Peer {
 
     /// Tells a holder that this detached node has mail for it to take over.
     pub(crate) fn notify_new_holder(&mut self, holder: Did, now: Now) {
-        let Some(Detached { holders, .. }) = &mut self.ring.routing.position.detached else {
+        let Some(Detached { holders, .. }) = self.ring.role.detached_mut() else {
             return;
         };
         holders.retain(|_, again_ms| *again_ms > now.steady_ms);
@@ -334,7 +338,7 @@ impl Peer {
             .find(|(_, dial)| dial.due_ms <= now.steady_ms)
         {
             let is_answered = dial.is_answered;
-            position.dial_ended(peer, is_answered, now);
+            position.dial_ended(&mut self.ring.role, peer, is_answered, now);
         }
         position.failures.retain(|peer, failure| {
             if adjacent.contains(peer) {
@@ -352,7 +356,8 @@ impl Peer {
             })
         };
         let mut introduced = self.ring.routing.servers.introduced();
-        position.lacks_adjacent_server = position.detached.is_none() && introduced.any(is_lacking);
+        position.lacks_adjacent_server =
+            self.ring.role.detached().is_none() && introduced.any(is_lacking);
         position.serverless_since_ms =
             is_serverless.then(|| position.serverless_since_ms.unwrap_or(now.steady_ms));
     }
@@ -368,7 +373,7 @@ impl Peer {
                 .filter_map(|node| Some(position.failures.get(node)?.since_ms)),
         );
         blocked.sort_unstable();
-        let detached = position.detached.as_ref();
+        let detached = self.ring.role.detached();
         Observations {
             is_detached: detached.is_some(),
             must_stay: !options.may_detach || now.steady_ms < position.stays_until_ms,
@@ -387,10 +392,7 @@ impl Peer {
 
     /// The links that this node would lack in the ring, if a probe is due.
     fn links_to_probe(&self, now: Now) -> Option<Vec<Did>> {
-        let (detached, successors) = (
-            self.ring.routing.position.detached.as_ref()?,
-            self.ring.own_holders(),
-        );
+        let (detached, successors) = (self.ring.role.detached()?, self.ring.own_holders());
         let neighbours = successors
             .iter()
             .take(SUCCESSORS_KEPT)
@@ -420,7 +422,7 @@ impl Peer {
         let jitter = u64::from(u16::from_be_bytes([high, low]));
         let held_until_ms = now.steady_ms.saturating_add(hold_ms + jitter % hold_ms);
         position.dials.clear();
-        position.detached = Some(Detached {
+        let detached = Detached {
             causes: std::mem::take(&mut position.failures)
                 .into_keys()
                 .take(CAUSES_MAX)
@@ -428,16 +430,16 @@ impl Peer {
             held_until_ms,
             probe_ms: held_until_ms,
             ..Detached::default()
-        });
+        };
         self.mail_service(now).abandon_fetches();
         let leaves = self.leaves();
-        self.become_leaf(jitter, now);
+        self.become_leaf(detached, jitter, now);
         self.announce_move(leaves, now);
     }
 
     fn return_to_ring(&mut self, now: Now) {
         tracing::info!("returning to the ring");
-        self.ring.routing.position.detached = None;
+        self.ring.role.begin_return();
         self.announce_move(Vec::from_iter(self.linked_peers()), now);
         self.become_ring_node(now);
     }

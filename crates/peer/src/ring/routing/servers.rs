@@ -284,7 +284,9 @@ impl Peer {
         let dialled = routing.servers.dialled.entry(peer).or_default();
         dialled.is_configured |= origin == LinkOrigin::Configured;
         dialled.address = address;
-        routing.position.redialled();
+        if let Some(detached) = self.ring.role.detached_mut() {
+            detached.redialled();
+        }
     }
 
     /// The servers that configured peers have introduced. The driver saves them with its neighbours' addresses.

@@ -60,7 +60,7 @@ impl MailContext<'_> {
     }
 
     pub(crate) fn predecessor(&self) -> Option<Did> {
-        self.peer.ring.ring.as_ref()?.members().predecessor()
+        self.peer.ring.chord()?.members().predecessor()
     }
 
     /// The nodes that should hold this node's mail, nearest first.
@@ -71,7 +71,7 @@ impl MailContext<'_> {
     /// Asks the ring for the holders of an inbox. Returns `None` if this node is alone in it.
     pub(crate) fn ask_chain(&mut self, owner: Did) -> Result<Option<RequestId>, RingError> {
         let (alone, is_metered) = (self.peer.ring.is_alone(), self.is_metered());
-        match &mut self.peer.ring.ring {
+        match self.peer.ring.chord_mut() {
             // Mail that it held itself would cross the line in addition to the outbox's copy.
             Some(_) if alone && is_metered => Err(RingError::NotJoined),
             Some(_) if alone => Ok(None),

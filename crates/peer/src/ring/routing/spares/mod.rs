@@ -258,7 +258,7 @@ impl Peer {
 
     fn request_spares(&mut self, request: Request, message: &SpareMessage, now: Now) {
         let (Request::Announce(to) | Request::Introduce(to)) = request;
-        let (ring, spares) = (self.ring.ring.as_mut(), &mut self.ring.routing.spares);
+        let (ring, spares) = (self.ring.role.chord_mut(), &mut self.ring.routing.spares);
         match ring.map(|ring| ring.offer(to, message.to_bytes(), now.steady_ms)) {
             Some(Ok(id)) => _ = spares.requests.insert(id, request),
             Some(Err(_)) => {
