@@ -85,7 +85,7 @@ impl Peer {
         if let Some(ring) = self.ring.chord_mut() {
             ring.handle_resumed(remote, now.steady_ms);
         }
-        self.restart_registration(remote, now);
+        self.router().restart_registration(remote, now);
         for subsystem in SUBSYSTEMS {
             subsystem.link_up(self, remote, now);
         }

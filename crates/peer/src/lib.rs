@@ -15,6 +15,10 @@
 //! Each inbound step returns a type that the next one requires: verification yields `Verified`, and
 //! durable admission yields `Admitted`. Each module's header states its invariants.
 //!
+//! Routing and the services cannot reach the peer's fields. Each works through a context that lists
+//! what it may do: `services::Context` for a service, and `ring::Context` for routing. `ring_glue`
+//! implements the latter, and `ring_api` forwards the public routing methods.
+//!
 //! Without a replay store, every send and admission is refused with `ReplayStorageUnavailable`,
 //! because state in memory would not survive a restart.
 
@@ -40,6 +44,8 @@ mod recovery;
 #[doc(hidden)]
 pub mod restore;
 mod ring;
+mod ring_api;
+mod ring_glue;
 mod seal;
 mod services;
 mod trace;
@@ -339,8 +345,8 @@ impl Peer {
         };
         self.links.up(link, peer, slot, now.steady_ms);
         self.emit(Event::LinkUp { link, peer });
-        self.routing_link_up(peer, now);
-        self.ring_links_changed(peer, now);
+        self.ring.routing_link_up(peer, now);
+        self.router().links_changed(peer, now);
         self.check_linked(peer, now);
         for subsystem in SUBSYSTEMS {
             subsystem.link_up(self, peer, now);
@@ -362,11 +368,11 @@ impl Peer {
         };
         let reason = reason.to_owned();
         self.emit(Event::LinkDown { link, peer, reason });
-        self.ring_links_changed(peer, now);
+        self.router().links_changed(peer, now);
         self.handle_orphans(link, peer, now);
         self.abandon_lanes(link, peer, now);
         if self.links.to(peer).is_none() {
-            self.routing_link_down(peer, now);
+            self.ring.routing_link_down(peer, now);
             for subsystem in SUBSYSTEMS {
                 subsystem.link_down(self, peer, now);
             }
@@ -397,7 +403,7 @@ impl Peer {
         }
         self.sessions_timeout(now);
         self.checks_timeout(now);
-        self.ring_timeout(now);
+        self.router().timeout(now);
         for subsystem in SUBSYSTEMS {
             subsystem.timeout(self, now);
         }
@@ -439,7 +445,7 @@ impl Peer {
     pub fn poll_timeout(&self) -> Option<u64> {
         let due = [
             self.outbound.due_ms(),
-            self.ring_due_ms(),
+            self.ring.due_ms(),
             self.sessions_due_ms(),
             self.checks_due_ms(),
             self.inbound.chunks.due_ms(),
@@ -481,7 +487,7 @@ impl Peer {
             }
             match self.outbound.next_freed() {
                 Some(stream) => self.reserve(stream, now),
-                None if self.pump_ring(now) => {}
+                None if self.router().pump(now) => {}
                 None if self.serve_sessions(now) => {}
                 None => return,
             }

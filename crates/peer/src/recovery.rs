@@ -38,6 +38,6 @@ impl Peer {
     }
 
     pub(crate) fn linked_peers(&self) -> OrderedSet<Did> {
-        self.links().map(|(_, remote)| remote).collect()
+        self.links.peers()
     }
 }

@@ -128,7 +128,8 @@ impl Peer {
         self.whole_not_admitted(&payload);
         // An origin accepts reports only of transactions that it had forwarded.
         if payload.origin() != lane.0 {
-            self.report_payload(&payload, WhyUnreachable::Congested, now);
+            self.router()
+                .report_payload(&payload, WhyUnreachable::Congested, now);
         }
         self.refuse(link, lane, refusal);
         self.effects.push_back(Effect::Taken { link, class });

@@ -167,7 +167,7 @@ impl Peer {
         });
         let of = result.as_ref().ok().map(|payload| trace_key(payload));
         let arrival = result.and_then(|payload| {
-            self.check_route(&payload)?;
+            self.ring.check_route(&payload)?;
             self.policy_allows(&payload, payload.hop())?;
             Ok(payload)
         });
@@ -335,7 +335,7 @@ impl Peer {
             (Ok(payload), Some(charge)) => self.stage(link, lane, charge, *payload, now),
             (Ok(payload), None) => {
                 self.note_received(lane.0, &payload, now);
-                self.forward(link, lane, *payload, now);
+                self.router().forward(link, lane, *payload, now);
             }
             (Err(refusal), _) => self.refuse(link, lane, refusal),
         }
@@ -352,7 +352,7 @@ impl Peer {
         payload: Verified<Payload>,
         now: Now,
     ) {
-        self.note_role(link, &payload, now);
+        self.router().note_role(link, &payload, now);
         // A link stays in the table, and holds its connection slot, while any of its frames is
         // here.
         let slot = self.links.link(link).map(|link| link.slot);
@@ -364,7 +364,7 @@ impl Peer {
             .charge(lane, payload.origin(), bytes, now.steady_ms);
         let origin = payload.origin();
         let lacked_reading = lane.1 == Class::Control && self.engine.wants_clock_reading(origin);
-        self.read_clock(&payload, now);
+        self.router().read_clock(&payload, now);
         if lacked_reading && !self.engine.wants_clock_reading(origin) {
             self.mail_service(now)
                 .save_clock_reading(origin, replay::Candidate::issued_ms(&payload));
@@ -395,7 +395,7 @@ impl Peer {
                 self.note_step(trace_key(admitted.item()), Step::Admitted { verdict }, now);
                 self.services.mail.note_online(admitted.item().origin());
                 self.note_key_owner_online(admitted.item().origin());
-                self.routing_heard_from(admitted.item().origin(), now);
+                self.ring.routing_heard_from(admitted.item().origin(), now);
                 self.announce_after_restart(admitted.item(), verdict, now);
                 let inbound = Inbound {
                     delivery: admitted,
@@ -406,12 +406,12 @@ impl Peer {
                 else {
                     return;
                 };
-                if !self.is_for_ring(&admitted) {
+                if !self.ring.is_for_ring(&admitted) {
                     self.announce_admitted(&admitted, now);
                     return self.open_admitted(link, lane, charge, admitted, now);
                 }
                 self.counters.ring_received = self.counters.ring_received.saturating_add(1);
-                if let Err(refusal) = self.take_ring_message(admitted, lane.0, now) {
+                if let Err(refusal) = self.router().take_ring_message(admitted, lane.0, now) {
                     self.refuse(link, lane, refusal);
                 }
                 self.free_slot(lane, charge, now);
@@ -422,8 +422,8 @@ impl Peer {
                 }
                 if let replay::Refusal::Fenced { stream, .. } = refusal {
                     match &item {
-                        Some(offered) => self.handle_fenced(offered, now),
-                        None => self.challenge(stream.origin, now),
+                        Some(offered) => self.router().handle_fenced(offered, now),
+                        None => self.router().challenge(stream.origin, now),
                     }
                 }
                 if let (replay::Refusal::Fork(forked), Some(offered)) = (&refusal, &item) {

@@ -188,6 +188,11 @@ impl LinkTable {
         up.map(|(&id, link)| (id, link.peer))
     }
 
+    /// The peers of the links that are up.
+    pub(crate) fn peers(&self) -> OrderedSet<Did> {
+        self.iter().map(|(_, peer)| peer).collect()
+    }
+
     /// The links that are up, and the connection slot of each.
     pub(crate) fn slots(&self) -> impl Iterator<Item = (LinkId, Slot)> {
         let up = self.links.iter().filter(|(_, link)| link.up);

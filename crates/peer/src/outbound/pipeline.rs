@@ -17,7 +17,7 @@ use super::{
 };
 use crate::counters::count;
 use crate::fair_share::Shares;
-use crate::ring::is_own;
+use crate::ring::{is_own, sign_for_other_hop};
 use crate::seal::claims_sealed;
 use crate::trace::Step;
 use crate::{
@@ -80,7 +80,7 @@ impl Peer {
             return self.sent(id, Err(SendError::TooManyPending));
         }
         let neighbour = relay.next_hop;
-        self.note_sent(id, &receipt, neighbour);
+        self.router().note_sent(id, &receipt, neighbour);
         if !self.services.delivery.carries_message(id) && !self.is_unsent(&receipt.digest) {
             self.note_send(id, &receipt, Step::OfferedAgain, now);
         }
@@ -134,7 +134,7 @@ impl Peer {
         let first_offer = presigned && self.is_unsent(&entry.receipt.digest);
         self.note_send(entry.id, &entry.receipt, step, now);
         if entry.id == FORWARDED {
-            self.was_forwarded(class);
+            self.router().was_forwarded(class);
         } else {
             let counter = match entry.paced {
                 _ if is_own(entry.id) => &mut self.counters.ring_sent,
@@ -157,7 +157,7 @@ impl Peer {
     pub(super) fn lane_gone(&mut self, link: LinkId, now: Now) {
         self.links.gone(link);
         if let Some(peer) = self.links.link(link).map(|link| link.peer) {
-            self.ring_links_changed(peer, now);
+            self.router().links_changed(peer, now);
         }
     }
 
@@ -187,7 +187,7 @@ impl Peer {
             return;
         };
         self.inbound.chunks.handle_backlog(link, now);
-        self.ring_backlog(remote, now);
+        self.ring.note_backlog(remote, now);
         self.mail_service(now).mail_backlog(remote);
     }
 
@@ -271,7 +271,7 @@ impl Peer {
                 },
             )) => {
                 let next_hop = relay.next_hop;
-                self.note_sent(id, &receipt, next_hop);
+                self.router().note_sent(id, &receipt, next_hop);
                 self.note_send(id, &receipt, Step::Signed, now);
                 self.note_route(id, &receipt, next_hop, now);
                 let lane = (link, stream.1);
@@ -315,7 +315,8 @@ impl Peer {
     /// Queues a signed message in its lane, behind every older one that it would overtake.
     fn place(&mut self, lane: LaneKey, neighbour: Did, entry: LaneEntry, now: Now) {
         if neighbour != entry.receipt.stream.destination {
-            self.note_relayed(&entry.receipt.stream, entry.bytes, now);
+            self.router()
+                .note_relayed(&entry.receipt.stream, entry.bytes, now);
         }
         self.migrate_older(lane, neighbour, &entry.receipt.stream, now);
         self.outbound.queue(lane, entry);
@@ -342,7 +343,11 @@ impl Peer {
         let beside = self.outbound.waiting().filter(|&(from, at, it)| {
             from != lane && it.receipt.stream == *stream && !self.outbound.is_with_driver(from, at)
         });
-        let follows = |entry: &LaneEntry| self.reroute(entry).filter(|way| way.0 == link);
+        let follows = |entry: &LaneEntry| {
+            self.ring
+                .reroute(&self.links, entry)
+                .filter(|way| way.0 == link)
+        };
         let following = beside.filter_map(|(from, at, it)| Some((from, at, follows(it)?.1)));
         let following: Vec<_> = following.collect();
         let mut moved = Vec::new();
@@ -366,7 +371,7 @@ impl Peer {
         let known = self.outbound.strays.take();
         let strays = known.unwrap_or_else(|| {
             let strays = self.outbound.waiting().filter_map(|((from, _), _, it)| {
-                let (to, _) = self.reroute(it)?;
+                let (to, _) = self.ring.reroute(&self.links, it)?;
                 (to != from).then_some((it.receipt.stream, to))
             });
             strays.collect()
@@ -383,13 +388,14 @@ impl Peer {
         entry.sign_singly();
         if let Some(cut) = &mut entry.cut {
             (cut.relay, cut.next) = (relay, 0);
-        } else if let Some(receipt) = self.sign_for_other_hop(&entry.receipt, relay, now) {
+        } else if let Some(receipt) = sign_for_other_hop(&self.signer, &entry.receipt, relay, now) {
             entry.receipt = receipt;
         } else {
             return false;
         }
         // The next hop may no longer be the destination, so a relay may report the message.
-        self.note_sent(entry.id, &entry.receipt, relay.next_hop);
+        self.router()
+            .note_sent(entry.id, &entry.receipt, relay.next_hop);
         self.note_route(entry.id, &entry.receipt, relay.next_hop, now);
         true
     }
@@ -421,7 +427,7 @@ impl Peer {
         let neighbour = self.links.link(link).map(|link| link.peer);
         let other = neighbour.and_then(|neighbour| self.links.to(neighbour));
         let other = other.or_else(|| {
-            let (other, relay) = self.reroute(&entry)?;
+            let (other, relay) = self.ring.reroute(&self.links, &entry)?;
             self.redirect(&mut entry, relay, now).then_some(other)
         });
         match other {
@@ -432,7 +438,7 @@ impl Peer {
             }
             None if entry.id == FORWARDED => {
                 entry.sign_singly();
-                self.drop_forwarded(&entry.receipt, now);
+                self.router().drop_forwarded(&entry.receipt, now);
             }
             // It is signed already, so it can be held as it is.
             None if self.services.mail.is_to_be_held(entry.id) => {
@@ -584,7 +590,7 @@ impl Peer {
             Some(Next::Chunk(cutter, index, relay, of)) => {
                 match self.chunk(&cutter, index, relay, now) {
                     Ok(chunk) => {
-                        self.note_chunk(&chunk, of);
+                        self.ring.note_chunk(&chunk, of);
                         chunk.to_frame(|_| false)
                     }
                     Err(error) => return self.give_up(lane, error),
@@ -627,7 +633,7 @@ impl Peer {
 
     pub(crate) fn sent(&mut self, id: SendId, result: Result<Receipt, SendError>) {
         self.outbound.sign_only.remove(&id);
-        if Self::is_session_send(id) || self.ring_sent(id, &result) {
+        if Self::is_session_send(id) || self.ring.send_done(id, &result) {
             return;
         }
         if let Err(error) = &result {

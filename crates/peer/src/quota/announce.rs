@@ -115,7 +115,7 @@ impl Peer {
         let paused = self.quota.pauses.destinations.get(&destination).copied();
         limits.paused_until_ms = paused
             .filter(|_| class != Class::E2e)
-            .max(self.drains_until_ms(destination))
+            .max(self.ring.drains_until_ms(destination))
             .unwrap_or_default();
         if let Some(&(quota, until_ms)) = announced.relayed.get(&destination)
             && now.steady_ms < until_ms

@@ -13,7 +13,8 @@ use overlane_core::replay::Candidate;
 use overlane_core::ring::{RequestId, RingMessage};
 use overlane_core::transaction::{HOP_BUDGET_MAX, Message, Payload};
 
-use crate::{Now, Peer};
+use super::{Context, RingState, Router};
+use crate::Now;
 
 /// The least time between two challenges to one origin.
 const SPACING_MS: u64 = 1_000;
@@ -64,10 +65,16 @@ impl RateLimit {
     }
 }
 
-impl Peer {
+impl RingState {
+    pub(super) fn answers_challenge(&self, from: Did, message: &RingMessage) -> bool {
+        matches!(message, RingMessage::Pong { id, .. } if self.challenges.id(from) == Some(*id))
+    }
+}
+
+impl<C: Context> Router<'_, C> {
     /// Whether a transaction that is signed now by a slow clock could be fenced.
     fn fence_is_near(&self, now: Now) -> bool {
-        let latest_ms = self.engine.fence().latest_ms();
+        let latest_ms = self.cx.engine().fence().latest_ms();
         latest_ms > 0 && now.wall_ms <= latest_ms.saturating_add(CLOCK_SKEW_MS)
     }
 
@@ -77,14 +84,14 @@ impl Peer {
     }
 
     fn challenge_via(&mut self, origin: Did, via: Option<Did>, now: Now) {
-        if origin != self.did
+        if origin != self.view().own
             && self.fence_is_near(now)
-            && self.engine.wants_clock_reading(origin)
-            && let Some(id) = self.ring.challenges.id(origin)
-            && self.ring.challenges.sent.may_send(origin, now.steady_ms)
+            && self.cx.engine().wants_clock_reading(origin)
+            && let Some(id) = self.view().challenges.id(origin)
+            && self.state().challenges.sent.may_send(origin, now.steady_ms)
         {
             // The ring does not route to a node that is still joining it.
-            let reply_via = self.ring.role.chord().and_then(|ring| ring.reply_via());
+            let reply_via = self.view().role.chord().and_then(|ring| ring.reply_via());
             self.send_control(origin, (via, reply_via), &RingMessage::Ping { id }, now);
         }
     }
@@ -99,7 +106,7 @@ impl Peer {
         if let Message::Control(body) = payload.message()
             && let Ok(RingMessage::Ping { id }) = RingMessage::from_body(body)
             && self
-                .ring
+                .state()
                 .challenges
                 .answered
                 .may_send(origin, now.steady_ms)
@@ -118,15 +125,11 @@ impl Peer {
         if self.fence_is_near(now)
             && let Message::Control(body) = payload.message()
             && RingMessage::from_body(body)
-                .is_ok_and(|it| self.answers_challenge(payload.origin(), &it))
+                .is_ok_and(|it| self.view().answers_challenge(payload.origin(), &it))
         {
-            self.engine
+            self.cx
                 .handle_clock_reading(payload.origin(), payload.issued_ms());
         }
-    }
-
-    pub(super) fn answers_challenge(&self, from: Did, message: &RingMessage) -> bool {
-        matches!(message, RingMessage::Pong { id, .. } if self.ring.challenges.id(from) == Some(*id))
     }
 }
 

@@ -8,11 +8,11 @@ use overlane_core::transaction::{Data, HOP_BUDGET_MAX, Message};
 use overlane_core::wire::cbor::to_vec;
 use overlane_core::{Coded, Did, TxId};
 
-use super::RequestId;
+use super::{Context, RequestId, RingState, Router};
 use crate::counters::count;
 use crate::fair_share::Shares;
 use crate::seal::UNASKED;
-use crate::{Delivery, Now, Outgoing, Peer, Receipt, Refusal, SendError, SendId};
+use crate::{Delivery, Now, Outgoing, Receipt, Refusal, SendError, SendId};
 
 /// The maximum number of ring messages that wait for a lane. Each neighbour gets a fair share, so a
 /// stalled one cannot block the replies to others. More are refused with `send/too_many_pending`,
@@ -74,16 +74,55 @@ pub(crate) fn is_own(id: SendId) -> bool {
     id.0 & OWN_SEND != 0
 }
 
-impl Peer {
+impl RingState {
+    /// Takes the result of a send, and returns `true`, if it was the ring's.
+    pub(crate) fn send_done(&mut self, id: SendId, result: &Result<Receipt, SendError>) -> bool {
+        if !is_own(id) {
+            return false;
+        }
+        let controls = &mut self.controls;
+        controls.leave_notices.remove(&id);
+        let Some(ended) = controls.in_flight.remove(&id) else {
+            return true;
+        };
+        if let Some(neighbour) = ended.neighbour {
+            controls.places.give_back(neighbour, 0);
+        }
+        if let (Some(request), Err(error)) = (ended.request, result) {
+            controls.failed.push((request, error.code()));
+        }
+        true
+    }
+
+    /// Whether every Leave message is in a lane or has failed.
+    pub(crate) fn leave_notices_sent(&self) -> bool {
+        self.controls.leave_notices.is_empty()
+    }
+
+    /// The request that a send carries, if it is one of the ring's.
+    pub(super) fn ring_request(&self, id: SendId) -> Option<RequestId> {
+        self.controls.in_flight.get(&id)?.request
+    }
+
+    /// Whether an admitted message is for the ring instead of the application.
+    pub(crate) fn is_for_ring(&self, delivery: &Delivery) -> bool {
+        match delivery.item().message() {
+            Message::Control(body) => self.role.chord().is_some() && RingMessage::is_ring(body),
+            _ => false,
+        }
+    }
+}
+
+impl<C: Context> Router<'_, C> {
     /// Carries out the ring's next action. Returns whether there was one.
-    pub(crate) fn pump_ring(&mut self, now: Now) -> bool {
-        for (request, code) in std::mem::take(&mut self.ring.controls.failed) {
-            if let Some(ring) = self.ring.role.chord_mut() {
+    pub(crate) fn pump(&mut self, now: Now) -> bool {
+        for (request, code) in std::mem::take(&mut self.state().controls.failed) {
+            if let Some(ring) = self.state().role.chord_mut() {
                 ring.handle_not_sent(request, code, now.steady_ms);
             }
         }
         let Some(action) = self
-            .ring
+            .state()
             .role
             .chord_mut()
             .and_then(|ring| ring.poll_action())
@@ -121,30 +160,38 @@ impl Peer {
         };
         let server = self.relay_server_for(to, message);
         // If a request needs a server as its waypoint, so does the reply.
-        let (via, reply_via) = match message
-            .asks()
-            .and_then(|_| self.detour_to(to).or_else(|| self.uplink_to(to)).or(server))
-        {
-            Some(waypoint) => (Some(waypoint), self.uplink().or(Some(waypoint))),
+        let (via, reply_via) = match message.asks().and_then(|_| {
+            self.view()
+                .detour_to(to)
+                .or_else(|| self.view().uplink_to(self.links(), to))
+                .or(server)
+        }) {
+            Some(waypoint) => (
+                Some(waypoint),
+                self.view().uplink(self.links()).or(Some(waypoint)),
+            ),
             // With this node as its waypoint, a message takes the ring.
             None => (
-                via.or(self.relay_server_to(to).map(|_| self.did)),
+                via.or(self
+                    .view()
+                    .relay_server_to(self.links(), to)
+                    .map(|_| self.view().own)),
                 reply_via,
             ),
         };
         // Replies then reach a detached node even before it is registered.
-        let reply_via = if self.is_detached() {
-            self.ring.linked.first().copied()
+        let reply_via = if self.view().is_detached() {
+            self.view().linked.first().copied()
         } else {
             reply_via
         };
-        let mut outgoing = Outgoing::new(to, data, self.ring.controls.name());
+        let mut outgoing = Outgoing::new(to, data, self.state().controls.name());
         outgoing.via = via;
         outgoing.reply_via = reply_via;
-        let id = SendId(OWN_SEND | self.ring.controls.sent);
-        let way = self.route_own(to, (via, reply_via));
+        let id = SendId(OWN_SEND | self.view().controls.sent);
+        let way = self.view().route_own(self.links(), to, (via, reply_via));
         let neighbour = way.map_or(to, |(_, relay)| relay.next_hop);
-        let controls = &mut self.ring.controls;
+        let controls = &mut self.state().controls;
         let neighbour = Some(neighbour).filter(|&of| controls.places.take(of, 0));
         let request = message.asks();
         let in_flight = InFlight { request, neighbour };
@@ -153,51 +200,12 @@ impl Peer {
             controls.leave_notices.insert(id);
         }
         match neighbour {
-            Some(_) => self.begin_send(id, outgoing, now),
+            Some(_) => self.cx.begin_send(id, outgoing, now),
             None => {
                 let refused = SendError::TooManyPending;
-                count(&mut self.counters.sends_refused, refused.code());
-                self.sent(id, Err(refused));
+                count(&mut self.cx.counters().sends_refused, refused.code());
+                self.cx.sent(id, Err(refused));
             }
-        }
-    }
-
-    /// Takes the result of a send, and returns `true`, if it was the ring's.
-    pub(crate) fn ring_sent(&mut self, id: SendId, result: &Result<Receipt, SendError>) -> bool {
-        if !is_own(id) {
-            return false;
-        }
-        let controls = &mut self.ring.controls;
-        controls.leave_notices.remove(&id);
-        let Some(ended) = controls.in_flight.remove(&id) else {
-            return true;
-        };
-        if let Some(neighbour) = ended.neighbour {
-            controls.places.give_back(neighbour, 0);
-        }
-        if let (Some(request), Err(error)) = (ended.request, result) {
-            controls.failed.push((request, error.code()));
-        }
-        true
-    }
-
-    /// Whether every Leave message is in a lane or has failed.
-    pub(super) fn leave_notices_sent(&self) -> bool {
-        self.ring.controls.leave_notices.is_empty()
-    }
-
-    /// The request that a send carries, if it is one of the ring's.
-    pub(super) fn ring_request(&self, id: SendId) -> Option<RequestId> {
-        self.ring.controls.in_flight.get(&id)?.request
-    }
-
-    /// Whether an admitted message is for the ring instead of the application.
-    pub(crate) fn is_for_ring(&self, delivery: &Delivery) -> bool {
-        match delivery.item().message() {
-            Message::Control(body) => {
-                self.ring.role.chord().is_some() && RingMessage::is_ring(body)
-            }
-            _ => false,
         }
     }
 
@@ -224,15 +232,15 @@ impl Peer {
         {
             return self.take_report(from, digest, destination, why, now);
         }
-        if self.answers_challenge(from, &message) {
+        if self.view().answers_challenge(from, &message) {
             return Ok(());
         }
         let via = relay.reply_via;
         match message {
-            RingMessage::Ask { .. } | RingMessage::Find { .. } if self.is_detached() => {
+            RingMessage::Ask { .. } | RingMessage::Find { .. } if self.view().is_detached() => {
                 self.send_leave(from, via, now)
             }
-            RingMessage::Leave { .. } => self.registrar_left(from, now),
+            RingMessage::Leave { .. } => self.state().registrar_left(from, now),
             RingMessage::Pong { .. } | RingMessage::Key { .. } => self.route_worked(from, now),
             _ => {}
         }
@@ -249,13 +257,13 @@ impl Peer {
             destination,
             handed_off,
         } = message
-            && let Some(there) = self.ring.leaf_there(id, destination, handed_off)
+            && let Some(there) = self.view().leaf_there(id, destination, handed_off)
         {
             self.send_control(from, (via, None), &there, now);
             return Ok(());
         }
         if let RingMessage::KeyOf { id, account } = message {
-            self.answer_lookup((from, via, id), account, now);
+            self.cx.answer_lookup((from, via, id), account, now);
             return Ok(());
         }
         if let RingMessage::Key {
@@ -264,13 +272,13 @@ impl Peer {
             ..
         } = &message
         {
-            self.take_daily_card(from, card, false, now);
+            self.cx.take_daily_card(from, card, now);
             return Ok(());
         }
         let hops = HOP_BUDGET_MAX
             .saturating_sub(relay.hop_budget)
             .saturating_add(1);
-        let Some(ring) = self.ring.role.chord_mut() else {
+        let Some(ring) = self.state().role.chord_mut() else {
             return Ok(());
         };
         ring.handle_message(from, via, hops, message, now.steady_ms)

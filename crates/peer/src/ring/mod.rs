@@ -1,7 +1,13 @@
 //! A peer's part in the ring: its control messages, forwarding, and the links that it needs.
 //!
 //! The algorithm is in `overlane_core::ring`. Here its messages become control transactions, which
-//! are signed, paced and admitted like any other. Invariants:
+//! are signed, paced and admitted like any other.
+//!
+//! [`RingState`] holds the state, including the node's [`Role`], and answers queries. [`Router`]
+//! handles the inputs that send, dial or close links. It sees the rest of the node only as a
+//! [`Context`].
+//!
+//! Invariants:
 //!
 //! - **A relay keeps nothing** (`forward`). A frame for another node is verified, signed for its
 //!   next hop and queued, without reading or changing replay state.
@@ -11,6 +17,7 @@
 //!   another.
 
 mod challenge;
+mod context;
 mod control;
 mod forward;
 mod leaf;
@@ -29,14 +36,18 @@ use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::ring::{RequestId, Ring, RingConfig, Route, route};
 
 use crate::driver::LinkBudget;
-use crate::{NeighbourStatus, Now, Peer};
+use crate::links::LinkTable;
+use crate::{NeighbourStatus, Now};
 pub(crate) use challenge::RateLimit;
+pub(crate) use context::{Context, Protocols, SlotKind};
 
 pub use control::OWN_SENDS_MAX;
 pub(crate) use control::is_own;
 pub use forward::FORWARDED_MAX;
+pub(crate) use forward::sign_for_other_hop;
 pub use leaf::{LEAF_LEASE_MS, LEAF_ROUTES_MAX, LeafStatus};
 pub use reports::{RECENT_CHUNKS_MAX, RECENT_MAX, REPORTS};
+pub(crate) use requests::Requester;
 pub use requests::{Ask, AskId, OFFERS_MAX, OfferId};
 pub use slots::{LINKS_DEFAULT_MAX, RING_RESERVE};
 
@@ -51,7 +62,7 @@ use role::Role;
 /// The maximum number of peers whose last link failure is remembered.
 const FAILURES_MAX: usize = 64;
 
-/// The peer's state for the ring.
+/// The routing state of a node. Its methods affect nothing outside it; [`Router`] has those that do.
 #[derive(Debug)]
 pub(crate) struct RingState {
     own: Did,
@@ -114,36 +125,19 @@ impl RingState {
     }
 
     /// Where a message for `destination` goes from here.
-    pub(crate) fn route(&self, destination: Did, handed_off: bool) -> Route {
+    fn route(&self, destination: Did, handed_off: bool) -> Route {
         if self.is_off_ring_link(destination) {
             return Route::On(destination);
         }
         route(self.own, &self.linked, destination, handed_off)
     }
-}
 
-fn config_of(seed: [u8; 32]) -> RingConfig {
-    let [a, b, c, d, e, f, g, h, ..] = seed;
-    RingConfig::new(u64::from_le_bytes([a, b, c, d, e, f, g, h]))
-}
-
-impl Peer {
-    // State.
-
-    /// This node's part of the ring; `None` until it joins one.
-    pub fn ring(&self) -> Option<&Ring> {
-        self.ring.role.chord()
+    pub(crate) fn link_failures(&self) -> impl Iterator<Item = (Did, &'static str)> {
+        self.failures.iter().map(|(&peer, &code)| (peer, code))
     }
 
-    /// The peers that the ring needs but could not link to, each with the code of the last failure.
-    pub fn link_failures(&self) -> impl Iterator<Item = (Did, &'static str)> {
-        self.ring.failures.iter().map(|(&peer, &code)| (peer, code))
-    }
-
-    /// The neighbours that this node's ring position needs, most important first, and how each is
-    /// reached.
-    pub fn neighbours(&self) -> Vec<NeighbourStatus> {
-        let Some(ring) = self.ring.role.chord() else {
+    pub(crate) fn neighbours(&self) -> Vec<NeighbourStatus> {
+        let Some(ring) = self.role.chord() else {
             return Vec::new();
         };
         let members = ring.members();
@@ -156,98 +150,118 @@ impl Peer {
             } else {
                 neighbour::Role::Finger
             },
-            next_hop: self.route(did).next_hop(),
-            error: self.ring.failures.get(&did).copied(),
+            next_hop: self.route_to(did).next_hop(),
+            error: self.failures.get(&did).copied(),
         };
         ring.needs().into_iter().map(status).collect()
     }
 
-    /// Where a message for `destination` goes from here.
-    pub fn route(&self, destination: Did) -> Route {
-        let gateway = self.ring.gateway_of(destination);
-        self.ring.route(gateway.unwrap_or(destination), false)
+    /// The first step to `destination`, or to its gateway if it is a leaf that is registered here.
+    pub(crate) fn route_to(&self, destination: Did) -> Route {
+        let gateway = self.gateway_of(destination);
+        self.route(gateway.unwrap_or(destination), false)
     }
 
-    // Commands.
-
-    /// Joins the ring: finds neighbours and fingers through the linked peers, and answers other
-    /// nodes. `seed` must be random: jitter and the ids of control messages are derived from it.
-    pub fn join_ring(&mut self, seed: [u8; 32], now: Now) {
-        self.join_ring_with(seed, now, |ring| ring);
-    }
-
-    /// Like [`join_ring`](Self::join_ring), but passes the new ring through `prepare` first. A
-    /// simulation injects faults this way.
-    pub fn join_ring_with(&mut self, seed: [u8; 32], now: Now, prepare: impl FnOnce(Ring) -> Ring) {
-        let mut ring = prepare(Ring::new(self.did, config_of(seed), now.steady_ms));
-        for &peer in &self.ring.linked {
+    pub(crate) fn join(&mut self, seed: [u8; 32], now: Now, prepare: impl FnOnce(Ring) -> Ring) {
+        let mut ring = prepare(Ring::new(self.own, config_of(seed), now.steady_ms));
+        for &peer in &self.linked {
             ring.handle_linked(peer, now.steady_ms);
         }
-        self.ring.role.join(ring);
+        self.role.join(ring);
         self.seed_ids(seed);
-        self.settle(now);
     }
 
     fn seed_ids(&mut self, seed: [u8; 32]) {
-        self.ring.controls = Controls::new(seed);
-        self.ring.challenges = Challenges::new(&seed);
-        self.seed_mail(&seed);
+        self.controls = Controls::new(seed);
+        self.challenges = Challenges::new(&seed);
     }
 
-    /// Leaves the ring: notifies the neighbours, and makes no more requests.
-    pub fn leave_ring(&mut self, now: Now) {
-        self.ring.routing.stop();
-        if let Some(ring) = self.ring.role.chord_mut() {
+    pub(crate) fn leave(&mut self) {
+        self.routing.stop();
+        if let Some(ring) = self.role.chord_mut() {
             ring.leave();
         }
-        self.settle(now);
     }
 
-    /// Whether the notices of [`leave_ring`](Self::leave_ring) are in the neighbours' lanes, or
-    /// there is no neighbour to notify.
-    pub fn has_left(&self) -> bool {
-        self.leave_notices_sent()
-    }
-
-    // Inputs.
-
-    /// The link that an [`Effect::Connect`](crate::Effect::Connect) requested could not be opened.
-    pub fn handle_connect_failed(&mut self, peer: Did, code: &'static str, now: Now) {
-        self.ring.note_failure(peer, code);
-        self.ring.dial_failed(peer, code, now);
+    pub(crate) fn handle_connect_failed(&mut self, peer: Did, code: &'static str, now: Now) {
+        self.note_failure(peer, code);
+        self.dial_failed(peer, code, now);
         self.leaf_dial_failed(peer, now);
-        if let Some(ring) = self.ring.role.chord_mut() {
+        if let Some(ring) = self.role.chord_mut() {
             ring.handle_connect_failed(peer, now.steady_ms);
         }
-        self.settle(now);
+    }
+
+    pub(crate) fn note_backlog(&mut self, remote: Did, now: Now) {
+        if let Some(ring) = self.role.chord_mut() {
+            ring.handle_backlog(remote, now.steady_ms);
+        }
+    }
+
+    pub(crate) fn due_ms(&self) -> Option<u64> {
+        let due = [
+            self.role.chord()?.poll_timeout(),
+            self.leaf_due_ms(),
+            self.routing.due_ms(),
+        ];
+        due.into_iter().flatten().min()
+    }
+}
+
+fn config_of(seed: [u8; 32]) -> RingConfig {
+    let [a, b, c, d, e, f, g, h, ..] = seed;
+    RingConfig::new(u64::from_le_bytes([a, b, c, d, e, f, g, h]))
+}
+
+/// Handles routing inputs, and acts on the rest of the node through a [`Context`].
+pub(crate) struct Router<'a, C> {
+    cx: &'a mut C,
+}
+
+impl<'a, C: Context> Router<'a, C> {
+    pub(crate) fn new(cx: &'a mut C) -> Self {
+        Self { cx }
+    }
+
+    fn state(&mut self) -> &mut RingState {
+        self.cx.state_and_links().0
+    }
+
+    fn view(&self) -> &RingState {
+        self.cx.view()
+    }
+
+    fn links(&self) -> &LinkTable {
+        self.cx.links()
     }
 
     /// The links to `peer` may have changed.
-    pub(crate) fn ring_links_changed(&mut self, peer: Did, now: Now) {
-        self.outbound.strays = None;
-        if self.is_leaf() {
+    pub(crate) fn links_changed(&mut self, peer: Did, now: Now) {
+        self.cx.routes_changed();
+        if self.view().is_leaf() {
             return self.leaf_links_changed(peer, now);
         }
-        let link = self.links.to(peer);
-        self.ring.serving.link_changed(peer, link, now);
-        let carries = link.is_some() && !self.ring.serving.has_leaf(peer);
+        let link = self.links().to(peer);
+        let ring_state = self.state();
+        ring_state.serving.link_changed(peer, link, now);
+        let carries = link.is_some() && !ring_state.serving.has_leaf(peer);
         let changed = if carries {
-            let changed = self.ring.linked.insert(peer);
+            let changed = ring_state.linked.insert(peer);
             if changed {
-                self.ring.await_role(peer, now);
+                ring_state.await_role(peer, now);
             }
-            let high_water = self.ring.linked_high_water.max(self.ring.link_count());
-            self.ring.linked_high_water = high_water;
+            let high_water = ring_state.linked_high_water.max(ring_state.link_count());
+            ring_state.linked_high_water = high_water;
             changed
         } else {
-            self.ring.serving.undecided.remove(&peer);
-            self.ring.linked.remove(&peer)
+            ring_state.serving.undecided.remove(&peer);
+            ring_state.linked.remove(&peer)
         };
-        let Some(ring) = self.ring.role.chord_mut().filter(|_| changed) else {
+        let Some(ring) = ring_state.role.chord_mut().filter(|_| changed) else {
             return;
         };
         if carries {
-            self.ring.failures.remove(&peer);
+            ring_state.failures.remove(&peer);
             ring.handle_linked(peer, now.steady_ms);
             self.make_room(peer, now);
             self.evict_leaf_if_short(now);
@@ -257,26 +271,11 @@ impl Peer {
         }
     }
 
-    pub(crate) fn ring_timeout(&mut self, now: Now) {
-        if let Some(ring) = self.ring.role.chord_mut() {
+    pub(crate) fn timeout(&mut self, now: Now) {
+        if let Some(ring) = self.state().role.chord_mut() {
             ring.handle_timeout(now.steady_ms);
         }
         self.leaf_timeout(now);
         self.routing_timeout(now);
-    }
-
-    pub(crate) fn ring_backlog(&mut self, remote: Did, now: Now) {
-        if let Some(ring) = self.ring.role.chord_mut() {
-            ring.handle_backlog(remote, now.steady_ms);
-        }
-    }
-
-    pub(crate) fn ring_due_ms(&self) -> Option<u64> {
-        let due = [
-            self.ring.role.chord()?.poll_timeout(),
-            self.leaf_due_ms(),
-            self.ring.routing.due_ms(),
-        ];
-        due.into_iter().flatten().min()
     }
 }

@@ -12,13 +12,13 @@ use overlane_core::transaction::{Data, Message, Namespace, Payload};
 use overlane_core::wire::cbor::to_vec;
 use overlane_core::{Coded, Did};
 
+use super::{Context, RingState, Router};
 use crate::counters::count;
-use crate::inbound::dispatch::Charge;
 use crate::inbound::slot_bytes;
 use crate::policy::PolicyRefusal;
 use crate::quota::limits_of;
-use crate::services::{Inbound, Subsystem, namespace_of};
-use crate::{Effect, Now, Peer, Quota};
+use crate::services::namespace_of;
+use crate::{Effect, Now, Quota};
 
 /// The namespace of notices that a node declined to forward.
 const NAMESPACE: &str = "overlane/relay";
@@ -75,22 +75,21 @@ impl RelayLimit {
     }
 }
 
-impl Peer {
-    /// Limits what this node forwards. Without this call it forwards everything.
-    pub fn set_relaying(&mut self, relaying: Relaying, now: Now) {
+impl RingState {
+    pub(crate) fn set_relaying(&mut self, relaying: Relaying, now: Now) {
         let limits = limits_of(relaying.quota.direct_hint());
         let limit = (limits, Bucket::full(&limits, now.steady_ms));
-        self.ring.relay_limit.disabled = !relaying.enabled;
-        self.ring.relay_limit.limit = (relaying.quota != Quota::UNLIMITED).then_some(limit);
+        self.relay_limit.disabled = !relaying.enabled;
+        self.relay_limit.limit = (relaying.quota != Quota::UNLIMITED).then_some(limit);
     }
 
     /// Charges a message for another node to the limit. Queues a notice if it is declined.
-    pub(crate) fn may_relay(
+    pub(super) fn may_relay(
         &mut self,
         payload: &Verified<Payload>,
         now: Now,
     ) -> Result<(), PolicyRefusal> {
-        let relay = &mut self.ring.relay_limit;
+        let relay = &mut self.relay_limit;
         if !relay.disabled && relay.limit.is_none() || is_exempt(&payload.message()) {
             return Ok(());
         }
@@ -112,6 +111,44 @@ impl Peer {
     }
 }
 
+impl<C: Context> Router<'_, C> {
+    /// Handles the notice of a relay that declined to forward.
+    pub(crate) fn take_relay_notice(&mut self, payload: &Verified<Payload>, now: Now) {
+        self.state().relay_limit.advance(now);
+        self.avoid_relay_server(payload.origin(), now);
+        // An unsolicited notice must not make this node dial a node that it never wrote to.
+        if let Some(destination) = declined_destination(&payload.message())
+            && self.cx.sends_to(destination)
+            && self.links().to(destination).is_none()
+            && !self.view().was_refused_by(destination, now)
+            && self.view().relay_limit.dialled.len() < PER_PERIOD_MAX
+            && self.state().relay_limit.dialled.insert(destination)
+        {
+            let code = PolicyRefusal::RelayDeclined { destination }.code();
+            count(&mut self.cx.counters().unreachable, code);
+            let relay = payload.origin();
+            tracing::info!(%relay, %destination, "a relay declined to forward; dialling the destination");
+            self.cx.emit(Effect::Connect { peer: destination });
+        }
+    }
+
+    /// Sends one queued notice. Returns whether there was one.
+    pub(crate) fn send_relay_notice(&mut self, now: Now) -> bool {
+        let Some((origin, destination)) = self.state().relay_limit.pending.pop() else {
+            return false;
+        };
+        let message = Message::Application {
+            namespace: Namespace::new(NAMESPACE).unwrap_or_default(),
+            body: &[NOTICE_HEAD.as_slice(), &destination.0].concat(),
+        };
+        match Data::parse(to_vec(&message)) {
+            Ok(data) => self.cx.send_notice(origin, data, now),
+            Err(error) => tracing::error!(%error, "cannot encode a relay notice"),
+        }
+        true
+    }
+}
+
 fn is_exempt(message: &Message<'_>) -> bool {
     match message {
         Message::Control(body) => RingMessage::is_ring(body),
@@ -120,55 +157,8 @@ fn is_exempt(message: &Message<'_>) -> bool {
 }
 
 /// The destination in a well-formed notice.
-fn declined_destination(message: &Message<'_>) -> Option<Did> {
+pub(crate) fn declined_destination(message: &Message<'_>) -> Option<Did> {
     namespace_of(message).filter(|&it| it == NAMESPACE)?;
     let did = message.body().strip_prefix(&NOTICE_HEAD)?;
     did.try_into().ok().map(Did)
-}
-
-/// Attaches relay notices to the peer.
-#[derive(Debug)]
-pub(crate) struct RelaySubsystem;
-
-impl Subsystem for RelaySubsystem {
-    fn claims(&self, _: &Peer, message: &Message<'_>) -> bool {
-        declined_destination(message).is_some()
-    }
-
-    fn receive(&self, peer: &mut Peer, inbound: Inbound, now: Now) {
-        let payload = inbound.delivery.item();
-        peer.ring.relay_limit.advance(now);
-        peer.avoid_relay_server(payload.origin(), now);
-        // An unsolicited notice must not make this node dial a node that it never wrote to.
-        if let Some(destination) = declined_destination(&payload.message())
-            && peer.outbound.sends_to(destination)
-            && peer.links.to(destination).is_none()
-            && !peer.was_refused_by(destination, now)
-            && peer.ring.relay_limit.dialled.len() < PER_PERIOD_MAX
-            && peer.ring.relay_limit.dialled.insert(destination)
-        {
-            let code = PolicyRefusal::RelayDeclined { destination }.code();
-            count(&mut peer.counters.unreachable, code);
-            let relay = payload.origin();
-            tracing::info!(%relay, %destination, "a relay declined to forward; dialling the destination");
-            peer.effects
-                .push_back(Effect::Connect { peer: destination });
-        }
-        peer.free_slot(inbound.lane, Charge::Service, now);
-    }
-
-    fn settle(&self, peer: &mut Peer, now: Now) -> bool {
-        let Some((origin, destination)) = peer.ring.relay_limit.pending.pop() else {
-            return false;
-        };
-        let message = Message::Application {
-            namespace: Namespace::new(NAMESPACE).unwrap_or_default(),
-            body: &[NOTICE_HEAD.as_slice(), &destination.0].concat(),
-        };
-        match Data::parse(to_vec(&message)) {
-            Ok(data) => peer.send_own(&Self, origin, data, now),
-            Err(error) => tracing::error!(%error, "cannot encode a relay notice"),
-        }
-        true
-    }
 }

@@ -20,9 +20,10 @@ use overlane_core::ring::{RequestId, RingMessage, WhyUnreachable};
 use overlane_core::transaction::{Message, Payload};
 use overlane_core::{Class, Coded, Did, StreamKey, TransactionDigest};
 
+use super::{Context, RingState, Router};
 use crate::counters::count;
 use crate::trace::Step;
-use crate::{Effect, Event, Now, Peer, Receipt, Refusal, SendId};
+use crate::{Effect, Event, Now, Receipt, Refusal, SendId};
 
 /// The number of recent relayed transactions that a report may name.
 pub const RECENT_MAX: usize = 4_096;
@@ -114,20 +115,44 @@ fn is_reportable(message: &Message<'_>) -> bool {
     }
 }
 
-impl Peer {
+impl RingState {
+    /// Records a chunk of the message with digest `of`, if the chunk is relayed.
+    pub(crate) fn note_chunk(&mut self, chunk: &Payload, of: TransactionDigest) {
+        if chunk.relay().next_hop == chunk.transaction().destination() {
+            return;
+        }
+        let Ok((_, digest)) = chunk.transaction().claims() else {
+            return;
+        };
+        let reports = &mut self.reports;
+        if reports.chunk_order.len() >= RECENT_CHUNKS_MAX
+            && let Some(oldest) = reports.chunk_order.pop_front()
+        {
+            reports.chunks.remove(&oldest);
+        }
+        if reports.chunks.insert(digest, of).is_none() {
+            reports.chunk_order.push_back(digest);
+        }
+    }
+}
+
+impl<C: Context> Router<'_, C> {
     /// Records that a transaction goes to this neighbour. If it is this node's own and is relayed,
     /// a report may name it.
     pub(crate) fn note_sent(&mut self, id: SendId, receipt: &Receipt, neighbour: Did) {
         let stream = &receipt.stream;
         if stream.class != Class::Control {
-            self.note_leaf_link_used(neighbour);
+            self.state().note_leaf_link_used(neighbour);
         }
-        if stream.origin != self.did || stream.destination == neighbour {
+        if stream.origin != self.view().own || stream.destination == neighbour {
             return;
         }
-        let (request, detour) = (self.ring_request(id), self.detour_to(stream.destination));
+        let (request, detour) = (
+            self.view().ring_request(id),
+            self.view().detour_to(stream.destination),
+        );
         let takes_relay_server = self.takes_relay_server(stream.destination, neighbour, request);
-        let reports = &mut self.ring.reports;
+        let reports = &mut self.state().reports;
         if reports.order.len() >= RECENT_MAX
             && let Some(oldest) = reports.order.pop_front()
         {
@@ -145,25 +170,6 @@ impl Peer {
         }
     }
 
-    /// Records a chunk of the message with digest `of`, if the chunk is relayed.
-    pub(crate) fn note_chunk(&mut self, chunk: &Payload, of: TransactionDigest) {
-        if chunk.relay().next_hop == chunk.transaction().destination() {
-            return;
-        }
-        let Ok((_, digest)) = chunk.transaction().claims() else {
-            return;
-        };
-        let reports = &mut self.ring.reports;
-        if reports.chunk_order.len() >= RECENT_CHUNKS_MAX
-            && let Some(oldest) = reports.chunk_order.pop_front()
-        {
-            reports.chunks.remove(&oldest);
-        }
-        if reports.chunks.insert(digest, of).is_none() {
-            reports.chunk_order.push_back(digest);
-        }
-    }
-
     /// Reports an undeliverable message to its origin.
     pub(super) fn report(&mut self, undelivered: &Undelivered, why: WhyUnreachable, now: Now) {
         let Undelivered {
@@ -173,17 +179,17 @@ impl Peer {
             reply_via,
             is_reportable,
         } = *undelivered;
-        if !is_reportable || self.ring.role.chord().is_none() {
+        if !is_reportable || self.view().role.chord().is_none() {
             return;
         }
-        if origin == self.did {
+        if origin == self.view().own {
             // It looped back to its origin, so no other node will report it.
             let told = self.take_report(origin, digest, destination, why, now);
             return told.unwrap_or_default();
         }
-        let paced = self.ring.reports.pace.take(&REPORTS, 1, now.steady_ms);
+        let paced = self.state().reports.pace.take(&REPORTS, 1, now.steady_ms);
         if paced.is_err() {
-            let unreported = &mut self.counters.unreported;
+            let unreported = &mut self.cx.counters().unreported;
             *unreported = unreported.saturating_add(1);
             return;
         }
@@ -209,7 +215,7 @@ impl Peer {
         why: WhyUnreachable,
         now: Now,
     ) -> Result<(), Refusal> {
-        let reports = &mut self.ring.reports;
+        let reports = &mut self.state().reports;
         let of_chunk = reports.chunks.get(&digest).copied();
         let digest = of_chunk.unwrap_or(digest);
         let known = reports.recent.get(&digest).copied();
@@ -228,21 +234,22 @@ impl Peer {
                 false => self.route_failed(destination, recent.detour, now),
             };
         if let (true, Some(request), Some(ring)) =
-            (has_detour, recent.request, self.ring.role.chord_mut())
+            (has_detour, recent.request, self.state().role.chord_mut())
         {
             ring.resend(request);
             return Ok(());
         }
-        count(&mut self.counters.unreachable, why.code());
-        let of_mail = recent.request.is_none() && self.mail_service(now).mail_unreachable(&digest);
-        match recent.request.zip(self.ring.role.chord_mut()) {
+        count(&mut self.cx.counters().unreachable, why.code());
+        let of_mail = recent.request.is_none() && self.cx.mail_unreachable(&digest, now);
+        match recent.request.zip(self.state().role.chord_mut()) {
             Some((request, ring)) => {
                 ring.handle_unreachable(request, reporter, why, now.steady_ms);
             }
             // The application is not notified about mail protocol messages.
             _ if of_mail => {}
             _ => {
-                self.note_later(digest, Step::Unreachable { reporter, why }, now);
+                self.cx
+                    .note_later(digest, Step::Unreachable { reporter, why }, now);
                 let event = Event::Unreachable {
                     stream: recent.stream,
                     sequence: recent.sequence,
@@ -251,10 +258,10 @@ impl Peer {
                     why,
                 };
                 // The outbox takes the destination for offline only once a ping has tried the detours.
-                if has_detour && self.delivery_service(now).check_route(&recent.stream) {
-                    self.effects.push_back(Effect::Event(event));
+                if has_detour && self.cx.probe_destination(&recent.stream, now) {
+                    self.cx.emit(Effect::Event(event));
                 } else {
-                    self.emit(event);
+                    self.cx.notify(event);
                 }
             }
         }

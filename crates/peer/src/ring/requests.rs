@@ -4,8 +4,9 @@ use overlane_core::ordered::OrderedMap;
 use overlane_core::ring::{RequestId, RingAnswer, RingError};
 use overlane_core::{Coded, Did, Fault};
 
+use super::{Context, RingState, Router};
 use crate::counters::count;
-use crate::{Effect, Now, Peer};
+use crate::{Effect, Now};
 
 /// The maximum number of incoming offers that wait for the driver's answer. More are declined with
 /// `ring/offers_full`.
@@ -61,22 +62,39 @@ pub(super) struct Requests {
 }
 
 /// The address for an answer: the requester, its reply waypoint and its request id.
-type Requester = (Did, Option<Did>, RequestId);
+pub(crate) type Requester = (Did, Option<Did>, RequestId);
 
-impl Peer {
-    /// Sends a request to another node. The answer comes as [`Effect::Asked`]. A request to this
-    /// node itself fails, because no relay would forward it.
-    pub fn ask(&mut self, id: AskId, ask: Ask, now: Now) {
+impl RingState {
+    /// Returns whether the offer was still waiting for this answer.
+    pub(crate) fn handle_offer_answered(
+        &mut self,
+        offer: OfferId,
+        answer: Result<Vec<u8>, &'static str>,
+    ) -> bool {
+        let Some((to, via, id)) = self.asks.offers.remove(&offer) else {
+            return false;
+        };
+        if let Some(ring) = self.role.chord_mut() {
+            ring.answer(to, via, id, answer.map_err(str::to_owned));
+        }
+        true
+    }
+}
+
+impl<C: Context> Router<'_, C> {
+    pub(crate) fn ask(&mut self, id: AskId, ask: Ask, now: Now) {
+        let own = self.view().own;
         let (Ask::Ping(to) | Ask::Way(to) | Ask::Offer(to, _)) = &ask;
         let to = *to;
         let waypoint = self
+            .view()
             .detour_to(to)
-            .or_else(|| self.uplink_to(to))
-            .or_else(|| self.relay_server_to(to));
-        let first_hop = waypoint.or_else(|| self.ring.leaf_first_hop(to));
+            .or_else(|| self.view().uplink_to(self.links(), to))
+            .or_else(|| self.view().relay_server_to(self.links(), to));
+        let first_hop = waypoint.or_else(|| self.view().leaf_first_hop(to));
         let is_offer = matches!(ask, Ask::Offer(..));
-        let asked = match self.ring.role.chord_mut() {
-            _ if to == self.did => Err(RingError::ToItself { did: to }),
+        let asked = match self.state().role.chord_mut() {
+            _ if to == own => Err(RingError::ToItself { did: to }),
             None => Err(RingError::NotJoined),
             Some(ring) => match ask {
                 Ask::Ping(to) => ring.ping(to, now.steady_ms),
@@ -89,38 +107,15 @@ impl Peer {
         };
         match asked {
             Ok(request) => {
-                self.ring.asks.asked.insert(request, id);
+                self.state().asks.asked.insert(request, id);
                 if is_offer {
-                    self.ring.note_offer(to, request);
+                    self.state().note_offer(to, request);
                 }
             }
             Err(error) => {
                 let result = Err(error);
-                self.report_answer(id, result);
+                self.cx.report_answer(id, result);
             }
-        }
-        self.settle(now);
-    }
-
-    /// The driver's answer to an [`Effect::Offered`]: the signed answer, or a code.
-    pub fn handle_offer_answered(
-        &mut self,
-        offer: OfferId,
-        answer: Result<Vec<u8>, &'static str>,
-        now: Now,
-    ) {
-        let Some((to, via, id)) = self.ring.asks.offers.remove(&offer) else {
-            return;
-        };
-        if let Some(ring) = self.ring.role.chord_mut() {
-            ring.answer(to, via, id, answer.map_err(str::to_owned));
-        }
-        self.settle(now);
-    }
-
-    fn report_answer(&mut self, id: AskId, result: Result<RingAnswer, RingError>) {
-        if !self.services.delivery.take_pong(id, result.is_ok()) {
-            self.effects.push_back(Effect::Asked { id, result });
         }
     }
 
@@ -131,43 +126,42 @@ impl Peer {
         now: Now,
     ) {
         if self.routing_answered(request, &result, now)
-            || self.key_answered(request, &result, now)
+            || self.cx.key_answered(request, &result, now)
             || self.leaf_answered(request, &result, now)
-            || self.mail_service(now).chain_answered(request, &result)
-            || self.reference_ping_done(request, result.is_ok(), now)
+            || self.cx.service_answered(request, &result, now)
         {
             return;
         }
-        if let Some(id) = self.ring.asks.asked.remove(&request) {
-            self.report_answer(id, result);
+        if let Some(id) = self.state().asks.asked.remove(&request) {
+            self.cx.report_answer(id, result);
         }
     }
 
     /// Handles an incoming link offer, which the neighbour `by` delivered.
     pub(super) fn take_offer(&mut self, asker: Requester, bytes: Vec<u8>, by: Did) {
         let (from, via, id) = asker;
-        let declined = if self.ring.asks.offers.len() >= OFFERS_MAX {
+        let declined = if self.view().asks.offers.len() >= OFFERS_MAX {
             Some(Declined::OffersFull)
         } else {
-            (!self.has_slot_for(from)).then_some(Declined::SlotsFull)
+            (!self.view().has_slot_for(from)).then_some(Declined::SlotsFull)
         };
         if let Some(declined) = declined {
             let code = declined.code();
-            count(&mut self.counters.offers_declined, code);
-            if let Some(ring) = self.ring.role.chord_mut() {
+            count(&mut self.cx.counters().offers_declined, code);
+            if let Some(ring) = self.state().role.chord_mut() {
                 ring.answer(from, via, id, Err(code.to_owned()));
             }
             return;
         }
-        self.ring.asks.offers_taken = self.ring.asks.offers_taken.wrapping_add(1);
-        let offer = OfferId(self.ring.asks.offers_taken);
-        self.ring.asks.offers.insert(offer, asker);
+        self.state().asks.offers_taken = self.state().asks.offers_taken.wrapping_add(1);
+        let offer = OfferId(self.view().asks.offers_taken);
+        self.state().asks.offers.insert(offer, asker);
         let offered = Effect::Offered {
             offer,
             from,
             by,
             bytes,
         };
-        self.effects.push_back(offered);
+        self.cx.emit(offered);
     }
 }

@@ -13,9 +13,9 @@ use overlane_core::replay::Bound;
 use overlane_core::ring::bounds::{CONNECTIONS_MAX, SUCCESSORS_KEPT};
 use overlane_core::ring::is_between;
 
-use super::RingState;
+use super::{Context, RingState, Router};
+use crate::Now;
 use crate::driver::PEERS_DEFAULT_MAX;
-use crate::{Limits, Now, Peer};
 
 /// The default maximum number of linked peers.
 pub const LINKS_DEFAULT_MAX: usize = PEERS_DEFAULT_MAX;
@@ -30,6 +30,11 @@ const _: () = assert!(
 const _: () = assert!(RING_RESERVE < LINKS_DEFAULT_MAX && LINKS_DEFAULT_MAX <= CONNECTIONS_MAX);
 
 impl RingState {
+    /// Sets the link limit, capped at the number of connection slots.
+    pub(crate) fn set_links_max(&mut self, links_max: usize) {
+        self.budget.links_max = links_max.min(CONNECTIONS_MAX);
+    }
+
     /// The usage of the link limit.
     pub(crate) fn links_bound(&self) -> Bound {
         Bound {
@@ -49,27 +54,13 @@ impl RingState {
             Some(places) => places,
         }
     }
-}
 
-impl Peer {
-    /// Applies these limits. The link limit is capped at the number of connection slots.
-    pub fn set_limits(&mut self, limits: &Limits) {
-        self.ring.budget.links_max = limits.links_max.min(CONNECTIONS_MAX);
-        self.outbound.set_max_bytes(limits.sends_max_bytes);
-        self.inbound
-            .dispatch
-            .set_max_bytes(limits.dispatch_max_bytes);
-        self.inbound.chunks.set_max_bytes(limits.chunks_max_bytes);
+    pub(crate) fn pin(&mut self, peer: Did) {
+        self.pinned.insert(peer);
     }
 
-    /// Marks a peer as configured by the user, so that its links are never evicted.
-    pub fn pin(&mut self, peer: Did) {
-        self.ring.pinned.insert(peer);
-    }
-
-    /// Undoes [`pin`](Self::pin).
-    pub fn unpin(&mut self, peer: Did) {
-        self.ring.pinned.remove(&peer);
+    pub(crate) fn unpin(&mut self, peer: Did) {
+        self.pinned.remove(&peer);
     }
 
     /// Whether a link to `peer` may take a slot: an unreserved one is free, or the ring needs the
@@ -81,26 +72,51 @@ impl Peer {
         if self.is_leaf() {
             return self.leaf_has_slot_for(peer);
         }
-        let ring = &self.ring;
-        if ring.linked.contains(&peer) || ring.ring_link_count() < ring.unreserved_slots() {
+        if self.linked.contains(&peer) || self.ring_link_count() < self.unreserved_slots() {
             return true;
         }
         self.is_needed(peer) || self.would_be_neighbour(peer) || self.is_shortly_before(peer)
     }
 
+    fn is_needed(&self, peer: Did) -> bool {
+        let ring = self.role.chord();
+        ring.is_some_and(|ring| ring.needs().contains(&peer))
+    }
+
+    /// Whether `peer` has, or will have, this node among its successors: fewer linked peers lie
+    /// between them than a node keeps successors.
+    fn is_shortly_before(&self, peer: Did) -> bool {
+        let between = |of: &&Did| is_between(peer, **of, self.own);
+        self.role.chord().is_some() && self.linked.iter().filter(between).count() < SUCCESSORS_KEPT
+    }
+
+    fn would_be_neighbour(&self, peer: Did) -> bool {
+        let Some(members) = self.role.chord().map(|ring| ring.members()) else {
+            return false;
+        };
+        let nearer = |known: Option<Did>, between: &dyn Fn(Did) -> bool| known.is_none_or(between);
+        nearer(members.first(), &|first| is_between(self.own, peer, first))
+            || nearer(members.predecessor(), &|last| {
+                is_between(last, peer, self.own)
+            })
+    }
+}
+
+impl<C: Context> Router<'_, C> {
     /// A link to `newcomer` came up. If the unreserved slots are exceeded, evicts a link that
     /// neither the ring nor the user needs: the oldest first, and the newcomer last.
     pub(super) fn make_room(&mut self, newcomer: Did, now: Now) {
-        if self.ring.ring_link_count() <= self.ring.unreserved_slots() {
+        if self.view().ring_link_count() <= self.view().unreserved_slots() {
             return;
         }
-        if self.ring.routing.is_on() {
+        if self.view().routing.is_on() {
             return self.release_spare_links(now);
         }
         let mut spare = self.spare_peers();
         spare.sort_by_key(|peer| *peer == newcomer);
         if let Some(&peer) = spare.first() {
-            self.counters.links_evicted = self.counters.links_evicted.saturating_add(1);
+            let evicted = &mut self.cx.counters().links_evicted;
+            *evicted = evicted.saturating_add(1);
             self.close_link_to(peer, now);
         }
     }
@@ -108,40 +124,15 @@ impl Peer {
     /// The linked ring nodes that neither the ring nor the user needs, the oldest link first.
     pub(super) fn spare_peers(&self) -> Vec<Did> {
         let is_spare = |peer: &Did| {
-            let is_needed = self.is_needed(*peer)
-                || self.is_shortly_before(*peer)
-                || self.ring.pinned.contains(peer);
-            !is_needed && !self.ring.serving.undecided.contains_key(peer)
+            let is_needed = self.view().is_needed(*peer)
+                || self.view().is_shortly_before(*peer)
+                || self.view().pinned.contains(peer);
+            !is_needed && !self.view().serving.undecided.contains_key(peer)
         };
         // A link that is closing has already given up its slot.
-        let open = self
-            .links
-            .iter()
-            .filter(|&(link, peer)| self.links.to(peer) == Some(link) && !self.is_leaf_link(peer));
+        let open = self.links().iter().filter(|&(link, peer)| {
+            self.links().to(peer) == Some(link) && !self.view().is_leaf_link(peer)
+        });
         open.map(|(_, peer)| peer).filter(is_spare).collect()
-    }
-
-    fn is_needed(&self, peer: Did) -> bool {
-        let ring = self.ring.role.chord();
-        ring.is_some_and(|ring| ring.needs().contains(&peer))
-    }
-
-    /// Whether `peer` has, or will have, this node among its successors: fewer linked peers lie
-    /// between them than a node keeps successors.
-    fn is_shortly_before(&self, peer: Did) -> bool {
-        let between = |of: &&Did| is_between(peer, **of, self.did);
-        self.ring.role.chord().is_some()
-            && self.ring.linked.iter().filter(between).count() < SUCCESSORS_KEPT
-    }
-
-    fn would_be_neighbour(&self, peer: Did) -> bool {
-        let Some(members) = self.ring.role.chord().map(|ring| ring.members()) else {
-            return false;
-        };
-        let nearer = |known: Option<Did>, between: &dyn Fn(Did) -> bool| known.is_none_or(between);
-        nearer(members.first(), &|first| is_between(self.did, peer, first))
-            || nearer(members.predecessor(), &|last| {
-                is_between(last, peer, self.did)
-            })
     }
 }

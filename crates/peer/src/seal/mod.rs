@@ -342,7 +342,7 @@ impl Peer {
         now: Now,
     ) {
         let payload = message.item();
-        self.note_correspondent(payload, now);
+        self.router().note_correspondent(payload, now);
         let origin = (payload.origin(), payload.class());
         if payload.is_sealed()
             && let Some(secrets) = self.sealing.secrets(origin.0)

@@ -29,7 +29,7 @@ use crate::queues::QueuePort;
 use crate::quota::QuotaSubsystem;
 use crate::receipts::Receipts;
 use crate::refs::RESERVED_NAMESPACES;
-use crate::ring::relay_limit::RelaySubsystem;
+use crate::ring_glue::RelaySubsystem;
 use crate::{Delivery, Effect, LinkId, Now, Outgoing, Peer, Receipt, SendError, SendId};
 use blocks::BlockService;
 use context::attach;

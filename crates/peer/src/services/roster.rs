@@ -82,7 +82,7 @@ impl Peer {
                 tracing::info!(%denied, "closing a link");
                 self.effects.push_back(Effect::Close { link });
                 self.links.gone(link);
-                self.ring_links_changed(remote, now);
+                self.router().links_changed(remote, now);
             } else {
                 linked.push((remote, self.is_leaf_link(remote)));
             }

@@ -9,7 +9,8 @@ use overlane_core::{Class, Coded, Did};
 use super::{LeafRefusal, Request, reply_of};
 use crate::inbound::reorder::InboundLane;
 use crate::ring::routing::Preference;
-use crate::{Effect, LinkId, Now, Peer};
+use crate::ring::{Context, RingState, Router};
+use crate::{Effect, LinkId, Now};
 
 /// Unanswered Attach requests after which a link is closed.
 const ATTACH_TRIES: u8 = 3;
@@ -127,11 +128,37 @@ impl LeafLinks {
     }
 }
 
-impl Peer {
+impl RingState {
+    /// Whether this leaf may link to one more node. Half of its slots stay free for gateways.
+    pub(in crate::ring) fn leaf_has_slot_for(&self, peer: Did) -> bool {
+        self.role
+            .leaf()
+            .is_some_and(|leaf| leaf.links.contains(peer) || leaf.links.count() < self.leaves_max())
+    }
+
+    pub(in crate::ring) fn leaf_dial_failed(&mut self, peer: Did, now: Now) {
+        let leaf = self.role.leaf_mut();
+        if let Some(at_ms) = leaf.and_then(|leaf| leaf.links.dialled.get_mut(&peer)) {
+            *at_ms = now.steady_ms.saturating_add(DIAL_FAILED_MS);
+        }
+    }
+
+    pub(in crate::ring) fn note_leaf_link_used(&mut self, peer: Did) {
+        if let Some(leaf) = self.role.leaf_mut()
+            && let Some(state) = leaf.links.links.get_mut(&peer)
+            && let Remote::Leaf { used } = &mut state.remote
+        {
+            *used = true;
+        }
+    }
+}
+
+impl<C: Context> Router<'_, C> {
     /// The links of this leaf to `peer` may have changed.
     pub(in crate::ring) fn leaf_links_changed(&mut self, peer: Did, now: Now) {
-        let link = self.links.to(peer);
-        let Some(links) = self.ring.role.leaf_mut().map(|leaf| &mut leaf.links) else {
+        let link = self.links().to(peer);
+        let ring_state = self.state();
+        let Some(links) = ring_state.role.leaf_mut().map(|leaf| &mut leaf.links) else {
             return;
         };
         if links.links.get(&peer).map(|it| it.link) == link {
@@ -144,29 +171,22 @@ impl Peer {
                 link,
                 order: links.opened,
                 remote: Remote::Unknown { tries: 0 },
-                preference: self.ring.routing.servers.preference(peer),
+                preference: ring_state.routing.servers.preference(peer),
                 is_kept: false,
             };
             links.links.insert(peer, state);
             links.dialled.remove(&peer);
-            self.ring.failures.remove(&peer);
+            ring_state.failures.remove(&peer);
             self.send_attach(peer, now);
             self.challenge(peer, now);
         }
         self.leaf_roles_changed(now);
     }
 
-    /// Whether this leaf may link to one more node. Half of its slots stay free for gateways.
-    pub(in crate::ring) fn leaf_has_slot_for(&self, peer: Did) -> bool {
-        self.ring.role.leaf().is_some_and(|leaf| {
-            leaf.links.contains(peer) || leaf.links.count() < self.ring.leaves_max()
-        })
-    }
-
     /// Asks for the role of a linked node again.
     pub(super) fn attach_again(&mut self, peer: Did, now: Now) {
         if let Some(state) = self
-            .ring
+            .state()
             .role
             .leaf_mut()
             .and_then(|leaf| leaf.links.links.get_mut(&peer))
@@ -179,21 +199,21 @@ impl Peer {
 
     /// Chooses the gateway again, after the known servers have changed.
     pub(in crate::ring) fn rank_gateways(&mut self, now: Now) {
-        for (&peer, state) in self
-            .ring
+        let ring_state = self.state();
+        for (&peer, state) in ring_state
             .role
             .leaf_mut()
             .into_iter()
             .flat_map(|leaf| &mut leaf.links.links)
         {
-            state.preference = self.ring.routing.servers.preference(peer);
+            state.preference = ring_state.routing.servers.preference(peer);
         }
         self.leaf_roles_changed(now);
     }
 
     /// Closes the oldest link that leads to no server, gateway or housemate. Returns whether there was one.
     pub(in crate::ring) fn close_spare_link(&mut self, now: Now) -> bool {
-        let ring = &self.ring;
+        let ring = self.view();
         let spare = ring
             .role
             .leaf()
@@ -212,7 +232,7 @@ impl Peer {
     }
 
     fn send_attach(&mut self, peer: Did, now: Now) {
-        let Some((leaf, ring)) = self.ring.role.leaf_and_chord_mut() else {
+        let Some((leaf, ring)) = self.state().role.leaf_and_chord_mut() else {
             return;
         };
         let standby = leaf.links.is_standby(peer);
@@ -242,7 +262,7 @@ impl Peer {
         result: &Result<RingAnswer, RingError>,
         now: Now,
     ) {
-        let Some(leaf) = self.ring.role.leaf_mut() else {
+        let Some(leaf) = self.state().role.leaf_mut() else {
             return;
         };
         let Some(state) = leaf.links.links.get_mut(&peer).filter(|it| it.link == link) else {
@@ -267,7 +287,7 @@ impl Peer {
         if refusal != LeafRefusal::NoAnswer && self.return_if_refused(peer, now) {
             return;
         }
-        if let Some(leaf) = self.ring.role.leaf_mut() {
+        if let Some(leaf) = self.state().role.leaf_mut() {
             let code = refusal.code();
             if leaf.links.gateway().is_none() {
                 tracing::warn!(%peer, code, "the node does not accept this leaf");
@@ -279,23 +299,28 @@ impl Peer {
 
     /// Updates the next hop, the registration and the waiting strays.
     fn leaf_roles_changed(&mut self, now: Now) {
-        let Some((leaf, ring)) = self.ring.role.leaf_and_chord_mut() else {
+        let ring_state = self.state();
+        let Some((leaf, ring)) = ring_state.role.leaf_and_chord_mut() else {
             return;
         };
         let uplink = leaf.links.uplink();
-        if self.ring.linked.first().copied() != uplink {
-            self.outbound.strays = None;
-            if let Some(former) = self.ring.linked.pop_first() {
+        let has_changed = ring_state.linked.first().copied() != uplink;
+        if has_changed {
+            if let Some(former) = ring_state.linked.pop_first() {
                 ring.handle_unlinked(former, now.steady_ms);
             }
             if let Some(uplink) = uplink {
-                self.ring.linked.insert(uplink);
+                ring_state.linked.insert(uplink);
                 ring.handle_linked(uplink, now.steady_ms);
             }
         }
-        let high_water = self.ring.linked_high_water.max(leaf.links.count());
-        self.ring.linked_high_water = high_water;
-        for (link, lane, payload) in std::mem::take(&mut leaf.links.strays) {
+        let high_water = ring_state.linked_high_water.max(leaf.links.count());
+        ring_state.linked_high_water = high_water;
+        let strays = std::mem::take(&mut leaf.links.strays);
+        if has_changed {
+            self.cx.routes_changed();
+        }
+        for (link, lane, payload) in strays {
             self.take_stray_message(link, lane, payload, now);
         }
         self.refresh_registration(now);
@@ -310,10 +335,11 @@ impl Peer {
         payload: Verified<Payload>,
         now: Now,
     ) {
-        let Some(links) = self.ring.role.leaf_mut().map(|leaf| &mut leaf.links) else {
+        let own = self.view().own;
+        let Some(links) = self.state().role.leaf_mut().map(|leaf| &mut leaf.links) else {
             return;
         };
-        let is_waypoint = payload.relay().destination == self.did;
+        let is_waypoint = payload.relay().destination == own;
         let why = match links.remote(lane.0).filter(|_| !is_waypoint) {
             Some(Remote::Ring) => return self.send_back(link, lane, payload, now),
             Some(Remote::Unknown { .. }) if links.strays.len() < STRAYS_MAX => {
@@ -328,48 +354,33 @@ impl Peer {
     /// A leaf links to another leaf once it has admitted a message from it.
     pub(crate) fn note_correspondent(&mut self, payload: &Verified<Payload>, now: Now) {
         let origin = payload.origin();
-        if !self.is_leaf() || payload.class() == Class::Control {
+        if !self.view().is_leaf() || payload.class() == Class::Control {
             return;
         }
-        self.note_leaf_link_used(origin);
+        self.state().note_leaf_link_used(origin);
         // Outside ring messages, only a leaf asks for replies through a waypoint.
         let wanted = payload.relay().reply_via.is_some()
-            && !self.is_detached()
-            && self.links.to(origin).is_none()
-            && self.leaf_has_slot_for(origin)
-            && self.accepts(origin).is_ok()
-            && !self.was_refused_by(origin, now);
-        let links_max = self.ring.leaves_max();
-        let Some(leaf) = self.ring.role.leaf_mut().filter(|_| wanted) else {
+            && !self.view().is_detached()
+            && self.links().to(origin).is_none()
+            && self.view().leaf_has_slot_for(origin)
+            && self.cx.accepts(origin).is_ok()
+            && !self.view().was_refused_by(origin, now);
+        let links_max = self.view().leaves_max();
+        let Some(leaf) = self.state().role.leaf_mut().filter(|_| wanted) else {
             return;
         };
         let dialled = &mut leaf.links.dialled;
         dialled.retain(|_, at_ms| now.steady_ms < *at_ms);
         if dialled.len() + leaf.links.links.len() < links_max && !dialled.contains_key(&origin) {
             dialled.insert(origin, now.steady_ms.saturating_add(DIAL_AGAIN_MS));
-            self.effects.push_back(Effect::Connect { peer: origin });
-        }
-    }
-
-    pub(in crate::ring) fn leaf_dial_failed(&mut self, peer: Did, now: Now) {
-        let leaf = self.ring.role.leaf_mut();
-        if let Some(at_ms) = leaf.and_then(|leaf| leaf.links.dialled.get_mut(&peer)) {
-            *at_ms = now.steady_ms.saturating_add(DIAL_FAILED_MS);
-        }
-    }
-
-    pub(in crate::ring) fn note_leaf_link_used(&mut self, peer: Did) {
-        if let Some(leaf) = self.ring.role.leaf_mut()
-            && let Some(state) = leaf.links.links.get_mut(&peer)
-            && let Remote::Leaf { used } = &mut state.remote
-        {
-            *used = true;
+            self.cx.emit(Effect::Connect { peer: origin });
         }
     }
 
     /// Closes idle links to other leaves.
     pub(super) fn leaf_links_timeout(&mut self, now: Now) {
-        let Some(links) = self.ring.role.leaf_mut().map(|leaf| &mut leaf.links) else {
+        let ring_state = self.state();
+        let Some(links) = ring_state.role.leaf_mut().map(|leaf| &mut leaf.links) else {
             return;
         };
         let due = links.idle_check_ms.take_if(|at_ms| *at_ms <= now.steady_ms);
@@ -380,8 +391,8 @@ impl Peer {
         for (&peer, state) in &mut links.links {
             if let Remote::Leaf { used } = &mut state.remote {
                 links.idle_check_ms = Some(now.steady_ms.saturating_add(IDLE_MS));
-                let is_kept = state.is_kept || self.ring.routing.servers.is_housemate(peer);
-                if !std::mem::take(used) && !is_kept && !self.ring.pinned.contains(&peer) {
+                let is_kept = state.is_kept || ring_state.routing.servers.is_housemate(peer);
+                if !std::mem::take(used) && !is_kept && !ring_state.pinned.contains(&peer) {
                     idle.push(peer);
                 }
             }

@@ -22,8 +22,9 @@ use overlane_core::ring::{
 };
 use overlane_core::{Backoff, Coded, Did, Fault};
 
-use super::{RingState, Role};
-use crate::{Effect, LinkId, Now, Peer};
+use super::{Context, RingState, Role, Router};
+use crate::links::LinkTable;
+use crate::{LinkId, Now};
 
 use links::LeafLinks;
 use registration::Registration;
@@ -212,39 +213,19 @@ impl RingState {
             Role::Unjoined => &[],
         }
     }
-}
 
-impl Peer {
-    /// Joins the overlay as a leaf, in place of [`join_ring`](Self::join_ring). A leaf is reachable
-    /// by its DID, but forwards nothing and holds no mail for others. `seed` must be random.
-    pub fn join_as_leaf(&mut self, seed: [u8; 32], now: Now) {
-        let leaf = Leaf::new(super::config_of(seed).seed);
-        let linked = std::mem::take(&mut self.ring.linked);
-        let ring = Ring::new_leaf(self.did, super::config_of(seed), now.steady_ms);
-        self.ring.role.join_as_leaf(ring, leaf);
-        self.seed_ids(seed);
-        for peer in linked {
-            self.ring_links_changed(peer, now);
-        }
-        self.settle(now);
-    }
-
-    /// Keeps a leaf to one link: it opens no standby link and none to other leaves, and declines offers.
-    /// Call it after [`join_as_leaf`](Self::join_as_leaf). It does nothing on a ring node.
-    pub fn set_metered(&mut self, is_metered: bool) {
-        if let Some(leaf) = self.ring.role.leaf_mut() {
+    pub(crate) fn set_metered(&mut self, is_metered: bool) {
+        if let Some(leaf) = self.role.leaf_mut() {
             leaf.is_metered = is_metered;
         }
     }
 
-    /// Whether this node is a leaf, or uses the leaf protocol because it [is detached](Self::is_detached).
-    pub fn is_leaf(&self) -> bool {
-        self.ring.role.leaf().is_some()
+    pub(crate) fn is_leaf(&self) -> bool {
+        self.role.leaf().is_some()
     }
 
-    /// This leaf's connection to the overlay; `None` on a ring node.
-    pub fn leaf_status(&self) -> Option<LeafStatus> {
-        let leaf = self.ring.role.leaf()?;
+    pub(crate) fn leaf_status(&self) -> Option<LeafStatus> {
+        let leaf = self.role.leaf()?;
         let refusals = leaf.refusals.iter();
         Some(LeafStatus {
             gateway: leaf.links.gateway(),
@@ -253,43 +234,57 @@ impl Peer {
         })
     }
 
-    /// Until when, on the monotonic clock, a driver should not redial a node that refused this leaf.
-    pub fn leaf_retry_ms(&self, node: Did) -> Option<u64> {
-        Some(self.ring.role.leaf()?.refusals.get(&node)?.1)
+    pub(crate) fn leaf_retry_ms(&self, node: Did) -> Option<u64> {
+        Some(self.role.leaf()?.refusals.get(&node)?.1)
     }
 
-    /// Whether `peer` is a linked leaf.
-    pub fn is_leaf_link(&self, peer: Did) -> bool {
-        match self.ring.role.leaf() {
+    pub(crate) fn is_leaf_link(&self, peer: Did) -> bool {
+        match self.role.leaf() {
             Some(leaf) => leaf.links.is_leaf(peer),
-            None => self.ring.serving.has_leaf(peer),
+            None => self.serving.has_leaf(peer),
         }
     }
 
-    /// On a leaf, whether the link to `peer` still waits for its role to be accepted.
-    pub fn is_attaching(&self, peer: Did) -> bool {
-        let leaf = self.ring.role.leaf();
+    pub(crate) fn is_attaching(&self, peer: Did) -> bool {
+        let leaf = self.role.leaf();
         leaf.is_some_and(|leaf| leaf.links.is_attaching(peer))
     }
 
-    /// The linked leaves.
-    pub fn leaves(&self) -> Vec<Did> {
-        let mut leaves: Vec<Did> = self.links.iter().map(|(_, peer)| peer).collect();
+    pub(crate) fn leaves(&self, links: &LinkTable) -> Vec<Did> {
+        let mut leaves: Vec<Did> = links.iter().map(|(_, peer)| peer).collect();
         leaves.retain(|&peer| self.is_leaf_link(peer));
         leaves.sort_unstable();
         leaves.dedup();
         leaves
     }
 
-    /// Whether some link leads to a node that is not known to be a leaf.
-    pub fn has_ring_link(&self) -> bool {
-        !self.ring.is_alone()
+    /// Whether this is a leaf that `node` has recently refused.
+    pub(super) fn was_refused_by(&self, node: Did, now: Now) -> bool {
+        let leaf = self.role.leaf();
+        leaf.is_some_and(|leaf| leaf.refusal(node, now).is_some())
     }
 
-    /// Whether this is a leaf that `node` has recently refused.
-    pub(crate) fn was_refused_by(&self, node: Did, now: Now) -> bool {
-        let leaf = self.ring.role.leaf();
-        leaf.is_some_and(|leaf| leaf.refusal(node, now).is_some())
+    pub(super) fn leaf_due_ms(&self) -> Option<u64> {
+        match self.role.leaf() {
+            Some(leaf) => {
+                let due = [leaf.links.due_ms(), leaf.registration.due_ms()];
+                due.into_iter().flatten().min()
+            }
+            None => self.serving.due_ms(),
+        }
+    }
+}
+
+impl<C: Context> Router<'_, C> {
+    pub(crate) fn join_as_leaf(&mut self, seed: [u8; 32], now: Now) {
+        let leaf = Leaf::new(super::config_of(seed).seed);
+        let linked = std::mem::take(&mut self.state().linked);
+        let ring = Ring::new_leaf(self.view().own, super::config_of(seed), now.steady_ms);
+        self.state().role.join_as_leaf(ring, leaf);
+        self.state().seed_ids(seed);
+        for peer in linked {
+            self.links_changed(peer, now);
+        }
     }
 
     /// Answers a leaf's request. `carrier` is the linked peer that brought it.
@@ -301,13 +296,13 @@ impl Peer {
         now: Now,
     ) {
         if from == carrier
-            && let Some(reply) = self.take_spare_request(from, bytes, now)
-            && let Some(ring) = self.ring.role.chord_mut()
+            && let Some(reply) = self.state().take_spare_request(from, bytes, now)
+            && let Some(ring) = self.state().role.chord_mut()
         {
             // Through a waypoint, it could arrive after a newer introduction.
             return ring.answer(from, None, id, Ok(reply));
         }
-        let reply = match (LeafMessage::from_bytes(bytes), self.is_leaf()) {
+        let reply = match (LeafMessage::from_bytes(bytes), self.view().is_leaf()) {
             // It describes a link, so it counts only on that link.
             (Ok(LeafMessage::Attach { .. }), _)
                 if carrier != from || self.is_attach_outdated(from) =>
@@ -318,7 +313,7 @@ impl Peer {
             (Ok(LeafMessage::Attach { standby }), false) => self.attach_leaf(from, standby, now),
             (Ok(LeafMessage::Register { .. }), true) => Err(LeafRefusal::NotResponsible),
             (Ok(LeafMessage::Register { gateway }), false) => {
-                self.ring.register_leaf(from, gateway, now)
+                self.state().register_leaf(from, gateway, now)
             }
             _ => Err(LeafRefusal::Unsupported),
         };
@@ -326,16 +321,16 @@ impl Peer {
             RenewalMessage::from_bytes(bytes),
             RoutingMessage::from_bytes(bytes),
         ) {
-            (Ok(request), _) => self.take_renewal_request(from, request, now),
+            (Ok(request), _) => self.state().take_renewal_request(from, request, now),
             (_, Ok(request)) => self
                 .take_routing_request(from, carrier, &request, now)
                 .ok_or(LeafRefusal::Unsupported),
             _ => reply.map(|message| message.to_bytes()),
         };
         if let Err(refusal) = reply {
-            crate::counters::count(&mut self.counters.offers_declined, refusal.code());
+            crate::counters::count(&mut self.cx.counters().offers_declined, refusal.code());
         }
-        if let Some(ring) = self.ring.role.chord_mut() {
+        if let Some(ring) = self.state().role.chord_mut() {
             ring.answer(from, via, id, reply.map_err(|it| it.code().to_owned()));
         }
     }
@@ -347,42 +342,31 @@ impl Peer {
         result: &Result<RingAnswer, RingError>,
         now: Now,
     ) -> bool {
-        let leaf = self.ring.role.leaf_mut();
+        let leaf = self.state().role.leaf_mut();
         match leaf.and_then(|leaf| leaf.requests.remove(&id)) {
             Some(Request::Attach(peer, link)) => self.attach_answered(peer, link, result, now),
-            Some(Request::Lookup) => self.lookup_answered(result, now),
+            Some(Request::Lookup) => self.state().lookup_answered(result, now),
             Some(Request::Register(node)) => self.register_answered(node, result, now),
-            Some(Request::Maintain) => self.maintain_answered(result),
-            None => return self.renewal_answered(id, result, now),
+            Some(Request::Maintain) => self.state().maintain_answered(result),
+            None => return self.state().renewal_answered(id, result, now),
         }
         true
     }
 
-    pub(super) fn leaf_due_ms(&self) -> Option<u64> {
-        match self.ring.role.leaf() {
-            Some(leaf) => {
-                let due = [leaf.links.due_ms(), leaf.registration.due_ms()];
-                due.into_iter().flatten().min()
-            }
-            None => self.ring.serving.due_ms(),
-        }
-    }
-
     pub(super) fn leaf_timeout(&mut self, now: Now) {
-        if self.is_leaf() {
+        if self.view().is_leaf() {
             self.leaf_links_timeout(now);
             self.refresh_registration(now);
         } else {
             self.serving_timeout(now);
-            self.renewals_timeout(now);
+            self.state().renewals_timeout(now);
         }
     }
 
     pub(super) fn close_link_to(&mut self, peer: Did, now: Now) {
-        if let Some(link) = self.links.to(peer) {
-            self.effects.push_back(Effect::Close { link });
-            self.links.gone(link);
-            self.ring_links_changed(peer, now);
+        if let Some(link) = self.links().to(peer) {
+            self.cx.close_link(link);
+            self.links_changed(peer, now);
         }
     }
 }

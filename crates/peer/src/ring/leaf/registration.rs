@@ -11,7 +11,8 @@ use overlane_core::ring::{LeafMessage, RenewalMessage, RingAnswer, RingError};
 use overlane_core::{Backoff, Did};
 
 use super::{LEAF_LEASE_MS, LeafRefusal, Request, reply_of};
-use crate::{Effect, Now, Peer};
+use crate::ring::{Context, RingState, Router};
+use crate::{Effect, Now};
 
 /// The time between rounds in a stable ring.
 pub(super) const RENEW_MS: u64 = 15_000;
@@ -94,20 +95,10 @@ impl Registration {
     }
 }
 
-impl Peer {
-    /// Registers again now if `remote` is this leaf's gateway.
-    pub(crate) fn restart_registration(&mut self, remote: Did, now: Now) {
-        if let Some(leaf) = self.ring.role.leaf_mut()
-            && leaf.registration.gateway == Some(remote)
-        {
-            leaf.registration.gateway = None;
-            self.refresh_registration(now);
-        }
-    }
-
+impl RingState {
     /// Starts a round now if `remote` is the gateway, which no longer maintains the registrations.
     pub(super) fn resume_rounds(&mut self, remote: Did, now: Now) {
-        let leaf = self.ring.role.leaf_mut();
+        let leaf = self.role.leaf_mut();
         let Some(leaf) = leaf.filter(|leaf| leaf.registration.gateway == Some(remote)) else {
             return;
         };
@@ -124,7 +115,7 @@ impl Peer {
 
     /// Starts quick rounds if `node`, which has left the ring, was a registrar.
     pub(in crate::ring) fn registrar_left(&mut self, node: Did, now: Now) {
-        if let Some(state) = self.ring.role.leaf_mut().map(|leaf| &mut leaf.registration)
+        if let Some(state) = self.role.leaf_mut().map(|leaf| &mut leaf.registration)
             && state.registrars.remove(&node).is_some()
         {
             (state.is_maintained, state.quiet_rounds) = (false, 0);
@@ -136,7 +127,7 @@ impl Peer {
 
     /// Asks the gateway to take over, if a round has ended with a stable result.
     fn request_maintenance(&mut self, now: Now) {
-        let Some((leaf, ring)) = self.ring.role.leaf_and_chord_mut() else {
+        let Some((leaf, ring)) = self.role.leaf_and_chord_mut() else {
             return;
         };
         let state = &mut leaf.registration;
@@ -154,7 +145,7 @@ impl Peer {
     }
 
     pub(super) fn maintain_answered(&mut self, result: &Result<RingAnswer, RingError>) {
-        let Some(state) = self.ring.role.leaf_mut().map(|leaf| &mut leaf.registration) else {
+        let Some(state) = self.role.leaf_mut().map(|leaf| &mut leaf.registration) else {
             return;
         };
         state.is_maintained = reply_of(result) == Some(LeafMessage::Accepted);
@@ -163,43 +154,8 @@ impl Peer {
         }
     }
 
-    /// Starts a round if one is due or the gateway changed.
-    pub(super) fn refresh_registration(&mut self, now: Now) {
-        let Some((leaf, ring)) = self.ring.role.leaf_and_chord_mut() else {
-            return;
-        };
-        let gateway = leaf.links.gateway();
-        if gateway != leaf.registration.gateway {
-            // Forgetting the holders makes the leaf fetch the mail that arrived meanwhile.
-            leaf.registration = Registration {
-                gateway,
-                next_ms: gateway.map(|_| now.steady_ms),
-                ..Registration::default()
-            };
-            leaf.requests
-                .retain(|_, it| matches!(it, Request::Attach(..)));
-        }
-        let next_ms = &mut leaf.registration.next_ms;
-        if next_ms.take_if(|at_ms| *at_ms <= now.steady_ms).is_none() {
-            return;
-        }
-        leaf.refusals.retain(|_, it| it.1 > now.steady_ms);
-        let state = &mut leaf.registration;
-        if state.is_maintained {
-            for end_ms in state.registrars.values_mut() {
-                *end_ms = now.steady_ms.saturating_add(LEAF_LEASE_MS);
-            }
-            state.end_round(now);
-            return self.dial_standby(now);
-        }
-        match ring.chain(self.did, now.steady_ms) {
-            Ok(id) => drop(leaf.requests.insert(id, Request::Lookup)),
-            Err(_) => leaf.registration.end_round(now),
-        }
-    }
-
     pub(super) fn lookup_answered(&mut self, result: &Result<RingAnswer, RingError>, now: Now) {
-        let Some((leaf, ring)) = self.ring.role.leaf_and_chord_mut() else {
+        let Some((leaf, ring)) = self.role.leaf_and_chord_mut() else {
             return;
         };
         let Some(gateway) = leaf.registration.gateway else {
@@ -238,6 +194,54 @@ impl Peer {
             self.request_maintenance(now);
         }
     }
+}
+
+impl<C: Context> Router<'_, C> {
+    /// Registers again now if `remote` is this leaf's gateway.
+    pub(crate) fn restart_registration(&mut self, remote: Did, now: Now) {
+        if let Some(leaf) = self.state().role.leaf_mut()
+            && leaf.registration.gateway == Some(remote)
+        {
+            leaf.registration.gateway = None;
+            self.refresh_registration(now);
+        }
+    }
+
+    /// Starts a round if one is due or the gateway changed.
+    pub(super) fn refresh_registration(&mut self, now: Now) {
+        let own = self.view().own;
+        let Some((leaf, ring)) = self.state().role.leaf_and_chord_mut() else {
+            return;
+        };
+        let gateway = leaf.links.gateway();
+        if gateway != leaf.registration.gateway {
+            // Forgetting the holders makes the leaf fetch the mail that arrived meanwhile.
+            leaf.registration = Registration {
+                gateway,
+                next_ms: gateway.map(|_| now.steady_ms),
+                ..Registration::default()
+            };
+            leaf.requests
+                .retain(|_, it| matches!(it, Request::Attach(..)));
+        }
+        let next_ms = &mut leaf.registration.next_ms;
+        if next_ms.take_if(|at_ms| *at_ms <= now.steady_ms).is_none() {
+            return;
+        }
+        leaf.refusals.retain(|_, it| it.1 > now.steady_ms);
+        let state = &mut leaf.registration;
+        if state.is_maintained {
+            for end_ms in state.registrars.values_mut() {
+                *end_ms = now.steady_ms.saturating_add(LEAF_LEASE_MS);
+            }
+            state.end_round(now);
+            return self.dial_standby(now);
+        }
+        match ring.chain(own, now.steady_ms) {
+            Ok(id) => drop(leaf.requests.insert(id, Request::Lookup)),
+            Err(_) => leaf.registration.end_round(now),
+        }
+    }
 
     pub(super) fn register_answered(
         &mut self,
@@ -245,7 +249,7 @@ impl Peer {
         result: &Result<RingAnswer, RingError>,
         now: Now,
     ) {
-        let Some(leaf) = self.ring.role.leaf_mut() else {
+        let Some(leaf) = self.state().role.leaf_mut() else {
             return;
         };
         let state = &mut leaf.registration;
@@ -272,7 +276,7 @@ impl Peer {
             }
         }
         if has_ended {
-            self.request_maintenance(now);
+            self.state().request_maintenance(now);
         }
         self.dial_standby(now);
     }
@@ -280,11 +284,11 @@ impl Peer {
     /// Opens a second link, to a registrar, so that the leaf outlives its gateway.
     fn dial_standby(&mut self, now: Now) {
         // A detached node dials another server instead, and its registrars may be the very nodes that it cannot link to.
-        if self.is_detached() {
+        if self.view().is_detached() {
             return;
         }
-        let has_room = self.ring.link_count() < self.ring.leaves_max();
-        let Some(leaf) = self.ring.role.leaf_mut() else {
+        let has_room = self.view().link_count() < self.view().leaves_max();
+        let Some(leaf) = self.state().role.leaf_mut() else {
             return;
         };
         let is_due = leaf.registration.standby_ms <= now.steady_ms;
@@ -299,7 +303,7 @@ impl Peer {
         if let Some(&peer) = turn.and_then(|turn| nodes.get(turn)) {
             let pause_ms = STANDBY_DIALS.next_ms(&mut state.standby_dials);
             state.standby_ms = now.steady_ms.saturating_add(pause_ms);
-            self.effects.push_back(Effect::Connect { peer });
+            self.cx.emit(Effect::Connect { peer });
         }
     }
 }

@@ -12,7 +12,8 @@ use overlane_core::ring::{LeafMessage, RenewalMessage, RequestId, RingAnswer, Ri
 
 use super::LeafRefusal;
 use super::registration::RENEW_MS;
-use crate::{Now, Peer};
+use crate::Now;
+use crate::ring::RingState;
 
 /// The most requests in flight. Others wait for their turn.
 const RENEWALS_IN_FLIGHT_MAX: usize = 64;
@@ -86,7 +87,7 @@ impl Renewals {
     }
 }
 
-impl Peer {
+impl RingState {
     /// Returns the reply to a request of `from`.
     pub(super) fn take_renewal_request(
         &mut self,
@@ -95,14 +96,14 @@ impl Peer {
         now: Now,
     ) -> Result<Vec<u8>, LeafRefusal> {
         match request {
-            RenewalMessage::Maintain(registrars) if self.ring.serving.has_leaf(from) => {
-                let renewals = &mut self.ring.serving.renewals;
+            RenewalMessage::Maintain(registrars) if self.serving.has_leaf(from) => {
+                let renewals = &mut self.serving.renewals;
                 renewals.registrars.insert(from, registrars);
                 let at_ms = now.steady_ms.saturating_add(RENEW_MS);
                 renewals.next_ms.get_or_insert(at_ms);
             }
             RenewalMessage::Renew(mut leaves) => {
-                leaves.retain(|&leaf| !self.ring.renew_leaf(leaf, from, now));
+                leaves.retain(|&leaf| !self.renew_leaf(leaf, from, now));
                 return Ok(RenewalMessage::Stale(leaves).to_bytes());
             }
             RenewalMessage::Refresh => self.resume_rounds(from, now),
@@ -118,7 +119,7 @@ impl Peer {
         result: &Result<RingAnswer, RingError>,
         now: Now,
     ) -> bool {
-        let renewals = &mut self.ring.serving.renewals;
+        let renewals = &mut self.serving.renewals;
         let Some(request) = renewals.requests.remove(&id) else {
             return false;
         };
@@ -132,10 +133,10 @@ impl Peer {
 
     /// Starts a round if one is due and the last one has sent all its renewals.
     pub(super) fn renewals_timeout(&mut self, now: Now) {
-        let own = self.did;
-        let successor = self.ring().and_then(|ring| ring.members().first());
+        let own = self.own;
+        let successor = self.role.chord().and_then(|ring| ring.members().first());
         let registrars_needed = 1 + usize::from(successor.is_some_and(|node| node != own));
-        let renewals = &mut self.ring.serving.renewals;
+        let renewals = &mut self.serving.renewals;
         let due = renewals.next_ms.take_if(|at_ms| *at_ms <= now.steady_ms);
         if due.is_none() || renewals.registrars.is_empty() {
             return;
@@ -146,8 +147,8 @@ impl Peer {
         }
         for (leaf, registrars) in renewals.registrars.clone() {
             let is_stale = registrars.len() < registrars_needed
-                || (registrars.contains(&own) && !self.ring.is_next_to(leaf));
-            let renewals = &mut self.ring.serving.renewals;
+                || (registrars.contains(&own) && !self.is_next_to(leaf));
+            let renewals = &mut self.serving.renewals;
             if is_stale {
                 renewals.mark_stale(leaf);
                 continue;
@@ -160,8 +161,8 @@ impl Peer {
     }
 
     fn send_renewals(&mut self, now: Now) {
-        let renewals = &mut self.ring.serving.renewals;
-        while let Some(ring) = self.ring.role.chord_mut()
+        let renewals = &mut self.serving.renewals;
+        while let Some(ring) = self.role.chord_mut()
             && let Some((to, request)) = renewals.next_request()
         {
             match ring.offer(to, request.to_bytes(), now.steady_ms) {

@@ -15,7 +15,8 @@ use overlane_core::transaction::{HOP_BUDGET_MAX, Message, Payload, RelayFields};
 use super::renewal::Renewals;
 use super::{LeafRefusal, RingState};
 use crate::driver::LinkBudget;
-use crate::{LinkId, Now, Peer};
+use crate::ring::{Context, Router, SlotKind};
+use crate::{LinkId, Now};
 
 /// How long a registration lasts unless the leaf renews it.
 pub const LEAF_LEASE_MS: u64 = 90_000;
@@ -279,68 +280,65 @@ impl RingState {
             handed_off: true,
         })
     }
-}
 
-impl Peer {
-    /// The most leaves that this node links to at once.
-    pub fn leaves_max(&self) -> usize {
+    /// The limit on leaves that the user sees. A detached node reports its limit as a ring node.
+    pub(crate) fn leaf_limit(&self) -> usize {
         match self.is_detached() {
-            true => self.ring.budget.leaves_max(),
-            false => self.ring.leaves_max(),
+            true => self.budget.leaves_max(),
+            false => self.leaves_max(),
         }
     }
 
-    /// Sets the most leaves that this ring node serves. With `None` it follows the link limit.
-    pub fn set_leaves_max(&mut self, leaves_max: Option<usize>) {
-        self.ring.budget = LinkBudget::new(self.ring.budget.links_max, leaves_max);
+    pub(crate) fn set_leaves_max(&mut self, leaves_max: Option<usize>) {
+        self.budget = LinkBudget::new(self.budget.links_max, leaves_max);
     }
 
-    /// The usage of that limit; `None` on a leaf.
-    pub fn leaves_bound(&self) -> Option<Bound> {
+    pub(crate) fn leaves_bound(&self) -> Option<Bound> {
         (!self.is_leaf() || self.is_detached()).then(|| Bound {
             name: "leaves.max",
-            limit: self.leaves_max() as u64,
-            current: self.ring.serving.accepted() as u64,
-            high_water: self.ring.serving.high_water as u64,
+            limit: self.leaf_limit() as u64,
+            current: self.serving.accepted() as u64,
+            high_water: self.serving.high_water as u64,
             unit: "leaves",
             at_limit: "further leaves are refused with leaf/full, and retry",
         })
     }
 
-    /// How often a leaf without a gateway was refused, and when last, on the monotonic clock.
-    pub fn leaves_refused(&self) -> (u64, Option<u64>) {
-        self.ring.serving.refusals
+    pub(crate) fn leaves_refused(&self) -> (u64, Option<u64>) {
+        self.serving.refusals
     }
 
-    /// The refused leaves that have not been accepted since, each with the monotonic time of its
-    /// last refusal.
-    pub fn refused_leaves(&self) -> Vec<(Did, u64)> {
-        Vec::from_iter(self.ring.serving.refused.clone())
+    pub(crate) fn refused_leaves(&self) -> Vec<(Did, u64)> {
+        Vec::from_iter(self.serving.refused.clone())
     }
+}
 
+impl<C: Context> Router<'_, C> {
     /// Learns a link's role from a control message. This precedes admission, so that the streams of
     /// a leaf are charged to a leaf slot from its Attach on.
     pub(crate) fn note_role(&mut self, link: LinkId, payload: &Verified<Payload>, now: Now) {
-        let (Message::Control(body), Some(state)) = (payload.message(), self.links.link(link))
+        let (Message::Control(body), Some(state)) = (payload.message(), self.links().link(link))
         else {
             return;
         };
         let (peer, slot) = (state.peer, state.slot);
-        if payload.origin() != peer || slot.is_leaf() || self.is_leaf() {
+        if payload.origin() != peer || slot.is_leaf() || self.view().is_leaf() {
             return;
         }
         if let Ok(RingMessage::Offer { offer, .. }) = RingMessage::from_body(body)
             && let Ok(LeafMessage::Attach { .. }) = LeafMessage::from_bytes(&offer)
         {
-            if self.links.to(peer).is_some() {
-                let newest = self.ring.serving.attach_links.entry(peer).or_insert(link);
+            if self.links().to(peer).is_some() {
+                let newest = self
+                    .state()
+                    .serving
+                    .attach_links
+                    .entry(peer)
+                    .or_insert(link);
                 *newest = link.max(*newest);
             }
-            if let Some(leaf_slot) = self.engine.claim_leaf_slot(peer) {
-                self.engine.release_slot(slot);
-                self.links.set_slot(link, leaf_slot);
-            }
-        } else if self.ring.serving.undecided.remove(&peer).is_some() {
+            self.cx.change_slot(link, SlotKind::Leaf);
+        } else if self.state().serving.undecided.remove(&peer).is_some() {
             self.make_room(peer, now);
         }
     }
@@ -348,11 +346,11 @@ impl Peer {
     /// Whether a newer link has replaced the one that brought an Attach. A detached node that has restarted since is
     /// in the ring again.
     pub(super) fn is_attach_outdated(&self, peer: Did) -> bool {
-        self.ring
+        self.view()
             .serving
             .attach_links
             .get(&peer)
-            .is_some_and(|&link| Some(link) < self.links.to(peer))
+            .is_some_and(|&link| Some(link) < self.links().to(peer))
     }
 
     /// Takes the link to `leaf` out of the ring, whether the leaf is accepted or not.
@@ -362,21 +360,21 @@ impl Peer {
         standby: bool,
         now: Now,
     ) -> Result<LeafMessage, LeafRefusal> {
-        let link = self.links.to(leaf).ok_or(LeafRefusal::NoAnswer)?;
-        if !self.ring.serving.has_leaf(leaf) {
+        let link = self.links().to(leaf).ok_or(LeafRefusal::NoAnswer)?;
+        if !self.view().serving.has_leaf(leaf) {
             let mut attached = Attached {
                 link,
                 standby,
                 refused_ms: None,
             };
             // Standby links leave half of the slots to leaves that have no other way in.
-            let limit = self.ring.leaves_max() / if standby { 2 } else { 1 };
+            let limit = self.view().leaves_max() / if standby { 2 } else { 1 };
             // Guests that need their links can fill the leaves' slots.
-            let has_guests = self.ring.ring_link_count() > self.ring.unreserved_slots()
-                && self.ring.seated_guests() > 0;
-            let is_short = (self.ring.budget.is_shared() || has_guests)
-                && self.ring.has_fewer_free(FREE_TO_ACCEPT);
-            let serving = &mut self.ring.serving;
+            let has_guests = self.view().ring_link_count() > self.view().unreserved_slots()
+                && self.view().seated_guests() > 0;
+            let is_short = (self.view().budget.is_shared() || has_guests)
+                && self.view().has_fewer_free(FREE_TO_ACCEPT);
+            let serving = &mut self.state().serving;
             let accepted = serving.accepted();
             if accepted < limit && !is_short {
                 serving.high_water = serving.high_water.max(accepted + 1);
@@ -389,13 +387,13 @@ impl Peer {
                 }
             }
             serving.leaves.insert(leaf, attached);
-            self.ring.forget_position_of(leaf, now);
-            self.ring_links_changed(leaf, now);
-            if self.ring.routing.is_on() {
+            self.state().forget_position_of(leaf, now);
+            self.links_changed(leaf, now);
+            if self.view().routing.is_on() {
                 self.release_spare_links(now);
             }
         }
-        match self.ring.serving.leaves.get(&leaf) {
+        match self.view().serving.leaves.get(&leaf) {
             Some(attached) if attached.refused_ms.is_none() => Ok(LeafMessage::Accepted),
             _ => Err(LeafRefusal::Full),
         }
@@ -404,22 +402,23 @@ impl Peer {
     /// Evicts a leaf if link slots are short: a refused one, else a standby, else the newest.
     /// Within a limit of their own, accepted leaves stay.
     pub(in crate::ring) fn evict_leaf_if_short(&mut self, now: Now) {
-        if !self.ring.has_fewer_free(FREE_TO_KEEP) {
+        if !self.view().has_fewer_free(FREE_TO_KEEP) {
             return;
         }
-        let (leaves, is_shared) = (&self.ring.serving.leaves, self.ring.budget.is_shared());
+        let (leaves, is_shared) = (&self.view().serving.leaves, self.view().budget.is_shared());
         let leaves = leaves
             .iter()
             .filter(|(_, it)| is_shared || it.refused_ms.is_some());
         let victim = leaves.max_by_key(|(_, it)| (it.refused_ms.is_some(), it.standby, it.link));
         if let Some((&leaf, _)) = victim {
-            self.counters.links_evicted = self.counters.links_evicted.saturating_add(1);
+            let evicted = &mut self.cx.counters().links_evicted;
+            *evicted = evicted.saturating_add(1);
             self.close_link_to(leaf, now);
         }
     }
 
     pub(super) fn serving_timeout(&mut self, now: Now) {
-        let (serving, now_ms) = (&mut self.ring.serving, now.steady_ms);
+        let (serving, now_ms) = (&mut self.state().serving, now.steady_ms);
         if serving.sweep_ms.take_if(|at_ms| *at_ms <= now_ms).is_none() {
             return;
         }
@@ -434,7 +433,7 @@ impl Peer {
             serving.sweep_later(now);
         }
         for (peer, _) in undecided.into_iter().filter(|it| it.1 <= now_ms) {
-            self.ring.serving.undecided.remove(&peer);
+            self.state().serving.undecided.remove(&peer);
             self.make_room(peer, now);
         }
         for (leaf, refused_ms) in refused {

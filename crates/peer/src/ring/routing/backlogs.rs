@@ -8,7 +8,8 @@ use overlane_core::Did;
 use overlane_core::ordered::OrderedMap;
 use overlane_core::ring::bounds::REQUEST_MS;
 
-use crate::{Now, Peer};
+use crate::Now;
+use crate::ring::RingState;
 
 /// Relayed data is assumed to drain at this rate, which is one transfer's share of a slow line.
 const DRAIN_BYTES_PER_MS: u64 = 8;
@@ -59,10 +60,10 @@ impl Backlogs {
     }
 }
 
-impl Peer {
+impl RingState {
     /// A message of `origin` was admitted.
     pub(crate) fn routing_heard_from(&mut self, origin: Did, now: Now) {
-        if let Some(backlog) = self.ring.routing.backlogs.0.get_mut(&origin) {
+        if let Some(backlog) = self.routing.backlogs.0.get_mut(&origin) {
             backlog.silent_ms = now.steady_ms.saturating_add(SILENT_MS);
         }
     }

@@ -11,7 +11,9 @@ use overlane_core::ordered::OrderedMap;
 use overlane_core::ring::RoutingMessage;
 use overlane_core::ring::bounds::REQUEST_MS;
 
-use crate::{Now, Peer};
+use crate::Now;
+use crate::links::LinkTable;
+use crate::ring::{Context, RingState, Router};
 
 const WAYPOINTS_MAX: usize = 5;
 
@@ -88,11 +90,10 @@ impl Detours {
     }
 }
 
-impl Peer {
+impl RingState {
     /// The waypoint that a failed route to `destination` has led to.
     pub(in crate::ring) fn detour_to(&self, destination: Did) -> Option<Did> {
-        self.ring
-            .routing
+        self.routing
             .detours
             .0
             .get(&destination)?
@@ -102,16 +103,18 @@ impl Peer {
     }
 
     /// The server at which a poorly linked node starts its routes to `destination`.
-    pub(in crate::ring) fn uplink_to(&self, destination: Did) -> Option<Did> {
-        let needs_uplink = self.ring.is_poorly_linked() && self.links.to(destination).is_none();
-        needs_uplink.then(|| self.uplink()).flatten()
+    pub(in crate::ring) fn uplink_to(&self, links: &LinkTable, destination: Did) -> Option<Did> {
+        let needs_uplink = self.is_poorly_linked() && links.to(destination).is_none();
+        needs_uplink.then(|| self.uplink(links)).flatten()
     }
 
     /// The preferred server among those that are linked.
-    pub(in crate::ring) fn uplink(&self) -> Option<Did> {
-        self.linked_servers().first().copied()
+    pub(in crate::ring) fn uplink(&self, links: &LinkTable) -> Option<Did> {
+        self.linked_servers(links).first().copied()
     }
+}
 
+impl<C: Context> Router<'_, C> {
     /// A message that took the detour `failed`, or none, did not reach `destination`. Returns whether the next one takes
     /// another route.
     pub(in crate::ring) fn route_failed(
@@ -120,9 +123,9 @@ impl Peer {
         failed: Option<Did>,
         now: Now,
     ) -> bool {
-        self.ring.routing.relay.end_bypass(destination);
-        let routing = &self.ring.routing;
-        if !routing.is_on() || self.links.to(destination).is_some() {
+        self.state().routing.relay.end_bypass(destination);
+        let routing = &self.view().routing;
+        if !routing.is_on() || self.links().to(destination).is_some() {
             return false;
         }
         let waypoints = match routing
@@ -138,7 +141,7 @@ impl Peer {
             },
         };
         let has_waypoint = !waypoints.is_empty();
-        self.ring
+        self.state()
             .routing
             .detours
             .set(destination, Detour::new(waypoints, now))
@@ -147,19 +150,19 @@ impl Peer {
 
     /// A request got neither an answer nor a report, either of which may have met a dead end.
     pub(super) fn route_timed_out(&mut self, destination: Did, now: Now) {
-        let detour = self.ring.routing.detours.0.get(&destination);
+        let detour = self.view().routing.detours.0.get(&destination);
         if detour.is_none_or(|detour| now.steady_ms >= detour.chosen_ms.saturating_add(REQUEST_MS))
         {
-            self.route_failed(destination, self.detour_to(destination), now);
+            self.route_failed(destination, self.view().detour_to(destination), now);
         }
     }
 
     /// `destination` has answered a request. If that needed a detour, its other replies may need one too.
     pub(in crate::ring) fn route_worked(&mut self, destination: Did, now: Now) {
-        if let Some(detour) = self.ring.routing.detours.0.get_mut(&destination)
+        if let Some(detour) = self.state().routing.detours.0.get_mut(&destination)
             && !detour.waypoints.is_empty()
             && !std::mem::replace(&mut detour.is_announced, true)
-            && let Some(uplink) = self.uplink()
+            && let Some(uplink) = self.view().uplink(self.links())
         {
             self.request_routing(destination, RoutingMessage::ReplyVia(uplink), now);
         }
@@ -167,14 +170,14 @@ impl Peer {
 
     /// Sends messages for `origin` via the waypoint that it has named.
     pub(super) fn reply_via(&mut self, origin: Did, waypoint: Did, now: Now) -> bool {
-        if self.links.to(origin).is_some() || waypoint == self.did {
+        if self.links().to(origin).is_some() || waypoint == self.view().own {
             return false;
         }
         let mut waypoints = self.waypoints_to(origin);
         waypoints.retain(|&other| other != waypoint);
         waypoints.insert(0, waypoint);
         waypoints.truncate(WAYPOINTS_MAX);
-        self.ring.routing.detours.set(
+        self.state().routing.detours.set(
             origin,
             Detour {
                 is_announced: true,
@@ -185,13 +188,15 @@ impl Peer {
 
     /// The servers to try, the linked ones first. Every route of a detached node starts at its gateway already.
     fn waypoints_to(&self, destination: Did) -> Vec<Did> {
-        let gateway = self.ring.linked.first().filter(|_| self.is_leaf());
-        let servers = self.ring.routing.servers.waypoints().into_iter();
+        let gateway = self.view().linked.first().filter(|_| self.view().is_leaf());
+        let servers = self.view().routing.servers.waypoints().into_iter();
         let (mut linked, unlinked): (Vec<Did>, Vec<Did>) = servers
             .filter(|&server| {
-                server != destination && Some(&server) != gateway && !self.is_leaf_link(server)
+                server != destination
+                    && Some(&server) != gateway
+                    && !self.view().is_leaf_link(server)
             })
-            .partition(|&server| self.links.to(server).is_some());
+            .partition(|&server| self.links().to(server).is_some());
         linked.extend(unlinked);
         linked.truncate(WAYPOINTS_MAX);
         linked

@@ -8,7 +8,8 @@ use overlane_core::ring::RoutingMessage;
 use overlane_core::ring::bounds::CONNECT_MS;
 use overlane_core::{Class, Did, StreamKey};
 
-use crate::{Effect, Now, Peer};
+use crate::ring::{Context, RingState, Router};
+use crate::{Effect, Now};
 
 /// Relayed traffic is sustained from this many bytes within [`WINDOW_MS`].
 const SUSTAINED_BYTES: u64 = 1 << 20;
@@ -50,10 +51,31 @@ struct Relayed {
     until_ms: u64,
 }
 
-impl Peer {
+impl RingState {
+    pub(in crate::ring) fn expects_direct_link(&self, peer: Did) -> bool {
+        self.routing.direct.opening.contains_key(&peer)
+    }
+
+    pub(super) fn direct_link_up(&mut self, peer: Did, now: Now) {
+        let direct = &mut self.routing.direct;
+        let was_relayed = direct.relayed.remove(&peer).is_some();
+        if direct.opening.remove(&peer).is_some() && was_relayed {
+            direct
+                .draining
+                .insert(peer, now.steady_ms.saturating_add(DRAIN_MS));
+        }
+    }
+
+    /// Until when the streams to `destination` wait for their relayed transactions to arrive.
+    pub(crate) fn drains_until_ms(&self, destination: Did) -> Option<u64> {
+        self.routing.direct.draining.get(&destination).copied()
+    }
+}
+
+impl<C: Context> Router<'_, C> {
     /// Counts a message of this node that takes a relay.
     pub(crate) fn note_relayed(&mut self, stream: &StreamKey, bytes: u64, now: Now) {
-        let (routing, destination) = (&mut self.ring.routing, stream.destination);
+        let (routing, destination) = (&mut self.state().routing, stream.destination);
         routing.detours.note_used(destination, now);
         if stream.class != Class::Control && routing.is_on() {
             routing.backlogs.note_sent(destination, bytes, now);
@@ -82,26 +104,28 @@ impl Peer {
     }
 
     pub(super) fn may_link_directly(&self, peer: Did) -> bool {
-        self.ring.routing.links_directly()
-            && self.links.to(peer).is_none()
-            && self.accepts(peer).is_ok()
+        self.view().routing.links_directly()
+            && self.links().to(peer).is_none()
+            && self.cx.accepts(peer).is_ok()
     }
 
     /// Reserves a slot for a direct link to `peer`, if this node agrees to one.
     pub(super) fn allow_direct_link(&mut self, peer: Did, now: Now) -> bool {
-        if !self.may_link_directly(peer) || self.ring.routing.direct.opening.len() >= OPENING_MAX {
+        if !self.may_link_directly(peer) || self.view().routing.direct.opening.len() >= OPENING_MAX
+        {
             return false;
         }
-        if !self.has_slot_for(peer) {
+        if !self.view().has_slot_for(peer) {
             // A ring node makes room once the link is up.
-            if now.steady_ms < self.ring.routing.direct.displace_ms
-                || self.is_leaf() && !self.close_spare_link(now)
+            if now.steady_ms < self.view().routing.direct.displace_ms
+                || self.view().is_leaf() && !self.close_spare_link(now)
             {
                 return false;
             }
-            self.ring.routing.direct.displace_ms = now.steady_ms.saturating_add(DISPLACE_AGAIN_MS);
+            self.state().routing.direct.displace_ms =
+                now.steady_ms.saturating_add(DISPLACE_AGAIN_MS);
         }
-        self.ring
+        self.state()
             .routing
             .direct
             .opening
@@ -109,33 +133,14 @@ impl Peer {
         true
     }
 
-    pub(in crate::ring) fn expects_direct_link(&self, peer: Did) -> bool {
-        self.ring.routing.direct.opening.contains_key(&peer)
-    }
-
     pub(super) fn dial_directly(&mut self, peer: Did, now: Now) {
         if self.allow_direct_link(peer, now) {
-            self.effects.push_back(Effect::Connect { peer });
+            self.cx.emit(Effect::Connect { peer });
         }
-    }
-
-    pub(super) fn direct_link_up(&mut self, peer: Did, now: Now) {
-        let direct = &mut self.ring.routing.direct;
-        let was_relayed = direct.relayed.remove(&peer).is_some();
-        if direct.opening.remove(&peer).is_some() && was_relayed {
-            direct
-                .draining
-                .insert(peer, now.steady_ms.saturating_add(DRAIN_MS));
-        }
-    }
-
-    /// Until when the streams to `destination` wait for their relayed transactions to arrive.
-    pub(crate) fn drains_until_ms(&self, destination: Did) -> Option<u64> {
-        self.ring.routing.direct.draining.get(&destination).copied()
     }
 
     pub(super) fn review_direct_links(&mut self, now: Now) {
-        let direct = &mut self.ring.routing.direct;
+        let direct = &mut self.state().routing.direct;
         direct
             .relayed
             .retain(|_, relayed| relayed.until_ms > now.steady_ms);
@@ -144,23 +149,23 @@ impl Peer {
             .retain(|_, until_ms| *until_ms > now.steady_ms);
         for (destination, until_ms) in std::mem::take(&mut direct.draining) {
             if until_ms > now.steady_ms {
-                self.ring
+                self.state()
                     .routing
                     .direct
                     .draining
                     .insert(destination, until_ms);
-                self.ring.routing.review_soon(now);
-            } else if let Some(link) = self.links.to(destination) {
+                self.state().routing.review_soon(now);
+            } else if let Some(link) = self.links().to(destination) {
                 // A large message would otherwise finish on the relay's line.
                 let class = Class::Application;
                 let stream = StreamKey {
-                    network: self.network,
-                    origin: self.did,
+                    network: self.cx.network(),
+                    origin: self.view().own,
                     destination,
                     class,
                 };
-                self.migrate_older((link, class), destination, &stream, now);
-                self.pump_out_lane((link, class), now);
+                self.cx
+                    .migrate_older((link, class), destination, &stream, now);
             }
         }
     }

@@ -28,7 +28,8 @@ use overlane_core::ordered::OrderedMap;
 use overlane_core::ring::{LeafMessage, RequestId, RingAnswer, RingError, RoutingMessage};
 
 use super::leaf::reply_of;
-use crate::{LinkId, Now, Peer};
+use super::{Context, RingState, Router};
+use crate::{LinkId, Now};
 
 pub(super) use position::Detached;
 pub use release::Release;
@@ -120,22 +121,19 @@ impl Routing {
     }
 }
 
-impl Peer {
-    /// Lets a ring node adapt its routes. Call it before the first link, and report each link that was dialled by URL
-    /// to [`note_link_origin`](Self::note_link_origin). It does nothing on a leaf, or outside a ring.
-    #[doc(hidden)]
-    pub fn adapt_routing(&mut self, options: RoutingOptions) {
-        if self.ring().is_some() && !self.is_leaf() {
-            self.ring.routing.options = Some(options);
+impl RingState {
+    pub(crate) fn adapt_routing(&mut self, options: RoutingOptions) {
+        if self.role.chord().is_some() && !self.is_leaf() {
+            self.routing.options = Some(options);
         }
     }
 
     /// A link to `peer` came up.
     pub(crate) fn routing_link_up(&mut self, peer: Did, now: Now) {
-        let routing = &mut self.ring.routing;
+        let routing = &mut self.routing;
         routing.spares.linked(peer, now);
         if routing.is_on() {
-            routing.position.linked(&mut self.ring.role, peer);
+            routing.position.linked(&mut self.role, peer);
             routing.servers.linked(peer, now);
             routing.detours.forget(peer);
             routing.releases.linked(peer);
@@ -146,22 +144,24 @@ impl Peer {
 
     /// The last link to `peer` went down.
     pub(crate) fn routing_link_down(&mut self, peer: Did, now: Now) {
-        let routing = &mut self.ring.routing;
+        let routing = &mut self.routing;
         routing.spares.unlinked(peer, now);
         routing.servers.unlinked(peer);
         routing.detours.forget(peer);
         routing.releases.unlinked(peer);
         routing.review_soon(now);
     }
+}
 
+impl<C: Context> Router<'_, C> {
     pub(super) fn routing_timeout(&mut self, now: Now) {
         self.review_spares(now);
-        if !self.ring.routing.is_on() || self.ring.routing.review_ms > now.steady_ms {
+        if !self.view().routing.is_on() || self.view().routing.review_ms > now.steady_ms {
             return;
         }
-        self.ring.routing.review_ms = now.steady_ms.saturating_add(REVIEW_RESTING_MS);
-        self.ring.routing.detours.expire(now);
-        self.ring.routing.backlogs.expire(now);
+        self.state().routing.review_ms = now.steady_ms.saturating_add(REVIEW_RESTING_MS);
+        self.state().routing.detours.expire(now);
+        self.state().routing.backlogs.expire(now);
         self.request_introductions(now);
         self.review_position(now);
         self.choose_relay_server(now);
@@ -171,12 +171,12 @@ impl Peer {
 
     /// Sends a request. Returns `false` if too many are outstanding.
     fn request_routing(&mut self, to: Did, message: RoutingMessage, now: Now) -> bool {
-        let (link, ring) = (self.links.to(to), self.ring.role.chord_mut());
+        let (link, ring) = (self.links().to(to), self.state().role.chord_mut());
         let Some(Ok(id)) = ring.map(|ring| ring.offer(to, message.to_bytes(), now.steady_ms))
         else {
             return false;
         };
-        self.ring
+        self.state()
             .routing
             .requests
             .insert(id, Request { to, link, message });
@@ -192,22 +192,22 @@ impl Peer {
         request: &RoutingMessage,
         now: Now,
     ) -> Option<Vec<u8>> {
-        let is_on_link = from == carrier && self.links.to(from).is_some();
+        let is_on_link = from == carrier && self.links().to(from).is_some();
         let is_accepted = match *request {
             RoutingMessage::Moved { is_in_ring } if is_on_link => {
                 self.peer_moved(from, is_in_ring, now);
                 true
             }
             RoutingMessage::Direct => self.allow_direct_link(from, now),
-            _ if !self.ring.routing.is_on() => return None,
+            _ if !self.view().routing.is_on() => return None,
             RoutingMessage::Introduce { is_listening } if is_on_link => {
-                return Some(self.introduce(from, is_listening, now).to_bytes());
+                return Some(self.state().introduce(from, is_listening, now).to_bytes());
             }
             RoutingMessage::Release { is_refusal } if is_on_link => {
                 self.allow_release(from, is_refusal, now)
             }
-            RoutingMessage::IsServer if is_on_link => self.is_server(),
-            RoutingMessage::FormerHolder => self.mail_service(now).note_former_holder(from),
+            RoutingMessage::IsServer if is_on_link => self.view().is_server(),
+            RoutingMessage::FormerHolder => self.cx.note_former_holder(from, now),
             RoutingMessage::ReplyVia(waypoint) => self.reply_via(from, waypoint, now),
             _ => false,
         };
@@ -224,18 +224,18 @@ impl Peer {
         result: &Result<RingAnswer, RingError>,
         now: Now,
     ) -> bool {
-        self.offer_answered(id, result, now);
-        match (result, self.ring.routing.relay.take_request(id)) {
+        self.state().offer_answered(id, result, now);
+        match (result, self.state().routing.relay.take_request(id)) {
             (Err(RingError::NoAnswer { to, .. }), _)
-                if self.ring.routing.backlogs.is_draining(*to, now) => {}
+                if self.view().routing.backlogs.is_draining(*to, now) => {}
             (Err(RingError::NoAnswer { to, .. }), true) => self.relay_server_timed_out(*to, now),
             (Err(RingError::NoAnswer { to, .. }), false) => self.route_timed_out(*to, now),
             _ => {}
         }
-        if self.ring.routing.spares.answered(id, result, now) {
+        if self.state().routing.spares.answered(id, result, now) {
             return true;
         }
-        let Some(Request { to, link, message }) = self.ring.routing.requests.remove(&id) else {
+        let Some(Request { to, link, message }) = self.state().routing.requests.remove(&id) else {
             return false;
         };
         let is_accepted = reply_of(result) == Some(LeafMessage::Accepted);
@@ -245,18 +245,18 @@ impl Peer {
         };
         match message {
             RoutingMessage::Direct if is_accepted => self.dial_directly(to, now),
-            RoutingMessage::FormerHolder if is_accepted => self.mail_service(now).hand_off_again(),
-            _ if link != self.links.to(to) => {}
+            RoutingMessage::FormerHolder if is_accepted => self.cx.hand_off_again(now),
+            _ if link != self.links().to(to) => {}
             RoutingMessage::IsServer if is_accepted => self.found_server(to, now),
             // An older node learns a role only from a new link.
             RoutingMessage::Moved { .. } if !is_accepted => self.close_link_to(to, now),
             RoutingMessage::Release { is_refusal } => {
                 // An older node cannot say whether it needs the link, but one that dialled by URL may.
-                let is_needed = reply.is_some() || self.ring.routing.servers.is_caller(to);
+                let is_needed = reply.is_some() || self.view().routing.servers.is_caller(to);
                 self.release_answered(to, is_refusal || is_accepted || !is_needed, now);
             }
             RoutingMessage::Introduce { .. } => match result {
-                Err(RingError::Declined { .. }) => self.ring.routing.servers.stop_asking(to),
+                Err(RingError::Declined { .. }) => self.state().routing.servers.stop_asking(to),
                 _ => self.introduced(to, reply, now),
             },
             _ => {}

@@ -11,8 +11,9 @@ use overlane_core::{Backoff, Did};
 
 use super::Preference;
 use super::decision::{Observations, UNLINKABLE_MIN, belongs_in_ring};
-use crate::ring::{RingState, Role};
-use crate::{Effect, Now, Peer};
+use crate::links::LinkTable;
+use crate::ring::{Context, RingState, Role, Router};
+use crate::{Effect, Now};
 
 /// The time from an answer until the dial counts as failed. The driver reports that only after its last attempt.
 const OPENS_WITHIN_MS: u64 = HANDSHAKE_DEADLINE_MS + 2_000;
@@ -133,7 +134,7 @@ impl Position {
 }
 
 impl RingState {
-    pub(in crate::ring) fn is_detached(&self) -> bool {
+    pub(crate) fn is_detached(&self) -> bool {
         matches!(self.role, Role::Detached { .. })
     }
 
@@ -200,52 +201,23 @@ impl RingState {
             ring.forget(leaf, now.steady_ms);
         }
     }
-}
 
-impl Peer {
-    /// Whether this ring node currently routes through a gateway. [`is_leaf`](Self::is_leaf) is then true as well.
-    pub fn is_detached(&self) -> bool {
-        self.ring.is_detached()
-    }
-
-    /// The neighbours that answer offers, but to which no link opens. On a detached node, those that made it leave.
-    pub fn unlinkable(&self) -> Vec<Did> {
-        let position = &self.ring.routing.position;
-        if let Some(detached) = self.ring.role.detached() {
+    pub(crate) fn unlinkable(&self) -> Vec<Did> {
+        let position = &self.routing.position;
+        if let Some(detached) = self.role.detached() {
             return detached.causes.clone();
         }
-        let mut adjacent = self.ring.adjacent();
+        let mut adjacent = self.adjacent();
         adjacent.retain(|node| position.failures.contains_key(node));
         adjacent
     }
 
-    /// Whether the driver should dial the [known servers](Self::known_servers) although it has links, because those may
-    /// lead only to the same site, or because a ring neighbour can be linked only by its URL.
-    #[doc(hidden)]
-    pub fn seeks_server(&self) -> bool {
-        let routing = &self.ring.routing;
+    pub(crate) fn seeks_server(&self) -> bool {
+        let routing = &self.routing;
         routing.position.has_failed
             && (routing.position.serverless_since_ms.is_some()
                 || routing.position.lacks_adjacent_server)
             && routing.servers.introduced().next().is_some()
-    }
-
-    /// Asks the driver for a link, and observes whether it opens.
-    pub(in crate::ring) fn dial_observed(&mut self, peer: Did, now: Now) {
-        if self.ring.serving.has_leaf(peer) {
-            return self.ring.forget_position_of(peer, now);
-        }
-        let routing = &mut self.ring.routing;
-        if routing.is_on() && routing.position.dials.len() < TRACKED_MAX {
-            let due_ms = now.steady_ms.saturating_add(CONNECT_MS);
-            routing.position.dials.entry(peer).or_insert(Dial {
-                offer: None,
-                is_answered: false,
-                due_ms,
-            });
-            routing.review_soon(now);
-        }
-        self.effects.push_back(Effect::Connect { peer });
     }
 
     pub(super) fn offer_answered(
@@ -254,7 +226,7 @@ impl Peer {
         result: &Result<RingAnswer, RingError>,
         now: Now,
     ) {
-        let position = &mut self.ring.routing.position;
+        let position = &mut self.routing.position;
         let Some((&peer, dial)) = position
             .dials
             .iter_mut()
@@ -268,10 +240,42 @@ impl Peer {
             Err(RingError::Declined { code, .. })
                 if code.starts_with("sdp/") || code.starts_with("transport/") =>
             {
-                position.dial_ended(&mut self.ring.role, peer, true, now);
+                position.dial_ended(&mut self.role, peer, true, now);
             }
             Err(_) => {}
         }
+    }
+
+    /// The linked servers that are in the ring, the configured ones first.
+    pub(super) fn linked_servers(&self, links: &LinkTable) -> Vec<Did> {
+        let servers = &self.routing.servers;
+        let mut linked = servers.waypoints();
+        linked.retain(|&node| {
+            servers.preference(node) != Preference::Other
+                && links.to(node).is_some()
+                && !self.is_leaf_link(node)
+        });
+        linked
+    }
+}
+
+impl<C: Context> Router<'_, C> {
+    /// Asks the driver for a link, and observes whether it opens.
+    pub(in crate::ring) fn dial_observed(&mut self, peer: Did, now: Now) {
+        if self.view().serving.has_leaf(peer) {
+            return self.state().forget_position_of(peer, now);
+        }
+        let routing = &mut self.state().routing;
+        if routing.is_on() && routing.position.dials.len() < TRACKED_MAX {
+            let due_ms = now.steady_ms.saturating_add(CONNECT_MS);
+            routing.position.dials.entry(peer).or_insert(Dial {
+                offer: None,
+                is_answered: false,
+                due_ms,
+            });
+            routing.review_soon(now);
+        }
+        self.cx.emit(Effect::Connect { peer });
     }
 
     /// Tells a node that this one has no position. Every release understands that message.
@@ -285,7 +289,7 @@ impl Peer {
 
     /// Tells a holder that this detached node has mail for it to take over.
     pub(crate) fn notify_new_holder(&mut self, holder: Did, now: Now) {
-        let Some(Detached { holders, .. }) = self.ring.role.detached_mut() else {
+        let Some(Detached { holders, .. }) = self.state().role.detached_mut() else {
             return;
         };
         holders.retain(|_, again_ms| *again_ms > now.steady_ms);
@@ -297,10 +301,10 @@ impl Peer {
 
     /// `peer` will not serve this node as a leaf. Returns whether the node has returned to the ring for that reason.
     pub(in crate::ring) fn return_if_refused(&mut self, peer: Did, now: Now) -> bool {
-        if !self.is_detached() || self.linked_servers() != [peer] {
+        if !self.view().is_detached() || self.view().linked_servers(self.links()) != [peer] {
             return false;
         }
-        self.ring.routing.position.stays_until_ms = now.steady_ms.saturating_add(REFUSED_MS);
+        self.state().routing.position.stays_until_ms = now.steady_ms.saturating_add(REFUSED_MS);
         self.review_position(now);
         true
     }
@@ -309,36 +313,40 @@ impl Peer {
         self.update_observations(now);
         let seen = self.observations(now);
         match (seen.is_detached, belongs_in_ring(&seen)) {
-            _ if !self.ring.routing.is_on() => {}
+            _ if !self.view().routing.is_on() => {}
             (false, false) => self.detach(now),
             (true, true) => self.return_to_ring(now),
             (true, false) => self.probe(now),
             (false, true) => {}
         }
         let needs_gateway = seen.is_detached || seen.unlinkable >= UNLINKABLE_MIN;
-        if needs_gateway && seen.serverless_ms.is_some() && !self.is_server() {
+        if needs_gateway && seen.serverless_ms.is_some() && !self.view().is_server() {
             self.look_for_linked_server(now);
         }
-        let position = &self.ring.routing.position;
+        let position = &self.view().routing.position;
         let may_be_orphaned = seen.is_detached && seen.serverless_ms.is_some() && seen.links > 0;
         if may_be_orphaned
             || !position.dials.is_empty()
             || position.failures.len() >= UNLINKABLE_MIN
         {
-            self.ring.routing.review_soon(now);
+            self.state().routing.review_soon(now);
         }
     }
 
     fn update_observations(&mut self, now: Now) {
-        let (adjacent, is_serverless) = (self.ring.adjacent(), self.linked_servers().is_empty());
-        let position = &mut self.ring.routing.position;
+        let (adjacent, is_serverless) = (
+            self.view().adjacent(),
+            self.view().linked_servers(self.links()).is_empty(),
+        );
+        let ring_state = self.state();
+        let position = &mut ring_state.routing.position;
         while let Some((&peer, dial)) = position
             .dials
             .iter()
             .find(|(_, dial)| dial.due_ms <= now.steady_ms)
         {
             let is_answered = dial.is_answered;
-            position.dial_ended(&mut self.ring.role, peer, is_answered, now);
+            position.dial_ended(&mut ring_state.role, peer, is_answered, now);
         }
         position.failures.retain(|peer, failure| {
             if adjacent.contains(peer) {
@@ -355,32 +363,32 @@ impl Peer {
                 now.steady_ms >= failure.since_ms.saturating_add(DIAL_SERVER_AFTER_MS)
             })
         };
-        let mut introduced = self.ring.routing.servers.introduced();
+        let mut introduced = ring_state.routing.servers.introduced();
         position.lacks_adjacent_server =
-            self.ring.role.detached().is_none() && introduced.any(is_lacking);
+            ring_state.role.detached().is_none() && introduced.any(is_lacking);
         position.serverless_since_ms =
             is_serverless.then(|| position.serverless_since_ms.unwrap_or(now.steady_ms));
     }
 
     fn observations(&self, now: Now) -> Observations {
-        let routing = &self.ring.routing;
+        let routing = &self.view().routing;
         let (position, options) = (&routing.position, routing.options.unwrap_or_default());
         let age_ms = |since_ms: u64| now.steady_ms.saturating_sub(since_ms);
-        let adjacent = self.ring.adjacent();
+        let adjacent = self.view().adjacent();
         let mut blocked = Vec::from_iter(
             adjacent
                 .iter()
                 .filter_map(|node| Some(position.failures.get(node)?.since_ms)),
         );
         blocked.sort_unstable();
-        let detached = self.ring.role.detached();
+        let detached = self.view().role.detached();
         Observations {
             is_detached: detached.is_some(),
             must_stay: !options.may_detach || now.steady_ms < position.stays_until_ms,
             is_dialled: routing.servers.has_dependants(),
             is_listening: routing.is_listening(),
             serverless_ms: position.serverless_since_ms.map(age_ms),
-            links: self.links.iter().count(),
+            links: self.links().iter().count(),
             unlinkable: position.failures.len(),
             blocked_ms: blocked.get(UNLINKABLE_MIN - 1).copied().map(age_ms),
             has_passed_probe: self
@@ -392,33 +400,34 @@ impl Peer {
 
     /// The links that this node would lack in the ring, if a probe is due.
     fn links_to_probe(&self, now: Now) -> Option<Vec<Did>> {
-        let (detached, successors) = (self.ring.role.detached()?, self.ring.own_holders());
+        let (detached, successors) = (self.view().role.detached()?, self.view().own_holders());
         let neighbours = successors
             .iter()
             .take(SUCCESSORS_KEPT)
             .copied()
-            .chain(self.ring()?.node_before_leaf());
-        let missing = neighbours.filter(|&node| self.links.to(node).is_none());
+            .chain(self.view().role.chord()?.node_before_leaf());
+        let missing = neighbours.filter(|&node| self.links().to(node).is_none());
         (detached.probe_ms <= now.steady_ms && !successors.is_empty()).then(|| missing.collect())
     }
 
     /// Dials the future neighbours and then a cause of the departure, one at a time, until a dial fails.
     fn probe(&mut self, now: Now) {
-        if self.ring.routing.position.dials.is_empty()
+        if self.view().routing.position.dials.is_empty()
             && let Some(missing) = self.links_to_probe(now)
-            && let Some(&peer) = missing.first().or(self.unlinkable().first())
-            && !self.was_refused_by(peer, now)
+            && let Some(&peer) = missing.first().or(self.view().unlinkable().first())
+            && !self.view().was_refused_by(peer, now)
         {
             self.dial_observed(peer, now);
         }
     }
 
     fn detach(&mut self, now: Now) {
+        let own = self.view().own;
         tracing::info!("cannot link to the ring neighbours; routing through a gateway");
-        let position = &mut self.ring.routing.position;
+        let position = &mut self.state().routing.position;
         let hold_ms = HOLD_DOWN.next_ms(&mut position.departures);
         // The DID serves as jitter, so that nodes which left together do not return together.
-        let [.., high, low] = self.did.0;
+        let [.., high, low] = own.0;
         let jitter = u64::from(u16::from_be_bytes([high, low]));
         let held_until_ms = now.steady_ms.saturating_add(hold_ms + jitter % hold_ms);
         position.dials.clear();
@@ -431,37 +440,25 @@ impl Peer {
             probe_ms: held_until_ms,
             ..Detached::default()
         };
-        self.mail_service(now).abandon_fetches();
-        let leaves = self.leaves();
+        self.cx.abandon_fetches(now);
+        let leaves = self.view().leaves(self.links());
         self.become_leaf(detached, jitter, now);
         self.announce_move(leaves, now);
     }
 
     fn return_to_ring(&mut self, now: Now) {
         tracing::info!("returning to the ring");
-        self.ring.role.begin_return();
-        self.announce_move(Vec::from_iter(self.linked_peers()), now);
+        self.state().role.begin_return();
+        self.announce_move(Vec::from_iter(self.links().peers()), now);
         self.become_ring_node(now);
     }
 
     fn announce_move(&mut self, peers: Vec<Did>, now: Now) {
-        let is_in_ring = !self.is_detached();
+        let is_in_ring = !self.view().is_detached();
         for peer in peers {
             if !self.request_routing(peer, RoutingMessage::Moved { is_in_ring }, now) {
                 self.close_link_to(peer, now);
             }
         }
-    }
-
-    /// The linked servers that are in the ring, the configured ones first.
-    pub(super) fn linked_servers(&self) -> Vec<Did> {
-        let servers = &self.ring.routing.servers;
-        let mut linked = servers.waypoints();
-        linked.retain(|&node| {
-            servers.preference(node) != Preference::Other
-                && self.links.to(node).is_some()
-                && !self.is_leaf_link(node)
-        });
-        linked
     }
 }

@@ -7,7 +7,9 @@ use overlane_core::Did;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::ring::{RequestId, RingMessage};
 
-use crate::{Now, Peer};
+use crate::Now;
+use crate::links::LinkTable;
+use crate::ring::{Context, RingState, Router};
 
 /// How long a destination is bypassed after a report. Each change of route can reorder a stream.
 const REPORTED_MS: u64 = 120_000;
@@ -44,19 +46,48 @@ impl RelayServer {
     }
 }
 
-impl Peer {
+impl RingState {
+    /// The server that relays this node's messages to `destination`, unless they take a detour.
+    pub(in crate::ring) fn relay_server_to(
+        &self,
+        links: &LinkTable,
+        destination: Did,
+    ) -> Option<Did> {
+        let relay = &self.routing.relay;
+        relay.current.filter(|server| {
+            !self.is_leaf()
+                && self.linked.contains(server)
+                && links.to(destination).is_none()
+                && !relay.bypassed.contains_key(&destination)
+                && self
+                    .gateway_of(destination)
+                    .is_none_or(|gateway| !self.linked.contains(&gateway))
+        })
+    }
+
+    /// Whether this module has decided that a message for `destination` heads for `toward`, and may decide again.
+    pub(in crate::ring) fn has_chosen_route(&self, toward: Did, destination: Did) -> bool {
+        let relay = &self.routing.relay;
+        [relay.current, relay.former]
+            .into_iter()
+            .flatten()
+            .any(|server| toward == server || toward == destination)
+    }
+}
+
+impl<C: Context> Router<'_, C> {
     pub(super) fn choose_relay_server(&mut self, now: Now) {
-        let routing = &self.ring.routing;
+        let routing = &self.view().routing;
         let needs_server = routing.is_on()
             && routing.spares.is_behind_nat()
             && now.steady_ms >= routing.relay.avoided_until_ms;
         let mut servers = if needs_server {
-            self.linked_servers()
+            self.view().linked_servers(self.links())
         } else {
             Vec::new()
         };
         servers.retain(|&server| routing.servers.is_configured_or_introduced(server));
-        let (relay, server) = (&mut self.ring.routing.relay, servers.first().copied());
+        let (relay, server) = (&mut self.state().routing.relay, servers.first().copied());
         relay
             .bypassed
             .retain(|_, until_ms| *until_ms > now.steady_ms);
@@ -65,23 +96,8 @@ impl Peer {
             relay.bypassed.clear();
         }
         if relay.current.or(relay.former).is_some() {
-            self.outbound.strays = None;
+            self.cx.routes_changed();
         }
-    }
-
-    /// The server that relays this node's messages to `destination`, unless they take a detour.
-    pub(in crate::ring) fn relay_server_to(&self, destination: Did) -> Option<Did> {
-        let relay = &self.ring.routing.relay;
-        relay.current.filter(|server| {
-            !self.is_leaf()
-                && self.ring.linked.contains(server)
-                && self.links.to(destination).is_none()
-                && !relay.bypassed.contains_key(&destination)
-                && self
-                    .ring
-                    .gateway_of(destination)
-                    .is_none_or(|gateway| !self.ring.linked.contains(&gateway))
-        })
     }
 
     /// The same for a ring message. Only the requests that precede or check an application's message take its route.
@@ -96,9 +112,10 @@ impl Peer {
             RingMessage::Ping { .. } | RingMessage::KeyOf { .. }
         );
         let server = self
-            .relay_server_to(to)
-            .filter(|_| follows_messages && self.detour_to(to).is_none());
-        let requests = &mut self.ring.routing.relay.requests;
+            .view()
+            .relay_server_to(self.links(), to)
+            .filter(|_| follows_messages && self.view().detour_to(to).is_none());
+        let requests = &mut self.state().routing.relay.requests;
         match server {
             Some(_) => requests.insert(id),
             None => requests.remove(&id),
@@ -114,21 +131,12 @@ impl Peer {
         request: Option<RequestId>,
     ) -> bool {
         match request {
-            Some(id) => self.ring.routing.relay.requests.contains(&id),
+            Some(id) => self.view().routing.relay.requests.contains(&id),
             None => {
-                self.relay_server_to(destination) == Some(neighbour)
-                    && self.detour_to(destination).is_none()
+                self.view().relay_server_to(self.links(), destination) == Some(neighbour)
+                    && self.view().detour_to(destination).is_none()
             }
         }
-    }
-
-    /// Whether this module has decided that a message for `destination` heads for `toward`, and may decide again.
-    pub(in crate::ring) fn has_chosen_route(&self, toward: Did, destination: Did) -> bool {
-        let relay = &self.ring.routing.relay;
-        [relay.current, relay.former]
-            .into_iter()
-            .flatten()
-            .any(|server| toward == server || toward == destination)
     }
 
     /// A message through the server did not reach `destination`. Returns whether the next one takes another route.
@@ -141,12 +149,12 @@ impl Peer {
     }
 
     fn bypass(&mut self, destination: Did, for_ms: u64, now: Now) -> bool {
-        if self.links.to(destination).is_some()
-            || self.ring.routing.detours.has_search(destination, now)
+        if self.links().to(destination).is_some()
+            || self.view().routing.detours.has_search(destination, now)
         {
-            return self.detour_to(destination).is_some();
+            return self.view().detour_to(destination).is_some();
         }
-        let relay = &mut self.ring.routing.relay;
+        let relay = &mut self.state().routing.relay;
         relay
             .bypassed
             .insert(destination, now.steady_ms.saturating_add(for_ms));
@@ -156,14 +164,14 @@ impl Peer {
         {
             self.avoid_relay_server(server, now);
         }
-        self.outbound.strays = None;
+        self.cx.routes_changed();
         true
     }
 
     /// Uses the ring for a while if `node`, which does not forward, is this node's server.
     pub(in crate::ring) fn avoid_relay_server(&mut self, node: Did, now: Now) {
-        if self.ring.routing.relay.current == Some(node) {
-            self.ring.routing.relay.avoided_until_ms = now.steady_ms.saturating_add(AVOIDED_MS);
+        if self.view().routing.relay.current == Some(node) {
+            self.state().routing.relay.avoided_until_ms = now.steady_ms.saturating_add(AVOIDED_MS);
             self.choose_relay_server(now);
         }
     }

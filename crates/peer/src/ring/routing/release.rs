@@ -10,8 +10,8 @@ use overlane_core::ordered::OrderedMap;
 use overlane_core::ring::RoutingMessage;
 use overlane_core::ring::bounds::CONNECTIONS_MAX;
 
-use crate::ring::RingState;
-use crate::{LinkId, Now, Peer};
+use crate::ring::{Context, RingState, Router};
+use crate::{LinkId, Now};
 
 /// How long a peer that needs its link is not asked again, and how long a refused node waits before it dials again.
 const RETRY_MS: u64 = 60_000;
@@ -69,23 +69,20 @@ impl RingState {
     pub(in crate::ring) fn seated_guests(&self) -> usize {
         self.guests().min(self.guest_slots())
     }
-}
 
-impl Peer {
-    /// The peers that have closed their link for lack of slots, and that the driver should not dial for now.
-    #[doc(hidden)]
-    pub fn releases(&self) -> impl Iterator<Item = (Did, Release)> {
-        self.ring
-            .routing
+    pub(crate) fn releases(&self) -> impl Iterator<Item = (Did, Release)> {
+        self.routing
             .releases
             .released
             .iter()
             .map(|(&peer, &release)| (peer, release))
     }
+}
 
+impl<C: Context> Router<'_, C> {
     /// Asks for as many links as exceed the unreserved slots, the oldest first.
     pub(in crate::ring) fn release_spare_links(&mut self, now: Now) {
-        let ring = &self.ring;
+        let ring = self.view();
         let asked = &ring.routing.releases.asked;
         let pending = asked
             .values()
@@ -112,8 +109,8 @@ impl Peer {
         let is_refusal = chosen.is_empty() && pending == 0 && ring.links_in_reserve() > 0;
         if is_refusal {
             // Several can arrive within the grace period, and the ring may need the very last.
-            let peers = self.links.iter().map(|(_, peer)| peer);
-            let open = Vec::from_iter(peers.filter(|&peer| self.links.to(peer).is_some()));
+            let peers = self.links().iter().map(|(_, peer)| peer);
+            let open = Vec::from_iter(peers.filter(|&peer| self.links().to(peer).is_some()));
             let mut newcomers = open.into_iter().rev().take(ring.links_in_reserve());
             chosen.extend(
                 newcomers
@@ -122,22 +119,23 @@ impl Peer {
         }
         for peer in chosen {
             if self.request_routing(peer, RoutingMessage::Release { is_refusal }, now) {
-                self.ring.routing.releases.asked.insert(peer, None);
+                self.state().routing.releases.asked.insert(peer, None);
             }
             if is_refusal {
-                self.ring.serving.note_refusal(peer, now);
+                self.state().serving.note_refusal(peer, now);
             }
         }
     }
 
     pub(super) fn release_answered(&mut self, peer: Did, closes: bool, now: Now) {
-        self.ring
+        self.state()
             .routing
             .releases
             .asked
             .insert(peer, Some(now.steady_ms));
         if closes {
-            self.counters.links_evicted = self.counters.links_evicted.saturating_add(1);
+            let evicted = &mut self.cx.counters().links_evicted;
+            *evicted = evicted.saturating_add(1);
             self.close_link_to(peer, now);
         }
         self.release_spare_links(now);
@@ -145,14 +143,15 @@ impl Peer {
 
     /// Whether this node gives up its link to `peer`.
     pub(super) fn allow_release(&mut self, peer: Did, is_refusal: bool, now: Now) -> bool {
-        let adjacent = self.ring.adjacent();
-        let is_linked = |node: &Did| *node != peer && self.ring.linked.contains(node);
+        let (ring_state, links) = self.cx.state_and_links();
+        let adjacent = ring_state.adjacent();
+        let is_linked = |node: &Did| *node != peer && ring_state.linked.contains(node);
         let has_other_routes = !adjacent.is_empty()
             && adjacent.iter().all(is_linked)
-            && !self.ring.has_link_failures();
-        let released = &mut self.ring.routing.releases.released;
+            && !ring_state.has_link_failures();
+        let released = &mut ring_state.routing.releases.released;
         let agrees = (has_other_routes || is_refusal) && released.len() < RELEASED_MAX;
-        if let Some(link) = self.links.to(peer).filter(|_| agrees) {
+        if let Some(link) = links.to(peer).filter(|_| agrees) {
             let retry_ms = now.steady_ms.saturating_add(RETRY_MS);
             released.insert(
                 peer,
@@ -167,8 +166,8 @@ impl Peer {
     }
 
     pub(super) fn review_releases(&mut self, now: Now) {
-        let has_other_routes = !self.ring.is_alone() && !self.ring.has_link_failures();
-        let routing = &mut self.ring.routing;
+        let has_other_routes = !self.view().is_alone() && !self.view().has_link_failures();
+        let routing = &mut self.state().routing;
         routing.releases.released.retain(|&peer, release| {
             let is_recent = release.retry_ms > now.steady_ms;
             match release.is_refusal {

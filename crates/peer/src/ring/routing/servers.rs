@@ -15,7 +15,8 @@ use overlane_core::signal::Source;
 use overlane_core::{Backoff, Did};
 use overlane_signal::address::{self, is_public};
 
-use crate::{Effect, Now, Peer};
+use crate::ring::{Context, RingState, Router};
+use crate::{Effect, Now};
 
 /// The backoff between requests for introductions on one link.
 const INTRODUCTIONS: Backoff = Backoff::new(10_000, 300_000);
@@ -251,18 +252,67 @@ impl Servers {
     }
 }
 
-impl Peer {
-    /// Reports a link that was dialled by URL, just before [`handle_link_up`](Self::handle_link_up). `address` is where
-    /// the peer accepts offers, as seen from this node.
-    #[doc(hidden)]
-    pub fn note_link_origin(
+impl RingState {
+    pub(crate) fn known_servers(&self) -> &[ServerAddress] {
+        &self.routing.servers.known
+    }
+
+    pub(crate) fn servers(&self) -> Vec<Did> {
+        if !self.routing.is_on() {
+            return Vec::from_iter(self.leaf_status().and_then(|status| status.gateway));
+        }
+        let mut servers = self.routing.servers.ranked(!self.spares().is_on());
+        servers.retain(|&node| !self.is_leaf_link(node));
+        servers
+    }
+
+    /// Whether other nodes may count this one among their [servers](Self::servers).
+    pub(crate) fn is_server(&self) -> bool {
+        let routing = &self.routing;
+        !self.is_detached() && (routing.servers.has_dependants() || routing.is_listening())
+    }
+
+    pub(super) fn introduce(&mut self, to: Did, is_listening: bool, now: Now) -> RoutingMessage {
+        let is_detached = self.is_detached();
+        let routing = &mut self.routing;
+        let caller = routing.servers.callers.entry(to).or_default();
+        if caller.is_listening.replace(is_listening) != Some(is_listening) {
+            routing.spares.review_soon(now);
+        }
+        if is_detached {
+            routing.review_soon(now);
+        }
+        let state = &self.routing.servers;
+        let dialled = state.dialled.iter().filter_map(|(&did, dialled)| {
+            Some(ServerAddress {
+                did,
+                address: dialled.address?,
+            })
+        });
+        let linked = dialled
+            .chain(state.listening_callers())
+            .filter(|server| self.linked.contains(&server.did));
+        RoutingMessage::Introduced {
+            servers: match self.spares().is_on() {
+                true => select(self.spares().addresses_for(to).into_iter(), to),
+                // This driver cannot test an address.
+                false => select(linked.chain(state.known.iter().copied()), to),
+            },
+            housemates: state.housemates_of(to),
+        }
+    }
+}
+
+impl<C: Context> Router<'_, C> {
+    pub(crate) fn note_link_origin(
         &mut self,
         peer: Did,
         origin: LinkOrigin,
         address: Option<SocketAddr>,
         now: Now,
     ) {
-        let routing = &mut self.ring.routing;
+        let (ring_state, links) = self.cx.state_and_links();
+        let routing = &mut ring_state.routing;
         routing.spares.note_origin(peer, origin, address);
         if !routing.is_on() {
             return;
@@ -270,7 +320,7 @@ impl Peer {
         if let LinkOrigin::Accepted(site) = origin {
             let caller = routing.servers.callers.entry(peer).or_default();
             (caller.site, caller.address) = (Some(site), address);
-            if self.is_detached() {
+            if ring_state.is_detached() {
                 self.review_position(now);
             }
             return;
@@ -279,29 +329,24 @@ impl Peer {
             routing
                 .servers
                 .dialled
-                .retain(|&node, _| self.links.to(node).is_some());
+                .retain(|&node, _| links.to(node).is_some());
         }
         let dialled = routing.servers.dialled.entry(peer).or_default();
         dialled.is_configured |= origin == LinkOrigin::Configured;
         dialled.address = address;
-        if let Some(detached) = self.ring.role.detached_mut() {
+        if let Some(detached) = ring_state.role.detached_mut() {
             detached.redialled();
         }
     }
 
-    /// The servers that configured peers have introduced. The driver saves them with its neighbours' addresses.
-    #[doc(hidden)]
-    pub fn known_servers(&self) -> &[ServerAddress] {
-        &self.ring.routing.servers.known
-    }
-
     pub(super) fn request_introductions(&mut self, now: Now) {
-        let routing = &mut self.ring.routing;
+        let (ring_state, links) = self.cx.state_and_links();
+        let routing = &mut ring_state.routing;
         // A link that was refused at once is never reported as down.
         routing
             .servers
             .callers
-            .retain(|&caller, _| self.links.to(caller).is_some());
+            .retain(|&caller, _| links.to(caller).is_some());
         let is_listening = routing.is_listening();
         let mut due = Vec::new();
         for (&server, dialled) in &mut routing.servers.dialled {
@@ -321,33 +366,15 @@ impl Peer {
         }
     }
 
-    /// This node's servers, whether or not they are linked, the configured ones first. A configured leaf has only its
-    /// gateway.
-    #[doc(hidden)]
-    pub fn servers(&self) -> Vec<Did> {
-        if !self.ring.routing.is_on() {
-            return Vec::from_iter(self.leaf_status().and_then(|status| status.gateway));
-        }
-        let mut servers = self.ring.routing.servers.ranked(!self.spares().is_on());
-        servers.retain(|&node| !self.is_leaf_link(node));
-        servers
-    }
-
-    /// Whether other nodes may count this one among their [servers](Self::servers).
-    pub(crate) fn is_server(&self) -> bool {
-        let routing = &self.ring.routing;
-        !self.is_detached() && (routing.servers.has_dependants() || routing.is_listening())
-    }
-
     /// A link that the ring has signalled may lead to a server that nobody has introduced, as when the inviter is gone.
     pub(super) fn look_for_linked_server(&mut self, now: Now) {
-        let servers = &mut self.ring.routing.servers;
+        let servers = &mut self.state().routing.servers;
         if now.steady_ms < servers.search_ms {
             return;
         }
         servers.search_ms = now.steady_ms.saturating_add(SEARCH_EVERY_MS);
-        for peer in self.linked_peers() {
-            if !self.is_leaf_link(peer) && !self.ring.routing.servers.is_housemate(peer) {
+        for peer in self.links().peers() {
+            if !self.view().is_leaf_link(peer) && !self.view().routing.servers.is_housemate(peer) {
                 self.request_routing(peer, RoutingMessage::IsServer, now);
             }
         }
@@ -355,43 +382,19 @@ impl Peer {
 
     /// The peer counts as a server until its link ends.
     pub(super) fn found_server(&mut self, peer: Did, now: Now) {
-        self.ring.routing.servers.dialled.entry(peer).or_default();
+        self.state()
+            .routing
+            .servers
+            .dialled
+            .entry(peer)
+            .or_default();
         self.rank_gateways(now);
-        self.ring.routing.review_soon(now);
-    }
-
-    pub(super) fn introduce(&mut self, to: Did, is_listening: bool, now: Now) -> RoutingMessage {
-        let is_detached = self.is_detached();
-        let routing = &mut self.ring.routing;
-        let caller = routing.servers.callers.entry(to).or_default();
-        if caller.is_listening.replace(is_listening) != Some(is_listening) {
-            routing.spares.review_soon(now);
-        }
-        if is_detached {
-            routing.review_soon(now);
-        }
-        let state = &self.ring.routing.servers;
-        let dialled = state.dialled.iter().filter_map(|(&did, dialled)| {
-            Some(ServerAddress {
-                did,
-                address: dialled.address?,
-            })
-        });
-        let linked = dialled
-            .chain(state.listening_callers())
-            .filter(|server| self.ring.linked.contains(&server.did));
-        RoutingMessage::Introduced {
-            servers: match self.spares().is_on() {
-                true => select(self.spares().addresses_for(to).into_iter(), to),
-                // This driver cannot test an address.
-                false => select(linked.chain(state.known.iter().copied()), to),
-            },
-            housemates: state.housemates_of(to),
-        }
+        self.state().routing.review_soon(now);
     }
 
     pub(super) fn introduced(&mut self, by: Did, reply: Option<RoutingMessage>, now: Now) {
-        let state = &mut self.ring.routing.servers;
+        let own = self.view().own;
+        let state = &mut self.state().routing.servers;
         let (
             Some(RoutingMessage::Introduced {
                 mut servers,
@@ -410,15 +413,12 @@ impl Peer {
             servers.retain(|server| is_public(server.address.ip()));
         }
         dialled.housemates.clone_from(&housemates);
-        state.known = select(
-            servers.into_iter().chain(state.known.iter().copied()),
-            self.did,
-        );
-        self.ring.routing.spares.review_soon(now);
+        state.known = select(servers.into_iter().chain(state.known.iter().copied()), own);
+        self.state().routing.spares.review_soon(now);
         self.rank_gateways(now);
         for peer in housemates {
-            if peer != self.did && self.may_link_directly(peer) && self.has_slot_for(peer) {
-                self.effects.push_back(Effect::Connect { peer });
+            if peer != own && self.may_link_directly(peer) && self.view().has_slot_for(peer) {
+                self.cx.emit(Effect::Connect { peer });
             }
         }
     }

@@ -33,7 +33,7 @@ impl MailContext<'_> {
     }
 
     pub(crate) fn is_server(&self) -> bool {
-        self.peer.is_server()
+        self.peer.ring.is_server()
     }
 
     pub(crate) fn servers(&self) -> Vec<Did> {
@@ -55,7 +55,7 @@ impl MailContext<'_> {
     /// On a detached node, asks these holders to accept the mail that it hands off.
     pub(crate) fn notify_new_holders(&mut self, holders: &[Did]) {
         for &holder in holders {
-            self.peer.notify_new_holder(holder, self.now);
+            self.peer.router().notify_new_holder(holder, self.now);
         }
     }
 

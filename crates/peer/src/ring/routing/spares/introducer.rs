@@ -12,7 +12,8 @@ use overlane_signal::url::NodeUrl;
 
 use super::probes::Candidate;
 use super::{Contact, Spares};
-use crate::{Now, Peer};
+use crate::Now;
+use crate::ring::RingState;
 
 impl Contact {
     fn seen_at(&self) -> Option<[u8; 4]> {
@@ -124,10 +125,10 @@ impl Spares {
     }
 }
 
-impl Peer {
+impl RingState {
     /// Lists the nodes that may be servers. A node that nobody asks for introductions tests none.
     pub(super) fn update_candidates(&mut self, now: Now) {
-        let (spares, servers) = (&mut self.ring.routing.spares, &self.ring.routing.servers);
+        let (spares, servers) = (&mut self.routing.spares, &self.routing.servers);
         let mut candidates = OrderedMap::new();
         if servers.is_asked()
             || spares

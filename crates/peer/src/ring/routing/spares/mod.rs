@@ -23,7 +23,8 @@ use overlane_signal::spares::{CLAIMED_MAX, Claim, Introduction, KnownSpare, Spar
 use overlane_signal::url::NodeUrl;
 
 use super::LinkOrigin;
-use crate::{Now, Peer};
+use crate::Now;
+use crate::ring::{Context, RingState, Router};
 
 pub use member::Reachability;
 
@@ -204,61 +205,18 @@ impl Spares {
     }
 }
 
-impl Peer {
-    /// What this node knows of spare servers.
-    #[doc(hidden)]
-    pub fn spares(&self) -> &Spares {
-        &self.ring.routing.spares
+impl RingState {
+    pub(crate) fn spares(&self) -> &Spares {
+        &self.routing.spares
     }
 
-    /// The same, for the driver's inputs.
-    #[doc(hidden)]
-    pub fn spares_mut(&mut self) -> &mut Spares {
-        &mut self.ring.routing.spares
-    }
-
-    pub(super) fn review_spares(&mut self, now: Now) {
-        let spares = &mut self.ring.routing.spares;
-        if spares.due_ms().is_none_or(|due_ms| due_ms > now.steady_ms) {
-            return;
-        }
-        // A link that was refused at once is never reported as down.
-        spares
-            .contacts
-            .retain(|&peer, _| self.links.to(peer).is_some());
-        self.update_candidates(now);
-        let spares = &mut self.ring.routing.spares;
-        spares.review_ms = spares.probes.start_due(now);
-        spares.review_links();
-        let tested = spares.probes.tested();
-        for peer in Vec::from_iter(spares.contacts.keys().copied()) {
-            if self.spares().requests.len() >= REQUESTS_MAX {
-                break;
-            }
-            if let Some(claim) = self.spares_mut().claim_for(peer) {
-                self.request_spares(Request::Announce(peer), &SpareMessage::Announce(claim), now);
-            } else if let Some(introduction) = self.spares_mut().changed_introduction(peer, &tested)
-            {
-                self.request_spares(
-                    Request::Introduce(peer),
-                    &SpareMessage::Spares(introduction),
-                    now,
-                );
-            }
-        }
-        let routing = &mut self.ring.routing;
-        let known = Vec::from_iter(routing.spares.known().iter().map(|known| known.spare.did));
-        routing.servers.tested = tested.iter().map(|spare| spare.did).collect();
-        if routing.is_on() && routing.servers.spares != known {
-            routing.servers.spares = known;
-            self.rank_gateways(now);
-        }
-        self.choose_relay_server(now);
+    pub(crate) fn spares_mut(&mut self) -> &mut Spares {
+        &mut self.routing.spares
     }
 
     fn request_spares(&mut self, request: Request, message: &SpareMessage, now: Now) {
         let (Request::Announce(to) | Request::Introduce(to)) = request;
-        let (ring, spares) = (self.ring.role.chord_mut(), &mut self.ring.routing.spares);
+        let (ring, spares) = (self.role.chord_mut(), &mut self.routing.spares);
         match ring.map(|ring| ring.offer(to, message.to_bytes(), now.steady_ms)) {
             Some(Ok(id)) => _ = spares.requests.insert(id, request),
             Some(Err(_)) => {
@@ -276,7 +234,7 @@ impl Peer {
         bytes: &[u8],
         now: Now,
     ) -> Option<Vec<u8>> {
-        let spares = &mut self.ring.routing.spares;
+        let spares = &mut self.routing.spares;
         let contact = spares.contacts.get_mut(&from)?;
         let reply = match SpareMessage::from_bytes(bytes).ok()? {
             SpareMessage::Announce(claim) => {
@@ -292,5 +250,52 @@ impl Peer {
         };
         spares.review_soon(now);
         Some(reply)
+    }
+}
+
+impl<C: Context> Router<'_, C> {
+    pub(super) fn review_spares(&mut self, now: Now) {
+        let (ring_state, links) = self.cx.state_and_links();
+        let spares = &mut ring_state.routing.spares;
+        if spares.due_ms().is_none_or(|due_ms| due_ms > now.steady_ms) {
+            return;
+        }
+        // A link that was refused at once is never reported as down.
+        spares.contacts.retain(|&peer, _| links.to(peer).is_some());
+        self.state().update_candidates(now);
+        let spares = &mut self.state().routing.spares;
+        spares.review_ms = spares.probes.start_due(now);
+        spares.review_links();
+        let tested = spares.probes.tested();
+        for peer in Vec::from_iter(spares.contacts.keys().copied()) {
+            if self.view().spares().requests.len() >= REQUESTS_MAX {
+                break;
+            }
+            if let Some(claim) = self.state().spares_mut().claim_for(peer) {
+                self.state().request_spares(
+                    Request::Announce(peer),
+                    &SpareMessage::Announce(claim),
+                    now,
+                );
+            } else if let Some(introduction) = self
+                .state()
+                .spares_mut()
+                .changed_introduction(peer, &tested)
+            {
+                self.state().request_spares(
+                    Request::Introduce(peer),
+                    &SpareMessage::Spares(introduction),
+                    now,
+                );
+            }
+        }
+        let routing = &mut self.state().routing;
+        let known = Vec::from_iter(routing.spares.known().iter().map(|known| known.spare.did));
+        routing.servers.tested = tested.iter().map(|spare| spare.did).collect();
+        if routing.is_on() && routing.servers.spares != known {
+            routing.servers.spares = known;
+            self.rank_gateways(now);
+        }
+        self.choose_relay_server(now);
     }
 }
