@@ -125,7 +125,7 @@ impl<C: Context> Router<'_, C> {
         if self.fence_is_near(now)
             && let Message::Control(body) = payload.message()
             && RingMessage::from_body(body)
-                .is_ok_and(|it| self.view().answers_challenge(payload.origin(), &it))
+                .is_ok_and(|message| self.view().answers_challenge(payload.origin(), &message))
         {
             self.cx
                 .handle_clock_reading(payload.origin(), payload.issued_ms());
@@ -142,7 +142,7 @@ mod tests {
         let mut challenges = RateLimit::default();
         assert!(challenges.may_send(Did([0; 20]), 0));
         assert!(!challenges.may_send(Did([0; 20]), SPACING_MS - 1));
-        let sent = (0..=255).filter(|it| challenges.may_send(Did([*it; 20]), SPACING_MS));
+        let sent = (0..=255).filter(|byte| challenges.may_send(Did([*byte; 20]), SPACING_MS));
         assert_eq!(sent.count(), CHALLENGES_MAX);
         assert!(challenges.may_send(Did([255; 20]), 2 * SPACING_MS));
     }

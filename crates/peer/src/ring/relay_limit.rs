@@ -158,7 +158,7 @@ fn is_exempt(message: &Message<'_>) -> bool {
 
 /// The destination in a well-formed notice.
 pub(crate) fn declined_destination(message: &Message<'_>) -> Option<Did> {
-    namespace_of(message).filter(|&it| it == NAMESPACE)?;
+    namespace_of(message).filter(|&namespace| namespace == NAMESPACE)?;
     let did = message.body().strip_prefix(&NOTICE_HEAD)?;
     did.try_into().ok().map(Did)
 }

@@ -124,7 +124,7 @@ impl LeafLinks {
     }
 
     fn remote(&self, peer: Did) -> Option<Remote> {
-        self.links.get(&peer).map(|it| it.remote)
+        self.links.get(&peer).map(|state| state.remote)
     }
 }
 
@@ -161,7 +161,7 @@ impl<C: Context> Router<'_, C> {
         let Some(links) = ring_state.role.leaf_mut().map(|leaf| &mut leaf.links) else {
             return;
         };
-        if links.links.get(&peer).map(|it| it.link) == link {
+        if links.links.get(&peer).map(|state| state.link) == link {
             return;
         }
         links.links.remove(&peer);
@@ -265,7 +265,12 @@ impl<C: Context> Router<'_, C> {
         let Some(leaf) = self.state().role.leaf_mut() else {
             return;
         };
-        let Some(state) = leaf.links.links.get_mut(&peer).filter(|it| it.link == link) else {
+        let Some(state) = leaf
+            .links
+            .links
+            .get_mut(&peer)
+            .filter(|state| state.link == link)
+        else {
             return;
         };
         state.remote = match (reply_of(result), LeafRefusal::of(result)) {

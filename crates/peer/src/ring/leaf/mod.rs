@@ -71,7 +71,7 @@ impl LeafRefusal {
         match result {
             Err(RingError::Declined { code, .. }) => [Self::Full, Self::NotResponsible]
                 .into_iter()
-                .find(|it| it.code() == code)
+                .find(|refusal| refusal.code() == code)
                 .unwrap_or(Self::Unsupported),
             Err(_) => Self::NoAnswer,
             Ok(_) => Self::Unsupported,
@@ -129,11 +129,14 @@ impl Leaf {
 
     fn note_refusal(&mut self, by: Did, refusal: LeafRefusal, now: Now) {
         if self.refusals.len() >= REFUSALS_MAX
-            && let Some((&first, _)) = self.refusals.iter().min_by_key(|(_, it)| it.1)
+            && let Some((&first, _)) = self
+                .refusals
+                .iter()
+                .min_by_key(|(_, (_, until_ms, _))| *until_ms)
         {
             self.refusals.remove(&first);
         }
-        let mut count = self.refusals.get(&by).map_or(0, |it| it.2);
+        let mut count = self.refusals.get(&by).map_or(0, |&(.., count)| count);
         let pause_ms = REFUSED_RETRY.next_ms(&mut count);
         let retry_ms = match refusal {
             LeafRefusal::Unsupported => UNSUPPORTED_RETRY_MS,
@@ -230,7 +233,9 @@ impl RingState {
         Some(LeafStatus {
             gateway: leaf.links.gateway(),
             registrars: leaf.registration.registrars(),
-            refused: refusals.map(|(&by, it)| (by, it.0.code())).collect(),
+            refused: refusals
+                .map(|(&by, (refusal, ..))| (by, refusal.code()))
+                .collect(),
         })
     }
 
@@ -331,7 +336,12 @@ impl<C: Context> Router<'_, C> {
             crate::counters::count(&mut self.cx.counters().offers_declined, refusal.code());
         }
         if let Some(ring) = self.state().role.chord_mut() {
-            ring.answer(from, via, id, reply.map_err(|it| it.code().to_owned()));
+            ring.answer(
+                from,
+                via,
+                id,
+                reply.map_err(|refusal| refusal.code().to_owned()),
+            );
         }
     }
 

@@ -222,13 +222,14 @@ impl<C: Context> Router<'_, C> {
                 ..Registration::default()
             };
             leaf.requests
-                .retain(|_, it| matches!(it, Request::Attach(..)));
+                .retain(|_, request| matches!(request, Request::Attach(..)));
         }
         let next_ms = &mut leaf.registration.next_ms;
         if next_ms.take_if(|at_ms| *at_ms <= now.steady_ms).is_none() {
             return;
         }
-        leaf.refusals.retain(|_, it| it.1 > now.steady_ms);
+        leaf.refusals
+            .retain(|_, (_, until_ms, _)| *until_ms > now.steady_ms);
         let state = &mut leaf.registration;
         if state.is_maintained {
             for end_ms in state.registrars.values_mut() {

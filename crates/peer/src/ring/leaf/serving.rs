@@ -90,7 +90,7 @@ impl Serving {
             self.attach_links.remove(&peer);
         }
         let attached = self.leaves.get(&peer);
-        if attached.is_none_or(|it| Some(it.link) == link) {
+        if attached.is_none_or(|attached| Some(attached.link) == link) {
             return;
         }
         self.leaves.remove(&peer);
@@ -131,7 +131,9 @@ impl Serving {
 
     fn accepted(&self) -> usize {
         let leaves = self.leaves.values();
-        leaves.filter(|it| it.refused_ms.is_none()).count()
+        leaves
+            .filter(|attached| attached.refused_ms.is_none())
+            .count()
     }
 
     pub(in crate::ring) fn note_refusal(&mut self, leaf: Did, now: Now) {
@@ -408,8 +410,14 @@ impl<C: Context> Router<'_, C> {
         let (leaves, is_shared) = (&self.view().serving.leaves, self.view().budget.is_shared());
         let leaves = leaves
             .iter()
-            .filter(|(_, it)| is_shared || it.refused_ms.is_some());
-        let victim = leaves.max_by_key(|(_, it)| (it.refused_ms.is_some(), it.standby, it.link));
+            .filter(|(_, attached)| is_shared || attached.refused_ms.is_some());
+        let victim = leaves.max_by_key(|(_, attached)| {
+            (
+                attached.refused_ms.is_some(),
+                attached.standby,
+                attached.link,
+            )
+        });
         if let Some((&leaf, _)) = victim {
             let evicted = &mut self.cx.counters().links_evicted;
             *evicted = evicted.saturating_add(1);
@@ -426,13 +434,16 @@ impl<C: Context> Router<'_, C> {
         serving.routes.retain(|_, route| route.1 > now_ms);
         let refused = serving.leaves.iter();
         let refused: Vec<(Did, u64)> = refused
-            .filter_map(|(&leaf, it)| Some((leaf, it.refused_ms?)))
+            .filter_map(|(&leaf, attached)| Some((leaf, attached.refused_ms?)))
             .collect();
         let undecided = Vec::from_iter(serving.undecided.clone());
         if serving.departed.len() + serving.routes.len() + refused.len() + undecided.len() > 0 {
             serving.sweep_later(now);
         }
-        for (peer, _) in undecided.into_iter().filter(|it| it.1 <= now_ms) {
+        for (peer, _) in undecided
+            .into_iter()
+            .filter(|&(_, until_ms)| until_ms <= now_ms)
+        {
             self.state().serving.undecided.remove(&peer);
             self.make_room(peer, now);
         }
