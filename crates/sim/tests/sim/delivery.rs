@@ -151,7 +151,7 @@ fn sim_with_conditions(
 fn sim_the_invariants_hold_under_every_condition() {
     let deliveries = Deliveries::new(12).with_conditions(&Conditions::all());
     let mut met = BTreeSet::new();
-    find_seed("every condition", 2, |seed| {
+    find_seed("every condition", 1, |seed| {
         let sim = Sim::new(config(seed)).unwrap().with_deliveries(deliveries);
         let (report, counts) = sim.unwrap().run_with_delivery_counts(|_| ());
         assert_eq!(report.first, [], "{}", deliveries.command(&report.config));
@@ -187,7 +187,7 @@ fn sim_the_old_credit_rule_makes_a_flow_stand_still() {
 fn sim_a_store_that_ignores_its_volume_is_caught() {
     assert_caught(
         BrokenDelivery::BlindDisk,
-        8,
+        1,
         "bulk,small-disks",
         "full means wait",
     );
@@ -290,7 +290,7 @@ fn sim_a_fleet_gets_its_replies_and_commands_through_rollbacks() {
 #[ignore = "slow"]
 fn sim_each_broken_fleet_is_caught_by_its_checker() {
     for (broken, pinned, invariant) in [
-        (BrokenDelivery::StrippedCopy, 8, "headers arrive"),
+        (BrokenDelivery::StrippedCopy, 10, "headers arrive"),
         (
             BrokenDelivery::StaleReply,
             1,

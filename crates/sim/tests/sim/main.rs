@@ -164,7 +164,7 @@ fn sim_a_quiet_ring_delivers_every_message() {
 #[test]
 #[ignore = "slow"]
 fn sim_congestion_is_reported_and_a_resend_arrives() {
-    find_seed("congestion", 11, |seed| {
+    find_seed("congestion", 1, |seed| {
         let report = run(SimConfig {
             faults: Faults::none(),
             messages_per_minute: 120,
@@ -263,8 +263,8 @@ fn sim_hostile_acts_are_contained() {
         let (codes, config) = contained(act);
         let pinned = match act {
             Act::OldMail => 6,
-            Act::BackDates => 2,
-            Act::Hosts => 1,
+            Act::Mute => 2,
+            Act::BackDates | Act::Hosts => 1,
             _ => config.seed,
         };
         find_seed(act.name(), pinned, |seed| {
@@ -402,14 +402,13 @@ fn pinned_seed(broken: Broken) -> u64 {
         Broken::HeldMessage
         | Broken::LostMessage
         | Broken::NoRing
-        | Broken::DeafKeeper
         | Broken::OldLease
         | Broken::DeadPredecessor
         | Broken::Unasked => 2,
 
         Broken::ForgetfulInbox => 5,
         Broken::ForgetfulReferences => 6,
-        Broken::AnyPost => 11,
+        Broken::AnyPost => 4,
         Broken::EarlyPlace => 7,
         _ => 1,
     }

@@ -41,7 +41,7 @@ fn until_all_came<const N: usize>(config: &SimConfig, counts: impl Fn(&Report) -
 #[test]
 #[ignore = "slow"]
 fn sim_mail_a_failed_take_is_no_holder_loss() {
-    find_seed("a failed take", 11, |seed| {
+    find_seed("a failed take", 1, |seed| {
         let config = SimConfig {
             faults: "churn,disk".parse().unwrap(),
             mails_per_minute: 30,
@@ -216,7 +216,7 @@ fn sim_posts_keep_their_order_across_reverts_and_the_order_of_arrival_is_caught(
     let deliveries = || Deliveries::new(1).with_conditions(&"restores,rollbacks".parse().unwrap());
     catch(
         "arrival-order",
-        4,
+        1,
         &["posts are read in their author's order"],
         |seed| {
             let mut broken = deliveries();

@@ -38,7 +38,7 @@ fn sim_each_turnover_checker_finds_its_broken_variant() {
             BrokenTurnover::SilentLoss => ("every loss is reported", 2),
             BrokenTurnover::HashOrder => ("retention keeps the newest", 1001),
             BrokenTurnover::BlindDisk => ("posts leave room on the disk", 2),
-            BrokenTurnover::NumberedStarts => ("the latest value never goes back", 1),
+            BrokenTurnover::NumberedStarts => ("the latest value never goes back", 2),
             BrokenTurnover::ReusedKey => ("nobody reads another time", 2),
             _ => panic!("{broken} has no test"),
         };
@@ -66,7 +66,7 @@ fn with_starts(seed: u64, broken: Option<BrokenTurnover>) -> Sim<'static> {
 #[ignore = "slow"]
 fn sim_starts_hold_across_failovers_and_restores_unless_they_are_numbers() {
     for (law, pinned) in [
-        ("a reader from now gets only and all new posts", 1),
+        ("a reader from now gets only and all new posts", 2),
         ("a host regains its members' posts", 2),
         ("every post is read or counted as missed", 1),
     ] {
