@@ -6,13 +6,15 @@ use std::io::ErrorKind::{QuotaExceeded, StorageFull};
 use std::io::{Read, Write};
 use std::path::Path;
 
+use overlane_os::LockFile;
+
 use super::HomeError;
 
 /// An exclusive lock on a home, released on drop.
 #[derive(Debug)]
 #[must_use]
 pub struct HomeLock {
-    _file: File,
+    _file: LockFile,
 }
 
 impl HomeLock {
@@ -20,14 +22,14 @@ impl HomeLock {
         let mut file = overlane_os::open_private(path).map_err(HomeError::io("open", path))?;
         lock(&mut file, path, home)?;
         name_holder(&mut file).map_err(HomeError::io("write", path))?;
-        Ok(Self { _file: file })
+        Ok(Self { _file: file.into() })
     }
 
     /// Locks another user's home without writing to it.
     pub(super) fn take_existing(path: &Path, home: &Path) -> Result<Self, HomeError> {
         let mut file = File::open(path).map_err(HomeError::io("open", path))?;
         lock(&mut file, path, home)?;
-        Ok(Self { _file: file })
+        Ok(Self { _file: file.into() })
     }
 }
 

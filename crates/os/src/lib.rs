@@ -5,6 +5,7 @@
 
 use std::fs::File;
 use std::io;
+use std::ops::{Deref, DerefMut};
 use std::path::Path;
 
 mod shell;
@@ -64,6 +65,40 @@ impl Access {
 
 /// A file's device and inode.
 pub type FileId = (u64, u64);
+
+/// A file that releases its lock when it is dropped.
+///
+/// Closing it is not enough. A child process that another thread is starting shares every open file, and with it the
+/// lock, until it has executed its program.
+#[derive(Debug)]
+pub struct LockFile(File);
+
+impl From<File> for LockFile {
+    fn from(file: File) -> Self {
+        Self(file)
+    }
+}
+
+impl Deref for LockFile {
+    type Target = File;
+
+    fn deref(&self) -> &File {
+        &self.0
+    }
+}
+
+impl DerefMut for LockFile {
+    fn deref_mut(&mut self) -> &mut File {
+        &mut self.0
+    }
+}
+
+impl Drop for LockFile {
+    fn drop(&mut self) {
+        // If this fails, the last close still releases the lock.
+        let _ = self.0.unlock();
+    }
+}
 
 /// Creates a file that only its owner can access. Fails if it exists.
 pub fn create_private(path: &Path) -> io::Result<File> {

@@ -55,6 +55,20 @@ fn a_lock_excludes_lockers_but_not_readers() {
     try_lock(&second).unwrap();
 }
 
+#[cfg(unix)]
+#[test]
+fn a_dropped_lock_is_free_although_its_file_is_still_shared() {
+    let root = tempfile::tempdir().unwrap();
+    let open = || LockFile::from(open_private(&root.path().join("lock")).unwrap());
+    let holder = open();
+    try_lock(&holder).unwrap();
+    let _inherited = holder.try_clone().unwrap();
+    drop(open());
+    assert!(matches!(try_lock(&open()), Err(TryLockError::WouldBlock)));
+    drop(holder);
+    try_lock(&open()).unwrap();
+}
+
 #[test]
 fn a_hard_link_has_the_same_id_and_is_not_written() {
     let root = tempfile::tempdir().unwrap();

@@ -7,6 +7,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use overlane_os::LockFile;
+
 use super::{Home, HomeError, HomeLock, Settings, Stillness};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -118,7 +120,7 @@ pub(crate) struct Tenancy {
     claim: Option<Claim>,
     lock: Weak<HomeLock>,
     /// Commands cannot test the home's own lock, because a daemon that starts at that instant would fail.
-    _program_lock: Option<File>,
+    _program_lock: Option<LockFile>,
 }
 
 impl Tenancy {
@@ -130,7 +132,7 @@ impl Tenancy {
                     .inspect_err(|_| std::thread::yield_now())
                     .is_ok()
             };
-            (0..LOCK_ATTEMPTS).any(is_locked).then_some(file)
+            (0..LOCK_ATTEMPTS).any(is_locked).then(|| file.into())
         };
         Self {
             claim,
@@ -166,7 +168,7 @@ impl Home {
     /// The program that runs this home's node, if it serves no local API.
     #[doc(hidden)]
     pub fn program(&self) -> Option<Program> {
-        let probed = File::open(self.program_lock_path()).ok()?.try_lock_shared();
+        let probed = LockFile::from(File::open(self.program_lock_path()).ok()?).try_lock_shared();
         matches!(probed, Err(TryLockError::WouldBlock)).then(|| {
             let holder = std::fs::read_to_string(self.lock_path()).unwrap_or_default();
             Program {

@@ -7,7 +7,7 @@ use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
 
-use overlane_os::{open_own_file, path_from_bytes, write_behind};
+use overlane_os::{LockFile, open_own_file, path_from_bytes, write_behind};
 
 use super::unpack::Unpacker;
 use super::{About, ShareError};
@@ -44,7 +44,7 @@ pub struct Download {
 
 #[derive(Debug)]
 enum Sink {
-    File(File),
+    File(LockFile),
     Folder(Box<Unpacker>),
 }
 
@@ -186,18 +186,17 @@ fn partial_path(target: &Path, about: &About) -> PathBuf {
     target.with_file_name(name)
 }
 
-fn resume_file(path: &Path, size: u64, hasher: &mut blake3::Hasher) -> io::Result<File> {
-    let file = open_own_file(path, 0o666)?;
-    lock(&file)?;
-    file.set_len(io::copy(&mut (&file).take(size), hasher)?)?;
+fn resume_file(path: &Path, size: u64, hasher: &mut blake3::Hasher) -> io::Result<LockFile> {
+    let file = lock(open_own_file(path, 0o666)?)?;
+    file.set_len(io::copy(&mut (&*file).take(size), hasher)?)?;
     Ok(file)
 }
 
 /// Keeps two fetches from writing the same data. A file system without locks is used without.
-pub(super) fn lock(file: &File) -> io::Result<()> {
-    match overlane_os::try_lock(file) {
+pub(super) fn lock(file: File) -> io::Result<LockFile> {
+    match overlane_os::try_lock(&file) {
         Err(TryLockError::WouldBlock) => Err(io::Error::other("another fetch is writing it")),
-        _ => Ok(()),
+        _ => Ok(file.into()),
     }
 }
 

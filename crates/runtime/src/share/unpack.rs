@@ -12,7 +12,7 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
 
-use overlane_os::{self as os, Dir};
+use overlane_os::{self as os, Dir, LockFile};
 use overlane_relay::manifest::{Entry, EntryKind, LENGTH_BYTES, MANIFEST_MAX_BYTES, Manifest};
 
 use super::ShareError;
@@ -34,7 +34,7 @@ const FLUSHED_SINGLY_MAX: usize = 256;
 pub(super) struct Unpacker {
     path: PathBuf,
     staging: Dir,
-    _lock: File,
+    _lock: LockFile,
     size: u64,
     /// The head of the stream, until it is complete.
     head: Vec<u8>,
@@ -311,7 +311,7 @@ fn refusal(entry: &Entry, error: &io::Error) -> ShareError {
 }
 
 /// Returns the directory and its lock.
-fn open_staging(path: &Path) -> io::Result<(Dir, File)> {
+fn open_staging(path: &Path) -> io::Result<(Dir, LockFile)> {
     let created = os::create_private_dir(path);
     let existed = created
         .as_ref()
@@ -324,7 +324,6 @@ fn open_staging(path: &Path) -> io::Result<(Dir, File)> {
     if existed && staging.access()?.owner != os::user() {
         return Err(io::Error::other("it belongs to another user"));
     }
-    let file = staging.lock_file()?;
-    lock(&file)?;
+    let file = lock(staging.lock_file()?)?;
     Ok((staging, file))
 }

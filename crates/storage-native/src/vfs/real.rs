@@ -49,7 +49,7 @@ impl Vfs for RealVfs {
         if mode == OpenMode::Direct
             && let Some(file) = platform::open_direct(path)
         {
-            return Ok(Box::new(DirectFile(RealFile(file))));
+            return Ok(Box::new(DirectFile(RealFile::new(file))));
         }
         let mut options = platform::options();
         match mode {
@@ -57,7 +57,7 @@ impl Vfs for RealVfs {
             OpenMode::Update | OpenMode::Direct => options.read(true).write(true),
             OpenMode::Create => options.read(true).write(true).create(true).truncate(true),
         };
-        Ok(Box::new(RealFile(options.open(path)?)))
+        Ok(Box::new(RealFile::new(options.open(path)?)))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -73,7 +73,7 @@ impl Vfs for RealVfs {
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn VfsFile>> {
-        platform::lock(path).map(|file| Box::new(RealFile(file)) as Box<dyn VfsFile>)
+        Ok(Box::new(RealFile::lock(path)?))
     }
 
     #[cfg(unix)]
@@ -90,37 +90,61 @@ impl Vfs for RealVfs {
 }
 
 #[derive(Debug)]
-struct RealFile(File);
+struct RealFile {
+    file: File,
+    is_locked: bool,
+}
+
+impl RealFile {
+    fn new(file: File) -> Self {
+        let is_locked = false;
+        Self { file, is_locked }
+    }
+
+    fn lock(path: &Path) -> io::Result<Self> {
+        let (file, is_locked) = (platform::lock(path)?, true);
+        Ok(Self { file, is_locked })
+    }
+}
+
+impl Drop for RealFile {
+    /// A child process that another thread is starting shares the file, so closing it might not release the lock.
+    fn drop(&mut self) {
+        if self.is_locked {
+            let _ = self.file.unlock();
+        }
+    }
+}
 
 impl VfsFile for RealFile {
     fn read_at(&mut self, into: &mut [u8], offset: u64) -> io::Result<usize> {
-        platform::read_at(&self.0, into, offset)
+        platform::read_at(&self.file, into, offset)
     }
 
     fn write_at(&mut self, from: &[u8], offset: u64) -> io::Result<usize> {
-        platform::write_at(&self.0, from, offset)
+        platform::write_at(&self.file, from, offset)
     }
 
     fn length(&mut self) -> io::Result<u64> {
-        Ok(self.0.metadata()?.len())
+        Ok(self.file.metadata()?.len())
     }
 
     fn resize(&mut self, bytes: u64) -> io::Result<()> {
-        self.0.set_len(bytes)
+        self.file.set_len(bytes)
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        platform::flush(&self.0)
+        platform::flush(&self.file)
     }
 
     #[cfg(target_os = "linux")]
     fn next_extent(&mut self, offset: u64) -> Option<std::ops::Range<u64>> {
         use rustix::fs::{SeekFrom, seek};
-        let start = match seek(&self.0, SeekFrom::Data(offset)) {
+        let start = match seek(&self.file, SeekFrom::Data(offset)) {
             Err(rustix::io::Errno::NXIO) => return None,
             start => start.unwrap_or(offset),
         };
-        let end = seek(&self.0, SeekFrom::Hole(start)).ok();
+        let end = seek(&self.file, SeekFrom::Hole(start)).ok();
         Some(start..end.filter(|end| *end > start).unwrap_or(u64::MAX))
     }
 
@@ -129,7 +153,7 @@ impl VfsFile for RealFile {
         use rustix::fs::{FallocateFlags, fallocate};
         let mode = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
         let bytes = range.end.saturating_sub(range.start);
-        Ok(fallocate(&self.0, mode, range.start, bytes)?)
+        Ok(fallocate(&self.file, mode, range.start, bytes)?)
     }
 }
 
@@ -146,7 +170,7 @@ impl VfsFile for DirectFile {
         match self.0.write_at(from, offset) {
             // The write was misaligned for this disk, and nothing was written.
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
-                platform::end_direct(&self.0.0)?;
+                platform::end_direct(&self.0.file)?;
                 self.0.write_at(from, offset)
             }
             written => written,
@@ -299,5 +323,21 @@ mod platform {
         let file = overlane_os::open_private(path)?;
         overlane_os::try_lock(&file)?;
         Ok(file)
+    }
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use super::RealFile;
+
+    #[test]
+    fn a_dropped_lock_is_free_although_its_file_is_still_shared() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("lock");
+        let holder = RealFile::lock(&path).unwrap();
+        let _inherited = holder.file.try_clone().unwrap();
+        assert!(RealFile::lock(&path).is_err());
+        drop(holder);
+        RealFile::lock(&path).unwrap();
     }
 }
