@@ -109,6 +109,10 @@ class Client {
   /** @type {Set<number>} The unanswered calls that the node records, oldest first. */
   #recorded = new Set();
   #owesAcknowledgement = false;
+  /** @type {Set<number>} Aborted calls of `receive` that may still hold leases. */
+  #abandoned = new Set();
+  /** @type {Map<number, Call>} Later calls of `receive`. They wait, as they would skip the leased messages. */
+  #deferred = new Map();
   #leases = new Leases();
   #listening = new AbortController();
   /** @type {CodedError | undefined} Why it takes no more calls. */
@@ -207,6 +211,8 @@ class Client {
     this.#session = undefined;
     this.suspensions += 1;
     this.#leases.confirmed(-Infinity);
+    this.#abandoned.clear();
+    this.#deferred.clear();
     const reason = "another tab has taken over the node, or this page was frozen";
     for (const [id, call] of this.#calls) {
       const isLost = BOUND.includes(call.method) && (call.issues > 0 || call.method !== "ask");
@@ -309,6 +315,7 @@ class Client {
    */
   #issue(id, call) {
     if (!this.#session?.isOpen) return;
+    if (call.method === "receive" && this.#abandoned.size > 0) return void this.#deferred.set(id, call);
     const once = this.#recorded.has(id) && { caller: this.#caller, number: id, oldest: this.#oldestRecorded() };
     if (once && Date.now() - (call.issuedMs ??= Date.now()) > REPEATABLE_MS) {
       const message = "this page was frozen for days during the call, which may have had its effect";
@@ -327,8 +334,9 @@ class Client {
     if (!call) return;
     call.isAborted = true;
     call.reject(reason);
-    if (this.#session?.isOpen) this.#session.port.send({ type: "abort", id });
-    else this.#calls.delete(id);
+    if (this.#deferred.delete(id) || !this.#session?.isOpen) return void this.#calls.delete(id);
+    if (call.method === "receive") this.#abandoned.add(id);
+    this.#session.port.send({ type: "abort", id });
   }
 
   /** @param {Note} result */
@@ -339,14 +347,22 @@ class Client {
     this.#calls.delete(id);
     if (this.#recorded.delete(id)) this.#owesAcknowledgement = true;
     if (error) {
+      this.#resumeAfter(id);
       const decoded = decodeError(error);
       if (method === "reply" && hasCode(decoded, "request/not_waiting")) this.#leases.forget([args[0]]);
       const hasLeft = method === "leaveGroup" && call.issues > 1 && hasCode(decoded, "group/not_known");
       return hasLeft ? call.resolve(undefined) : call.reject(decoded);
     }
-    if (call.isAborted) return void this.#undo(call, value)?.catch(() => {});
+    if (call.isAborted) return void this.#undo(call, value)?.catch(() => {}).then(() => this.#resumeAfter(id));
     this.#leases.update(method, args, value);
     call.resolve(value);
+  }
+
+  /** @param {number} ended A call that holds no leases any more. */
+  #resumeAfter(ended) {
+    if (!this.#abandoned.delete(ended) || this.#abandoned.size > 0) return;
+    for (const [id, call] of this.#deferred) this.#issue(id, call);
+    this.#deferred.clear();
   }
 
   /**

@@ -287,6 +287,37 @@ export default [
     },
   },
   {
+    name: "shared: a receive that is aborted during its lease hides no message from the next one",
+    async run(world) {
+      // The node's first tab, a second one, and a node that is not shared.
+      for (const tab of [await sharedTab(world), await sharedTab(world), await world.tab("plain")]) {
+        const rounds = await tab.run(async (node) => {
+          const rounds = [];
+          // Each round aborts the call some tasks later, to meet every stage of the lease.
+          for (let tasks = 0; tasks < 12; tasks += 1) {
+            for (const text of ["first", "second"]) await node.outcome((await node.send("self", text)).id);
+            const controller = new AbortController(), options = { unordered: true };
+            const aborted = node.receive({ ...options, signal: controller.signal });
+            // A write in the same round delays the lease's answer.
+            const written = node.send("self", "third");
+            for (let task = 0; task < tasks; task += 1) {
+              const { port1, port2 } = new MessageChannel();
+              await new Promise((resolve) => ((port1.onmessage = resolve), port2.postMessage(0)));
+            }
+            controller.abort();
+            const messages = [await aborted.catch(() => node.receive(options))];
+            await written;
+            while (messages.length < 3) messages.push(await node.receive(options));
+            rounds.push(messages.map((message) => `${message.text()} ${message.attempt}`).join());
+            for (const message of messages) await message.ack();
+          }
+          return rounds;
+        });
+        assert.deepEqual(rounds, Array(12).fill("first 1,second 1,third 1"));
+      }
+    },
+  },
+  {
     name: "shared: relayOnly binds every leader, and other options give a warning",
     async run(world) {
       const daemon = await world.daemon(), plain = [await sharedTab(world), await sharedTab(world)];

@@ -53,7 +53,8 @@ impl Driver {
         if let (Err(Ok(Response::Messages(unread))), Some(_)) = (reply.send(response), consumer) {
             let ids = unread.iter().map(|it| it.id).collect();
             let request = Request::Settle(ids, Disposition::Unread, consumer);
-            self.stores.push(Input::Request(UNAWAITED, request));
+            // The caller may have asked again already, and that request would skip these messages.
+            self.stores.push_front(Input::Request(UNAWAITED, request));
         }
     }
 }

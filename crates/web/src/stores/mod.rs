@@ -213,6 +213,10 @@ impl Stores {
         self.inputs.push_back(input);
     }
 
+    pub(crate) fn push_front(&mut self, input: Input) {
+        self.inputs.push_front(input);
+    }
+
     pub(crate) fn sign_with(&mut self, signer: Arc<Signer>) {
         self.groups.sign_with(signer);
     }
