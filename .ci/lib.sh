@@ -61,7 +61,8 @@ step() { # name, command…
   shift
   [ ${#selected[@]} = 0 ] || [[ $(printf '|%s|' "${selected[@]}") == *"|$name|"* ]] || return 0
   echo "== $name"
-  if ! { time "$@"; } 2>&1; then
+  # In this shell, `time` would also count a lane that ends meanwhile.
+  if ! (time "$@") 2>&1; then
     echo "ci: FAILED at: $name"
     echo "$name" >>"$log/failed"
     [ -n "${KEEP_GOING:-}" ] || exit 1
