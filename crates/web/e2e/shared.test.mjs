@@ -234,10 +234,12 @@ export default [
       const [daemon, leader] = await Promise.all([world.daemon(), sharedTab(world)]), tab = await sharedTab(world);
       await tab.join(daemon.url);
       await daemon.json("group", "create", "team");
-      const reply = daemon.text(["request", tab.did, "question", "--timeout", "100s"]);
       await tab.run(async (node, ticket) => {
-        window.kept = { request: await node.receive(), group: await node.joinGroup(ticket) };
+        // A request is declined after a second without a consumer, so the tab waits for it first.
+        window.kept = { request: node.receive(), group: await node.joinGroup(ticket) };
       }, (await daemon.json("group", "invite", "team", tab.didKey)).ticket);
+      const reply = daemon.text(["request", tab.did, "question", "--timeout", "100s"]);
+      await tab.run(async () => void (window.kept.request = await window.kept.request));
       await leader.run(() => {
         const post = BroadcastChannel.prototype.postMessage;
         window.kept = [];

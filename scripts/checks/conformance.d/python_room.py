@@ -4,6 +4,7 @@ import asyncio
 import inspect
 import os
 import sys
+import threading
 from typing import Any
 
 import overlane
@@ -11,6 +12,8 @@ import overlane
 NAME, IS_BLOCKING = os.environ.get("ROOM_GUEST"), sys.argv[1] == "Python"
 VALUES = [None, 2**64 - 1, -7, [20.0, 1.5, 0.1], "\ufeffé", {1: "one"}, {"Ok": 3}]
 seats: set["Seat"] = set()
+unreported: list[str] = []
+reporting = threading.Lock()
 
 
 def report(line: str) -> None:
@@ -27,7 +30,10 @@ class Seat(overlane.Object):
         seats.add(self)
 
     def say(self, text: str) -> object:
-        report(f"said {self.name} {text}")
+        # Calls start in order, but the next one overtakes a method that blocks, as a write may.
+        unreported.append(f"said {self.name} {text}")
+        with reporting:
+            report(unreported.pop(0))
         sends = [seat.listener.heard.try_notify(self.name, text) for seat in list(seats)]
         return None if IS_BLOCKING else self._await(sends)
 

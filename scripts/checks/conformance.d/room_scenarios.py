@@ -5,9 +5,7 @@ import subprocess
 import sys
 
 from scenarios import Scenario
-from stage import HERE, Process, Stage, until
-
-from overlane._home import free_address
+from stage import HERE, Process, Stage, unique_address, until
 
 ROOM: list[Scenario] = []
 scenario = ROOM.append
@@ -25,7 +23,7 @@ class Room:
         self._asked = dict.fromkeys(self.names, 0)
         self._owner_home = stage.directory / "owner" if self.site.client == "Rust" else self.site.home
         if self.site.client == "Rust":
-            self.site._create(self._owner_home, free_address())
+            self.site._create(self._owner_home, unique_address())
         self.start_owner()
         stage.expect("ticket ")
         self.start_guests(self.names)

@@ -23,6 +23,16 @@ HERE = Path(__file__).parent
 PATIENCE_SECONDS = 60
 API_ON_TCP = "api.listen=127.0.0.1:0"
 Process = subprocess.Popen[bytes]
+_claims: dict[str, object] = {}
+
+
+def unique_address() -> str:
+    """A port looks free while its daemon is down, so none is given out twice."""
+    claim = object()
+    while True:
+        address = free_address()
+        if _claims.setdefault(address, claim) is claim:
+            return address
 
 
 def until(condition: Callable[[], object], what: str) -> None:
@@ -95,7 +105,7 @@ class Site:
         self.client, self.directory, self.program, self.rust_worker = client, directory, program, rust_worker
         self.home = self.worker_home = directory / "daemon"
         directory.mkdir()
-        address = free_address()
+        address = unique_address()
         self._create(self.home, address)
         if client == "Rust":
             self.worker_home = directory / "embedded"

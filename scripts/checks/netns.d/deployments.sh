@@ -48,6 +48,8 @@ install -d /mnt/shout
 mount --bind -o ro "$home" /mnt/shout
 unshare --net --pid --kill-child setpriv --reuid 7420 --regid 7420 --clear-groups \
   env -i -C / PATH=/mnt/bin:/usr/bin:/bin OVERLANE_HOME=/mnt/shout overlane-start "${shout[@]}" >"$W/shout.log" 2>&1 &
+is_polled() { inside compose overlane queue list --namespace shout --json | jq -e 'any(.consumers[]; .waiting)'; }
+await "the application's first poll" is_polled
 [ "$(inside compose overlane request self hello --namespace shout)" = HELLO ] || fail "the application does not answer"
 echo "Compose: an application in a second container answers a request"
 
