@@ -297,7 +297,8 @@ export default [
           const rounds = [];
           // Each round aborts the call some tasks later, to meet every stage of the lease.
           for (let tasks = 0; tasks < 12; tasks += 1) {
-            for (const text of ["first", "second"]) await node.outcome((await node.send("self", text)).id);
+            const sent = await node.sendBatch("self", [{ body: "first" }, { body: "second" }]);
+            await node.outcome(sent[1].id);
             const controller = new AbortController(), options = { unordered: true };
             const aborted = node.receive({ ...options, signal: controller.signal });
             // A write in the same round delays the lease's answer.
@@ -311,7 +312,7 @@ export default [
             await written;
             while (messages.length < 3) messages.push(await node.receive(options));
             rounds.push(messages.map((message) => `${message.text()} ${message.attempt}`).join());
-            for (const message of messages) await message.ack();
+            await Promise.all(messages.map((message) => message.ack()));
           }
           return rounds;
         });
