@@ -45,7 +45,7 @@ fn new_files_and_directories_are_private() {
 fn a_lock_excludes_lockers_but_not_readers() {
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("lock");
-    let mut first = open_private(&path).unwrap();
+    let mut first = LockFile::from(open_private(&path).unwrap());
     try_lock(&first).unwrap();
     first.write_all(b"7").unwrap();
     let second = open_private(&path).unwrap();
