@@ -69,10 +69,10 @@ step() { # name, command…
   fi
 }
 
-# A lane runs steps at the lowest priority, on whatever the main steps leave idle.
-start_lane() { # function
+# A lane runs steps in the background. With a high niceness, it gets little but what the main steps leave idle.
+start_lane() { # function, niceness from 0 to 19
   set -m # gives the lane a process group of its own
-  (lane=$BASHPID && renice -n 19 -p "$lane" >/dev/null && "$1") </dev/null >"$log/lane-$1" 2>&1 &
+  (lane=$BASHPID && renice $(($(nice) + $2)) -p "$lane" >/dev/null && "$1") </dev/null >"$log/lane-$1" 2>&1 &
   lanes[$1]=$!
   set +m
 }
