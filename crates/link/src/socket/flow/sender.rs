@@ -28,6 +28,10 @@ const BACKLOG_MIN_BYTES: usize = 16 * 1024;
 /// Backoff ends here, so that a short outage is repaired before SCTP times out.
 const PROBE_INTERVAL_MAX: Duration = Duration::from_millis(400);
 
+/// The longest wait for any probe. If an acknowledgement is lost, the measured round trip includes the wait for the
+/// query that recovers it. Without a limit, each such loss would multiply the next wait.
+const PROBE_DELAY_MAX: Duration = Duration::from_secs(4);
+
 /// The longest wait for a probe while the round trip is unknown.
 const RETAINED_DELAY_MAX: Duration = Duration::from_secs(1);
 
@@ -390,7 +394,7 @@ impl Sender {
         let first = self.model.probe_delay().max(self.retained_delay);
         let backoff = first.saturating_mul(1 << self.probes.min(8));
         let delay = backoff.min(PROBE_INTERVAL_MAX).max(first);
-        (!self.flight.is_empty()).then(|| self.active_at + delay)
+        (!self.flight.is_empty()).then(|| self.active_at + delay.min(PROBE_DELAY_MAX))
     }
 
     fn in_flight(&self, (number, serial): (u64, u64)) -> Option<&Sent> {

@@ -553,6 +553,22 @@ fn sctp_messages_count_as_backlog_until_sent() {
     assert!(a.has_room() && a.expected_bytes == 0);
 }
 
+#[test]
+fn lost_acknowledgements_do_not_delay_probes_for_minutes() {
+    let path = Path {
+        kbit: 26_244,
+        rtt_ms: 250,
+        queue_ms: 1,
+        loss_percent: 29,
+        jitter_ms: 25,
+        ..WIDE
+    };
+    let mut simulation = Simulation::new(path, 15_714_343_489_423_641_842);
+    simulation.records = 228;
+    simulation.run(90_000);
+    assert_eq!(simulation.delivered, 228);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
 
