@@ -7,8 +7,8 @@
 use std::collections::VecDeque;
 use std::hint::black_box;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -35,7 +35,7 @@ pub(crate) const NETWORK: NetworkId = NetworkId(1);
 /// introduce.
 const RELAYS: usize = 32;
 
-/// A node that takes longer than this for one sample has refused a transaction.
+/// A node that delivers nothing for this long has stopped. A whole sample can take longer on a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The baseline: two calls of the library's strict check, `count` times, on every core.
@@ -103,6 +103,8 @@ struct Sender {
     signer: Arc<Signer>,
     link: LinkHandle,
     room: Arc<Notify>,
+    /// Why the link went down, if it did.
+    down: Arc<OnceLock<String>>,
     _links: Links,
 }
 
@@ -115,19 +117,25 @@ impl Sender {
             bail!("the link did not come up");
         };
         let link = links.handle(link).context("the link is down")?;
-        let room = Arc::new(Notify::new());
-        tokio::spawn(listen(link.clone(), events, Arc::clone(&room)));
+        let (room, down) = (Arc::new(Notify::new()), Arc::new(OnceLock::new()));
+        tokio::spawn(listen(
+            link.clone(),
+            events,
+            Arc::clone(&room),
+            Arc::clone(&down),
+        ));
         Ok(Self {
             signer: signer.into(),
             link,
             room,
+            down,
             _links: links,
         })
     }
 
     async fn send(&self, frames: Vec<Vec<u8>>) -> Result<()> {
         for frame in frames {
-            // A link that is down shows as a sample that never ends.
+            // A link that is down ends the sample through the consumer's timeout.
             while self.link.send(Class::Application, frame.clone()).is_err() {
                 self.room.notified().await;
             }
@@ -137,10 +145,18 @@ impl Sender {
 }
 
 /// Discards what the node sends, which is its ring's traffic.
-async fn listen(link: LinkHandle, mut events: mpsc::Receiver<LinkEvent>, room: Arc<Notify>) {
+async fn listen(
+    link: LinkHandle,
+    mut events: mpsc::Receiver<LinkEvent>,
+    room: Arc<Notify>,
+    down: Arc<OnceLock<String>>,
+) {
     while let Some(event) = events.recv().await {
         match event {
             LinkEvent::Frames { class, frames, .. } => link.taken(class, frames.len()),
+            LinkEvent::Down { reason, .. } => {
+                down.get_or_init(|| format!("{reason:?}"));
+            }
             _ => room.notify_one(),
         }
     }
@@ -242,9 +258,13 @@ impl Loaded {
         let started = Instant::now();
         let sends = self.senders.iter().zip(frames);
         let sends = try_join_all(sends.map(|(sender, frames)| sender.send(frames)));
-        let consume = consume(&self.node, count);
-        let both = tokio::time::timeout(PATIENCE, async { tokio::try_join!(sends, consume) });
-        Ok(both.await.context("not every transaction was admitted")??.1 - started)
+        let (_, finished) =
+            tokio::try_join!(sends, consume(&self.node, count)).with_context(|| {
+                let down =
+                    Vec::from_iter(self.senders.iter().filter_map(|sender| sender.down.get()));
+                format!("not every transaction was admitted (links down: {down:?})")
+            })?;
+        Ok(finished - started)
     }
 }
 
@@ -260,7 +280,9 @@ pub(crate) async fn consume(node: &Node, count: usize) -> Result<Instant> {
     let (mut receiver, queue) = (node.receiver(), node.queue());
     let (mut received, mut acks) = (0, Vec::new());
     while received < count {
-        let messages = receiver.batch(BATCH_MAX, true).await?;
+        let messages = tokio::time::timeout(PATIENCE, receiver.batch(BATCH_MAX, true))
+            .await
+            .with_context(|| format!("delivery stopped after {received} of {count} messages"))??;
         received += messages.len();
         let ids = messages.iter().map(|message| message.id).collect();
         acks.push(queue.settle(ids, Disposition::Ack));
@@ -290,8 +312,7 @@ pub(crate) async fn stream(from: &Node, to: &Node, count: usize) -> Result<Insta
         }
         anyhow::Ok(())
     };
-    let both = async { tokio::try_join!(send, consume(to, count)) };
-    Ok(tokio::time::timeout(PATIENCE, both).await??.1)
+    Ok(tokio::try_join!(send, consume(to, count))?.1)
 }
 
 /// The mean length of the runs that a real node signs while it streams transactions to another.
