@@ -288,7 +288,9 @@ pub(crate) async fn consume(node: &Node, count: usize) -> Result<Instant> {
         acks.push(queue.settle(ids, Disposition::Ack));
     }
     let finished = Instant::now();
-    try_join_all(acks).await?;
+    tokio::time::timeout(PATIENCE, try_join_all(acks))
+        .await
+        .context("the store did not commit the last acknowledgements")??;
     Ok(finished)
 }
 
