@@ -159,6 +159,11 @@ impl Model {
         self.min_rtt
     }
 
+    /// Whether a reply typically takes this long on the path without a queue. False until the path is measured.
+    pub(super) fn is_near_min_rtt(&self, delay: Duration) -> bool {
+        self.min_rtt_at.is_some() && delay.abs_diff(self.min_rtt) <= self.min_rtt / 2
+    }
+
     pub(super) fn queue_limit_bytes(&self) -> usize {
         self.queue_limit_bytes as usize
     }

@@ -28,10 +28,6 @@ const BACKLOG_MIN_BYTES: usize = 16 * 1024;
 /// Backoff ends here, so that a short outage is repaired before SCTP times out.
 const PROBE_INTERVAL_MAX: Duration = Duration::from_millis(400);
 
-/// The longest wait for any probe. If an acknowledgement is lost, the measured round trip includes the wait for the
-/// query that recovers it. Without a limit, each such loss would multiply the next wait.
-const PROBE_DELAY_MAX: Duration = Duration::from_secs(4);
-
 /// The longest wait for a probe while the round trip is unknown.
 const RETAINED_DELAY_MAX: Duration = Duration::from_secs(1);
 
@@ -86,7 +82,7 @@ pub(super) struct Sender {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Query {
     None,
-    Sent,
+    Sent(Instant),
     /// The path passed it, but none of the packets before it.
     Answered,
 }
@@ -214,7 +210,7 @@ impl Sender {
             }
         }
         if packets == 0 {
-            if self.query == Query::Sent {
+            if matches!(self.query, Query::Sent(_)) {
                 self.query = Query::Answered;
             }
             return;
@@ -226,10 +222,16 @@ impl Sender {
         if self.probes > 0 {
             self.retained_delay = (2 * waited).min(RETAINED_DELAY_MAX);
         }
+        // The answer to a query replaces a lost acknowledgement. Measured as a round trip, it would include the wait
+        // for the query, and each such loss would multiply the next wait.
+        let answers_query =
+            matches!(self.query, Query::Sent(at) if self.model.is_near_min_rtt(now - at));
         (self.probes, self.query, self.active_at) = (0, Query::None, now);
         self.model.on_delivered(packets, bytes, now);
-        if let Some(sent) = newest {
+        if let Some(sent) = &newest {
             self.acknowledged_serial = self.acknowledged_serial.max(sent.serial);
+        }
+        if let Some(sent) = newest.filter(|_| !answers_query) {
             if !sent.retransmitted {
                 self.retained_delay = Duration::ZERO;
                 self.model.on_round_trip(sent.stamp.sent_at, now);
@@ -353,7 +355,7 @@ impl Sender {
         {
             return self.repeat_newest(now);
         }
-        (self.query, self.active_at) = (Query::Sent, now);
+        (self.query, self.active_at) = (Query::Sent(now), now);
         // The receiver acknowledges a duplicate without reading it.
         Some(packet::data(self.tag, self.base.wrapping_sub(1), &[]))
     }
@@ -394,7 +396,7 @@ impl Sender {
         let first = self.model.probe_delay().max(self.retained_delay);
         let backoff = first.saturating_mul(1 << self.probes.min(8));
         let delay = backoff.min(PROBE_INTERVAL_MAX).max(first);
-        (!self.flight.is_empty()).then(|| self.active_at + delay.min(PROBE_DELAY_MAX))
+        (!self.flight.is_empty()).then(|| self.active_at + delay)
     }
 
     fn in_flight(&self, (number, serial): (u64, u64)) -> Option<&Sent> {

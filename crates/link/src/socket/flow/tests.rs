@@ -563,10 +563,28 @@ fn lost_acknowledgements_do_not_delay_probes_for_minutes() {
         jitter_ms: 25,
         ..WIDE
     };
-    let mut simulation = Simulation::new(path, 15_714_343_489_423_641_842);
-    simulation.records = 228;
-    simulation.run(90_000);
-    assert_eq!(simulation.delivered, 228);
+    for seed in (0..30).chain([15_714_343_489_423_641_842]) {
+        let mut simulation = Simulation::new(path, seed);
+        simulation.records = 228;
+        simulation.run(40_000);
+        assert_eq!(simulation.delivered, 228, "{seed}");
+    }
+}
+
+#[test]
+fn sim_a_round_trip_of_many_seconds_causes_no_retransmissions() {
+    let path = Path {
+        kbit: 1_000,
+        rtt_ms: 6_000,
+        queue_ms: 1_000,
+        ..WIDE
+    };
+    let mut simulation = Simulation::new(path, 1);
+    simulation.records = 8;
+    simulation.run(20_000);
+    simulation.records += 1;
+    let figures = simulation.run(20_000);
+    assert!(figures.cost < 1.05, "{figures:?}");
 }
 
 proptest! {
