@@ -90,6 +90,7 @@ enum Query {
 #[derive(Debug)]
 struct Sent {
     packet: Vec<u8>,
+    first_serial: u64,
     /// Of its newest transmission.
     serial: u64,
     stamp: Stamp,
@@ -203,6 +204,8 @@ impl Sender {
             if !self.lost.remove(&number) {
                 self.flight_bytes -= sent.packet.len();
             }
+            // Whichever copy has arrived, it has overtaken all that was sent before the first.
+            self.acknowledged_serial = self.acknowledged_serial.max(sent.first_serial);
             // Too soon for the retransmission, so an earlier copy has arrived.
             let ambiguous = sent.retransmitted && now < sent.stamp.sent_at + self.model.min_rtt();
             if !ambiguous && newest.as_ref().is_none_or(|it| it.serial < sent.serial) {
@@ -320,6 +323,7 @@ impl Sender {
         let (serial, stamp) = self.launch(number, now);
         self.sent.push_back(Some(Sent {
             packet: packet.clone(),
+            first_serial: serial,
             serial,
             stamp,
             retransmitted: false,

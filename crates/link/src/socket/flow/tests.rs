@@ -587,6 +587,27 @@ fn sim_a_round_trip_of_many_seconds_causes_no_retransmissions() {
     assert!(figures.cost < 1.05, "{figures:?}");
 }
 
+/// The queue inflates the shortest round trip, so every probe is acknowledged sooner than seems possible.
+#[test]
+fn sim_losses_are_detected_while_the_round_trip_is_overestimated() {
+    let fast = Path {
+        rtt_ms: 70,
+        ..NARROW
+    };
+    let mut simulation = Simulation::new(fast, 1);
+    simulation.records = 30;
+    simulation.run(5_000);
+    simulation.path = Path {
+        kbit: 10,
+        rtt_ms: 1_318,
+        queue_ms: 3_000,
+        ..NARROW
+    };
+    simulation.records = u64::MAX;
+    let figures = simulation.run(200_000);
+    assert!(figures.longest_stall_ms < 25_000, "{figures:?}");
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
 
