@@ -24,6 +24,7 @@ import postgres
 import python_api
 import queues
 import restores
+import teams
 import traffic
 from harness import GENERATED, Home, Mismatch, Program, sandbox, site, version_of, written_at
 
@@ -37,7 +38,9 @@ ENUMS_CLOSED_SINCE = (0, 6, 0)
 RECORDING_TIME = 1_767_225_600
 # Fields that depend on timing drop out when several runs are compared.
 RECORDING_RUNS = 3
-SCENARIOS: dict[str, ModuleType] = {module.__name__: module for module in (fleet, devices, feeds, members, restores)}
+SCENARIOS: dict[str, ModuleType] = {
+    module.__name__: module for module in (fleet, devices, feeds, members, restores, teams)
+}
 
 
 def recorded(name: str) -> list[Path]:

@@ -125,6 +125,8 @@ def create(program: Program, archive: Path) -> None:
         expected[home.name] = access(home)
         # A node keeps the accounts that it has refused only in memory.
         expected[home.name]["overlay"].pop("refused", None)
+        # Only a running node reports this setting.
+        expected[home.name]["overlay"].pop("publishes_names", None)
     member("backup", "member.backup")
     member.stop(signal.SIGKILL)
     owner.stop()
