@@ -106,3 +106,12 @@ mod v0_7_0 {
 
     include!("../../../compat/0.7.0/api.rs");
 }
+
+#[allow(warnings, clippy::all, reason = "generated code that never runs")]
+mod v0_8_0 {
+    fn any<T>() -> T {
+        unreachable!()
+    }
+
+    include!("../../../compat/0.8.0/api.rs");
+}
