@@ -7,7 +7,7 @@ use overlane_core::lane::bounds::{LINK_WINDOW_WIDE_BYTES, WINDOW_SCALE_MAX};
 use overlane_core::wire::bounds::FRAME_MAX_BYTES;
 use rtc::ice::mdns::MulticastDnsMode;
 use rtc::peer_connection::configuration::setting_engine::SctpMaxMessageSize;
-use webrtc::peer_connection::{RTCIceServer, SettingEngine, SettingEngineBuilder};
+use webrtc::peer_connection::{RTCIceServer, SettingEngineBuilder};
 
 use super::ice::{ICE_SERVERS_MAX, IceServer, IceServers};
 use super::ports::Ports;
@@ -104,7 +104,7 @@ pub(super) fn servers(config: &ConnectionConfig) -> Vec<RTCIceServer> {
     config.asked().map(form).collect()
 }
 
-pub(super) fn settings(config: &ConnectionConfig) -> SettingEngine {
+pub(super) fn settings(config: &ConnectionConfig) -> SettingEngineBuilder {
     let ms = |ms| Some(Duration::from_millis(ms));
     SettingEngineBuilder::new()
         .with_ice_timeouts(
@@ -122,7 +122,6 @@ pub(super) fn settings(config: &ConnectionConfig) -> SettingEngine {
         .with_dtls_replay_protection_window(REPLAY_WINDOW_RECORDS)
         .with_sctp_max_receive_buffer_size(SCTP_WINDOW_BYTES)
         .with_sctp_max_message_size(SctpMaxMessageSize::Bounded(FRAME_MAX_BYTES as u32))
-        .build()
 }
 
 /// The most datagrams that one description makes this node send to addresses that never answer.

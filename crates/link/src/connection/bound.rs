@@ -57,7 +57,7 @@ impl WebRtc {
                 let (name, password) = (random_hex()?, [random_hex()?, random_hex()?].concat());
                 let bytes = IceName::try_from(name.as_bytes());
                 runtime.share(share.clone(), bytes.map_err(|error| open_error(&error))?);
-                settings.set_ice_credentials(name, password);
+                settings = settings.with_ice_credentials(name, password);
             }
             let runtime = Arc::new(runtime);
             let (state, _) = watch::channel(State::default());
@@ -69,7 +69,7 @@ impl WebRtc {
                         .with_ice_servers(servers(&self.config))
                         .build(),
                 )
-                .with_setting_engine(settings)
+                .with_setting_engine(settings.build())
                 .with_handler(Arc::new(Handler {
                     state: Arc::clone(&state),
                     gathering: runtime.gathering().clone(),
