@@ -9,7 +9,6 @@
 //! - It takes half a minute to report a vanished peer. Its ICE timeouts are shortened, its state
 //!   ends the link, and a disturbed connection checks whether the peer's socket still exists
 //!   (`probe`).
-//! - It loses a TURN channel binding when its nonce is stale (`relay`).
 //! - Dropping a connection does not stop its driver, so the last handle closes it.
 //! - Ed25519 certificates fail in DTLS, so each connection has its own ECDSA P-256 certificate. A
 //!   shared one would let a peer splice a third node's handshake into a connection of its own.
@@ -47,7 +46,7 @@ use super::network::wildcard;
 use super::probe;
 use super::relay::Relayed;
 use super::sdp::{Description, Fingerprint, SdpError};
-use super::settings::{servers, settings};
+use super::settings::settings;
 use super::socket::{
     FarEnd, IceName, LinkRuntime, Share, SharedPort, byte_window, window_scale_max,
 };
@@ -546,7 +545,8 @@ impl Connection {
 
     #[cfg(test)]
     pub(crate) fn may_doze(&self) -> bool {
-        self.runtime.doze(Duration::from_millis(200)).is_some()
+        let sleep = Duration::from_millis(self.config.keepalive_ms);
+        self.runtime.doze(sleep).is_some()
     }
 
     #[cfg(test)]

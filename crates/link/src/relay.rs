@@ -1,10 +1,9 @@
-//! Workarounds for three problems of the WebRTC crate's TURN client.
+//! Adapts the WebRTC crate's TURN client to a link.
 //!
-//! - It forgets a peer's channel binding when a refresh meets a stale nonce, which happens about
-//!   every ten minutes, and then discards the channel's data. So no channel is bound
-//!   ([`is_channel_bind`]). Datagrams travel in indications, which cost 36 more bytes but need only
-//!   permissions, and those are renewed well before they expire.
-//! - It keeps renewing the allocation of a connection that took another path, although servers
+//! - Loss recovery and fragmentation need each datagram's peer ([`Route`]), which a channel's data
+//!   does not name. So no channel is bound ([`is_channel_bind`]). Datagrams travel in indications,
+//!   which cost 36 more bytes but need only permissions.
+//! - The client keeps renewing the allocation of a connection that took another path, although servers
 //!   limit allocations per user. So such an allocation is left to expire ([`is_renewal`]).
 //! - It makes the server try every address of the peer, including private ones, and coturn ends the
 //!   whole allocation if it has no route to one. So a public server is never asked for permission
@@ -24,8 +23,7 @@ use rtc::stun::message::{
 use rtc::turn::proto::data::Data;
 use rtc::turn::proto::peeraddr::PeerAddress;
 
-/// The interval between allocation refreshes. It is short enough that one may fail, as with a stale
-/// nonce, and that NATs keep their mappings.
+/// The interval between allocation refreshes. It is short enough that NATs keep their mappings.
 pub(super) const ALLOCATION_REFRESH: Duration = Duration::from_secs(25);
 
 /// How long direct paths are tried before a relayed one is accepted. A path through NATs is found

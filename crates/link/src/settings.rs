@@ -89,7 +89,7 @@ impl ConnectionConfig {
 }
 
 /// The servers in the WebRTC crate's form.
-pub(super) fn servers(config: &ConnectionConfig) -> Vec<RTCIceServer> {
+pub(super) fn servers(asked: &[&IceServer]) -> Vec<RTCIceServer> {
     let form = |server: &IceServer| {
         let (username, credential) = server.credentials().unwrap_or_default();
         // The library takes no reflexive address from an allocation, so TURN servers serve as STUN servers too.
@@ -101,7 +101,7 @@ pub(super) fn servers(config: &ConnectionConfig) -> Vec<RTCIceServer> {
             credential: credential.to_owned(),
         }
     };
-    config.asked().map(form).collect()
+    asked.iter().copied().map(form).collect()
 }
 
 pub(super) fn settings(config: &ConnectionConfig) -> SettingEngineBuilder {

@@ -374,7 +374,16 @@ impl LinkRuntime {
 }
 
 impl Runtime for LinkRuntime {
-    fn spawn(&self, mut future: Pin<Box<dyn Future<Output = ()> + Send>>) -> Box<dyn JoinHandle> {
+    fn spawn(&self, future: Pin<Box<dyn Future<Output = ()> + Send>>) -> Box<dyn JoinHandle> {
+        self.inner.spawn(future)
+    }
+
+    /// Runs the connection's driver. No other task may flush the sockets, because it would take their wake-ups.
+    fn spawn_reactor(
+        &self,
+        _pool_size: usize,
+        mut future: Pin<Box<dyn Future<Output = ()> + Send>>,
+    ) -> Box<dyn JoinHandle> {
         let counted = self.held.drivers.one();
         let (sockets, driver_polled) = (Arc::clone(&self.sockets), Arc::clone(&self.polled));
         let future = std::future::poll_fn(move |cx| {
@@ -422,7 +431,7 @@ impl Runtime for LinkRuntime {
         &'a self,
         host: &'a str,
     ) -> Pin<Box<dyn Future<Output = io::Result<Vec<SocketAddr>>> + Send + 'a>> {
-        // Resolved beforehand, because the driver does nothing else while it waits.
+        // Resolved beforehand, because the sockets must tell servers from peers.
         Box::pin(std::future::ready(Ok(self.gathering.addresses_of(host))))
     }
 
@@ -473,14 +482,17 @@ mod tests {
             let to = far.local_addr().unwrap();
             // With receive offload, datagrams sent in one call are also read in one.
             let together = near.max_gso_segments().min(far.max_gro_segments()).min(3);
-            let driver = runtime.spawn(Box::pin(async move {
-                for bytes in [1, 1_200, 1_200, 1_200] {
-                    near.send_to(&vec![23; bytes], to).await.unwrap();
-                }
-                if waits {
-                    std::future::pending::<()>().await;
-                }
-            }));
+            let driver = runtime.spawn_reactor(
+                1,
+                Box::pin(async move {
+                    for bytes in [1, 1_200, 1_200, 1_200] {
+                        near.send_to(&vec![23; bytes], to).await.unwrap();
+                    }
+                    if waits {
+                        std::future::pending::<()>().await;
+                    }
+                }),
+            );
             let (mut came, mut meta) = ([0; 4_096], [RecvMeta::default()]);
             for bytes in [1, together * 1_200] {
                 let bufs = &mut [io::IoSliceMut::new(&mut came)];

@@ -66,7 +66,6 @@ impl WebRtc {
                 .with_configuration(
                     RTCConfigurationBuilder::new()
                         .with_certificates(vec![certificate.clone()])
-                        .with_ice_servers(servers(&self.config))
                         .build(),
                 )
                 .with_setting_engine(settings.build())
@@ -78,7 +77,7 @@ impl WebRtc {
                 }))
                 .with_runtime(Arc::clone(&runtime) as _)
                 .with_udp_addrs(addresses)
-                // Our runtime has no pool; what counts is that the driver then stops when dropped.
+                // Our runtime has no pool; the driver then goes to `spawn_reactor`, and stops when dropped.
                 .with_dedicated_reactor_pool_size(1)
                 .build()
                 .await;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use tokio::time::timeout;
-use webrtc::peer_connection::RTCSessionDescription;
+use webrtc::peer_connection::{RTCConfigurationBuilder, RTCSessionDescription};
 use webrtc::runtime::AsyncUdpSocket;
 
 use super::{Connection, negotiation};
@@ -15,6 +15,7 @@ use crate::mtu::PathMtu;
 use crate::network::{is_loopback, route_source, wildcard};
 use crate::ports::bind_error;
 use crate::sdp::{self, Candidate, Description, Reach};
+use crate::settings;
 use crate::socket::{CheckPacer, Flow, Keepalives, PeerPath};
 use crate::stun::{self, StunMode};
 use crate::transport::{RUNS, TransportError};
@@ -33,7 +34,7 @@ impl Connection {
     pub(super) async fn make_offer(&self) -> Result<String, TransportError> {
         let reach = self.scope.expects;
         self.bind_for(reach).await?;
-        let advertised = self.resolve(reach).await;
+        let advertised = self.resolve(reach).await?;
         let mapped = self.ask_peers(&advertised, reach).await;
         let offer = self.peer_connection.create_offer(None).await;
         let offer = offer.map_err(negotiation("create an offer"))?;
@@ -47,7 +48,7 @@ impl Connection {
         let (offer, reach) = self.read(offer, true)?;
         self.bind_for(reach).await?;
         // Before the offer is applied, which starts ICE's timeout.
-        let advertised = self.resolve(reach).await;
+        let advertised = self.resolve(reach).await?;
         let mapped = self.ask_peers(&advertised, reach).await;
         self.apply(RTCSessionDescription::offer(offer)).await?;
         let answer = self.peer_connection.create_answer(None).await;
@@ -158,8 +159,8 @@ impl Connection {
             .collect()
     }
 
-    /// Resolves all names concurrently. Returns the advertised addresses.
-    async fn resolve(&self, reach: Reach) -> Vec<IpAddr> {
+    /// Resolves all names concurrently, and gives the library the servers to ask. Returns the advertised addresses.
+    async fn resolve(&self, reach: Reach) -> Result<Vec<IpAddr>, TransportError> {
         let network = self.config.ice_servers.network();
         let servers: Vec<_> = self
             .config
@@ -176,6 +177,7 @@ impl Connection {
             .collect();
         let mut found = join_all(lookups).await.into_iter();
         let sockets = self.sockets();
+        let mut reachable = Vec::new();
         for (server, ips) in servers.iter().zip(&mut found) {
             let routed = |socket: &SocketAddr| {
                 let mut ips = ips.iter().filter(|ip| ip.is_ipv4() == socket.is_ipv4());
@@ -193,8 +195,17 @@ impl Connection {
             self.runtime
                 .gathering()
                 .resolved(&server.place(), &addresses);
+            if !addresses.is_empty() {
+                reachable.push(*server);
+            }
         }
-        found.flatten().collect()
+        let configuration =
+            RTCConfigurationBuilder::new().with_ice_servers(settings::servers(&reachable));
+        self.peer_connection
+            .set_configuration(configuration.build())
+            .await
+            .map_err(negotiation("use the ICE servers"))?;
+        Ok(found.flatten().collect())
     }
 
     /// The connection's public addresses, as linked peers report them. Configured servers take their place.

@@ -1,10 +1,9 @@
 //! Lets an idle connection sleep from one keepalive to the next.
 //!
-//! The library's ICE agent asks to be woken five times a second, whatever its keepalive interval.
+//! The library's ICE agent asks to be woken at every keepalive interval, although `keepalive` drops most checks.
 //! Its driver asks only for the earliest of all timers, so that sleep may be extended only while SCTP
 //! has no timer running. Any datagram or send still wakes the driver at once.
 
-use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::{Duration, Instant};
@@ -15,8 +14,8 @@ use webrtc::data_channel::DataChannel;
 
 use crate::driver::lock;
 
-/// The sleeps that may be the agent's. A shorter one may stand for a timer that is already due.
-const ICE_SLEEP: RangeInclusive<Duration> = Duration::from_millis(20)..=Duration::from_millis(200);
+/// A shorter sleep may stand for a timer that is already due.
+const ICE_SLEEP_MIN: Duration = Duration::from_millis(20);
 
 /// SCTP delays an acknowledgement by 200 ms.
 const ACKNOWLEDGED_AFTER: Duration = Duration::from_millis(220);
@@ -56,7 +55,7 @@ impl Idle {
         if self.has_received.swap(false, Ordering::Relaxed) {
             *received_at = Some(now);
         }
-        ICE_SLEEP.contains(&sleep)
+        sleep >= ICE_SLEEP_MIN
             && received_at.is_some_and(|at| now + sleep > at + ACKNOWLEDGED_AFTER)
             && self.sender.get().is_some_and(Sender::is_acknowledged)
     }

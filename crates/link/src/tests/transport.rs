@@ -16,7 +16,7 @@ use super::must;
 use super::turn::{Quirks, Server};
 use crate::connection::{CHECKS_PER_OFFER_MAX, Connection, ConnectionConfig, WebRtc};
 use crate::count::Held;
-use crate::ice::{ICE_SERVERS_MAX, IceServers, LinkPath};
+use crate::ice::{ICE_SERVERS_MAX, IceServer, IceServers, LinkPath};
 use crate::sdp::{self, Fingerprint, Reach, SDP_MAX_CANDIDATES, SdpError};
 use crate::socket::RECEIVE_BUFFER_UNTUNED_BYTES;
 use crate::transport::{Ended, SEND_BUFFER_MAX_BYTES, Transport, TransportError, TransportEvent};
@@ -611,4 +611,20 @@ async fn a_connection_survives_losing_medium_packets() {
     };
     let frame = vec![2; 600].into();
     assert_eq!(after, TransportEvent::Message(Class::Application, frame));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_library_gets_only_the_servers_that_a_connection_asks() {
+    let server = Server::new(Quirks::default()).await;
+    // The connection has no socket of this family.
+    let unusable = IceServer::new("stun:[::1]:3478", None, None).unwrap();
+    let config = ConnectionConfig {
+        ice_servers: IceServers::new(vec![unusable, server.stun()]).unwrap(),
+        ..ConnectionConfig::default()
+    };
+    let end = End::new(&config).await;
+    end.connection.offer().await.unwrap();
+    let given = end.connection.peer_connection().get_configuration().await;
+    let urls = given.ice_servers().iter().flat_map(|server| &server.urls);
+    assert_eq!(Vec::from_iter(urls), [&server.stun().url()]);
 }

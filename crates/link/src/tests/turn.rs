@@ -340,6 +340,17 @@ async fn a_turn_link_carries_data_and_frees_allocations() {
     server.holds(0).await;
 }
 
+/// The library resolves names on another task, and literal addresses by itself.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_turn_server_with_a_name_gives_a_relay() {
+    let server = Server::new(Quirks::default()).await;
+    let url = format!("turn:localhost:{}", server.address.port());
+    let named = IceServer::new(&url, Some("me"), Some("s3cret")).unwrap();
+    let a = walled(1, asking(vec![named])).await;
+    let Pair { a, .. } = Pair::of(a, Node::new(2).await).await;
+    assert_eq!(state(&a), [IceServerState::Works]);
+}
+
 /// Models a server whose nonces expire after ten minutes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_turn_server_whose_nonces_are_good_for_one_request_relays() {
