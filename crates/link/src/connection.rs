@@ -45,7 +45,7 @@ use super::network::scope::Scope;
 use super::network::wildcard;
 use super::probe;
 use super::relay::Relayed;
-use super::sdp::{Description, Fingerprint, SdpError};
+use super::sdp::{Description, Fingerprint, Reach, SdpError};
 use super::settings::settings;
 use super::socket::{
     FarEnd, IceName, LinkRuntime, Share, SharedPort, byte_window, window_scale_max,
@@ -53,7 +53,8 @@ use super::socket::{
 use super::stun::{Registration, StunClient, StunPeers};
 use super::task_group::{AbortGuard, Work};
 use super::transport::{
-    Connector, EVENTS_MAX, Ended, Opened, Transport, TransportError, TransportEvent, unless_stalled,
+    Connector, EVENTS_MAX, Ended, Opened, Recovery, Transport, TransportError, TransportEvent,
+    unless_stalled,
 };
 use super::tried::{Attempt, AttemptEnd, Attempts};
 
@@ -81,28 +82,48 @@ impl WebRtc {
         Self { config, held, port }
     }
 
-    /// Creates a connection on a port of its own.
+    /// Creates a connection on a port of its own, with an SCTP timeout that works with any peer.
     pub(crate) async fn connect(&self) -> Result<Connected, TransportError> {
-        self.create(Scope::of(&self.config), None).await
+        let (connection, events) = self.connect_with(Some(Recovery::Sctp)).await?;
+        // This caller does not offer again.
+        let _ = connection.reopen_with.set(None);
+        Ok((connection, events))
+    }
+
+    /// Creates a connection on a port of its own. By default it expects a daemon, as most peers are.
+    pub(crate) async fn connect_with(
+        &self,
+        recovery: Option<Recovery>,
+    ) -> Result<Connected, TransportError> {
+        let scope = Scope::of(&self.config);
+        let recovery = recovery.unwrap_or(match scope.expects {
+            Reach::Network => Recovery::Flow,
+            Reach::Loopback => Recovery::Sctp,
+        });
+        self.create(scope, None, recovery).await
     }
 
     /// Creates a connection on the shared port, to answer `offer`.
     pub(crate) async fn connect_shared(&self, offer: &str) -> Result<Connected, TransportError> {
         let scope = Scope::of(&self.config);
-        let reach = scope.select(&mut Description::parse(offer)?.candidates, true)?;
+        let mut remote = Description::parse(offer)?;
+        let reach = scope.select(&mut remote.candidates, true)?;
+        let recovery = describe::recovery(offer, &remote, reach == Reach::Network);
         let share = self.port.share(&scope, reach).await?;
-        self.create(scope, Some(share)).await
+        self.create(scope, Some(share), recovery).await
     }
 
     async fn create(
         &self,
         scope: Scope,
         share: Option<Share>,
+        recovery: Recovery,
     ) -> Result<Connected, TransportError> {
         let crypto = crypto::default_provider().map_err(|error| open_error(&error))?;
         let certificate = certificate(crypto.as_ref()).map_err(|error| open_error(&error))?;
         let mtu_tag = getrandom::u64().map_err(|error| open_error(&error))?;
-        let (peer_connection, state, runtime) = self.bound(&scope, &certificate, share).await?;
+        let (peer_connection, state, runtime) =
+            self.bound(&scope, &certificate, share, recovery).await?;
         let channels = match open_channels(peer_connection.as_ref()).await {
             Ok(channels) => channels,
             Err(error) => {
@@ -161,6 +182,8 @@ impl WebRtc {
             state,
             expected,
             scope,
+            recovery,
+            reopen_with: OnceLock::new(),
             shared_port: self.port.number(),
             mtu_tag: mtu_tag.to_be_bytes(),
             sent_bytes,
@@ -184,6 +207,11 @@ impl WebRtc {
 impl Connector for WebRtc {
     async fn open(&self) -> Result<Opened, TransportError> {
         let (transport, events) = self.connect().await?;
+        Ok(Opened { transport, events })
+    }
+
+    async fn open_with(&self, recovery: Option<Recovery>) -> Result<Opened, TransportError> {
+        let (transport, events) = self.connect_with(recovery).await?;
         Ok(Opened { transport, events })
     }
 
@@ -517,6 +545,9 @@ pub(crate) struct Connection {
     /// The fingerprint in the other side's session description.
     expected: watch::Sender<Option<Fingerprint>>,
     scope: Scope,
+    /// The recovery that SCTP's timeout was chosen for.
+    recovery: Recovery,
+    reopen_with: OnceLock<Option<Recovery>>,
     /// The number of the node's shared port, if that is bound.
     shared_port: Option<u16>,
     mtu_tag: Tag,
@@ -547,6 +578,11 @@ impl Connection {
     pub(crate) fn may_doze(&self) -> bool {
         let sleep = Duration::from_millis(self.config.keepalive_ms);
         self.runtime.doze(sleep).is_some()
+    }
+
+    #[cfg(test)]
+    pub(crate) fn received_bytes(&self) -> u64 {
+        self.runtime.received_bytes()
     }
 
     #[cfg(test)]
@@ -624,6 +660,10 @@ impl Transport for Connection {
             Ok(())
         };
         unless_stalled(self, (class, deadline), send).await
+    }
+
+    fn reopen_with(&self) -> Option<Recovery> {
+        *self.reopen_with.get()?
     }
 
     fn progress_at(&self) -> Option<Instant> {

@@ -202,9 +202,18 @@ impl Links {
         if let Some(peer) = target.peer() {
             self.may_connect(peer, true)?;
         }
-        let place = HandshakeSlot::begin(&self.shared, Direction::Outbound)?;
-        let opened = self.shared.connector.open().await?;
-        Box::pin(self.dial_over(place, opened, target, carry)).await
+        let mut recovery = None;
+        loop {
+            let place = HandshakeSlot::begin(&self.shared, Direction::Outbound)?;
+            let opened = self.shared.connector.open_with(recovery).await?;
+            let transport = Arc::clone(&opened.transport);
+            let dialled = Box::pin(self.dial_over(place, opened, target, carry)).await;
+            match transport.reopen_with() {
+                // Only the answer shows what kind of node the peer is. The next offer replaces this one there.
+                Some(needed) if recovery.is_none() => recovery = Some(needed),
+                _ => return dialled,
+            }
+        }
     }
 
     /// Offers `opened` to the target, and waits until the link is open.
@@ -223,6 +232,9 @@ impl Links {
         let asked = async {
             let (asked, sdp) = self.ask(&place, target, carry, transport.offer()).await?;
             transport.conclude(&sdp).await?;
+            if transport.reopen_with().is_some() {
+                return Err(TransportError::Closed.into());
+            }
             Ok(asked)
         };
         let running = match self.unless_stopping(asked).await {

@@ -14,11 +14,16 @@ use super::ports::Ports;
 use super::relay::{ALLOCATION_REFRESH, RELAY_ACCEPTED_AFTER};
 use super::sdp::CANDIDATES_MAX;
 use super::socket::{RECEIVE_BUFFER_WANTED_BYTES, REPLAY_WINDOW_RECORDS};
+use super::transport::Recovery;
 
 /// SCTP's receive window. It is fixed before the path is known, so it covers the largest link window.
 pub(super) const SCTP_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 
 const _: () = assert!(LINK_WINDOW_WIDE_BYTES * WINDOW_SCALE_MAX as u32 <= SCTP_WINDOW_BYTES);
+
+/// SCTP's retransmission timeout on a link with loss recovery. A timeout would shrink SCTP's window for minutes,
+/// although nothing is lost. The monitor closes a stalled link well before this.
+const SCTP_QUIET_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long a path through a NAT waits for one between the hosts' own addresses. Traffic is relayed meanwhile.
 const REFLEXIVE_ACCEPTED_AFTER: Duration = Duration::from_millis(200);
@@ -104,9 +109,16 @@ pub(super) fn servers(asked: &[&IceServer]) -> Vec<RTCIceServer> {
     asked.iter().copied().map(form).collect()
 }
 
-pub(super) fn settings(config: &ConnectionConfig) -> SettingEngineBuilder {
+pub(super) fn settings(config: &ConnectionConfig, recovery: Recovery) -> SettingEngineBuilder {
     let ms = |ms| Some(Duration::from_millis(ms));
-    SettingEngineBuilder::new()
+    let builder = SettingEngineBuilder::new();
+    let builder = match recovery {
+        Recovery::Flow => {
+            builder.with_sctp_rto(SCTP_QUIET_TIMEOUT, SCTP_QUIET_TIMEOUT, SCTP_QUIET_TIMEOUT)
+        }
+        Recovery::Sctp => builder,
+    };
+    builder
         .with_ice_timeouts(
             ms(config.disconnected_ms),
             ms(config.failed_ms),

@@ -32,6 +32,18 @@ pub const EVENTS_MAX: usize = 256;
 
 const _: () = assert!(SEND_BUFFER_MAX_BYTES >= FRAME_MAX_BYTES);
 
+/// The layer that repairs a connection's losses. It decides SCTP's timeout, which is fixed when the connection is
+/// created.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Recovery {
+    /// SCTP, as with tabs and on loopback.
+    Sctp,
+    /// The loss recovery beneath DTLS.
+    Flow,
+}
+
 /// A factory for transports.
 #[async_trait]
 pub trait Connector: fmt::Debug + Send + Sync + 'static {
@@ -40,6 +52,13 @@ pub trait Connector: fmt::Debug + Send + Sync + 'static {
     /// # Errors
     /// [`TransportError::Open`] if no socket is available.
     async fn open(&self) -> Result<Opened, TransportError>;
+
+    /// Opens a transport that will make an offer. Without `recovery` it guesses, so the caller must check
+    /// [`Transport::reopen_with`].
+    #[doc(hidden)]
+    async fn open_with(&self, _recovery: Option<Recovery>) -> Result<Opened, TransportError> {
+        self.open().await
+    }
 
     /// Opens a transport that will [`answer`](Transport::answer) this offer.
     ///
@@ -91,6 +110,12 @@ pub trait Transport: fmt::Debug + Send + Sync + 'static {
     /// # Errors
     /// As [`Self::answer`].
     async fn conclude(&self, answer: &str) -> Result<(), TransportError>;
+
+    /// The recovery that the peer's answer needs, if this transport was opened for another.
+    #[doc(hidden)]
+    fn reopen_with(&self) -> Option<Recovery> {
+        None
+    }
 
     /// Runs `work` on the transport's own task if it has one, so that the work of one connection
     /// wakes no other task.

@@ -21,6 +21,7 @@ impl WebRtc {
         scope: &Scope,
         certificate: &RTCCertificate,
         share: Option<Share>,
+        recovery: Recovery,
     ) -> Result<Bound, TransportError> {
         let binds = (share.as_ref()).map_or_else(|| scope.binds(), Share::addresses);
         let relays = (share.as_ref()).map_or(self.config.asks_relays(), Share::relays);
@@ -52,7 +53,7 @@ impl WebRtc {
             let sockets = addresses.len();
             let mut runtime =
                 LinkRuntime::new(self.held.clone(), self.config.receive_buffer_bytes, relays);
-            let mut settings = settings(&self.config);
+            let mut settings = settings(&self.config, recovery);
             if let Some(share) = &share {
                 let (name, password) = (random_hex()?, [random_hex()?, random_hex()?].concat());
                 let bytes = IceName::try_from(name.as_bytes());

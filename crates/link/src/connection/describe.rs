@@ -18,7 +18,7 @@ use crate::sdp::{self, Candidate, Description, Reach};
 use crate::settings;
 use crate::socket::{CheckPacer, Flow, Keepalives, PeerPath};
 use crate::stun::{self, StunMode};
-use crate::transport::{RUNS, TransportError};
+use crate::transport::{RUNS, Recovery, Transport, TransportError};
 use crate::tried::Way;
 
 /// Offers version 1 of loss recovery. An answer with this line accepts it.
@@ -29,6 +29,15 @@ const REORDER: &str = "a=x-overlane-reorder:1";
 
 /// Says that this end takes version 1 of link frames and of reused sealing contexts.
 const FAST_PATH: &str = "a=x-overlane-fast:1";
+
+/// The recovery of a link to the author of this description.
+pub(super) fn recovery(sdp: &str, remote: &Description, wants_flow: bool) -> Recovery {
+    if wants_flow && remote.mtu_tag.is_some() && sdp.lines().any(|line| line == FLOW) {
+        Recovery::Flow
+    } else {
+        Recovery::Sctp
+    }
+}
 
 impl Connection {
     pub(super) async fn make_offer(&self) -> Result<String, TransportError> {
@@ -62,6 +71,10 @@ impl Connection {
 
     pub(super) async fn accept_answer(&self, answer: &str) -> Result<(), TransportError> {
         let (answer, reach) = self.read(answer, false)?;
+        if self.reopen_with().is_some() {
+            // The caller offers again, so no checks are started.
+            return Ok(());
+        }
         self.bind_for(reach).await?;
         self.apply(RTCSessionDescription::answer(answer)).await
     }
@@ -79,7 +92,10 @@ impl Connection {
             .store(sdp.lines().any(|line| line == RUNS), Ordering::Release);
         let reach = self.scope.select(&mut remote.candidates, answering)?;
         let addresses: Vec<_> = remote.candidates.iter().map(|it| it.address).collect();
-        if addresses.iter().any(|it| !self.scope.is_own(it.ip())) {
+        let is_remote = addresses
+            .iter()
+            .any(|address| !self.scope.is_own(address.ip()));
+        if is_remote {
             config.ice_servers.network().note_remote_peer();
         }
         self.runtime.stun().handle_description(sdp, &addresses);
@@ -89,7 +105,12 @@ impl Connection {
         #[cfg(test)]
         let on_network = on_network || self.runtime.cable.is_long();
         // Loopback loses nothing, so recovery would only cost processor time.
-        let agreed = sdp.lines().any(|line| line == FLOW) && (on_network || !answering);
+        let recovery = recovery(sdp, &remote, on_network || !answering);
+        let agreed = recovery == Recovery::Flow;
+        // Within one machine, loss recovery is quicker than even the short timeout.
+        if recovery != self.recovery && (is_remote || !agreed) {
+            let _ = self.reopen_with.set(Some(recovery));
+        }
         let flow = |tag| {
             let mut flow = Box::new(Flow::new(self.mtu_tag, tag, Instant::now()));
             if sdp.lines().any(|line| line == REORDER) {

@@ -28,7 +28,7 @@ const OVERDUE_TICKS: u32 = 2;
 /// Ticks until a connection is reported as disturbed.
 const STALLED_TICKS: u32 = 4;
 
-/// Ticks until it is closed. SCTP retransmits after 1, 3, 7 and 15 s.
+/// Ticks until it is closed. Without loss recovery, SCTP retransmits after 1, 3, 7 and 15 s.
 const DEAD_TICKS: u32 = 17;
 
 /// Bytes received in one tick that show a backlog at the peer: about one full packet.

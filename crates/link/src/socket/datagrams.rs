@@ -89,7 +89,6 @@ impl LinkSocket {
 
     /// Sends everything that may leave now, and wakes the task when more may.
     pub(super) fn poll_flush(&self, cx: &mut Context<'_>) -> Poll<()> {
-        self.settle_flow();
         let due = ready!(self.poll_flow(cx));
         if let Some(due) = due.map(tokio::time::Instant::from_std) {
             let mut timer = lock(&self.timer);
@@ -103,19 +102,6 @@ impl LinkSocket {
             }
         }
         self.segments.poll_flush(cx)
-    }
-
-    /// Tells the flow, if it uses this socket, that the library has read every record.
-    fn settle_flow(&self) {
-        let path = &mut *lock(&self.path);
-        if let Some(flow) = &mut path.flow
-            && path
-                .flow_via
-                .is_some_and(|via| via.0 == self.endpoint.address)
-            && lock(&self.inbound).is_empty()
-        {
-            flow.settle(Instant::now());
-        }
     }
 
     /// Sends the flow's ready packets, if it uses this socket. Returns its next timeout.
@@ -212,9 +198,7 @@ impl LinkSocket {
         for datagram in datagrams.filter(|_| !fits) {
             match &mut path.flow {
                 Some(flow) if flow::is_record(datagram) => {
-                    if !flow.is_redundant(datagram, now) {
-                        flow.send(datagram);
-                    }
+                    flow.send(datagram);
                     path.flow_via = Some((self.endpoint.address, route));
                 }
                 _ => packets.extend(mtu.split(datagram)),

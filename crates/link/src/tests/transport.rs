@@ -19,7 +19,9 @@ use crate::count::Held;
 use crate::ice::{ICE_SERVERS_MAX, IceServer, IceServers, LinkPath};
 use crate::sdp::{self, Fingerprint, Reach, SDP_MAX_CANDIDATES, SdpError};
 use crate::socket::RECEIVE_BUFFER_UNTUNED_BYTES;
-use crate::transport::{Ended, SEND_BUFFER_MAX_BYTES, Transport, TransportError, TransportEvent};
+use crate::transport::{
+    Ended, Recovery, SEND_BUFFER_MAX_BYTES, Transport, TransportError, TransportEvent,
+};
 
 /// One end of a connection.
 struct End {
@@ -30,9 +32,13 @@ struct End {
 
 impl End {
     async fn new(config: &ConnectionConfig) -> Self {
+        Self::with(config, Recovery::Sctp).await
+    }
+
+    async fn with(config: &ConnectionConfig, recovery: Recovery) -> Self {
         let held = Held::default();
         let (connection, events) = WebRtc::new(config.clone(), held.clone())
-            .connect()
+            .connect_with(Some(recovery))
             .await
             .unwrap();
         Self {
@@ -291,6 +297,39 @@ async fn loss_recovery_lets_control_bypass_the_backlog() {
         assert!(held_bytes <= 2 * SEND_BUFFER_MAX_BYTES);
     }
     assert_eq!(send(Class::Control).await, Ok(()));
+}
+
+/// The bytes that reach SCTP for a message of 1,000 that waits out a dropout, on a link with loss recovery.
+async fn received_after_a_dropout(timeout_for: Recovery) -> u64 {
+    let config = ConnectionConfig::default();
+    let mut a = End::with(&config, timeout_for).await;
+    let mut b = End::with(&config, timeout_for).await;
+    b.connection.cable().lengthen();
+    let offer = a.connection.offer().await.unwrap();
+    let answer = b.connection.answer(&offer).await.unwrap();
+    a.connection.conclude(&answer).await.unwrap();
+    (a, b) = opened((a, b)).await;
+    let before = b.connection.received_bytes();
+    b.connection.cable().limit(200);
+    a.send(Class::Application, vec![7; 1_000]).await;
+    assert_eq!(a.next().await, TransportEvent::Disturbed(true));
+    b.connection.cable().limit(usize::MAX);
+    assert_eq!(b.message().await.1, [7; 1_000]);
+    // Records keep their order, so every copy arrives before this message.
+    a.send(Class::Application, numbered(1)).await;
+    b.message().await;
+    b.connection.received_bytes() - before
+}
+
+/// A retransmission would show that SCTP has timed out, and so has shrunk its window.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn law_only_one_layer_repairs_a_dropout() {
+    let (quiet, short) = tokio::join!(
+        received_after_a_dropout(Recovery::Flow),
+        received_after_a_dropout(Recovery::Sctp)
+    );
+    assert_eq!(quiet / 1_000, 1);
+    assert!(short / 1_000 > 1, "the dropout outlasts the short timeout");
 }
 
 /// Timeouts below the defaults. They also limit the handshake, so they leave room for a busy machine.

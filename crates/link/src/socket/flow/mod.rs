@@ -1,9 +1,9 @@
 //! Loss recovery, congestion control and pacing beneath DTLS, without I/O.
 //!
 //! The WebRTC library's SCTP sends in bursts, halves its window at every loss, and often repairs a
-//! loss only after a timeout of one second. None of that is configurable. So two nodes number their
-//! DTLS records, retransmit them here, and deliver them in order. SCTP then sees a path without
-//! loss, and the [`model`] of the path decides the rate.
+//! loss only after a timeout. So two nodes number their DTLS records, retransmit them here, and
+//! deliver them in order. SCTP then sees delay but no loss, and the [`model`] of the path decides the
+//! rate. Such a connection has an SCTP timeout that outlasts every repair.
 //!
 //! Invariant: every record that [`Flow::send`] accepts is delivered once and in order, if the path
 //! eventually passes packets in both directions. SCTP still repairs a record that is not accepted. Only
@@ -21,16 +21,13 @@ use std::time::{Duration, Instant};
 use packet::{Packet, Tag};
 pub(crate) use packet::{is_packet, is_record};
 use receiver::Receiver;
-use sender::{SMALL_PACKET_MAX_BYTES, Sender};
+use sender::Sender;
 
 /// The fewest bytes that DTLS and SCTP add to the user data in a record.
 const RECORD_OVERHEAD_MIN_BYTES: usize = 29 + 28;
 
 /// The DTLS replay window of a node that allows reordering.
 pub(crate) const REPLAY_WINDOW_RECORDS: usize = 512;
-
-/// SCTP has reacted to its input by this time after its driver went idle.
-const REACTION_MAX: Duration = Duration::from_millis(20);
 
 /// How the sending direction is doing.
 #[derive(Debug, Clone, Copy)]
@@ -53,8 +50,6 @@ pub(crate) struct Flow {
     /// Message bytes that SCTP has accepted and not yet sent. Errs on the low side, so that it
     /// always returns to zero.
     expected_bytes: usize,
-    /// Since when SCTP has had no input; `None` while it is handling some.
-    no_input_since: Option<Instant>,
 }
 
 impl Flow {
@@ -67,7 +62,6 @@ impl Flow {
             sender: Sender::new(short(peer_tag), now),
             receiver: Receiver::default(),
             expected_bytes: 0,
-            no_input_since: None,
         }
     }
 
@@ -85,25 +79,6 @@ impl Flow {
     /// SCTP was given a message of this size.
     pub(crate) fn expect(&mut self, message_bytes: usize) {
         self.expected_bytes = self.expected_bytes.saturating_add(message_bytes);
-        self.no_input_since = None;
-    }
-
-    /// SCTP has been given all its input, and its driver waits.
-    pub(crate) fn settle(&mut self, now: Instant) {
-        self.no_input_since.get_or_insert(now);
-    }
-
-    /// Whether a record only repeats data that is still being delivered, and should be dropped.
-    ///
-    /// After a second without an acknowledgement SCTP retransmits its whole window, which can take
-    /// minutes on a slow path. Records are encrypted, but new data always follows an input, so data
-    /// without one is a retransmission. After a mistake, SCTP's next one finds no data here and passes.
-    pub(crate) fn is_redundant(&self, record: &[u8], now: Instant) -> bool {
-        record.len() > SMALL_PACKET_MAX_BYTES
-            && self
-                .no_input_since
-                .is_some_and(|at| now >= at + REACTION_MAX)
-            && self.sender.is_delaying_data(now)
     }
 
     pub(crate) fn status(&self) -> Status {
@@ -119,18 +94,10 @@ impl Flow {
 
     /// Handles a packet, and delivers the records that are now in order. Malformed packets, and
     /// those with another tag, are ignored.
-    pub(crate) fn receive(
-        &mut self,
-        packet: &[u8],
-        now: Instant,
-        mut deliver: impl FnMut(Vec<u8>),
-    ) {
+    pub(crate) fn receive(&mut self, packet: &[u8], now: Instant, deliver: impl FnMut(Vec<u8>)) {
         match Packet::parse(self.own_tag, packet) {
             Some(Packet::Data { number, record }) => {
-                self.receiver.receive(number, record, now, |record| {
-                    self.no_input_since = None;
-                    deliver(record);
-                });
+                self.receiver.receive(number, record, now, deliver);
             }
             Some(Packet::Ack { next, bitmap }) => self.sender.acknowledge(next, bitmap, now),
             None => {}

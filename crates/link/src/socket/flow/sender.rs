@@ -17,7 +17,7 @@ pub(super) const UNSENT_MAX: usize = 4_096;
 const PACING_INTERVAL: Duration = Duration::from_millis(1);
 
 /// A packet up to this size holds an acknowledgement of SCTP or a control frame.
-pub(super) const SMALL_PACKET_MAX_BYTES: usize = 200;
+const SMALL_PACKET_MAX_BYTES: usize = 200;
 
 /// A record up to this size holds an acknowledgement of SCTP, and is too short for any message.
 const ACK_RECORD_MAX_BYTES: usize = 69;
@@ -25,7 +25,7 @@ const ACK_RECORD_MAX_BYTES: usize = 69;
 /// The backlog that is always allowed, unless the path is slow.
 const BACKLOG_MIN_BYTES: usize = 16 * 1024;
 
-/// Backoff ends here, so that a short outage is repaired before SCTP times out.
+/// Backoff ends here, so that sending resumes soon after an outage.
 const PROBE_INTERVAL_MAX: Duration = Duration::from_millis(400);
 
 /// The longest wait for a probe while the round trip is unknown.
@@ -58,8 +58,6 @@ pub(super) struct Sender {
     serial: u64,
     /// The newest transmission that is known to have arrived.
     acknowledged_serial: u64,
-    /// Unacknowledged packets that are not small.
-    large_packets: usize,
     probes: u32,
     /// A retransmitted packet measures no round trip, so probes wait at least this long until another packet does
     /// (Karn's algorithm, RFC 6298). Otherwise they would repeat every packet of a path that has become slower.
@@ -115,7 +113,6 @@ impl Sender {
             lost: BTreeSet::new(),
             serial: 0,
             acknowledged_serial: 0,
-            large_packets: 0,
             probes: 0,
             retained_delay: Duration::ZERO,
             query: Query::None,
@@ -145,18 +142,11 @@ impl Sender {
         }
     }
 
-    /// Whether user data is still to be delivered on a path that is slow or has stopped.
-    pub(super) fn is_delaying_data(&self, now: Instant) -> bool {
-        self.large_packets > 0
-            && (self.model.is_slow() || now >= self.progress_at + PROBE_INTERVAL_MAX)
-    }
-
     pub(super) fn push(&mut self, record: &[u8]) {
         if self.unsent.len() >= UNSENT_MAX {
             return;
         }
         let packet = packet::data(self.tag, 0, record);
-        self.large_packets += usize::from(packet.len() > SMALL_PACKET_MAX_BYTES);
         self.unsent_bytes += packet.len();
         if record.len() <= ACK_RECORD_MAX_BYTES && self.may_overtake(&packet) {
             self.unsent.insert(self.overtakers, packet);
@@ -195,7 +185,6 @@ impl Sender {
                 continue;
             };
             let is_large = sent.packet.len() > SMALL_PACKET_MAX_BYTES;
-            self.large_packets -= usize::from(is_large);
             if number == self.base || is_large {
                 self.progress_at = now;
             }

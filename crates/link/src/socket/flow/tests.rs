@@ -422,33 +422,6 @@ fn sim_one_lost_packet_is_no_stall_on_a_path_that_has_become_slow() {
 }
 
 #[test]
-fn redundant_data_is_detected_only_during_delay() {
-    let start = Instant::now();
-    let (late, [mut a, mut b]) = (start + Duration::from_secs(1), ends(start));
-    a.send(&record(0));
-    let packet = a.poll_transmit(start).unwrap();
-    a.settle(start);
-    assert!(
-        !a.is_redundant(&record(1), start + 2 * REACTION_MAX),
-        "a fast path"
-    );
-    assert!(a.is_redundant(&record(1), late));
-    assert!(
-        !a.is_redundant(&record(1)[..70], late),
-        "an acknowledgement"
-    );
-    a.expect(1_160);
-    assert!(!a.is_redundant(&record(1), late), "a new message");
-    a.settle(late);
-    b.receive(&packet, late, drop);
-    a.receive(&b.poll_transmit(late + 2 * TICK).unwrap(), late, drop);
-    assert!(
-        !a.is_redundant(&record(1), late + Duration::from_secs(2)),
-        "all is delivered"
-    );
-}
-
-#[test]
 fn law_acks_overtake_data_within_the_replay_window() {
     let numbered = |sequence: u64, bytes| record(sequence << 16)[..bytes].to_vec();
     let window = REPLAY_WINDOW_RECORDS as u64;
