@@ -430,17 +430,62 @@ fn every_test_that_the_list_of_invariants_names_exists() {
     }
 }
 
+/// The code spans of Markdown text.
+fn spans(text: &str) -> impl Iterator<Item = &str> {
+    text.split('`').skip(1).step_by(2)
+}
+
+fn is_source_file(span: &str) -> bool {
+    span.ends_with(".rs")
+}
+
+fn assert_named_files_exist(page: &str) {
+    for file in spans(page).filter(|span| is_source_file(span)) {
+        assert!(root().join("crates").join(file).is_file(), "no file {file}");
+    }
+}
+
+#[test]
+fn every_rule_names_files_and_tests_that_exist() {
+    let page = fs::read_to_string(root().join("docs/internals/rules.md")).unwrap();
+    assert_named_files_exist(&page);
+    let tests = tests();
+    for heading in [
+        "## Replay admission",
+        "## Class lanes",
+        "## Inbox custody",
+        "## Set reconciliation",
+        "## Distributed drop",
+    ] {
+        let lines = part(&page, heading).lines();
+        let rows: Vec<_> = lines.filter(|line| line.starts_with('|')).skip(2).collect();
+        assert!(!rows.is_empty(), "{heading} has no rules");
+        for row in rows {
+            let cell = row.split('|').nth(2).unwrap();
+            let (files, names): (Vec<_>, Vec<_>) =
+                spans(cell).partition(|span| is_source_file(span));
+            assert!(!files.is_empty() && !names.is_empty(), "untraced: {row}");
+            for name in names {
+                assert!(tests.contains(name), "no test {name}");
+            }
+        }
+    }
+}
+
 #[test]
 fn every_test_that_the_page_of_security_names_exists() {
     let page = fs::read_to_string(root().join("docs/reference/security.md")).unwrap();
+    assert_named_files_exist(&page);
     let tests = tests();
-    let named = page.split('`').skip(1).step_by(2);
-    let is_test = |it: &&str| {
-        ["law_", "mail_", "group_"]
-            .iter()
-            .any(|head| it.starts_with(head))
+    // The page's other identifiers, such as counters, have at most three words.
+    let is_test = |span: &&str| {
+        let is_sentence = identifier(span) == span.len() && span.split('_').count() > 3;
+        is_sentence
+            || ["law_", "mail_", "group_"]
+                .iter()
+                .any(|head| span.starts_with(head))
     };
-    let named: Vec<_> = named.filter(is_test).collect();
+    let named: Vec<_> = spans(&page).filter(is_test).collect();
     assert!(named.len() > 15);
     for name in named {
         assert!(tests.contains(name), "no test {name}");
