@@ -1,4 +1,7 @@
 //! Decides whether a wrong clock explains a refusal or a loss. Only the clocks of the nodes involved count.
+//!
+//! It excuses refusals by its own node for two minutes after its correction, and refusals of what that node signed
+//! until two minutes after the faults. It also excuses the loss of mail from or to that node.
 
 use std::collections::BTreeMap;
 

@@ -2,6 +2,8 @@
 //! signed and queued reaches its destination's application. The exceptions are reported congestion,
 //! after which the sender resends, and an explicit refusal by a destination that was restored or whose
 //! receive queue is full.
+//!
+//! A burst through a relay can overflow a lane without any fault, so only the fourth congestion is a violation.
 
 use std::collections::{BTreeMap, BTreeSet};
 

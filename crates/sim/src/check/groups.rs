@@ -17,6 +17,8 @@
 //!
 //! A wrong clock can date a post in the future. Its author must always have it; other members need it
 //! only from that date on.
+//!
+//! A post may be lost without a report if its author has evicted it after a hostile host's false confirmation.
 
 use std::collections::{BTreeMap, BTreeSet};
 

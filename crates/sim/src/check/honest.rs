@@ -6,6 +6,9 @@
 //!
 //! A message that is offered again or rerouted may arrive a whole replay window early, which
 //! legitimately makes the overtaken messages stale. Messages on one route never overtake each other.
+//!
+//! A node that goes back in time and has had a wrong clock can be refused as stale until it has learnt its peers'
+//! positions, but not after the healing.
 
 use std::collections::{BTreeMap, BTreeSet};
 

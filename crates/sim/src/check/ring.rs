@@ -4,6 +4,10 @@
 //! Successor lists are always ordered and bounded. The nodes form one ring in ID order, reachable from
 //! every member, only while failures occur one at a time and are detected accurately. The caller must
 //! ensure that precondition.
+//!
+//! Zave's proof also needs joins one at a time, a live successor for every node, and members that can all link. The
+//! check therefore pauses until the ring has converged after simultaneous joins, a premature join in a ring of fewer
+//! than four, or the return of a node that was not yet forgotten. `overlane_core::ring` explores simultaneous joins.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,10 @@
 //! Invariants of a group whose members come and go, and whose logs evict.
 //!
 //! The checker knows when each node was a member, by true time, and what each reader was given.
+//!
+//! Dates decide who may read a post, so right clocks differ by at most 3 s, and a node with a wrong one does not act.
+//! After a restore, a removal that no other node has seen is lost, so the account counts as a member. If an admission
+//! is lost before the account has seen it, its readers may pass the posts of that time, but it must open them later.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -1,4 +1,7 @@
 //! What the delivery checkers see: requests, responses, and the bytes on each node's disk.
+//!
+//! A message is identified by its body. A restore or rollback takes back only what happened at that node since its
+//! backup. A destination without queues need confirm only what is sent after the healing.
 
 mod invariants;
 mod reports;

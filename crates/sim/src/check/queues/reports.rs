@@ -2,6 +2,11 @@
 //! of a conversation has kept the evidence.
 //!
 //! Invariant **an exception is reported**: so is each effect that no node could have prevented.
+//!
+//! Two effects are excused. A reverted sender may call a message cancelled or expired that it sent before the
+//! rollback, until an answer reveals the rollback. A message may arrive under a second id if both ends went back; the
+//! sender must report that id, unless it had the message both before and after. A sender need not report a rollback
+//! that an operator made, or one whose cancelled or expired message either end has forgotten.
 
 use std::collections::{BTreeMap, BTreeSet};
 

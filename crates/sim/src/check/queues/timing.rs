@@ -1,4 +1,8 @@
 //! The invariants that concern time: messages expire when they should, and flows keep moving.
+//!
+//! A node cannot tell a clock step of up to an hour from downtime, so a message may expire that much early over a
+//! restart. So it may after any forward step of a clock that has been behind since the first start, if that is
+//! reported.
 
 use std::collections::BTreeMap;
 
