@@ -60,16 +60,15 @@ function describe(exported) {
   const type = /** @type {Type} */ (target?.isClassOrInterface() ? target : declared);
   if (!type.isClassOrInterface()) return [code(`type ${name} = ${print(type, ts.TypeFormatFlags.InTypeAlias)}`), comment(type.aliasSymbol)];
   const constructors = HANDLES.includes(name) ? [] : checker.getTypeOfSymbol(symbol).getConstructSignatures();
-  const rows = [], methods = [];
+  const fields = [], methods = [];
   for (const member of type.getProperties()) {
     if (/^(#|__@)/.test(member.name) || member.declarations?.some((node) => program.isSourceFileDefaultLibrary(node.getSourceFile()))) continue;
     const [signature] = checker.getTypeOfSymbol(member).getCallSignatures();
-    const [field, fieldType] = declare(member.name, member, Boolean(member.flags & ts.SymbolFlags.Optional));
+    const field = declare(member.name, member, Boolean(member.flags & ts.SymbolFlags.Optional)).join(": ");
     if (signature) methods.push(`### ${name}.${member.name}`, call(member.name, signature), comment(member));
-    else rows.push(`| \`${field}\` | \`${fieldType.replaceAll("|", "\\|")}\` | ${comment(member).replaceAll("\n", " ")} |`);
+    else fields.push([`- \`${field}\``, comment(member).replaceAll("\n", " ")].filter(Boolean).join(": "));
   }
-  const table = rows.length > 0 ? ["| Field | Type | Meaning |", "|---|---|---|", ...rows].join("\n") : "";
-  return [comment(type.symbol), ...constructors.map((signature) => call(`new ${name}`, signature)), table, ...methods];
+  return [comment(type.symbol), ...constructors.map((signature) => call(`new ${name}`, signature)), fields.join("\n"), ...methods];
 }
 
 const source = program.getSourceFile(ENTRY), entry = source && checker.getSymbolAtLocation(source);

@@ -56,13 +56,12 @@ def signature(name: str, function: Function) -> str:
 
 def describe(definition: ast.ClassDef) -> Iterator[str]:
     yield ast.get_docstring(definition) or ""
-    rows = ["| Field | Type | Meaning |", "|---|---|---|"]
+    fields: list[str] = []
     for field, text in documented(definition.body):
         if isinstance(field, ast.AnnAssign) and not ast.unparse(field.target).startswith("_"):
-            annotation = ast.unparse(field.annotation).replace("|", r"\|")
-            rows.append(f"| `{ast.unparse(field.target)}` | `{annotation}` | {text} |")
-    if rows[2:]:
-        yield "\n".join(rows)
+            declaration = f"- `{ast.unparse(field.target)}: {ast.unparse(field.annotation)}`"
+            fields.append(f"{declaration}: {text}" if text else declaration)
+    yield "\n".join(fields)
     for method in (member for member in definition.body if isinstance(member, Function)):
         if method.name == "__init__" and not definition.name.endswith(HANDLES):
             yield signature(definition.name, method)
