@@ -149,3 +149,20 @@ fn every_enumerated_flag_takes_any_letter_case() {
         commands.extend(command.get_subcommands().cloned());
     }
 }
+
+#[test]
+fn the_page_leads_from_every_code_to_its_remedy() {
+    let page = super::page();
+    for entry in super::entries() {
+        let start = format!("| `{}` | {} | ", entry.code, entry.meaning);
+        let mut rows = page.lines();
+        let cell = rows.find_map(|row| row.strip_prefix(&start)).unwrap();
+        let remedy = super::to_do(entry.code, "overlane").unwrap_or_default();
+        if let Some(link) = cell.strip_prefix("[remedy ") {
+            let (number, _) = link.split_once(']').unwrap();
+            assert!(page.contains(&format!("\n{number}. {remedy}\n")), "{start}");
+        } else {
+            assert_eq!(cell, format!("{remedy} |"));
+        }
+    }
+}
