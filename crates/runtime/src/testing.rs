@@ -7,7 +7,7 @@
 //!
 //! ```toml
 //! [profile.dev.package]
-//! "*" = { debug-assertions = false, overflow-checks = false }
+//! "*" = { debug = false, debug-assertions = false, overflow-checks = false }
 //! argon2.opt-level = 2
 //! blake2.opt-level = 2
 //! blake3.opt-level = 2
@@ -27,10 +27,10 @@ use std::convert::Infallible;
 use std::ops::Bound;
 
 use overlane_core::store::{self, RecordStore, Scan, StoreError};
-use overlane_relay::log::LogImage;
 use overlane_relay::refs;
 
 use crate::delivery::{Changes, QueueStore, Row};
+use crate::home::log_store::HomeLogs;
 use crate::home::random_account;
 use crate::membership::{Membership, MembershipError, MembershipStore};
 use crate::{Node, NodeBuilder, NodeError};
@@ -128,8 +128,8 @@ impl NodeBuilder {
             .refs_store(NeverReopened)
             .membership_store(NeverReopened)
             .queue_store(Rows::default())
-            .logs_store(LogImage::default())
-            .inbox_store(LogImage::default()))
+            .logs_store(HomeLogs::Memory(Box::default()))
+            .inbox_store(HomeLogs::Memory(Box::default())))
     }
 }
 

@@ -1,10 +1,11 @@
-//! One type for the log stores of both backends, so that groups and mail are compiled once.
+//! One type for the log stores of all backends, so that groups and mail are compiled once.
 
+use std::convert::Infallible;
 use std::ops::Range;
 
 use overlane_core::store::StoreError;
 use overlane_recon::{Fingerprint, Record, Storage};
-use overlane_relay::log::{Change, Entry, EnvelopeId, LogId, LogStore};
+use overlane_relay::log::{Change, Entry, EnvelopeId, LogId, LogImage, LogStore};
 use overlane_relay::refs::store::Row;
 use overlane_storage_native::LogsStore;
 #[cfg(feature = "postgres")]
@@ -12,8 +13,9 @@ use overlane_storage_postgres::PostgresLogs;
 
 use super::Kept;
 
-/// The mail store or the group store of a home.
-pub(super) enum HomeLogs {
+/// The mail store or the group store of a home, or of a node in memory.
+pub(crate) enum HomeLogs {
+    Memory(Box<LogImage>),
     Embedded(Box<Kept<LogsStore>>),
     #[cfg(feature = "postgres")]
     Postgres(Box<PostgresLogs>),
@@ -23,15 +25,25 @@ pub(super) enum HomeLogs {
     clippy::large_enum_variant,
     reason = "short-lived, and only on the stack"
 )]
-pub(super) enum HomeIndex<'s> {
+pub(crate) enum HomeIndex<'s> {
+    Memory(<LogImage as LogStore>::Index<'s>),
     Embedded(<LogsStore as LogStore>::Index<'s>),
     #[cfg(feature = "postgres")]
     Postgres(<PostgresLogs as LogStore>::Index<'s>),
 }
 
+fn infallible<T>(result: Result<T, Infallible>) -> T {
+    let Ok(value) = result;
+    value
+}
+
 macro_rules! either {
     ($value:expr, $inner:ident => $call:expr) => {
+        either!($value, $inner => $call, Ok(infallible($call)))
+    };
+    ($value:expr, $inner:ident => $call:expr, $in_memory:expr) => {
         match $value {
+            Self::Memory($inner) => $in_memory,
             Self::Embedded($inner) => $call,
             #[cfg(feature = "postgres")]
             Self::Postgres($inner) => $call,
@@ -46,6 +58,7 @@ impl LogStore for HomeLogs {
 
     fn index(&mut self, log: &LogId) -> Result<HomeIndex<'_>, StoreError> {
         match self {
+            Self::Memory(store) => Ok(HomeIndex::Memory(infallible(store.index(log)))),
             Self::Embedded(store) => store.index(log).map(HomeIndex::Embedded),
             #[cfg(feature = "postgres")]
             Self::Postgres(store) => store.index(log).map(HomeIndex::Postgres),
@@ -54,6 +67,7 @@ impl LogStore for HomeLogs {
 
     fn shared_index(&mut self, log: &LogId) -> Result<HomeIndex<'_>, StoreError> {
         match self {
+            Self::Memory(store) => Ok(HomeIndex::Memory(infallible(store.shared_index(log)))),
             Self::Embedded(store) => store.shared_index(log).map(HomeIndex::Embedded),
             #[cfg(feature = "postgres")]
             Self::Postgres(store) => store.shared_index(log).map(HomeIndex::Postgres),
@@ -94,7 +108,7 @@ impl LogStore for HomeLogs {
     }
 
     fn room(&mut self) -> Option<u64> {
-        either!(self, store => store.room())
+        either!(self, store => store.room(), store.room())
     }
 
     fn maintain(&mut self) -> Result<bool, StoreError> {
@@ -127,6 +141,6 @@ impl Storage for HomeIndex<'_> {
     }
 
     fn work_bytes(&self) -> u64 {
-        either!(self, index => index.work_bytes())
+        either!(self, index => index.work_bytes(), index.work_bytes())
     }
 }

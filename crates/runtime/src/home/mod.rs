@@ -39,7 +39,7 @@ mod apps;
 mod editing;
 mod forward;
 mod last_port;
-mod log_store;
+pub(crate) mod log_store;
 mod membership;
 mod open;
 #[cfg(feature = "postgres")]

@@ -4,11 +4,21 @@ use std::path::Path;
 use std::time::UNIX_EPOCH;
 
 use overlane_core::store::{RecordStore, StoreError};
-use overlane_storage_native::{StoreAdmin, StoreKind};
+use overlane_storage_native::{LogsStore, StoreAdmin, StoreKind};
 
 use super::log_store::HomeLogs;
 use super::{Home, Stillness, StoreName};
+use crate::NodeBuilder;
 use crate::runtime::{HomeStores, InboxStore, Opener, opens_copy};
+
+impl NodeBuilder {
+    /// Like [`logs_store`](Self::logs_store), but reuses the code of groups that is compiled for homes.
+    #[doc(hidden)]
+    pub fn embedded_logs_store(self, store: LogsStore) -> Self {
+        let store = Box::new(Stillness::default().keep(store));
+        self.logs_store(HomeLogs::Embedded(store))
+    }
+}
 
 impl Home {
     /// How the store workers open this home's stores. `replay` is already open. A leaf is often

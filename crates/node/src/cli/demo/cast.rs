@@ -71,7 +71,7 @@ impl Actor {
             .network(NETWORK)
             .account(self.account.clone())
             .store(store)
-            .logs_store(self.home.open_groups()?)
+            .embedded_logs_store(self.home.open_groups()?)
             .refs_store(self.home.open_references()?)
             .queue_store(self.home.open_queues()?);
         let node = node.spawn().await?;
