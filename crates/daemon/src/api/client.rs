@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use axum::body::{Body, Bytes};
 use axum::http::{Method, Request, StatusCode, header, request};
+use futures_util::future::BoxFuture;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
@@ -75,8 +76,7 @@ impl Client {
     /// # Errors
     /// [`ClientError`]
     pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
-        let answer = self.ask(Method::GET, path, Bytes::new()).await?;
-        self.whole(answer).await
+        self.decode(&self.fetch(Method::GET, path, Bytes::new()).await?)
     }
 
     /// Sends a request with a JSON body and decodes the JSON response.
@@ -90,8 +90,7 @@ impl Client {
         body: &impl Serialize,
     ) -> Result<T, ClientError> {
         let body = serde_json::to_vec(body).map_err(|cause| self.broken(&cause))?;
-        let answer = self.ask(method, path, body.into()).await?;
-        self.whole(answer).await
+        self.decode(&self.fetch(method, path, body.into()).await?)
     }
 
     /// Sends a `POST` request with a streaming body and decodes the JSON response.
@@ -107,7 +106,7 @@ impl Client {
         let answer = self
             .exchange(&mut self.open().await?, request, body)
             .await?;
-        self.whole(answer).await
+        self.decode(&self.whole(answer).await?)
     }
 
     /// Uploads a line of JSON followed by `body`, and returns the stream of progress reports.
@@ -206,7 +205,7 @@ impl Client {
         if status == StatusCode::OK {
             return Ok(body);
         }
-        let refusal: Refusal = self.whole(body).await?;
+        let refusal: Refusal = self.decode(&self.whole(body).await?)?;
         Err(ClientError::Refused(refusal))
     }
 
@@ -235,9 +234,23 @@ impl Client {
         })
     }
 
-    async fn whole<T: DeserializeOwned>(&self, body: Incoming) -> Result<T, ClientError> {
+    /// Returns the body of a response. The future is boxed, so that callers do not compile it again.
+    fn fetch<'a>(
+        &'a self,
+        method: Method,
+        path: &'a str,
+        body: Bytes,
+    ) -> BoxFuture<'a, Result<Bytes, ClientError>> {
+        Box::pin(async move { self.whole(self.ask(method, path, body).await?).await })
+    }
+
+    async fn whole(&self, body: Incoming) -> Result<Bytes, ClientError> {
         let bytes = body.collect().await.map_err(|cause| self.broken(&cause))?;
-        decode::json(&bytes.to_bytes()).map_err(|cause| self.broken(&cause))
+        Ok(bytes.to_bytes())
+    }
+
+    fn decode<T: DeserializeOwned>(&self, bytes: &[u8]) -> Result<T, ClientError> {
+        decode::json(bytes).map_err(|cause| self.broken(&cause))
     }
 
     fn broken(&self, cause: &dyn std::error::Error) -> ClientError {

@@ -64,9 +64,11 @@ mod waits;
 mod watch;
 
 use std::ffi::OsString;
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::path::PathBuf;
+use std::pin::pin;
 use std::process::ExitCode;
+use std::task::{Context, Poll};
 
 use clap::Parser;
 use clap::error::ErrorKind;
@@ -233,10 +235,22 @@ fn home(global: &Global) -> Result<Home, HomeError> {
 
 /// Runs one request to the daemon on this thread.
 fn ask<T>(question: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    let mut question = pin!(question);
+    let mut answer = None;
+    block_on(&mut |context| {
+        let polled = question.as_mut().poll(context);
+        polled.map(|result| answer = Some(result))
+    })?;
+    answer.unwrap_or_else(|| unreachable!("the future has completed"))
+}
+
+/// This is not generic, so that all commands share one copy of tokio's scheduler.
+fn block_on(poll: &mut dyn FnMut(&mut Context<'_>) -> Poll<()>) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
-    runtime.map_err(no_runtime)?.block_on(question)
+    runtime.map_err(no_runtime)?.block_on(poll_fn(poll));
+    Ok(())
 }
 
 /// `None` when no daemon runs, which here is no failure.

@@ -54,6 +54,22 @@ pub(super) enum Done {
     No,
 }
 
+/// A result with its type erased, so that the code that prints results is compiled once.
+pub(super) trait Report {
+    fn to_value(&self) -> serde_json::Result<Value>;
+    fn to_json(&self) -> serde_json::Result<Vec<u8>>;
+}
+
+impl<T: Serialize> Report for T {
+    fn to_value(&self) -> serde_json::Result<Value> {
+        serde_json::to_value(self)
+    }
+
+    fn to_json(&self) -> serde_json::Result<Vec<u8>> {
+        to_json(self)
+    }
+}
+
 impl Output {
     fn write_line(&self, text: &str) -> Result<(), Failure> {
         let mut out: Box<dyn Write> = match self.to_stderr {
@@ -71,11 +87,15 @@ impl Output {
         value: &T,
         words: impl FnOnce(&T) -> W,
     ) -> Result<(), Failure> {
-        if !self.json {
-            let text = words(value).render(value, self.verbose);
-            return self.write_line(&names::in_text(value, text));
+        if self.json {
+            return self.write_json(value);
         }
-        let json = names::in_json(value).map_or_else(|| to_json(value), |named| to_json(&named));
+        let text = words(value).render(value, self.verbose);
+        self.write_line(&names::in_text(value, text))
+    }
+
+    fn write_json(&self, value: &dyn Report) -> Result<(), Failure> {
+        let json = names::in_json(value).map_or_else(|| value.to_json(), |named| to_json(&named));
         let json = json.map_err(|cause| Failure::of_output(&cause.into()))?;
         self.write_line(&escape_json(&String::from_utf8_lossy(&json)))
     }

@@ -163,6 +163,11 @@ impl Connection {
     /// # Errors
     /// After [`ClientError::Broken`], the request may or may not have taken effect.
     pub async fn send<T: DeserializeOwned>(&mut self, call: Call) -> Result<T, ClientError> {
+        let response = self.fetch(call).await?;
+        self.client.decode(&response)
+    }
+
+    async fn fetch(&mut self, call: Call) -> Result<Bytes, ClientError> {
         super::check_head(call.target.len() + call.key.as_ref().map_or(0, String::len))?;
         if let Some(sender) = &mut self.idle
             && sender.ready().await.is_err()

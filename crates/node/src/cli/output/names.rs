@@ -11,10 +11,9 @@ use overlane_core::Did;
 use overlane_node::api::{annotate, annotates};
 use overlane_node::contacts::{ContactList, Contacts};
 use overlane_node::home::{Home, Sources};
-use serde::Serialize;
 use serde_json::Value;
 
-use super::Failure;
+use super::{Failure, Report};
 
 /// A long-running command reads the contacts again after this time.
 const RELOAD_AFTER: Duration = Duration::from_secs(1);
@@ -58,18 +57,18 @@ pub(in crate::cli) fn is_refused(did: &str) -> bool {
 }
 
 /// The JSON of a result with names, or `None` if that adds nothing.
-pub(super) fn in_json(result: &impl Serialize) -> Option<Value> {
+pub(super) fn in_json(result: &dyn Report) -> Option<Value> {
     let list = current()?;
-    let plain = serde_json::to_value(result).ok()?;
+    let plain = result.to_value().ok()?;
     let mut value = plain.clone();
     annotate(&mut value, &list);
     (value != plain).then_some(value)
 }
 
 /// The text of a result, with names for the contacts that its fields refer to.
-pub(super) fn in_text(result: &impl Serialize, text: String) -> String {
+pub(super) fn in_text(result: &dyn Report, text: String) -> String {
     let named = |list: Arc<ContactList>| {
-        let mut value = serde_json::to_value(result).ok()?;
+        let mut value = result.to_value().ok()?;
         let mut dids = BTreeSet::from_iter(annotate(&mut value, &list));
         let quoted = peer_text(&value);
         dids.retain(|did| !quoted.contains(&did.to_string()));

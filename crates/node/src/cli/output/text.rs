@@ -4,8 +4,9 @@
 use std::fmt::Display;
 
 use overlane_node::logs::escape_line;
-use serde::Serialize;
 use serde_json::Value;
+
+use super::Report;
 
 /// The width of the label column.
 const LABEL_WIDTH: usize = 10;
@@ -63,11 +64,11 @@ impl<L: Display> FromIterator<L> for Text {
 /// What a command may print as the human-readable form of `value`.
 pub(in crate::cli) trait Render {
     /// The escaped text, without a final line break.
-    fn render(self, value: &impl Serialize, verbose: bool) -> String;
+    fn render(self, value: &dyn Report, verbose: bool) -> String;
 }
 
 impl Render for Text {
-    fn render(self, _: &impl Serialize, verbose: bool) -> String {
+    fn render(self, _: &dyn Report, verbose: bool) -> String {
         let shown = self.lines.iter().filter(|(_, detail)| verbose || !detail);
         let lines: Vec<_> = shown.map(|(line, _)| escape_line(line)).collect();
         lines.join("\n")
@@ -76,11 +77,11 @@ impl Render for Text {
 
 /// In a plain string, a line break counts as layout unless it is part of one of the value's strings.
 impl Render for String {
-    fn render(self, value: &impl Serialize, _: bool) -> String {
+    fn render(self, value: &dyn Report, _: bool) -> String {
         if !self.contains('\n') {
             return escape_line(&self).into_owned();
         }
-        let value = serde_json::to_value(value).unwrap_or_default();
+        let value = value.to_value().unwrap_or_default();
         let mut strings = Vec::new();
         collect_strings(&value, &mut strings);
         escape_around(&self, &strings)
