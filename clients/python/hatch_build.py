@@ -34,7 +34,8 @@ def compile_program() -> str:
     if not (cargo := shutil.which("cargo")):
         raise SystemExit(f"overlane: cargo is not on the path; {remedy}")
     profile = os.environ.get("OVERLANE_WHEEL_PROFILE") or "release"
-    options = ["--locked", "--bin=overlane", f"--profile={profile}", "--message-format=json-render-diagnostics"]
+    program = ["--package=overlane-node", "--bin=overlane"]
+    options = ["--locked", *program, f"--profile={profile}", "--message-format=json-render-diagnostics"]
     built = subprocess.run([cargo, "build", *options], cwd=ROOT, stdout=subprocess.PIPE)
     if built.returncode:
         raise SystemExit(f"overlane: cargo failed for the reason above; if a tool is missing or too old, {remedy}")
