@@ -232,6 +232,18 @@ impl Peer {
         self.router().note_link_origin(peer, origin, address, now);
     }
 
+    /// Reports that a linked node is a configured peer, whichever end opened the link and for whatever reason.
+    #[doc(hidden)]
+    pub fn note_configured(&mut self, peer: Did, now: Now) {
+        self.router().note_configured(peer, now);
+    }
+
+    /// Reports that the user has dropped a configured peer, which then no longer counts as a server.
+    #[doc(hidden)]
+    pub fn note_dropped(&mut self, peer: Did, now: Now) {
+        self.router().note_dropped(peer, now);
+    }
+
     /// The servers that configured peers have introduced. The driver saves them with its neighbours' addresses.
     #[doc(hidden)]
     pub fn known_servers(&self) -> &[ServerAddress] {

@@ -17,12 +17,6 @@ at site0 nft 'table ip nat {
 # A closed port then fails at once.
 for number in 0 1; do at "site$number" nft insert rule ip nat input tcp dport 7420 reject with tcp reset; done
 
-# finds NODE STEP FINDING TEXT: whether `doctor` has such a step.
-finds() {
-  { ask "$1" doctor --json || true; } |
-    jq -se "any(.[]; .step == \"$2\" and .finding == \"$3\" and (tostring | contains(\"$4\")))" >/dev/null
-}
-
 start server server --enrol --private --listen 0.0.0.0:7420
 ticket=$(ask server invite --uses 2 --shared --json | jq -r .ticket)
 for node in spare ann; do start "$node" "$node" --enrol --listen 0.0.0.0:7420 "$ticket"; done

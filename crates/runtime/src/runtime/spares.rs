@@ -72,11 +72,16 @@ impl SpareList {
         });
     }
 
-    pub(super) async fn forget(&self, did: Did) {
+    pub(super) async fn note_configured(&self, did: Did) {
         self.command(Command::host(move |host, now| {
-            host.spares_mut().forget(did, now)
+            host.note_configured(did, now)
         }))
         .await;
+    }
+
+    pub(super) async fn forget(&self, did: Did) {
+        self.command(Command::host(move |host, now| host.note_dropped(did, now)))
+            .await;
     }
 
     async fn command(&self, command: Command) {

@@ -234,7 +234,12 @@ impl Supervisor {
         loop {
             // The peer may have dialled this node meanwhile; one link to it is enough.
             let linked = |links: &LinksUp| links.values().any(|peer| Some(*peer) == did);
-            if linked(&up.borrow()) {
+            let is_linked = linked(&up.borrow());
+            if let Some(peer) = did
+                && is_linked
+            {
+                // The link may have been opened for another reason, as to a spare.
+                self.spares.note_configured(peer).await;
                 if logged.take().is_some() {
                     tracing::warn!(%url, "linked to a configured peer again");
                 }

@@ -60,6 +60,12 @@ traffic() {
   for name; do at "$name" cat /proc/net/dev; done | awk '/eth0|to-r/ { sum += $2 + $10 } END { printf "%.0f\n", sum }'
 }
 
+# finds NODE STEP FINDING TEXT: whether `doctor` has such a step.
+finds() {
+  { ask "$1" doctor --json || true; } |
+    jq -se "any(.[]; .step == \"$2\" and .finding == \"$3\" and (tostring | contains(\"$4\")))" >/dev/null
+}
+
 is_detached() { status_has "$1" '.role == "ring" and .leaf == null and .detached.gateway'; }
 
 # fetches OWNER READER BYTES: shares a random file and downloads it.

@@ -138,6 +138,30 @@ fn law_only_tested_urls_are_introduced_and_only_by_a_configured_peer() {
 }
 
 #[test]
+fn law_a_linked_server_introduces_spares_once_it_is_configured() {
+    let [spare, member, leaf] = [1, 2, 3];
+    let mut mesh = team(4, true, &[leaf]);
+    listen(&mut mesh, spare, &["https://spare.example"]);
+    join(&mut mesh, spare);
+    probe(&mut mesh, &["https://spare.example"]);
+    let hub = mesh.nodes[HUB].did;
+    for node in [member, leaf] {
+        dial(&mut mesh, node, LinkOrigin::Saved, public(node));
+        mesh.run_for(2_000);
+        assert!(known(&mut mesh, node).is_empty());
+        let now = mesh.now(node);
+        mesh.peer(node).note_configured(hub, now);
+        mesh.run_for(2_000);
+        assert_eq!(known(&mut mesh, node), ["https://spare.example"]);
+    }
+
+    assert!(mesh.peer(member).servers().contains(&hub));
+    let now = mesh.now(member);
+    mesh.peer(member).note_dropped(hub, now);
+    assert_eq!(mesh.peer(member).servers(), [mesh.nodes[spare].did]);
+}
+
+#[test]
 fn law_a_claim_leads_to_no_other_private_address_and_stays_in_its_network() {
     let [spare, inside, outside] = [1, 2, 3];
     let mut mesh = team(4, true, &[]);

@@ -15,10 +15,25 @@ pub(super) fn steps(home: &Home, status: &StatusReport, output: &Output) -> Vec<
         return Vec::new();
     };
     let mut steps = Vec::from_iter(own(&report, status.url.as_deref(), output));
+    if status.peers.is_empty()
+        && report.reachability == "not_listening"
+        && let Some(server) = report.spares.iter().find(|spare| spare.error.is_none())
+    {
+        let next = format!("run `{} peer add {}`", output.overlane, server.url);
+        let step = Step::good("spare", TEST_SPARE, "this node has no configured peer");
+        return vec![step.but(Finding::Warning, "it learns of no new spare server", next)];
+    }
+    // A server cannot take over from itself.
+    let is_only_server = |spare: &SpareReport| {
+        let mut peers = status.peers.iter();
+        !status.peers.is_empty()
+            && peers.all(|peer| peer.url == spare.url || peer.did.as_ref() == Some(&spare.did))
+    };
     steps.extend(
         report
             .spares
             .chunk_by(|one, other| one.did == other.did)
+            .filter(|urls| !urls.iter().any(is_only_server))
             .filter_map(spare),
     );
     let is_remote = |urls: &str| {

@@ -339,6 +339,27 @@ impl<C: Context> Router<'_, C> {
         }
     }
 
+    pub(crate) fn note_configured(&mut self, peer: Did, now: Now) {
+        if !self.view().spares().is_unconfigured(peer) {
+            return;
+        }
+        let address = self.view().spares().address_of(peer);
+        self.note_link_origin(peer, LinkOrigin::Configured, address, now);
+        self.state().pin(peer);
+        let routing = &mut self.state().routing;
+        routing.spares.linked(peer, now);
+        routing.servers.linked(peer, now);
+        routing.review_soon(now);
+    }
+
+    pub(crate) fn note_dropped(&mut self, peer: Did, now: Now) {
+        let routing = &mut self.state().routing;
+        routing.spares.forget(peer, now);
+        routing.servers.dialled.remove(&peer);
+        routing.servers.known.retain(|server| server.did != peer);
+        routing.review_soon(now);
+    }
+
     pub(super) fn request_introductions(&mut self, now: Now) {
         let (ring_state, links) = self.cx.state_and_links();
         let routing = &mut ring_state.routing;

@@ -49,6 +49,10 @@ impl Supervisor {
         spares.retain(|spare| self.may_dial_spare(spare.did));
         for spare in spares {
             for url in spare.restricted_urls() {
+                // A configured URL has its own task, which may not know the DID yet.
+                if self.lock().contains_key(&url.to_string()) {
+                    continue;
+                }
                 let did = spare.did;
                 probes.push(async move {
                     sleep(delay).await;

@@ -109,6 +109,17 @@ impl Spares {
         &self.member.known
     }
 
+    /// Whether `did` is linked, but not as a configured peer.
+    pub(in crate::ring) fn is_unconfigured(&self, did: Did) -> bool {
+        self.contacts.contains_key(&did)
+            && self.member.configured.iter().all(|peer| peer.did != did)
+    }
+
+    /// Where a linked peer accepts offers.
+    pub(in crate::ring) fn address_of(&self, did: Did) -> Option<SocketAddr> {
+        self.contacts.get(&did)?.address
+    }
+
     /// Forgets a peer that the user has dropped.
     pub fn forget(&mut self, did: Did, now: Now) {
         self.member.known.retain(|known| known.spare.did != did);
