@@ -165,6 +165,9 @@ const CHECK_MS: u64 = 100;
 #[must_use]
 pub fn limits() -> Limits {
     Limits {
+        // A node enforces none of these three. They are the values of releases before 0.7.0, which do.
+        introductions_per_s: 4_096,
+        frames_per_s: 16_384,
         ack_deadline_ms: ACK_DEADLINE_MS,
         promises: PROMISES_MAX,
         ..Limits::default()

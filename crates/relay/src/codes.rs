@@ -189,7 +189,7 @@ pub const ENTRIES: &[Entry] = &[
     ),
     entry(
         "refs/ack_deadline",
-        "The peer was linked for a minute without acknowledging a frame. All references shared \
+        "The peer was linked, but did not acknowledge a frame in time. All references shared \
          with it are now invalid.",
         "check whether the peer is stuck, then run `{overlane} fetch TICKET` again",
     ),
@@ -233,7 +233,7 @@ pub const ENTRIES: &[Entry] = &[
     ),
     entry(
         "refs/limit_exceeded",
-        "The peer exceeded a negotiated limit. All references shared with it are now invalid.",
+        "The peer exceeded a limit of the session. All references shared with it are now invalid.",
         THEIRS,
     ),
     entry(

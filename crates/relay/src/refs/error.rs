@@ -52,8 +52,8 @@ pub enum LinkError {
     /// The peer used an object where a promise is required, or the reverse.
     #[error("the {0} has the wrong type for this operation")]
     KindMismatch(WireId),
-    /// The peer exceeded a negotiated limit.
-    #[error("too many {what} (negotiated limit {limit})")]
+    /// The peer exceeded a negotiated size, or a rate that this end has set.
+    #[error("too many {what} (limit {limit})")]
     LimitExceeded {
         /// The limited resource.
         what: &'static str,

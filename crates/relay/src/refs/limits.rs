@@ -1,5 +1,5 @@
-//! Per-link limits. Both ends announce their limits before any frame, and the lower value applies
-//! in each direction. An honest peer therefore never exceeds a limit.
+//! Per-link limits. Both ends announce the first four before any frame, and the lower value applies
+//! in each direction, so an honest peer never exceeds them. The others are local policy.
 //!
 //! Invariant: no table of a link grows past its limit. A frame that would exceed one ends only that
 //! link's epoch, before any of its effects are released.
@@ -8,6 +8,9 @@ use super::wire::{OPS_PER_FRAME_MAX, RESOLUTIONS_PER_OP_MAX};
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 
 /// The limits of one link.
+///
+/// The two rates and the acknowledgement deadline are off by default, which is the highest value of their types. The
+/// peer never learns them, so setting one also ends the epoch of an honest peer that is fast or delayed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Limits {
     /// The most objects of ours that the peer may hold.
@@ -48,12 +51,12 @@ impl Default for Limits {
             promises: 1_024,
             unacked_frames: 256,
             queued_messages: 256,
-            introductions_per_s: 4_096,
-            frames_per_s: 16_384,
+            introductions_per_s: u32::MAX,
+            frames_per_s: u32::MAX,
             soft_violations: 16,
             ack_delay_ms: 50,
             probe_ms: 5_000,
-            ack_deadline_ms: 60_000,
+            ack_deadline_ms: u64::MAX,
             explicit_seq: true,
         }
     }

@@ -40,6 +40,9 @@ pub trait Store {
 }
 
 /// Tables whose changes are committed to a store.
+///
+/// Events are not stored, so a crash loses those that the application has not handled. At each start, it must resolve
+/// [`Tables::unanswered`] and review [`Tables::concerns`], as the [crate's page](crate#surviving-restarts) shows.
 #[derive(Debug)]
 pub struct DurableTables<S> {
     tables: Tables,
@@ -120,6 +123,20 @@ impl<S: Store> DurableTables<S> {
             return Err(StoreError::Store(error));
         }
         Ok(result)
+    }
+
+    /// Does one step of the store's [background work](Store::maintain). After opening and after changes, call it about
+    /// once a second until it returns `false`.
+    ///
+    /// # Errors
+    /// The store fails now, or failed earlier.
+    pub fn maintain(&mut self) -> Result<bool, StoreError<S::Error>> {
+        if self.failed {
+            return Err(StoreError::Closed);
+        }
+        let result = self.store.maintain();
+        self.failed = result.is_err();
+        result.map_err(StoreError::Store)
     }
 
     /// Returns the store, so that it can be reopened.

@@ -40,6 +40,10 @@ impl Store for Rows {
         }
         Ok(())
     }
+
+    fn maintain(&mut self) -> Result<bool, Self::Error> {
+        self.commit(Vec::new()).map(|()| true)
+    }
 }
 
 /// The tables as reopening would return them: identical, but with every link disconnected.
@@ -176,7 +180,11 @@ proptest! {
     fn prop_stored_tables_match_memory(acts in proptest::collection::vec(any::<(bool, u8)>(), 1..60)) {
         let mut pair = Pair::new();
         for (second, what) in acts {
-            pair.act(usize::from(second), what);
+            let at = usize::from(second);
+            pair.act(at, what);
+            let mut owed = pair.open[at].clone();
+            owed.sort();
+            prop_assert_eq!(Vec::from_iter(pair.nodes[at].tables().unanswered()), owed);
         }
     }
 }
@@ -245,4 +253,91 @@ fn law_rows_that_contradict_each_other_are_refused() {
         assert_eq!(refused.code(), "refs/store_corrupt");
     }
     assert_eq!(noticed, whole.rows.len(), "a row that is missing is missed");
+}
+
+#[test]
+fn crash_a_restart_lists_the_delivered_calls_until_they_are_answered() {
+    let mut pair = Pair::new();
+    // The second call is sent to the result of the first, and waits there.
+    let mut target = pair.doors[0];
+    for _ in 0..2 {
+        pair.change(0, |tables| {
+            let (promise, step) = tables
+                .send(target, Body::data(b""), Answer::New, 0)
+                .unwrap();
+            target = promise.unwrap().into();
+            Some(step)
+        });
+        let frame = pair.under_way[0].remove(0);
+        pair.change(1, |tables| Some(tables.handle_frame(link(0), &frame, 0)));
+    }
+    for _ in 0..2 {
+        let call = pair.open[1].pop().unwrap();
+        let tables = pair.nodes[1].tables();
+        assert_eq!(Vec::from_iter(tables.unanswered()), [call]);
+        let listed = tables.concerns().map(|concern| concern.local);
+        let promises = listed.filter(|local| matches!(local, Local::Promise(_)));
+        assert_eq!(Vec::from_iter(promises), [call.into()]);
+        pair.change(1, |tables| {
+            let object = tables.export().into();
+            tables.resolve(call, Outcome::Reference(object), 0).ok()
+        });
+    }
+    assert_eq!(pair.nodes[1].tables().unanswered().count(), 0);
+}
+
+#[test]
+fn a_stored_link_takes_the_time_limits_of_the_current_start() {
+    let default = Limits::default();
+    for strict in [
+        Limits {
+            introductions_per_s: 0,
+            ..default
+        },
+        Limits {
+            frames_per_s: 0,
+            ..default
+        },
+        Limits {
+            ack_deadline_ms: 60_000,
+            ..default
+        },
+    ] {
+        for (before, after) in [(strict, default), (default, strict)] {
+            let call = |tables: &mut Tables| {
+                let door = tables.export();
+                let peer = tables
+                    .open_link(link(0), Epoch(1), default, door, 0)
+                    .unwrap();
+                tables
+                    .send(peer.into(), Body::data(b""), Answer::New, 0)
+                    .unwrap()
+                    .1
+            };
+            let mut node = DurableTables::open(Rows::default(), before).unwrap();
+            node.change(call).unwrap();
+            let mut node = DurableTables::open(node.into_store(), after).unwrap();
+            let sent = call(&mut Tables::new(default));
+            let has_ended = node.change(|tables| {
+                tables.handle_connected(link(0), 0);
+                tables.handle_frame(link(0), &sent.transmits[0].bytes, 0);
+                tables.handle_timeout(60_000);
+                tables.link(link(0)).is_none()
+            });
+            assert_eq!(has_ended.unwrap(), after == strict, "{after:?}");
+        }
+    }
+}
+
+#[test]
+fn failed_maintenance_closes_the_store() {
+    let store = Rows {
+        fails_at: Some(1),
+        ..Rows::default()
+    };
+    let mut node = DurableTables::open(store, Limits::default()).unwrap();
+    assert!(node.maintain().unwrap());
+    assert!(matches!(node.maintain(), Err(StoreError::Store(_))));
+    assert!(matches!(node.maintain(), Err(StoreError::Closed)));
+    assert!(matches!(node.change(|_| ()), Err(StoreError::Closed)));
 }

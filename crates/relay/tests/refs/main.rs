@@ -16,6 +16,7 @@ mod check;
 mod crossing_faults;
 mod crossing_objects;
 mod crossing_promises;
+mod defaults;
 mod durable;
 #[path = "../../fuzz/harness.rs"]
 mod harness;

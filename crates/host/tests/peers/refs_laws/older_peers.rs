@@ -34,7 +34,12 @@ impl Pair {
     fn new(announced: Limits) -> Self {
         let (mut node, mut peer) = (
             References::open(did(0), limits(), &[], NOW).unwrap(),
-            Tables::new(announced),
+            Tables::new(Limits {
+                introductions_per_s: 4_096,
+                frames_per_s: 16_384,
+                ack_deadline_ms: 60_000,
+                ..announced
+            }),
         );
         let (bootstrap, service) = (peer.export(), peer.export().into());
         peer.open_link(LINK, Epoch(1), limits(), bootstrap, 0)
@@ -168,7 +173,7 @@ impl Pair {
 #[ignore = "slow"]
 fn law_a_burst_keeps_to_the_limits_of_an_older_peer() {
     let mut pair = Pair::new(Limits::default());
-    let mut left = Limits::default().introductions_per_s as usize + 100;
+    let mut left = limits().introductions_per_s as usize + 100;
     (0..left).for_each(|_| pair.ask(send(pair.at_node, b"", &[])));
     while left > 0 {
         let open = pair.answer_all(&Outcome::Data(Body::data(b"")));

@@ -202,11 +202,12 @@ impl LinkTable {
             .min(probe_ms.saturating_mul(PROBE_BACKOFF_MAX))
     }
 
-    /// The oldest unacknowledged frame, and its deadline.
+    /// The oldest unacknowledged frame, and its deadline if there is one.
     fn deadline(&self) -> Option<(Seq, u64)> {
         let (&seq, sent) = self.outbox.first()?;
         let since_ms = sent.at_ms.max(self.head.get().connected_since_ms?);
-        Some((seq, since_ms.saturating_add(self.limits.ack_deadline_ms)))
+        let deadline_ms = since_ms.saturating_add(self.limits.ack_deadline_ms);
+        (deadline_ms < u64::MAX).then_some((seq, deadline_ms))
     }
 
     fn late(&self, now_ms: u64) -> Option<LinkError> {

@@ -112,7 +112,7 @@ impl Tables {
         }
     }
 
-    /// Lets no rate limit or acknowledgement deadline end an epoch.
+    /// Lets no rate limit or acknowledgement deadline end an epoch, even if the [`Limits`] set one.
     ///
     /// A network that delays frames can make an honest peer miss those limits. The limits on sizes still bound the
     /// tables, and the driver must slow a fast peer down by backpressure.

@@ -68,6 +68,8 @@ struct LinkRow {
 impl Tables {
     /// Rebuilds the tables from stored rows, and starts tracking changes for the store.
     ///
+    /// Stored links keep their negotiated sizes, but take their rates and their deadline from `limits`.
+    ///
     /// # Errors
     /// A row that does not decode, or rows that contradict each other.
     pub fn load<'r>(
@@ -86,7 +88,13 @@ impl Tables {
                 Key::Object(name) => from_slice(value).map(|row| tables.objects.load(name, row)),
                 Key::Promise(name) => from_slice(value).map(|row| tables.promises.load(name, row)),
                 Key::Link(link) => from_slice(value).map(|row: LinkRow| {
-                    let mut table = LinkTable::new(row.epoch, row.limits);
+                    let limits = Limits {
+                        introductions_per_s: limits.introductions_per_s,
+                        frames_per_s: limits.frames_per_s,
+                        ack_deadline_ms: limits.ack_deadline_ms,
+                        ..row.limits
+                    };
+                    let mut table = LinkTable::new(row.epoch, limits);
                     table.head = Logged::new(row.head);
                     tables
                         .connected

@@ -12,7 +12,7 @@ pub struct Step {
     /// The incoming frame that caused the step, if any. With an event's index, it identifies the
     /// event permanently.
     pub cause: Option<(LinkId, Seq)>,
-    /// Events for the application, in order. Every reference in them is a handle that the
+    /// Events for the application, in order. Every reference in a body or an outcome is a handle that the
     /// application must release.
     pub events: Vec<Event>,
     /// Frames to send, in order for each link.

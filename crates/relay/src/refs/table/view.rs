@@ -1,5 +1,7 @@
 //! Read-only queries on the tables.
 
+use overlane_core::ordered::OrderedSet;
+
 use super::Tables;
 use super::link::{Direction, Pending};
 use super::local::{Decider, Object, Owner, Promise, Refs, State};
@@ -92,7 +94,7 @@ pub struct Name {
     pub revoked: Option<Reason>,
 }
 
-/// A reference that the application owns or holds.
+/// A reference that the application owns, holds or must resolve.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Concern {
     /// The reference.
@@ -104,8 +106,8 @@ pub struct Concern {
 }
 
 impl Tables {
-    /// All references that the application owns or holds, in order. After a restart, the driver
-    /// compares them with its own records.
+    /// All references that the application owns, holds or [must resolve](Self::unanswered), in order. After a
+    /// restart, the driver compares them with its own records.
     pub fn concerns(&self) -> impl Iterator<Item = Concern> {
         let objects = self.objects.iter().map(|(&object, row)| Concern {
             local: object.into(),
@@ -117,8 +119,28 @@ impl Tables {
             handles: row.refs.app,
             own: false,
         });
+        let unanswered: OrderedSet<Local> = self.unanswered().map(Local::from).collect();
         let all = objects.chain(promises);
-        all.filter(|concern| concern.own || concern.handles > 0)
+        all.filter(move |concern| {
+            concern.own || concern.handles > 0 || unanswered.contains(&concern.local)
+        })
+    }
+
+    /// The promises that the application must resolve, oldest first: the results of the calls that it was given, and
+    /// those from [`Tables::promise_new`]. A restart does not deliver those calls again.
+    pub fn unanswered(&self) -> impl Iterator<Item = LocalPromise> {
+        // A call that still waits at a promise is not the application's to answer until it is delivered.
+        let undelivered: OrderedSet<LocalPromise> = self
+            .promises
+            .iter()
+            .flat_map(|(_, row)| row.queue.iter().chain(&row.held))
+            .filter_map(|message| message.result)
+            .collect();
+        self.promises
+            .iter()
+            .filter(|(_, row)| row.decider() == Some(Decider::App))
+            .map(|(&promise, _)| promise)
+            .filter(move |promise| !undelivered.contains(promise))
     }
 
     /// Whether this side has introduced any id but its bootstrap object in the link's epoch, by
