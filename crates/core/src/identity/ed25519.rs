@@ -29,6 +29,11 @@ pub(crate) trait Verifier: Sized {
         self.verify(key, message, signature)
     }
 
+    /// The inner node of a run that has these children, at a level of a path.
+    fn parent(&self, _level: usize, [left, right]: [[u8; 32]; 2]) -> [u8; 32] {
+        super::run::node(left, right)
+    }
+
     /// Whether the delegatee has signed `statement` as part of this run.
     fn verify_run(
         &self,

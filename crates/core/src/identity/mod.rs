@@ -44,8 +44,13 @@ pub use statement::{Statement, StatementError, StatementReason, Subject};
 pub use verified::{Checked, Verified, VerifyContext};
 
 pub(crate) use ed25519::{Claim, Strict, StrictBesides, Verifier};
+pub(crate) use key_table::KeyTable;
 pub(crate) use statement::RawStatement;
 pub(crate) use verified::sealed;
+
+use std::sync::OnceLock;
+
+use blake3::hazmat::{ContextKey, HasherExt, hash_derive_key_context};
 
 use crate::wire::cbor::{Encode, Writer};
 
@@ -57,4 +62,26 @@ const TRANSCRIPT_USUAL_BYTES: usize = 192;
 pub(crate) fn transcript(domain: &str, fields: &impl Encode) -> [u8; 32] {
     let mut writer = Writer::append(Vec::with_capacity(TRANSCRIPT_USUAL_BYTES));
     blake3::derive_key(domain, writer.value(fields).as_bytes())
+}
+
+/// A domain that is used so often that its name is hashed only once.
+pub(crate) struct Domain {
+    name: &'static str,
+    key: OnceLock<ContextKey>,
+}
+
+impl Domain {
+    pub(crate) const fn new(name: &'static str) -> Self {
+        let key = OnceLock::new();
+        Self { name, key }
+    }
+
+    /// The same as [`transcript`] under this domain's name.
+    pub(crate) fn transcript(&self, fields: &impl Encode) -> [u8; 32] {
+        let key = self.key.get_or_init(|| hash_derive_key_context(self.name));
+        let mut writer = Writer::append(Vec::with_capacity(TRANSCRIPT_USUAL_BYTES));
+        let mut hasher = blake3::Hasher::new_from_context_key(key);
+        hasher.update(writer.value(fields).as_bytes());
+        hasher.finalize().into()
+    }
 }

@@ -45,7 +45,7 @@ fn leaf(statement: &Hash) -> Hash {
     blake3::keyed_hash(&LEAF_KEY, statement).into()
 }
 
-fn node(left: Hash, right: Hash) -> Hash {
+pub(super) fn node(left: Hash, right: Hash) -> Hash {
     blake3::keyed_hash(&NODE_KEY, [left, right].as_flattened()).into()
 }
 
@@ -71,12 +71,12 @@ impl Path {
         self.siblings.get(..self.depth).unwrap_or_default()
     }
 
-    fn root(&self, statement: &Hash) -> Hash {
+    fn root(&self, verifier: &impl Verifier, statement: &Hash) -> Hash {
         let steps = self.siblings().iter().enumerate();
         steps.fold(leaf(statement), |hash, (level, &sibling)| {
             match self.sides >> level & 1 {
-                0 => node(hash, sibling),
-                _ => node(sibling, hash),
+                0 => verifier.parent(level, [hash, sibling]),
+                _ => verifier.parent(level, [sibling, hash]),
             }
         })
     }
@@ -159,7 +159,7 @@ impl RunSignature {
         statement: &Hash,
     ) -> bool {
         let signed = SignedRoot {
-            root: self.path.root(statement),
+            root: self.path.root(verifier, statement),
             signature: self.signature,
         };
         if delegation.roots.lock().contains(&signed) {
@@ -291,7 +291,7 @@ pub(crate) mod tests {
         assert!(share.verifies(&Strict, signer.delegation(), &statements[1]));
         let (leaves, root) = (
             statements.each_ref().map(leaf),
-            share.path.root(&statements[1]),
+            share.path.root(&Strict, &statements[1]),
         );
         for (label, bytes) in [
             ("leaf0", &leaves[0][..]),
@@ -324,7 +324,7 @@ pub(crate) mod tests {
         shortened.path.push(run.path.siblings[1], false);
         assert!(!shortened.verifies(&Strict, delegation, &node(leaf(&[0; 32]), leaf(&[1; 32]))));
 
-        let root = run.path.root(&[0; 32]);
+        let root = run.path.root(&Strict, &[0; 32]);
         assert!(!delegation.covers(&Strict, &root, &run.signature));
         let single = RunSignature {
             signature: signer.sign(&root),

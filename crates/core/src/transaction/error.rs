@@ -2,7 +2,7 @@
 
 use crate::fault::{Coded, Fault};
 use crate::identity::run::MALFORMED_PATH;
-use crate::identity::{DelegationDigest, DelegationError, LifeError};
+use crate::identity::{DelegationDigest, DelegationError, Domain, LifeError};
 use crate::ids::Did;
 use crate::wire::bounds::{DATA_MAX_BYTES, MESSAGE_MAX_BYTES};
 use crate::wire::cbor::{CborError, CborReason};
@@ -22,11 +22,14 @@ pub enum Role {
 
 impl Role {
     /// The signature domain, which stops one role's signatures from being valid in another.
-    pub(super) const fn domain(self) -> &'static str {
+    pub(super) fn domain(self) -> &'static Domain {
+        static ORIGIN: Domain = Domain::new("overlane transaction proof");
+        static HOP: Domain = Domain::new("overlane hop");
+        static REPORTER: Domain = Domain::new("overlane fork");
         match self {
-            Self::Origin => "overlane transaction proof",
-            Self::Hop => "overlane hop",
-            Self::Reporter => "overlane fork",
+            Self::Origin => &ORIGIN,
+            Self::Hop => &HOP,
+            Self::Reporter => &REPORTER,
         }
     }
 }

@@ -3,17 +3,17 @@
 use super::error::{Role, VerifyError};
 use super::proof::{DelegationRef, PROOF_TTL_MAX_MS, Proof, ProofSignature};
 use crate::identity::{
-    Checked, Delegation, DelegationError, Life, Strict, Verified, sealed, transcript,
+    Checked, Delegation, DelegationError, Domain, Life, Strict, Verified, sealed,
 };
 use crate::ids::{Class, Did, NetworkId, StreamKey, TransactionDigest, TxId};
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 
 /// Domain of the transaction digest.
-const TRANSACTION_DOMAIN: &str = "overlane transaction";
+static TRANSACTION_DOMAIN: Domain = Domain::new("overlane transaction");
 
 /// Domain of a chunk's digest. All chunks of a message share its sequence, so a separate domain is
 /// needed to stop their signatures from serving as evidence of a fork.
-const CHUNK_DOMAIN: &str = "overlane chunk";
+static CHUNK_DOMAIN: Domain = Domain::new("overlane chunk");
 
 /// The fields that a transaction's digest covers.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,11 +33,11 @@ pub(super) struct Transcript {
 impl Transcript {
     pub(super) fn digest(&self) -> TransactionDigest {
         let domain = if self.chunk {
-            CHUNK_DOMAIN
+            &CHUNK_DOMAIN
         } else {
-            TRANSACTION_DOMAIN
+            &TRANSACTION_DOMAIN
         };
-        TransactionDigest(transcript(domain, self))
+        TransactionDigest(domain.transcript(self))
     }
 
     /// Encodes a [`SignedHeader`].

@@ -23,6 +23,7 @@ mod named;
 mod payload;
 mod pending;
 mod proof;
+mod series;
 mod stored;
 mod verify;
 
@@ -36,4 +37,6 @@ pub use payload::{Draft, HOP_BUDGET_MAX, Payload, RelayFields, Terms, Transactio
 #[doc(hidden)]
 pub use pending::PendingPayload;
 pub use proof::{DelegationRef, PROOF_TTL_DEFAULT_MS, PROOF_TTL_MAX_MS, Proof};
+#[doc(hidden)]
+pub use series::Series;
 pub use verify::PayloadFacts;

@@ -44,7 +44,7 @@ pub(crate) fn named(frame: &[u8]) -> Option<[Named<'_>; 2]> {
     Some([origin, reference(&mut reader)?])
 }
 
-pub(super) fn reference<'a>(reader: &mut Reader<'a>) -> Option<Named<'a>> {
+fn reference<'a>(reader: &mut Reader<'a>) -> Option<Named<'a>> {
     let start = reader.at();
     reader.expect_array(2).ok()?;
     let by = match reader.u8().ok()? {

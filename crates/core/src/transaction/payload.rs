@@ -3,7 +3,7 @@
 use super::data::{Data, Message};
 use super::error::{Role, SignError, VerifyError};
 use super::header::Transcript;
-use super::proof::{DelegationRef, PROOF_TTL_MAX_MS, Proof, Recognise};
+use super::proof::{DelegationRef, PROOF_TTL_MAX_MS, Proof, Recognise, Recogniser};
 use crate::identity::{Delegation, DelegationDigest, Life, Signer, Verified};
 use crate::ids::{Did, StreamKey, TransactionDigest, TxId};
 use crate::wire::bounds::DATA_MAX_BYTES;
@@ -357,7 +357,7 @@ impl Payload {
         Self::read_frame(frame, None)
     }
 
-    fn read_frame(frame: &[u8], recognise: Recognise<'_>) -> Result<Self, VerifyError> {
+    pub(super) fn read_frame(frame: &[u8], recognise: Recognise<'_>) -> Result<Self, VerifyError> {
         match Frame::split(frame)? {
             Frame::Payload(body) => {
                 let mut reader = Reader::new(body);
@@ -385,10 +385,11 @@ impl Payload {
         frame: &[u8],
         known: impl Fn(DelegationDigest) -> Option<Arc<Verified<Delegation>>>,
     ) -> Result<Self, VerifyError> {
-        let known = |bytes: &[u8]| {
-            known(DelegationDigest::of(bytes)).filter(|known| known.encoded() == bytes)
+        let recogniser = Recogniser {
+            expected: None,
+            known: &known,
         };
-        Self::read_frame(frame, Some(&known))
+        Self::read_frame(frame, Some(recogniser))
     }
 
     /// Decodes a reassembled payload. It has a frame's encoding, and must be too large for one

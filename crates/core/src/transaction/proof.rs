@@ -1,11 +1,9 @@
 //! A proof: a delegatee's signature, with its delegation and validity period.
 
 use super::error::{Role, VerifyError};
-use super::named::{NamedBy, reference};
 use crate::identity::run::RunSignature;
 use crate::identity::{
-    Claim, Delegation, DelegationDigest, Life, Signature, Signer, Verified, Verifier,
-    VerifyContext, transcript,
+    Claim, Delegation, DelegationDigest, Life, Signature, Signer, Verified, Verifier, VerifyContext,
 };
 use crate::wire::cbor::{CborError, Decode, Encode, Kind, Reader, Writer};
 use std::sync::Arc;
@@ -162,10 +160,8 @@ impl Proof {
 
     /// The transcript that the signature covers, directly or as a leaf of a run.
     pub(super) fn statement(&self, role: Role, subject: &impl Encode) -> [u8; 32] {
-        transcript(
-            role.domain(),
-            &Signed(subject, self.delegation.digest(), self.life),
-        )
+        role.domain()
+            .transcript(&Signed(subject, self.delegation.digest(), self.life))
     }
 
     /// Whether it shares its signature with other proofs. Releases before 0.5.0 cannot read such a proof.
@@ -184,8 +180,10 @@ impl Proof {
     }
 
     /// Checks the lifetime, the delegation and, with `is_signed`, the signature. Returns the verified delegation.
+    /// `named` is the proof's own reference, or a resolved one with the same digest.
     pub(super) fn check(
         &self,
+        named: &DelegationRef,
         verifier: &impl Verifier,
         role: Role,
         context: &VerifyContext,
@@ -193,7 +191,8 @@ impl Proof {
     ) -> Result<Arc<Verified<Delegation>>, VerifyError> {
         let digest = self.delegation.digest();
         let unknown = VerifyError::UnknownDelegation { role, digest };
-        let delegation = self.delegation.delegation().ok_or(unknown)?;
+        debug_assert_eq!(named.digest(), digest);
+        let delegation = named.delegation().ok_or(unknown)?;
         let did = delegation.did();
         self.life
             .check(context.now_ms, PROOF_TTL_MAX_MS)
@@ -209,7 +208,7 @@ impl Proof {
         if !is_signed(delegation) {
             return Err(VerifyError::BadSignature { role, did });
         }
-        match &self.delegation {
+        match named {
             DelegationRef::Known(known) => Ok(Arc::clone(known)),
             _ => Verified::verify_by(delegation.clone(), |it| it.check_by(verifier, context))
                 .map(Arc::new)
@@ -271,16 +270,32 @@ impl Encode for Proof {
     }
 }
 
-/// Looks up the encoding of a delegation among those that are already verified.
-pub(super) type Recognise<'a> = Option<&'a dyn Fn(&[u8]) -> Option<Arc<Verified<Delegation>>>>;
+/// Finds the inline delegations that are already verified.
+#[derive(Clone, Copy)]
+pub(super) struct Recogniser<'a> {
+    /// The likeliest one, which is compared before anything is parsed or hashed.
+    pub(super) expected: Option<&'a Arc<Verified<Delegation>>>,
+    pub(super) known: &'a dyn Fn(DelegationDigest) -> Option<Arc<Verified<Delegation>>>,
+}
+
+pub(super) type Recognise<'a> = Option<Recogniser<'a>>;
 
 /// Consumes the next delegation reference only if it is inline and recognised.
 fn recognised(reader: &mut Reader<'_>, recognise: Recognise<'_>) -> Option<DelegationRef> {
-    let (recognise, mut ahead) = (recognise?, reader.clone());
-    let NamedBy::Inline(bytes) = reference(&mut ahead)?.by else {
-        return None;
+    let Recogniser { expected, known } = recognise?;
+    let mut ahead = reader.clone();
+    ahead.expect_array(2).ok()?;
+    ahead.uint().ok().filter(|tag| *tag == 0)?;
+    let known = if let Some(expected) = expected
+        && ahead.skip_if(expected.encoded())
+    {
+        Arc::clone(expected)
+    } else {
+        let start = ahead.at();
+        ahead.skip().ok()?;
+        let bytes = ahead.since(start);
+        known(DelegationDigest::of(bytes)).filter(|known| known.encoded() == bytes)?
     };
-    let known = recognise(bytes)?;
     *reader = ahead;
     Some(DelegationRef::Known(known))
 }

@@ -109,33 +109,36 @@ impl Payload {
             .statement(Role::Hop, &HopSubject(digest, &self.relay));
         let origin_statement = proof.statement(Role::Origin, &digest);
         let has_one_signer = self.hop.delegation.digest() == claimed.digest();
-        let mut hop_proof = self.hop.clone();
-        if has_one_signer {
-            hop_proof.delegation = claimed.clone();
-        }
+        let carrier = if has_one_signer {
+            claimed
+        } else {
+            &self.hop.delegation
+        };
         let shared_path = match (&proof.signature, &self.hop.signature) {
             (ProofSignature::Run(run), ProofSignature::Sibling) if has_one_signer => Some(run),
             _ => None,
         };
-        let hop = hop_proof.check(
-            verifier,
-            Role::Hop,
-            context,
-            |delegation| match shared_path {
-                Some(run) => {
-                    run.has_sibling(&hop_statement)
-                        && verifier.verify_run(delegation, &origin_statement, run)
-                }
-                None => self
-                    .hop
-                    .signature
-                    .covers(verifier, delegation, &hop_statement),
-            },
-        )?;
-        let mut proof = proof.clone();
+        let hop =
+            self.hop.check(
+                carrier,
+                verifier,
+                Role::Hop,
+                context,
+                |delegation| match shared_path {
+                    Some(run) => {
+                        run.has_sibling(&hop_statement)
+                            && verifier.verify_run(delegation, &origin_statement, run)
+                    }
+                    None => self
+                        .hop
+                        .signature
+                        .covers(verifier, delegation, &hop_statement),
+                },
+            )?;
+        let mut claimed = claimed.clone();
         // A delegation or a path that both proofs share is verified once.
-        proof.delegation.resolve(&hop);
-        let origin = proof.check(verifier, Role::Origin, context, |delegation| {
+        claimed.resolve(&hop);
+        let origin = proof.check(&claimed, verifier, Role::Origin, context, |delegation| {
             shared_path.is_some()
                 || proof
                     .signature

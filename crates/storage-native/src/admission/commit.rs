@@ -85,12 +85,14 @@ impl Committer {
     ) -> Vec<Outcome> {
         let mut state = lock(&self.state);
         self.reopen_if_due(&mut state);
+        let pending = state.engine.pending();
         let Some(last) = stage(&mut state.engine, self.options.now()) else {
             return Vec::new();
         };
+        let staged = state.engine.pending().saturating_sub(pending);
         state.waiting.push_back(Call {
             last,
-            outcomes: Vec::new(),
+            outcomes: Vec::with_capacity(staged),
         });
         loop {
             state.distribute();

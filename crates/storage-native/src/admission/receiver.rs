@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use overlane_core::identity::{Delegation, DelegationDigest, Verified, VerifyContext};
 use overlane_core::replay::{Counters, Introducer};
 use overlane_core::store::{RecordName, RecordStore, StoreError};
-use overlane_core::transaction::{Message, Payload};
+use overlane_core::transaction::{Message, Payload, Series};
 use overlane_core::{Class, Did, StreamKey, TransactionDigest};
 
 use super::commit::{Committer, Outcome, lock};
@@ -17,13 +17,14 @@ use super::{Error, Options, stored};
 /// The most frames that one caller stages at once.
 const STAGED_MAX: usize = 1_024;
 
-/// The delegations in each of the cache's two generations. A miss costs two signature checks.
-const GENERATION_MAX: usize = 2_048;
+/// The delegations in each of the cache's two generations. Each takes 1 to 3 kB, and a miss costs two signature checks.
+const GENERATION_MAX: usize = 8_192;
 
 /// Admits each signed request at most once, across crashes and clock steps. Share it between threads.
 ///
-/// Requests may arrive in any order. For each sender it remembers up to
-/// [`GAPS_MAX`](overlane_core::replay::GAPS_MAX) runs of missing requests, and refuses those of older runs as stale.
+/// For each sender it remembers the latest [`GAPS_MAX`](overlane_core::replay::GAPS_MAX) runs of missing requests, and
+/// refuses all that is older as `replay/stale`. Requests may therefore arrive in any order while the sender keeps fewer
+/// than 100 unanswered. Those that arrive in order have no such limit.
 pub struct Receiver {
     did: Did,
     senders: Senders,
@@ -151,7 +152,8 @@ impl Receiver {
     /// # Errors
     /// The request must not be acted on.
     pub fn admit(&self, frame: &[u8]) -> Result<Request, Error> {
-        let payload = self.verify(frame, self.committer.options.now().wall_ms)?;
+        let now_ms = self.committer.options.now().wall_ms;
+        let payload = self.verify(frame, now_ms, &mut Series::default())?;
         admitted(self.commit(vec![payload]).pop())
     }
 
@@ -159,13 +161,14 @@ impl Receiver {
     #[must_use = "an admitted request is never returned again"]
     pub fn admit_all(&self, frames: &[impl AsRef<[u8]>]) -> Vec<Result<Request, Error>> {
         let mut results = Vec::with_capacity(frames.len());
+        let mut series = Series::default();
         for frames in frames.chunks(STAGED_MAX) {
             let now_ms = self.committer.options.now().wall_ms;
             let mut payloads = Vec::with_capacity(frames.len());
             let checks: Vec<_> = frames
                 .iter()
                 .map(|frame| {
-                    self.verify(frame.as_ref(), now_ms)
+                    self.verify(frame.as_ref(), now_ms, &mut series)
                         .map(|payload| payloads.push(payload))
                 })
                 .collect();
@@ -203,9 +206,13 @@ impl Receiver {
         })
     }
 
-    fn verify(&self, frame: &[u8], now_ms: u64) -> Result<Verified<Payload>, Error> {
-        let payload =
-            Payload::from_frame_knowing(frame, |digest| lock(&self.delegations).get(digest))?;
+    fn verify(
+        &self,
+        frame: &[u8],
+        now_ms: u64,
+        series: &mut Series,
+    ) -> Result<Verified<Payload>, Error> {
+        let payload = series.read(frame, &|digest| lock(&self.delegations).get(digest))?;
         let transaction = payload.transaction();
         if transaction.destination() != self.did {
             return Err(Error::WrongDestination(transaction.destination()));
@@ -213,15 +220,21 @@ impl Receiver {
         if !matches!(transaction.data().message(), Message::Application { .. }) {
             return Err(Error::NotRequest);
         }
-        let payload = payload.verify(&VerifyContext {
-            network: self.committer.options.network,
-            now_ms,
-        })?;
+        let payload = series.verify(
+            payload,
+            &VerifyContext {
+                network: self.committer.options.network,
+                now_ms,
+            },
+        )?;
         if !(self.senders.0)(payload.origin()) {
             return Err(Error::NotAllowed(payload.origin()));
         }
         let delegation = payload.origin_delegation();
-        lock(&self.delegations).keep(delegation.digest(), delegation);
+        if series.expected.as_ref().map(Arc::as_ptr) != Some(Arc::as_ptr(delegation)) {
+            lock(&self.delegations).keep(delegation.digest(), delegation);
+            series.expected = Some(Arc::clone(delegation));
+        }
         Ok(payload)
     }
 

@@ -7,7 +7,7 @@ use crate::identity::run::tests::{CONTEXT, signer};
 use crate::identity::{Delegation, Signature, Strict, Verifier, VerifyContext};
 use crate::replay::{Admitted, HEADER_MAX_BYTES, Verdict};
 use crate::seal::SEALED_NAMESPACE;
-use crate::transaction::{Accepted, ForkEvidence, Message, Namespace, VerifyError};
+use crate::transaction::{Accepted, ForkEvidence, Message, Namespace, Series, VerifyError};
 use crate::wire::bounds::{PAYLOAD_OVERHEAD_MAX_BYTES, RUN_DEPTH_MAX};
 use crate::wire::cbor::{Writer, from_slice, to_vec};
 use crate::{Coded, Did, Seeded, TxId};
@@ -149,6 +149,31 @@ fn prop_any_changed_byte_of_a_run_is_refused_with_a_cold_or_a_warm_cache() {
         );
         let warm = |frame: &[u8]| nodes.verify_warm(&Strict, frame).is_ok();
         assert_eq!(missed_change(&nodes, seed, warm), None, "seed {seed}");
+    }
+}
+
+#[test]
+fn law_a_series_changes_no_verdict() {
+    let nodes = Nodes::new();
+    let mut series = Series::default();
+    series.expected = Some(Arc::clone(nodes.own.delegation()));
+    let verify = |frame: &[u8]| {
+        series
+            .verify(series.read(frame, &|_| None)?, &CONTEXT)
+            .map(|payload| payload.digest())
+    };
+    let frames = frames((0..9).map(|sequence| nodes.mixed(sequence)));
+    assert!(frames.iter().all(|frame| verify(frame).is_ok()));
+    for frame in &frames[..3] {
+        for at in (0..frame.len()).step_by(3) {
+            let mut changed = frame.clone();
+            changed[at] ^= 1 << (at % 8);
+            for bad in [&changed[..], &frame[..at]] {
+                assert_eq!(verify(bad), Err(verify_cold(bad).unwrap_err()), "byte {at}");
+            }
+            // A bad frame must not spoil the cache, and the next one must find it warm.
+            assert!(verify(frame).is_ok(), "byte {at}");
+        }
     }
 }
 

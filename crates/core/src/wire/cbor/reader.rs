@@ -302,6 +302,17 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
+    /// Skips the next item if its encoding is `item`, which must be one whole item that is valid at this depth.
+    pub(crate) fn skip_if(&mut self, item: &[u8]) -> bool {
+        let is_next = self.rest().starts_with(item);
+        if is_next {
+            self.at += item.len();
+            self.count_item();
+            self.close_finished();
+        }
+        is_next
+    }
+
     /// Builds the error for an item at offset `at` whose value is invalid for the decoder's type.
     pub fn invalid(at: usize, what: &'static str) -> CborError {
         refuse(at, CborReason::Invalid(what))

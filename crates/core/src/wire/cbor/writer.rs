@@ -92,16 +92,13 @@ impl Writer {
 
     /// A boolean.
     pub fn boolean(&mut self, value: bool) -> &mut Self {
-        self.head(Header::Simple(if value {
-            simple::TRUE
-        } else {
-            simple::FALSE
-        }))
+        let value = if value { simple::TRUE } else { simple::FALSE };
+        self.counted(7, value.into())
     }
 
     /// Null.
     pub fn null(&mut self) -> &mut Self {
-        self.head(Header::Simple(simple::NULL))
+        self.counted(7, simple::NULL.into())
     }
 
     /// A floating-point number, in the shortest form that keeps its value.
