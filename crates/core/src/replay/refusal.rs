@@ -48,7 +48,8 @@ pub enum Refusal {
         /// What is wrong with it.
         bad: Bad,
     },
-    /// This exact transaction was admitted before. It may not have taken effect, if a crash followed.
+    /// This transaction was admitted before. It may not have taken effect, if a crash followed. Below its window, a
+    /// standalone receiver recognises it by its sequence and not by its digest.
     #[error("sequence {sequence} of stream {stream} was already admitted")]
     Replay {
         /// The stream.

@@ -27,9 +27,9 @@ const RECEIVERS_USUAL: usize = 1_024;
 
 /// Signs requests for an account, and never uses a sequence number twice. Share it between threads.
 ///
-/// To retry a request, send the same frame again: signing its body again makes a new request. The numbers jump after a
-/// restart, a failed write or a forward step of the clock, so deliver older frames before newer ones. Only one sender
-/// may use an account for a receiver.
+/// To retry a request, send the same frame again: signing its body again makes a new request. Frames may arrive in any
+/// order while fewer than 100 are unanswered; see [`Receiver`](super::Receiver). Only one sender may use an account for
+/// a receiver.
 pub struct Sender {
     account: Account,
     /// The short-lived key that signs. It is never stored.

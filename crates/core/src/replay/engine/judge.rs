@@ -103,6 +103,15 @@ impl State {
         // Only a node's lanes keep transactions in order.
         let is_unordered = mail || self.is_standalone;
         let verdict = receiver.record.classify(sequence, digest, is_unordered);
+        // Below the window only the sequence is known. A transaction that outlives all admitted ones is none of them:
+        // its sender has reused the sequence, so it stays stale.
+        if self.is_standalone
+            && matches!(verdict, Verdict::Stale { .. })
+            && receiver.record.is_done_with(sequence)
+            && item_spent_ms <= receiver.record.spent_ms
+        {
+            return Err(Refusal::Replay { stream, sequence });
+        }
         refuse_verdict(verdict, item)?;
         self.check_fence(item, introducer)?;
         self.check_floor(item, introducer, verdict, now)?;

@@ -1,5 +1,9 @@
 //! Requests that reach a receiver out of order.
 
+use overlane_core::TxId;
+use overlane_core::identity::{Delegatee, Delegation, Life, Signer, VerifyContext};
+use overlane_core::transaction::{Payload, RelayFields, Terms, Transaction};
+
 use super::*;
 
 fn admitted<'a>(receiver: &Receiver, frames: impl IntoIterator<Item = &'a Vec<u8>>) -> usize {
@@ -41,6 +45,54 @@ fn only_the_oldest_gap_is_forgotten_at_the_limit() {
     assert_eq!(admitted(&ben, frames.iter().step_by(2)), GAPS_MAX + 2);
     assert_eq!(verdict(&ben, &frames[1]), "replay/stale");
     assert_eq!(admitted(&ben, &frames), GAPS_MAX);
+}
+
+#[test]
+fn law_with_99_unanswered_each_request_is_admitted_and_its_copy_is_a_replay() {
+    let clock = Clock::new();
+    let ben = in_memory(&clock.options());
+    let frames = clock.sender(1).sign_all(BEN, &["order"; 600]).unwrap();
+    // The slower of two paths carries every second request, so each leaves a gap of its own.
+    for burst in frames.chunks(2 * 99) {
+        let fast = burst.iter().skip(1).step_by(2);
+        assert_eq!(
+            admitted(&ben, fast.chain(burst.iter().step_by(2))),
+            burst.len()
+        );
+    }
+    for frame in &frames {
+        assert_eq!(verdict(&ben, frame), "replay/replay");
+    }
+}
+
+#[test]
+fn a_later_request_that_reuses_an_old_sequence_is_not_called_a_replay() {
+    let clock = Clock::new();
+    let ben = in_memory(&clock.options());
+    let frames = clock.sender(1).sign_all(BEN, &["order"; 40]).unwrap();
+    assert_eq!(admitted(&ben, &frames), 40);
+    let first = Payload::from_frame(&frames[0]).unwrap().into_transaction();
+
+    let context = VerifyContext {
+        network: NetworkId(1),
+        now_ms: START_MS + 1,
+    };
+    let life = Life {
+        issued_ms: context.now_ms,
+        ..first.proof().life()
+    };
+    let key = Delegatee::from_seed([3; 32].into());
+    let delegation = Delegation::issue(&account(1), &key, context.network, life).unwrap();
+    let signer = Signer::new(key, delegation.verify(&context).unwrap()).unwrap();
+    let terms = Terms {
+        destination: BEN,
+        tx_id: TxId([0; 16]),
+        sequence: first.sequence(),
+        life,
+    };
+    let reused = Transaction::sign_data(terms, first.data().clone(), &signer).unwrap();
+    let payload = Payload::carry(reused, RelayFields::direct(BEN), &signer, life).unwrap();
+    assert_eq!(verdict(&ben, &payload.to_frame(|_| false)), "replay/stale");
 }
 
 #[test]
@@ -88,13 +140,13 @@ fn golden_folders_of_0_7_0_admit_only_the_missing_request() {
     let path = |name: &str| folder.path().join(name);
     let frames = ["first", "missing", "late", "last"]
         .map(|name| std::fs::read(path(&format!("{name}.frame"))).unwrap());
-    for (missing, last) in [
-        ("admitted", "replay/replay"),
-        ("replay/stale", "replay/stale"),
-    ] {
+    for missing in ["admitted", "replay/replay"] {
         let ben = Receiver::open_with(path("ben"), BEN, Senders::anyone(), &options).unwrap();
         let verdicts = frames.each_ref().map(|frame| verdict(&ben, frame));
-        assert_eq!(verdicts, ["replay/stale", missing, "replay/stale", last]);
+        assert_eq!(
+            verdicts,
+            ["replay/replay", missing, "replay/replay", "replay/replay"]
+        );
         // The clock has not moved, so only the stored lease keeps this sequence new.
         let ann = Sender::open_with(path("ann"), account(1), &options).unwrap();
         assert_eq!(verdict(&ben, &sign(&ann)), "admitted");
