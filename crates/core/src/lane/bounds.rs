@@ -19,7 +19,8 @@ pub const LANES: usize = Class::ALL.len();
 
 /// The maximum number of a lane's payload messages that the driver has but the channel's send
 /// buffer has not accepted. Channels are ordered, so this bounds how much a later message waits
-/// behind.
+/// behind. One message may be a batch of transactions: the lane's order, and not this limit, keeps
+/// them within the replay window.
 pub const LANE_IN_FLIGHT_MAX: usize = 8;
 
 /// The same limit for a channel's link control frames, counted separately from payload.
@@ -219,10 +220,6 @@ pub const BACKLOG_WAIT_MAX_MS: u64 = 180_000;
 /// How many times its deadline a handshake may take while its transport makes progress.
 pub(super) const HANDSHAKE_STRETCH_MAX: u64 = 2;
 
-const _: () = assert!(
-    LANE_IN_FLIGHT_MAX < 32,
-    "in flight stays below the replay window's 32 slots"
-);
 const _: () = assert!(CONTROL_RESERVE + (LANES - 1) * DATA_RESERVE < QUEUED_MAX);
 const _: () = assert!(ROOM_TOLD_PLACES <= QUEUED_SHARED);
 const _: () = assert!(

@@ -129,7 +129,13 @@ const SHEET: [Line; LEVELS] = {
             "streams",
             SHARE,
         ),
-        line(OwnShare, "replay_own_share", OWN_SHARE, "streams", SHARE),
+        line(
+            OwnShare,
+            "replay_own_share",
+            OWN_SHARE,
+            "streams",
+            "a node never uses this share; an engine without one refuses with replay/stream_share_full",
+        ),
         line(LeafShare, "replay_leaf_share", LEAF_SHARE, "streams", SHARE),
         line(
             Custody,

@@ -30,7 +30,7 @@ pub const SLOT_POOL: usize = 3_328;
 /// The maximum number of streams introduced by mail from this node's relay inbox.
 pub const INBOX_SHARE: usize = 768;
 
-/// The maximum number of streams of [`Introducer::Own`].
+/// The maximum number of streams of [`Introducer::Own`]. A node starts none.
 pub const OWN_SHARE: usize = 1_024;
 
 /// The maximum number of streams in a table, including damaged records. Each stream that is charged

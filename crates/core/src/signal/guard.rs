@@ -1,4 +1,4 @@
-//! A replay cache that admits each offer once.
+//! A replay cache that admits each offer once. It is in memory, so a restart forgets its offers.
 //!
 //! An unexpired offer is never forgotten, so a full guard must refuse new ones. Each [`Source`] has
 //! a limited share, so no one source can fill it.

@@ -121,8 +121,8 @@ fn broken_parts_are_caught_by_the_law_they_break() {
     }
 }
 
-/// A frame's delegations are looked up when the frame is read, and never waited for. A frame that
-/// names an unknown delegation is refused at once, so it does not block later frames.
+/// A lane waits up to `MISSED_WAITS_MS` for a missing delegation, and keeps its order meanwhile. Admission does not
+/// wait again: it refuses a frame whose delegation is still unknown, so later frames never overtake one.
 #[test]
 fn law_lane_order_no_frame_is_held_back_for_a_delegation() {
     let window = u64::try_from(WINDOW_SLOTS).unwrap();

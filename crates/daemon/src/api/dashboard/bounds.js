@@ -13,7 +13,7 @@ const LABELS = {
   replay_slot_floor: "Streams guaranteed per connection",
   replay_slot_pool: "Streams shared by all connections",
   replay_inbox_share: "Streams opened by mail",
-  replay_own_share: "Streams opened by this node's signalling",
+  replay_own_share: "Streams without a connection (unused by a node)",
   replay_leaf_share: "Streams opened by leaves",
   replay_custody: "Mail being received",
   replay_link_local_streams: "Link-local streams per connection",
