@@ -1,5 +1,7 @@
 //! A node's groups, as a state machine over its log store.
 //!
+//! This crate is internal to Overlane, and this page is for its maintainers. Programs use `overlane-node`.
+//!
 //! [`Groups`] carries log frames (`overlane_relay::log`) between the members and hosts of groups,
 //! in application transactions of its own namespace. It hosts the logs of groups whose rosters list
 //! this node as a host, and follows the others. It reads no clock and uses no randomness. Its store
@@ -23,6 +25,83 @@
 //! roster sends it. A roster change thus travels from the owner to the hosts, and from them to all
 //! members. A host notifies each follower of new posts once, until that follower has asked for
 //! them.
+//!
+//! # Driving it
+//!
+//! 1. Pass requests to [`Groups::ask`], and messages and link changes to the `handle_*` methods, until none is left or
+//!    [`Groups::is_full`].
+//! 2. Call [`Groups::flush`], and drain [`Groups::poll_effect`]. Answer every [`Effect::Say`] with
+//!    [`Groups::handle_said`], or sending to that node stops after [`IN_HAND_MAX`] messages.
+//! 3. Wait for more input. At [`Groups::poll_timeout`], call [`Groups::handle_timeout`] and flush again.
+//!
+//! After [`Effect::Failed`], reopen the store and the groups. This node has no links, and hosts a group alone.
+//! `host/tests/peers` connects several nodes, and `runtime/src/runtime/groups.rs` is the daemon's driver.
+//!
+//! ```
+//! # use overlane_core::{NetworkId, identity::*, replay::Now, seal::SealingSecret};
+//! # use overlane_groups::{Ask, AskId, Effect, Groups, GroupsError, Own, Reply};
+//! # use overlane_relay::log::LogImage;
+//! fn run(groups: &mut Groups<LogImage>, ask: Ask, now: Now) -> Result<Reply, GroupsError> {
+//!     groups.ask(AskId(1), ask, now);
+//!     if groups.poll_timeout().is_some_and(|due_ms| due_ms <= now.steady_ms) {
+//!         groups.handle_timeout(now);
+//!     }
+//!     groups.flush(now);
+//!     let mut answer = None;
+//!     while let Some(effect) = groups.poll_effect() {
+//!         match effect {
+//!             // With a link, the other node's `handle_message` would get the body.
+//!             Effect::Say { to, .. } => groups.handle_said(to, Err("send/unreachable"), now),
+//!             Effect::Taken => {} // The transport may dispatch another message.
+//!             Effect::Answer(_, result) => answer = Some(result),
+//!             Effect::Event(event) => println!("{event:?}"),
+//!             Effect::Failed { cause } => return Err(GroupsError::StoreFailed { cause }),
+//!         }
+//!     }
+//!     answer.expect("a request that needs no other node takes one round")
+//! }
+//!
+//! let now = Now { wall_ms: 1_800_000_000_000, steady_ms: 0 };
+//! # let network = NetworkId(7);
+//! # let account = Account::ed25519([1; 32].into())?;
+//! # let delegatee = Delegatee::from_seed([2; 32].into());
+//! # let life = Life { issued_ms: now.wall_ms, ttl_ms: 86_400_000 };
+//! # let delegation = Delegation::issue(&account, &delegatee, network, life)?;
+//! # let delegation = delegation.verify(&VerifyContext { network, now_ms: now.wall_ms })?;
+//! # let signer = Signer::new(delegatee, delegation)?.into();
+//! # let random_seed = [3; 32].into();
+//! let own = Own { signer, secret: SealingSecret::of_account(&account), seed: random_seed };
+//! let mut groups = Groups::open(LogImage::default(), own, now)?;
+//!
+//! let create = Ask::Create { name: "team".into(), hosts: Vec::new() };
+//! let Reply::Group(view) = run(&mut groups, create, now)? else { unreachable!() };
+//! run(&mut groups, Ask::Post { group: view.group, bodies: vec![b"hello".to_vec()] }, now)?;
+//!
+//! let read = Ask::Read { group: view.group, from: 0, most: 10, complete: true };
+//! let Reply::Page(page) = run(&mut groups, read, now)? else { unreachable!() };
+//! assert_eq!(page.posts[0].body, Some(b"hello".to_vec()));
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+//!
+//! # State
+//!
+//! The fields are those of [`Groups`], and `group` is an entry of its `groups`. The module `rows` has the stored forms,
+//! and `docs/internals/protocol-groups.md` describes the messages.
+//!
+//! | Fields | Content | Module | After a restart |
+//! |---|---|---|---|
+//! | `logs` | The store, with the posts | `overlane_relay::log` | Loaded |
+//! | `group.roster`, `group.histories` | Members and hosts, and the roster's history | `rosters`, `exchange` | Loaded |
+//! | `group.keyring`, `group.members` | Epoch keys; at the owner, the members' sealing keys | `keys`, `owner` | Loaded |
+//! | `group.order` | The order in which readers get posts | `order` | Loaded |
+//! | `group.part`, `group.retention` | The posts that this node fetches and keeps | `partial`, `retention` | Loaded |
+//! | `group.home` | A member's primary host | `failover` | Loaded |
+//! | `left`, `leaving` | Logs to delete, and owners to notify | `leaving` | Loaded |
+//! | `restored` | The mark of a restore from a backup | `restored` | Loaded |
+//! | `group.syncs` | Stage, backoff and waiting requests for each host | `sync` | Begun anew |
+//! | `group.followers` | At a host, the members to notify | `state` | Rebuilt from greetings |
+//! | `lines` | Outgoing messages for each node | `send_queue` | Lost |
+//! | `held`, `out` | Effects before and after their commit | The crate's root | Lost |
 
 mod audit;
 mod clock;

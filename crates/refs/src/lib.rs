@@ -1,6 +1,8 @@
 //! A node's remote references, as a state machine: peers' messages in; frames, writes and events
 //! out.
 //!
+//! This crate is internal to Overlane, and this page is for its maintainers. Programs use `overlane-node`.
+//!
 //! [`References`] is to the reference tables (`overlane_relay::refs`) what `Peer` is
 //! to the replay engine. It carries their frames in application transactions, which arrive at most
 //! once, agrees on an epoch with each peer, persists its state, and serves the bootstrap object. It
@@ -17,6 +19,89 @@
 //! - **Repeats are flagged.** A call that an earlier process may have delivered is marked as such, even
 //!   if the store has gone back to before its arrival.
 //! - **Its own link alone.** A peer's protocol violation ends only the references shared with it.
+//!
+//! # Driving it
+//!
+//! 1. Pass requests to [`References::ask`], and messages and link changes to the `handle_*` methods.
+//! 2. Drain [`References::poll_effect`]. Answer every [`Effect::Say`] with [`References::handle_said`], or sending to
+//!    that node stops after [`IN_HAND_MAX`] messages.
+//! 3. Write [`References::poll_commit`] atomically, report it to [`References::handle_committed`], and drain the
+//!    effects again. Input may continue during the write.
+//! 4. Wait for more input. At [`References::poll_timeout`], call [`References::handle_timeout`].
+//!
+//! A complete driver also drains the other `poll_*` methods, and returns each [`Handle`] with
+//! [`References::let_go_of`]. This node has no links, and keeps a reference across a restart. `host/tests/peers`
+//! connects several nodes, and `runtime/src/runtime/references.rs` runs a daemon's services.
+//!
+//! ```
+//! # use std::collections::BTreeMap;
+//! # use overlane_core::{Did, replay::Now};
+//! # use overlane_refs::{Ask, AskId, Effect, RefState, ReferenceError, References, Reply, limits};
+//! type Store = BTreeMap<Vec<u8>, Vec<u8>>;
+//! const NOW: Now = Now { wall_ms: 1_800_000_000_000, steady_ms: 0 };
+//!
+//! fn run(refs: &mut References, store: &mut Store, ask: Ask) -> Result<Reply, ReferenceError> {
+//!     refs.ask(AskId(1), ask, NOW);
+//!     if refs.poll_timeout().is_some_and(|due_ms| due_ms <= NOW.steady_ms) {
+//!         refs.handle_timeout(NOW);
+//!     }
+//!     let mut answer = None;
+//!     loop {
+//!         while let Some(effect) = refs.poll_effect() {
+//!             match effect {
+//!                 // With a link, the other node's `handle_message` would get the body.
+//!                 Effect::Say { peer, .. } => refs.handle_said(peer),
+//!                 Effect::Taken => {} // The transport may dispatch another message.
+//!                 Effect::Answer(_, result) => answer = Some(result),
+//!                 Effect::Failed { cause } => return Err(ReferenceError::StoreFailed { cause }),
+//!                 event => println!("for the application: {event:?}"),
+//!             }
+//!         }
+//!         let Some(commit) = refs.poll_commit() else {
+//!             return answer.expect("these requests need no other node");
+//!         };
+//!         for change in commit.changes {
+//!             match change.value {
+//!                 Some(value) => store.insert(change.key, value),
+//!                 None => store.remove(&change.key),
+//!             };
+//!         }
+//!         refs.handle_committed(commit.id, Ok(()));
+//!     }
+//! }
+//!
+//! let own = Did([1; 20]);
+//! let mut store = Store::new();
+//! let mut refs = References::open(own, limits(), &[], NOW)?;
+//! let Reply::Handle(object) = run(&mut refs, &mut store, Ask::Export)? else { unreachable!() };
+//! let keep = Ask::Keep { local: object.local, note: Vec::new() };
+//! let Reply::Kept(token) = run(&mut refs, &mut store, keep)? else { unreachable!() };
+//!
+//! // The next process has only the rows.
+//! let rows: Vec<_> = store.clone().into_iter().collect();
+//! let mut refs = References::open(own, limits(), &rows, NOW)?;
+//! let attached = run(&mut refs, &mut store, Ask::Attach(token))?;
+//! assert!(matches!(attached, Reply::Handle(handle) if handle.state == RefState::Live));
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+//!
+//! # State
+//!
+//! The fields are those of [`References`]. The module `rows` has the stored forms, and
+//! `docs/internals/protocol-references.md` describes the messages.
+//!
+//! | Fields | Content | Module | After a restart |
+//! |---|---|---|---|
+//! | `tables` | Objects, promises and unacknowledged frames | `overlane_relay::refs` | Loaded; the old process's handles are released |
+//! | `remotes` | Each peer's link in the tables, epoch and send queue | `remotes`, `epochs` | Loaded, with empty queues |
+//! | `kept`, `tickets` | Stored references, and the digests of their tickets | `requests` | Loaded |
+//! | `calls`, `repeats` | Unanswered incoming calls, and the crashes during each | `dispatch`, `repeats` | Loaded; calls to stored objects are repeated |
+//! | `owners` | The addresses from redeemed tickets | `owners` | Loaded |
+//! | `witnesses` | Revocations that other nodes keep here | `witnesses` | Loaded |
+//! | `attached` | The objects that have a service | `requests` | Attached again by the application |
+//! | `sends` | Outgoing calls that wait for room | `sends` | Lost |
+//! | `linked`, `routes`, `absence` | Which peers are reachable | `routes`, `absence` | Learned again |
+//! | `changes`, `held`, `writing`, `out` | The next commit, the running one, and their effects | The crate's root | Lost unless committed |
 
 mod absence;
 mod block;
