@@ -1,16 +1,14 @@
 //! A chat room that forwards each guest's message to all guests.
 //!
-//! The handler replies with [`Node::post`], which never blocks, so a slow guest cannot delay the others.
+//! Each copy waits in the room's outbox, so a slow or offline guest gets it later and does not delay the others.
 //!
 //! Run it with `cargo run --example chat`.
 
 mod scratch;
 
-use std::collections::BTreeSet;
 use std::error::Error;
-use std::sync::{Arc, Mutex, PoisonError};
 
-use overlane_node::{Did, Message, Namespace, Node};
+use overlane_node::prelude::*;
 
 const CHAT: &str = "chat";
 
@@ -18,30 +16,29 @@ const CHAT: &str = "chat";
 async fn main() -> Result<(), Box<dyn Error>> {
     let folder = scratch::Scratch::new()?;
     let room = Node::open(folder.path().join("room")).await?;
-    let url = room.url().ok_or("the room is not listening")?.to_owned();
-    tokio::spawn(host(room.clone()));
-
     let mut guests = Vec::new();
     for name in ["ann", "ben", "cem"] {
         let guest = Node::open(folder.path().join(name)).await?;
-        guest.connect(&url).await?;
-        say(&guest, room.did(), &format!("{name} is here")).await?;
-        // The room echoes the greeting to the newcomer too, which confirms the join.
-        hear(&guest).await?;
+        guest.join_ticket(&room.own_ticket()?).await?;
         guests.push((name, guest));
     }
+
+    let audience: Vec<Did> = guests.iter().map(|(_, guest)| guest.did()).collect();
+    let sender = room.clone();
+    let worker = Worker::new(room.receiver().namespace(CHAT));
+    tokio::spawn(worker.run(move |line| forward(sender.clone(), audience.clone(), line)));
+
     for (name, guest) in &guests {
-        say(guest, room.did(), &format!("{name} says hello")).await?;
+        let line = format!("{name} says hello");
+        guest.message(room.did(), line).namespace(CHAT).await?;
     }
     for (name, guest) in &guests {
-        let mut heard = BTreeSet::new();
-        while !guests
-            .iter()
-            .all(|(other, _)| heard.contains(&format!("{other} says hello")))
-        {
-            heard.insert(hear(guest).await?);
+        let mut receiver = guest.receiver().namespace(CHAT);
+        for _ in 0..guests.len() {
+            let line = receiver.recv().await?;
+            println!("{name} reads: {}", line.text().unwrap_or_default());
+            line.ack().await?;
         }
-        println!("{name} received {} lines", heard.len());
     }
     for (_, guest) in guests {
         guest.shutdown().await;
@@ -50,45 +47,11 @@ async fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Forwards each message to every known guest.
-async fn host(room: Node) {
-    let guests: Arc<Mutex<BTreeSet<Did>>> = Arc::default();
-    let serve = |delivery: overlane_node::Delivery| {
-        let (room, guests) = (room.clone(), Arc::clone(&guests));
-        async move {
-            let payload = delivery.item();
-            let present = {
-                let mut guests = guests.lock().unwrap_or_else(PoisonError::into_inner);
-                guests.insert(payload.stream().origin);
-                guests.clone()
-            };
-            for guest in present {
-                let line = message(payload.message().body());
-                // This fails if the guest is not reading: it misses the line instead of blocking the room.
-                if let Ok(Err(refused)) = line.map(|line| room.post(guest, line).map(drop)) {
-                    println!("{guest} missed a line: {refused}");
-                }
-            }
-        }
-    };
-    room.messages().serve(serve).await;
-}
-
-async fn say(guest: &Node, room: Did, line: &str) -> Result<(), Box<dyn Error>> {
-    guest.send(room, message(line.as_bytes())?).await?;
+/// Sends a line to every guest. After an error or a crash this runs again, and the key prevents duplicates.
+async fn forward(room: Node, guests: Vec<Did>, line: QueuedMessage) -> Result<(), HandlerError> {
+    for guest in guests {
+        let copy = room.message(guest, line.body.clone()).namespace(CHAT);
+        copy.key(line.id.to_string()).await?;
+    }
     Ok(())
-}
-
-async fn hear(guest: &Node) -> Result<String, Box<dyn Error>> {
-    let heard = guest
-        .messages()
-        .next()
-        .await
-        .ok_or("the node has shut down")?;
-    Ok(String::from_utf8_lossy(heard.item().message().body()).into_owned())
-}
-
-fn message(body: &[u8]) -> Result<Message<'_>, Box<dyn Error>> {
-    let namespace = Namespace::new(CHAT)?;
-    Ok(Message::Application { namespace, body })
 }
